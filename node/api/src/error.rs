@@ -15,7 +15,8 @@ use tonic::{Code, Status};
 
 use crate::store::StateReadError;
 
-/// The only server error after which etcd's Go client retries even a write, at its next endpoint.
+/// The error text that makes etcd's Go client retry a request at its next endpoint. It is the only server error after
+/// which that client also retries writes.
 pub(crate) const RETRY_NEXT_ENDPOINT: &str = "there is no connection available";
 
 /// Converts an error of the state machine or of request validation.
@@ -64,7 +65,7 @@ pub(super) fn is_kv_error(status: &Status, reason: KvError) -> bool {
 
 /// Converts the failure of a request that got no result from the cluster.
 ///
-/// If the core reports only a timeout, the node's status determines the more specific message.
+/// If the consensus core reports only a timeout, the node's status is used to choose a more specific message.
 #[must_use]
 pub fn from_failure(failure: RequestError, status: &NodeStatus) -> Status {
     let unavailable = |text: &str| Status::unavailable(text);
@@ -96,7 +97,8 @@ pub fn from_failure(failure: RequestError, status: &NodeStatus) -> Status {
     }
 }
 
-/// Converts the failure of a read barrier. A read has no side effects, so a timeout can be reported by its cause.
+/// Converts the failure of a read barrier. Unlike a write, a timed-out read cannot have taken effect, so the error
+/// names the likely cause (such as "no leader") instead of the timeout.
 #[must_use]
 pub fn from_read_failure(failure: RequestError, status: &NodeStatus) -> Status {
     match failure {
@@ -132,7 +134,8 @@ pub(super) fn from_state_error(unread: StateReadError, status: &NodeStatus) -> S
     }
 }
 
-/// Returns the error for a node that has lost its state, or never had one, and has not fetched it yet.
+/// Returns the error for a node that has no key-value state to read, because it has lost its state or never had one,
+/// and has not fetched a replacement yet.
 pub(super) fn state_unavailable() -> Status {
     Status::unavailable(
         "synod: this member has no state to read yet: it is replaying its journal, or fetching a snapshot from another member",

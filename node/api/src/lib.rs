@@ -18,10 +18,10 @@
 //! | [`store`], [`context`], [`deadline`], [`descriptors`] | shared types and helpers |
 //!
 //! A write is validated, encoded and proposed, and the node's applier provides the result. A linearizable read first
-//! asks the cluster how recent the local state must be, and then reads that state. Any node can serve it, and no read
-//! goes through the log. A serializable read is served from the local state immediately. Long reads run on [separate
-//! threads](reads::scheduling), so that they do not delay other clients. A transaction without writes is also a read,
-//! and is serializable if all of its ranges are.
+//! asks the cluster how recent the local state must be, and then reads that state. Any node can serve such a read, and
+//! no read goes through the log. A serializable read is served from the local state immediately. Long reads run on
+//! [separate threads](reads::scheduling), so that they do not delay other clients. A transaction without writes is also
+//! a read, and is serializable if all of its ranges are serializable.
 //!
 //! Every request completes within its client's deadline. Errors have etcd's code and text, because client libraries
 //! recognise errors by their text ([`error`]).
@@ -90,7 +90,7 @@ pub struct Api {
     slow_requests: Option<Arc<SlowRequestLog>>,
     /// The number of slots that the node may lag behind and still be ready.
     ready_lag: u64,
-    /// For `default` only: the other keyspaces that must be open before the node is ready.
+    /// The other keyspaces that must be open before the node is ready. Set only in the API of the `default` keyspace.
     starting_keyspaces: Option<StartingKeyspaces>,
     /// The origins that may make cross-origin requests.
     origins: Arc<AllowedOrigins>,
@@ -114,7 +114,8 @@ struct ApiState {
     /// The memory limit for incoming requests.
     request_budget: Arc<RequestBudget>,
     leases: LeaseHandle,
-    /// Becomes true when the state has caught up to where it was before this node started.
+    /// Becomes true once the state has caught up, after a restart, with the position that it had reached before the
+    /// restart.
     restored: tokio::sync::watch::Receiver<bool>,
     /// When this API was created.
     created_at: Instant,
@@ -128,7 +129,8 @@ struct ApiState {
     removed: tokio::sync::watch::Sender<bool>,
     passwords: PasswordHasher,
     recent_clients: RecentClients,
-    /// Permits for streamed snapshots; each uses a thread and keeps old files on disk.
+    /// Permits that limit the number of concurrent snapshot streams. Each stream uses a thread and prevents old files
+    /// from being deleted.
     snapshots: Arc<Semaphore>,
     /// The single permit for a backup in etcd's format. Only one runs at a time, because each needs disk space.
     backups: Arc<Semaphore>,
@@ -137,12 +139,12 @@ struct ApiState {
 /// The maximum number of snapshots that are streamed concurrently.
 const MAX_CONCURRENT_SNAPSHOTS: usize = 2;
 
-/// Returns only the JSON gateway, for another port that authorizes its clients itself.
+/// Returns the routes of the JSON gateway alone, for use on another port that does its own authorization of clients.
 pub fn json_gateway(api: Api) -> Router {
     edge::gateway::router(edge::dispatch::ServiceRouter::new(api))
 }
 
-/// Returns the routes of etcd's individual health checks, for another port.
+/// Returns the routes of etcd's individual health checks, so that another port can serve them too.
 pub fn health_check_routes(api: Api) -> Router {
     services::health_page::individual_checks(api)
 }
@@ -210,7 +212,8 @@ impl Api {
         Api { token_life, ..self }
     }
 
-    /// Sets the keyspace's share of the node. Without a share, calls are never throttled.
+    /// Sets the throttle that limits the keyspace to its share of the node's capacity. Without a throttle, calls are
+    /// never delayed.
     #[must_use]
     pub fn with_share(self, share: KeyspaceThrottle) -> Api {
         Api { share, ..self }

@@ -140,7 +140,8 @@ fn enable_tcp_keepalive(listener: &TcpListener) -> io::Result<()> {
 /// Logs a warning at startup if authentication is disabled.
 async fn warn_if_auth_disabled(api: Api, at: SocketAddr, stop: watch::Receiver<bool>) {
     tokio::select! {
-        // The local state may lag behind the log. If the cluster does not respond, the local state is used anyway.
+        // Wait for the local state to catch up with the log before reading the auth setting. If the cluster does not
+        // respond, the possibly stale local state is used.
         _ = api.read_barrier(api.inner.default_deadline) => {}
         () = listen::stopped(stop) => return,
     }

@@ -27,7 +27,8 @@ impl From<KvError> for StateReadError {
     }
 }
 
-/// The state that this node has applied. Each call reads a single revision, and returns that revision.
+/// Read access to the state that this node has applied. Each read sees the store at a single revision, and returns that
+/// revision.
 ///
 /// Long reads can be cancelled. An implementation calls `wanted` after a fraction of a millisecond and then at regular
 /// intervals, and returns `None` soon after `wanted` returns false. A read of a single key always completes.
@@ -37,12 +38,12 @@ pub trait AppliedState: Send + Sync + 'static {
     /// Returns the current revision.
     fn revision(&self) -> Revision;
 
-    /// Returns a flag that becomes true when the state has caught up to where it was before this node started, or is
-    /// known to be lost.
+    /// Returns a flag that becomes true once the state has caught up with the position that it had reached before this
+    /// node restarted, or once the state is known to be lost.
     fn restored(&self) -> watch::Receiver<bool>;
 
-    /// Returns whether the state can serve serializable reads. It cannot while the node is recovering a lost state, or
-    /// before the slot `required` is applied.
+    /// Returns whether the state can serve serializable reads. This is false while the node is recovering a lost state,
+    /// and until the slot `required` has been applied.
     fn is_readable(&self, required: Slot) -> bool;
 
     /// Reads a range into `page`. Returns `None` if the page fills up before the end of the range.
@@ -88,8 +89,8 @@ pub trait AppliedState: Send + Sync + 'static {
     /// As [`AppliedState::range`].
     fn hash(&self, revision: i64, wanted: StillWanted<'_>) -> Result<Option<StoreHash>, StateReadError>;
 
-    /// Passes the chunks of a snapshot of the current state, with its revision, to `take`. Stops early if `take`
-    /// returns false. This is slow.
+    /// Takes a snapshot of the current state, and calls `take` with the snapshot's revision and each chunk. Stops early
+    /// if `take` returns false. This is slow.
     ///
     /// # Errors
     /// As [`AppliedState::range`].

@@ -1,4 +1,4 @@
-//! The clock for a node's core.
+//! The clock that drives a node's consensus core.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -7,8 +7,8 @@ use rustix::time::{ClockId, clock_gettime};
 
 /// The node's monotonic clock. All copies have the same origin: the node's start.
 ///
-/// This clock keeps running while the machine is suspended, which leases require (D5). [`Instant`] does not, so the two
-/// cannot be converted; [`Clock::instant`] is only for sleeping.
+/// This clock keeps running while the machine is suspended, as leases require (D5). [`Instant`] stops during a suspend,
+/// so times cannot be converted reliably between the two. Use [`Clock::instant`] only for sleeping.
 #[derive(Copy, Clone, Debug)]
 pub struct Clock {
     origin: Duration,
@@ -16,7 +16,7 @@ pub struct Clock {
     rate_ppm: i32,
 }
 
-/// Returns the wall-clock time since the Unix epoch, which may be wrong.
+/// Returns the wall-clock time since the Unix epoch. The system clock may be wrong or may jump.
 pub fn unix_time() -> Duration {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     since.unwrap_or_default()
@@ -62,7 +62,7 @@ impl Clock {
         scaled(to_real_time, MILLION + i128::from(self.rate_ppm), MILLION)
     }
 
-    /// Returns the real time that must elapse until this clock has advanced by at least `shown`.
+    /// Returns the real time that must elapse for this clock to advance by at least the given duration.
     fn to_real_time(self, to_clock_time: Duration) -> Duration {
         match self.rate_ppm {
             0 => to_clock_time,

@@ -1,6 +1,6 @@
 //! # `base`: small utilities that all crates of the binary use
 //!
-//! Nothing in this crate depends on logs, peers or clients.
+//! Nothing in this crate knows about the replicated log, peers or clients.
 
 pub mod clock;
 pub mod failure;

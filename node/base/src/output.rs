@@ -1,7 +1,7 @@
 //! Printing that never panics.
 //!
-//! The standard library's `println!` panics on a full disk or a closed pipe, possibly between two steps of a change.
-//! These macros have the same names but never interrupt the command:
+//! The standard library's `println!` panics on a full disk or a closed pipe, which could abort a command halfway
+//! through a change to the cluster. The macros in this module have the same names, but never interrupt the command:
 //!
 //! - A failed write to standard error is ignored.
 //! - If standard output is a closed pipe (`synod status | head -1`), further output is discarded silently, and the
@@ -42,7 +42,7 @@ static STDOUT_ERROR: OnceLock<io::Error> = OnceLock::new();
 
 /// Writes to standard output.
 pub fn write_stdout(text: Arguments<'_>) {
-    // Write nothing after an error, so that the output is at least a correct prefix.
+    // After an error, write nothing more, so that the output is truncated but has no gaps.
     if STDOUT_ERROR.get().is_none() {
         record_write(io::stdout().write_fmt(text));
     }
@@ -50,7 +50,7 @@ pub fn write_stdout(text: Arguments<'_>) {
 
 /// Writes to standard error.
 pub fn write_stderr(text: Arguments<'_>) {
-    // There is no place left to report this error.
+    // Ignore a failure, because there is nowhere left to report it.
     let _ = io::stderr().write_fmt(text);
 }
 

@@ -40,7 +40,8 @@ impl RateLimit {
         }
     }
 
-    /// Reserves the next time span for `bytes` bytes, and returns its start. Unused time does not accumulate.
+    /// Reserves the time that `bytes` bytes take at this rate, and returns the instant from which they may be sent.
+    /// Idle time earns no credit for later bursts.
     pub fn reserve(&self, bytes: u64, now: Instant) -> Instant {
         let mut free_at = self.free_at.lock().unwrap_or_else(PoisonError::into_inner);
         let turn = now.max(*free_at);

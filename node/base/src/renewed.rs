@@ -12,7 +12,7 @@ use tokio::time::{MissedTickBehavior, interval};
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Calls `renewed` whenever the result of `read` changes, until `stop` becomes true. `seen` is the content that is
-/// already in use. A read error also counts as a result, so it is reported only once.
+/// already in use. Read errors are compared like any other result, so a persistent error is reported only once.
 pub async fn poll_for_changes<C: PartialEq + Clone, R: Future<Output = C>>(
     mut seen: C,
     read: impl Fn() -> R,

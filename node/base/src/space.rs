@@ -1,7 +1,7 @@
-//! Free space for bulk writes: restores, snapshots, backups.
+//! Checks the free disk space before bulk writes: restores, snapshots and backups.
 //!
-//! A node stops writing when less than its reserve is free, in all keyspaces. So a bulk write stops a margin above the reserve, and leaves
-//! that margin to ordinary writes.
+//! When the free space falls below the configured reserve, a node stops accepting writes in all keyspaces. A bulk write
+//! therefore fails earlier, while a margin above the reserve is still free. That margin is left for ordinary writes.
 
 use std::fmt;
 use std::io::{self, ErrorKind, Write};
@@ -10,10 +10,11 @@ use std::path::{Path, PathBuf};
 use flate2::Compression;
 use flate2::write::DeflateEncoder;
 
-/// The maximum margin. Below this limit, the margin is an eighth of the reserve.
+/// The margin is an eighth of the reserve, but at most this many bytes.
 const MAX_MARGIN_BYTES: u64 = 16 << 20;
 
-/// A [`SizeEstimate`] compresses the first [`SAMPLE_BYTES`] of each span of this size.
+/// A [`SizeEstimate`] divides its input into spans of this size, and compresses only the first [`SAMPLE_BYTES`] of each
+/// span.
 const STRIDE_BYTES: u64 = 1 << 20;
 const SAMPLE_BYTES: u64 = 64 << 10;
 
@@ -119,8 +120,8 @@ impl DiskReserve {
     }
 }
 
-/// Estimates the compressed size of data in a store from samples. The samples compress better than the store does, so
-/// the estimate tends to be low.
+/// Estimates how much space data will take in a store, by compressing samples of it. The samples compress better than
+/// the store's files do, so the estimate tends to be low.
 #[derive(Debug)]
 pub struct SizeEstimate {
     raw: u64,
@@ -135,7 +136,7 @@ impl Default for SizeEstimate {
 }
 
 impl SizeEstimate {
-    /// Adds the next bytes.
+    /// Adds the next part of the data to the estimate.
     pub fn add(&mut self, mut bytes: &[u8]) {
         while !bytes.is_empty() {
             let offset = self.raw % STRIDE_BYTES;

@@ -40,22 +40,22 @@ impl Worker {
     }
 }
 
-/// The nice value of low-priority threads. Competing with a normal thread, such a thread gets 1/28 of a CPU. There may
-/// be two dozen of them, and together they must not outweigh the normal threads.
+/// The nice value of low-priority threads. When such a thread competes with a normal thread, it gets 1/28 of the CPU.
+/// There may be two dozen low-priority threads, and together they must not get more CPU time than a normal thread.
 #[cfg(target_os = "linux")]
 const LOW_PRIORITY_NICE: i32 = 15;
 
 /// Lowers the priority of this thread permanently, so that votes and writes do not wait for it.
 pub fn lower_thread_priority() {
-    // On other systems the priority applies to the whole process.
+    // Linux only: on other systems, the priority would apply to the whole process.
     #[cfg(target_os = "linux")]
     if *CAN_SET_PRIORITY && let Err(error) = rustix::process::setpriority_process(None, LOW_PRIORITY_NICE) {
         warn!(%error, "failed to lower thread priority");
     }
 }
 
-/// Whether the process may change thread priorities. The system call filter in the systemd unit of 0.1.0 kills any
-/// process that tries, so a child process tries first.
+/// Whether the process may change thread priorities. The systemd unit of release 0.1.0 has a system call filter that
+/// kills any process that attempts this. If a filter is active, the call is therefore tested in a child process first.
 #[cfg(target_os = "linux")]
 static CAN_SET_PRIORITY: LazyLock<bool> = LazyLock::new(|| {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
@@ -76,7 +76,7 @@ impl Drop for Worker {
     fn drop(&mut self) {
         drop(self.stop.take());
         if let Some(thread) = self.thread.take() {
-            // A panic has been printed already, or has ended the process.
+            // Ignore a panic of the thread, because it has already been printed or has aborted the process.
             let _ = thread.join();
         }
     }

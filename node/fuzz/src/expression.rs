@@ -36,7 +36,7 @@ pub fn run(input: &[u8]) {
     };
     match Configuration::new(proposal) {
         Ok(configuration) => {
-            // This text is what is sent to peers and stored on disk.
+            // The text form must round-trip, because it is sent to peers and stored on disk.
             assert_eq!(written.parse().as_ref(), Ok(configuration.spec()), "{written}");
             check_intersection(&configuration);
         }

@@ -10,7 +10,8 @@ use storage::machine::{Command, Compare, CompareResult, CompareTarget, DeleteRan
 
 /// Messages of the same kind and length are similar, so only this many of them become seeds.
 const SEEDS_PER_SHAPE: usize = 2;
-/// The longest seed determines the maximum input length, and long inputs are slow.
+/// The maximum size of a seed. The fuzzer derives its maximum input length from the longest seed, and long inputs are
+/// slow.
 const MAX_SEED_BYTES: usize = 4000;
 
 /// Runs one input, as a message and as a command.
@@ -21,7 +22,8 @@ pub fn run(input: &[u8]) {
     let bytes = Bytes::copy_from_slice(input);
     check_command(&bytes);
     let Ok(envelope) = Envelope::decode(bytes) else { return };
-    // The first encoding of a relayed proposal may leave out payloads (N9).
+    // Encoding a relayed proposal may omit payloads (N9), so the check compares the second encoding with the first, and
+    // not with the input.
     let encoded = envelope.encode();
     let again = Envelope::decode(encoded.clone()).expect("an encoded message decodes");
     assert_eq!(again.encode(), encoded);

@@ -4,8 +4,8 @@ use prost::Message;
 use tonic::codec::BufferSettings;
 use tonic_prost::{ProstCodec, ProstDecoder, ProstEncoder};
 
-/// The initial size of a message's buffer, which grows if necessary. Most messages are smaller. tonic's default of 8
-/// KiB for each request and response would mostly be allocated and freed unused.
+/// The initial size of a message's buffer, which grows if necessary. Most messages fit in this size. tonic's default
+/// allocates 8 KiB for each request and response, most of which would stay unused.
 const INITIAL_BUFFER_BYTES: usize = 512;
 /// The number of bytes of a stream's messages that are buffered before they are sent.
 const YIELD_THRESHOLD_BYTES: usize = 32 << 10;

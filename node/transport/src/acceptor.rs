@@ -30,13 +30,14 @@ const MAX_HANDSHAKES: usize = 64;
 /// The maximum number of parity datagrams that are queued for one stream's reader. Further datagrams are dropped.
 const MAX_QUEUED_PARITY: usize = 1024;
 
-/// The receiver of parity datagrams for each class, until that class's stream opens and takes it.
+/// The channel receivers for parity datagrams, one per class. When the stream of a class opens, its reader takes the
+/// receiver.
 type ParityReceivers = Arc<Mutex<[Option<mpsc::Receiver<Bytes>>; 3]>>;
 
 /// Accepts connections until the endpoint closes.
 pub(super) async fn accept(shared: Arc<SharedState>, endpoint: Endpoint, inbound: impl FrameSink) {
     let handshakes = Arc::new(Semaphore::new(MAX_HANDSHAKES));
-    // The node does not know its peers until it has read its disk, so diallers have to wait.
+    // The node does not know its peers until it has read its disk. Incoming connections wait until then.
     if shared.peers_known.subscribe().wait_for(|known| *known).await.is_err() {
         return;
     }
@@ -78,7 +79,8 @@ async fn admit(shared: &Arc<SharedState>, incoming: quinn::Incoming) -> Option<(
         }
     };
     if *shared.stopping.borrow() {
-        // The peer list has already been cleared, so every dialler would look unknown.
+        // The node is shutting down and has already cleared its peer list, so every connecting node would appear to be
+        // unknown.
         connection.close(CLOSE_SHUTDOWN, b"shutting down");
         return None;
     }
@@ -187,7 +189,7 @@ async fn serve(shared: Arc<SharedState>, peer: NodeId, connection: Connection, i
     // Close the parity channels. Each reader exits at the end of its stream.
     drop(parity);
     debug!(peer = peer.0, %error, "inbound peer connection closed");
-    // Wait for the readers, so that complete frames are still delivered.
+    // Wait for the readers, so that frames that were received completely are still delivered.
     while readers.join_next().await.is_some() {}
     shared.remove_inbound(peer, &connection);
 }

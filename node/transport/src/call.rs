@@ -1,8 +1,8 @@
-//! Calls: a single request and response between nodes, for a caller that has only a certificate of the cluster.
+//! Calls: a single request and response between two nodes. The caller needs only a certificate of the cluster.
 //!
-//! A node with an empty disk knows neither its incarnation nor the cluster id. A call therefore uses its own connection
-//! with a different ALPN protocol. The caller does not become a peer or a guest, and does not replace an existing
-//! connection.
+//! A node with an empty disk knows neither its incarnation nor the cluster id, so it cannot open a regular peer
+//! connection. A call therefore uses its own connection with a different ALPN protocol. The caller is not registered as
+//! a peer or a guest, and its connection does not replace an existing one.
 
 use std::io;
 use std::net::SocketAddr;
@@ -31,7 +31,8 @@ pub(super) const ALPN: &[u8] = b"synod-call";
 const MAX_MESSAGE_BYTES: usize = 1 << 20;
 /// The maximum number of incoming calls that are queued.
 const MAX_QUEUED_CALLS: usize = 16;
-/// The timeout for name resolution plus the handshake, and for receiving the request.
+/// The timeout for each step of a call: name resolution together with the handshake, receiving the request, and waiting
+/// for the caller to close the connection.
 const CALL_STEP_TIMEOUT: Duration = Duration::from_secs(3);
 /// The keep-alive interval while the caller waits for the response.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
@@ -47,7 +48,8 @@ pub struct IncomingCall {
     pub response: oneshot::Sender<Vec<u8>>,
 }
 
-/// Why a call failed. The callee sends the message of its own error to the caller when it closes the connection.
+/// Why a call failed. If the error occurs at the callee, the callee sends the error's message to the caller as the
+/// reason for closing the connection.
 #[derive(Debug, thiserror::Error)]
 pub enum PeerCallError {
     /// This node's transport has shut down.

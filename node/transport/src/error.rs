@@ -46,7 +46,7 @@ pub enum TransportError {
     /// A setting is out of range or contradicts another.
     #[error(transparent)]
     Settings(InvalidSettingError),
-    /// The registry already holds these metrics.
+    /// The metrics are already registered in this registry.
     #[error("cannot register the transport's metrics: {0}")]
     Metrics(#[from] prometheus::Error),
 }

@@ -19,8 +19,8 @@ pub const MAX_FRAME: usize = 16 << 20;
 /// The bit in the length field that marks a packed frame, which contains compressed frames.
 const PACKED_FLAG: u32 = 1 << 31;
 
-/// Chunks up to this size are copied next to their header. QUIC searches its list of written chunks for every packet,
-/// so a few large chunks are far cheaper than many small ones.
+/// Payload chunks up to this size are copied into one buffer together with the frame headers. QUIC searches its list of
+/// written chunks for every packet, so a few large chunks are far cheaper than many small ones.
 const MAX_COPIED_BYTES: usize = 8 << 10;
 /// The buffer size for one read.
 const READ_BUFFER_BYTES: usize = 128 << 10;
@@ -91,7 +91,8 @@ impl Encoder {
         &mut self.pieces
     }
 
-    /// Packs everything pushed since the last [`Encoder::clear`] into one frame, if that saves enough; returns the number of saved bytes.
+    /// Compresses everything pushed since the last [`Encoder::clear`] into one packed frame, unless compression is
+    /// unlikely to help. Returns the number of bytes saved.
     pub fn pack(&mut self, packer: &mut FrameCompressor) -> usize {
         let pieces = self.pieces();
         let plain: usize = pieces.iter().map(Bytes::len).sum();
@@ -153,7 +154,7 @@ pub struct Decoder {
     buffer: BytesMut,
     /// Decompressed frames that have not been returned yet.
     unpacked: BytesMut,
-    /// Created on demand, because it needs memory and nearby peers send no packed frames.
+    /// The decompressor. It is created on demand, because it needs memory and nearby peers send no packed frames.
     unpacker: Option<FrameDecompressor>,
     limit: usize,
 }
@@ -171,7 +172,7 @@ impl Decoder {
 
     /// Returns the buffer to which the stream's next bytes must be appended. It has at least 16 KiB of spare capacity.
     pub fn read_buffer(&mut self) -> &mut BytesMut {
-        // Reserve space for the whole frame, so that a large frame is moved at most once.
+        // Reserve space for the whole frame, so that the buffer is reallocated at most once for a large frame.
         let wanted = match FrameHeader::read(&self.buffer) {
             Some(next) if next.length <= next.limit(self.limit) => {
                 (HEADER_LEN + next.length).saturating_sub(self.buffer.len())

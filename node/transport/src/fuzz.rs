@@ -1,7 +1,7 @@
 //! The fuzz target for the bytes of a peer's connection.
 //!
-//! The first byte of an input selects the layer. Checksums would reject most mutations, so one input format has correct
-//! checksums added.
+//! The first byte of an input selects the layer to test. Checksums would reject most mutated inputs, so for one of the
+//! input formats the target adds correct checksums itself.
 
 use bytes::Bytes;
 
@@ -13,11 +13,11 @@ use super::{Class, NodeId};
 
 /// A raw stream: a hello, followed by frames.
 const RAW_STREAM: u8 = 0;
-/// Frames without checksums: whether it is packed u8 | length u8 | payload.
+/// A list of frames without checksums. Each has the format `is_packed u8 | length u8 | payload`.
 const FRAME_LIST: u8 = 1;
 /// Chunks of a stream, mixed with parity datagrams.
 const PARITY: u8 = 2;
-/// The lowest first byte that this module ignores.
+/// Inputs whose first byte has this value or a higher one are ignored by this module.
 pub const FIRST_UNUSED_SELECTOR: u8 = 3;
 
 /// Runs one input.

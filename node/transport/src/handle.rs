@@ -52,7 +52,8 @@ pub(super) struct SharedState {
     pub(super) peers_known: watch::Sender<bool>,
     /// The channel for incoming calls, once this node accepts them.
     pub(super) calls: watch::Sender<Option<mpsc::Sender<IncomingCall>>>,
-    /// `None` after a shutdown: the socket closes with its last handle.
+    /// The QUIC endpoint. It is set to `None` at shutdown, because the socket closes only when the last reference to
+    /// the endpoint is dropped.
     endpoint: Mutex<Option<Endpoint>>,
     /// The link to each peer. Write-locked only when peers change, and read-locked briefly for every frame.
     links: RwLock<BTreeMap<NodeId, RunningLink>>,
@@ -113,8 +114,8 @@ impl Transport {
         self.shared.local_address
     }
 
-    /// Replaces the set of peers. New peers are dialled, and a changed address applies from the next attempt. A removed
-    /// peer remains a guest while it stays connected. Must be called within the runtime.
+    /// Replaces the set of peers. New peers are dialled, and a changed address is used from the next connection
+    /// attempt. A removed peer is kept as a guest for as long as it stays connected. Must be called within the runtime.
     pub fn set_peers(&self, peers: &[PeerAddress]) {
         let mut links = self.shared.links.write().unwrap_or_else(PoisonError::into_inner);
         let accepted = self.shared.accepted();
@@ -142,8 +143,8 @@ impl Transport {
 
     /// Queues a frame for sending. Never blocks, and works from any thread, inside the runtime or not.
     ///
-    /// Returns false when the frame was dropped: `to` is not a peer or not connected, its queue is full, or the frame
-    /// is too long. After true the frame may still be lost, if the connection ends before it is sent.
+    /// Returns false if the frame was dropped: `to` is not a peer or not connected, its queue is full, or the frame is
+    /// too long. Even if the result is true, the frame is lost if the connection closes before it is sent.
     pub fn send(&self, to: NodeId, class: Class, frame: impl Into<Frame>) -> bool {
         let frame = frame.into();
         let links = self.shared.links.read().unwrap_or_else(PoisonError::into_inner);
@@ -152,8 +153,9 @@ impl Transport {
             .is_some_and(|running| running.link.send(class, frame, self.shared.settings.max_frame))
     }
 
-    /// Returns a counter of possible message losses between this node and the peer, caused by a closed connection or a
-    /// full queue. A message that is sent after the counter changes either arrives, or the counter changes again.
+    /// Returns a counter that increases whenever messages between this node and the peer may have been lost, because a
+    /// connection closed or a queue was full. If a message that is sent after an increase is lost, the counter
+    /// increases again.
     pub fn loss_count(&self, peer: NodeId) -> u64 {
         self.shared.link(peer).map_or(0, |link| link.loss_count())
     }
@@ -208,7 +210,8 @@ impl Transport {
         self.shared.metrics.set_certificate_expiry(certificate, at);
     }
 
-    /// Accepts no more frames, gives queued ones a second to be sent, closes all connections, and releases the port.
+    /// Stops accepting frames, waits up to a second for queued frames to be sent, closes all connections, and releases
+    /// the port.
     pub async fn shutdown(&self) {
         self.shared.stopping.send_replace(true);
         let tasks: Vec<RunningLink> = {

@@ -1,8 +1,9 @@
 //! The identity of a node in its certificate.
 //!
 //! The identity does not include the node's address, so a certificate stays valid when addresses change. The
-//! certificate has it twice: the acceptor reads `spiffe://<cluster>/region/<region>/node/<n>`, and the dialler
-//! verifies the DNS name `node-<n>.<cluster>.synod`.
+//! certificate contains the identity in two forms. The node that accepts a connection reads the URI
+//! `spiffe://<cluster>/region/<region>/node/<n>`, and the node that dials verifies the DNS name
+//! `node-<n>.<cluster>.synod`.
 
 use std::fmt;
 

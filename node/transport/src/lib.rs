@@ -21,22 +21,23 @@
 //!   the messages that are still needed. Frames that were not lost arrive in order.
 //! - Only the sender drops frames. When the receiver's driver lags, its readers stop reading, the stream's window
 //!   closes, and the *sender's* queue fills.
-//! - A connection is up only after the acceptor has sent a *welcome* over it, so a peer that rejects this node never
-//!   counts as connected, even briefly.
+//! - A connection is up only after the accepting node has sent a *welcome* over it, so a peer that rejects this node
+//!   never counts as connected, even briefly.
 //! - On paths that lose packets without congestion, the sender adds parity datagrams, from which the receiver recovers
 //!   lost packets before QUIC retransmits them (`parity`).
 //! - Frames to distant peers are compressed if that saves bytes ([`packing`]).
 //!
 //! ## Access control
 //!
-//! A certificate carries its node's [`Identity`] as a SPIFFE URI and as a DNS name ([`identity`]). The dialler verifies
-//! the name of the intended node, and the acceptor reads the identity from the dialler's certificate. A connection with
-//! an untrusted CA, another cluster or an unexpected name is rejected, counted in
+//! A certificate carries its node's [`Identity`] as a SPIFFE URI and as a DNS name ([`identity`]). The dialling node
+//! verifies the name of the node that it intends to reach, and the accepting node reads the identity from the dialling
+//! node's certificate. A connection with an untrusted CA, another cluster or an unexpected name is rejected, counted in
 //! `synod_peer_rejections_total{reason}`, and logged with a rate limit ([`rejection`]).
 //!
-//! A node of this cluster that is not a configured peer is a **guest**. This happens when one of the two nodes was down
-//! during a membership change. Frames for a guest are sent to its source address for as long as it stays connected. A
-//! node without any data can make a [`call()`].
+//! A **guest** is a node of this cluster that connects to this node, but is not among its configured peers. This
+//! happens when one of the two nodes was down during a membership change. Frames for a guest are sent to its source
+//! address for as long as it stays connected. A node without any data cannot connect as a peer, but can make a
+//! [`call()`].
 //!
 //! ## Non-goals
 //!
@@ -83,7 +84,7 @@ pub use tls::{CertificateExpiry, Credentials};
 /// The priority class of a frame. Each class has its own queue and its own stream, so classes never block each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Class {
-    /// Heartbeats, promises, rejections: small, and a delay can cause an election.
+    /// Heartbeats, promises and rejections. These messages are small but urgent, because a delay can cause an election.
     Control,
     /// Accept and accepted messages, which carry the commands.
     Replication,
@@ -125,8 +126,9 @@ impl Class {
 
 /// A batch of received frames, in the order in which they were sent.
 ///
-/// A batch contains the frames that one read of the stream completed, so that a busy driver wakes once per read instead
-/// of once per frame. Frames are slices of the read buffer, so keeping one frame keeps up to 128 KiB allocated.
+/// A batch contains all frames that became complete with one read from the stream, so that a busy driver wakes once per
+/// read instead of once per frame. Frames are slices of the read buffer, so keeping one frame keeps up to 128 KiB
+/// allocated.
 #[derive(Clone, Debug)]
 pub struct InboundFrames {
     /// The sender, from its certificate.
@@ -143,7 +145,7 @@ pub trait FrameSink: Clone + Send + Sync + 'static {
     fn deliver(&self, inbound: InboundFrames) -> impl Future<Output = bool> + Send;
 }
 
-/// A channel can receive any type that converts from a batch of frames.
+/// A channel can serve as a sink if its message type can be converted from a batch of frames.
 impl<E: From<InboundFrames> + Send + 'static> FrameSink for mpsc::Sender<E> {
     async fn deliver(&self, inbound: InboundFrames) -> bool {
         self.send(inbound.into()).await.is_ok()

@@ -31,7 +31,8 @@ use super::{
 
 /// The backoff is reset after a connection that lasted at least this long.
 const STABLE_CONNECTION_TIME: Duration = Duration::from_secs(2);
-/// The timeout of a dial, from the first datagram until the peer accepts: four times the longest round trip on Earth.
+/// The timeout of a dial, from the first datagram until the peer accepts the connection. It is four times the longest
+/// round trip on Earth.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 /// The maximum to which the dial timeout grows after repeated failures.
 const MAX_DIAL_TIMEOUT: Duration = Duration::from_secs(6);
@@ -47,7 +48,8 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) struct PeerLink {
     pub(super) node: NodeId,
     pub(super) metrics: PeerMetrics,
-    /// The peer's configured address. A guest has none, and is dialled at its source address.
+    /// The peer's configured address. A guest has no configured address, and is dialled at the source address of its
+    /// inbound connection.
     configured: Mutex<Option<String>>,
     pub(super) queues: [FrameQueue; 3],
     connected: AtomicBool,
@@ -66,7 +68,7 @@ pub(super) struct PeerLink {
 #[derive(Clone, Debug)]
 struct OutboundConnection {
     connection: Connection,
-    /// The incarnation of the peer.
+    /// The random number that identifies the peer's current process.
     incarnation: u64,
     /// The negotiated wire version.
     version: u16,
@@ -134,12 +136,14 @@ impl PeerLink {
         false
     }
 
-    /// Returns the counter of possible message losses. A loss is counted only once messages can get through again.
+    /// Returns the counter of possible message losses. The counter increases only when messages can be sent again, so
+    /// that resending them is worthwhile.
     pub(super) fn loss_count(&self) -> u64 {
         self.loss_count.load(Ordering::Acquire)
     }
 
-    /// Counts a possible loss. Called when either connection is new, or when a full queue has drained.
+    /// Increments the counter of possible message losses. Called when a new inbound or outbound connection is
+    /// established, and when a full queue has drained.
     pub(super) fn record_loss(&self) {
         self.loss_count.fetch_add(1, Ordering::AcqRel);
     }
@@ -179,8 +183,9 @@ impl PeerLink {
         self.removed.notify_one();
     }
 
-    /// Handles an inbound connection from this incarnation of the peer. The peer is evidently up, and any connection to
-    /// an earlier incarnation is dead, which QUIC would detect only after its idle timeout.
+    /// Handles an inbound connection from the peer's process `incarnation`. The peer is evidently up, so it is dialled
+    /// without waiting for the backoff. An outbound connection to an earlier process of the peer is closed, because
+    /// QUIC would notice that it is dead only after the idle timeout.
     pub(super) fn peer_is_alive(&self, incarnation: u64) {
         match &*self.outbound() {
             Some(outbound) if outbound.incarnation == incarnation => return,
@@ -241,10 +246,10 @@ impl PeerLink {
         }
     }
 
-    /// Selects the address for the next dial. Attempts rotate through the configured addresses and then the peer's
-    /// source address, because the peer may have moved while this node was down. Each node uses one socket for all
-    /// connections, so the source address works even through a NAT. If the configured name does not resolve, the
-    /// address of the last successful dial replaces it.
+    /// Selects the address for the next dial. Successive attempts rotate through the configured addresses and the
+    /// source address of the peer's inbound connection, because the peer may have moved while this node was down. Each
+    /// node uses one socket for all connections, so the source address works even through a NAT. If the configured name
+    /// does not resolve, the address of the last successful dial is used instead.
     async fn address(
         &self,
         shared: &SharedState,
@@ -265,7 +270,8 @@ impl PeerLink {
             match timeout(limit, lookup_host(&configured)).await {
                 Ok(Ok(addresses)) => found.extend(addresses),
                 Ok(Err(error)) if !is_known => return Err(DialError::Resolve(error)),
-                // If the peer is connected, its source address is more current than that of the last dial.
+                // The lookup failed. Fall back to the address of the last successful dial, unless the peer has an
+                // inbound connection, whose source address is more current.
                 _ => found.extend(reached.filter(|_| seen.is_none())),
             }
         }
@@ -343,8 +349,8 @@ impl PeerLink {
         Ok((hello, version))
     }
 
-    /// Sends queued frames until the connection closes, or until reordering shows that `order` was the wrong setting
-    /// for it.
+    /// Sends queued frames until the connection closes. If the connection was set up for in-order delivery (`order`)
+    /// and reordering is detected, closes it so that it is reopened with different settings.
     async fn run_connection(
         self: &Arc<Self>,
         shared: &SharedState,

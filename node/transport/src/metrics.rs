@@ -1,5 +1,5 @@
-//! The transport's metrics. They are registered on a given registry; all known label values exist from the start, so
-//! a rate over them is defined before the first event.
+//! The transport's metrics, which are registered on a given registry. The series for all known label values are created
+//! at the start, so that `rate()` is defined before the first event.
 
 use prometheus::{
     GaugeVec, Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry,
@@ -9,8 +9,9 @@ use quorum::NodeId;
 
 use super::{Class, rejection::Rejection, wire::WireError};
 
-/// The bucket bounds in seconds, dense in the range of round trips between regions. One bound equals the threshold of
-/// etcd's alert, so that shorter round trips do not trigger the alert.
+/// The bucket bounds in seconds. They are dense in the range of round trips between regions. One bound equals the
+/// threshold of etcd's round-trip alert, so that interpolation within a bucket cannot trigger the alert for shorter
+/// round trips.
 const ROUND_TRIP_BUCKETS: [f64; 20] = [
     0.000_2, 0.000_5, 0.001, 0.002, 0.005, 0.01, 0.02, 0.03, 0.04, 0.06, 0.08, 0.1, 0.125, 0.15, 0.2, 0.25, 0.3, 0.4,
     0.5, 1.0,
@@ -19,7 +20,7 @@ const ROUND_TRIP_BUCKETS: [f64; 20] = [
 /// Why a frame was dropped instead of sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DropReason {
-    /// The queue is full: the peer or the network is slower than this node sends.
+    /// The queue is full, because this node produces frames faster than the peer or the network can take them.
     Full,
     /// There is no connection.
     Disconnected,
@@ -39,7 +40,7 @@ impl DropReason {
     }
 }
 
-/// The transport's metrics, all peers together.
+/// The transport's metrics for all peers.
 #[derive(Clone, Debug)]
 pub(super) struct TransportMetrics {
     up: IntGaugeVec,
@@ -206,7 +207,7 @@ impl TransportMetrics {
     }
 }
 
-/// One peer's metrics, looked up once, so that the hot path only adds.
+/// One peer's metrics. Their labels are resolved once, so that the hot path only has to increment counters.
 #[derive(Clone, Debug)]
 pub(super) struct PeerMetrics {
     pub(super) up: IntGauge,

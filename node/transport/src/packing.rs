@@ -1,8 +1,8 @@
 //! Compresses frames between regions, where bandwidth is limited and costs money.
 //!
-//! Frames that are written together become one packed frame. All packed frames of a stream belong to one DEFLATE
-//! stream, so a value that resembles earlier ones needs few bytes, even if it is sent alone. If compression saves
-//! little, it is paused for a while and then tried again.
+//! Frames that are written together are compressed into one *packed frame*. All packed frames of a stream belong to one
+//! DEFLATE stream, so a value that resembles earlier values compresses well, even if it is sent alone. If compression
+//! saves little, it is paused for a while and then tried again.
 
 use std::time::Duration;
 
@@ -12,14 +12,15 @@ use flate2::{Compress, Compression, Decompress, FlushCompress, FlushDecompress};
 /// Frames on paths with a shorter round trip are not compressed.
 pub(super) const MIN_RTT_FOR_COMPRESSION: Duration = Duration::from_millis(5);
 
-/// The size range that is compressed. Less is not worth compressing, and more would block the thread for too long.
+/// The minimum and maximum size of a write that is compressed. Smaller writes are not worth compressing, and larger
+/// ones would block the thread for too long.
 const MIN_PLAIN_BYTES: usize = 256;
 const MAX_PLAIN_BYTES: usize = 2 << 20;
 /// The maximum size of the compressed output, which incompressible data may reach.
 pub(super) const MAX_PACKED_BYTES: usize = MAX_PLAIN_BYTES + MAX_PLAIN_BYTES / 8;
 
-/// The number of bytes that are sent uncompressed after compression saved too little. It doubles after each further
-/// failure, up to the maximum.
+/// The length of the pause after compression has saved too little, measured in bytes that are sent uncompressed. The
+/// pause doubles each time compression saves too little again, up to the maximum.
 const MIN_PAUSE_BYTES: usize = 64 << 10;
 const MAX_PAUSE_BYTES: usize = 4 << 20;
 
@@ -43,8 +44,8 @@ impl Default for FrameCompressor {
 }
 
 impl FrameCompressor {
-    /// Compresses frames, or returns `None` if that is unlikely to help. The caller must send the result, because the
-    /// receiver needs the complete DEFLATE stream.
+    /// Compresses frames, or returns `None` if compression is unlikely to help. Once compressed, the result must be
+    /// sent, because the receiver needs every part of the DEFLATE stream.
     pub fn pack(&mut self, pieces: &[Bytes]) -> Option<Vec<u8>> {
         let plain: usize = pieces.iter().map(Bytes::len).sum();
         if self.pause_remaining > 0 || !(MIN_PLAIN_BYTES..=MAX_PLAIN_BYTES).contains(&plain) {

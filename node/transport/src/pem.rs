@@ -59,7 +59,7 @@ pub fn certificates(what: &str, pem: &[u8]) -> Result<Vec<CertificateDer<'static
 pub fn private_key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, PemError> {
     PrivateKeyDer::from_pem_slice(pem).map_err(|error| {
         let text = String::from_utf8_lossy(pem);
-        // PKCS #8 files have this word in the label, and older formats have it in a header.
+        // An encrypted PKCS #8 key has the word ENCRYPTED in its PEM label, and older formats have it in a header.
         if text.contains("ENCRYPTED") {
             return PemError::EncryptedKey;
         }
@@ -76,8 +76,9 @@ pub fn expiry(certificate: &CertificateDer<'_>) -> Result<i64, PemError> {
     Ok(certificate.validity().not_after.timestamp())
 }
 
-/// Returns the expiry of the CA that issued `chain`. A CA may have been renewed with the same key, so the latest
-/// matching CA certificate counts. If none matches, the latest of all counts. `cas` must not be empty.
+/// Returns the expiry of the CA that issued `chain`. A CA may have been renewed with the same key, so if several CA
+/// certificates match, the latest expiry is returned. If none matches, the latest expiry of all `cas` is returned.
+/// `cas` must not be empty.
 pub(crate) fn ca_expiry(cas: &[CertificateDer<'static>], chain: &[CertificateDer<'static>]) -> Result<i64, PemError> {
     let (mut own, mut any) = (None, i64::MIN);
     for authority in cas {
@@ -140,8 +141,8 @@ mod tests {
         );
     }
 
-    /// Returns a CA certificate with this name and key or, if `by` is set, a certificate issued by that CA. It expires
-    /// on 1 January of `year`.
+    /// Returns a certificate with this name and key that expires on 1 January of `year`. It is issued by the CA `by`,
+    /// or is a self-signed CA certificate if `by` is `None`.
     fn make_certificate(name: &str, key: &KeyPair, year: i32, by: Option<(&str, &KeyPair)>) -> CertificateDer<'static> {
         let authority = |name: &str| {
             let mut params = CertificateParams::default();

@@ -31,8 +31,8 @@ struct QueueState {
     frames: VecDeque<Frame>,
     bytes: usize,
     phase: QueuePhase,
-    /// Set when the queue overflows. No frame is accepted until the queue is empty, so that resent frames keep their
-    /// order.
+    /// Set when the queue overflows. No further frame is accepted until the queue is empty, so that later frames cannot
+    /// overtake the dropped frame when it is resent.
     overrun: bool,
     writer_sleeps: bool,
 }
@@ -102,7 +102,8 @@ impl FrameQueue {
         dropped.frames.len()
     }
 
-    /// Returns true once after an overflow, when the queue is empty again.
+    /// Returns whether the queue has overflowed and is now empty again. In that case, clears the overflow flag, so that
+    /// frames are accepted again.
     pub(super) fn take_recovered(&self) -> bool {
         let mut state = self.lock();
         state.frames.is_empty() && std::mem::take(&mut state.overrun)
@@ -130,7 +131,7 @@ impl FrameQueue {
                 state.writer_sleeps = true;
             }
             self.ready.notified().await;
-            // Several logs may send at the same moment. Yield, so that their frames can share packets.
+            // The logs of several keyspaces may send at the same moment. Yield, so that their frames can share packets.
             tokio::task::yield_now().await;
         }
     }

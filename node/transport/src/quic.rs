@@ -1,4 +1,5 @@
-//! The configuration of QUIC: one UDP socket, long links with high bandwidth, few large streams.
+//! The QUIC configuration. It is tuned for one UDP socket, long-distance links with high bandwidth, and a few large
+//! streams.
 
 use std::{
     io,
@@ -21,31 +22,34 @@ use super::{
     congestion::{ACK_THRESHOLD, RateConfig, has_reordering},
 };
 
-/// Flow-control window of a stream: 1 Gbit/s at a round trip of 250 ms.
+/// The flow-control window of a stream. It is enough for 1 Gbit/s at a round trip of 250 ms.
 const STREAM_WINDOW: u32 = 32 << 20;
 /// Flow-control and send window of a connection. All three streams fit with full windows, so a class with a full
 /// window never blocks the others.
 const CONNECTION_WINDOW: u32 = 3 * STREAM_WINDOW + (1 << 20);
-/// Initial window. With cubic's default of 14 kB it takes seven seconds to reach the full rate over 200 ms.
+/// The initial congestion window. With Cubic's default of 14 kB, a path with a round trip of 200 ms takes seven seconds
+/// to reach its full rate.
 const INITIAL_WINDOW: u64 = 256 << 10;
 const INITIAL_CUBIC_WINDOW: u64 = 2 << 20;
-/// Buffer for parity datagrams on each side. When it is full, the oldest are dropped.
+/// The size of the send and receive buffers for parity datagrams. When a buffer is full, its oldest datagrams are
+/// dropped.
 const PARITY_BUFFER: usize = 1 << 20;
-/// The kernel's buffers: with the default of 208 KiB, bursts lose thousands of packets a second.
+/// The size of the kernel's socket buffers. With the default of 208 KiB, bursts lose thousands of packets per second.
 const SOCKET_BUFFER: usize = 4 << 20;
-/// The upper bound of MTU discovery, for networks with jumbo frames. It must stay below 6500: with segmentation
-/// offload, ten larger segments would exceed 64 KiB, and sends would fail silently.
+/// The upper bound of MTU discovery, for networks with jumbo frames. It must stay below 6500. With segmentation
+/// offload, ten segments are sent at once, and sends fail silently if their total size exceeds 64 KiB.
 const MTU_UPPER_BOUND: u16 = 6000;
-/// The assumed round trip before the first measurement. It determines when a lost first datagram is retransmitted, so
-/// that a peer that starts while it is being dialled is reached within a second.
+/// The round trip that is assumed before the first measurement. It determines how soon a lost first datagram is
+/// retransmitted. With this value, a peer that starts up during a dial is reached within a second.
 const INITIAL_RTT: Duration = Duration::from_millis(100);
 
-/// A packet counts as lost once a packet with a number this much higher has arrived. Beyond that distance, the receiver
-/// would drop it as a possible duplicate anyway. QUIC's default of three would mistake any jitter for loss.
+/// A packet counts as lost once a packet with a number this much higher has arrived. If it arrived later still, the
+/// receiver would drop it as a possible duplicate anyway. QUIC's default of three would mistake any jitter for loss.
 const PACKET_THRESHOLD: u32 = 129;
 
-/// Whether a path reorders packets. Below [`PACKET_THRESHOLD`], loss is detected by time, as in TCP's RACK (RFC 8985).
-/// The time threshold is fixed per connection, so a link reconnects when it detects reordering.
+/// Whether a path reorders packets. Until [`PACKET_THRESHOLD`] is reached, a packet is declared lost after a time
+/// threshold, as in TCP's RACK (RFC 8985). That threshold cannot be changed on an open connection, so a link reconnects
+/// with a longer one when it detects reordering.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum PacketOrdering {
     InOrder,
@@ -72,7 +76,7 @@ impl PacketOrdering {
     }
 }
 
-/// The node is shutting down. Close codes let the other side report why a connection was closed.
+/// The close code for a node that is shutting down. Close codes let the other side report why a connection was closed.
 pub(super) const CLOSE_SHUTDOWN: VarInt = VarInt::from_u32(0);
 /// The peer was rejected, and the reason text says why.
 pub(super) const CLOSE_REFUSED: VarInt = VarInt::from_u32(1);
@@ -111,8 +115,8 @@ pub(super) fn with_transport_config(
     order: PacketOrdering,
 ) -> ClientConfig {
     let mut transport = transport_config(settings.idle_timeout, settings.congestion, order);
-    // Only the dialler sends keep-alives. If both did, a path that is cut in one direction would look alive to the
-    // side that still receives the other's pings.
+    // Only the dialling side sends keep-alives. If both sides did, a path that is cut in one direction would look alive
+    // to the side that still receives the other side's pings.
     transport.keep_alive_interval(Some(settings.keep_alive));
     config.transport_config(Arc::new(transport));
     config
@@ -166,7 +170,7 @@ fn transport_config(
         .time_threshold(order.time_threshold())
         .packet_threshold(PACKET_THRESHOLD)
         .max_concurrent_bidi_streams(VarInt::from_u32(0))
-        // One for each class and one for the welcome.
+        // One stream for each class, and one for the welcome message.
         .max_concurrent_uni_streams(VarInt::from_u32(4))
         .stream_receive_window(VarInt::from_u32(STREAM_WINDOW))
         .receive_window(VarInt::from_u32(CONNECTION_WINDOW))
@@ -184,7 +188,8 @@ fn bind(address: SocketAddr) -> io::Result<UdpSocket> {
     if address.is_ipv6() {
         socket.set_only_v6(false)?;
     }
-    // The kernel may limit the size without an error; a smaller buffer is only slower.
+    // The kernel may cap the size without an error. That is acceptable, because a smaller buffer only reduces
+    // throughput.
     socket.set_recv_buffer_size(SOCKET_BUFFER)?;
     socket.set_send_buffer_size(SOCKET_BUFFER)?;
     // Linux returns twice the usable size, because it includes its own overhead.

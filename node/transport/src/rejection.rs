@@ -82,7 +82,8 @@ impl Rejection {
                 Some(match code {
                     alert::UNKNOWN_CA | alert::DECRYPT_ERROR => Self::UnknownCa(text),
                     alert::CERTIFICATE_EXPIRED => Self::Expired(text),
-                    // A name mismatch is the only possible error for a valid certificate from the trusted CA.
+                    // The certificate is valid and from a trusted CA, but was issued for a different node. rustls
+                    // reveals this only in the text.
                     alert::BAD_CERTIFICATE if text.contains("not valid for name") => Self::WrongIdentity(text),
                     alert::BAD_CERTIFICATE | alert::CERTIFICATE_REQUIRED => Self::BadCertificate(text),
                     _ => Self::Handshake(error.to_string()),
@@ -102,7 +103,8 @@ impl Rejection {
 
 /// Rate-limits repeated log lines: the first is logged immediately, and later ones at growing intervals.
 ///
-/// The number of keys is small (reasons and known peers), and other hosts cannot add any.
+/// The map cannot grow without bound: its keys are built from rejection reasons and known peers, so unknown hosts
+/// cannot add any.
 #[derive(Debug, Default)]
 pub(super) struct LogRateLimiter {
     seen: Mutex<BTreeMap<String, LogBackoff>>,
@@ -119,8 +121,8 @@ impl LogRateLimiter {
     const MIN_INTERVAL: Duration = Duration::from_secs(1);
     const MAX_INTERVAL: Duration = Duration::from_secs(60);
 
-    /// Returns the number of lines suppressed since the last one if this line should be logged, or `None` if it should
-    /// be suppressed.
+    /// Decides whether a line should be logged. If so, returns the number of lines that were suppressed since the last
+    /// logged line. Otherwise, returns `None`.
     pub(super) fn admit(&self, key: &str, now: Instant) -> Option<u64> {
         let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(repeat) = seen.get_mut(key) else {

@@ -22,13 +22,13 @@ pub struct PeerAddress {
 /// Congestion control for connections to peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CongestionControl {
-    /// Follows the delivery rate of the path, not single losses.
+    /// Adjusts the window to the path's measured delivery rate, and ignores isolated losses.
     Rate,
-    /// Follows losses, like most TCP connections.
+    /// Reduces the window after each loss, like most TCP connections.
     Cubic,
 }
 
-/// The limits of a queue; both apply.
+/// The limits of a send queue. The queue is full when either limit is reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QueueLimits {
     /// At most this many frames.
@@ -44,7 +44,8 @@ pub struct TransportSettings {
     pub listen: SocketAddr,
     /// This node's identity; must match its certificate.
     pub identity: Identity,
-    /// A random number for this process. After a restart, peers detect the new one and dial again at once.
+    /// A random number that identifies this process. After a restart, peers see the new number and dial this node again
+    /// immediately.
     pub incarnation: u64,
     /// The cluster id on the wire. Nodes reject peers with a different id, even if the cluster name and the CA match.
     pub cluster_id: u64,
@@ -65,9 +66,9 @@ pub struct TransportSettings {
     pub max_frame: usize,
     /// Congestion control for connections to peers.
     pub congestion: CongestionControl,
-    /// A connection over which nothing arrives for this long is dead.
+    /// A connection is closed if nothing arrives on it for this long.
     pub idle_timeout: Duration,
-    /// Interval of keep-alives by the dialler. Well below a third of `idle_timeout`.
+    /// The interval at which the dialling side sends keep-alives. It should be well below a third of `idle_timeout`.
     pub keep_alive: Duration,
     /// The minimum backoff before dialling again. The backoff doubles with every failure.
     pub backoff_min: Duration,

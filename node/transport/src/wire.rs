@@ -5,10 +5,11 @@
 //! hello  = magic "SYND" | oldest u16 | kind u8 | more u8 | cluster id u64 | from node u64 | incarnation u64 | crc32c u32
 //! ```
 //!
-//! All numbers are little-endian. A node supports the wire versions from `oldest` to `oldest + more`, and two nodes use
-//! the newest common one, so that a cluster can be upgraded one node at a time. The magic bytes and `oldest` keep their
-//! position in every future version, so a reader can always report a version that is too new. TLS protects the bytes on
-//! the network, and the checksum also detects corruption in memory or by bugs before the decoder.
+//! All numbers are little-endian. A node supports the wire versions from `oldest` to `oldest + more`. Two nodes use the
+//! newest version that both support, so that a cluster can be upgraded one node at a time. The magic bytes and `oldest`
+//! keep their position in every future version, so a reader can always report a version that is too new. TLS already
+//! protects the bytes on the network. The checksum also detects corruption that occurs in memory, or through bugs,
+//! before the bytes reach the decoder.
 
 use std::fmt;
 
@@ -23,7 +24,7 @@ pub const MAGIC: [u8; 4] = *b"SYND";
 ///
 /// | version | added |
 /// |---|---|
-/// | 5 | the watermark of the receiver's disk, without which a node of this build does not vote (A10) |
+/// | 5 | the watermark of the receiver's disk; a node of this build does not vote until it has received it (A10) |
 /// | 6 | lease requests to the leader (K2) |
 /// | 7 | relayed messages (N6) |
 /// | 8 | packed frames |
@@ -48,7 +49,7 @@ pub const VALUE_LOG_SINCE: u16 = 10;
 pub const LOCAL_READS_SINCE: u16 = 10;
 /// Length of a hello in bytes.
 pub const HELLO_LEN: usize = 36;
-/// The `kind` of the acceptor's welcome; the classes use their index.
+/// The value of the `kind` byte in a welcome. For a stream of frames, that byte is the index of its class.
 const WELCOME: u8 = 0xff;
 
 /// Why bytes from a peer could not be decoded. The connection is closed.
@@ -140,7 +141,7 @@ impl fmt::Display for VersionRange {
     }
 }
 
-/// Returns the next step for an administrator after a version mismatch.
+/// Returns the suggested fix for a version mismatch.
 fn version_advice(theirs: VersionRange, ours: VersionRange) -> &'static str {
     if theirs.oldest > ours.newest {
         "upgrade this node"
@@ -152,9 +153,9 @@ fn version_advice(theirs: VersionRange, ours: VersionRange) -> &'static str {
 /// The purpose of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StreamKind {
-    /// Frames of this class follow, from the dialler.
+    /// The stream carries frames of this class from the dialling node.
     Frames(Class),
-    /// The acceptor has accepted the dialler; nothing follows.
+    /// The stream tells the dialling node that its connection was accepted. No data follows the hello.
     Welcome,
 }
 

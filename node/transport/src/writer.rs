@@ -41,7 +41,8 @@ pub(super) async fn write(
             }
         }
         batch.drain(..).for_each(|frame| encoder.push(frame));
-        // Use the minimum round trip, which reflects the network. Longer samples include delays on busy machines.
+        // Decide on compression by the minimum round trip, which reflects the network distance. Other samples also
+        // include delays on busy machines.
         if min_rtt >= MIN_RTT_FOR_COMPRESSION {
             min_rtt = connection.stats().path.min_rtt;
         }
@@ -53,7 +54,8 @@ pub(super) async fn write(
         let bytes: usize = pieces.iter().map(Bytes::len).sum();
         cover.before_write(pieces);
         if stream.write_all_chunks(pieces).await.is_err() {
-            // Either the connection has ended, or the peer has stopped this stream, and the connection is useless without it.
+            // Either the connection has already closed, or the peer has stopped this stream. The connection is useless
+            // without the stream, so close it.
             connection.close(CLOSE_MALFORMED, b"a stream was stopped");
             return;
         }

@@ -30,7 +30,7 @@ fn settings() -> StoreSettings {
     }
 }
 
-/// The disk is full for one write only. RocksDB resumes after that, and logs that it has.
+/// The disk is full for only one write. RocksDB then resumes and logs its recovery, but the journal must stay closed.
 #[test]
 fn one_failed_background_write_closes_the_journal_permanently() {
     let Some(mut disk) = FaultyDisk::mount(env!("CARGO"), None) else {
@@ -40,7 +40,8 @@ fn one_failed_background_write_closes_the_journal_permanently() {
     Journal::create(&dir, &identity()).expect("an empty directory");
     let (hooks, events) = hooks();
     let journal = Journal::open(&dir, &identity(), settings().journal, hooks, &Registry::new());
-    // A failed node does not wait until RocksDB is closed, which may be recovering; neither does this test.
+    // Do not drop the journal. Closing RocksDB could block while it is recovering, and a failed node does not wait for
+    // that either.
     let journal = ManuallyDrop::new(journal.expect("a fresh journal"));
     disk.order("fail write journal/0*.sst 0 1 28");
     let begun = Instant::now();
@@ -102,7 +103,8 @@ fn a_state_whose_file_could_not_be_written_once_is_not_flushed_any_more() {
     assert!(FaultyDisk::count(&disk.order("count"), "struck") > 0, "the disk failed");
 }
 
-/// The databases of a process share RocksDB's threads.
+/// All databases of a process share RocksDB's compaction threads, so there must be enough for both the journal and the
+/// state.
 #[test]
 fn the_journal_can_compact_during_a_full_compaction_of_the_state() {
     let dir = tempfile::tempdir().expect("a directory");

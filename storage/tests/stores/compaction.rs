@@ -133,7 +133,8 @@ fn only_uncompacted_revisions_are_readable() {
             assert_eq!(store.collect_garbage(), 3, "both values of a and its deletion");
         }
     }
-    // A transaction is rejected as a whole, and inside it a negative revision does not mean the current one.
+    // An invalid revision makes the whole transaction fail. Within a transaction, a negative revision does not mean the
+    // current revision.
     for (revision, expected) in [
         (4, Err(KvError::Compacted)),
         (-3, Err(KvError::Compacted)),
@@ -182,7 +183,7 @@ fn garbage_collection_does_not_affect_snapshots() {
             cluster_id: ClusterId(1),
             epoch: Epoch(1),
         };
-        // Short pieces, so that many begin in the middle of a key's versions.
+        // Use small chunks, so that many of them begin in the middle of a key's versions.
         let mut source =
             SnapshotSource::new(store.machine.tables().freeze(), origin, 0, 40).expect("memory does not fail");
         let next = |number| source.piece(number).expect("memory does not fail");
@@ -268,7 +269,8 @@ impl Tables for HookedTables {
     }
 }
 
-/// A read that a compaction and its garbage collection overtake would miss the removed versions.
+/// If a compaction and its garbage collection run during a read, the read would miss the removed versions. It must be
+/// retried or rejected.
 #[test]
 fn a_read_that_is_overtaken_is_read_again_or_refused() {
     let store = Arc::new(Mutex::new(TestStore::new(HookedTables(MemoryTables::new()))));
@@ -307,7 +309,7 @@ fn a_read_that_is_overtaken_is_read_again_or_refused() {
         compare: vec![Compare {
             result: CompareResult::Equal,
             target: CompareTarget::Value("10".into()),
-            // The other key is in memory, and no read of it can be overtaken.
+            // Compare key "b". Key "a" is served from the in-memory cache, so reading it would not trigger the hook.
             key: "b".into(),
             range_end: Bytes::new(),
         }],
@@ -329,7 +331,7 @@ fn concurrent_readers_see_consistent_states_during_compaction_and_garbage_collec
         ..Range::default()
     };
     std::thread::scope(|scope| {
-        // One key may be found in memory (D9), a range never is.
+        // A single key may be served from the in-memory cache (D9), but a range always reads the tables. Test both.
         for range in [&everything, &one, &one] {
             let (reader, ended) = (&reader, &ended);
             scope.spawn(move || {
@@ -409,7 +411,8 @@ fn the_hash_covers_only_retained_versions() {
     assert!(of(&one, 25).is_ok());
 }
 
-/// A build without compaction stops at one in the log; so does this build at a newer build's command.
+/// A build without compaction stops when it finds a compaction in the log. Likewise, this build must stop at a command
+/// from a newer build.
 #[test]
 fn a_command_of_a_newer_build_stops_the_state_machine() {
     let mut store = TestStore::new(MemoryTables::new());
@@ -448,7 +451,7 @@ mod on_disk {
             .sum()
     }
 
-    /// Returns the bytes that do not compress.
+    /// Returns 1,000 pseudo-random bytes, which do not compress.
     fn noise(seed: u64) -> Vec<u8> {
         let mut state = seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1;
         std::iter::repeat_with(|| {

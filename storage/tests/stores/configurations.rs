@@ -54,7 +54,7 @@ fn machine(tables: MemoryTables) -> StateMachine<MemoryTables> {
     machine
 }
 
-/// Returns a machine on the tables of another one.
+/// Simulates a restart: returns a new state machine on a copy of the tables of `machine`.
 fn reopened(machine: &StateMachine<MemoryTables>) -> StateMachine<MemoryTables> {
     let tables = MemoryTables::new();
     let mut batch = tables.batch(0);
@@ -76,8 +76,8 @@ fn known(configurations: &Configurations) -> Vec<(u64, u64)> {
     entries.map(|(from, it)| (from.0, it.epoch().0)).collect()
 }
 
-/// Returns a log with epoch 2 in slot 2, then two void changes (epoch 2 again, and epoch 3 too early), and then epoch 3
-/// once epoch 2 is in force.
+/// Returns a log with four configuration changes. Slot 2 changes to epoch 2. Slots 3 and 4 have no effect, because one
+/// repeats epoch 2 and the other proposes epoch 3 too early. Slot 6 changes to epoch 3, once epoch 2 is in effect.
 fn log() -> Vec<Entry> {
     vec![
         noop(1),
@@ -98,7 +98,7 @@ fn changes_take_effect_regardless_of_batch_boundaries() {
         assert_eq!(machine.configurations(), None);
         for entries in log().chunks(batch) {
             apply(&mut machine, entries);
-            // Closed and opened again between any two batches.
+            // Reopen the state machine after each batch.
             let reopened = reopened(&machine);
             assert_eq!(reopened.configurations(), machine.configurations());
             machine = reopened;

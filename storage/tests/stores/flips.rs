@@ -1,12 +1,14 @@
-//! Flips bits in every file of a real data directory, one at a time, opens it, reads everything, and checks the result.
+//! Flips bits in every file of a real data directory, one bit at a time. After each flip, the test opens the directory,
+//! reads everything, and classifies the result:
 //!
 //! * **detected**: an error was reported, or the state was set aside.
 //! * **harmless**: every promise, vote, chosen value and row is unchanged.
 //! * **wrong**: any other result. There must be none.
 //!
-//! Without an argument a sample of the bytes is flipped. `./dev flips` flips a bit in every byte, `./dev flips 16` in every
-//! sixteenth; both flip every bit of the small files on which the others depend. RocksDB's text logs (`LOG`) and its empty
-//! `LOCK_KEY` are excluded, because no code reads them. If opening takes minutes after a flip, the test reports it meanwhile.
+//! By default, only a sample of the bytes is tested. `./dev flips` flips a bit in every byte, and `./dev flips 16` in
+//! every sixteenth byte. Both commands also flip every bit of the small metadata files on which the other files depend.
+//! RocksDB's text logs (`LOG`) and its empty `LOCK` file are excluded, because no code reads them. If opening takes
+//! minutes after a flip, the test prints that flip while it waits.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -30,11 +32,12 @@ use storage::{Store, StoreSettings};
 /// kind of file.
 const SLOTS: u64 = 60;
 const CHOSEN: u64 = 56;
-/// The slots after which the state is flushed, and the first slot after the restart: earlier slots of the journal are in a sorted file.
+/// The slots after which the state is flushed, and the slot before which the store is restarted. The restart moves the
+/// journal's earlier slots into an SST file.
 const FLUSH_SLOTS: [u64; 2] = [20, 48];
 const RESTART_SLOT: u64 = 31;
-/// Values of at least this size, which every fifth slot and the last slots have, go to blob files before the restart,
-/// and to the value log after it.
+/// The threshold for large values, which are used in every fifth slot and in the last slots. Large values go to blob
+/// files before the restart, and to the value log after it.
 const LARGE_VALUE_BYTES: usize = 150;
 
 fn settings() -> StoreSettings {
@@ -57,7 +60,7 @@ fn settings() -> StoreSettings {
 }
 
 fn entry(slot: u64) -> Entry {
-    // Bytes that do not compress away, so that a flip in a block is a flip in a value.
+    // Use incompressible bytes, so that a flipped bit in a stored block changes a value.
     let mut word = slot;
     let bytes = if slot.is_multiple_of(5) || slot > CHOSEN {
         LARGE_VALUE_BYTES
@@ -92,7 +95,7 @@ fn create_crashed_store(dir: &Path) {
             ballot,
             value,
         };
-        // The last commits have only entries, and so no rows.
+        // The last journal commits contain only a vote, so they go to the value log and write no row to RocksDB.
         let mut records = Vec::from_iter((slot <= CHOSEN).then_some(Record::Promised(ballot)));
         records.push(voted);
         if slot <= CHOSEN {
@@ -138,7 +141,7 @@ fn scratch() -> tempfile::TempDir {
 /// The data that is compared: the names and bytes of everything that a node could send to a peer or client.
 type ObservedData = BTreeMap<Vec<u8>, Vec<u8>>;
 
-/// Returns all that a journal holds.
+/// Reads the complete content of a journal.
 fn of_journal(journal: &Journal, applied: Slot) -> Result<ObservedData, String> {
     let recovered = journal.recover(applied).map_err(|error| error.to_string())?;
     let mut content = ObservedData::new();
@@ -157,7 +160,7 @@ fn of_journal(journal: &Journal, applied: Slot) -> Result<ObservedData, String> 
     Ok(content)
 }
 
-/// Returns all that tables hold.
+/// Reads all rows of the tables.
 fn of_tables(tables: &RocksTables) -> Result<ObservedData, String> {
     let mut content = ObservedData::new();
     tables
@@ -169,7 +172,7 @@ fn of_tables(tables: &RocksTables) -> Result<ObservedData, String> {
     Ok(content)
 }
 
-/// Returns the content of a journal alone.
+/// Opens only the journal of a data directory, and returns its content.
 fn read_journal(dir: &Path) -> Result<ObservedData, String> {
     let (hooks, _events) = hooks();
     let place = dir.join("journal");
@@ -177,13 +180,14 @@ fn read_journal(dir: &Path) -> Result<ObservedData, String> {
     of_journal(&journal.map_err(|error| error.to_string())?, Slot(0))
 }
 
-/// Returns the content of a state alone.
+/// Opens only the state of a data directory, and returns its content.
 fn read_state(dir: &Path) -> Result<ObservedData, String> {
     let tables = RocksTables::open(&dir.join("state"), false, settings().state).map_err(|error| error.to_string())?;
     of_tables(&tables)
 }
 
-/// Returns the content of a node that starts on the directory and applies all chosen slots.
+/// Opens the whole store as a node would, applies all chosen slots, and returns the content of the journal and the
+/// state.
 fn read_all(dir: &Path) -> Result<ObservedData, String> {
     let (hooks, _events) = hooks();
     let store =
@@ -276,7 +280,8 @@ impl Baseline {
             return check_with(read_journal, &self.journal, Some("journal"));
         }
         match check_with(read_state, &self.state, Some("state")) {
-            // An older state is valid: it could remain after a crash, and the journal replays the missing slots.
+            // The state may differ only by being older, as it could be after a crash. That is harmless if replaying the
+            // journal restores the expected content.
             FlipOutcome::Wrong => check_with(read_all, &self.all, None),
             outcome => outcome,
         }
@@ -311,8 +316,8 @@ fn kind(file: &Path) -> String {
     format!("{part}/{name}")
 }
 
-/// Returns the flips of one file: a bit of every `stride`-th byte, and all bits if other files depend on it; or a
-/// sample.
+/// Returns the bit flips to test in one file. With a `stride`, flips one bit in every `stride` bytes, or every bit if
+/// the file is one of the small metadata files. Without a `stride`, flips a small sample.
 fn flips(dir: &Path, file: &Path, stride: Option<u64>, random: &mut u64) -> Vec<BitFlip> {
     let length = std::fs::metadata(dir.join(file)).expect("a file").len();
     let mut draw = |below: u64| {
@@ -388,7 +393,8 @@ fn no_flipped_bit_goes_undetected_and_changes_the_content() {
     }
 }
 
-/// Some of these flips would make RocksDB loop forever, because they change a record's type to one for recycled files.
+/// Flips the bits of each record's type. Some of these flips turn it into a record type for recycled log files, which
+/// would make RocksDB loop forever.
 #[test]
 fn a_record_of_another_type_in_a_manifest_is_noticed() {
     let dir = tempfile::tempdir().expect("a directory");

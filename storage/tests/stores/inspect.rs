@@ -14,7 +14,8 @@ fn open(dir: &Path) -> (Store, Receiver<JournalEvent>) {
     directory::open(dir, StoreSettings::default()).expect("an intact store")
 }
 
-/// A data directory with `slots` slots, all chosen and applied; the state has a file for the first `flushed`.
+/// Creates a data directory with `slots` slots, all chosen and applied. The state is flushed to a file after the first
+/// `flushed` slots.
 fn directory(dir: &Path, slots: u64, flushed: u64) {
     Store::create(dir, &identity()).expect("an empty directory");
     let (mut store, events) = open(dir);
@@ -82,7 +83,7 @@ fn an_intact_directory_is_healthy_and_inspection_changes_nothing() {
         );
         assert_eq!(journal.synced, Some(journal.last_change));
         assert_eq!((journal.format, &journal.identity), (Some(3), &Some(identity())));
-        // A state that is closed is flushed.
+        // Closing the store has flushed the state, so all slots count as applied.
         let applied = inspection.state.progress.expect("it is there").applied;
         assert_eq!((applied, inspection.state.versions), (Slot(200), 200));
         assert!(inspection.free_bytes > 0 && inspection.bytes > 10_000);
@@ -116,7 +117,7 @@ fn a_directory_in_use_is_left_alone() {
         Err(InspectError::Missing { .. })
     ));
     directory(dir.path(), 10, 5);
-    // Locks belong to a process, so another process must hold this one.
+    // File locks belong to a process, so a child process must hold the directory's lock.
     let holder = std::process::Command::new(std::env::current_exe().expect("this test"))
         .args(["--exact", "inspect::child", "--nocapture"])
         .env(DIRECTORY_VAR, dir.path())
@@ -139,7 +140,8 @@ fn a_directory_in_use_is_left_alone() {
     assert_eq!(inspect(dir.path()).verdict, DiskHealth::Healthy);
 }
 
-/// The variable with the directory for the child to lock; without it, the child's test does nothing.
+/// The environment variable that names the directory for the child process to lock. If it is not set, the `child` test
+/// does nothing.
 const DIRECTORY_VAR: &str = "SYNOD_TEST_HOLD";
 
 #[test]
@@ -228,7 +230,7 @@ fn damage_is_reported_and_classified() {
     let condemned = |dir: &Path| Store::mark_state_damaged(dir, "a test says so").expect("writable");
     of_state(&inspect_damaged("condemned", &condemned), "a test says so");
 
-    // Another node's state, and a leftover.
+    // Replace the state with that of another node, and leave the old state behind as `state.damaged`.
     let theirs = dir.path().join("theirs");
     let other = storage::journal::Identity {
         node: NodeId(9),

@@ -40,7 +40,7 @@ fn peer(slots: u64) -> StateMachine<MemoryTables> {
     machine
 }
 
-/// Stages the peer's state in `dir`: the first `pieces` of it, or all.
+/// Stages a snapshot of the peer's state in `dir`. If `pieces` is set, stops after that many chunks.
 fn stage(dir: &Path, peer: &StateMachine<MemoryTables>, pieces: Option<u64>) {
     let origin = SnapshotOrigin {
         cluster: "test".to_owned(),
@@ -74,7 +74,8 @@ fn create_lagging_node(dir: &Path) {
     await_write(&events, 21);
 }
 
-/// The store has the peer's state of slot 100 and continues from there like the peer.
+/// Asserts that the store has installed the peer's state of slot 100, and that applying further slots gives the same
+/// result as on the peer.
 fn assert_installed(dir: &Path) {
     for start in 1..=3 {
         let mut store = open(dir).unwrap_or_else(|error| panic!("start {start}: {error}"));
@@ -93,7 +94,8 @@ fn assert_installed(dir: &Path) {
         if start < 3 {
             continue;
         }
-        // These slots are applied without the journal, which no node does, so this is the last step.
+        // Apply further slots only after the last start. They bypass the journal, so the store could not be opened
+        // again afterwards.
         for machine in 101..=103 {
             store
                 .machine
@@ -119,7 +121,7 @@ fn assert_old(dir: &Path) {
     assert!(!dir.join("incoming").exists());
 }
 
-/// A learner with the peer's state of slot 100 staged and verified.
+/// Creates the lagging node, and stages a complete, verified snapshot of the peer's state at slot 100.
 fn staged(dir: &Path) {
     create_lagging_node(dir);
     stage(dir, &peer(100), None);
@@ -155,7 +157,7 @@ fn a_fetched_state_is_installed_beside_a_journal_that_stays_open() {
     let (machine, recovered) = Store::open_state(&live, &identity(), settings, &journal).expect("an intact state");
     assert_eq!(machine.progress(), peer(100).progress());
     assert_eq!((recovered.applied, recovered.promised), (Slot(100), ballot(4)));
-    // Writes of another replica, numbered from the beginning.
+    // Installing a snapshot starts a new replica, whose write ids begin at 1 again.
     journal.wait_until_idle();
     assert_eq!(journal.trimmed(), Ok(Slot(100)), "at once");
     let slots: Vec<u64> = recovered.log.iter().map(|(slot, _)| slot.0).collect();
@@ -241,7 +243,7 @@ fn an_old_snapshot_is_not_installed() {
     }
     stage(&live, &peer(100), None);
     drop(open(&live).expect("an intact store"));
-    // Older than the journal's beginning, although the state is gone.
+    // A snapshot that ends before the start of the journal is not installed, even if the node has no state at all.
     fs::remove_dir_all(live.join("state")).expect("a directory");
     stage(&live, &peer(99), None);
     let store = open(&live).expect("an intact journal");
@@ -267,7 +269,8 @@ fn another_nodes_staged_state_is_removed() {
     assert_old(&live);
 }
 
-/// A6: the state that is being replaced shows how far the journal must reach.
+/// A6: the old state shows up to which slot the journal must have entries. A truncated journal must be detected before
+/// a snapshot replaces that state.
 #[test]
 fn a_fetched_state_does_not_cover_up_that_the_journal_lost_its_end() {
     let dir = tempfile::tempdir().expect("a directory");

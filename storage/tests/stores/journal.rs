@@ -256,7 +256,8 @@ fn trimmed_slots_are_gone_and_stay_gone() {
         (recovered.trimmed, recovered.chosen, recovered.log.len()),
         (Slot(30_000), Slot(50_000), 10_000)
     );
-    // A state that is older than the journal's beginning can be fetched again; the promise and the votes still exist.
+    // Recovery accepts a state that is older than the start of the journal, because a newer state can be fetched from a
+    // peer. The promise and the votes are still recovered.
     let recovered = journal.recover(Slot(29_999)).expect("an intact journal");
     assert_eq!(
         (recovered.trimmed, recovered.applied, recovered.log.len()),
@@ -361,7 +362,7 @@ fn open_errors_name_their_cause() {
 }
 
 /// Makes many small writes, and copies the journal to `dir` as a crash would leave it. Unless `acknowledged` is set,
-/// the last write is on the disk but not in the synced mark.
+/// the last write is in the log file, but the `SYNCED` file does not record it as durable.
 fn crashed(dir: &std::path::Path, writes: u64, acknowledged: bool) {
     let original = tempfile::tempdir().expect("a directory");
     let (journal, events) = fresh(original.path());
@@ -409,7 +410,7 @@ fn a_torn_end_is_tolerated() {
     }
 }
 
-/// Converts a journal to another format by hand.
+/// Rewrites the format version of a journal, to simulate one that another build has written.
 fn reformat(dir: &std::path::Path, format: u32) {
     {
         let db = rocksdb::DB::open(&rocksdb::Options::default(), dir).expect("an intact journal");
@@ -448,7 +449,7 @@ fn an_end_that_was_acknowledged_and_is_missing_is_noticed_even_at_a_border_of_re
     }
     assert!(lost.len() > 3, "several cuts were borders: {lost:?}");
 
-    // Without the mark this loss could not be detected.
+    // Format 1 has no `SYNCED` file, and so cannot detect this loss.
     let copy = shortened(dir.path(), 1, false);
     reformat(copy.path(), 1);
     let (journal, _events) = open(copy.path()).expect("a journal of the old format, which looks intact");
@@ -516,7 +517,7 @@ fn a_mark_that_is_damaged_or_another_nodes_is_refused() {
     std::fs::copy(theirs.path().join("SYNCED"), &mark).expect("a copy");
     assert!(refused(dir.path()).contains("another node's journal"));
 
-    // One of two cells is enough.
+    // The `SYNCED` file has two cells, and one intact cell is enough.
     for cell in [0, 4096] {
         let mut flipped = whole.clone();
         flipped[cell + 12] ^= 1;
@@ -539,9 +540,11 @@ fn damage_is_refused_and_left_as_it_is() {
     crashed(dir.path(), 300, true);
     let log = log_file(dir.path());
     let bytes = std::fs::read(&log).expect("the log file");
-    // From the beginning to the last block, where RocksDB alone would silently drop everything after a wrong length.
+    // Flip bytes throughout the file, including its last block. In the last block, RocksDB's own checks would silently
+    // drop everything after a corrupt record length.
     let last_block = bytes.len() - 2000..bytes.len() - 1600;
-    // The second kind of flip makes a length reach a little beyond the end of the file.
+    // The flips in the last block use the mask 0x08, which makes a record length point slightly beyond the end of the
+    // file.
     let flips = (0..bytes.len() - 400)
         .step_by(997)
         .map(|at| (at, 0x55))
@@ -572,7 +575,7 @@ fn missing_and_damaged_files_are_refused() {
     let dir = tempfile::tempdir().expect("a directory");
     {
         let (journal, events) = fresh(dir.path());
-        // Enough to fill memtables, so that there are sorted files.
+        // Write enough to fill the memtables, so that RocksDB creates SST files.
         for id in 1..=300 {
             let vote = Record::Voted {
                 slot: Slot(id),

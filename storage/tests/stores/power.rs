@@ -21,8 +21,8 @@ fn large(slot: u64) -> Record {
     }
 }
 
-/// Copies a journal in which five small writes and a large one are synced; returns the large write's offset in the log file, and the
-/// mark of the sync before it.
+/// Creates a journal in `dir` with five small writes and one large write, all synced. Returns the offset of the large
+/// write in the log file, and the content of the `SYNCED` file from before that write.
 fn written(dir: &Path) -> (usize, Vec<u8>) {
     let original = tempfile::tempdir().expect("a directory");
     let (journal, events) = fresh(original.path());
@@ -51,7 +51,7 @@ fn a_last_write_of_which_pages_are_missing_is_dropped_unless_it_was_synced() {
     let first = begin / PAGE_SIZE;
     let pages = whole.len().div_ceil(PAGE_SIZE) - first;
     assert!(pages > 20, "the last write has many pages");
-    // Test each single page, each suffix of pages, and some other subsets.
+    // Test the loss of each single page, of each suffix of pages, and of some other subsets.
     let single = (0..pages).map(|page| 1u64 << page);
     let tails = (0..pages).map(|page| (1u64 << pages) - (1 << page));
     let others = (1..10).map(|seed: u64| seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> (64 - pages));
@@ -75,7 +75,7 @@ fn a_last_write_of_which_pages_are_missing_is_dropped_unless_it_was_synced() {
             before,
             "{missing:b}: a refusal changes nothing"
         );
-        // With the older mark, the last write was never acknowledged.
+        // Restore the older `SYNCED` file. The last write then counts as never acknowledged, and may be dropped.
         fs::write(crashed.path().join("SYNCED"), &mark).expect("a writable file");
         let (journal, _events) = open(crashed.path()).unwrap_or_else(|error| panic!("{missing:b}: {error}"));
         let recovered = journal.recover(Slot(0)).expect("an intact journal");
@@ -133,7 +133,7 @@ fn a_state_with_a_torn_manifest_reverts_to_the_previous_flush() {
     let manifest = manifest(crashed.path());
     let mut torn = fs::read(&manifest).expect("the list");
     assert!(torn.len() > begin, "the second flush is in it");
-    // The sector with the end of the previous list stays.
+    // Tear the manifest at a sector boundary. The sector that contains the end of the previous record stays intact.
     let border = begin.next_multiple_of(512);
     let from = if border < torn.len() { border } else { begin };
     torn[from..].fill(0);

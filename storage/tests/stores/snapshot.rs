@@ -24,7 +24,7 @@ fn origin() -> SnapshotOrigin {
     }
 }
 
-/// Puts and deletions of a few keys; the length of the value identifies the put.
+/// Returns an entry that puts a value of `length` bytes under `key`, or deletes the key if `length` is 0.
 fn entry(slot: u64, (key, length): (u8, usize)) -> Entry {
     let key = vec![key].into();
     let command = if length == 0 {
@@ -42,7 +42,8 @@ fn entry(slot: u64, (key, length): (u8, usize)) -> Entry {
     entry_with(slot, &command)
 }
 
-/// Returns a state machine that has applied these commands in batches of `batch`, on tables with some local keys.
+/// Returns a state machine that has applied `changes` in batches of `batch`. Its tables also contain some node-local
+/// keys with the value `local`.
 fn machine(changes: &[(u8, usize)], batch: usize, local: &[u8]) -> StateMachine<MemoryTables> {
     let tables = MemoryTables::new();
     let mut own = tables.batch(0);
@@ -142,7 +143,7 @@ proptest! {
         prop_assert_eq!(summary.rows, state(&tables).len() as u64);
         let mut copy = StateMachine::open(tables, 1 << 10).expect("a state");
         prop_assert_eq!(copy.progress(), machine.progress());
-        // The copy continues like the original.
+        // The restored state machine applies further entries with the same result as the original.
         let mut machine = machine;
         let more = entry(changes.len() as u64 + 1, (3, 5));
         for machine in [&mut copy, &mut machine] {
@@ -165,7 +166,7 @@ proptest! {
         let mut machine = machine(&changes, 3, b"mine");
         let whole = pieces(&mut source(&machine, 200));
         let mut again = source(&machine, 200);
-        // Writes after the freeze are not visible.
+        // Writes after the snapshot was taken do not appear in it.
         let more = entry(changes.len() as u64 + 1, (1, 30));
         machine.apply([&more], |_| false, |_, _| {}).expect("memory");
         for number in wanted {
@@ -203,7 +204,8 @@ fn every_flipped_bit_is_noticed() {
     }
 }
 
-/// Wrong bytes with a valid checksum, as from faulty memory. Only the estimate in the header may differ.
+/// Simulates faulty memory, which produces wrong bytes with a valid chunk checksum. The only change that may go
+/// undetected is one to the estimated row count in the header.
 #[test]
 fn corruption_before_checksumming_is_detected_at_the_end() {
     let (_, pieces) = sample();
@@ -289,7 +291,7 @@ fn another_clusters_or_slots_snapshot_is_refused() {
         staging.take(&pieces[0].payload),
         Err(SnapshotError::Foreign { .. })
     ));
-    // A piece of an older snapshot of the same cluster in the middle.
+    // Follow the first chunk with the chunks of an older snapshot of the same cluster.
     let older = machine(&[(0, 9); 30], 5, b"own");
     let older = self::pieces(&mut source(&older, 400));
     let mixed = [&pieces[..1], &older[1..]].concat();
@@ -313,7 +315,8 @@ fn a_row_longer_than_a_piece_is_a_piece_of_its_own() {
     assert!(stage(&pieces, Slot(3)).is_ok());
 }
 
-/// X1: the finished commands of each node are part of the state, so a node with a snapshot executes none twice.
+/// X1: the state records which commands of each node have been executed, so a node that installs a snapshot executes no
+/// command twice.
 #[test]
 fn a_command_that_is_chosen_again_after_a_snapshot_has_no_effect() {
     let mut original = machine(&[(1, 5), (2, 5), (3, 5)], 2, b"");

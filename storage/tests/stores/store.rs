@@ -68,7 +68,7 @@ fn a_journal_and_a_state_that_do_not_fit_are_refused() {
     store.machine.flusher().flush().expect("a healthy disk");
     drop(store);
 
-    // A6: an older journal beside a newer state has lost its end.
+    // A6: a journal that is older than the state has lost its last entries.
     let mixed = dir.path().join("mixed");
     copy(&live.join("state"), &mixed.join("state"));
     copy(&old.join("journal"), &mixed.join("journal"));
@@ -77,7 +77,7 @@ fn a_journal_and_a_state_that_do_not_fit_are_refused() {
     };
     assert!(what.contains("slot 21 is missing"), "{what}");
 
-    // Another node's state.
+    // A state that belongs to another node is rejected.
     let other = dir.path().join("other");
     let theirs = storage::journal::Identity {
         node: NodeId(9),
@@ -181,13 +181,13 @@ fn a_journal_that_was_found_damaged_is_not_opened_again() {
         "{:?}",
         inspection.journal.faults
     );
-    // The whole journal is readable again, and the administrator has repaired the cause.
+    // Once the administrator has fixed the cause and removed the marker file, the intact journal can be opened again.
     std::fs::remove_file(dir.join("journal.condemned")).expect("it is there");
     let (store, _events) = open_store(dir).expect("an intact journal");
     assert_eq!(store.recovered.chosen, Slot(20));
 }
 
-/// A first state is created together with the journal, or not at all.
+/// If a store is created with an initial state, either both the state and the journal are created, or neither.
 #[test]
 fn a_store_that_cannot_be_given_its_state_is_not_made() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -201,7 +201,8 @@ fn a_store_that_cannot_be_given_its_state_is_not_made() {
     Store::create(dir, &identity()).expect("the directory is free");
 }
 
-/// A new volume is not empty: ext4 puts `lost+found` there, and others show their snapshots.
+/// A new volume is not always empty: ext4 creates `lost+found`, and other file systems show a directory of their
+/// snapshots.
 #[test]
 fn a_store_is_created_on_a_new_volume_but_not_among_unrelated_files() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -216,7 +217,8 @@ fn a_store_is_created_on_a_new_volume_but_not_among_unrelated_files() {
     assert_eq!(inspection.verdict, storage::DiskHealth::Healthy);
     assert_eq!(inspection.leftovers[1].what, "created by the file system");
 
-    // A file system check may have put the lost journal of this directory there.
+    // A non-empty `lost+found` is not ignored, because a file system check may have moved this directory's lost journal
+    // there.
     let checked = dir.path().join("checked");
     copy(&volume.join("journal"), &checked.join("lost+found/#131073"));
     let strange = dir.path().join("strange");
@@ -230,7 +232,7 @@ fn a_store_is_created_on_a_new_volume_but_not_among_unrelated_files() {
             "{refused}"
         );
     }
-    // Files that only a data directory has prove that there was a journal.
+    // A file that only a data directory has, such as `join.toml`, proves that the directory once contained a journal.
     std::fs::write(strange.join("join.toml"), "x").expect("written");
     assert_eq!(Store::directory_status(&strange), DirectoryStatus::Something);
 }

@@ -30,7 +30,7 @@ trait TablesUnderTest {
     fn apply(&self, changes: &[(Vec<u8>, Option<Vec<u8>>)]);
     fn all(&self, from: &[u8], to: Option<&[u8]>, step: &mut dyn FnMut(&[u8]) -> ScanStep) -> Vec<(Vec<u8>, Vec<u8>)>;
     fn first(&self, from: &[u8]) -> Option<Vec<u8>>;
-    /// Returns the first row from each of several keys, with one finder; `meanwhile` is called after each.
+    /// Looks up the first row at or after each key in `from`, reusing one finder. Calls `meanwhile` after each lookup.
     fn firsts(&self, from: &[Vec<u8>], meanwhile: &mut dyn FnMut()) -> Vec<Option<Vec<u8>>>;
     fn value(&self, key: &[u8]) -> Option<Vec<u8>>;
     fn durable(&self);
@@ -137,7 +137,7 @@ fn a_snapshot_is_unaffected_by_later_writes() {
     });
 }
 
-/// Returns a key of a group (one or two letters) with a version.
+/// Returns the row key for a version in a group. The group's name is one or two letters.
 fn key(group: &str, version: u64) -> Vec<u8> {
     let mut key = group.as_bytes().to_vec();
     key.extend(version.to_be_bytes());
@@ -240,7 +240,8 @@ fn a_scan_sees_one_state_while_others_write() {
     let mut first = true;
     let seen = tables.all(&key("a", 0), None, &mut |_| {
         if std::mem::take(&mut first) {
-            // RocksDB allows the write from within; the contract only promises it from other threads.
+            // Write re-entrantly, from the scan's callback. RocksDB allows this, although the contract of `Tables` only
+            // allows concurrent writes from other threads.
             tables.apply(&[(key("a", 500), None), (key("a", 2000), Some(vec![1]))]);
         }
         ScanStep::Next
@@ -342,7 +343,8 @@ fn checksums_use_the_cpu_instruction() {
         line.contains("Supported on"),
         "built without fast checksums (see .cargo/config.toml): {line}"
     );
-    // The same for the crate that checksums the journal's entries; it chooses at compile time or at start.
+    // The crate that checksums the journal's entries must use the instruction too. It selects its implementation at
+    // compile time or at startup.
     #[cfg(target_arch = "x86_64")]
     const {
         assert!(

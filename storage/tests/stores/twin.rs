@@ -126,7 +126,8 @@ fn txns() -> impl Strategy<Value = Txn> {
     })
 }
 
-/// Few ids and terms, so that they collide; grants are mostly early.
+/// Generates lease commands. There are only a few ids and terms, so that commands often refer to the same ones. Expiry
+/// commands name early grant slots, where most grants are.
 fn leases() -> impl Strategy<Value = Command> {
     let term = || (0..3u64, 1..3u64).prop_map(|(round, leader)| LeaseTerm { round, leader });
     let meant = prop::collection::vec((0..4i64, 1..12u64), 0..12);
@@ -167,7 +168,7 @@ fn read_only(txn: &Txn) -> Txn {
     }
 }
 
-/// Entries of some commands each.
+/// Groups the commands into log entries. The number of commands per entry cycles through `sizes`.
 fn entries(commands: &[Command], sizes: &[usize]) -> Vec<Entry> {
     let mut entries = Vec::new();
     let mut sequence = 0;
@@ -230,7 +231,8 @@ fn apply<T: Tables>(machine: &mut StateMachine<T>, entries: &[Entry], step: usiz
     answers
 }
 
-/// Compares every kind of answer with the naive implementation, with a machine whose cache may be empty.
+/// Applies the entries, and compares the results of all commands and queries with those of the reference
+/// implementation. The machine's cache may be too small to contain anything.
 fn check<T: Tables>(
     mut machine: StateMachine<T>,
     commands: &[Command],
@@ -291,12 +293,12 @@ proptest! {
         queries in prop::collection::vec(ranges(), 1..10),
     ) {
         let entries = entries(&commands, &sizes);
-        // A cache for one key drops nearly everything at once.
+        // This cache has room for only one key, so nearly every entry is evicted immediately.
         let forgetful = StateMachine::open(MemoryTables::new(), 150).expect("empty tables");
         let progress = check(forgetful, &commands, &entries, step, &queries)?;
         let sane = StateMachine::open(MemoryTables::new(), HEAD_CACHE_BYTES).expect("empty tables");
         prop_assert_eq!(check(sane, &commands, &entries, entries.len().max(1), &queries)?, progress);
-        // Without replies there is less work, and the same result.
+        // Applying without replies skips some work, but must produce the same state.
         let mut silent = StateMachine::open(MemoryTables::new(), HEAD_CACHE_BYTES).expect("empty tables");
         silent.apply(&entries, |_| false, |_, _| unreachable!("no answer is wanted")).expect("a healthy disk");
         prop_assert_eq!(silent.progress(), progress);
@@ -319,7 +321,7 @@ proptest! {
         let machine = StateMachine::open(rocks(dir.path(), true), 150).expect("empty tables");
         let progress = check(machine, &commands, &entries, step, &queries)?;
 
-        // The same entries with a restart in between: flushed entries stay, others are applied again.
+        // Apply the same entries with a crash in between. Flushed entries survive, and the others are applied again.
         let dir = tempfile::tempdir().expect("a directory");
         let (before, after) = entries.split_at(cut.index(entries.len()));
         let mut machine = StateMachine::open(rocks(dir.path(), true), HEAD_CACHE_BYTES).expect("empty tables");

@@ -4,7 +4,8 @@
 //! newer ones with percent-encoding (`%2F`), and those of etcd 3.5.0 send all of their endpoints (`#initially=[…;…]`).
 //! A host is therefore parsed as a list of words.
 
-/// Replaces every character that cannot be part of a name. This character is valid in an HTTP authority.
+/// The character that normalization substitutes for every character that cannot be part of a host name. `~` is itself
+/// valid in an HTTP authority.
 pub(crate) const SEPARATOR: u8 = b'~';
 
 /// The host of a request, normalized: lower case, percent-decoded, and with [`SEPARATOR`] between the words.
@@ -49,7 +50,8 @@ impl Host {
             .and(keyspace_in_path.next())
     }
 
-    /// Returns the normalized bytes. They are no longer than the input, and parse to the same words.
+    /// Returns the normalized host as bytes. The result is no longer than the original input, and parsing it again
+    /// yields the same words.
     pub(crate) fn into_bytes(self) -> Vec<u8> {
         self.0.into_bytes()
     }

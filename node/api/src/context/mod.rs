@@ -1,4 +1,5 @@
-//! Facts about a client's connection, which the listener collects and the edge and the services read.
+//! Information about a client's connection. The `listen` module collects it, and the `edge` and `services` modules read
+//! it.
 
 pub(crate) mod host;
 
@@ -44,7 +45,7 @@ impl TlsHandshake {
     }
 }
 
-/// Keeps an HTTP/1.1 connection counted as open.
+/// A guard that keeps an HTTP/1.1 connection counted as open for as long as any clone of the guard exists.
 ///
 /// Every request carries a clone. A handler that upgrades the connection to another protocol must hold that clone until
 /// the connection closes.

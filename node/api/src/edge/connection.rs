@@ -31,13 +31,14 @@ const CONNECTION_WINDOW: u32 = 8 << 20;
 /// The maximum number of concurrent requests on a connection. The limit is high because a proxy or a load generator may
 /// use a single connection.
 pub(crate) const MAX_STREAMS: u32 = 16 << 10;
-/// The maximum number of requests that a client may cancel before they start. More are treated as a rapid reset attack.
+/// The maximum number of requests that a client may cancel before the server has started them. Exceeding this limit is
+/// treated as a rapid reset attack.
 pub(crate) const MAX_RESET_STREAMS: usize = 1024;
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(30);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The maximum total size of a request's headers. A larger request is rejected, and one that is several times larger
-/// closes the connection.
+/// The maximum total size of a request's headers. A request that exceeds the limit is rejected. If it exceeds the limit
+/// several times over, the connection is closed.
 pub(crate) const MAX_HEADER_LIST_BYTES: usize = 128 << 10;
 
 /// A service that handles the requests of an HTTP/2 connection.

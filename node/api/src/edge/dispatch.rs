@@ -51,7 +51,7 @@ pub(crate) struct ServiceRouter {
 /// All services that are subject to permission checks.
 #[derive(Clone)]
 struct Services<A> {
-    /// The handler behind `kv`, for the fast path.
+    /// The handler that `kv` wraps. The fast path calls this handler directly.
     handler: Arc<A>,
     kv: KvServer<A>,
     lease: LeaseServer<A>,

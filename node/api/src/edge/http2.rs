@@ -151,8 +151,8 @@ impl Future for ResponseFuture {
     }
 }
 
-/// Replaces tonic's OUT_OF_RANGE error for an oversized message with etcd's error, because etcd clients interpret that
-/// code as "the revision is compacted".
+/// Replaces tonic's OUT_OF_RANGE error for an oversized message with the error that etcd returns. etcd clients would
+/// interpret OUT_OF_RANGE as "the revision is compacted".
 pub(crate) fn rewrite_size_error(headers: &mut HeaderMap) {
     const OUT_OF_RANGE: HeaderValue = HeaderValue::from_static("11");
     const TOO_LARGE: &str = "message length too large";

@@ -1,8 +1,9 @@
 //! Selects the keyspace that serves a request.
 //!
 //! A client selects a keyspace by the port, by the server name in its TLS handshake, or by the host of each request.
-//! The first two bind the whole connection to one keyspace, because the client's certificate was verified for that
-//! keyspace. A request is rejected unless all of these select the same keyspace.
+//! The port and the server name bind the whole connection to one keyspace, because the client's certificate was
+//! verified for that keyspace. A request is rejected if the port, the server name and the host select different
+//! keyspaces.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -130,7 +131,8 @@ impl KeyspaceSelector {
         if let Some(named) = entrance.select(handshake.server_name.iter().map(String::as_bytes))? {
             entrance.keyspace = named;
         }
-        // A keyspace CA file that is named after a node must not give its tenant access to `default`.
+        // If a keyspace CA file is named after a node, clients with a certificate from that CA must not gain access to
+        // `default`, which the node's host name selects.
         if let Some(tenant) = handshake.tenant.as_ref().filter(|tenant| **tenant != entrance.keyspace) {
             return Err(entrance.resolver.rejection(tenant));
         }
@@ -145,8 +147,8 @@ impl KeyspaceSelector {
         &self.keyspace
     }
 
-    /// Waits while a starting node opens the connection's keyspace. Waiting is better than rejecting: gRPC clients use
-    /// their other endpoints until this one responds, but they would not retry a rejected write.
+    /// Waits while a starting node opens the connection's keyspace. Waiting is better than rejecting the client: a gRPC
+    /// client uses its other endpoints until this node responds, but it would not retry a rejected write.
     pub(crate) async fn wait_until_open(&self) {
         let end = Instant::now() + KEYSPACE_OPEN_TIMEOUT;
         while self.resolver.is_starting(&self.keyspace) && Instant::now() < end {
@@ -177,7 +179,9 @@ impl KeyspaceSelector {
                     )));
                 }
             }
-            // Go clients send their first endpoint as the host to all endpoints, including those from the member list.
+            // Go clients send the same host, that of their first endpoint, to every endpoint, including those that they
+            // learn from the member list. A port or path in the host therefore hints at the keyspace that the client
+            // intends to use.
             let is_open =
                 matches!(self.binding, KeyspaceBinding::None) && named.is_none() && self.resolver.domain().is_some();
             let port = || {
@@ -213,11 +217,13 @@ impl KeyspaceSelector {
         let domain = self.resolver.domain()?;
         match (strip_domain(word, domain), &self.binding) {
             (Some(name), _) if name == DEFAULT || self.resolver.contains(name) => Some(name),
-            // On a dedicated port, any other name may be an alias of that port.
+            // On a dedicated port, a host name that does not name a keyspace may be just an alias for that port, so it
+            // selects nothing.
             (_, KeyspaceBinding::Port) => None,
             (Some(_), _) if self.resolver.is_node(word) => Some(DEFAULT),
             (Some(unknown), _) => Some(unknown),
-            // Clients reuse one connection for all names in the node's certificate.
+            // A client may reuse one TLS connection for every name in the node's certificate. Such a name selects
+            // `default`, whichever keyspace the handshake selected.
             (None, KeyspaceBinding::Handshake(handshake))
                 if handshake.certificate_covers(word) && !is_address(word) =>
             {
@@ -227,8 +233,8 @@ impl KeyspaceSelector {
         }
     }
 
-    /// Returns whether `host` is a configured name of a keyspace or node. A third-party web page cannot have such a
-    /// host.
+    /// Returns whether `host` is the configured host name of a keyspace or node. A third-party web page cannot be
+    /// served from such a host.
     pub(crate) fn is_cluster_host(&self, host: &str) -> bool {
         let host = Host::parse(host.as_bytes());
         let is_keyspace = |word| {

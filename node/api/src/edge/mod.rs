@@ -1,4 +1,4 @@
-//! The edge: turns the bytes of a connection into service calls, and their results into responses.
+//! The protocol layer: decodes the bytes of a connection into service calls, and encodes their results as responses.
 //!
 //! | module | job |
 //! |---|---|

@@ -97,8 +97,8 @@ impl RequestRejection {
         }
     }
 
-    /// Converts to the status of a gRPC write. If another node can serve the write, the message is
-    /// [`RETRY_NEXT_ENDPOINT`], and the reason moves to the trailer `synod-reason`.
+    /// Converts to the status of a gRPC write. If another node can serve the write, the status message is replaced by
+    /// [`RETRY_NEXT_ENDPOINT`], and the original reason is sent in the trailer `synod-reason`.
     pub(crate) fn into_write_status(self) -> Status {
         if self.http != StatusCode::SERVICE_UNAVAILABLE {
             return self.status();
@@ -118,8 +118,8 @@ impl RequestRejection {
         }
     }
 
-    /// Rejects every request on an HTTP/2 connection, and starts a graceful shutdown after the first one. `read` holds
-    /// the bytes that were already read from `socket`.
+    /// Rejects every request on an HTTP/2 connection, and starts a graceful shutdown after the first request. `read`
+    /// contains the bytes that were already read from `socket`.
     pub(crate) async fn reject_http2<S>(self, socket: S, read: BytesMut) -> Result<(), ConnectionError>
     where
         S: AsyncRead + AsyncWrite + Unpin,

@@ -1,9 +1,9 @@
 //! Limits the memory used by incoming requests.
 //!
-//! A partially received message occupies memory, and its client may be slow and is not authenticated yet. The total
-//! size of such messages is therefore limited across all connections. A message that does not arrive in one chunk first
-//! reserves its full size, and must then arrive within a timeout. Most messages arrive in one chunk and need no
-//! reservation.
+//! A partially received message occupies memory, although its client may be slow and has not been authenticated yet.
+//! The total size of such messages is therefore limited across all connections. If a message does not arrive in a
+//! single chunk, memory for its full size is reserved, and the rest must arrive within a timeout. Most messages arrive
+//! in a single chunk and need no reservation.
 
 use std::fmt::Display;
 use std::pin::Pin;
@@ -38,7 +38,8 @@ const PREFIX_LEN: usize = 5;
 pub(crate) struct RequestBudget {
     memory: Arc<Semaphore>,
     waiters: Semaphore,
-    /// Longer messages need no reservation, because the decoder rejects them as soon as it sees their length.
+    /// The maximum message size. Longer messages need no reservation, because the decoder rejects them as soon as it
+    /// sees their length prefix.
     max_message_bytes: usize,
     timeout: Duration,
 }
@@ -129,7 +130,7 @@ pub(crate) struct BudgetedBody<B> {
 enum ReservationState {
     /// No message is partially received.
     Idle,
-    /// The first chunk has arrived and is held back until the whole message's size is reserved.
+    /// The first chunk has arrived. It is not passed on until memory for the whole message has been reserved.
     Reserving(
         Pin<Box<dyn Future<Output = Result<OwnedSemaphorePermit, Status>> + Send>>,
         Frame<Bytes>,

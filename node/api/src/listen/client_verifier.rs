@@ -6,7 +6,7 @@
 //! * A certificate that is itself in the CA file is accepted. It can also issue other certificates, unless it is marked
 //!   as a client certificate.
 //! * A certificate revocation list (CRL) can revoke certificates. Revoking a CA certificate also revokes all
-//!   certificates below it.
+//!   certificates that it issued, directly or indirectly.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ pub enum CrlError {
     /// The file is not valid PEM.
     #[error(transparent)]
     Pem(#[from] rustls_pki_types::pem::Error),
-    /// The file contains something else.
+    /// The file contains no revocation list.
     #[error("it holds no revocation list, PEM or DER")]
     NotFound,
 }
@@ -121,8 +121,8 @@ fn is_signed_by(certificate: &X509Certificate<'_>, cas: &[CertificateDer<'_>]) -
     })
 }
 
-/// Splits certificates into valid ones and those that are revoked, directly or through their issuer. If a revoked CA
-/// also has a valid certificate for the same key, the certificates below it stay valid.
+/// Splits certificates into valid ones and those that are revoked, directly or through their issuer. If a CA has both a
+/// revoked and a valid certificate for the same key, the certificates that it issued stay valid.
 fn partition_revoked(
     mut good: Vec<CertificateDer<'static>>,
     revoked: &RevokedCertificates,
@@ -141,8 +141,8 @@ fn partition_revoked(
 }
 
 /// Returns whether a certificate in the CA file may issue other certificates. rustls treats every trusted certificate
-/// as a CA, so a trusted client could otherwise issue itself a certificate with any user name. For compatibility with
-/// released versions, a certificate that declares no purpose still counts as a CA.
+/// as a CA. Without this check, a client whose own certificate is in the file could issue itself a certificate with any
+/// user name. For compatibility with released versions, a certificate that declares no purpose still counts as a CA.
 fn may_issue(certificate: &CertificateDer<'_>) -> bool {
     parse_certificate(certificate).is_ok_and(|certificate| {
         let has_no_purpose =
@@ -188,7 +188,7 @@ impl ClientVerifier {
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         let (_, key) = SubjectPublicKeyInfo::from_der(key).map_err(|_| CertificateError::BadEncoding)?;
-        // The inner sequence contains the type of the key.
+        // The first element of the SubjectPublicKeyInfo sequence identifies the key's algorithm.
         let kind = Any::from_der(key.raw).and_then(|(_, whole)| Any::from_der(whole.data));
         let (_, kind) = kind.map_err(|_| CertificateError::BadEncoding)?;
         let schemes = self.algorithms.mapping.iter();
@@ -232,8 +232,8 @@ impl ClientVerifier {
                 Ok(verify_pinned(&certificate, now)?)
             }
             (Ok(certificate), _) if certificate.version() == X509Version::V1 => Ok(self.verify_v1(&certificate, now)?),
-            // For a self-signed CA certificate, rustls would report only that a CA cannot be a client, which is less
-            // helpful.
+            // Report a self-signed CA certificate as having an unknown issuer. rustls would only report that a CA
+            // certificate cannot be used by a client, which is less helpful.
             (Ok(certificate), _) if certificate.is_ca() && certificate.subject() == certificate.issuer() => {
                 Err(CertificateError::UnknownIssuer.into())
             }

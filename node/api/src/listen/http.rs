@@ -78,7 +78,8 @@ async fn serve_connection<A>(
     }
 }
 
-/// Rejects a client's first request and closes the connection, so that the client reconnects and may be served then.
+/// Rejects a client's first request and closes the connection. The client has to reconnect, and its new connection may
+/// succeed.
 pub async fn reject(guest: AcceptedConnection, refusal: RequestRejection) {
     let from = guest.info.remote;
     let result = match guest.version {

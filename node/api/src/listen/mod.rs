@@ -157,8 +157,8 @@ pub async fn accept<F>(
         resolver: _,
     } = port;
     let mut connections = JoinSet::new();
-    // The number of connections when the limit was reached. It stays set until a tenth of them have closed, so that the
-    // warning is not repeated for every client.
+    // The number of open connections at the time the file limit was reached. The value stays set until a tenth of those
+    // connections have closed, so that the warning is not repeated for every client.
     let mut full = None;
     let mut stopping = pin!(stopped(stop.clone()));
     loop {
@@ -177,7 +177,7 @@ pub async fn accept<F>(
             () = tokio::time::sleep(ACCEPT_RETRY_DELAY), if !has_room => {}
             accepted = listener.accept(), if has_room => match accepted {
                 Ok((stream, from)) => {
-                    // Disable Nagle's algorithm. Responses are written in one piece, so delaying them gains nothing.
+                    // Disable Nagle's algorithm. Each response is written at once, so delaying it gains nothing.
                     let _ = stream.set_nodelay(true);
                     let (tls, rejections, serve) = (tls.clone(), rejections.clone(), serve.clone());
                     let traffic = traffic.clone();
@@ -313,5 +313,5 @@ async fn negotiate(
     })
 }
 
-/// The part of the HTTP/2 preface that differs from all HTTP/1.1 requests.
+/// The start of the HTTP/2 preface, which is enough to distinguish it from any HTTP/1.1 request.
 const PREFACE: &[u8] = b"PRI";

@@ -19,7 +19,7 @@ const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
 /// A client's TCP connection, with or without TLS.
 pub struct ClientSocket {
     stream: Transport,
-    /// Bytes that reads return before any more are taken from `stream`.
+    /// Bytes that were put back with `with_unread`. Reads return these bytes first, before reading from `stream`.
     unread: BytesMut,
     /// Counts the bytes read and written.
     traffic: Option<TrafficCounter>,

@@ -1,8 +1,9 @@
 //! Loads the CAs of individual keyspaces from `client_tls.keyspace_ca_dir`: `orders.pem` is the CA of `orders`.
 //!
 //! Without its CA file, a keyspace would accept the clients of all other keyspaces. The node therefore records in its
-//! data directory which keyspaces have had a CA, and rejects all clients of such a keyspace if its file is missing,
-//! unreadable or misnamed. Only a file `orders.none` removes the CA.
+//! data directory which keyspaces have had a CA, and rejects all clients of such a keyspace if the CA file is missing,
+//! unreadable or misnamed. To remove the CA of `orders` on purpose, an administrator must create the file
+//! `orders.none`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -41,7 +42,8 @@ struct TenantRecord {
 pub(super) struct KeyspaceCas {
     /// For each keyspace that requires a CA: the content of its file, or the reason why it is unavailable.
     pub(super) by_keyspace: BTreeMap<String, Result<Vec<u8>, String>>,
-    /// A warning for each file that protects no keyspace, and for a failure to write [`TENANTS_FILE`].
+    /// Warnings to log: one for each file that applies to no keyspace, and one if [`TENANTS_FILE`] could not be
+    /// written.
     pub(super) warnings: Vec<String>,
 }
 
@@ -59,8 +61,8 @@ impl KeyspaceCaDirectory {
         })
     }
 
-    /// Reads the CA directory. `names` is `None` before the node has opened its data directory, and nothing is written
-    /// in that case.
+    /// Reads the CA directory and updates the record of keyspaces that require a CA. `names` is `None` until the node
+    /// has opened its data directory, and the record is not written to disk until then.
     pub(super) fn read(&self, names: Option<&dyn KeyspaceResolver>) -> Result<KeyspaceCas, TlsError> {
         let files = files(&self.directory).map_err(|error| TlsError::Read {
             path: self.directory.path.clone(),

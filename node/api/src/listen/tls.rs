@@ -86,7 +86,7 @@ pub enum TlsError {
     },
 }
 
-/// A [`TlsError`] at startup. Its message includes the next step.
+/// A [`TlsError`] at startup. Its message includes a suggested fix.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}. Correct the file, or its path in the settings")]
 pub struct TlsLoadError(pub TlsError);
@@ -145,7 +145,7 @@ struct ServerConfigs {
 /// How a port determines the keyspace of a client.
 #[derive(Clone, Debug)]
 enum KeyspaceSource {
-    /// By the subdomain of this domain in the handshake's server name.
+    /// The keyspace is the subdomain of this domain that the client sends as the TLS server name.
     Domain(Option<String>),
     /// All clients of the port use this keyspace.
     Keyspace(String),
@@ -197,7 +197,7 @@ impl PortTls {
         let initial_contents = TlsFileContents::read(&files, tenants.as_deref(), None)?;
         let configs = build_configs(&files, protocols, &initial_contents)?;
         if configs.expires_at < unix_time().as_secs().cast_signed() {
-            // The node starts anyway, because its peers still need it.
+            // The node starts anyway, because the other members still need its votes.
             warn!(certificate = %files.certificate.display(), "server certificate has expired, clients will reject it");
         }
         Ok(PortTls {
@@ -280,7 +280,8 @@ impl PortTls {
         .await;
     }
 
-    /// Reads the files on a blocking thread. An error is returned as text, so that it can be compared with the previous one.
+    /// Reads the files on a blocking thread. Errors are converted to text, so that the caller can tell whether an error
+    /// differs from that of the previous attempt.
     async fn read(&self, names: Arc<dyn KeyspaceResolver>) -> Result<TlsFileContents, String> {
         let (files, tenants) = (self.files.clone(), self.tenants.clone());
         let read =

@@ -2,7 +2,8 @@
 //!
 //! A response stays in memory until its client has read it, and clients may be slow. While the budget is exceeded,
 //! further large reads wait. Very large responses are built one at a time. A client that has stopped reading cannot
-//! block others for long: if the budget is exceeded, its response is evicted and its call fails.
+//! block other clients for long: while the budget is exceeded, the stalled client's response is evicted and its call
+//! fails.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};

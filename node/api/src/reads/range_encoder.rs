@@ -1,8 +1,7 @@
 //! Encodes a range response in wire format while its keys are being read.
 //!
-//! A range can be as large as the store. Its keys are copied only once, from storage into the chunks of the message.
-//! Each chunk is freed as soon as it is sent, so a response needs only its own size in memory, and less as the client
-//! reads.
+//! A range can be as large as the store. Its keys are copied only once, from storage into the chunks of the message. A
+//! response therefore needs no more memory than its encoded size. Each chunk is freed as soon as it is sent.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -24,8 +23,8 @@ const RESERVED_FRONT_BYTES: usize = 5 + 6 + 2 + 4 * 11;
 /// The space reserved after the keys, for the fields `more` and `count`.
 const RESERVED_BACK_BYTES: usize = 2 + 11;
 
-/// The size of the first chunk, unless the first key needs more, and the maximum size of later chunks. A client on a
-/// slow link must be able to read one chunk before it counts as stalled.
+/// `MIN_CHUNK_BYTES` is the size of the first chunk, unless the first key needs more. `MAX_CHUNK_BYTES` limits later
+/// chunks, so that a client on a slow link can read a whole chunk before it is considered stalled.
 const MIN_CHUNK_BYTES: usize = 1 << 10;
 const MAX_CHUNK_BYTES: usize = 256 << 10;
 
@@ -51,7 +50,7 @@ pub(crate) struct RangeEncoder {
 }
 
 impl RangeEncoder {
-    /// Creates an encoder that stops accepting pairs when they would exceed `most` bytes.
+    /// Creates an encoder that stops accepting key-value pairs when they would exceed `max_bytes`.
     pub(crate) fn new(max_bytes: usize) -> RangeEncoder {
         RangeEncoder {
             chunks: Vec::new(),

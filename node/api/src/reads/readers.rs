@@ -1,9 +1,9 @@
 //! The thread pool for long reads.
 //!
 //! The cost of a read depends on the keys that it visits, not on those that it returns, and a client may request any
-//! range. Every read that does not finish almost immediately therefore runs here. The pool has a few threads with a
-//! lower priority than votes and writes, and a bounded queue. A read is cancelled when its client disconnects or its
-//! deadline expires.
+//! range. Every read that does not finish almost immediately therefore runs here. The pool has a bounded queue and a
+//! few threads, which run at a lower priority than the threads that handle votes and writes. A read is cancelled when
+//! its client disconnects or its deadline expires.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -1,10 +1,10 @@
 //! Chooses the thread for a read.
 //!
-//! Most reads visit only a few keys and run inline, on the thread that received them. Switching threads would cost
-//! more, unless [the disk is slow](super::short_reads). The number of visited keys is not known in advance, so every
-//! read starts inline, unless it requests a long page. After a fraction of a millisecond, the read is abandoned and
-//! restarted on the [reader pool](super::readers). A range first waits until the [response budget](super::budget) has
-//! capacity.
+//! Most reads visit only a few keys and run inline, on the thread that received them. Moving such a read to another
+//! thread would cost more than the read itself, unless [the disk is slow](super::short_reads). The number of visited
+//! keys is not known in advance, so every read starts inline, unless it has a high `limit`. If the read has not
+//! finished after a fraction of a millisecond, it is abandoned and restarted on the [reader pool](super::readers).
+//! Before a range read is restarted, it waits until the [response budget](super::budget) has capacity.
 //!
 //! ```text
 //! inline ─┬─▶ done
@@ -29,10 +29,10 @@ use super::readers::ReaderPoolError;
 use crate::error::{from_failure, from_read_failure, from_state_error};
 use crate::{Api, AppliedState, StateReadError, deadline};
 
-/// The maximum size of responses that are built concurrently. Larger responses are built one at a time.
+/// Responses up to this size may be built concurrently. Larger responses are built one at a time.
 const MAX_CONCURRENT_RESPONSE_BYTES: usize = 8 << 20;
 
-/// A range with a larger limit than this is not tried inline.
+/// A range request whose `limit` exceeds this value goes straight to the reader pool, without an inline attempt.
 const MAX_INLINE_LIMIT: i64 = 200;
 
 /// Returns the client's deadline, if it set one. Reads have no other time limit.
@@ -40,7 +40,7 @@ pub(crate) fn read_deadline(metadata: &MetadataMap) -> Option<Instant> {
     deadline::client_timeout(metadata).and_then(|limit| Instant::now().checked_add(limit))
 }
 
-/// Runs long work other than a client's read on a blocking thread.
+/// Runs long-running work on a blocking thread. Clients' long reads use the reader pool instead.
 pub(crate) async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Status> {
     tokio::task::spawn_blocking(work)
         .await
@@ -66,8 +66,8 @@ impl Api {
     ) -> Result<Response<RangeResponse>, Status> {
         let budget = &self.inner.response_budget;
         let range = Arc::new(range);
-        // A single key is always read inline, because that is fastest. A long page is not tried inline, because it
-        // would be read twice.
+        // A single key is always read inline, because that is fastest. A range with a high `limit` is not tried inline,
+        // because the attempt would probably be abandoned and the keys would be read twice.
         if range.range_end.is_empty() || range.limit <= MAX_INLINE_LIMIT && budget.has_capacity() {
             let range = range.clone();
             let read = move |store: &dyn AppliedState, wanted: StillWanted<'_>| {

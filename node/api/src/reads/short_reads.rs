@@ -1,8 +1,8 @@
 //! Runs short reads inline or, while the disk is slow, on blocking threads.
 //!
-//! A read from memory costs less than a switch to another thread. But while an inline read waits 10 ms for the disk,
-//! votes and all other clients on its thread wait too. After a read that was slow because of the disk, later reads are
-//! therefore offloaded until many in a row were fast.
+//! A read from memory costs less than a switch to another thread. But while an inline read waits 10 ms for the disk, it
+//! blocks the votes and all other clients that are handled on the same thread. After one read was slow because of the
+//! disk, later reads are therefore offloaded to blocking threads, until many consecutive reads have been fast.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ const MAX_WAITERS: usize = 2048;
 
 /// Tracks whether short reads are fast, and limits how many are offloaded.
 pub(crate) struct ShortReadScheduler {
-    /// The number of fast reads that are still needed before reads run inline again; 0 while they do.
+    /// The number of further fast reads that are needed before reads run inline again. It is 0 while reads run inline.
     fast_reads_needed: AtomicU32,
     threads: Arc<Semaphore>,
     waiters: Semaphore,
@@ -71,7 +71,7 @@ impl ShortReadScheduler {
             .map_err(|_closed| QueueFullError)?;
         let reads = self.clone();
         let read = move || {
-            // If the client disconnects, the read still runs to its end.
+            // The closure owns the thread permit, because the read runs to its end even if the client disconnects.
             let _thread = thread;
             reads.run_inline(read)
         };

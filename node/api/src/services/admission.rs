@@ -1,17 +1,18 @@
 //! Delays or rejects calls after startup, during an election, and during a restore or migration.
 //!
-//! After startup, the state may be older than what clients have already seen on this node, including its users and the
-//! revision in headers. Every call therefore waits until the state has caught up.
+//! After a restart, the local state may be older than what clients have already seen on this node. This also affects
+//! the list of users and the revision in response headers. Every call therefore waits until the state has caught up.
 //!
-//! etcd clients abort a watch permanently if its stream or its login fails with `no leader`. These calls therefore wait
-//! out an election, as open streams do. etcd opens its port only once there is a leader, but a Synod node opens its
-//! port at startup. So right after startup, all calls that require a leader wait for one. Until there has been a
-//! leader, streams and logins fail with an error that clients retry.
+//! etcd clients abort a watch permanently if its stream or its login fails with `no leader`. New streams and logins
+//! therefore wait for an election to finish, just as streams that are already open do. etcd opens its port only once
+//! there is a leader, but a Synod node opens its port at startup. Right after startup, all calls that require a leader
+//! therefore wait for one. If the node has never seen a leader, streams and logins fail with an error that clients
+//! retry.
 //!
-//! While a backup is being restored into a keyspace, its clients are rejected (B5), after this node has checked that
-//! the restore has not just finished. During a live migration, clients are rejected immediately, with an error that
-//! makes them try their next endpoint, which is the etcd cluster. The same applies after a rollback to etcd, except for
-//! the calls that make a backup.
+//! While a backup is being restored into a keyspace, its clients are rejected (B5). The node first checks with the
+//! cluster that the restore has not finished in the meantime. During a live migration, clients are rejected
+//! immediately, with an error that makes them try their next endpoint, which is the etcd cluster. The same applies
+//! after a rollback to etcd, except for the calls that are needed to make a backup.
 
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
@@ -94,7 +95,7 @@ impl Api {
         })
     }
 
-    /// Returns whether the state has caught up to where it was before this node started.
+    /// Returns whether the state has caught up with the position that it had reached before this node restarted.
     pub(crate) fn is_restored(&self) -> bool {
         *self.inner.restored.borrow()
     }
@@ -113,7 +114,7 @@ impl Api {
                     .await;
             }
         };
-        // Without a quorum, the local state decides.
+        // If the check times out because there is no quorum, the local status is used as it is.
         let _ = timeout(RESTORE_CHECK_TIMEOUT, learn).await;
         let status = requests.status();
         match status.take_over {
@@ -141,13 +142,14 @@ impl Api {
         self.inner.leader_seen_at.send_replace(Some(Instant::now()));
     }
 
-    /// Returns when there last was a leader with a quorum, up to [`STREAM_CHECK_INTERVAL`] too early. If there has been
-    /// none, returns when this API was created.
+    /// Returns the last time that a leader with a quorum was known. The result may be up to [`STREAM_CHECK_INTERVAL`]
+    /// too early. If no leader has been known yet, returns the time at which this API was created.
     pub(crate) fn leader_seen_at(&self) -> Instant {
         self.inner.leader_seen_at.borrow().unwrap_or(self.inner.created_at)
     }
 
-    /// Waits for a leader and returns whether there is one. Gives up when open streams would, measured from `since`.
+    /// Waits for a leader and returns whether there is one. The timeout starts at `since`, and is the same as that
+    /// after which open streams are closed for lack of a leader.
     async fn wait_for_leader(&self, since: Instant) -> bool {
         let longest = self
             .watches

@@ -1,7 +1,7 @@
 //! Streams this member's state in etcd's backup format, for clients that support no other format.
 //!
-//! An etcd backup has its rows in revision order, and its first page contains the total number of pages. All rows are
-//! therefore sorted on disk, next to the state, before any are sent.
+//! An etcd backup stores its rows in revision order, and its first page contains the total number of pages. All rows
+//! must therefore be sorted before any can be sent. They are sorted in temporary files next to the state.
 
 use std::io::{self, ErrorKind, Write};
 
@@ -24,8 +24,8 @@ use crate::{Api, ETCD_VERSION};
 /// The approximate amount of memory used for sorting rows.
 const SORT_BUFFER_BYTES: usize = 16 << 20;
 
-/// Returns whether the client wants Synod's own format. Released versions of Synod do not request it explicitly, but
-/// are recognised by their user agent.
+/// Returns whether the client wants Synod's own snapshot format. Released versions of Synod's client do not request
+/// that format explicitly, so they are recognised by their user agent.
 pub(crate) fn wants_native_format(metadata: &MetadataMap) -> bool {
     let agent = metadata.get("user-agent").and_then(|agent| agent.to_str().ok());
     metadata.contains_key(FORMAT_HEADER) || agent.is_some_and(|agent| agent.starts_with("tonic/"))
@@ -57,8 +57,8 @@ impl Api {
                  `synod snapshot save`",
             ));
         }
-        // Enforce the reserve while sorting, because the uncompressed state may be far larger than the check above
-        // assumes.
+        // Keep checking the disk reserve while sorting, because the uncompressed state may be far larger than the check
+        // above assumes.
         let reserve = DiskReserve::new(self.inner.store.directory(), status.disk.reserve_bytes);
         let mut exporter = Exporter::new(reserve.dir(), SORT_BUFFER_BYTES).with_reserve(&reserve);
         let (mut verifier, mut failure) = (SnapshotVerifier::new(), None);
@@ -98,15 +98,16 @@ impl Api {
     }
 }
 
-/// Returns whether the disk has space for a copy of the state in addition to the reserve. Only the compressed size is
-/// known, so twice that size is required.
+/// Returns whether the disk has space for an uncompressed copy of the state, in addition to the reserve. Only the
+/// compressed size is known, so the copy is assumed to need twice that size.
 fn has_disk_space(status: &NodeStatus) -> bool {
     let disk = status.disk;
     let room = disk.free_bytes.saturating_sub(disk.reserve_bytes);
     disk.enough && (disk.total_bytes == 0 || room / 2 >= status.store_live_bytes)
 }
 
-/// Converts an error that is caused by the disk or by a corrupt state. The scrub will also find such corruption.
+/// Converts an error from creating a backup, which is caused by the disk or by a corrupt state. Corruption needs no
+/// further handling here, because the scrub will also find it.
 fn backup_error(error: &dyn std::fmt::Display) -> Status {
     Status::unavailable(format!("synod: failed to create the backup: {error}"))
 }

@@ -1,5 +1,5 @@
-//! Streams this member's state as a Synod snapshot over HTTP. The route is for the admin port, which reaches every
-//! keyspace and authorizes its callers itself.
+//! Streams this member's state as a Synod snapshot over HTTP. The route is served on the admin port, which gives access
+//! to every keyspace and does its own authorization of callers.
 
 use axum::body::Body;
 use axum::extract::{Query, State};
@@ -19,7 +19,7 @@ const TOKEN_REQUIRED_MESSAGE: &str = "the keyspace has authentication enabled, a
 
 #[derive(Deserialize)]
 struct BackupQuery {
-    /// Whether to accept a state that no quorum has confirmed.
+    /// Whether to skip the read barrier, and so accept a state that may be stale.
     #[serde(default)]
     serializable: bool,
 }
@@ -27,13 +27,15 @@ struct BackupQuery {
 /// Returns the route that streams the snapshot. The snapshot contains every previously acknowledged write, unless
 /// `?serializable=true` is set.
 ///
-/// `has_token` says whether callers have presented the admin token. Without a token, every process on the node's
-/// machine counts as an administrator, which must not be enough to bypass a keyspace's authentication.
+/// `has_token` says whether callers have presented the admin token. If no token is configured, every process on the
+/// node's machine counts as an administrator. That must not be enough to bypass a keyspace's authentication, so the
+/// backup of a keyspace with authentication is then refused.
 pub fn backup_page(api: Api, has_token: bool) -> MethodRouter {
     let answer = async move |State(api): State<Api>, Query(query): Query<BackupQuery>| {
         let unavailable = |status: Status| (StatusCode::SERVICE_UNAVAILABLE, format!("{}\n", status.message()));
         let mut pieces = api.backup(&query).await.map_err(unavailable)?;
-        // The first chunk fixes the snapshot's state, so the check below sees an auth state that is at least as new.
+        // Wait for the first chunk, by which time the snapshot has been taken. The check below then sees an auth state
+        // that is at least as new as the snapshot.
         let first = pieces.recv().await;
         if !has_token && api.check_logged_in().is_err() {
             return Err((StatusCode::FORBIDDEN, TOKEN_REQUIRED_MESSAGE.to_owned()));

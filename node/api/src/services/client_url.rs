@@ -1,4 +1,5 @@
-//! Determines the client URLs in a member list: the configured ones, or else URLs that the calling client can use.
+//! Determines the client URLs in a member list. A member's configured URL is used if there is one. Otherwise, a URL is
+//! derived from the way the calling client reached this node.
 
 use quorum::{Configuration, NodeId, Proposal};
 use status::NodeStatus;
@@ -31,8 +32,9 @@ pub struct KeyspaceUrls {
 }
 
 impl KeyspaceUrls {
-    /// Returns the member's URL if an administrator has set one, or else an empty string. Earlier versions stored the
-    /// URL at the time of creation in the first configuration, so that URL is ignored.
+    /// Returns the member's URL if an administrator has set one, or else an empty string. A URL that appears in the
+    /// keyspace's first configuration is ignored, because earlier versions stored a URL there automatically when they
+    /// created the keyspace.
     fn configured_url<'m>(member: &'m quorum::Member, genesis: Option<&Proposal>) -> &'m str {
         let mut initial_members = genesis.iter().flat_map(|genesis| &genesis.members);
         if initial_members.any(|initial| initial.client_url == member.client_url) {
@@ -43,21 +45,22 @@ impl KeyspaceUrls {
     }
 }
 
-/// How a client reached this node, from which URLs for that client are derived.
+/// Describes how a client reached this node. The member URLs that are returned to that client are derived from this
+/// information.
 #[derive(Debug, Default)]
 pub(super) struct ClientRoute {
     connection: Option<ConnectionInfo>,
     /// The request's host name, if it names the keyspace.
     name: Option<String>,
-    /// The keyspace's URL for clients whose host does not name the keyspace.
+    /// The keyspace's URL, which is returned if the request's host does not name the keyspace.
     default_url: Option<String>,
 }
 
 impl ClientRoute {
-    /// Returns the URL for a member without `client_url`. For this node, it is the address that the client dialled. For
-    /// another node, it is that node's host with the same port. Two nodes on one machine cannot share a port, so such a
-    /// node gets no URL. A client that named its keyspace gets that name for all members, because an IP address would
-    /// select `default`.
+    /// Derives a URL for a member that has no `client_url`. This node gets the address that the client dialled. Another
+    /// node gets its own host with this node's port, or no URL if it runs on the same machine and so cannot have the
+    /// same port. If the client addressed its keyspace by host name, all members get that host name, because an IP
+    /// address would select `default`.
     fn url(&self, me: Option<&quorum::Member>, other: &quorum::Member) -> Option<String> {
         let ConnectionInfo {
             local: at, encrypted, ..

@@ -1,15 +1,15 @@
 //! `etcdserverpb.Cluster`: lists and changes the members.
 //!
 //! etcd adds a member by its peer URL alone. A Synod member also needs a region, because quorums are defined over
-//! regions, so the URL carries it: `http://10.2.0.3:7400?region=eu-west-1&zone=eu-west-1b&name=eu-3`. (Peers use QUIC,
-//! but etcdctl does not accept that scheme.) If all members are in one region, that region is the default.
+//! regions. The region is passed in the URL: `http://10.2.0.3:7400?region=eu-west-1&zone=eu-west-1b&name=eu-3`. (Peers
+//! use QUIC, but etcdctl does not accept that scheme.) If all members are in one region, that region is the default.
 //!
 //! Changes that put acknowledged writes at risk are rejected here, because etcd's API has no field for accepting the
 //! risk; `synod member` and `synod quorum apply` have options for that. Changes that depend on members that are down
 //! are rejected for every client ([`Requests::reconfigure`](engine::requests::Requests)).
 //!
-//! Clients recognise etcd's errors by their exact text. An error that etcd also has therefore keeps etcd's text, and
-//! the next step is only logged. All other errors include the next step.
+//! Clients recognise etcd's errors by their exact text. An error that also exists in etcd therefore keeps etcd's text,
+//! and the suggested fix is only logged. All other errors include the suggested fix.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -223,7 +223,8 @@ enum ChangeKind {
     Other,
 }
 
-/// Converts a failed change to etcd's matching error or, if there is none, to the reason and the next step.
+/// Converts the failure of a membership change to the matching etcd error. If etcd has no such error, the message gives
+/// the reason and a suggested fix.
 fn change_error(failure: RequestError, kind: ChangeKind, status: &NodeStatus) -> Status {
     let advised = failure.with_advice(status);
     warn!(reason = %advised, "membership change failed");
@@ -234,7 +235,8 @@ fn change_error(failure: RequestError, kind: ChangeKind, status: &NodeStatus) ->
         }
         ChangeKind::Add | ChangeKind::Other => Status::unavailable("etcdserver: unhealthy cluster"),
     };
-    // Clients retry after etcd's errors, which is pointless if the cause is permanent.
+    // Clients retry when they get one of etcd's errors. Retrying is pointless if the cause is permanent, so such causes
+    // get Synod's own error text.
     let is_permanent = |node: NodeId| {
         let reason = status.abstention(node.0);
         matches!(
@@ -324,7 +326,8 @@ impl PeerUrl {
         Ok(peer)
     }
 
-    /// Builds the new member. The `present` members determine the default region.
+    /// Builds the new member. If the URL names no region and all `present` members are in one region, that region is
+    /// used.
     fn to_member(
         &self,
         node: NodeId,

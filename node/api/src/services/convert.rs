@@ -17,7 +17,7 @@ use crate::error::from_kv_error;
 const MAX_DEPTH: usize = 128;
 
 pub(crate) fn range(request: wire::RangeRequest) -> Result<Range, KvError> {
-    // An empty key is reported first.
+    // Check the key first, so that an empty key takes precedence over an invalid sort option.
     if request.key.is_empty() {
         return Err(KvError::EmptyKey);
     }

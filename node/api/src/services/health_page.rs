@@ -41,8 +41,8 @@ pub(crate) fn router(api: Api) -> Router {
         .with_state(api)
 }
 
-/// Returns only the routes of etcd's individual checks. The admin port serves these too, but has its own `/readyz`,
-/// which needs no quorum.
+/// Returns only the routes of etcd's individual checks, such as `/readyz/linearizable_read`. The admin port serves
+/// these routes too, but has its own `/readyz`, which needs no quorum.
 pub(crate) fn individual_checks(api: Api) -> Router {
     let only = |name: &str| Some(Path(name.to_owned()));
     let live = get(move |api, query| livez(api, only(SERIALIZABLE_CHECK), query));
@@ -64,7 +64,8 @@ async fn livez(State(api): State<Api>, only: CheckNameParam, query: UrlQuery) ->
     let status = api.status();
     let mut checks = live_checks(&status);
     if asked.wants(SERIALIZABLE_CHECK) {
-        // A restart would not help a node that is replaying its journal or fetching a snapshot.
+        // The liveness check passes while the node is replaying its journal or fetching a snapshot, because a restart
+        // would not help.
         let has_state = status.recovered && api.check_state_readable().is_ok();
         let read = if has_state {
             api.check_local_read().await
@@ -91,8 +92,8 @@ async fn readyz(State(api): State<Api>, only: CheckNameParam, query: UrlQuery) -
     if asked.wants(LINEARIZABLE_CHECK) {
         checks.push((LINEARIZABLE_CHECK, api.check_linearizable_read().await));
     }
-    // Unlike in etcd, a learner serves all calls. It is therefore ready, and fails this check only when the check is
-    // requested individually.
+    // Unlike in etcd, a learner serves all calls and therefore counts as ready. It fails the `non_learner` check only
+    // when that check is requested individually.
     if status.member(status.node).is_none_or(|member| member.voter) {
         checks.push((NON_LEARNER_CHECK, Ok(())));
     } else if asked.is_single() {

@@ -24,8 +24,8 @@ use crate::error::{from_failure, from_kv_error, from_read_failure, state_unavail
 use crate::reads::scheduling::read_deadline;
 use crate::{Api, AppliedState, deadline};
 
-/// Returns whether a transaction consists only of serializable ranges, as in etcd. A transaction that only compares
-/// cannot request this, and is linearizable.
+/// Returns whether a transaction is serializable. As in etcd, it must consist only of serializable ranges. A
+/// transaction with only comparisons has no way to request this, and is linearizable.
 fn is_serializable(txn: &TxnRequest) -> bool {
     let mut ops = txn.success.iter().chain(&txn.failure).peekable();
     let is_serializable_range =
@@ -188,7 +188,7 @@ impl Api {
         Ok((deadline, request.into_inner()))
     }
 
-    /// Waits until the keyspace's share admits a request.
+    /// Waits until the keyspace's throttle admits a request of the given cost.
     pub(crate) async fn throttle(&self, cost: RequestCost, deadline: Duration) -> Result<AdmissionPermit<'_>, Status> {
         let admitted = self.share.admit(cost, deadline).await;
         admitted.map_err(|failure| from_failure(failure, &self.status()))
@@ -201,14 +201,15 @@ impl Api {
             return self.read_barrier(deadline).await;
         }
         if asked > self.inner.store.revision().0 {
-            // The client may have seen this revision on a node that is ahead. If the revision is still missing
-            // afterwards, the read reports that.
+            // The client may have seen this revision on a node that is ahead of this node, so catch up first. If the
+            // revision still does not exist afterwards, the read fails with the usual error.
             let _ = self.read_barrier(deadline).await;
         }
         self.check_state_readable()
     }
 
-    /// Rejects serializable reads while there is no state. A linearizable read waits for the state instead.
+    /// Fails if this node has no usable state yet. Serializable reads are then rejected, whereas linearizable reads
+    /// wait for the state.
     pub(crate) fn check_state_readable(&self) -> Result<(), Status> {
         // A node with a new disk must not present its empty store as the cluster's state.
         let required = || {

@@ -45,8 +45,8 @@ impl Lease for Api {
         request: Request<LeaseRevokeRequest>,
     ) -> Result<Response<LeaseRevokeResponse>, Status> {
         let (deadline, LeaseRevokeRequest { id }) = self.admit(request)?;
-        // Do not propose to revoke a lease that does not exist, because nodes of a version without leases would stop at
-        // that command.
+        // Check that the lease exists before proposing its revocation. A node that runs a version without leases would
+        // shut down on applying the unknown command.
         self.read_barrier(deadline).await?;
         if !self.inner.leases.table.contains(id) {
             return Err(from_kv_error(KvError::LeaseNotFound));
@@ -69,7 +69,7 @@ impl Lease for Api {
         let api = self.clone();
         let open = self.inner.metrics.streams().keep_alive();
         let responses = requests.map(move |request| {
-            // The stream counts as open until it is dropped.
+            // Capture the metrics guard, so that the stream is counted as open until it is dropped.
             let _open = &open;
             let request = auth.check().and(request);
             let (api, user) = (api.clone(), auth.non_root_user());
@@ -152,7 +152,8 @@ impl Api {
         }
     }
 
-    /// Rejects a feature's commands while any member runs a version that would stop at them.
+    /// Fails if any member runs a version that does not support the feature `what`. Such a member would shut down on
+    /// applying one of the feature's commands.
     pub(crate) fn check_supported_by_all(&self, what: &str) -> Result<(), Status> {
         find_outdated_member(&self.status()).map_or(Ok(()), |member| {
             Err(Status::failed_precondition(format!(

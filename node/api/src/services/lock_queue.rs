@@ -1,9 +1,10 @@
-//! The queues of keys that implement etcd's locks and elections. Each client creates a key with a common prefix, and
-//! holds the lock once no older key is left. Each key is attached to its owner's lease, so a dead client leaves the
-//! queue.
+//! The queues of keys that implement etcd's locks and elections. Each client creates a key under the queue's prefix,
+//! and holds the lock once no older key is left. Each key is attached to its client's lease, so the key of a dead
+//! client is removed from the queue.
 //!
-//! Client libraries build the same queues from transactions and watches, so both kinds of clients exclude each other.
-//! The key's create revision increases from holder to holder, so it can serve as a fencing token.
+//! etcd's client libraries build the same queues from transactions and watches, so their locks and those of this
+//! service are mutually exclusive. The key's create revision increases from one lock holder to the next, so it can
+//! serve as a fencing token.
 
 use std::time::Duration;
 
@@ -17,7 +18,8 @@ use tonic::Status;
 
 use crate::Api;
 
-/// The TTL in seconds of the lease that is granted for a client without one. This lease is not kept alive.
+/// The TTL in seconds of the lease that the node grants if a client's request names no lease. This lease is not kept
+/// alive.
 const DEFAULT_LEASE_TTL: i64 = 60;
 
 /// A client's key in the queue of a lock or an election.
@@ -50,7 +52,7 @@ pub(crate) fn prefix_end(prefix: &Bytes) -> Bytes {
     end.freeze()
 }
 
-/// Returns the key of a lease in a queue, in the same format as etcd's clients.
+/// Returns the key that represents `lease` in a queue. etcd's client libraries use the same format.
 fn entry_key(prefix: &Bytes, lease: i64) -> Bytes {
     let sign = if lease < 0 { "-" } else { "" };
     let mut key = prefix.to_vec();
@@ -76,7 +78,7 @@ pub(crate) fn created_at(key: &Bytes, revision: i64) -> Compare {
 }
 
 impl Api {
-    /// Adds the lease to the queue `name`, or returns its existing entry.
+    /// Creates the entry for `lease` in the queue `name`, or returns the entry that the lease already has.
     pub(crate) async fn enqueue(
         &self,
         name: &Bytes,
@@ -121,8 +123,8 @@ impl Api {
     }
 
     /// Waits until no earlier entry is left in the queue. Returns the store's revision at that point, or `None` if the
-    /// entry itself was deleted. No read barrier is needed: this node has applied the entry's creation, and so that of
-    /// all earlier entries.
+    /// waiting entry was deleted. No read barrier is needed: this node has applied the creation of the entry, and has
+    /// therefore also applied the creation of all earlier entries.
     pub(crate) async fn wait_until_first(&self, place: &LockEntry) -> Result<Option<Revision>, Status> {
         let before = Range {
             range_end: prefix_end(&place.prefix),

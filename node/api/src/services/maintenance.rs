@@ -70,9 +70,9 @@ impl Maintenance for Api {
         }))
     }
 
-    /// Lists, raises or clears alarms. Alarms that clients have raised are the same on every member. Each member also
-    /// lists an alarm while its own disk is full. That alarm clears automatically once there is space, so disarming it
-    /// has no effect.
+    /// Lists, raises or clears alarms. Alarms that clients have raised are the same on every member. In addition, each
+    /// member lists a NOSPACE alarm while its own disk is full. That alarm cannot be disarmed, and clears automatically
+    /// once there is space.
     async fn alarm(&self, request: Request<AlarmRequest>) -> Result<Response<AlarmResponse>, Status> {
         let (
             deadline,
@@ -151,8 +151,8 @@ impl Maintenance for Api {
 
     type SnapshotStream = SnapshotStream;
 
-    /// Streams a point-in-time copy of this member's state, followed by a checksum. The format is etcd's (`backup`) or,
-    /// if the request asks for it, Synod's own (`archive`).
+    /// Streams a point-in-time snapshot of this member's state, followed by a checksum. The format is etcd's (`backup`)
+    /// or, if the request asks for it, Synod's own (`archive`).
     async fn snapshot(&self, request: Request<SnapshotRequest>) -> Result<Response<SnapshotStream>, Status> {
         let mut auth = self.stream_auth_for_root(&request);
         let native = wants_native_format(request.metadata());
@@ -161,7 +161,8 @@ impl Maintenance for Api {
         self.confirm_authorized(deadline).await?;
         self.confirm_backup(deadline).await?;
         let mut receiver = self.stream_state(native)?;
-        // The first chunk fixes the snapshot's state, so the check below sees permissions that are at least as new.
+        // Wait for the first chunk, by which time the snapshot has been taken. The check below then sees permissions
+        // that are at least as new as the snapshot.
         let first = receiver.recv().await.transpose()?;
         self.check_logged_in()?;
         let pieces = iter(first.map(Ok)).chain(ReceiverStream::new(receiver));
@@ -234,7 +235,8 @@ impl Api {
     async fn change_alarm(&self, change: AlarmChange, deadline: Duration) -> Result<bool, Status> {
         let AlarmChange { raise, alarm, member } = change;
         if !raise && !self.inner.store.alarms().0.contains(&(alarm, member)) {
-            // Do not propose a no-op, because nodes of a version without alarms would stop at that command.
+            // The alarm is not raised, so there is nothing to propose. This also protects nodes that run a version
+            // without alarms, which would shut down on applying the unknown command.
             return Ok(false);
         }
         self.check_supported_by_all("alarms")?;

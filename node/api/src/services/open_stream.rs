@@ -13,7 +13,8 @@ use crate::context::stopped;
 
 const HAS_LEADER: &str = "hasleader";
 
-/// Returns whether the client requires a leader, and so prefers an error to a node that has none.
+/// Returns whether the client requires a leader. Such a client prefers an error to being served by a node without a
+/// leader.
 pub(crate) fn needs_leader(metadata: &MetadataMap) -> bool {
     metadata.get(HAS_LEADER).is_some_and(|value| value == "true")
 }

@@ -16,7 +16,7 @@ use tonic::Status;
 use crate::Api;
 use crate::error::{from_failure, from_kv_error};
 
-/// A command for the log.
+/// A client command that can be proposed to the log and has a typed reply.
 pub(crate) trait Proposal {
     /// The type of the reply.
     type Reply;

@@ -1,11 +1,11 @@
 //! Enforces `storage.quota_bytes`, the maximum size of the store, like etcd's `--quota-backend-bytes`.
 //!
-//! The size of the store differs between nodes, so no command in the log may depend on it. The client's node checks its
-//! own store before it proposes anything. If the store is too large, the node raises an alarm through the log, so that
-//! all nodes reject the same requests.
+//! The size of the store differs between nodes, so the result of applying a command must not depend on it. Instead, the
+//! node that receives a request checks its own store before it proposes anything. If the store is too large, the node
+//! raises an alarm through the log, so that all nodes reject the same requests.
 //!
-//! If a quorum cannot be formed without nodes whose disks are full, those nodes use their reserve, so that data can
-//! still be deleted. In the meantime, every node rejects requests that add data.
+//! If every possible quorum includes a node with a full disk, such nodes keep voting by using their disk reserve, so
+//! that clients can still delete data. In the meantime, every node rejects requests that add data.
 
 use std::time::Duration;
 
@@ -34,8 +34,8 @@ impl Api {
         Err(from_kv_error(KvError::NoSpace))
     }
 
-    /// Rejects a defragmentation that would use the disk reserve, since it may need a second copy of the store. A node
-    /// that is already below its reserve may use the reserve.
+    /// Rejects a defragmentation that would eat into the disk reserve, assuming that it needs space for a second copy
+    /// of the store. If the free space is already below the reserve, the defragmentation may use all remaining space.
     pub(crate) fn check_space_for_defragment(&self) -> Result<(), Status> {
         let status = self.status();
         let reserve = if status.disk.enough {

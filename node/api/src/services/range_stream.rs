@@ -1,10 +1,10 @@
 //! `etcdserverpb.KV/RangeStream` from etcd 3.7: returns a range in chunks, so that neither side has to hold all of it
 //! in memory.
 //!
-//! All chunks are read at the same revision, which the header of the last chunk contains. A watch from that revision
-//! sees all writes made during the stream. The next chunk is read when the connection can send it. Together, the chunks
-//! equal the response that `Range` would have returned at the start. If the revision is compacted in the meantime, the
-//! stream fails with etcd's error.
+//! All chunks are read at the same revision, which is reported in the header of the last chunk. A watch from that
+//! revision sees all writes made during the stream. The next chunk is read when the connection can send it. Together,
+//! the chunks equal the response that `Range` would have returned when the stream began. If the revision is compacted
+//! in the meantime, the stream fails with etcd's error.
 //!
 //! As in `Range`, a sort target without an order means ascending. Sorting needs all keys at once, so a sorted response
 //! is a single chunk.
@@ -52,7 +52,8 @@ impl Api {
         if range.sort_target != SortTarget::Key {
             let answer = self.read_range_as(Framing::Streamed, range, until).await?;
             self.check_may_respond()?;
-            // The message is already encoded, and will replace this empty stream.
+            // The response carries the pre-encoded message as an extension, which later replaces this empty stream as
+            // the body.
             return Ok(answer.map(|_| empty().boxed()));
         }
         let is_now = range.revision <= 0;
@@ -197,7 +198,7 @@ impl Page for RangeChunk {
         !self.is_full
     }
 
-    /// The stream is not sorted, so keys never need to be buffered.
+    /// Only a sorted range has to be buffered, and a streamed range is not sorted, so no limit applies.
     fn holds(&mut self, _: usize) -> bool {
         true
     }

@@ -1,5 +1,5 @@
-//! Tracks the clients that call a keyspace during a live migration from etcd. These clients know the keyspace's
-//! address, so they will follow the switchover.
+//! Tracks the clients that call a keyspace during a live migration from etcd. These clients evidently know the
+//! keyspace's address, so they will keep working after the cutover.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

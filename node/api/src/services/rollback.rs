@@ -1,7 +1,9 @@
-//! Checks for a keyspace whose migration was rolled back, so that its clients return to etcd (`synod migrate --rollback`).
+//! Detects that a keyspace's migration was rolled back (`synod migrate --rollback`), and sends its clients back to
+//! etcd.
 //!
-//! An alarm in the log blocks writes, and [`admission`](super::admission) rejects new calls on each node that has
-//! applied the alarm. The checks here cover calls that were admitted earlier, or by a lagging node.
+//! A rollback raises an alarm through the log. The alarm blocks writes, and [`admission`](super::admission) rejects new
+//! calls on each node that has applied it. The checks in this module cover calls that were admitted before the
+//! rollback, or by a lagging node.
 
 use std::time::Duration;
 
@@ -12,8 +14,8 @@ use crate::Api;
 use crate::error::RETRY_NEXT_ENDPOINT;
 
 impl Api {
-    /// Sends the client to its next endpoint if the applied state has been rolled back. After a read barrier, this
-    /// covers every rollback that was acknowledged before the call.
+    /// Fails if the applied state shows that the migration was rolled back. The error makes the client try its next
+    /// endpoint. If called after a read barrier, this detects every rollback that was acknowledged before the call.
     pub(crate) fn check_not_rolled_back(&self) -> Result<(), Status> {
         let store = &self.inner.store;
         let copied = self.keyspace_urls.as_ref().and_then(|_| store.copied());
@@ -23,8 +25,8 @@ impl Api {
         }
     }
 
-    /// Returns whether this keyspace may have been migrated from etcd. A node that has not applied any write yet cannot
-    /// rule that out.
+    /// Returns whether this keyspace may have been migrated from etcd, and could therefore be rolled back. A node that
+    /// has not applied any write yet cannot rule that out.
     pub(crate) fn may_be_rolled_back(&self) -> bool {
         let store = &self.inner.store;
         let is_migrated = || store.copied().is_some_and(|copied| copied.mirror.is_some());
@@ -32,7 +34,8 @@ impl Api {
     }
 
     /// Runs a read barrier before the backup of a migrated keyspace. Such a backup may be used for a rollback, so it
-    /// must contain every acknowledged write. A partitioned node cannot know whether a rollback is in progress.
+    /// must contain every acknowledged write. The barrier is always required, because a partitioned node cannot know
+    /// whether a rollback is in progress.
     pub(crate) async fn confirm_backup(&self, deadline: Duration) -> Result<(), Status> {
         if !self.may_be_rolled_back() {
             return Ok(());

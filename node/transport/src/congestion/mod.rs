@@ -18,11 +18,11 @@ use quinn_proto::RttEstimator;
 
 use rate::RateController;
 
-/// The number of packets after which a peer must acknowledge immediately. Most acknowledgements are piggybacked on
-/// data.
+/// The number of unacknowledged packets after which a peer must send an acknowledgement immediately. Most
+/// acknowledgements are piggybacked on data before then.
 pub(super) const ACK_THRESHOLD: u32 = 10;
 
-/// Creates rate-based controllers with this initial window.
+/// A factory for rate-based congestion controllers with the given initial window.
 #[derive(Clone, Debug)]
 pub(super) struct RateConfig {
     pub(super) initial_window: u64,

@@ -2,24 +2,25 @@
 //!
 //! Cubic, QUIC's default, treats every lost packet as congestion. On a 70 ms link with 1 % loss, it uses only a
 //! fiftieth of the bandwidth. Like BBR, this controller measures the path's delivery rate instead. Its window is the
-//! amount delivered in the minimum round trip, plus a margin that probes for more bandwidth.
+//! amount of data that the path delivers in the minimum round trip plus a time *margin*. The margin probes for more
+//! bandwidth.
 //!
 //! ```text
 //! window = highest rate of the last rounds × (minimum round trip + margin)
 //! ```
 //!
-//! A sender that waits for responses sends a small burst per round trip, and QUIC's pacing would spread one window over
-//! the whole round trip. As long as such bursts cause no queueing, the window therefore grows to a multiple of their
-//! size, so that they are sent at link speed.
+//! A sender that waits for responses sends a small burst per round trip. QUIC's pacing spreads one window over the
+//! whole round trip, which would delay such a burst. As long as the bursts cause no queueing, the window therefore
+//! grows to a multiple of their size, so that they are sent at link speed.
 //!
-//! The queue at a bottleneck thus never exceeds the margin, even if the buffer there is large. If the buffer is
-//! smaller, many packets of a round are lost, and the margin shrinks. If competing connections keep the buffer full, as
-//! Cubic does, the window would shrink to nothing. In that case the controller becomes loss-based like them, until the
-//! queue is gone.
+//! With this window, the queueing delay at a bottleneck never exceeds the margin, even if the bottleneck has a large
+//! buffer. If the buffer is too small for the margin, many packets of a round are lost, and the margin shrinks. If
+//! competing connections keep the buffer full, as Cubic does, the window would shrink to nothing. In that case the
+//! controller switches to loss-based control, like its competitors, until the queue is gone.
 //!
-//! A route change can increase the round trip. The window would then be too small, and would shrink along with the
-//! rate. So when all acknowledgements have taken much longer than the minimum for several seconds, the controller sends
-//! almost nothing for two round trips and measures the minimum again.
+//! A route change can increase the round trip. The window would then be too small, which would lower the measured rate
+//! and shrink the window further. So when all acknowledgements have taken much longer than the minimum round trip for
+//! several seconds, the controller sends almost nothing for two round trips and measures the minimum again.
 
 use std::{
     collections::VecDeque,
@@ -28,28 +29,31 @@ use std::{
 
 use super::{ACK_THRESHOLD, reordering::ReorderDetector};
 
-/// A rate sample expires when it is older than both this many round trips and `MIN_SAMPLE_LIFETIME`, and a newer sample
-/// arrives.
+/// The lifetime of a rate sample, in round trips. It is at least `MIN_SAMPLE_LIFETIME`. An expired sample is discarded
+/// only when a newer sample arrives.
 const SAMPLE_LIFETIME_ROUNDS: u32 = 10;
 const MIN_SAMPLE_LIFETIME: Duration = Duration::from_secs(1);
-/// The fixed part of the margin, which covers acknowledgements that a busy CPU delays. The full margin adds a quarter
-/// of the round trip.
+/// The fixed part of the margin, which allows for acknowledgements that are delayed by a busy CPU. The full margin is
+/// this value plus a quarter of the minimum round trip.
 const BASE_MARGIN: Duration = Duration::from_millis(8);
 /// The maximum time for which a peer delays an acknowledgement. This is QUIC's default.
 const MAX_ACK_DELAY: Duration = Duration::from_millis(25);
-/// The percentage of lost packets that indicates congestion, and the minimum number of lost packets for that.
+/// A round counts as congested if more than this percentage of its packets is lost, and at least
+/// `CONGESTION_MIN_LOSSES` packets.
 const CONGESTION_LOSS_PERCENT: u64 = 12;
 const CONGESTION_MIN_LOSSES: u64 = 8;
-/// If the queue exceeds the margin for this many rounds, competing connections must be the cause.
+/// If the queueing delay exceeds the margin for this many consecutive rounds, competing connections are assumed to be
+/// the cause.
 const COMPETITION_ROUNDS: u32 = 5;
-/// After an application-limited round without queueing, the next round may send this multiple of its size, up to a
-/// maximum.
+/// After an application-limited round without queueing, the burst allowance may grow to this multiple of the bytes sent
+/// in that round, up to `MAX_BURST_BYTES`.
 const BURST_GAIN: u64 = 4;
 const MAX_BURST_BYTES: u64 = 4 << 20;
 /// How long the controller stays loss-based before it checks whether the competing connections are still there.
 const LOSS_BASED_DURATION: Duration = Duration::from_secs(5);
 
-/// The minimum round trip is measured again after all samples have exceeded it by more than the margin for this long.
+/// The minimum round trip is measured again once all round-trip samples have exceeded the known minimum by more than
+/// the margin for this long.
 const MIN_RTT_EXPIRY: Duration = Duration::from_secs(10);
 
 /// The rate-based congestion controller of one path.
@@ -62,12 +66,14 @@ pub(super) struct RateController {
     round: RoundStats,
     min_rtt: Duration,
     rtt_probe: RttProbe,
-    /// The minimum window, which allows a burst after an idle period. It shrinks when bursts cause losses or queueing.
+    /// The burst allowance: a lower bound on the window, which lets the sender send a burst after an idle period. It
+    /// shrinks when bursts cause losses or queueing.
     burst: u64,
     /// Whether the controller is in slow start. Until it sees queueing or congestion, the window may double in each
     /// round trip.
     slow_start: bool,
-    /// The fraction of the full margin that the buffers on the path can hold.
+    /// The fraction of the full margin that is in use. It shrinks when losses show that the buffers on the path are too
+    /// small.
     margin: f64,
     competition: Competition,
     /// Whether the last round was application-limited and saw neither queueing nor congestion.
@@ -91,9 +97,10 @@ struct RoundStats {
 /// The state of the minimum round-trip measurement.
 #[derive(Clone, Copy, Debug)]
 enum RttProbe {
-    /// The minimum is valid: a sample was close to it at this time.
+    /// No measurement is needed. The value is the last time at which a sample was close to the known minimum.
     Valid(Instant),
-    /// The window is minimal, so that in-flight packets and this controller's own queue drain.
+    /// The window is kept at its minimum, so that the packets in flight and the queue that this connection has built up
+    /// can drain.
     Draining,
     Measuring,
 }
@@ -101,7 +108,8 @@ enum RttProbe {
 /// Whether competing connections are filling the bottleneck's queue.
 #[derive(Clone, Copy, Debug)]
 enum Competition {
-    /// The number of consecutive rounds in which the queue exceeded this controller's margin.
+    /// Competition has not been detected yet. The value is the number of consecutive rounds in which the queueing delay
+    /// exceeded the margin.
     Suspected(u32),
     /// Competition was detected, so the window is loss-based.
     LossBased {
@@ -147,9 +155,9 @@ impl RateController {
         }
     }
 
-    /// Returns the minimum window: slightly more packets than the peer's acknowledgement threshold. With fewer packets
-    /// the peer delays its acknowledgements. That looks like a longer path, and the measured rate would keep the window
-    /// small forever.
+    /// Returns the minimum window, which is slightly more packets than the peer's acknowledgement threshold. With fewer
+    /// packets in flight, the peer delays its acknowledgements. The delay would lower the measured rate, which would
+    /// keep the window small forever.
     fn min_window(&self) -> u64 {
         u64::from(ACK_THRESHOLD + 2) * self.mtu
     }
@@ -200,8 +208,8 @@ impl RateController {
             && !limited
             && sent > *reduced
         {
-            // Grow about as fast per round trip as Cubic does in its first seconds on such a path: by a twentieth, or
-            // by one packet.
+            // Grow the window by a twentieth per round trip, but by at least one packet. This is about as fast as Cubic
+            // grows in its first seconds on such a path.
             *window += (bytes / 20).max(bytes * self.mtu / (*window).max(1));
         }
     }

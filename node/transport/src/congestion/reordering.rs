@@ -2,13 +2,13 @@
 
 use std::time::{Duration, Instant};
 
-/// A packet counts as reordered if it is acknowledged after a packet that was sent later by more than the round trip
-/// divided by `RTT_DIVISOR`, and by more than `MIN_REORDER_GAP`.
+/// A packet counts as reordered if a packet that was sent significantly later is acknowledged first. The gap between
+/// the two send times must exceed both the round trip divided by `RTT_DIVISOR`, and `MIN_REORDER_GAP`.
 const RTT_DIVISOR: u32 = 32;
 const MIN_REORDER_GAP: Duration = Duration::from_micros(500);
 
-/// A round with reordering adds this many points to the score, and any other round subtracts one. A single route change
-/// stays below the threshold.
+/// A round with reordering adds `POINTS_PER_ROUND` to the score, and any other round subtracts one. Reordering is
+/// detected at `SCORE_THRESHOLD`, which a single route change does not reach.
 const POINTS_PER_ROUND: u32 = 3;
 const SCORE_THRESHOLD: u32 = 12;
 

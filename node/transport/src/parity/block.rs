@@ -2,8 +2,8 @@
 //!
 //! A block of the stream is arranged in rows of equal width. Each column gets a few bytes of Reed-Solomon parity, which
 //! can restore the same number of lost bytes in that column. A row is at least as wide as a packet's payload, so a lost
-//! packet removes at most one byte from each column, wherever it starts. The parity rows are split into datagrams,
-//! which have the same property.
+//! packet removes at most one byte from each column, wherever the packet starts. The parity rows are sent in datagrams,
+//! and a lost datagram likewise removes at most one byte from each column.
 //!
 //! ```text
 //!  stream   │ r r r r r r r r r r r r │      a lost packet ▒ takes one byte of each column
@@ -163,8 +163,8 @@ impl ParityBlock {
         Some(bytes)
     }
 
-    /// Returns the column ranges with missing bytes, or `None` if any of them has lost more than its parity can
-    /// restore.
+    /// Returns the column ranges that have missing bytes, or `None` if any column is missing more bytes than its parity
+    /// can restore.
     fn damaged_columns(&self, stream: &SparseBuffer, parity: &SparseBuffer) -> Option<Vec<DamagedColumns>> {
         let (width, length) = (usize::from(self.width), self.length as usize);
         let relative = |range: Range<u64>, start: u64| (range.start - start) as usize..(range.end - start) as usize;

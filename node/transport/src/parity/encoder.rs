@@ -12,7 +12,7 @@ use super::{
 
 /// The maximum number of bytes by which a packet's stream payload can exceed a datagram's payload.
 const STREAM_PAYLOAD_EXTRA: usize = 32;
-/// The acceptable fraction of blocks that lose more than their parity can restore.
+/// The target for the fraction of blocks that cannot be restored because too many of their packets are lost.
 const MAX_UNRESTORED_RATE: f64 = 0.002;
 /// Paths with a lower loss rate than this get no parity.
 const MIN_LOSS_RATE: f64 = 0.0001;
@@ -21,7 +21,8 @@ const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 const DECAY_FACTOR: f64 = 0.98;
 /// The loss rate is computed over at least this many packets, so that one early loss is not overrated.
 const MIN_SAMPLE_PACKETS: f64 = 500.0;
-/// The bounds on how long a block waits for more bytes. Within them, it waits a sixteenth of the round trip.
+/// How long an incomplete block waits for more bytes before its parity is sent: a sixteenth of the round trip, clamped
+/// to these bounds.
 const MIN_BLOCK_DELAY: Duration = Duration::from_millis(1);
 const MAX_BLOCK_DELAY: Duration = Duration::from_millis(10);
 
@@ -35,13 +36,13 @@ pub(crate) struct ParityEncoder {
     block: Vec<u8>,
     /// The chunks that are being written, if they need parity.
     writing: Vec<Bytes>,
-    /// When the current block is sent, even if it is not full.
+    /// The time at which the parity of the current block is sent, even if the block is not full.
     due: Option<Instant>,
     path: LossEstimator,
 }
 
 impl ParityEncoder {
-    /// Creates the encoder for a stream to which `written` bytes were already written.
+    /// Creates the encoder for a stream to which `after_write` bytes have already been written.
     pub(crate) fn new(connection: Connection, class: Class, metrics: PeerMetrics, after_write: u64) -> Self {
         Self {
             path: LossEstimator::new(Instant::now()),
@@ -55,7 +56,7 @@ impl ParityEncoder {
         }
     }
 
-    /// Resolves when the current block is due. Stays pending if there is no block.
+    /// Resolves when the parity of the current block must be sent. Stays pending if there is no block.
     pub(crate) async fn due(&self) {
         match self.due {
             Some(due) => tokio::time::sleep_until(due.into()).await,
@@ -63,7 +64,7 @@ impl ParityEncoder {
         }
     }
 
-    /// Records bytes before they are written.
+    /// Records the chunks that are about to be written to the stream, if they need parity.
     pub(crate) fn before_write(&mut self, pieces: &[Bytes]) {
         self.path.sample(Instant::now(), &self.connection);
         if self.class != Class::Bulk && self.path.wants_parity() {
@@ -197,7 +198,8 @@ impl LossEstimator {
         self.lost / self.sent.max(MIN_SAMPLE_PACKETS)
     }
 
-    /// Returns whether parity is worth sending. If congestion causes the losses, parity would make it worse.
+    /// Returns whether parity is worth sending. It is not sent on a congested path, where the extra traffic would cause
+    /// more losses.
     fn wants_parity(&self) -> bool {
         self.has_spare_capacity && self.loss() > MIN_LOSS_RATE
     }

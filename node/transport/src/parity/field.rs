@@ -1,6 +1,7 @@
 //! Arithmetic in GF(2⁸): addition is XOR, and every byte except zero has an inverse.
 
-/// The powers of 2, stored twice to avoid a modulo, and the logarithm of each non-zero byte.
+/// Lookup tables for multiplication: the powers of 2, and the logarithm of each non-zero byte. The powers are stored
+/// twice, so that a sum of logarithms needs no modulo.
 static TABLES: LogTables = tables();
 
 struct LogTables {

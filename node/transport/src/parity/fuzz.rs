@@ -1,4 +1,4 @@
-//! The part of the fuzz target that feeds the receiver of parity.
+//! The part of the fuzz target that feeds stream chunks and parity datagrams to the reassembler.
 //!
 //! ```text
 //! event = kind u8 | length u8 | a datagram after its class, or: offset u16 | bytes of the stream
@@ -14,7 +14,7 @@ const STREAM: u8 = 1;
 
 pub(crate) const SEED_STREAM: &[u8] = b"the second row of this block is lost";
 
-/// Returns the bytes that the reader of the stream gets.
+/// Feeds `events` to a reassembler, and returns the bytes that it delivers in order.
 pub(crate) fn run(mut events: &[u8]) -> BytesMut {
     let (mut reassembly, mut stream) = (Reassembler::new(0), BytesMut::new());
     while let [kind, length, rest @ ..] = events {

@@ -9,7 +9,7 @@ use tokio::{io::AsyncReadExt, sync::mpsc};
 
 use super::{block::ParityDatagram, reassembly::Reassembler};
 
-/// If more than this many bytes are waiting for a lost packet, each read is delayed by `BACKPRESSURE_DELAY`.
+/// If more than this many bytes are buffered behind a lost packet, each read is delayed by `BACKPRESSURE_DELAY`.
 const MAX_BUFFERED_BYTES: usize = 64 << 20;
 const BACKPRESSURE_DELAY: Duration = Duration::from_millis(10);
 /// The maximum number of chunks to process before the in-order bytes are returned.
@@ -21,7 +21,8 @@ pub(crate) struct RecoveringStream {
     parity: mpsc::Receiver<Bytes>,
     /// The number of bytes returned in order.
     read: u64,
-    /// Set once the first parity datagram arrives. Until then, QUIC orders the stream.
+    /// The reassembler, which is created when the first parity datagram arrives. Until then, QUIC itself delivers the
+    /// stream in order.
     reassembly: Option<Reassembler>,
 }
 
@@ -59,7 +60,8 @@ impl RecoveringStream {
             for _ in 0..MAX_CHUNKS_PER_READ {
                 match self.receive_next().now_or_never() {
                     Some(Ok(came)) if more => more = came,
-                    // Return the received bytes first. After an error, the next read reports it again.
+                    // No more input is ready, so return the bytes received so far. An error can be ignored here,
+                    // because the next read reports it again.
                     _ => break,
                 }
             }

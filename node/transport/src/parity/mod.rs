@@ -1,9 +1,10 @@
 //! Forward error correction, so that streams need not wait for retransmissions.
 //!
-//! After a lost packet, a stream returns no bytes until QUIC has retransmitted the packet, one round trip later.
-//! Between distant regions that lose a few packets per second, the log would almost always be waiting. On paths that
-//! lose packets without congestion, the sender therefore adds parity in separate datagrams, and the receiver restores
-//! lost packets within milliseconds. QUIC still retransmits them, but the stream does not wait for that.
+//! After a lost packet, a stream returns no bytes until QUIC has retransmitted the packet, one round trip later. On a
+//! link between distant regions that loses a few packets per second, replication would be stalled almost all the time.
+//! On paths that lose packets without congestion, the sender therefore adds parity in separate datagrams, and the
+//! receiver restores lost packets within milliseconds. QUIC still retransmits the lost packets, but the stream does not
+//! wait for them.
 //!
 //! | file | content |
 //! |---|---|

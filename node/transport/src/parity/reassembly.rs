@@ -9,8 +9,8 @@ use super::{
     sparse_buffer::SparseBuffer,
 };
 
-/// The number of delivered bytes that are retained for parity that arrives later. This is the size of the longest
-/// block.
+/// The number of bytes that are kept after delivery, because they are needed to restore the rest of their block when
+/// its parity arrives. This is the size of the longest block.
 const RETAINED_BYTES: u64 = 256 << 10;
 /// The maximum number of blocks whose parity is buffered.
 const MAX_BLOCKS: usize = 256;

@@ -59,7 +59,7 @@ fn address(side: usize) -> SocketAddr {
     SocketAddr::from(([192, 0, 2, 1 + side as u8], 7400))
 }
 
-/// A sender, side 0, and its receiver.
+/// A sender (side 0) and a receiver (side 1), connected by a simulated network.
 struct ConnectionPair {
     now: Instant,
     endpoints: [Endpoint; 2],
@@ -141,8 +141,8 @@ impl ConnectionPair {
     }
 }
 
-/// Measures the in-order throughput in bytes per second, without parity, for a sender that keeps at most `window` bytes
-/// unacknowledged, as a leader does. Also returns the packet ordering that the sender observed.
+/// Measures the in-order throughput in bytes per second, without parity. Like a leader, the sender keeps at most
+/// `window` bytes unacknowledged. Also returns the packet ordering that the sender observed.
 fn measure(path: SimulatedPath, window: usize, transport: TransportConfig) -> (f64, PacketOrdering) {
     let mut pair = ConnectionPair::dial(path, transport);
     while pair.connections[0].is_handshaking() {

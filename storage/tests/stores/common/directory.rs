@@ -20,7 +20,7 @@ pub(crate) fn open(dir: &Path, settings: StoreSettings) -> Result<(Store, Receiv
     Store::open(dir, &identity(), settings, hooks, &Registry::new()).map(|store| (store, events))
 }
 
-/// Returns a slot with one command.
+/// Returns a log entry with one command.
 pub(crate) fn entry_with(slot: u64, command: &Command) -> Entry {
     let id = CommandId {
         origin: NodeId(1),
@@ -34,7 +34,7 @@ pub(crate) fn entry_with(slot: u64, command: &Command) -> Entry {
     }
 }
 
-/// Returns a slot that puts one key.
+/// Returns a log entry that puts one key.
 pub(crate) fn entry_of(slot: u64, key: String, value: impl Into<Vec<u8>>) -> Entry {
     let put = Put {
         key: key.into(),
@@ -44,12 +44,12 @@ pub(crate) fn entry_of(slot: u64, key: String, value: impl Into<Vec<u8>>) -> Ent
     entry_with(slot, &Command::Put(put))
 }
 
-/// Returns a slot that puts one of ten keys.
+/// Returns a log entry that puts one of ten keys, selected by the slot number.
 pub(crate) fn entry(slot: u64) -> Entry {
     entry_of(slot, format!("key {}", slot % 10), slot.to_string().repeat(20))
 }
 
-/// Journals these slots as chosen, and applies them.
+/// Writes these slots to the journal as chosen, and applies them.
 pub(crate) fn run(store: &mut Store, events: &Receiver<JournalEvent>, slots: RangeInclusive<u64>) {
     for slot in slots {
         let Entry { value, .. } = entry(slot);

@@ -75,7 +75,7 @@ pub(crate) fn ballot(round: u64) -> Ballot {
     }
 }
 
-/// Returns a value with its slot and some padding.
+/// Returns a value whose payload is the slot number, repeated to fill about `bytes` bytes.
 pub(crate) fn value(slot: u64, bytes: usize) -> Value {
     // The payload ends with a non-zero byte, so that the end of a log file can be told from preallocated zeros.
     let payload = slot.to_be_bytes().repeat(1 + bytes / 8).into();
@@ -103,7 +103,7 @@ pub(crate) fn write(id: u64, records: Vec<Record>) -> Write {
     }
 }
 
-/// Returns a message with the number of its write.
+/// Returns an `Accepted` message whose slot is `id`, so that a test can tell which write the message belongs to.
 pub(crate) fn accepted(id: u64) -> Envelope {
     let member = |node| MemberId {
         node: NodeId(node),
@@ -121,7 +121,7 @@ pub(crate) fn accepted(id: u64) -> Envelope {
     }
 }
 
-/// Waits until this write is durable; returns the messages released until then.
+/// Waits until the write `id` is durable. Returns the messages that the journal has released for sending until then.
 pub(crate) fn await_write(events: &Receiver<JournalEvent>, id: u64) -> Vec<Envelope> {
     let mut released = Vec::new();
     loop {

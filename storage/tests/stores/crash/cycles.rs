@@ -1,4 +1,5 @@
-//! The parent: repeatedly starts the child, reads its reports, kills it and compares.
+//! The parent process of the crash test. In each cycle, it starts the child, checks the child's output against the
+//! model, and kills the child.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -32,7 +33,7 @@ pub(crate) enum KillMode {
     AtMoment,
     /// The child aborts itself at a named crash point.
     AtStep,
-    /// The power of its disk is cut after a random number of changes.
+    /// The power to the child's disk is cut after a random number of disk modifications.
     PowerCut,
 }
 
@@ -44,7 +45,7 @@ pub(crate) struct CrashReport {
     pub(crate) acknowledged: u64,
     pub(crate) votes: u64,
     pub(crate) compared: u64,
-    /// Starts that installed a staged state.
+    /// The number of starts that installed a staged snapshot.
     pub(crate) installed: u64,
     pub(crate) dropped_writes: u64,
     pub(crate) dropped_bytes: u64,
@@ -146,13 +147,13 @@ pub(crate) struct CrashRunner {
 /// SIGABRT, with which a child aborts itself at a crash point.
 const SIGABRT: i32 = 6;
 
-/// Timeout for events that may never happen, such as a rare step, before the child is killed.
+/// How long to wait for an event that may never happen, such as a rare crash point, before killing the child.
 const RARE_EVENT_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Timeout for events that must happen, on a busy machine.
+/// How long to wait for an event that must happen. The timeout is long to allow for a busy machine.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Number of cycles with one store: a growing state makes every cycle longer.
+/// The number of cycles after which the store is replaced by a new one, because a growing state slows down every cycle.
 const CYCLES_PER_STORE: u64 = 100;
 
 /// The activity during which a crash point is reached.
@@ -202,8 +203,8 @@ impl CrashRunner {
         self.children_started
     }
 
-    /// Runs this number of cycles, and a last one that only checks the content. Returns the first contradiction as an
-    /// error.
+    /// Runs this number of crash cycles, followed by a final start that only checks the store's content. Returns an
+    /// error for the first result that contradicts the model.
     pub(crate) fn run(&mut self, cycles: u64) -> Result<(), String> {
         for cycle in 0..cycles {
             if cycle > 0 && cycle % CYCLES_PER_STORE == 0 {
@@ -234,7 +235,7 @@ impl CrashRunner {
         self.model = CrashModel::default();
         let directory = self.directory();
         std::fs::remove_dir_all(directory.join("store")).expect("it is there");
-        // Otherwise some of its old names could reappear after the next power cut.
+        // Sync the removal. Otherwise, files of the old store could reappear after the next power cut.
         let removed = File::open(directory).and_then(|directory| directory.sync_all());
         removed.expect("a working disk");
     }
@@ -265,7 +266,7 @@ impl CrashRunner {
                 0
             }
             1 => self.random.below(20),
-            // Some thousand puts; more would test nothing new.
+            // Let the child do up to a few thousand puts. A longer run would test nothing new.
             _ => self.random.below(8_000),
         };
         for _ in 0..lines {
@@ -281,7 +282,8 @@ impl CrashRunner {
         })
     }
 
-    /// Crashes at a random crash point of an existing store. Rare points are used at their first occurrences.
+    /// Makes the child abort at a random crash point, other than those of a store's creation. For a rarely reached
+    /// point, the child aborts at the first occurrence, or at one of the first few.
     fn crash_at_random_point(&mut self) -> Result<String, String> {
         let steps: Vec<CrashPoint> = CrashPoint::ALL
             .into_iter()
@@ -315,7 +317,7 @@ impl CrashRunner {
             activity_of(step) == Activity::Staging,
         );
         let begun = Instant::now();
-        // The creation of a store includes all these steps.
+        // Creating a store always passes its crash points, so it is safe to wait for them for a long time.
         let timeout = if activity_of(step) == Activity::Creating {
             PROGRESS_TIMEOUT
         } else {
@@ -355,7 +357,7 @@ impl CrashRunner {
         self.cut_power_after(changes, stage)
     }
 
-    /// Cuts the disk's power after this number of changes.
+    /// Starts a child, and cuts the disk's power after this number of disk modifications.
     pub(crate) fn cut_power_after(&mut self, changes: u64, stage: bool) -> Result<String, String> {
         self.disk().order(&format!("cut {changes}"));
         let mut child = self.start(None, stage);
@@ -371,7 +373,7 @@ impl CrashRunner {
         }
     }
 
-    /// Makes the disk drop unsynced data in a random mode, and restores its power.
+    /// Makes the disk drop all or a random part of its unsynced data, and restores its power.
     pub(crate) fn drop_unsynced(&mut self) {
         let way = self.random.below(4);
         let DataLocation::Disk(disk) = &mut self.place else {
@@ -435,7 +437,8 @@ impl CrashRunner {
         ChildProcess { child, lines, stderr }
     }
 
-    /// Reads the next line; returns false at the end or after a timeout.
+    /// Reads the child's next output line and checks it against the model. Returns false at the end of the output or
+    /// after the timeout.
     fn read_line(&mut self, child: &ChildProcess, timeout: Duration) -> Result<bool, String> {
         match child.lines.recv_timeout(timeout) {
             Ok(line) => {
@@ -448,7 +451,7 @@ impl CrashRunner {
         }
     }
 
-    /// Reads the next line while the power may fail, in which case the child may exit by itself.
+    /// Like `read_line`, but tolerates that the child exits with an error if the power has been cut.
     fn read_line_until_power_cut(&mut self, child: &ChildProcess) -> Result<bool, String> {
         match child.lines.recv_timeout(RARE_EVENT_TIMEOUT) {
             Ok(line) if line.starts_with("ended ") => {
@@ -464,9 +467,9 @@ impl CrashRunner {
         }
     }
 
-    /// Kills the child if it runs, and reads its earlier output.
+    /// Kills the child if it is still running, and processes its remaining output.
     fn kill_child(&mut self, child: &mut ChildProcess) -> Result<ExitStatus, String> {
-        // It may have ended by itself.
+        // The child may have exited already.
         let _ = child.child.kill();
         let status = child.child.wait().expect("it ended");
         while let Ok(line) = child.lines.recv() {

@@ -1,16 +1,16 @@
 //! Repeated crashes of a store's process and disk: no acknowledged write may be lost.
 //!
-//! The child is a whole node without a network: the real core as the only member of its cluster, the real journal and
-//! the real state machine, under load ([`single_node`]). The parent kills it at random moments, at every named crash
-//! point, and at any change of the disk. It then restarts the child, and compares its reports with a [`model`] of the
-//! acknowledged writes:
+//! The child process is a whole node without a network: the real core as the only member of its cluster, the real
+//! journal and the real state machine, under load ([`single_node`]). The parent kills the child at random moments, at
+//! every named crash point, and at random modifications of the disk. It then restarts the child, and compares the
+//! child's reports with a [`model`] of the acknowledged writes:
 //!
-//! * every acknowledged put exists, and no other data;
-//! * a released promise is never lowered, and no two values get votes in one ballot and slot;
+//! * every acknowledged put exists, and there is no data that no client has put;
+//! * a promise that was sent is never lowered, and no two values get votes in one ballot and slot;
 //! * each slot always gives the same digest, even if it is applied several times.
 //!
-//! `CRASH_CYCLES` is the number of cycles (`./dev crash 2000`), `CRASH_SEED` repeats a run's choices. Several independent
-//! stores run in parallel, because a cycle consists mostly of waiting.
+//! `CRASH_CYCLES` sets the number of cycles (`./dev crash 2000`), and `CRASH_SEED` sets the seed, to repeat the random
+//! choices of a run. Several independent stores are tested in parallel, because a cycle consists mostly of waiting.
 //!
 //! The child has 64 puts in flight, some of which go to the value log, and may crash during startup. Each store is
 //! replaced by a new one after a hundred crashes. In one of four runs, the child builds a snapshot under load, and the
@@ -70,7 +70,7 @@ fn seed() -> u64 {
     number("CRASH_SEED", 1)
 }
 
-/// The child; without its variables, it does nothing.
+/// The entry point of the child process. It does nothing unless the parent has set its environment variables.
 #[test]
 fn child() {
     single_node::run_if_requested();
@@ -81,14 +81,15 @@ fn what_was_acknowledged_survives_kill_9_at_every_step() {
     let directory = tempfile::tempdir().expect("a directory");
     let place = |store: u64| Some(DataLocation::Directory(directory.path().join(store.to_string())));
     let report = run(&[KillMode::AtMoment, KillMode::AtStep], place).expect("there is a directory");
-    // A few cycles may miss this event.
+    // A short run may not install any snapshot, so only longer runs must have done so.
     assert!(
         report.installed > 0 || cycles() <= DEFAULT_CYCLES,
         "states were installed"
     );
 }
 
-/// After the crash, the directory is either created again or already complete. Neither case needs an administrator.
+/// After a crash during creation, the directory is either complete or is created again. Neither case needs an
+/// administrator.
 #[test]
 fn a_store_that_crashed_during_creation_starts() {
     for step in [CrashPoint::Made, CrashPoint::StateNamed, CrashPoint::JournalNamed] {

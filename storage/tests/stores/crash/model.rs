@@ -2,17 +2,17 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-/// Number of recent slots that are compared over cycles; older ones are trimmed.
+/// The number of recent slots whose votes and digests are remembered across cycles. Older slots are forgotten.
 const MAX_TRACKED_SLOTS: usize = 400_000;
 
-/// The expected content.
+/// The content that the store is expected to have, according to the reports of all children so far.
 #[derive(Debug, Default)]
 pub(crate) struct CrashModel {
     keys: HashMap<String, KeyHistory>,
     /// The key and value of each unacknowledged put of the current cycle.
     puts: HashMap<u64, (String, String)>,
     reported: HashMap<String, String>,
-    /// The highest released ballot.
+    /// The highest ballot for which the child has sent a promise or a vote.
     promised: u64,
     /// The voted value for each ballot and slot.
     votes: BTreeMap<(u64, u64), u64>,
@@ -33,7 +33,8 @@ pub(crate) struct CrashModel {
 /// The known values of a key.
 #[derive(Debug, Default)]
 struct KeyHistory {
-    /// The last acknowledged value, which must exist unless a later one does.
+    /// The last acknowledged value. The store must contain either this value or one of the later, unacknowledged
+    /// values.
     certain: Option<String>,
     /// Later values that were not acknowledged, oldest first.
     unacknowledged: Vec<String>,
@@ -142,7 +143,7 @@ impl CrashModel {
         };
         self.acknowledged += 1;
         let key = self.keys.entry(key).or_default();
-        // Puts of one client are done in order.
+        // Puts are applied in order, so earlier unacknowledged values of this key have been overwritten.
         if let Some(at) = key
             .unacknowledged
             .iter()

@@ -28,7 +28,7 @@ use storage::{DirectoryStatus, Store, StoreSettings};
 
 /// The child's data directory; without this variable the child does nothing.
 pub(crate) const DIRECTORY_VAR: &str = "SYNOD_TEST_CRASH_FOLDER";
-/// A number that no other child of the run has.
+/// The variable with the child's boot number, which is unique within a test run.
 pub(crate) const BOOT_VAR: &str = "SYNOD_TEST_CRASH_BOOT";
 /// The crash point at which the child aborts, and its occurrence, for example `Commit 17`.
 pub(crate) const CRASH_POINT_VAR: &str = "SYNOD_TEST_CRASH_STEP";
@@ -42,7 +42,7 @@ const SLOTS_BEFORE_STAGING: u64 = 200;
 const KEYS: u64 = 200;
 /// Some values are padded to this size, at which they go to the value log.
 const LARGE_VALUE_BYTES: usize = 48;
-/// Puts in flight.
+/// The maximum number of puts in flight.
 const MAX_IN_FLIGHT: usize = 64;
 const ME: MemberId = MemberId {
     node: NodeId(1),
@@ -77,7 +77,7 @@ fn genesis() -> Configuration {
     .expect("a valid configuration")
 }
 
-/// One command for each slot, so that there are many slots.
+/// Returns the replica's options. The batch size allows only one command per slot, so that there are many slots.
 fn options(boot: u64) -> Options {
     Options {
         heartbeat_interval: Duration::from_millis(20),
@@ -155,7 +155,8 @@ fn fingerprint(value: &Value) -> u64 {
     })
 }
 
-/// Returns the journal's hooks, which make inputs and output lines.
+/// Returns the journal's hooks. They feed the journal's events back to the replica as inputs, and print the promises
+/// and votes for the parent.
 fn hooks(votes: Votes, inputs: SyncSender<Input>) -> JournalHooks {
     let persisted = inputs.clone();
     JournalHooks {
@@ -183,7 +184,7 @@ fn hooks(votes: Votes, inputs: SyncSender<Input>) -> JournalHooks {
     }
 }
 
-/// The thread that applies, as the node's applier does.
+/// Runs the thread that applies chosen entries, like the applier of a real node.
 fn apply(
     mut machine: StateMachine<RocksTables>,
     boot: u64,
@@ -214,8 +215,8 @@ fn apply(
     }
 }
 
-/// Stages a snapshot of the state, as if a peer had sent it. Nothing is flushed once `frozen` is set, so that after a
-/// crash the current state is older than the snapshot.
+/// Stages a snapshot of this node's own state, as if a peer had sent it. Sets `frozen` first, which stops further
+/// flushes, so that the state on disk after a crash is older than the snapshot.
 fn stage(reader: &Reader<RocksTables>, directory: &Path, found: Slot, frozen: &AtomicBool) {
     while reader.applied().0 < found.0 + SLOTS_BEFORE_STAGING {
         thread::sleep(Duration::from_millis(1));
@@ -253,10 +254,10 @@ struct SingleNode {
     entries: SyncSender<Entry>,
     reader: Reader<RocksTables>,
     votes: Votes,
-    /// The last recovered slot: until it is applied, the journal is being replayed.
+    /// The last slot that was recovered from the journal. The replay is complete once this slot has been applied.
     found: Slot,
     last_request: u64,
-    /// Puts that are not answered.
+    /// The number of puts that have not been acknowledged yet.
     in_flight: Arc<AtomicUsize>,
 }
 
@@ -302,7 +303,7 @@ impl SingleNode {
                     .unwrap_or_else(|error| exit_with_error(&error.to_string()));
                 print_lines(&format!("flushed {slot}\n"));
                 let _ = sender.send(Input::Flushed(slot));
-                // The value log files that the journal has trimmed are mostly garbage.
+                // Collect the value log files that the journal has trimmed, which contain mostly garbage.
                 let collected = collector.tables().collect();
                 collected.unwrap_or_else(|error| exit_with_error(&error.to_string()));
             }
@@ -363,7 +364,8 @@ impl SingleNode {
             self.in_flight.fetch_add(1, Ordering::Relaxed);
             self.last_request += 1;
             let (request, key) = (self.last_request, (self.last_request * 7919 + self.boot) % KEYS);
-            // Produce commits with only large values, with none, and with both kinds.
+            // Vary the sizes, so that some journal commits have only large values, some only small values, and some
+            // both.
             let is_large = request % 256 < 128 && request % 4 == 0;
             let filled = if is_large { LARGE_VALUE_BYTES } else { 0 };
             let value = format!("{:.<filled$}", format!("{}.{request}", self.boot));
@@ -406,7 +408,7 @@ impl SingleNode {
             }
         }
         if !writes.is_empty() {
-            // A failed journal reports that itself.
+            // The error can be ignored, because a failed journal reports it through its `failed` hook.
             let _ = self.journal.submit(writes);
         }
     }

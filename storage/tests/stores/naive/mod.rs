@@ -10,7 +10,7 @@ use storage::machine::*;
 struct StoredVersion {
     key: Vec<u8>,
     revision: i64,
-    /// `None`: deleted.
+    /// `None` if this version is a deletion.
     kv: Option<KeyValue>,
 }
 
@@ -18,7 +18,7 @@ struct StoredVersion {
 pub(crate) struct ReferenceStore {
     history: Vec<StoredVersion>,
     revision: i64,
-    /// No version is removed here; reads below this revision are only refused.
+    /// The compaction revision. This implementation removes no versions, and only rejects reads below this revision.
     compacted: i64,
     /// The grant slot of each lease, by id.
     leases: BTreeMap<i64, u64>,
@@ -212,7 +212,7 @@ impl ReferenceStore {
         Ok(copy.run(&plan, self.revision + 1, length))
     }
 
-    /// A lease ends, and all its keys are deleted in one revision.
+    /// Removes a lease, and deletes all its keys in one revision.
     fn end(&mut self, id: i64) {
         self.leases.remove(&id);
         let next = self.revision + 1;

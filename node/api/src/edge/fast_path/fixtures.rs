@@ -38,7 +38,8 @@ pub(super) struct EchoKv {
     pub(super) puts_enabled: watch::Sender<bool>,
 }
 
-/// Yields as often as the metadata entry `turns` says, then returns the entry `note`, or the error in `code`.
+/// Simulates a handler as the request's metadata directs. Yields to the runtime `turns` times, then fails with the
+/// status `code` if that entry is present, and otherwise returns the value of `note`.
 async fn note<M>(request: &Request<M>) -> Result<Bytes, Status> {
     let metadata: &HeaderMap = request.metadata().as_ref();
     let number = |name: &str| {
@@ -200,7 +201,7 @@ pub(super) fn request(stream: u32, method: &str) -> BytesMut {
     bytes
 }
 
-/// Returns connections that violate the protocol, each with a description.
+/// Returns client byte streams that violate HTTP/2, each with a description of the violation.
 pub(super) fn violations() -> Vec<(&'static str, BytesMut)> {
     let frames = |write: &dyn Fn(&mut BytesMut)| {
         let mut bytes = BytesMut::from(PREFACE);

@@ -1,7 +1,8 @@
 //! The fuzz target for HTTP/2 and HPACK.
 //!
-//! An input that begins with 0 is a list of header blocks, each after a length byte. Any other first byte sets the size of reads and
-//! writes, and the rest is what a client sends after the preface.
+//! The first byte of an input selects the mode. If it is 0, the rest is a list of header blocks, each preceded by a
+//! length byte. Any other value sets the size of socket reads and writes, and the rest is what a client sends after the
+//! preface.
 
 use std::io;
 use std::pin::{Pin, pin};
@@ -27,7 +28,7 @@ const INITIAL_WINDOW: usize = 65_535;
 /// A connection that needs more polls than this to become idle is in a busy loop.
 const MAX_POLLS: usize = 1 << 20;
 
-/// Timers need a runtime. It never runs, so none of them fires.
+/// A Tokio runtime, which is needed to create timers. The runtime is never driven, so no timer fires.
 static RUNTIME: LazyLock<Runtime> =
     LazyLock::new(|| Builder::new_current_thread().enable_time().build().expect("a runtime"));
 
@@ -46,7 +47,7 @@ pub fn run(input: &[u8]) {
     }
 }
 
-/// hyper receives each header block re-encoded as literals, which must decode to the same fields.
+/// Checks that re-encoding a header block as literals, as the fast path does for hyper, preserves its fields.
 fn check_header_blocks(mut input: &[u8]) {
     let mut table = HpackDecoder::new();
     while let Some((length, rest)) = input.split_first() {
@@ -81,7 +82,8 @@ fn frames(mut bytes: &[u8]) -> impl Iterator<Item = (FrameHeader, &[u8])> {
     })
 }
 
-/// Serves one connection, and returns what the server wrote. The next chunk arrives when the server is idle.
+/// Serves one connection, and returns what the server wrote. The client's bytes are delivered in chunks, one each time
+/// the server becomes idle.
 fn serve(sent: &[u8], chunk: usize) -> Vec<u8> {
     let _runtime = RUNTIME.enter();
     let mut socket = MemorySocket::new(sent, chunk);
@@ -96,7 +98,7 @@ fn serve(sent: &[u8], chunk: usize) -> Vec<u8> {
             CountingService::new(),
             stop
         ));
-        // One more round delivers the end of the stream.
+        // The loop runs one extra iteration to deliver EOF.
         'connection: for _ in 0..=sent.len().div_ceil(chunk) {
             is_readable.store(true, Ordering::Relaxed);
             for polls in 0.. {

@@ -35,7 +35,7 @@ pub(super) struct HeaderField {
 
 /// What a header field means for the fast path.
 enum FieldKind {
-    /// A field that every call must have, identified by its bit.
+    /// A field that every call must have. The value is the field's bit in the mask of required fields.
     Required(u8),
     Path(KvMethod),
     /// The host name that the client uses for this node.
@@ -172,8 +172,8 @@ impl HeaderList {
         })
     }
 
-    /// Re-encodes the fields as literals, so that hyper needs no dynamic table. An oversized list is truncated, but
-    /// still exceeds the limit, so that hyper rejects it.
+    /// Re-encodes the fields as literals, so that hyper needs no dynamic table. An oversized list is truncated to a
+    /// size that still exceeds the limit, so that hyper rejects the request.
     pub(super) fn encode_literal(&self) -> BytesMut {
         let mut block = BytesMut::with_capacity(self.size.min(MAX_HEADER_LIST_BYTES));
         let mut room = MAX_HEADER_LIST_BYTES;
@@ -210,7 +210,8 @@ impl HpackDecoder {
     /// Decodes a complete header block.
     ///
     /// # Errors
-    /// Returns a connection error, because the dynamic tables of both ends would differ from here on.
+    /// Returns a connection error if the block cannot be decoded, because the client's and the server's dynamic tables
+    /// would be out of sync afterwards.
     pub(super) fn decode(&mut self, block: &[u8]) -> Result<Arc<HeaderList>, Reason> {
         if let Some((_, fields)) = self.cache.iter().find(|(cache, _)| cache == block) {
             return Ok(fields.clone());
@@ -420,7 +421,7 @@ mod tests {
         let mut block = vec![0x40];
         hpack::write_string(b"long", &mut block);
         hpack::write_string(&[b'x'; 4000], &mut block);
-        // Each of these bytes refers to the field of 4,000 bytes.
+        // Each byte `0xbe` is an index reference to the 4,000-byte field above.
         block.extend_from_slice(&[0xbe; 100]);
         let passed = table.decode(&block).expect("below the abuse limit").encode_literal();
         let size = HpackDecoder::new().decode(&passed).expect("a block").size;

@@ -116,7 +116,8 @@ impl<'a> Cursor<'a> {
 /// Decodes a Huffman-coded string. Returns `None` if the coding is invalid.
 fn decode_huffman(bytes: &[u8]) -> Option<Vec<u8>> {
     let mut text = Vec::with_capacity(bytes.len() * 8 / MIN_CODE_BITS);
-    // The bits read since the last character, their number, and the first code of that length.
+    // `code` contains the bits read since the last decoded character, and `length` is their number. `first` is the
+    // lowest Huffman code of that length.
     let (mut code, mut length, mut first) = (0, 0, 0);
     for byte in bytes {
         for bit in (0..8).rev() {

@@ -61,8 +61,8 @@ const MIN_READ_BYTES: usize = 4 << 10;
 const MAX_READ_BYTES: usize = 64 << 10;
 /// Reading from the client pauses while hyper has this many unread bytes.
 const MAX_HYPER_BACKLOG_BYTES: usize = 256 << 10;
-/// How long a client may stop reading after hyper's connection has closed. Until then, hyper's pings detect a dead
-/// client.
+/// How long a client may go without reading once hyper's connection has closed. While hyper's connection is open, its
+/// keep-alive pings detect a dead client instead.
 const STALL_TIMEOUT: Duration = Duration::from_secs(50);
 
 pub(crate) type ConnectionError = Box<dyn Error + Send + Sync>;
@@ -70,7 +70,7 @@ pub(crate) type ConnectionError = Box<dyn Error + Send + Sync>;
 /// A service that handles both the fast path's calls and hyper's requests.
 pub(crate) trait FastPathService: KvService + HyperService + Clone + Unpin + Send + 'static {}
 
-/// A client's HTTP/2 connection, served by the fast path with hyper behind it.
+/// A client's HTTP/2 connection. The fast path serves ordinary KV calls, and forwards everything else to hyper.
 pub(crate) struct FastPathConnection<S, C> {
     socket: S,
     service: C,
@@ -131,7 +131,7 @@ where
     C: FastPathService,
 {
     /// Serves a client until it disconnects, or until `stop` resolves and all in-flight requests have completed. `read`
-    /// holds the bytes that were already read from `socket`.
+    /// contains the bytes that were already read from `socket`.
     pub(crate) fn new(
         socket: S,
         read: BytesMut,
@@ -195,7 +195,8 @@ where
             if frame::next_complete(&self.hyper_output).is_none() {
                 self.hyper_pipe.receive(&mut self.hyper_output);
             }
-            // Whichever goes first may use the whole window, so the fast path and hyper alternate.
+            // The fast path and hyper take turns at writing first, because the first writer may use up the whole
+            // flow-control window.
             self.fast_path_first = !self.fast_path_first;
             if self.fast_path_first {
                 self.responses.fill();
@@ -312,8 +313,8 @@ where
         }
     }
 
-    /// Returns whether the client has stopped reading for too long. Once hyper's connection has closed, nothing else
-    /// detects this.
+    /// Returns whether the client has stopped reading for too long. This check is needed once hyper's connection has
+    /// closed, because hyper then no longer sends keep-alive pings.
     fn is_stalled(&mut self, cx: &mut Context<'_>) -> bool {
         let stall_timer = self.stall_timer.get_or_insert_with(|| Box::pin(sleep(STALL_TIMEOUT)));
         if std::mem::take(&mut self.made_progress) {

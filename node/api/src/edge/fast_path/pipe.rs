@@ -134,7 +134,7 @@ impl AsyncWrite for HyperEnd {
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        // The fast path still takes the bytes that were already written.
+        // There is nothing to flush: the fast path can still read the bytes that hyper has already written.
         Poll::Ready(Ok(()))
     }
 }

@@ -1,8 +1,8 @@
 //! Processes a client's frames: ordinary KV calls are decoded here, and all other frames are forwarded to hyper.
 //!
-//! hyper must see new streams in ascending order. A request whose message has not arrived is therefore held back only
-//! until a later stream has to be forwarded, and is then forwarded first. To hyper, streams that the fast path served
-//! look closed.
+//! hyper must see new streams in ascending order of their ids. A request whose message has not arrived yet is buffered
+//! here. If a later stream has to be forwarded to hyper in the meantime, the buffered request is forwarded first.
+//! Streams that the fast path served appear to hyper as closed streams.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use super::responses::ResponseWriter;
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// Processing of the client's frames pauses while this many bytes are waiting to be forwarded to hyper.
 const MAX_FORWARD_BYTES: usize = 256 << 10;
-/// The maximum number of incomplete requests that are held back, and the maximum total size of their messages.
+/// The maximum number of incomplete requests that are buffered, and the maximum total size of their messages.
 const MAX_PENDING_REQUESTS: usize = 1024;
 const MAX_PENDING_BYTES: usize = 256 << 10;
 /// A WINDOW_UPDATE is sent after this many bytes of messages were consumed. hyper gives the client a window of 8 MiB.
@@ -63,8 +63,8 @@ struct PartialHeaderBlock {
 #[derive(Copy, Clone, PartialEq, Eq)]
 enum ConnectionPhase {
     AwaitingPreface,
-    /// The preface has arrived, and the client's settings are next. They are forwarded with one change: hyper must not
-    /// use a dynamic table for responses.
+    /// The preface has arrived, and the client's SETTINGS frame is expected next. That frame is forwarded with one
+    /// change, which stops hyper from using a dynamic table for responses.
     AwaitingSettings,
     Open,
     /// The connection is shutting down, so all further requests go to hyper.
@@ -87,7 +87,8 @@ pub(super) struct RequestReader {
     last_forwarded: u32,
     /// The number of message bytes consumed since the last WINDOW_UPDATE.
     consumed: u32,
-    /// The number of requests that were cancelled before they started, minus the number that started.
+    /// A counter for detecting rapid reset attacks. It increases when the client cancels a request that has not
+    /// started, and decreases when a request starts.
     cancelled: usize,
     /// The number of requests that hyper is handling.
     pub(super) hyper_requests: usize,
@@ -164,8 +165,8 @@ impl RequestReader {
                 frame::write(frame::PING, frame::ACK, 0, payload, &mut responses.out);
                 return Ok(());
             }
-            // After this ping, hyper announces the last stream in its final GOAWAY, so the fast path must not start any
-            // later stream.
+            // The client acknowledges the PING of a graceful shutdown. hyper then sends its final GOAWAY, which
+            // announces the last stream that is served, so the fast path must not start any later stream.
             (frame::PING, _) if responses.sent_goaway() => self.close(),
             (frame::GOAWAY, _) => self.close(),
             _ => {}
@@ -397,7 +398,8 @@ impl RequestReader {
             None => responses.cancel(stream),
         };
         if had_begun == Some(false) {
-            // Cancelling is cheaper for the client than for the server, so it is limited (rapid reset attack).
+            // Opening and cancelling a stream costs the client less than the server, so the number of early
+            // cancellations is limited (rapid reset attack).
             self.cancelled += 1;
             if self.cancelled > MAX_RESET_STREAMS {
                 return Err(Reason::ENHANCE_YOUR_CALM);
@@ -411,7 +413,7 @@ impl RequestReader {
         self.last_stream
     }
 
-    /// Records that a request has started, which offsets one early cancellation.
+    /// Records that a request has started. Each started request allows the client one more early cancellation.
     pub(super) fn record_start(&mut self) {
         self.cancelled = self.cancelled.saturating_sub(1);
     }

@@ -1,8 +1,8 @@
 //! Merges the responses of the [fast path](super) with hyper's frames, within the flow-control windows that they share.
 //!
-//! hyper tracks the connection window itself and does not see the fast path's responses. It is therefore granted the
-//! window in small increments. If hyper sends frames that exceed the real window, they wait here; their size is at most
-//! one increment.
+//! hyper does its own accounting of the connection window, but does not see the responses of the fast path. This module
+//! therefore passes the client's window on to hyper in small increments. If hyper sends more data than the real window
+//! allows, the excess frames are buffered here. The excess is at most one increment.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -22,19 +22,21 @@ const DEFAULT_WINDOW: i64 = 65_535;
 /// The maximum flow-control window.
 const MAX_WINDOW: i64 = (1 << 31) - 1;
 
-/// Limits on the output buffer. Above the first limit, no more responses are added. Above the second, the client's
-/// frames are no longer processed either, because the client causes responses without reading them.
+/// Limits on the size of the output buffer. Above `MAX_OUTPUT_BYTES`, no more responses are added to the buffer. Above
+/// `BACKPRESSURE_BYTES`, the client's frames are no longer processed either, because the client is triggering responses
+/// without reading them.
 const MAX_OUTPUT_BYTES: usize = 64 << 10;
 const BACKPRESSURE_BYTES: usize = 2 * MAX_OUTPUT_BYTES;
-/// The maximum size of hyper's frames that wait for the window. This covers the granted data plus many header blocks.
+/// The maximum total size of hyper's frames that are blocked by the connection window. The limit leaves room for all
+/// the data that hyper was allowed to send, plus many header blocks.
 const MAX_BLOCKED_BYTES: usize = 2 << 20;
 
 /// The number of streams for which an idle connection keeps memory allocated.
 const RETAINED_STREAMS: usize = 64;
 
-/// The response headers: a table size update to 0, `:status: 200` and `content-type: application/grpc`. Without a
-/// dynamic table, responses can be sent in any order. A client that requests a smaller table also expects this size
-/// update.
+/// The encoded response headers: a dynamic table size update to 0, `:status: 200` and `content-type: application/grpc`.
+/// Responses use no dynamic table, so that they can be sent in any order. The size update is required by clients that
+/// have requested a smaller table.
 const HEADERS: &[u8] = b"\x20\x88\x0f\x10\x10application/grpc";
 /// The trailers of a successful call: `grpc-status: 0`.
 const TRAILERS: &[u8] = b"\x00\x0bgrpc-status\x010";
@@ -47,7 +49,7 @@ pub(super) struct ResponseWriter {
     send_queue: VecDeque<u32>,
     /// The remaining connection window.
     window: i64,
-    /// The initial window of a stream that is currently in effect.
+    /// The initial stream window size that is currently in effect.
     initial: i64,
     acknowledged: i64,
     /// Initial window sizes from SETTINGS frames that hyper has not acknowledged yet.
@@ -254,7 +256,8 @@ impl ResponseWriter {
         }
     }
 
-    /// Returns the next increment of hyper's connection window, if one is due.
+    /// Returns the number of bytes to add to hyper's view of the connection window, or `None` if no update is needed or
+    /// possible yet.
     pub(super) fn grant(&mut self) -> Option<u32> {
         let most = self.window.min(DEFAULT_WINDOW) - self.blocked_bytes;
         if self.granted >= DEFAULT_WINDOW / 2 || most <= self.granted {
@@ -313,7 +316,8 @@ impl ResponseWriter {
                 continue;
             }
             if room > 0 {
-                // Split the frame. The header of the remainder overwrites bytes that were just sent.
+                // Send the part of the frame that fits the window. The frame header for the remainder is written over
+                // the bytes that were just sent.
                 let flags = head.flags & !frame::END_STREAM;
                 let piece = &blocked_frames[frame::HEADER_LEN..][..room];
                 frame::write(frame::DATA, flags, head.stream, piece, &mut self.out);

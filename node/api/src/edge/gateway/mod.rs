@@ -96,9 +96,10 @@ async fn translate(
     let intake = calls.request_budget();
     let json = intake.read(body, JSON_SIZE_FACTOR * intake.max_message_bytes()).await?;
     let frames = frames(&json.bytes, &method)?;
-    // Release the request budget. The decoded request is no larger than a gRPC request.
+    // Release the JSON body's reservation in the request budget. Once decoded, the request is no larger than a gRPC
+    // request.
     drop(json);
-    // A watch client sends nothing more but keeps reading, so its request stream must stay open.
+    // A watch client keeps reading events after it has sent its request, so the request stream must stay open.
     let body = if call == websocket::WATCH {
         let first = futures_util::stream::iter([Ok::<_, std::convert::Infallible>(frames)]);
         Body::from_stream(first.chain(futures_util::stream::pending()))
@@ -135,7 +136,7 @@ fn method(call: &str) -> Option<MethodDescriptor> {
     service.methods().find(|method| method.name() == name)
 }
 
-/// Converts the JSON of one message, or of several if the call takes a stream, to gRPC frames.
+/// Converts a JSON request body to gRPC frames. The body contains one message, or several for a client-streaming call.
 fn frames(json: &[u8], method: &MethodDescriptor) -> Result<Bytes, Status> {
     let input = method.input();
     let mut frames = BytesMut::new();

@@ -1,8 +1,8 @@
 //! Cross-origin protection and CORS for the gateway.
 //!
 //! Any web page can make a browser send requests to any address that the browser can reach, including private networks.
-//! While authentication is disabled, such a request could write. However, the browser sends the page's origin in the
-//! `Origin` header, which a page cannot forge.
+//! While authentication is disabled, such a request could modify the store. The gateway therefore checks the `Origin`
+//! header, in which the browser sends the page's origin and which a page cannot forge.
 //!
 //! `listen.cors` lists the other origins that may call the gateway, like etcd's `--cors`.
 
@@ -63,8 +63,8 @@ pub(crate) async fn add_cors_headers(
     response
 }
 
-/// Middleware that rejects cross-origin calls from origins that are not allowed. Non-browser clients send either no
-/// origin or the address that they call.
+/// Middleware that rejects cross-origin calls from origins that are not allowed. Non-browser clients pass the check,
+/// because they either send no `Origin` header or set it to this node's address.
 pub(super) async fn check_origin(State(origins): State<Arc<AllowedOrigins>>, request: Request, next: Next) -> Response {
     if allowed_origin(&origins, request.headers()).is_some() || !is_cross_origin(&request) {
         return next.run(request).await;
@@ -80,8 +80,9 @@ fn is_cross_origin(request: &Request) -> bool {
     };
     let called = header(header::HOST).or(request.uri().authority().map(|authority| authority.as_str()));
     let (called, extensions) = (called.unwrap_or_default(), request.extensions());
-    // Another site can make its own name resolve to this node (DNS rebinding). Such a site has no certificate for this
-    // node and cannot use one of the cluster's host names.
+    // Equal origin and host are not enough, because another site can make its own name resolve to this node (DNS
+    // rebinding). Rebinding is ruled out if the host is an IP address, if the connection uses TLS (this node has no
+    // certificate for that site), or if the host is one of the cluster's host names.
     let is_proven = is_address(called)
         || extensions
             .get::<ConnectionInfo>()
@@ -89,15 +90,16 @@ fn is_cross_origin(request: &Request) -> bool {
         || extensions
             .get::<Arc<KeyspaceSelector>>()
             .is_some_and(|selector| selector.is_cluster_host(called));
-    // WebSocket libraries send an origin by default. Browsers also send the headers below, which a page cannot remove.
+    // WebSocket client libraries also send `Origin` by default. Browsers are told apart from them by the headers below,
+    // which a page cannot remove.
     let is_non_browser = header(header::SEC_WEBSOCKET_KEY).is_some()
         && header(header::ACCEPT_LANGUAGE).is_none()
         && !header(header::USER_AGENT).is_some_and(|agent| agent.contains("Mozilla"));
     !(is_same_origin(origin, called) && (is_proven || is_non_browser))
 }
 
-/// Returns whether `origin` has the same host and port as `called`. Non-browser clients may send any scheme or none,
-/// and a path.
+/// Returns whether `origin` has the same host and port as `called`, the host of the request. The schemes and paths are
+/// not compared, because non-browser clients may send any scheme or none, and may append a path.
 fn is_same_origin(origin: &str, called: &str) -> bool {
     let (scheme, rest) = origin.split_once("://").unwrap_or(("", origin));
     let usual = if matches!(scheme, "https" | "wss") {

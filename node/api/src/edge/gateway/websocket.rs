@@ -26,8 +26,8 @@ use crate::edge::dispatch::ServiceRouter;
 
 pub(super) const WATCH: &str = "etcdserverpb.Watch/Watch";
 
-/// The maximum size of a client's message. The limit is low because a partial message uses memory before the client is
-/// authenticated.
+/// The maximum size of a client's message. The limit is low because a partially received message occupies memory before
+/// the client has been authenticated.
 const MAX_MESSAGE_BYTES: usize = 64 << 10;
 /// The size of the read buffer. It is small because watch clients send little.
 const READ_BUFFER_BYTES: usize = 4 << 10;
@@ -79,7 +79,8 @@ async fn forward(socket: &mut WebSocket, calls: &ServiceRouter, headers: &Header
     let output = method.output();
     let lines = MessageReader::new(response.into_body()).lines(move |message| to_json(&output, message));
     let mut lines = pin!(lines);
-    // The client's pending message. The next message is read only after the call has accepted this one.
+    // A client message that the gRPC call has not accepted yet. No further message is read from the socket until it has
+    // been accepted.
     let mut pending = None;
     loop {
         tokio::select! {
@@ -100,7 +101,8 @@ async fn forward(socket: &mut WebSocket, calls: &ServiceRouter, headers: &Header
                 }
                 None => return Ok(()),
             },
-            // A finished call accepts no more messages. Its last response line contains the reason.
+            // Once the call has ended, it accepts no more messages. That error is ignored here, because the last
+            // response line tells the client why the call ended.
             permit = sender.reserve(), if pending.is_some() => if let (Ok(permit), Some(frames)) = (permit, pending.take()) {
                 permit.send(Ok(frames));
             },

@@ -1,12 +1,12 @@
 //! Wraps the services while authentication is enabled: checks the user's permissions, and then calls the service.
 //!
-//! A revoked permission must take effect even on a node that is lagging. A read is therefore checked again after it has
-//! run, and a write carries the auth revision at which it was authorized ([`GuardedCommand`]). Other calls, such as membership
-//! changes, are checked again once this node has applied everything that was chosen before them
-//! ([`Api::check_auth_unchanged`]).
+//! A revoked permission must take effect even on a node that is lagging. The permissions for a read are therefore
+//! checked again after the read has been executed, and a write carries the auth revision at which it was authorized
+//! ([`GuardedCommand`]). Other calls, such as membership changes, are checked again once this node has applied
+//! everything that was chosen before the call arrived ([`Api::check_auth_unchanged`]).
 //!
-//! The auth revision does not cover the keys of a lease. A call that needs permissions on those keys is checked against
-//! the keys that the lease had when the request arrived, or later.
+//! Attaching keys to a lease does not change the auth revision. A call that needs permissions on the keys of a lease is
+//! therefore checked against a list of those keys that is at least as recent as the request.
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ use crate::{Api, deadline};
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub(crate) struct AuthRevision(u64);
 
-/// The maximum number of attempts for a request while users or roles keep changing.
+/// The maximum number of attempts for a request. A request is retried if users or roles change while it is executed.
 const MAX_ATTEMPTS: usize = 16;
 
 /// Wraps the API with permission checks.
@@ -46,7 +46,7 @@ impl<'a> Principal<'a> {
         Principal { user, auth }
     }
 
-    /// Checks that the user exists. A certificate may contain any name.
+    /// Checks that the user exists. This is necessary because a client certificate may contain any user name.
     pub(super) fn check_exists(&self) -> Result<(), Status> {
         require(self.auth.users.contains_key(self.user))
     }
@@ -117,7 +117,7 @@ impl ClientCredentials {
 }
 
 impl Api {
-    /// Returns the API for a request that was authorized at this auth revision.
+    /// Returns a clone of the API for handling a request that was authorized at the given auth revision.
     fn with_auth_revision(&self, rights: Option<AuthRevision>) -> Api {
         Api {
             auth_revision: rights,
@@ -171,8 +171,9 @@ impl Api {
         self.check_auth_unchanged()
     }
 
-    /// If the request has no user, confirms with a read barrier that authentication is disabled. This is needed for
-    /// commands that the state machine accepts without an auth revision, because nodes also propose them.
+    /// If the request has no authenticated user, confirms with a read barrier that authentication is still disabled.
+    /// This is needed for commands that nodes also propose on their own behalf, because the state machine accepts those
+    /// commands without checking an auth revision.
     pub(crate) async fn confirm_auth_disabled(&self, deadline: Duration) -> Result<(), Status> {
         if self.auth_revision.is_some() {
             return Ok(());
@@ -181,8 +182,8 @@ impl Api {
         self.check_may_respond()
     }
 
-    /// Runs `call` with the node's own permissions, to clean up after an authorized request whose client has
-    /// disconnected.
+    /// Runs `call` with the node's own permissions instead of a user's, for example to clean up after an authorized
+    /// request whose client has disconnected.
     pub(crate) async fn run_as_node<T, F: Future<Output = Result<T, Status>>>(
         &self,
         call: impl Fn(Api) -> F,
@@ -210,8 +211,8 @@ impl AuthGuard {
         self.authorize_with_leases(request, |_| Vec::new(), check, call).await
     }
 
-    /// Like [`authorize`](AuthGuard::authorize), for requests that attach keys to `leases` or revoke them. Revoking a
-    /// lease deletes its keys, so the user needs write permission on all of them.
+    /// Like [`authorize`](AuthGuard::authorize), for requests that attach keys to `leases` or revoke those leases.
+    /// Revoking a lease deletes its keys, so the user needs write permission on every key of each lease.
     pub(super) async fn authorize_with_leases<M: Clone, R, F: Future<Output = Result<Response<R>, Status>>>(
         &self,
         request: Request<M>,
@@ -275,8 +276,8 @@ impl AuthGuard {
         })
     }
 
-    /// Like [`authorize`](AuthGuard::authorize), for reads. Checks again afterwards, because the read may have seen a
-    /// newer state than the first check.
+    /// Like [`authorize`](AuthGuard::authorize), for reads. Checks the permissions again after the read, because the
+    /// read may have seen a newer state than the first check did.
     pub(super) async fn authorize_read<M: Clone, R, F: Future<Output = Result<Response<R>, Status>>>(
         &self,
         request: Request<M>,

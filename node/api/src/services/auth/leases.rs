@@ -22,8 +22,8 @@ impl Api {
         keys.map_err(|unread| from_state_error(unread, &self.status()))
     }
 
-    /// Checks that `user` may keep a lease alive. Only a denial needs a read barrier, so a permitted keep-alive takes
-    /// one round trip.
+    /// Checks that `user` may keep a lease alive. A read barrier is used only if the local state denies access, so a
+    /// permitted keep-alive needs no extra round trip.
     pub(crate) async fn check_keep_alive(&self, user: &str, lease: i64) -> Result<(), Status> {
         if self.can_access_lease_keys(user, Access::Write, vec![lease]).await? {
             return Ok(());

@@ -12,17 +12,20 @@ use super::{RpcResult, guard, token};
 use crate::Api;
 use crate::context::ConnectionInfo;
 
-/// The maximum size of name plus password for which a login may wait outside the queue.
+/// The maximum combined size of the user name and password of a login that is retried while the queue is full. Such
+/// logins wait outside the queue, so their memory must be bounded separately.
 const MAX_RETRIED_LOGIN_BYTES: usize = 1024;
 
-/// How often a login tries to enter the full queue, and the delay between attempts: one minute in total.
+/// The number of times that a login tries to enter a full queue, and the delay between attempts. Together they amount
+/// to one minute.
 const MAX_ATTEMPTS: usize = 240;
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 impl Api {
     /// Handles a login. etcd clients log in before they resume a watch. They abort the watch if the login fails with
-    /// one of etcd's error texts, but retry after any other UNAVAILABLE. A transient failure therefore gets a different
-    /// text, unless there is no leader and the client requires one.
+    /// one of etcd's error texts, but retry after any other UNAVAILABLE error. Transient failures are therefore
+    /// reported with a text of Synod's own. The exception is "no leader", which is returned unchanged to a client that
+    /// requires a leader.
     pub(super) async fn log_in(&self, request: Request<AuthenticateRequest>) -> RpcResult<AuthenticateResponse> {
         let needs_leader = needs_leader(request.metadata());
         self.check_password_with_retries(request).await.map_err(|refused| {
@@ -41,8 +44,8 @@ impl Api {
         })
     }
 
-    /// Checks the password, and retries a delayed login if the queue is full. Logins that waited for a leader all
-    /// resume at once and can overflow the queue.
+    /// Checks the password. If the login was delayed at admission and the queue is full, retries for a while, because
+    /// logins that waited for a leader all resume at once and can overflow the queue.
     async fn check_password_with_retries(
         &self,
         request: Request<AuthenticateRequest>,
@@ -67,7 +70,8 @@ impl Api {
         let reached = request.extensions().get::<ConnectionInfo>();
         let address = reached.map(|reached| reached.remote.ip());
         let (deadline, AuthenticateRequest { name, password }) = self.admit(request)?;
-        // Enter the queue before waiting, to bound memory: names and passwords can be as large as any message.
+        // Enter the bounded queue before waiting for the read barrier. This limits the memory of waiting logins, whose
+        // names and passwords can be as large as any message.
         let mut place = self.inner.passwords.enqueue(address, &name)?;
         place.run_unless_evicted(self.read_barrier(deadline)).await?;
         let auth = self.inner.store.auth();

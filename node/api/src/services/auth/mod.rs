@@ -5,8 +5,8 @@
 //!        └──────────────────────────────▶ kv │ lease │ …                             otherwise
 //! ```
 //!
-//! `services` lists the permissions that each call needs, and `guard` handles permissions that change during a request.
-//! A `token` is valid on every node. `password` hashes passwords on separate threads.
+//! The `services` module lists the permissions that each call needs, and `guard` handles permissions that change during
+//! a request. `token` issues tokens that are valid on every node, and `password` hashes passwords on separate threads.
 
 mod guard;
 mod leases;
@@ -39,7 +39,7 @@ use crate::error::from_kv_error;
 
 type RpcResult<R> = Result<Response<R>, Status>;
 
-/// The maximum number of ranges that are remembered for a watch stream.
+/// The maximum number of watched ranges that are tracked per stream for reauthorization.
 const MAX_TRACKED_RANGES: usize = 1024;
 
 /// The authorization state of a watch stream: its credentials and the ranges that it was allowed to watch.
@@ -51,8 +51,8 @@ pub(crate) struct WatchAuth {
     last_checked: Option<(bool, u64)>,
     /// The watched ranges that were authorized individually.
     ranges: Vec<(Bytes, Bytes)>,
-    /// Whether the stream also watches ranges that are not in `ranges`: as root, while authentication was disabled, or
-    /// because there were too many to remember.
+    /// Whether the stream also watches ranges that are not listed in `ranges`. A range is not listed if root requested
+    /// it, if authentication was disabled at the time, or if the list was full.
     has_untracked_ranges: bool,
 }
 
@@ -91,8 +91,8 @@ impl Api {
         Ok(())
     }
 
-    /// Checks that the client may still read all watched keys after a change of users or roles. If not, the stream
-    /// fails with an error after which clients open a new stream, where each watch is authorized again.
+    /// Checks that the client may still read all watched keys after a change of users or roles. If not, returns an
+    /// error that ends the stream. Clients then open a new stream, on which each watch is authorized again.
     pub(crate) fn reauthorize_watches(&self, viewer: &mut WatchAuth) -> Result<(), Status> {
         let auth = self.inner.store.auth();
         let now = (auth.enabled, auth.revision);
@@ -133,8 +133,8 @@ impl Api {
 }
 
 impl AuthGuard {
-    /// Handles a request that changes users or roles, which only root may do. `change` converts the request to the
-    /// change.
+    /// Handles a request that changes users or roles, which only root may do. The function `change` converts the
+    /// request to an `AuthChange`.
     async fn change<M: Clone, R, F: Future<Output = Result<AuthChange, Status>>>(
         &self,
         request: Request<M>,
@@ -146,14 +146,15 @@ impl AuthGuard {
         self.authorize(request, root, |api, request| async move {
             let (deadline, message) = api.admit(request)?;
             let change = change(api.clone(), message).await?;
-            // The alarm that blocks writes after a migration rollback does not block auth changes, so check for a
-            // rollback here.
+            // After a migration has been rolled back, an alarm blocks writes to keys, but not auth changes. Auth
+            // changes therefore need their own check for a rollback.
             if api.may_be_rolled_back() {
                 api.read_barrier(deadline).await?;
                 api.check_not_rolled_back()?;
             }
             let header = api.change_users(change, deadline).await?;
-            // If the change raced with a rollback, the backup may not contain it, so its outcome is unknown.
+            // If the change raced with a rollback, the backup that is returned to etcd may not contain the change.
+            // Report an error that leaves the outcome unknown.
             let unknown = |_| Status::unavailable("etcdserver: server stopped");
             api.check_not_rolled_back().map_err(unknown)?;
             Ok(Response::new(response(Some(header))))

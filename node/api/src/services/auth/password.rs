@@ -18,7 +18,8 @@ const BCRYPT_COST: u32 = 10;
 /// bcrypt uses only this many bytes of a password.
 const MAX_PASSWORD_BYTES: usize = 72;
 
-/// A hash that matches no password. It is used for unknown users, so that their logins take as long as any other.
+/// A hash that matches no password. Logins of unknown users are verified against this hash, so that they take as long
+/// as logins of existing users.
 const DUMMY_HASH: &str = "$2b$10$abcdefghijklmnopqrstuuW7Z3sS8Qy4m5q0YcJ0m0J0m0J0m0J0m";
 
 /// Hashes and verifies passwords with limited concurrency.
@@ -30,7 +31,7 @@ pub(crate) struct PasswordHasher {
 
 struct HasherState {
     queue: LoginQueue<oneshot::Sender<HashPermit>>,
-    /// The number of additional hashes that may be computed right now.
+    /// The number of free permits, each of which allows one hash to be computed.
     free: usize,
 }
 
@@ -51,8 +52,8 @@ impl PasswordHasher {
         }
     }
 
-    /// Returns the hash to store for a new password. The client may instead send the hash itself in `hashed`, in
-    /// base64.
+    /// Returns the hash to store for a new password. Instead of a password, the client may send a base64-encoded bcrypt
+    /// hash in `hashed`.
     pub(super) async fn hash_or_decode(&self, password: String, hashed: &str) -> Result<String, Status> {
         if hashed.is_empty() {
             return self.hash(password).await;
@@ -120,11 +121,11 @@ fn queue_full_error() -> Status {
 pub(super) struct QueuedLogin {
     passwords: PasswordHasher,
     number: u64,
-    /// Closed if another login evicts this one.
+    /// Receives the permit to compute a hash. The channel is closed if another login evicts this login from the queue.
     permit: oneshot::Receiver<HashPermit>,
 }
 
-/// The permit to compute a hash. Dropping it lets the next login compute.
+/// The permit to compute one hash. When it is dropped, it passes to the next login in the queue.
 struct HashPermit(PasswordHasher);
 
 impl QueuedLogin {

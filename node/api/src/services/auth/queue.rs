@@ -1,9 +1,10 @@
 //! The login queue, which is fair among addresses and, within an address, among user names.
 //!
-//! No client in the queue is authenticated yet. Addresses are therefore served round-robin, and so are the names of
-//! each address. When the queue is full, a new login evicts an entry of the address with the most entries, or else of
-//! the name with the most entries at its own address. It does not evict if it would then have more entries than the
-//! other. A flood of logins thus blocks only clients with the same address and name.
+//! The clients in the queue are not authenticated yet, so any of them may be flooding it. Addresses are therefore
+//! served round-robin, and so are the user names within each address. When the queue is full, a new login evicts an
+//! entry of the address that has the most entries. Failing that, it evicts an entry of the name that has the most
+//! entries at the new login's own address. No entry is evicted if that would leave the evicted client with fewer
+//! entries than the new login's client. A flood of logins thus blocks only clients with the same address and name.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -35,7 +36,7 @@ impl LoginClient {
     }
 }
 
-/// The waiting logins, each with the value that wakes it.
+/// The queue of waiting logins. Each entry stores a value of type `T`, which is used to wake the login.
 pub(super) struct LoginQueue<T> {
     /// In the order of arrival.
     waiting: Vec<QueueEntry<T>>,
@@ -84,7 +85,8 @@ impl<T> LoginQueue<T> {
         Some(self.clock)
     }
 
-    /// Returns the newest entry of a client that has at least two more entries than `newcomer`.
+    /// Selects the entry to evict for `newcomer`: the newest entry of the address or name with the most entries,
+    /// provided that it has at least two more entries than `newcomer`.
     fn victim(&self, newcomer: LoginClient) -> Option<u64> {
         let places = |waiting: &QueueEntry<T>| {
             (
@@ -139,7 +141,8 @@ impl<T> LoginQueue<T> {
     }
 }
 
-/// For each address or name: its number of entries, and the time at which it was last served or first arrived.
+/// Tracks, for each address or user name, its number of queued entries and the logical time at which it was last
+/// served. Until it is first served, that time is its time of arrival.
 struct UsageTable<K>(HashMap<K, (usize, u64)>);
 
 impl<K> Default for UsageTable<K> {

@@ -25,7 +25,8 @@ fn any_user<M>(asker: &Principal<'_>, _: &M) -> Result<(), Status> {
     asker.check_exists()
 }
 
-/// Allows any authenticated client. As in etcd, a verified certificate is enough, even if no user has its name.
+/// Allows any authenticated client. As in etcd, a verified certificate is enough, even if its common name matches no
+/// user.
 fn authenticated<M>(_: &Principal<'_>, _: &M) -> Result<(), Status> {
     Ok(())
 }
@@ -54,8 +55,8 @@ fn delete(asker: &Principal<'_>, delete: &DeleteRangeRequest) -> Result<(), Stat
     Ok(())
 }
 
-/// Checks both branches, because it is not known yet which one will run. The protobuf decoder limits the recursion
-/// depth.
+/// Checks the permissions for a transaction. Both branches are checked, because it is not known yet which one will be
+/// executed. The protobuf decoder limits the recursion depth.
 fn txn(asker: &Principal<'_>, txn: &TxnRequest) -> Result<(), Status> {
     for Compare { key, range_end, .. } in &txn.compare {
         asker.check_access(Read, key, range_end)?;
@@ -72,7 +73,7 @@ fn txn(asker: &Principal<'_>, txn: &TxnRequest) -> Result<(), Status> {
     Ok(())
 }
 
-/// Returns the lease as a list, which is empty for the id 0.
+/// Returns a list that contains only `lease`, or an empty list if `lease` is 0 (no lease).
 fn lease_ids(lease: i64) -> Vec<i64> {
     (lease != 0).then_some(lease).into_iter().collect()
 }
@@ -190,7 +191,8 @@ impl Lease for AuthGuard {
             api.lease_time_to_live(request).await
         });
         let response = response.await?;
-        // Check the keys in the response, not those that the lease had before.
+        // Check read access to the keys that the response lists, because the lease's keys may have changed since the
+        // request was authorized.
         let keys = &response.get_ref().keys;
         if !keys.is_empty() {
             let theirs = |asker: &Principal<'_>| keys.iter().try_for_each(|key| asker.check_access(Read, key, b""));

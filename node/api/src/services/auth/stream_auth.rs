@@ -44,7 +44,8 @@ impl StreamAuth {
         Ok(())
     }
 
-    /// Returns the user at the last check, or `None` if the client has unrestricted access.
+    /// Returns the user name that the last check found, or `None` if the client has unrestricted access (it is root, or
+    /// authentication is disabled).
     pub(crate) fn non_root_user(&self) -> Option<Arc<str>> {
         self.non_root_user.clone()
     }

@@ -1,6 +1,6 @@
 //! Authentication tokens: a signed user name that every node can verify locally.
 //!
-//! The format is `EXPIRES.LEASES_SINCE.NAME.REFERENCE_TAG`, all in hexadecimal: the expiry as a Unix timestamp, the auth revision at
+//! The format is `EXPIRES.SINCE.NAME.TAG`, all in hexadecimal: the expiry as a Unix timestamp, the auth revision at
 //! which the password was set, the user name, and a MAC over these three. The MAC's secret is part of the replicated
 //! state. A token becomes invalid when it expires, the password changes, the user is deleted, or authentication is
 //! disabled.

@@ -1,4 +1,4 @@
-//! Lets the node itself wait for a change of keys, using an ordinary watch.
+//! Lets the node's own services, such as locks and elections, wait for a change of keys. It uses an ordinary watch.
 
 use std::future::poll_fn;
 use std::task::{Poll, ready};

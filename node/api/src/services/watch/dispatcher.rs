@@ -17,7 +17,7 @@ use super::closed_status;
 /// The maximum number of queued client commands. The thread handles about a million per second.
 const MAX_QUEUED_COMMANDS: usize = 1 << 16;
 
-/// The number of catch-up steps for lagging watches before the thread checks for new events.
+/// The number of catch-up steps that the thread performs for lagging watches before it checks for new events again.
 const CATCH_UP_STEPS: usize = 8;
 
 /// The number of versions that a history scan visits in one step, before other scans get to run.
@@ -96,7 +96,8 @@ struct PendingWork {
     commands: Vec<WatchCommand>,
     /// Whether there are new events, or a history scan has finished a step.
     has_updates: bool,
-    /// Whether the thread must release the state and exit, leaving pending work to its successor.
+    /// Whether the thread must release its reference to the store and exit. Pending work is left to the next dispatcher
+    /// thread.
     detach: bool,
     stop: bool,
 }
@@ -114,7 +115,8 @@ impl Inbox {
     fn push(&self, command: WatchCommand) {
         let mut pending = self.pending();
         if pending.stop {
-            // The command will never be handled. Dropping it after the lock is released notifies a waiting client.
+            // The thread has stopped, so the command is dropped, which wakes a client that is waiting for it. The lock
+            // must be released before the command is dropped.
             drop(pending);
             return;
         }
@@ -192,8 +194,8 @@ impl WatchHandle {
         Ok(())
     }
 
-    /// Queues a command regardless of the limit. Only for commands that a client cannot trigger more often than it
-    /// receives responses.
+    /// Queues a command even if the queue is full. Use this only for commands that a client can trigger at most once
+    /// per response that it receives.
     pub(super) fn send(&self, command: WatchCommand) {
         self.inbox.push(command);
     }
@@ -204,8 +206,8 @@ impl WatchHandle {
 }
 
 impl WatchDispatcher {
-    /// Stops the thread and releases the state. Clients stay connected, and a new hub can [resume their
-    /// watches](WatchHub::attach).
+    /// Stops the thread and releases its reference to the store. Clients stay connected, and a new hub can [resume
+    /// their watches](WatchHub::attach).
     #[must_use]
     pub fn detach(mut self) -> OpenWatches {
         self.inbox.pending().detach = true;

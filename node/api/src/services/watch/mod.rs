@@ -5,12 +5,13 @@
 //!    ▲───── stream ◀── mailbox ───────┘ └─▶ history scans, on blocking threads
 //! ```
 //!
-//! One thread manages all watches. It never waits for a client, and no client waits for it. The thread puts events into
-//! each stream's mailbox, and the connection's task takes them out when the connection can send.
+//! One dispatcher thread manages all watches. It never blocks on a client, and no client blocks on the dispatcher. The
+//! thread puts events into each stream's mailbox, and the connection's task takes them out when the connection can
+//! send.
 //!
-//! The node closes a stream with an error that makes clients reconnect, to this node or another, and resume at their
-//! next revision. Clients therefore miss no event when the node stops. When the node installs a snapshot, streams stay
-//! open and continue from the new state.
+//! When the node closes a stream, it returns an error that makes clients reconnect, to this node or another, and resume
+//! at their next revision. Clients therefore miss no event when the node stops. When the node installs a snapshot,
+//! streams stay open and continue from the new state.
 
 mod change;
 mod dispatcher;
@@ -35,7 +36,7 @@ use crate::Api;
 use crate::error::not_served;
 use stream::Stream;
 
-/// How often the node checks whether streams must be closed, because it was removed or has no leader.
+/// How often the node checks whether it has been removed or has no leader, in which case streams must be closed.
 pub(crate) const STREAM_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 #[tonic::async_trait]
@@ -78,7 +79,8 @@ impl Api {
     /// - streams that require a leader when there has been no leader with a quorum for too long.
     pub(crate) async fn supervise_streams(self, mut stop: watch::Receiver<bool>) {
         let Some(watches) = &self.watches else { return };
-        // Record the first leader immediately, even if its term is shorter than the check interval.
+        // Record the first leader as soon as it is known. The periodic check could miss a leader whose term is shorter
+        // than the check interval.
         let first = async {
             self.inner
                 .requests

@@ -11,7 +11,7 @@ use storage::machine::watch::{EventFilter, WatchError, WatchEvent, WatchMessage,
 use storage::machine::{KeyValue, KvError, watch};
 use tonic::Status;
 
-/// The watch id in responses for the whole stream.
+/// The watch id in responses that apply to the whole stream and not to a single watch.
 const NO_WATCH_ID: i64 = -1;
 
 /// Converts a client's request to the hub's type.

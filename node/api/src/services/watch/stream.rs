@@ -18,7 +18,8 @@ use super::{closed_status, responses};
 use crate::Api;
 use crate::services::auth::WatchAuth;
 
-/// A watch request that the local auth state denied, and the read barrier after which it is checked again.
+/// A watch request that was denied by possibly stale local permissions, together with a read barrier. The request is
+/// authorized again when the barrier completes.
 type PendingRecheck = (WatchRequest, Pin<Box<dyn Future<Output = ()> + Send>>);
 
 /// The response stream of a watch call. The connection polls it whenever it can send, and the client's requests are
@@ -140,8 +141,8 @@ impl tokio_stream::Stream for Stream {
         if this.ended {
             return Poll::Ready(None);
         }
-        // Handle one request even while events are waiting. A busy watch must not block other watches on the stream, or
-        // its own cancellation.
+        // Handle one request even while events are waiting to be sent. Otherwise, a busy watch could prevent the client
+        // from creating other watches on the stream, or from cancelling the busy watch.
         if let Poll::Ready(Err(status)) = this.poll_request(context) {
             this.ended = true;
             return Poll::Ready(Some(Err(status)));

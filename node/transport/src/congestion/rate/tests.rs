@@ -11,7 +11,7 @@ struct SimulatedLink {
     /// The bandwidth in bytes per second.
     rate: f64,
     round_trip: Duration,
-    /// The round trip after the warm-up, if the route changes then.
+    /// The new round trip after a route change at the end of the warm-up, or `None` if the route does not change.
     rerouted: Option<Duration>,
     /// The size of the bottleneck's buffer in bytes.
     buffer: f64,
@@ -37,8 +37,8 @@ struct Flow {
     waits: bool,
     /// The sum of all delays, for the mean.
     delays: Duration,
-    /// The size of a burst that is sent whenever the previous burst is acknowledged, and its unsent bytes. `None` means
-    /// unlimited data.
+    /// For a flow that sends bursts: the size of a burst, and the unsent bytes of the current burst. The next burst
+    /// starts when the previous one is acknowledged. `None` means that the flow has unlimited data.
     burst: Option<(u64, u64)>,
 }
 
@@ -304,8 +304,8 @@ fn request_response_bursts_are_sent_at_link_speed() {
     }
 }
 
-/// After slow start, the acknowledgement delay alone exceeds the threshold for queueing, but must not count as
-/// queueing.
+/// After slow start, the peer's acknowledgement delay alone exceeds the threshold for detecting a queue. The controller
+/// must not mistake that delay for queueing.
 #[test]
 fn a_path_with_few_packets_has_spare_capacity_unless_there_is_a_queue() {
     let (start, round_trip) = (Instant::now(), Duration::from_millis(80));
@@ -318,7 +318,8 @@ fn a_path_with_few_packets_has_spare_capacity_unless_there_is_a_queue() {
     }
 }
 
-/// After an interruption the window is minimal, and the acknowledgements of all in-flight packets are delayed.
+/// After an interruption, the window is at its minimum, so the peer delays the acknowledgement of every packet in
+/// flight. The window must still grow again.
 #[test]
 fn throughput_recovers_after_an_interruption() {
     let start = Instant::now();
