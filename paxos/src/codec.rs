@@ -1,12 +1,12 @@
 //! The binary encoding of envelopes and journal entries.
 //!
 //! The encoding is hand-written, with fixed-size little-endian fields, so that a large batch of commands is copied
-//! neither when it is sent ([`EncodedPieces`]) nor when it is received (it shares the frame's memory). Checksums and
+//! neither when it is sent ([`EncodedChunks`]) nor when it is received (it shares the frame's memory). Checksums and
 //! versions belong to the enclosing frame. Invalid input is an error, never a panic, and decoding allocates no more
 //! than the size of the input justifies.
 
+mod chunks;
 mod field;
-mod pieces;
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -15,9 +15,9 @@ use core::fmt;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use quorum::{Configuration, Epoch, Incarnation, NodeId};
 
+pub use chunks::EncodedChunks;
+use chunks::Encoder;
 use field::Field;
-pub use pieces::EncodedPieces;
-use pieces::Encoder;
 
 use crate::ballot::{Ballot, Slot};
 use crate::change::{ChangeRejection, ConfigChange, RiskWaivers};
@@ -357,14 +357,14 @@ impl Envelope {
 
     /// Returns the bytes of [`Envelope::encode`], without a copy of large values.
     #[must_use]
-    pub fn pieces(&self) -> EncodedPieces {
+    pub fn pieces(&self) -> EncodedChunks {
         let values = match &self.message {
             Message::Accept(accept) => accept.value.size(),
             Message::Relay(relay) => relay.proposal.as_ref().map_or(0, |(_, value)| value.size()),
             Message::Forward(forward) => forward.commands.iter().map(Command::encoded_len).sum(),
             _ => 0,
         };
-        Encoder::pieces(values, |out| self.put_for_receiver(out))
+        Encoder::chunks(values, |out| self.put_for_receiver(out))
     }
 
     /// Encodes the envelope. N9: the payloads of the receiver's own commands are omitted if the relay is marked as
@@ -444,8 +444,8 @@ impl JournalEntry {
 
     /// Returns the bytes of [`JournalEntry::encode`], without a copy of a large batch. They end with the batch.
     #[must_use]
-    pub fn pieces(&self) -> EncodedPieces {
-        Encoder::pieces(self.value().size(), |out| self.put(out))
+    pub fn pieces(&self) -> EncodedChunks {
+        Encoder::chunks(self.value().size(), |out| self.put(out))
     }
 
     /// Appends the encoded journal entry to `out`.

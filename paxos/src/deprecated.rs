@@ -26,9 +26,9 @@ pub type Waivers = crate::RiskWaivers;
 #[deprecated(note = "renamed to `ChangeRejection`")]
 pub type Objection = crate::ChangeRejection;
 
-/// The former name of [`EncodedPieces`](crate::EncodedPieces).
-#[deprecated(note = "renamed to `EncodedPieces`")]
-pub type Pieces = crate::EncodedPieces;
+/// The former name of [`EncodedChunks`](crate::EncodedChunks).
+#[deprecated(note = "renamed to `EncodedChunks`")]
+pub type Pieces = crate::EncodedChunks;
 
 /// The former name of [`JournalEntry`](crate::JournalEntry).
 #[deprecated(note = "renamed to `JournalEntry`")]

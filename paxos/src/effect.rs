@@ -106,17 +106,17 @@ pub enum Input {
         /// The values.
         values: Vec<Value>,
     },
-    /// A piece that [`Output::ReadSnapshot`] asked for, in the order of their numbers.
+    /// A chunk that [`Output::ReadSnapshot`] asked for, in the order of their numbers.
     SnapshotRead {
         /// The requesting peer.
         peer: MemberId,
-        /// The snapshot that the piece belongs to: the requested one, or a new one.
+        /// The snapshot that the chunk belongs to: the requested one, or a new one.
         snapshot: SnapshotId,
-        /// The number of the piece, from 0.
+        /// The number of the chunk, from 0.
         number: u64,
-        /// Whether this is the last piece.
+        /// Whether this is the last chunk.
         last: bool,
-        /// The piece's bytes, which must be well below the frame size limit.
+        /// The chunk's bytes, which must be well below the frame size limit.
         payload: Bytes,
     },
     /// A negative response to [`Output::ReadSnapshot`]: the snapshot no longer exists, or none can be created now.
@@ -126,15 +126,15 @@ pub enum Input {
         /// The requested snapshot, or `None` if a new one was requested.
         snapshot: Option<SnapshotId>,
     },
-    /// The response to [`Output::StageSnapshot`]: the piece is staged. After the last piece, the whole snapshot is
+    /// The response to [`Output::StageSnapshot`]: the chunk is staged. After the last chunk, the whole snapshot is
     /// verified and durable, and will be installed at the node's next start.
     SnapshotStaged {
         /// The snapshot.
         snapshot: SnapshotId,
-        /// The number of the piece.
+        /// The number of the chunk.
         number: u64,
     },
-    /// A negative response to [`Output::StageSnapshot`]: the piece or the whole snapshot failed verification. The
+    /// A negative response to [`Output::StageSnapshot`]: the chunk or the whole snapshot failed verification. The
     /// staged data is discarded.
     SnapshotRefused {
         /// The snapshot.
@@ -199,26 +199,26 @@ pub enum Output {
         /// The maximum total size of the values. The first value is returned regardless of its size.
         max_bytes: usize,
     },
-    /// Read snapshot pieces for a peer that cannot catch up from any log. Report each with [`Input::SnapshotRead`].
+    /// Read snapshot chunks for a peer that cannot catch up from any log. Report each with [`Input::SnapshotRead`].
     ReadSnapshot {
         /// The requesting peer.
         peer: MemberId,
         /// The snapshot to read, or `None` for a new one of the current state. Requests may be retransmitted, so the
         /// last snapshot created for this peer can be reused if little of it was read.
         snapshot: Option<SnapshotId>,
-        /// The first piece.
+        /// The first chunk.
         from: u64,
-        /// The maximum number of pieces.
+        /// The maximum number of chunks.
         count: u64,
     },
-    /// Stage a piece of a peer's snapshot, separately from the current state. The pieces of a snapshot come in order.
-    /// Piece 0 starts a snapshot and discards whatever was staged before.
+    /// Stage a chunk of a peer's snapshot, separately from the current state. The chunks of a snapshot come in order.
+    /// Chunk 0 starts a snapshot and discards whatever was staged before.
     StageSnapshot {
         /// The snapshot.
         snapshot: SnapshotId,
-        /// The number of the piece, from 0.
+        /// The number of the chunk, from 0.
         number: u64,
-        /// Whether this is the last piece.
+        /// Whether this is the last chunk.
         last: bool,
         /// Its bytes, not verified yet.
         payload: Bytes,

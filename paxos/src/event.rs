@@ -138,7 +138,7 @@ pub enum Event {
         /// How long its oldest write has taken so far.
         since: Duration,
     },
-    /// The first piece of a snapshot has arrived.
+    /// The first chunk of a snapshot has arrived.
     SnapshotBegun {
         /// The sender.
         peer: NodeId,
@@ -229,7 +229,7 @@ pub enum SnapshotAbortReason {
 /// Why the log is no longer retained for a peer that is receiving, or has received, a snapshot from this node (C4).
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub enum RetentionEndReason {
-    /// The peer has requested neither pieces nor slots for too long.
+    /// The peer has requested neither chunks nor slots for too long.
     Silent,
     /// Retaining the log would cost more than sending another snapshot.
     TooMuch,

@@ -7,7 +7,7 @@ use core::time::Duration;
 use crate::ballot::Slot;
 use crate::clock_rate::ClockRate;
 use crate::context::Context;
-use crate::lease::MemberContact;
+use crate::lease::HeartbeatAckState;
 use crate::message::{HeartbeatAck, MemberId};
 use crate::relay::RelayState;
 use crate::replica::Replica;
@@ -27,7 +27,7 @@ pub(crate) struct FollowerProgress {
     /// The prefix that is durable in the member's state machine.
     flushed: Slot,
     /// What the member's heartbeat responses reported: its timestamps, and whether it could lead.
-    pub(crate) contact: MemberContact,
+    pub(crate) contact: HeartbeatAckState,
     /// D8: the drift of the member's clock.
     pub(crate) clock_rate: ClockRate,
     /// The member's recent votes, for retransmission.
@@ -44,7 +44,7 @@ impl FollowerProgress {
             heard_at: now,
             chosen: Slot::ZERO,
             flushed: Slot::ZERO,
-            contact: MemberContact::default(),
+            contact: HeartbeatAckState::default(),
             clock_rate: ClockRate::default(),
             votes: VoteProgress::new(now),
             relay_state: RelayState::new(),

@@ -21,8 +21,8 @@ use crate::mutant_helpers::invent_vote;
 use crate::phase_one::PhaseOne;
 use crate::proposals::ProposalTracker;
 use crate::reads::ReadRounds;
-use crate::reconfiguration::OpenSlots;
-use crate::relay::DetourPlan;
+use crate::reconfiguration::ProposableSlots;
+use crate::relay::DistantRelayPlan;
 use crate::replica::Replica;
 use crate::retirement::PendingRemovals;
 use crate::time::Time;
@@ -53,7 +53,7 @@ pub(crate) struct LeaderState {
     /// still propose again (L3 iii).
     pub(crate) phase_one: PhaseOne,
     /// R3: the slots in which the leader may propose.
-    pub(crate) open_slots: OpenSlots,
+    pub(crate) open_slots: ProposableSlots,
     /// The slots above the chosen prefix in which a configuration change is proposed, or was recovered by phase 1.
     changes: BTreeSet<Slot>,
     /// Tracks the members that a change removes, until the old configuration is retired.
@@ -69,7 +69,7 @@ pub(crate) struct LeaderState {
     announced: Slot,
     pub(crate) followers: Followers,
     /// N8: the members that receive proposals through a relay in another region.
-    pub(crate) detour: DetourPlan,
+    pub(crate) detour: DistantRelayPlan,
     pub(crate) heartbeat: HeartbeatState,
     pub(crate) rounds: ReadRounds,
     pub(crate) transfer: LeadershipTransfer,
@@ -82,7 +82,7 @@ impl LeaderState {
             ballot: phase_one.ballot(),
             horizon: chosen,
             witnessed: Slot::ZERO,
-            open_slots: OpenSlots::new(cx, &phase_one),
+            open_slots: ProposableSlots::new(cx, &phase_one),
             phase_one,
             changes: BTreeSet::new(),
             removals: PendingRemovals::default(),
@@ -93,7 +93,7 @@ impl LeaderState {
             last_opened: None,
             announced: Slot::ZERO,
             followers: Followers::default(),
-            detour: DetourPlan::default(),
+            detour: DistantRelayPlan::default(),
             heartbeat: HeartbeatState::new(cx),
             rounds: ReadRounds::default(),
             transfer: LeadershipTransfer::default(),

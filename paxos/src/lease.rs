@@ -357,7 +357,7 @@ impl Replica {
 
 /// What the leader has learned about a member from the timing fields of its responses.
 #[derive(Copy, Clone, Hash, Debug, Default)]
-pub(crate) struct MemberContact {
+pub(crate) struct HeartbeatAckState {
     /// D3: the newest heartbeat whose lease was granted, and when it was sent.
     granted: Option<(u64, Time)>,
     /// When the newest acknowledged heartbeat was sent (D1).
@@ -370,7 +370,7 @@ pub(crate) struct MemberContact {
     reluctance: Option<u32>,
 }
 
-impl MemberContact {
+impl HeartbeatAckState {
     /// Records the response to heartbeat `round`, which has just arrived.
     pub(crate) fn record(&mut self, cx: &Context, round: u64, echo: &AckTiming) {
         let now = cx.now;

@@ -124,7 +124,7 @@ mod witness;
 
 pub use ballot::{Ballot, Slot};
 pub use change::{ChangeRejection, ConfigChange, RiskWaivers};
-pub use codec::{CodecError, EncodedPieces};
+pub use codec::{CodecError, EncodedChunks};
 pub use configurations::Configurations;
 pub use deprecated::*;
 pub use effect::{

@@ -43,7 +43,7 @@ pub struct Vote {
     pub value: Value,
 }
 
-/// Identifies a snapshot: the state machine's state as of one slot, transferred in numbered pieces (C3).
+/// Identifies a snapshot: the state machine's state as of one slot, transferred in numbered chunks (C3).
 #[derive(Copy, Clone, Eq, PartialEq, Ord, PartialOrd, Hash, Debug)]
 pub struct SnapshotId {
     /// The last slot applied in the snapshot.
@@ -423,27 +423,27 @@ pub struct Trimmed {
     pub trimmed: Slot,
 }
 
-/// C3: requests pieces of a snapshot.
+/// C3: requests chunks of a snapshot.
 #[derive(Clone, PartialEq, Debug)]
 pub struct AskSnapshot {
     /// The oldest slot whose snapshot is useful to the requester.
     pub least: Slot,
     /// The snapshot, or `None` to request a new one.
     pub snapshot: Option<SnapshotId>,
-    /// The first piece wanted; pieces are numbered from 0.
+    /// The first chunk wanted; chunks are numbered from 0.
     pub from: u64,
-    /// The maximum number of pieces.
+    /// The maximum number of chunks.
     pub count: u64,
 }
 
-/// One piece of a snapshot.
+/// One chunk of a snapshot.
 #[derive(Clone, PartialEq, Debug)]
 pub struct SnapshotPiece {
-    /// The snapshot that the piece belongs to.
+    /// The snapshot that the chunk belongs to.
     pub snapshot: SnapshotId,
-    /// The number of the piece, from 0.
+    /// The number of the chunk, from 0.
     pub number: u64,
-    /// Whether this is the last piece.
+    /// Whether this is the last chunk.
     pub last: bool,
     /// Bytes for the state machine, with checksums of their own.
     pub payload: Bytes,

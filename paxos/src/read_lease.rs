@@ -11,7 +11,7 @@ use crate::mutant::{Mutant, mutated};
 use crate::time::Time;
 
 /// The round-trip estimate rises by at most the elapsed time divided by this.
-const RISE_DIVISOR: u32 = 16;
+const ROUND_TRIP_RISE_DIVISOR: u32 = 16;
 
 /// A guarantee that no slot above `prefix` is applied anywhere before local time `until`.
 #[derive(Copy, Clone, Hash, Debug)]
@@ -121,8 +121,9 @@ impl RoundTripEstimate {
         arrived: Time,
         interval: Duration,
     ) -> RoundTripEstimate {
-        let most =
-            |before: RoundTripEstimate| before.round_trip + arrived.since(before.arrived).min(interval) / RISE_DIVISOR;
+        let most = |before: RoundTripEstimate| {
+            before.round_trip + arrived.since(before.arrived).min(interval) / ROUND_TRIP_RISE_DIVISOR
+        };
         RoundTripEstimate {
             round_trip: arrived.since(sent).min(before.map_or(Duration::MAX, most)),
             arrived,

@@ -86,7 +86,7 @@ impl Reconfiguration {
 
 /// R3: the slots in which a leader may propose.
 #[derive(Clone, Hash, Debug)]
-pub(crate) struct OpenSlots {
+pub(crate) struct ProposableSlots {
     /// The last slot in which the leader may propose. It is `u64::MAX` if a phase-1 quorum of every known configuration
     /// has promised.
     last: Slot,
@@ -96,11 +96,11 @@ pub(crate) struct OpenSlots {
     asked: Time,
 }
 
-impl OpenSlots {
+impl ProposableSlots {
     /// Creates the state for a new leader, from the promises that it has collected.
-    pub(crate) fn new(cx: &Context, phase_one: &PhaseOne) -> OpenSlots {
-        let (last, epoch) = OpenSlots::open_to(cx, phase_one, Epoch(0));
-        OpenSlots {
+    pub(crate) fn new(cx: &Context, phase_one: &PhaseOne) -> ProposableSlots {
+        let (last, epoch) = ProposableSlots::open_to(cx, phase_one, Epoch(0));
+        ProposableSlots {
             last,
             epoch,
             asked: cx.now,
@@ -199,7 +199,7 @@ impl LeaderState {
         if self.open_slots.are_all_open() {
             return;
         }
-        let (last, epoch) = OpenSlots::open_to(cx, &self.phase_one, self.open_slots.epoch);
+        let (last, epoch) = ProposableSlots::open_to(cx, &self.phase_one, self.open_slots.epoch);
         if epoch <= self.open_slots.epoch {
             return;
         }

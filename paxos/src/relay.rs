@@ -65,30 +65,30 @@ const MIN_DETOUR_HALVES: u32 = 3;
 /// N8: the members that are too distant for their votes to be needed, and the relay in a nearer region that forwards
 /// proposals to them.
 #[derive(Clone, Hash, Debug, Default)]
-pub(crate) struct DetourPlan {
+pub(crate) struct DistantRelayPlan {
     epoch: Option<Epoch>,
     through: Option<MemberId>,
     to: Vec<MemberId>,
-    sources: TrafficSources,
+    sources: RelayRegionTraffic,
 }
 
 /// Measures how much of the proposed data originates in the relay's region.
 #[derive(Clone, Copy, Debug, Default)]
-struct TrafficSources {
+struct RelayRegionTraffic {
     /// The bytes proposed recently.
     all: usize,
     /// The part of `all` that came from the relay's region.
     relay: usize,
 }
 
-impl TrafficSources {
+impl RelayRegionTraffic {
     /// Returns whether the relay's region has sent more than `1 / part` of all bytes.
     fn relay_exceeds(&self, part: usize) -> bool {
         self.relay * part > self.all
     }
 }
 
-impl Hash for TrafficSources {
+impl Hash for RelayRegionTraffic {
     fn hash<H: Hasher>(&self, into: &mut H) {
         [2, 4].map(|part| self.relay_exceeds(part)).hash(into);
     }
@@ -170,7 +170,7 @@ impl LeaderState {
         self.detour.sources.all /= 2;
         self.detour.sources.relay /= 2;
         let newest = cx.configurations.newest();
-        let DetourPlan { epoch, through, to, .. } = &self.detour;
+        let DistantRelayPlan { epoch, through, to, .. } = &self.detour;
         let way = |member: &MemberId| cx.round_trip(member.node);
         let still = |relay: &MemberId| {
             self.is_responsive(cx, *relay) && to.iter().all(|far| way(far) * MIN_DETOUR_HALVES >= way(relay) * 2)
@@ -188,7 +188,7 @@ impl LeaderState {
             newest.is_quorum(Phase::Two, voters) || mutated(Mutant::VotesDetoured)
         });
         near.truncate(last.map_or(0, |last| last + 1));
-        let mut onward = DetourPlan {
+        let mut onward = DistantRelayPlan {
             epoch: Some(newest.epoch()),
             through: near.last().copied(),
             to: Vec::new(),

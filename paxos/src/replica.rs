@@ -30,7 +30,7 @@ use crate::reads::ReadTracker;
 use crate::reconfiguration::Reconfiguration;
 use crate::snapshot::SnapshotFetcher;
 use crate::time::Time;
-use crate::transfer::SuccessionState;
+use crate::transfer::FollowerTransferState;
 use crate::trimming::LogTrimmer;
 use crate::watermark::{DiskWatermark, Watermarks};
 use crate::witness::Witness;
@@ -46,7 +46,7 @@ pub enum WakeReason {
     Leader,
     /// A batch or a read round is due, or a read lease that is delaying other work expires.
     Batch,
-    /// A request for log entries or snapshot pieces times out.
+    /// A request for log entries or snapshot chunks times out.
     CatchUp,
     /// Some request may have reached its deadline.
     Expiry,
@@ -63,7 +63,7 @@ pub struct Replica {
     pub(crate) role: Role,
     pub(crate) acceptor: Acceptor,
     pub(crate) election: Election,
-    pub(crate) succession: SuccessionState,
+    pub(crate) succession: FollowerTransferState,
     pub(crate) reconfiguration: Reconfiguration,
     pub(crate) watermarks: Watermarks,
     pub(crate) leases: LeaseState,
@@ -111,7 +111,7 @@ impl Replica {
             role: Role::Follower,
             acceptor: Acceptor::new(promised),
             election: Election::new(promised),
-            succession: SuccessionState::default(),
+            succession: FollowerTransferState::default(),
             reconfiguration: Reconfiguration::new(recorded, oldest, recovered.chosen),
             watermarks: Watermarks::new(extent, recovered.heard),
             leases: LeaseState::new(&options, now),
@@ -309,7 +309,7 @@ impl Replica {
             Message::Chosen(chosen) => self.on_chosen(from, chosen),
             Message::Trimmed(gone) => self.on_trimmed(from, gone.trimmed),
             Message::AskSnapshot(ask) => self.on_snapshot_request(from, ask),
-            Message::SnapshotPiece(piece) => self.on_snapshot_piece(from, piece),
+            Message::SnapshotPiece(chunk) => self.on_snapshot_chunk(from, chunk),
             Message::SnapshotGone(gone) => self.on_snapshot_gone(from, gone.snapshot),
             Message::Retired(_) => unreachable!("`on_envelope` handles it, even from non-members"),
         }

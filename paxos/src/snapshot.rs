@@ -1,8 +1,8 @@
 //! Snapshot transfer, for a node that cannot catch up from any log or has lost its state (rules C3, L7, L10).
 //!
-//! The core chooses the peer, the pieces to request, and when the snapshot replaces the state. The state machine
-//! defines and verifies the content of the pieces. The receiver pulls a few pieces at a time, so nothing piles up on
-//! either side, and after a loss it resumes from the first missing piece.
+//! The core chooses the peer, the chunks to request, and when the snapshot replaces the state. The state machine
+//! defines and verifies the content of the chunks. The receiver pulls a few chunks at a time, so nothing piles up on
+//! either side, and after a loss it resumes from the first missing chunk.
 //!
 //! A snapshot replaces only the state, never the acceptor's promises and votes. The replica stops with
 //! [`Output::InstallSnapshot`], and the next one recovers from disk just as after a crash.
@@ -23,11 +23,11 @@ use crate::mutant::{Mutant, mutated};
 use crate::replica::Replica;
 use crate::time::Time;
 
-/// The maximum number of pieces that are requested but not staged yet.
-const MAX_PIECES_IN_FLIGHT: u64 = 4;
+/// The maximum number of chunks that are requested but not staged yet.
+const MAX_CHUNKS_IN_FLIGHT: u64 = 4;
 
-/// The maximum number of pieces served for one request.
-const MAX_PIECES_PER_REQUEST: u64 = 16;
+/// The maximum number of chunks served for one request.
+const MAX_CHUNKS_PER_REQUEST: u64 = 16;
 
 /// For how many election timeouts a node waits after its disk had no space for a snapshot, so that an administrator can
 /// free up space.
@@ -50,17 +50,17 @@ pub(crate) struct SnapshotFetcher {
 #[derive(Clone, Hash, Debug)]
 struct SnapshotTransfer {
     peer: MemberId,
-    /// The snapshot's ID, which is unknown until its first piece arrives.
+    /// The snapshot's ID, which is unknown until its first chunk arrives.
     snapshot: Option<SnapshotId>,
-    /// The number of pieces requested.
+    /// The number of chunks requested.
     requested: u64,
-    /// The number of pieces passed to the state machine.
+    /// The number of chunks passed to the state machine.
     received: u64,
-    /// The pieces that arrived out of order, each with its `last` flag and payload. The window bounds their number.
+    /// The chunks that arrived out of order, each with its `last` flag and payload. The window bounds their number.
     out_of_order: BTreeMap<u64, (bool, Bytes)>,
-    /// The number of pieces staged.
+    /// The number of chunks staged.
     staged: u64,
-    /// The total number of pieces, known once the last has arrived.
+    /// The total number of chunks, known once the last has arrived.
     length: Option<u64>,
     /// The number of consecutive timeouts.
     attempts: u32,
@@ -69,7 +69,7 @@ struct SnapshotTransfer {
 }
 
 impl SnapshotFetcher {
-    /// Returns the incoming snapshot, and the number of its pieces that are staged.
+    /// Returns the incoming snapshot, and the number of its chunks that are staged.
     pub(crate) fn progress(&self) -> Option<(SnapshotId, u64)> {
         let transfer = self.transfer.as_ref()?;
         Some((transfer.snapshot?, transfer.staged))
@@ -90,14 +90,14 @@ impl SnapshotFetcher {
         }
     }
 
-    /// N1: requests the missing pieces from `peer` again, because they may have been lost.
+    /// N1: requests the missing chunks from `peer` again, because they may have been lost.
     pub(crate) fn resend_request(&mut self, cx: &mut Context, peer: NodeId) {
         if let Some(transfer) = &mut self.transfer
             && transfer.peer.node == peer
             && transfer.awaits_peer()
         {
             transfer.requested = transfer.received;
-            self.request_pieces(cx);
+            self.request_chunks(cx);
         }
     }
 
@@ -121,20 +121,20 @@ impl SnapshotFetcher {
             attempts: 0,
             due: cx.now,
         });
-        self.request_pieces(cx);
+        self.request_chunks(cx);
     }
 
-    /// Requests as many pieces as the window allows.
-    fn request_pieces(&mut self, cx: &mut Context) {
+    /// Requests as many chunks as the window allows.
+    fn request_chunks(&mut self, cx: &mut Context) {
         let (now, timeout, least) = (cx.now, cx.snapshot_timeout(), cx.oldest_useful_snapshot());
         let Some(transfer) = &mut self.transfer else {
             return;
         };
         transfer.due = now + timeout * (1 << transfer.attempts.min(MAX_ATTEMPTS));
-        // Request only the first piece until the snapshot's ID is known, because pieces may be reordered and only the
+        // Request only the first chunk until the snapshot's ID is known, because chunks may be reordered and only the
         // first identifies the snapshot.
         let window = if transfer.snapshot.is_some() {
-            MAX_PIECES_IN_FLIGHT
+            MAX_CHUNKS_IN_FLIGHT
         } else {
             1
         };
@@ -153,8 +153,8 @@ impl SnapshotFetcher {
         cx.send(peer, question);
     }
 
-    /// Passes the consecutive received pieces to the state machine.
-    fn stage_pieces(&mut self, cx: &mut Context, snapshot: SnapshotId) {
+    /// Passes the consecutive received chunks to the state machine.
+    fn stage_chunks(&mut self, cx: &mut Context, snapshot: SnapshotId) {
         while let Some(transfer) = &mut self.transfer {
             let number = transfer.received;
             let Some((last, payload)) = transfer.out_of_order.remove(&number) else {
@@ -174,7 +174,7 @@ impl SnapshotFetcher {
         }
     }
 
-    /// Handles a staged piece. After the last one, the snapshot is complete, verified and durable, and is installed.
+    /// Handles a staged chunk. After the last one, the snapshot is complete, verified and durable, and is installed.
     pub(crate) fn on_snapshot_staged(&mut self, cx: &mut Context, snapshot: SnapshotId, number: u64) {
         let Some(transfer) = &mut self.transfer else {
             return;
@@ -186,7 +186,7 @@ impl SnapshotFetcher {
         if transfer.is_complete() {
             cx.output(Output::InstallSnapshot { slot: snapshot.slot });
         } else {
-            self.request_pieces(cx);
+            self.request_chunks(cx);
         }
     }
 }
@@ -218,7 +218,7 @@ impl Context {
         }
     }
 
-    /// Returns the timeout for snapshot pieces. It is long, because pieces are large, and on a slow link they queue
+    /// Returns the timeout for snapshot chunks. It is long, because chunks are large, and on a slow link they queue
     /// behind each other and behind all messages of higher priority.
     fn snapshot_timeout(&self) -> Duration {
         self.effective_timeout() * 2
@@ -254,17 +254,17 @@ impl Replica {
             if transfer.attempts >= MAX_ATTEMPTS {
                 return self.abandon_snapshot(SnapshotAbortReason::Silent);
             }
-            // On a slow link the pieces are still in flight, and another request would only duplicate them. Pieces lost
+            // On a slow link the chunks are still in flight, and another request would only duplicate them. Chunks lost
             // with a connection are requested again immediately (N1). So the node repeats its request only once, just
             // before it gives up.
             if transfer.attempts + 1 == MAX_ATTEMPTS {
                 transfer.requested = transfer.received;
             }
         }
-        self.snapshots.request_pieces(&mut self.cx);
+        self.snapshots.request_chunks(&mut self.cx);
     }
 
-    /// Serves a peer's request for snapshot pieces, unless this node's own state is too old or missing.
+    /// Serves a peer's request for snapshot chunks, unless this node's own state is too old or missing.
     pub(crate) fn on_snapshot_request(&mut self, peer: MemberId, ask: message::AskSnapshot) {
         let message::AskSnapshot {
             least,
@@ -281,11 +281,11 @@ impl Replica {
             peer,
             snapshot,
             from: if snapshot.is_some() { from } else { 0 },
-            count: count.min(MAX_PIECES_PER_REQUEST),
+            count: count.min(MAX_CHUNKS_PER_REQUEST),
         });
     }
 
-    /// Sends a piece that was read for a peer, and retains the log after the snapshot for that peer (C4).
+    /// Sends a chunk that was read for a peer, and retains the log after the snapshot for that peer (C4).
     pub(crate) fn on_snapshot_read(
         &mut self,
         peer: MemberId,
@@ -296,22 +296,22 @@ impl Replica {
     ) {
         self.trimming
             .record_snapshot_read(&self.cx, peer, snapshot, payload.len());
-        let piece = Message::SnapshotPiece(message::SnapshotPiece {
+        let chunk = Message::SnapshotPiece(message::SnapshotPiece {
             snapshot,
             number,
             last,
             payload,
         });
-        self.cx.send(peer, piece);
+        self.cx.send(peer, chunk);
     }
 
-    pub(crate) fn on_snapshot_piece(&mut self, from: MemberId, piece: message::SnapshotPiece) {
+    pub(crate) fn on_snapshot_chunk(&mut self, from: MemberId, chunk: message::SnapshotPiece) {
         let message::SnapshotPiece {
             snapshot,
             number,
             last,
             payload,
-        } = piece;
+        } = chunk;
         let (now, timeout, least) = (
             self.cx.now,
             self.cx.snapshot_timeout(),
@@ -320,8 +320,8 @@ impl Replica {
         let Some(transfer) = &mut self.snapshots.transfer else {
             return;
         };
-        // Ignore duplicates and pieces of other attempts. Only piece 0 may set the snapshot's ID, because any other
-        // piece may belong to an earlier snapshot.
+        // Ignore duplicates and chunks of other attempts. Only chunk 0 may set the snapshot's ID, because any other
+        // chunk may belong to an earlier snapshot.
         let known = transfer.snapshot.map_or(number == 0, |known| known == snapshot);
         let wanted = (transfer.received..transfer.requested).contains(&number) && transfer.length.is_none();
         if transfer.peer != from || !known || !wanted || self.cx.space.is_exhausted() {
@@ -341,7 +341,7 @@ impl Replica {
                 snapshot,
             });
         }
-        self.snapshots.stage_pieces(&mut self.cx, snapshot);
+        self.snapshots.stage_chunks(&mut self.cx, snapshot);
     }
 
     pub(crate) fn on_snapshot_refused(&mut self, snapshot: SnapshotId) {
@@ -374,7 +374,7 @@ impl Replica {
         }
     }
 
-    /// E5: aborts a snapshot transfer that fills the disk. Otherwise its pieces would occupy the space for ever, and
+    /// E5: aborts a snapshot transfer that fills the disk. Otherwise its chunks would occupy the space for ever, and
     /// this node would never vote again.
     pub(crate) fn abort_snapshot_for_space(&mut self) {
         let transfer = self.snapshots.transfer.as_ref();

@@ -54,7 +54,7 @@ pub struct Status {
     pub log_bytes: usize,
     /// The approximate size of the journal's values for slots that were passed to the state machine.
     pub journal_bytes: u64,
-    /// The incoming snapshot, and the number of its pieces that are staged (C3).
+    /// The incoming snapshot, and the number of its chunks that are staged (C3).
     pub snapshot: Option<(SnapshotId, u64)>,
     /// At the leader: the remaining time of its lease, or `None` without one (D3).
     pub lease: Option<Duration>,

@@ -109,7 +109,7 @@ impl LeadershipTransfer {
 
 /// E4: the state of a leadership transfer at a node that is not the leader.
 #[derive(Clone, Hash, Debug, Default)]
-pub(crate) struct SuccessionState {
+pub(crate) struct FollowerTransferState {
     /// The leader's request that this node take over: the released leases, and the slot that this node's chosen prefix
     /// must reach first.
     requested: Option<(LeaseRelease, Slot)>,
@@ -260,7 +260,7 @@ impl Context {
     }
 }
 
-impl SuccessionState {
+impl FollowerTransferState {
     /// Remembers the transfer in progress when this leader steps down. Its result is known once another node leads.
     pub(crate) fn on_step_down(&mut self, leading: &LeaderState) {
         self.outgoing = leading.transfer.current.as_ref().map(|handing| OutgoingTransfer {

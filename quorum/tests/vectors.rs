@@ -140,7 +140,7 @@ fn intersection_checks_agree_with_their_smallest_counterexample() {
 
 /// The test cases. Each has the members' regions, a quorum system as an administrator writes it, and the name of that
 /// system in the reference file.
-const EXPRESSIBLE: [(&[&str], &str, &str); 23] = [
+const REFERENCE_SYSTEMS: [(&[&str], &str, &str); 23] = [
     (&["r"], "majority", "single"),
     (&["r"; 2], "counts 2/1", "majority2"),
     (&["r"; 3], "majority", "majority3"),
@@ -205,7 +205,7 @@ fn parsed_systems_match_the_reference_file() {
         .iter()
         .map(|system| (text(system, "name"), system))
         .collect();
-    for (regions, spec, name) in EXPRESSIBLE {
+    for (regions, spec, name) in REFERENCE_SYSTEMS {
         let configuration = configuration(regions, spec);
         let system = by_name[name];
         for (phase, quorums, resilience) in [

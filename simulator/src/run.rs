@@ -8,7 +8,7 @@ use std::sync::Once;
 use crate::mutant::Mutant;
 use crate::plan::swarm::Plan;
 use crate::verification::checker::{Property, Violation};
-use crate::verification::spec::SpecTrace;
+use crate::verification::spec::TlaTrace;
 use crate::world::cluster::{Cluster, RunSummary};
 use crate::world::keyspaces::MultiLogCluster;
 
@@ -91,7 +91,7 @@ pub fn to_tla_trace(plan: &Plan, steps: usize) -> String {
     // The model has no time, and therefore no read leases.
     plan.local_reads = None;
     let mut cluster = Cluster::new(plan.clone(), u64::MAX);
-    cluster.spec = Some(SpecTrace::new(plan.nodes(), steps));
+    cluster.spec = Some(TlaTrace::new(plan.nodes(), steps));
     // A violation only ends the trace early. The model still validates the steps up to that point.
     let _ = catch_panic(|| cluster.run());
     let mutant = plan.mutant.map(|mutant| format!(", {}", mutant.name()));

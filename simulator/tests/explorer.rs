@@ -21,7 +21,7 @@ fn exhaust(bounds: &Bounds, reached: &[CoverageGoal]) -> Exploration {
     exploration
 }
 
-const DUEL_GOALS: [CoverageGoal; 6] = [
+const COMPETING_PROPOSER_GOALS: [CoverageGoal; 6] = [
     CoverageGoal::Chosen,
     CoverageGoal::Applied,
     CoverageGoal::Contended,
@@ -32,13 +32,13 @@ const DUEL_GOALS: [CoverageGoal; 6] = [
 
 #[test]
 fn three_nodes_and_two_duelling_proposers_are_explored_to_the_end() {
-    exhaust(&Bounds::smallest(3), &DUEL_GOALS);
+    exhaust(&Bounds::smallest(3), &COMPETING_PROPOSER_GOALS);
     exhaust(
         &Bounds {
             ballots: 3,
             ..Bounds::smallest(3)
         },
-        &DUEL_GOALS,
+        &COMPETING_PROPOSER_GOALS,
     );
 }
 
@@ -51,7 +51,11 @@ fn two_nodes_with_a_crash_are_explored_to_the_end() {
     };
     exhaust(
         &bounds,
-        &[&DUEL_GOALS[..], &[CoverageGoal::LostWrites, CoverageGoal::CrashedAfter]].concat(),
+        &[
+            &COMPETING_PROPOSER_GOALS[..],
+            &[CoverageGoal::LostWrites, CoverageGoal::CrashedAfter],
+        ]
+        .concat(),
     );
 }
 
@@ -63,7 +67,11 @@ fn three_nodes_with_a_crash_are_explored_to_the_end() {
     };
     exhaust(
         &bounds,
-        &[&DUEL_GOALS[..], &[CoverageGoal::LostWrites, CoverageGoal::CrashedAfter]].concat(),
+        &[
+            &COMPETING_PROPOSER_GOALS[..],
+            &[CoverageGoal::LostWrites, CoverageGoal::CrashedAfter],
+        ]
+        .concat(),
     );
 }
 
@@ -73,7 +81,10 @@ fn three_nodes_that_fetch_what_they_missed_are_explored_to_the_end() {
         fetches: 1,
         ..Bounds::smallest(3)
     };
-    exhaust(&bounds, &[&DUEL_GOALS[..], &[CoverageGoal::Learned]].concat());
+    exhaust(
+        &bounds,
+        &[&COMPETING_PROPOSER_GOALS[..], &[CoverageGoal::Learned]].concat(),
+    );
 }
 
 #[test]
@@ -162,7 +173,7 @@ fn an_exploration_is_deterministic() {
             duplicates: 1,
             ..Bounds::smallest(3)
         };
-        let exploration = exhaust(&bounds, &DUEL_GOALS);
+        let exploration = exhaust(&bounds, &COMPETING_PROPOSER_GOALS);
         (exploration.states, exploration.steps, exploration.depth)
     };
     assert_eq!(counts(), counts());

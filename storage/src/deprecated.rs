@@ -335,21 +335,29 @@ pub(crate) mod snapshot {
     #[deprecated(note = "renamed to `SnapshotSummary`")]
     pub type Summary = crate::snapshot::SnapshotSummary;
 
+    /// The former name of [`crate::snapshot::SnapshotChunk`].
+    #[deprecated(note = "renamed to `SnapshotChunk`")]
+    pub type Piece = crate::snapshot::SnapshotChunk;
+
+    /// The former name of [`crate::snapshot::CHUNK_BYTES`].
+    #[deprecated(note = "renamed to `CHUNK_BYTES`")]
+    pub const PIECE_BYTES: usize = crate::snapshot::CHUNK_BYTES;
+
     /// The former name of [`crate::snapshot::SnapshotHeader`].
     #[deprecated(note = "renamed to `SnapshotHeader`")]
     pub type Header = crate::snapshot::SnapshotHeader;
 
-    /// The former name of [`crate::snapshot::PieceSlicer`].
-    #[deprecated(note = "renamed to `PieceSlicer`")]
-    pub type Slicer<F> = crate::snapshot::PieceSlicer<F>;
+    /// The former name of [`crate::snapshot::ChunkSlicer`].
+    #[deprecated(note = "renamed to `ChunkSlicer`")]
+    pub type Slicer<F> = crate::snapshot::ChunkSlicer<F>;
 
-    /// The former name of [`crate::snapshot::PieceJoiner`].
-    #[deprecated(note = "renamed to `PieceJoiner`")]
-    pub type Joiner = crate::snapshot::PieceJoiner;
+    /// The former name of [`crate::snapshot::ChunkJoiner`].
+    #[deprecated(note = "renamed to `ChunkJoiner`")]
+    pub type Joiner = crate::snapshot::ChunkJoiner;
 
-    /// The former name of [`crate::snapshot::MAX_PIECE_BYTES`].
-    #[deprecated(note = "renamed to `MAX_PIECE_BYTES`")]
-    pub const LONGEST_PIECE: usize = crate::snapshot::MAX_PIECE_BYTES;
+    /// The former name of [`crate::snapshot::MAX_CHUNK_BYTES`].
+    #[deprecated(note = "renamed to `MAX_CHUNK_BYTES`")]
+    pub const LONGEST_PIECE: usize = crate::snapshot::MAX_CHUNK_BYTES;
 
     /// The former name of [`crate::snapshot::SnapshotSource`].
     #[deprecated(note = "renamed to `SnapshotSource`")]
@@ -363,9 +371,9 @@ pub(crate) mod snapshot {
     #[deprecated(note = "renamed to `RowVisitor`")]
     pub type TakeRow<'r> = crate::snapshot::RowVisitor<'r>;
 
-    /// The former name of [`crate::snapshot::AcceptedPiece`].
-    #[deprecated(note = "renamed to `AcceptedPiece`")]
-    pub type Taken = crate::snapshot::AcceptedPiece;
+    /// The former name of [`crate::snapshot::AcceptedChunk`].
+    #[deprecated(note = "renamed to `AcceptedChunk`")]
+    pub type Taken = crate::snapshot::AcceptedChunk;
 
     /// The former name of [`crate::snapshot::SnapshotVerifier`].
     #[deprecated(note = "renamed to `SnapshotVerifier`")]
@@ -508,6 +516,15 @@ impl<'o> RocksSink<'o> {
 }
 
 impl<F: TablesSnapshot> SnapshotSource<F> {
+    /// The former name of [`Self::chunk`].
+    ///
+    /// # Errors
+    /// Returns a [`TablesError`] if the state cannot be read.
+    #[deprecated(note = "renamed to `chunk`")]
+    pub fn piece(&mut self, number: u64) -> Result<Option<crate::snapshot::SnapshotChunk>, TablesError> {
+        self.chunk(number)
+    }
+
     /// The former name of [`Self::for_backup`].
     #[deprecated(note = "renamed to `for_backup`")]
     #[must_use]

@@ -20,7 +20,7 @@
 //! | [`machine`] | commands, revisions, transactions, reads at past revisions, compaction; a digest that is equal on all nodes |
 //! | [`tables`] | an ordered key-value interface over RocksDB, or over a map for the simulator |
 //! | [`values`] | the value log for large values, which journal and state share (A11, A12, C6, C7) |
-//! | [`snapshot`] | the transfer of a complete state to another node, in checked pieces (C3) |
+//! | [`snapshot`] | the transfer of a complete state to another node, in checked chunks (C3) |
 //! | [`Store`] | creates, opens and checks a data directory |
 //! | [`Inspection`] | the offline check of a stopped node's data directory |
 //! | [`RecoveredDisk`] | read-only access to a surviving disk, for disaster recovery |

@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn pieces_out_of_order_and_types_of_other_files_are_noticed() {
+    fn chunks_out_of_order_and_types_of_other_files_are_noticed() {
         for (kinds, at) in [
             (vec![MIDDLE], 0),
             (vec![LAST], 0),

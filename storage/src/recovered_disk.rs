@@ -12,7 +12,7 @@ use crate::inspect::{DiskHealth, InspectError, Inspection, InspectionProgress, l
 use crate::journal::{Identity, JournalView};
 use crate::machine::configurations;
 use crate::snapshot::SnapshotSource;
-use crate::snapshot::{PIECE_BYTES, SnapshotOrigin};
+use crate::snapshot::{CHUNK_BYTES, SnapshotOrigin};
 use crate::store::{journal_dir, state_dir};
 use crate::tables::{RocksSnapshot, RocksTables, Tables as _, TablesError};
 
@@ -155,6 +155,6 @@ impl RecoveredDisk {
         let Some(state) = &self.state else {
             return Ok(None);
         };
-        SnapshotSource::new(state.freeze(), origin, state.rows(), PIECE_BYTES).map(Some)
+        SnapshotSource::new(state.freeze(), origin, state.rows(), CHUNK_BYTES).map(Some)
     }
 }

@@ -1,4 +1,4 @@
-//! Reads a Synod snapshot or an etcd backup as a sequence of snapshot pieces.
+//! Reads a Synod snapshot or an etcd backup as a sequence of snapshot chunks.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -65,7 +65,7 @@ impl BackupFile {
         BackupFile::open_with(path, &settings::reserve::for_directory(dir))
     }
 
-    /// Verifies the file, and calls `take` with the bytes of each snapshot piece.
+    /// Verifies the file, and calls `take` with the bytes of each snapshot chunk.
     pub(super) fn read(
         &self,
         take: &mut dyn FnMut(&[u8]) -> Result<(), SnapshotError>,
@@ -79,9 +79,9 @@ impl BackupFile {
             keys.row(key, value);
             Ok(())
         };
-        let read = import.pieces(&mut |_, _, _| {}, &mut |piece| {
-            let taken = verifier.take(&piece.payload, &mut row);
-            let taken = taken.and_then(|_| take(&piece.payload));
+        let read = import.chunks(&mut |_, _, _| {}, &mut |chunk| {
+            let taken = verifier.take(&chunk.payload, &mut row);
+            let taken = taken.and_then(|_| take(&chunk.payload));
             taken.map_err(|error| EtcdBackupError::Refused(error.to_string()))
         });
         read.map_err(ArchiveError::etcd_backup(path))?;

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use etcd_backup::{Backup, ChecksumMode, EtcdBackupError};
 use storage::machine::{ApplyProgress, BootstrapOptions};
-use storage::snapshot::{Piece, SnapshotBuilder, SnapshotHeader};
+use storage::snapshot::{SnapshotBuilder, SnapshotChunk, SnapshotHeader};
 use storage::tables::TablesError;
 
 use super::ArchiveError;
@@ -110,8 +110,8 @@ fn from_etcd(
     let import = EtcdImport::from_backup(&backup, part.reserve(), bump, on_progress).map_err(failed)?;
     let mut encoder = Encoder::default();
     import
-        .pieces(on_progress, &mut |piece| {
-            Ok(file.write_all(&encoder.piece(&piece.payload))?)
+        .chunks(on_progress, &mut |chunk| {
+            Ok(file.write_all(&encoder.chunk(&chunk.payload))?)
         })
         .and_then(|()| Ok(file.write_all(&encoder.finish())?))
         .map_err(failed)?;
@@ -194,8 +194,8 @@ fn bump_snapshot(
         SnapshotBuilder::new(&SnapshotHeader { progress, ..header }),
         Encoder::default(),
     );
-    let mut write = |piece: Piece| {
-        let written = file.write_all(&encoder.piece(&piece.payload));
+    let mut write = |chunk: SnapshotChunk| {
+        let written = file.write_all(&encoder.chunk(&chunk.payload));
         written.map_err(|error| TablesError::Engine {
             place: into.display().to_string(),
             verb: "written",
@@ -231,8 +231,8 @@ fn progress_reporter<'t>(
 ) -> impl FnMut(&[u8]) -> Result<(), storage::snapshot::SnapshotError> + 't {
     let len = length(from);
     let mut bytes = 0;
-    move |piece| {
-        bytes += piece.len() as u64;
+    move |chunk| {
+        bytes += chunk.len() as u64;
         on_progress(stage, bytes, len);
         Ok(())
     }

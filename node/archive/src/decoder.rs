@@ -3,7 +3,7 @@
 use ring::digest::{Context, SHA256};
 use storage::machine::{ApplyProgress, Revision};
 use storage::snapshot::{
-    MAX_PIECE_BYTES, RowVisitor, SnapshotError, SnapshotHeader, SnapshotSummary, SnapshotVerifier,
+    MAX_CHUNK_BYTES, RowVisitor, SnapshotError, SnapshotHeader, SnapshotSummary, SnapshotVerifier,
 };
 use thiserror::Error;
 
@@ -43,13 +43,13 @@ pub enum DecodeError {
         /// The offset at which the file should end.
         end: u64,
     },
-    /// The data outside the pieces is damaged.
+    /// The data outside the chunks is damaged.
     #[error("it is damaged: {what}")]
     Damaged {
         /// A description of the damage.
         what: String,
     },
-    /// A piece is damaged.
+    /// A chunk is damaged.
     #[error(transparent)]
     Piece(#[from] SnapshotError),
 }
@@ -64,7 +64,7 @@ enum DecodeState {
     Nothing,
 }
 
-/// A streaming decoder that verifies the order of pieces, their checksums, the totals and the end of the file.
+/// A streaming decoder that verifies the order of chunks, their checksums, the totals and the end of the file.
 pub struct Decoder {
     expect: DecodeState,
     buffer: Vec<u8>,
@@ -87,13 +87,13 @@ impl Default for Decoder {
 }
 
 impl Decoder {
-    /// Decodes the next bytes. Calls `piece` for each complete piece and `row` for every row.
+    /// Decodes the next bytes. Calls `piece` for each complete chunk and `row` for every row.
     ///
     /// After an error, the caller must discard all rows that it has received.
     pub fn feed(
         &mut self,
         bytes: &[u8],
-        piece: &mut dyn FnMut(&[u8]) -> Result<(), SnapshotError>,
+        chunk: &mut dyn FnMut(&[u8]) -> Result<(), SnapshotError>,
         row: &mut RowVisitor<'_>,
     ) -> Result<(), DecodeError> {
         self.buffer.extend_from_slice(bytes);
@@ -105,7 +105,7 @@ impl Decoder {
                 self.sum.update(now);
             }
             self.len += now.len() as u64;
-            self.expect = self.decode_part(now, piece, row)?;
+            self.expect = self.decode_part(now, chunk, row)?;
         }
         if matches!(self.expect, DecodeState::Nothing) && !rest.is_empty() {
             return Err(DecodeError::TrailingBytes { end: self.len });
@@ -114,7 +114,7 @@ impl Decoder {
         Ok(())
     }
 
-    /// Returns the header of the file, once the first piece has been decoded.
+    /// Returns the header of the file, once the first chunk has been decoded.
     #[must_use]
     pub fn header(&self) -> Option<&SnapshotHeader> {
         self.verifier.header()
@@ -147,7 +147,7 @@ impl Decoder {
     fn decode_part(
         &mut self,
         bytes: &[u8],
-        piece: &mut dyn FnMut(&[u8]) -> Result<(), SnapshotError>,
+        chunk: &mut dyn FnMut(&[u8]) -> Result<(), SnapshotError>,
         row: &mut RowVisitor<'_>,
     ) -> Result<DecodeState, DecodeError> {
         let damaged = |what: String| DecodeError::Damaged { what };
@@ -174,14 +174,14 @@ impl Decoder {
                     (0, true) => DecodeState::Padding((self.len.next_multiple_of(BLOCK_BYTES) - self.len) as usize),
                     (0, false) => return Err(damaged("pieces are missing at its end".to_owned())),
                     (_, true) => return Err(damaged("there is a piece after the last one".to_owned())),
-                    (1..=MAX_PIECE_BYTES, false) => DecodeState::Piece(len),
+                    (1..=MAX_CHUNK_BYTES, false) => DecodeState::Piece(len),
                     _ => return Err(damaged(format!("a piece has the invalid length {len}"))),
                 }
             }
             DecodeState::Piece(_) => {
                 self.verifier.take(bytes, row)?;
                 self.header().map_or(Ok(()), |header| check_progress(header.progress))?;
-                piece(bytes)?;
+                chunk(bytes)?;
                 DecodeState::Length
             }
             DecodeState::Padding(_) => {
@@ -241,7 +241,7 @@ mod tests {
         });
         let (key, value) = progress_row(progress, true);
         assert!(composer.push(&key, &value).is_none());
-        let file = Encoder::default().piece(&composer.finish().payload);
+        let file = Encoder::default().chunk(&composer.finish().payload);
         Decoder::default().feed(&file, &mut |_| Ok(()), &mut |_, _| Ok(()))
     }
 

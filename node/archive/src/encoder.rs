@@ -1,12 +1,12 @@
-//! Encodes pieces into the bytes of a snapshot file.
+//! Encodes chunks into the bytes of a snapshot file.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use ring::digest::{Context, SHA256};
-use storage::snapshot::MAX_PIECE_BYTES;
+use storage::snapshot::MAX_CHUNK_BYTES;
 
 use super::{BLOCK_BYTES, MAGIC};
 
-/// Frames pieces, and computes the padding and checksum that end the file.
+/// Frames chunks, and computes the padding and checksum that end the file.
 pub struct Encoder {
     sum: Context,
     len: u64,
@@ -22,13 +22,13 @@ impl Default for Encoder {
 }
 
 impl Encoder {
-    /// Returns the framed bytes of the next piece.
+    /// Returns the framed bytes of the next chunk.
     ///
     /// # Panics
     /// If `payload` is empty or longer than 1 GiB.
-    pub fn piece(&mut self, payload: &[u8]) -> Bytes {
+    pub fn chunk(&mut self, payload: &[u8]) -> Bytes {
         assert!(
-            !payload.is_empty() && payload.len() <= MAX_PIECE_BYTES,
+            !payload.is_empty() && payload.len() <= MAX_CHUNK_BYTES,
             "a piece of {} bytes does not fit into a file",
             payload.len()
         );
@@ -39,7 +39,7 @@ impl Encoder {
         self.emit(bytes)
     }
 
-    /// Returns the bytes that follow the last piece.
+    /// Returns the bytes that follow the last chunk.
     #[must_use]
     pub fn finish(mut self) -> Bytes {
         let mut bytes = BytesMut::new();

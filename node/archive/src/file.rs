@@ -38,19 +38,19 @@ pub struct BackupSummary {
     pub checksum: String,
 }
 
-/// Reads and verifies a snapshot file, and calls `piece` with the bytes of each piece.
+/// Reads and verifies a snapshot file, and calls `piece` with the bytes of each chunk.
 pub fn read(
     path: &Path,
-    piece: &mut dyn FnMut(&[u8]) -> Result<(), SnapshotError>,
+    chunk: &mut dyn FnMut(&[u8]) -> Result<(), SnapshotError>,
 ) -> Result<BackupSummary, ArchiveError> {
-    scan(path, piece, &mut |_, _| Ok(())).map(|(facts, _)| facts)
+    scan(path, chunk, &mut |_, _| Ok(())).map(|(facts, _)| facts)
 }
 
-/// Reads and verifies a snapshot file, and calls `piece` for each piece and `take` for every row. After an error, the
+/// Reads and verifies a snapshot file, and calls `piece` for each chunk and `take` for every row. After an error, the
 /// caller must discard all rows.
 pub(super) fn scan(
     path: &Path,
-    piece: &mut dyn FnMut(&[u8]) -> Result<(), SnapshotError>,
+    chunk: &mut dyn FnMut(&[u8]) -> Result<(), SnapshotError>,
     take: &mut RowVisitor<'_>,
 ) -> Result<(BackupSummary, SnapshotHeader), ArchiveError> {
     let invalid = |cause| ArchiveError::InvalidSnapshot {
@@ -70,7 +70,7 @@ pub(super) fn scan(
             keys.row(key, value);
             take(key, value)
         };
-        decoder.feed(&buffer[..count], piece, &mut row).map_err(invalid)?;
+        decoder.feed(&buffer[..count], chunk, &mut row).map_err(invalid)?;
     }
     let summary = decoder.finish().map_err(invalid)?;
     Ok((facts(&summary, keys.keys(), bytes), summary.header))

@@ -21,8 +21,8 @@ use super::{ArchiveError, CHECKSUM_BYTES, Encoder, Exporter, RestoreSteps, file,
 const RAW_FILE: u8 = 0;
 /// An etcd backup without its checksum.
 const ETCD_PAGES: u8 = 1;
-/// A snapshot that consists of a single piece, without that piece's checksum.
-const PIECE: u8 = 2;
+/// A snapshot that consists of a single chunk, without that chunk's checksum.
+const CHUNK: u8 = 2;
 /// The content of a snapshot: revision i64 | compacted i64 | rows, each key length u8 | value length u8 | key | value.
 const ROWS: u8 = 3;
 
@@ -42,7 +42,7 @@ pub fn run(input: &[u8]) -> bool {
     let bytes = match input {
         [RAW_FILE, file @ ..] => file.to_vec(),
         [ETCD_PAGES, pages @ ..] => [pages, digest(&SHA256, pages).as_ref()].concat(),
-        [PIECE, piece @ ..] => snapshot_file([[piece, &crc32c::crc32c(piece).to_le_bytes()].concat()]),
+        [CHUNK, chunk @ ..] => snapshot_file([[chunk, &crc32c::crc32c(chunk).to_le_bytes()].concat()]),
         [ROWS, rows @ ..] => snapshot_file(compose(rows).unwrap_or_default()),
         _ => return false,
     };
@@ -76,16 +76,16 @@ fn export(path: &Path) {
     }
 }
 
-fn snapshot_file(pieces: impl IntoIterator<Item = Vec<u8>>) -> Vec<u8> {
+fn snapshot_file(chunks: impl IntoIterator<Item = Vec<u8>>) -> Vec<u8> {
     let (mut encoder, mut file) = (Encoder::default(), Vec::new());
-    for piece in pieces {
-        file.extend(encoder.piece(&piece));
+    for chunk in chunks {
+        file.extend(encoder.chunk(&chunk));
     }
     file.extend(encoder.finish());
     file
 }
 
-/// Builds the pieces for an input of the form [`ROWS`].
+/// Builds the chunks for an input of the form [`ROWS`].
 fn compose(input: &[u8]) -> Option<Vec<Vec<u8>>> {
     let (revision, input) = input.split_first_chunk()?;
     let (compacted, mut input) = input.split_first_chunk()?;
@@ -115,12 +115,12 @@ fn compose(input: &[u8]) -> Option<Vec<Vec<u8>>> {
         progress,
         estimated_rows: 0,
     });
-    let mut pieces: Vec<_> = rows
+    let mut chunks: Vec<_> = rows
         .iter()
         .filter_map(|(key, value)| composer.push(key, value))
         .collect();
-    pieces.push(composer.finish());
-    Some(pieces.iter().map(|piece| piece.payload.to_vec()).collect())
+    chunks.push(composer.finish());
+    Some(chunks.iter().map(|chunk| chunk.payload.to_vec()).collect())
 }
 
 /// Returns the seed inputs: backups from real etcd servers, in each form.
@@ -132,10 +132,10 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let mut seeds = Vec::new();
     for backup in ETCD_BACKUPS {
         let file = TemporaryFile::new(backup);
-        let (mut verifier, mut piece, mut rows) = (SnapshotVerifier::new(), Vec::new(), Vec::new());
+        let (mut verifier, mut chunk, mut rows) = (SnapshotVerifier::new(), Vec::new(), Vec::new());
         let saved = BackupFile::open(&file.0, &std::env::temp_dir()).expect("an etcd backup");
         let read = saved.read(&mut |bytes| {
-            piece = bytes.to_vec();
+            chunk = bytes.to_vec();
             let taken = verifier.take(bytes, &mut |key, value| {
                 if let (Ok(key_length), Ok(value_length)) = (u8::try_from(key.len()), u8::try_from(value.len())) {
                     rows.extend([&[key_length, value_length], key, value].concat());
@@ -149,9 +149,9 @@ pub fn seeds() -> Vec<Vec<u8>> {
         let numbers = [progress.revision.0, progress.compacted].map(i64::to_le_bytes).concat();
         seeds.extend([
             [&[ETCD_PAGES], &backup[..backup.len() - CHECKSUM_BYTES]].concat(),
-            [&[PIECE], &piece[..piece.len() - size_of::<u32>()]].concat(),
+            [&[CHUNK], &chunk[..chunk.len() - size_of::<u32>()]].concat(),
             [vec![ROWS], numbers, rows].concat(),
-            [vec![RAW_FILE], snapshot_file([piece])].concat(),
+            [vec![RAW_FILE], snapshot_file([chunk])].concat(),
             [&[RAW_FILE], backup].concat(),
         ]);
     }

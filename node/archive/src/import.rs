@@ -9,7 +9,7 @@ use etcd_backup::{Backup, Change, EtcdBackupError, ExternalSorter, SortedRuns, m
 use paxos::{ClusterId, Slot};
 use quorum::Epoch;
 use storage::machine::{ApplyProgress, CompactionFilter, KeyVersion, Revision, StateRow, progress_row};
-use storage::snapshot::{MAX_PIECE_BYTES, PIECE_BYTES, Piece, SnapshotBuilder, SnapshotHeader, SnapshotOrigin};
+use storage::snapshot::{CHUNK_BYTES, MAX_CHUNK_BYTES, SnapshotBuilder, SnapshotChunk, SnapshotHeader, SnapshotOrigin};
 use storage::tables::TablesError;
 
 use super::accounts::AuthData;
@@ -83,11 +83,11 @@ impl EtcdImport {
         })
     }
 
-    /// Passes the pieces of the snapshot to `take`.
-    pub(super) fn pieces(
+    /// Passes the chunks of the snapshot to `take`.
+    pub(super) fn chunks(
         &self,
         on_progress: &mut ProgressCallback<'_>,
-        take: &mut dyn FnMut(Piece) -> Result<(), EtcdBackupError>,
+        take: &mut dyn FnMut(SnapshotChunk) -> Result<(), EtcdBackupError>,
     ) -> Result<(), EtcdBackupError> {
         let mut composer = SnapshotBuilder::new(&self.header);
         let (mut rows, mut attached) = (self.rows.rows()?, self.attached.rows()?);
@@ -101,9 +101,9 @@ impl EtcdImport {
             if !newest.drops(&key, &value) && self.orphaned_keys > 0 {
                 value = self.detach_missing_lease(&key, value)?;
             }
-            if let Some(piece) = composer.push(&key, &value) {
+            if let Some(chunk) = composer.push(&key, &value) {
                 on_progress("writing", count, self.header.estimated_rows);
-                take(piece)?;
+                take(chunk)?;
             }
             count += 1;
         }
@@ -253,7 +253,7 @@ impl RowSorter {
             return Err(EtcdBackupError::Damaged { what });
         }
         // The row encoding escapes each zero byte of a key as two bytes.
-        if 2 * key.len() + value.len() > MAX_PIECE_BYTES - PIECE_BYTES {
+        if 2 * key.len() + value.len() > MAX_CHUNK_BYTES - CHUNK_BYTES {
             return Err(EtcdBackupError::Refused(format!(
                 "the key {} is too large in revision {revision}: a key and its value may have at most 1 GiB. Delete the key in etcd, and compact there",
                 quote_key(key)

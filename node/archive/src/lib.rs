@@ -1,7 +1,7 @@
 //! Backups: files that contain the state at one slot.
 //!
-//! A file is a sequence of snapshot pieces, each preceded by its length. `storage::snapshot` verifies each piece and
-//! the snapshot as a whole. After the last piece, zeros pad the file to a multiple of 512 bytes. As in etcd's backups,
+//! A file is a sequence of snapshot chunks, each preceded by its length. `storage::snapshot` verifies each chunk and
+//! the snapshot as a whole. After the last chunk, zeros pad the file to a multiple of 512 bytes. As in etcd's backups,
 //! the file ends with the SHA-256 of all preceding bytes.
 //!
 //! ```text

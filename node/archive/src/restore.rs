@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use base::space::{DiskReserve, SizeEstimate};
+use base::space::{CompressedSizeEstimator, DiskReserve};
 use paxos::{ClusterId, Slot};
 use quorum::Epoch;
 use settings::{Settings, restored};
@@ -45,9 +45,9 @@ pub fn restore(
     // The whole file is checked before anything is written.
     let reserve = DiskReserve::new(dir, settings.reserve_bytes);
     let saved = BackupFile::open_with(file, &reserve)?;
-    let mut size = SizeEstimate::default();
-    let facts = saved.read(&mut |piece| {
-        size.add(piece);
+    let mut size = CompressedSizeEstimator::default();
+    let facts = saved.read(&mut |chunk| {
+        size.add(chunk);
         Ok(())
     })?;
     let bump = check_bump(facts.revision, bump)?;
@@ -107,12 +107,12 @@ fn stage(
     let sink = sink.for_bootstrap(BootstrapOptions { bump, seal });
     let mut staging = SnapshotStager::new(ClusterId(facts.cluster_id), Slot(facts.slot), sink);
     let mut no_space = None;
-    let again = saved.read(&mut |piece| {
-        if let Err(error) = reserve.check(piece.len() as u64) {
+    let again = saved.read(&mut |chunk| {
+        if let Err(error) = reserve.check(chunk.len() as u64) {
             no_space = Some(error);
             return Err(TablesError::Unwanted.into());
         }
-        staging.take(piece).map(|_| ())
+        staging.take(chunk).map(|_| ())
     });
     let again = again.map_err(|error| no_space.map_or(error, ArchiveError::RestoreDiskFull))?;
     if again != *facts {

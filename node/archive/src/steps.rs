@@ -4,11 +4,11 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use base::space::SizeEstimate;
+use base::space::CompressedSizeEstimator;
 use ring::digest::{SHA256, digest};
 use storage::machine::auth::{Role, User};
 use storage::machine::{ApplyProgress, CompactionFilter, CopiedVersion, CopyStep, CopyTotals, StateRow};
-use storage::snapshot::{PIECE_BYTES, SnapshotError, SnapshotVerifier};
+use storage::snapshot::{CHUNK_BYTES, SnapshotError, SnapshotVerifier};
 use storage::tables::TablesError;
 
 use super::ArchiveError;
@@ -35,8 +35,8 @@ pub struct RestoreSteps {
     /// The estimated size of the keys and values in a store, after compression.
     pub stored_bytes: u64,
     progress: ApplyProgress,
-    /// The checksum of each piece, to detect that the file has changed since it was verified.
-    pieces: Vec<[u8; 4]>,
+    /// The checksum of each chunk, to detect that the file has changed since it was verified.
+    chunks: Vec<[u8; 4]>,
     /// Approximate size of a step.
     step_bytes: usize,
 }
@@ -56,11 +56,11 @@ impl RestoreSteps {
     /// above 0, the revision is raised by it and the store is compacted at the new revision.
     pub fn check(file: &Path, bump: u64, largest: usize) -> Result<RestoreSteps, ArchiveError> {
         let saved = BackupFile::open(file, &std::env::temp_dir())?;
-        let mut size = SizeEstimate::default();
-        let (mut inventory, mut pieces) = (CopyTotals::default(), Vec::new());
+        let mut size = CompressedSizeEstimator::default();
+        let (mut inventory, mut chunks) = (CopyTotals::default(), Vec::new());
         let (mut leases, mut last_key) = (BTreeSet::from([0]), Default::default());
         let (facts, progress) = read(&saved, bump, &mut |checksum, items, progress| {
-            pieces.push(checksum);
+            chunks.push(checksum);
             for item in items {
                 item.check_size(largest, file)?;
                 match item {
@@ -95,8 +95,8 @@ impl RestoreSteps {
             raw_bytes: size.raw(),
             stored_bytes: size.compressed(),
             progress,
-            pieces,
-            step_bytes: largest.min(PIECE_BYTES),
+            chunks,
+            step_bytes: largest.min(CHUNK_BYTES),
         })
     }
 
@@ -114,10 +114,10 @@ impl RestoreSteps {
         &self,
         take: &mut dyn FnMut(CopyStep) -> Result<(), E>,
     ) -> Result<(), E> {
-        let (mut pieces, mut filling) = (self.pieces.iter(), StepBuilder::default());
+        let (mut chunks, mut filling) = (self.chunks.iter(), StepBuilder::default());
         let bump = (self.progress.revision.0 - self.facts.revision).unsigned_abs();
         read(&self.saved, bump, &mut |checksum, items, _| {
-            if pieces.next() != Some(&checksum) {
+            if chunks.next() != Some(&checksum) {
                 return Err(E::from(ArchiveError::ChangedWhileReading(self.saved.path().to_owned())));
             }
             let mut full = items.into_iter().filter_map(|item| filling.push(item, self.step_bytes));
@@ -138,29 +138,29 @@ impl RestoreSteps {
     }
 }
 
-/// A callback that receives the checksum and the items of each piece, and the progress of the restored store.
-type PieceCallback<'t, E> = dyn FnMut([u8; 4], Vec<StepItem>, ApplyProgress) -> Result<(), E> + 't;
+/// A callback that receives the checksum and the items of each chunk, and the progress of the restored store.
+type ChunkCallback<'t, E> = dyn FnMut([u8; 4], Vec<StepItem>, ApplyProgress) -> Result<(), E> + 't;
 
 /// Reads the file, and passes its items to `take`. If `bump` is above 0, the store will be compacted at its new
 /// revision, so the versions that this compaction would remove are skipped.
 fn read<E: From<ArchiveError>>(
     saved: &BackupFile,
     bump: u64,
-    take: &mut PieceCallback<'_, E>,
+    take: &mut ChunkCallback<'_, E>,
 ) -> Result<(BackupSummary, ApplyProgress), E> {
     let (mut verifier, mut callback_error, mut progress) = (SnapshotVerifier::new(), None, None);
     // A store that is compacted at its newest revision keeps only the newest versions.
     let mut leftovers = CompactionFilter::new(if bump > 0 { i64::MAX } else { -1 });
-    let facts = saved.read(&mut |piece| {
+    let facts = saved.read(&mut |chunk| {
         let mut items = Vec::new();
-        verifier.take(piece, &mut |key, value| {
+        verifier.take(chunk, &mut |key, value| {
             if !leftovers.drops(key, value) {
                 items.extend(StateRow::read(key, value)?.and_then(StepItem::of));
             }
             Ok(())
         })?;
         let header = verifier.header().expect("a piece was taken");
-        let checksum = *piece.last_chunk().expect("a piece ends with its checksum");
+        let checksum = *chunk.last_chunk().expect("a piece ends with its checksum");
         let raised = bumped_progress(header.progress, bump).map_err(E::from);
         let taken = raised.and_then(|raised| take(checksum, items, *progress.insert(raised)));
         taken.map_err(|error| {

@@ -210,21 +210,21 @@ fn an_etcd_backup_restores_like_its_converted_snapshot() {
     let rows = (2..50).map(|revision| ((b"a".to_vec(), revision), Some((vec![7; 50_000], 1))));
     backup(&rows.collect(), 0, &at("a.db"));
     let (expected, _) = snapshot(&at("a.db"), &at("a.snap"), TO_SYNOD);
-    let pieces = |file: &str| {
+    let chunks = |file: &str| {
         let saved = BackupFile::open(&at(file), &at("new")).expect("a file");
-        let mut pieces = Vec::new();
+        let mut chunks = Vec::new();
         for _ in 0..2 {
-            pieces.clear();
-            let facts = saved.read(&mut |piece| {
-                pieces.push(piece.to_vec());
+            chunks.clear();
+            let facts = saved.read(&mut |chunk| {
+                chunks.push(chunk.to_vec());
                 Ok(())
             });
             assert_eq!(facts.expect("the file is valid").checksum, expected.checksum);
         }
-        pieces
+        chunks
     };
-    let found = pieces("a.db");
-    assert!(found.len() > 2 && found == pieces("a.snap"));
+    let found = chunks("a.db");
+    assert!(found.len() > 2 && found == chunks("a.snap"));
     assert_eq!(
         fs::read_dir(at("new")).expect("a directory").count(),
         0,

@@ -4,7 +4,7 @@ use clap::ValueEnum;
 
 /// How to print a result.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Format {
+pub enum PrintFormat {
     /// As text.
     Table,
     /// As JSON.

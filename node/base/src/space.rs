@@ -13,7 +13,7 @@ use flate2::write::DeflateEncoder;
 /// The margin is an eighth of the reserve, but at most this many bytes.
 const MAX_MARGIN_BYTES: u64 = 16 << 20;
 
-/// A [`SizeEstimate`] divides its input into spans of this size, and compresses only the first [`SAMPLE_BYTES`] of each
+/// A [`CompressedSizeEstimator`] divides its input into spans of this size, and compresses only the first [`SAMPLE_BYTES`] of each
 /// span.
 const STRIDE_BYTES: u64 = 1 << 20;
 const SAMPLE_BYTES: u64 = 64 << 10;
@@ -123,19 +123,19 @@ impl DiskReserve {
 /// Estimates how much space data will take in a store, by compressing samples of it. The samples compress better than
 /// the store's files do, so the estimate tends to be low.
 #[derive(Debug)]
-pub struct SizeEstimate {
+pub struct CompressedSizeEstimator {
     raw: u64,
     samples: DeflateEncoder<io::Sink>,
 }
 
-impl Default for SizeEstimate {
-    fn default() -> SizeEstimate {
+impl Default for CompressedSizeEstimator {
+    fn default() -> CompressedSizeEstimator {
         let samples = DeflateEncoder::new(io::sink(), Compression::new(3));
-        SizeEstimate { raw: 0, samples }
+        CompressedSizeEstimator { raw: 0, samples }
     }
 }
 
-impl SizeEstimate {
+impl CompressedSizeEstimator {
     /// Adds the next part of the data to the estimate.
     pub fn add(&mut self, mut bytes: &[u8]) {
         while !bytes.is_empty() {
@@ -185,7 +185,7 @@ mod tests {
     #[test]
     fn an_estimate_follows_how_well_the_data_compress() {
         let estimate = |word: &dyn Fn(u64) -> u64| {
-            let mut estimate = SizeEstimate::default();
+            let mut estimate = CompressedSizeEstimator::default();
             (0..1 << 19).for_each(|index| estimate.add(&word(index).to_le_bytes()));
             assert_eq!(estimate.raw(), 4 << 20);
             estimate.compressed()

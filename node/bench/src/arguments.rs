@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use base::format::Format;
+use base::format::PrintFormat;
 use clap::{Args, Subcommand, ValueEnum};
 use client::connection::{LoginOptions, TlsOptions};
 use settings::normalize::host_and_port;
@@ -27,11 +27,11 @@ Examples:
 Exit codes: 0 measured, 1 no request succeeded, 2 invalid arguments or no endpoint reachable.")]
 pub struct BenchArgs {
     #[command(subcommand)]
-    operation: Operation,
+    operation: WorkloadCommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum Operation {
+enum WorkloadCommand {
     /// Writes one key per request
     Put(CommonArgs),
     /// Reads one key per request
@@ -168,7 +168,7 @@ struct CommonArgs {
     series: Option<PathBuf>,
     /// How to print the result
     #[arg(short, long, value_enum, default_value = "table")]
-    output: Format,
+    output: PrintFormat,
     #[command(flatten)]
     trust: TlsOptions,
     #[command(flatten)]
@@ -178,12 +178,12 @@ struct CommonArgs {
 impl BenchArgs {
     fn common(&self) -> &CommonArgs {
         match &self.operation {
-            Operation::Put(common)
-            | Operation::Range { common, .. }
-            | Operation::TxnPut { common, .. }
-            | Operation::Mixed { common, .. }
-            | Operation::Watch { common, .. }
-            | Operation::KeepAlive { common, .. } => common,
+            WorkloadCommand::Put(common)
+            | WorkloadCommand::Range { common, .. }
+            | WorkloadCommand::TxnPut { common, .. }
+            | WorkloadCommand::Mixed { common, .. }
+            | WorkloadCommand::Watch { common, .. }
+            | WorkloadCommand::KeepAlive { common, .. } => common,
         }
     }
 
@@ -195,7 +195,7 @@ impl BenchArgs {
         &self.common().login
     }
 
-    pub(super) fn output(&self) -> Format {
+    pub(super) fn output(&self) -> PrintFormat {
         self.common().output
     }
 
@@ -240,12 +240,12 @@ impl BenchArgs {
     }
 }
 
-impl Operation {
+impl WorkloadCommand {
     fn work(&self) -> WorkloadKind {
         let serializable = |consistency: Consistency| consistency == Consistency::Serializable;
         match *self {
-            Operation::Put(_) => WorkloadKind::Put,
-            Operation::Range {
+            WorkloadCommand::Put(_) => WorkloadKind::Put,
+            WorkloadCommand::Range {
                 consistency,
                 limit,
                 count,
@@ -258,12 +258,12 @@ impl Operation {
                     None => WorkloadKind::Range { serializable },
                 }
             }
-            Operation::TxnPut { ops, .. } => WorkloadKind::TxnPut { ops },
-            Operation::Mixed { consistency, reads, .. } => WorkloadKind::Mixed {
+            WorkloadCommand::TxnPut { ops, .. } => WorkloadKind::TxnPut { ops },
+            WorkloadCommand::Mixed { consistency, reads, .. } => WorkloadKind::Mixed {
                 serializable: serializable(consistency),
                 reads,
             },
-            Operation::Watch {
+            WorkloadCommand::Watch {
                 watchers,
                 prefix,
                 streams,
@@ -275,7 +275,7 @@ impl Operation {
                 streams: streams.unwrap_or(watchers.div_ceil(10) as usize).min(watchers as usize),
                 silent,
             },
-            Operation::KeepAlive { leases, every, ttl, .. } => {
+            WorkloadCommand::KeepAlive { leases, every, ttl, .. } => {
                 WorkloadKind::KeepAlive(KeepAliveWorkload { leases, every, ttl })
             }
         }

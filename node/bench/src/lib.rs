@@ -42,7 +42,7 @@ use std::process::ExitCode;
 
 pub use arguments::BenchArgs;
 
-use base::format::Format;
+use base::format::PrintFormat;
 use error::BenchError;
 use report::BenchReport;
 
@@ -52,8 +52,8 @@ pub fn run(arguments: &BenchArgs) -> ExitCode {
     match measure(arguments) {
         Ok(report) => {
             match arguments.output() {
-                Format::Json => println!("{}", report.to_json()),
-                Format::Table => println!("{report}"),
+                PrintFormat::Json => println!("{}", report.to_json()),
+                PrintFormat::Table => println!("{report}"),
             }
             if report.succeeded() == 0 {
                 ExitCode::FAILURE

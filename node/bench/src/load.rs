@@ -19,7 +19,7 @@ use super::report::BenchReport;
 use super::series::TimeSeries;
 use super::stats::RunStats;
 use super::watchers::{self, EventCounter, Watchers};
-use super::workload::{Workload, pool};
+use super::workload::{RequestGenerator, pool};
 
 /// The number of keys in one prefill transaction. etcd accepts up to 128.
 const PREFILL_OPS: u64 = 100;
@@ -228,7 +228,7 @@ async fn run_thread(shared: &Arc<SharedRun>, thread: usize) -> Result<RunStats, 
 
 async fn prefill(shared: &SharedRun, connection: &Connection, client: usize) -> Result<(), BenchError> {
     let plan = &shared.plan;
-    let mut workload = Workload::new(plan, shared.pool.clone(), client);
+    let mut workload = RequestGenerator::new(plan, shared.pool.clone(), client);
     let mut connected = connection.client();
     let keys = ((PREFILL_BYTES / plan.value_size.max(1)) as u64).clamp(1, PREFILL_OPS);
     loop {
@@ -295,7 +295,7 @@ async fn run_client(
     tally: &RefCell<RunStats>,
 ) {
     let plan = &shared.plan;
-    let mut workload = Workload::new(plan, shared.pool.clone(), client);
+    let mut workload = RequestGenerator::new(plan, shared.pool.clone(), client);
     let mut connected: ClientHandle<'_> = connection.client();
     let pace = plan
         .rate

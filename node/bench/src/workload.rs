@@ -32,7 +32,7 @@ pub(super) struct PreparedRequest {
 }
 
 /// Generates the requests of one client from that client's own random number sequence.
-pub(super) struct Workload {
+pub(super) struct RequestGenerator {
     work: WorkloadKind,
     random: SplitMix64,
     pool: Bytes,
@@ -52,13 +52,13 @@ pub(super) fn pool(plan: &BenchPlan) -> Bytes {
     pool.freeze()
 }
 
-impl Workload {
-    pub(super) fn new(plan: &BenchPlan, pool: Bytes, client: usize) -> Workload {
+impl RequestGenerator {
+    pub(super) fn new(plan: &BenchPlan, pool: Bytes, client: usize) -> RequestGenerator {
         // Multiplied by a large odd number, so that the sequences of clients do not overlap.
         let seed = plan
             .seed
             .wrapping_add((client as u64 + 1).wrapping_mul(0xD134_2543_DE82_EF95));
-        Workload {
+        RequestGenerator {
             work: plan.work,
             random: SplitMix64(seed),
             pool,

@@ -9,10 +9,10 @@ use clap::{Parser, ValueEnum};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
-use crate::plan::Plan;
-use crate::report::Report;
+use crate::plan::RoundPlan;
+use crate::report::ChaosReport;
 use crate::round::{RoundConfig, run_round};
-use crate::sabotage::Sabotage;
+use crate::sabotage::DeliberateBug;
 
 /// The duration of a round's fault phase, unless less time remains.
 const FAULT_PHASE_DURATION: Duration = Duration::from_secs(120);
@@ -69,7 +69,7 @@ pub(crate) struct Arguments {
     output: OutputFormat,
     /// Sabotage the cluster, to verify that the checks detect it
     #[arg(long, value_name = "KIND", hide = true)]
-    sabotage: Option<Sabotage>,
+    sabotage: Option<DeliberateBug>,
 }
 
 impl Arguments {
@@ -93,7 +93,7 @@ impl Arguments {
         let first = self.seed.unwrap_or_else(clock_seed);
         let whole = Duration::try_from_secs_f64(self.minutes * 60.0).context("invalid value for --minutes")?;
         let begun = Instant::now();
-        let mut report = Report::default();
+        let mut report = ChaosReport::default();
         let mut left = whole;
         for run_round in 0..self.rounds.unwrap_or(u64::MAX) {
             if left.is_zero() || !report.has_passed() || *interrupted.borrow() {
@@ -107,7 +107,7 @@ impl Arguments {
                 FAULT_PHASE_DURATION
             };
             left -= fault_duration;
-            let mut plan = Plan::from_seed(first.wrapping_add(run_round));
+            let mut plan = RoundPlan::from_seed(first.wrapping_add(run_round));
             plan.read_everywhere |= self.read_everywhere;
             eprintln!(
                 "round {}, seed {}: {} nodes, {}, leases {}, {} clients{}",
@@ -146,8 +146,8 @@ impl Arguments {
 
     async fn run_round(
         &self,
-        report: &mut Report,
-        plan: Plan,
+        report: &mut ChaosReport,
+        plan: RoundPlan,
         fault_duration: Duration,
         synod: &Path,
         interrupted: watch::Receiver<bool>,

@@ -8,10 +8,10 @@ use simulator::random::Random;
 use tokio::task::{JoinSet, spawn_blocking};
 
 use crate::cluster::Cluster;
-use crate::key_history::{KeyHistory, NextAction};
+use crate::key_history::{KeyHistory, KvClientAction};
 use crate::node_process::NodeState;
-use crate::sabotage::Sabotage;
-use crate::wire::{Connection, Outcome};
+use crate::sabotage::DeliberateBug;
+use crate::wire::{Connection, KvOutcome};
 
 /// The delay before a client tries another node, or asks the history again for an operation.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
@@ -23,7 +23,7 @@ pub(crate) fn start(
     history: &Arc<KeyHistory>,
     cluster: &Arc<Cluster>,
     random: &mut Random,
-    sabotage: Option<Sabotage>,
+    sabotage: Option<DeliberateBug>,
 ) -> JoinSet<()> {
     let mut clients = JoinSet::new();
     for client in 1..=cluster.plan.clients {
@@ -38,7 +38,7 @@ async fn run_client(
     history: &KeyHistory,
     cluster: &Cluster,
     mut random: Random,
-    sabotage: Option<Sabotage>,
+    sabotage: Option<DeliberateBug>,
 ) {
     loop {
         let nodes = cluster.nodes_in(&NodeState::MEMBERS);
@@ -50,12 +50,12 @@ async fn run_client(
         };
         loop {
             let job = match history.begin(client, link.node, &mut random) {
-                NextAction::Do(job) => job,
-                NextAction::Wait => {
+                KvClientAction::Do(job) => job,
+                KvClientAction::Wait => {
                     tokio::time::sleep(RETRY_DELAY).await;
                     continue;
                 }
-                NextAction::Finished => return,
+                KvClientAction::Finished => return,
             };
             let outcome = match sabotage {
                 None => link.request(&job.request).await,
@@ -71,7 +71,7 @@ async fn run_client(
                 history.record_result(verdict);
             }
             // Reconnect after any failure, and occasionally switch to another node anyway.
-            if !matches!(outcome, Outcome::Done(_)) || random.chance(20) {
+            if !matches!(outcome, KvOutcome::Done(_)) || random.chance(20) {
                 tokio::time::sleep(RETRY_DELAY).await;
                 break;
             }

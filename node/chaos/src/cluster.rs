@@ -21,7 +21,7 @@ use tonic::codegen::http::Request;
 use transport::Identity;
 
 use crate::node_process::{NodeProcess, NodeState, first_port, free_ports, isolate_environment};
-use crate::plan::{CLUSTER, KEYSPACE, MIGRATED_KEYSPACE, Plan, TENANTS};
+use crate::plan::{CLUSTER, KEYSPACE, MIGRATED_KEYSPACE, RoundPlan, TENANTS};
 use crate::process::ProcessSpawner;
 
 const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
@@ -32,7 +32,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A running cluster. Dropping it stops the processes.
 pub(crate) struct Cluster {
-    pub(crate) plan: Plan,
+    pub(crate) plan: RoundPlan,
     pub(crate) directory: PathBuf,
     pub(crate) synod: PathBuf,
     pub(crate) relay: Relay,
@@ -43,7 +43,7 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     /// Writes the certificates and settings, opens the relay's links, and starts the initial members.
-    pub(crate) fn start(plan: Plan, directory: &Path, synod: &Path) -> anyhow::Result<Cluster> {
+    pub(crate) fn start(plan: RoundPlan, directory: &Path, synod: &Path) -> anyhow::Result<Cluster> {
         let relay = Relay::start().context("cannot start the relay")?;
         let spawner = ProcessSpawner::new().context("cannot start the spawner thread")?;
         let mut port = first_port();
@@ -177,7 +177,7 @@ impl Cluster {
             return Ok(());
         }
         for (name, node) in std::iter::once(KEYSPACE).chain(TENANTS).zip(self.plan.nodes()) {
-            let create = ["keyspace", "create", name, "--home", Plan::region(node)];
+            let create = ["keyspace", "create", name, "--home", RoundPlan::region(node)];
             let how = ["--system", "majority", "--accept-risk", "one-zone"];
             let arguments: Vec<String> = create.into_iter().chain(how).map(str::to_owned).collect();
             self.synod(&arguments, STARTUP_TIMEOUT).await?;
@@ -313,12 +313,12 @@ async fn get_json<T: DeserializeOwned>(port: u16, page: &str) -> Option<T> {
     tokio::time::timeout(STATUS_TIMEOUT, exchange).await.ok()?
 }
 
-fn write_certificates(plan: &Plan, directory: &Path) -> anyhow::Result<()> {
+fn write_certificates(plan: &RoundPlan, directory: &Path) -> anyhow::Result<()> {
     let dir = directory.join("certs");
     let ca = CertificateAuthority::create(CLUSTER, 30)?;
     ca.write(&dir, false)?;
     for node in plan.nodes() {
-        let identity = Identity::new(CLUSTER, node, Plan::region(node))?;
+        let identity = Identity::new(CLUSTER, node, RoundPlan::region(node))?;
         let issued = ca.issue(&identity, &[], 30)?;
         issued.write(&dir, &identity, false)?;
     }
@@ -326,7 +326,12 @@ fn write_certificates(plan: &Plan, directory: &Path) -> anyhow::Result<()> {
 }
 
 /// Returns the settings file of one node, and opens a relay link from it to every other node.
-fn settings(plan: &Plan, relay: &Relay, process: &NodeProcess, processes: &[NodeProcess]) -> anyhow::Result<String> {
+fn settings(
+    plan: &RoundPlan,
+    relay: &Relay,
+    process: &NodeProcess,
+    processes: &[NodeProcess],
+) -> anyhow::Result<String> {
     let node = process.node;
     let mut text = String::new();
     if node.0 <= plan.initial_members {
@@ -378,7 +383,7 @@ fn settings(plan: &Plan, relay: &Relay, process: &NodeProcess, processes: &[Node
                  client_url = \"http://127.0.0.1:{}\"\n",
                 member.node,
                 member.name(),
-                Plan::region(member.node),
+                RoundPlan::region(member.node),
                 member.ports.peers,
                 member.ports.clients,
             )

@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 
 use crate::cluster::Cluster;
 use crate::node_process::NodeState;
-use crate::sabotage::Sabotage;
+use crate::sabotage::DeliberateBug;
 use crate::watch_history::{LEASED_PREFIX, WatchHistory};
 use crate::wire::Connection;
 use crate::wire::lease::is_lease_not_found;
@@ -25,7 +25,7 @@ pub(crate) fn start(
     watches: &Arc<WatchHistory>,
     cluster: &Arc<Cluster>,
     random: &mut Random,
-    sabotage: Option<Sabotage>,
+    sabotage: Option<DeliberateBug>,
     over: &watch::Receiver<bool>,
 ) -> JoinSet<()> {
     let mut holders = JoinSet::new();
@@ -50,7 +50,7 @@ pub(crate) fn start(
 struct LeaseClient {
     watches: Arc<WatchHistory>,
     cluster: Arc<Cluster>,
-    sabotage: Option<Sabotage>,
+    sabotage: Option<DeliberateBug>,
 }
 
 impl LeaseClient {
@@ -157,7 +157,7 @@ impl LeaseClient {
     /// Takes the lock, holds it for a moment, and releases it.
     async fn hold_lock(&self, lease: i64, connect: &mut Connection, random: &mut Random) {
         let held = match self.sabotage {
-            Some(Sabotage::SharedLock) => connect.lock_without_waiting(LOCK_KEY, lease).await,
+            Some(DeliberateBug::SharedLock) => connect.lock_without_waiting(LOCK_KEY, lease).await,
             _ => connect.lock(LOCK_KEY, lease).await,
         };
         let Ok(held) = held else { return };

@@ -23,7 +23,7 @@ const SPARE_NODES: u64 = 2;
 
 /// The cluster and the clients of one round.
 #[derive(Clone, Debug)]
-pub(crate) struct Plan {
+pub(crate) struct RoundPlan {
     pub(crate) seed: u64,
     pub(crate) initial_members: u64,
     pub(crate) system: String,
@@ -46,8 +46,8 @@ pub(crate) struct Plan {
     reluctance: [u32; REGIONS.len()],
 }
 
-impl Plan {
-    pub(crate) fn from_seed(seed: u64) -> Plan {
+impl RoundPlan {
+    pub(crate) fn from_seed(seed: u64) -> RoundPlan {
         let mut random = Random::new(seed, RandomStream::Swarm);
         let millis = Duration::from_millis;
         let initial_members = *random.pick(&[3, 5, 5]);
@@ -55,7 +55,7 @@ impl Plan {
         let [a, b, c] = [(); 3].map(|()| random.duration_between(millis(4), millis(50)));
         let round_trips = [[near, a, b], [a, near, c], [b, c, near]];
         let systems = systems(initial_members);
-        Plan {
+        RoundPlan {
             seed,
             initial_members,
             system: random.pick(&systems).clone(),
@@ -85,7 +85,7 @@ impl Plan {
     }
 
     pub(crate) fn region(node: NodeId) -> &'static str {
-        REGIONS[Plan::region_index(node)]
+        REGIONS[RoundPlan::region_index(node)]
     }
 
     fn region_index(node: NodeId) -> usize {
@@ -93,7 +93,7 @@ impl Plan {
     }
 
     pub(crate) fn round_trip(&self, from: NodeId, to: NodeId) -> Duration {
-        self.round_trips[Plan::region_index(from)][Plan::region_index(to)]
+        self.round_trips[RoundPlan::region_index(from)][RoundPlan::region_index(to)]
     }
 
     /// Draws the clock drift of a process, in parts per million. It is often the maximum allowed.
@@ -108,7 +108,7 @@ impl Plan {
     }
 
     pub(crate) fn reluctance(&self, node: NodeId) -> u32 {
-        self.reluctance[Plan::region_index(node)]
+        self.reluctance[RoundPlan::region_index(node)]
     }
 }
 
@@ -145,7 +145,7 @@ mod tests {
                 for node in 1..=voters {
                     text += &format!(
                         "[[member]]\nnode = {node}\nname = \"n{node}\"\nregion = \"{}\"\naddress = \"h:{node}\"\n",
-                        Plan::region(NodeId(node))
+                        RoundPlan::region(NodeId(node))
                     );
                 }
                 let proposal = toml::from_str(&text).expect("a proposal");
@@ -156,8 +156,13 @@ mod tests {
 
     #[test]
     fn a_seed_determines_its_plan() {
-        assert_eq!(format!("{:?}", Plan::from_seed(7)), format!("{:?}", Plan::from_seed(7)));
-        let leases = (0..50).filter(|seed| Plan::from_seed(*seed).lease.is_some()).count();
+        assert_eq!(
+            format!("{:?}", RoundPlan::from_seed(7)),
+            format!("{:?}", RoundPlan::from_seed(7))
+        );
+        let leases = (0..50)
+            .filter(|seed| RoundPlan::from_seed(*seed).lease.is_some())
+            .count();
         assert!((15..45).contains(&leases), "leases in {leases} of 50 plans");
     }
 }

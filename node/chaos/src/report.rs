@@ -9,14 +9,14 @@ use serde_json::{Value, json};
 
 use crate::faults::AttemptCounts;
 use crate::key_history::{OperationStats, Violation};
-use crate::plan::Plan;
+use crate::plan::RoundPlan;
 
 /// The maximum number of lines printed per violation. The history file has the rest.
 const MAX_VIOLATION_LINES: usize = 30;
 
 /// The result of one round.
 pub(crate) struct RoundResult {
-    pub(crate) plan: Plan,
+    pub(crate) plan: RoundPlan,
     pub(crate) tally: OperationStats,
     pub(crate) violations: Vec<Violation>,
     /// The counts of operations of watchers and lease clients, by kind.
@@ -31,7 +31,7 @@ pub(crate) struct RoundResult {
 
 /// The accumulated results of all rounds.
 #[derive(Default)]
-pub(crate) struct Report {
+pub(crate) struct ChaosReport {
     seeds: Vec<u64>,
     leases: u64,
     tally: OperationStats,
@@ -46,7 +46,7 @@ pub(crate) struct Report {
     failed: Option<(u64, PathBuf)>,
 }
 
-impl Report {
+impl ChaosReport {
     pub(crate) fn add(&mut self, round: RoundResult, kept: Option<PathBuf>) {
         self.seeds.push(round.plan.seed);
         self.leases += u64::from(round.plan.lease.is_some());
@@ -107,7 +107,7 @@ impl Report {
     }
 }
 
-impl fmt::Display for Report {
+impl fmt::Display for ChaosReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let faults: u64 = self.faults.values().sum();
         writeln!(

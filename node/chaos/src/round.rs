@@ -12,15 +12,15 @@ use tokio::task::{JoinHandle, JoinSet};
 
 use crate::cluster::Cluster;
 use crate::faults::{
-    Administrator, Drills, FaultContext, FaultCounters, Migration, NetworkFaults, ProcessFaults, Tenant,
+    Administrator, Drills, FaultContext, FaultCounters, MigrationScenario, NetworkFaults, ProcessFaults, Tenant,
 };
 use crate::key_history::{KeyHistory, Violation};
 use crate::node_process::NodeState;
-use crate::plan::{Plan, TENANTS};
+use crate::plan::{RoundPlan, TENANTS};
 use crate::report::RoundResult;
-use crate::sabotage::Sabotage;
+use crate::sabotage::DeliberateBug;
 use crate::watch_history::{LEASED_PREFIX, WatchHistory};
-use crate::wire::{Connection, Entry};
+use crate::wire::{Connection, StoredEntry};
 use crate::{client, lease_client, node_monitor, status_check, watcher};
 
 /// The timeout for each step of the recovery. It tests whether the cluster recovers, not how fast.
@@ -34,11 +34,11 @@ const EQUAL_CONTENTS: &str = "all members hold the same";
 
 /// The parameters of a round.
 pub(crate) struct RoundConfig<'a> {
-    pub(crate) plan: Plan,
+    pub(crate) plan: RoundPlan,
     pub(crate) directory: &'a Path,
     pub(crate) synod: &'a Path,
     pub(crate) fault_duration: Duration,
-    pub(crate) sabotage: Option<Sabotage>,
+    pub(crate) sabotage: Option<DeliberateBug>,
     /// Becomes true when the user interrupts the run.
     pub(crate) interrupted: watch::Receiver<bool>,
 }
@@ -120,7 +120,7 @@ pub(crate) async fn run_round(config: RoundConfig<'_>) -> anyhow::Result<RoundRe
 async fn run_drills(config: &RoundConfig<'_>, context: &FaultContext) -> anyhow::Result<()> {
     if config
         .sabotage
-        .is_some_and(|sabotage| sabotage != Sabotage::ForcedLeave)
+        .is_some_and(|sabotage| sabotage != DeliberateBug::ForcedLeave)
     {
         return Ok(());
     }
@@ -138,8 +138,8 @@ async fn run_drills(config: &RoundConfig<'_>, context: &FaultContext) -> anyhow:
 
 type InjectorTask = JoinHandle<anyhow::Result<()>>;
 
-fn start_faults(context: &FaultContext, seed: u64, sabotage: Option<Sabotage>) -> Vec<InjectorTask> {
-    if sabotage == Some(Sabotage::Rollback) {
+fn start_faults(context: &FaultContext, seed: u64, sabotage: Option<DeliberateBug>) -> Vec<InjectorTask> {
+    if sabotage == Some(DeliberateBug::Rollback) {
         return vec![tokio::spawn(roll_back(context.clone()))];
     }
     let network = NetworkFaults {
@@ -163,7 +163,11 @@ fn start_faults(context: &FaultContext, seed: u64, sabotage: Option<Sabotage>) -
         let mut random = Random::new(seed, RandomStream::Disk);
         let tenants = (0..TENANTS.len()).map(|index| Tenant::new(context.clone(), random.fork(), index, sabotage));
         injectors.extend(tenants.map(|tenant| tokio::spawn(tenant.run())));
-        injectors.push(tokio::spawn(Migration::run(context.clone(), random.fork(), sabotage)));
+        injectors.push(tokio::spawn(MigrationScenario::run(
+            context.clone(),
+            random.fork(),
+            sabotage,
+        )));
     }
     injectors
 }
@@ -237,7 +241,7 @@ async fn await_lease_expiry(context: &FaultContext) {
 
 /// Waits until all members are at the same slot, and compares their contents with each other and with the clients'
 /// history. Returns the store's revision and contents.
-async fn compare(context: &FaultContext, watches: &WatchHistory) -> Option<(i64, Vec<(String, Entry)>)> {
+async fn compare(context: &FaultContext, watches: &WatchHistory) -> Option<(i64, Vec<(String, StoredEntry)>)> {
     let (cluster, history) = (&context.cluster, &context.history);
     let begun = Instant::now();
     loop {

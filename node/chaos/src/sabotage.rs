@@ -6,11 +6,11 @@ use simulator::random::Random;
 
 use crate::key_history::OpenOperation;
 use crate::watch_history::WatchEvent;
-use crate::wire::{Connection, KvRequest, KvResponse, Outcome, ResponseBody};
+use crate::wire::{Connection, KvOutcome, KvRequest, KvResponse, ResponseBody};
 
 /// A bug that is injected on purpose, to verify that the checks detect it.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Sabotage {
+pub(crate) enum DeliberateBug {
     /// An acknowledged write is removed
     LostWrite,
     /// An element is appended a second time
@@ -39,11 +39,11 @@ pub(crate) enum Sabotage {
     ForcedLeave,
 }
 
-impl Sabotage {
+impl DeliberateBug {
     /// Returns the request to send instead of the recorded one.
     pub(crate) fn replace_request(self, ask: &KvRequest) -> KvRequest {
         match (self, ask) {
-            (Sabotage::StaleRead, KvRequest::Get { key, .. }) => KvRequest::Get {
+            (DeliberateBug::StaleRead, KvRequest::Get { key, .. }) => KvRequest::Get {
                 key: key.clone(),
                 stale: true,
             },
@@ -55,18 +55,18 @@ impl Sabotage {
     pub(crate) async fn after_operation(
         self,
         job: &OpenOperation,
-        outcome: &Outcome,
+        outcome: &KvOutcome,
         link: &mut Connection,
         random: &mut Random,
     ) {
-        let Outcome::Done(KvResponse { body: said, .. }) = outcome else {
+        let KvOutcome::Done(KvResponse { body: said, .. }) = outcome else {
             return;
         };
         match (self, &job.request, said) {
-            (Sabotage::LostWrite, KvRequest::Put { key, .. }, ResponseBody::Put) if random.chance(50) => {
+            (DeliberateBug::LostWrite, KvRequest::Put { key, .. }, ResponseBody::Put) if random.chance(50) => {
                 link.request(&KvRequest::Delete(key.clone())).await;
             }
-            (Sabotage::DoubledAppend, KvRequest::PutIf { key, values, .. }, ResponseBody::Compared(true))
+            (DeliberateBug::DoubledAppend, KvRequest::PutIf { key, values, .. }, ResponseBody::Compared(true))
                 if key.starts_with('l') && random.chance(100) =>
             {
                 let values = [&values[..], &values[values.len() - 1..]].concat();
@@ -84,22 +84,22 @@ impl Sabotage {
     pub(crate) fn watch_start(self, next: i64) -> i64 {
         match self {
             // Leave a watcher's first watch unchanged, because there is no earlier event to repeat.
-            Sabotage::MissedEvent if next > 2 => next + 1,
-            Sabotage::RepeatedEvent if next > 2 => next - 1,
+            DeliberateBug::MissedEvent if next > 2 => next + 1,
+            DeliberateBug::RepeatedEvent if next > 2 => next - 1,
             _ => next,
         }
     }
 
     /// Changes the events that a watcher has received.
     pub(crate) fn corrupt_events(self, events: &mut [WatchEvent]) {
-        if self == Sabotage::SwappedEvents {
+        if self == DeliberateBug::SwappedEvents {
             events.reverse();
         }
     }
 
     /// Injects the fault after a client has kept its lease alive.
     pub(crate) async fn after_keep_alive(self, lease: i64, link: &mut Connection, random: &mut Random) {
-        if self == Sabotage::EarlyEnd && random.chance(300) {
+        if self == DeliberateBug::EarlyEnd && random.chance(300) {
             // If this request is lost, a later one will succeed.
             let _ = link.revoke(lease).await;
         }
@@ -107,7 +107,7 @@ impl Sabotage {
 
     /// Injects the fault after a client has attached a key to its lease.
     pub(crate) async fn after_attach(self, key: &str, link: &mut Connection) {
-        if self == Sabotage::KeptKey {
+        if self == DeliberateBug::KeptKey {
             // If this request is lost, a later one will succeed.
             let _ = link.attach(key, 0).await;
         }

@@ -23,12 +23,12 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Tracks how long the status has claimed that writes work without a commit.
 #[derive(Default)]
-struct ClaimTracker {
+struct StatusAccuracyTracker {
     chosen: u64,
     since: Option<Instant>,
 }
 
-impl ClaimTracker {
+impl StatusAccuracyTracker {
     /// Records the highest chosen slot that any node knows. Returns whether it has grown.
     fn has_advanced(&mut self, chosen: u64) -> bool {
         let has_advanced = chosen > self.chosen;
@@ -57,7 +57,7 @@ impl ClaimTracker {
 pub(crate) async fn run(cluster: Arc<Cluster>, history: Arc<KeyHistory>) {
     let mut command = ["status", "--timeout", "700ms"].map(str::to_owned).to_vec();
     command.extend(cluster.plan.in_keyspace.then(|| format!("--keyspace={KEYSPACE}")));
-    let mut claim = ClaimTracker::default();
+    let mut claim = StatusAccuracyTracker::default();
     loop {
         sleep(POLL_INTERVAL).await;
         let chosen = cluster.client_statuses().await.iter().map(|status| status.chosen).max();
@@ -77,7 +77,7 @@ mod tests {
 
     #[test]
     fn only_a_lasting_claim_without_a_commit_is_a_violation() {
-        let (mut claim, begun) = (ClaimTracker::default(), Instant::now());
+        let (mut claim, begun) = (StatusAccuracyTracker::default(), Instant::now());
         let at = |tolerances: u32| begun + (TOLERANCE + POLL_INTERVAL) * tolerances;
         let (works, stopped) = ("writes work; no node is down\n", "WRITES DO NOT WORK (no leader)\n");
         assert!(claim.check(works, at(0)).is_ok());

@@ -8,7 +8,7 @@ use tokio::task::JoinSet;
 
 use crate::cluster::Cluster;
 use crate::node_process::NodeState;
-use crate::sabotage::Sabotage;
+use crate::sabotage::DeliberateBug;
 use crate::watch_history::{LEASED_PREFIX, WatchHistory};
 use crate::wire::{Connection, WatchSpec, WatchStream, WatchUpdate};
 
@@ -43,7 +43,7 @@ pub(crate) fn start(
     watches: &Arc<WatchHistory>,
     cluster: &Arc<Cluster>,
     random: &mut Random,
-    sabotage: Option<Sabotage>,
+    sabotage: Option<DeliberateBug>,
 ) -> JoinSet<()> {
     let mut watchers = JoinSet::new();
     for interest in WATCH_SPECS {
@@ -63,7 +63,7 @@ struct Watcher {
     number: usize,
     interest: WatchSpec,
     watches: Arc<WatchHistory>,
-    sabotage: Option<Sabotage>,
+    sabotage: Option<DeliberateBug>,
 }
 
 impl Watcher {

@@ -6,7 +6,7 @@ use anyhow::Result;
 use archive::{ConvertOptions, ConvertSummary, ConvertTarget, EtcdBackupSummary};
 use clap::{Args, ValueEnum};
 
-use super::Format;
+use super::PrintFormat;
 use super::snapshot::{format_summary, progress_bar};
 
 /// Arguments of `synod snapshot convert`.
@@ -30,7 +30,7 @@ pub(super) struct ConvertArgs {
     skip_hash_check: bool,
     /// Output format
     #[arg(short, long, value_enum, default_value = "table")]
-    output: Format,
+    output: PrintFormat,
 }
 
 #[derive(Copy, Clone, Debug, ValueEnum)]
@@ -75,10 +75,10 @@ impl ConvertArgs {
     }
 }
 
-fn format_backup(facts: &EtcdBackupSummary, output: Format) -> String {
+fn format_backup(facts: &EtcdBackupSummary, output: PrintFormat) -> String {
     match output {
-        Format::Json => format!("{:#}\n", serde_json::to_value(facts).expect("numbers are JSON")),
-        Format::Table => format!(
+        PrintFormat::Json => format!("{:#}\n", serde_json::to_value(facts).expect("numbers are JSON")),
+        PrintFormat::Table => format!(
             "revision    {}\ncompacted   {}\nkeys        {}\nversions    {}\nleases      {}\nusers       {}\nbytes       {}\n",
             facts.revision, facts.compacted, facts.keys, facts.versions, facts.leases, facts.users, facts.bytes
         ),

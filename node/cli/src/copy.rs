@@ -79,17 +79,17 @@ pub(crate) fn fetch_terms(endpoints: &[String], timeout: Duration) -> Result<Imp
 }
 
 /// Sends import requests to the nodes of one keyspace.
-pub(crate) struct StepSender<'s> {
+pub(crate) struct ImportStepSender<'s> {
     pub(crate) name: &'s str,
     /// The endpoints to try, starting with the one that responded last.
     pub(crate) endpoints: Vec<String>,
     operator: &'s AdminCredentials,
 }
 
-impl<'s> StepSender<'s> {
-    pub(crate) fn new(name: &'s str, admin: &'s AdminTarget) -> Result<StepSender<'s>> {
+impl<'s> ImportStepSender<'s> {
+    pub(crate) fn new(name: &'s str, admin: &'s AdminTarget) -> Result<ImportStepSender<'s>> {
         let endpoints = admin.nodes.endpoints.iter().map(|endpoint| in_keyspace(endpoint, name));
-        Ok(StepSender {
+        Ok(ImportStepSender {
             name,
             endpoints: endpoints.collect::<Result<_, _>>()?,
             operator: &admin.operator,

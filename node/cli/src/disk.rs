@@ -16,7 +16,7 @@ use settings::join::FILE_NAME;
 use settings::keyspace::KEYSPACES_DIR;
 use storage::{DiskHealth, ExtraEntry, InspectError, Inspection, InspectionProgress};
 
-use super::Format;
+use super::PrintFormat;
 use keyspaces::KeyspaceReport;
 
 /// Checks data directories of stopped nodes
@@ -47,7 +47,7 @@ struct CheckArgs {
     dir: PathBuf,
     /// Output format
     #[arg(short, long, value_enum, default_value = "table")]
-    output: Format,
+    output: PrintFormat,
 }
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
@@ -69,8 +69,8 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
         }
     };
     match check.output {
-        Format::Table => print!("{}", describe(&findings)),
-        Format::Json => println!("{:#}", to_json(&findings)),
+        PrintFormat::Table => print!("{}", describe(&findings)),
+        PrintFormat::Json => println!("{:#}", to_json(&findings)),
     }
     if findings.default_keyspace.verdict == DiskHealth::Healthy && findings.damaged().is_empty() {
         ExitCode::SUCCESS

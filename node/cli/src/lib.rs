@@ -37,7 +37,7 @@ mod status;
 
 use std::process::ExitCode;
 
-pub use base::format::Format;
+pub use base::format::PrintFormat;
 use clap::{Parser, Subcommand};
 
 /// A geo-distributed, strongly consistent key-value store with the etcd v3 API.

@@ -13,7 +13,7 @@ use settings::parse_duration;
 use tabled::builder::Builder;
 use tabled::settings::Style;
 
-use crate::Format;
+use crate::PrintFormat;
 use crate::output::exit_code;
 
 /// Lists the nodes in maintenance, or requests or ends a maintenance permit
@@ -37,7 +37,7 @@ pub(super) struct Arguments {
     command: Option<Command>,
     /// Output format
     #[arg(short, long, value_enum, default_value = "table")]
-    output: Format,
+    output: PrintFormat,
     /// Same as `--output json`
     #[arg(long, hide = true)]
     json: bool,
@@ -94,7 +94,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
 
 fn list(arguments: &Arguments) -> Result<String> {
     let page = send_request(&arguments.admin, &AdminCredentials::default(), "GET", PATH, "")?;
-    if arguments.json || arguments.output == Format::Json {
+    if arguments.json || arguments.output == PrintFormat::Json {
         return Ok(format!("{page:#}"));
     }
     let leaves: Vec<PermitStatus> = serde_json::from_value(page["leaves"].clone()).context("invalid response")?;

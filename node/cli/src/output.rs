@@ -5,14 +5,14 @@ use std::process::ExitCode;
 use anyhow::{Error, Result};
 use serde_json::{Value, json};
 
-use crate::Format;
+use crate::PrintFormat;
 use crate::quorum::risk::UnacceptedRisksError;
 
 /// Prints one step of a change: as plain text, or as a line of JSON.
-pub(crate) fn print_step(format: Format, step: &str, text: &str) {
+pub(crate) fn print_step(format: PrintFormat, step: &str, text: &str) {
     match format {
-        Format::Table => println!("{text}"),
-        Format::Json => println!("{}", json!({ "step": step, "text": text })),
+        PrintFormat::Table => println!("{text}"),
+        PrintFormat::Json => println!("{}", json!({ "step": step, "text": text })),
     }
 }
 
@@ -29,8 +29,8 @@ pub(crate) fn exit_code(command: &str, result: Result<()>) -> ExitCode {
 
 /// Like [`exit_code`], for commands that change the cluster. With `-o json`, a failure also ends standard output with
 /// a line that programs such as the Kubernetes operator can parse.
-pub(crate) fn change_exit_code(command: &str, format: Format, result: Result<()>) -> ExitCode {
-    if let (Err(error), Format::Json) = (&result, format) {
+pub(crate) fn change_exit_code(command: &str, format: PrintFormat, result: Result<()>) -> ExitCode {
+    if let (Err(error), PrintFormat::Json) = (&result, format) {
         println!("{}", failure_json(error));
     }
     exit_code(command, result)

@@ -12,7 +12,7 @@ use tabled::builder::Builder;
 use tabled::settings::Style;
 use tabled::{Table, Tabled};
 
-use super::Format;
+use super::PrintFormat;
 use super::quorum::availability::Availability;
 use super::quorum::cluster_status::ClusterStatus;
 
@@ -33,7 +33,7 @@ Exit codes: 0 at least one Synod node responded; 1 none did.")]
 pub(super) struct Arguments {
     /// Output format
     #[arg(short, long, value_enum, default_value = "table")]
-    output: Format,
+    output: PrintFormat,
     #[command(flatten)]
     admin: KeyspaceEndpoints,
 }
@@ -42,7 +42,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
     let asked = arguments.admin.fetch_statuses();
     let answered = asked.iter().any(|(_, response)| parse_status(response).is_some());
     match arguments.output {
-        Format::Table => {
+        PrintFormat::Table => {
             let mut rows: Vec<NodeRow> = asked
                 .iter()
                 .map(|(endpoint, response)| NodeRow::new(endpoint, response))
@@ -63,7 +63,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
                 }
             }
         }
-        Format::Json => {
+        PrintFormat::Json => {
             let nodes: Vec<_> = asked
                 .iter()
                 .map(|(endpoint, response)| to_json(endpoint, response))

@@ -18,7 +18,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// The handle to the state of one log.
 #[derive(Default)]
-pub struct CurrentState {
+pub struct StateHandle {
     now: RwLock<StateCell>,
 }
 
@@ -48,7 +48,7 @@ pub enum NoStateError {
     Stopped,
 }
 
-impl CurrentState {
+impl StateHandle {
     /// Makes a newly opened state available to readers. `chosen` is the last slot of the journal's chosen prefix.
     pub fn set(&self, reader: Reader<RocksTables>, chosen: Slot) {
         let mut now = self.write();

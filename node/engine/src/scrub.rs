@@ -26,7 +26,7 @@ use storage::journal::{Journal, LoadError};
 use storage::tables::TablesError;
 use tracing::{error, info};
 
-use crate::current_state::CurrentState;
+use crate::current_state::StateHandle;
 use crate::guard::{JournalErrorHandler, StateErrorHandler};
 use crate::metrics::ScrubMetrics;
 
@@ -44,7 +44,7 @@ pub struct ScrubContext {
     /// The journal.
     pub journal: Arc<Journal>,
     /// The state.
-    pub state: Arc<CurrentState>,
+    pub state: Arc<StateHandle>,
     /// Handles a damaged journal.
     pub journal_guard: JournalErrorHandler,
     /// Handles a damaged state.
@@ -313,7 +313,7 @@ mod tests {
         }
         store.machine.flusher().flush().expect("a healthy disk");
         let (ends, failures) = mpsc::channel(1);
-        let state = CurrentState::default();
+        let state = StateHandle::default();
         state.set(store.machine.reader(), Slot::ZERO);
         let parts = ScrubContext {
             journal: Arc::new(store.journal),

@@ -16,7 +16,7 @@ use tracing::error;
 use transport::Transport;
 
 use crate::group::GroupHandles;
-use crate::http::{self, AdminState, ConsoleState, KeyspaceSources, OpenKeyspace, OtherKeyspaces};
+use crate::http::{self, AdminState, ConsoleState, KeyspaceRouteSources, OpenKeyspace, OtherKeyspaces};
 use crate::keyspaces::HostResolver;
 use crate::maintenance::{self, ClusterLogs, MaintenanceManager};
 use crate::{call_server, self_join};
@@ -80,7 +80,7 @@ impl ServiceBuilder {
             requests,
         ));
         self.watch_certificates(settings, &ports, &names, stopping);
-        let catalogue = KeyspaceSources {
+        let catalogue = KeyspaceRouteSources {
             directory: self.logs.directory.clone(),
             present: handles.current_state.clone(),
         };

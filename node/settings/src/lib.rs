@@ -482,7 +482,7 @@ impl PeerCertificateFiles {
 impl CatchUpSettings {
     fn read(keys: &mut SettingsReader) -> Option<CatchUpSettings> {
         let max_bytes_per_second = keys.or("catch_up.max_bytes_per_second", 32 << 20, |text| {
-            // A snapshot piece is about 1 MiB, and the receiver times out if none arrives for a few seconds.
+            // A snapshot chunk is about 1 MiB, and the receiver times out if none arrives for a few seconds.
             units::bytes(text).and_then(|bytes| match bytes {
                 0..0x10_0000 => Err("is below 1MiB: snapshot transfers would time out".to_owned()),
                 _ => Ok(bytes),

@@ -57,7 +57,7 @@ pub struct ClientCa {
 }
 
 /// The names of the TLS settings of one port, as written in the settings file.
-struct TlsKeyNames {
+struct TlsSettingNames {
     certificate: &'static str,
     key: &'static str,
     client_ca: &'static str,
@@ -67,7 +67,7 @@ struct TlsKeyNames {
     min_version: &'static str,
 }
 
-const CLIENT_PORT_KEYS: TlsKeyNames = TlsKeyNames {
+const CLIENT_PORT_KEYS: TlsSettingNames = TlsSettingNames {
     certificate: "client_tls.cert_file",
     key: "client_tls.key_file",
     client_ca: "client_tls.trusted_ca_file",
@@ -77,7 +77,7 @@ const CLIENT_PORT_KEYS: TlsKeyNames = TlsKeyNames {
     min_version: "client_tls.min_version",
 };
 
-const ADMIN_PORT_KEYS: TlsKeyNames = TlsKeyNames {
+const ADMIN_PORT_KEYS: TlsSettingNames = TlsSettingNames {
     certificate: "http_tls.cert_file",
     key: "http_tls.key_file",
     client_ca: "http_tls.trusted_ca_file",
@@ -101,7 +101,7 @@ pub(super) fn read(keys: &mut SettingsReader) -> Option<TlsSettings> {
     })
 }
 
-fn read_port(keys: &mut SettingsReader, names: &TlsKeyNames) -> Option<Option<PortTlsSettings>> {
+fn read_port(keys: &mut SettingsReader, names: &TlsSettingNames) -> Option<Option<PortTlsSettings>> {
     let certificate = keys.optional_file(names.certificate);
     let key = keys.optional_file(names.key);
     let client_ca = keys.optional_file(names.client_ca);

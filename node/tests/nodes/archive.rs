@@ -8,7 +8,7 @@ use ring::digest::{SHA256, digest};
 use storage::snapshot::{SnapshotOrigin, SnapshotSource, SnapshotSummary};
 use storage::tables::{MemoryTables, TableBatch, Tables};
 
-/// Returns a backup file with 50 rows in several snapshot pieces.
+/// Returns a backup file with 50 rows in several snapshot chunks.
 fn file() -> Vec<u8> {
     let tables = MemoryTables::new();
     let mut batch = tables.batch(0);
@@ -25,8 +25,8 @@ fn file() -> Vec<u8> {
     let mut encoder = Encoder::default();
     let mut file = Vec::new();
     let mut number = 0;
-    while let Some(piece) = source.piece(number).expect("memory does not fail") {
-        file.extend_from_slice(&encoder.piece(&piece.payload));
+    while let Some(chunk) = source.chunk(number).expect("memory does not fail") {
+        file.extend_from_slice(&encoder.chunk(&chunk.payload));
         number += 1;
     }
     assert!(number > 3, "{number} pieces");

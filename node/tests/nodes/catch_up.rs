@@ -124,7 +124,7 @@ async fn snapshot_transfer_survives_kills_of_receiver_and_sender() {
     fill(&cluster, leader, 48).await;
     await_trimmed(&cluster, &voters).await;
 
-    // Kill the receiver during the transfer. The restarted process discards the staged pieces and starts over.
+    // Kill the receiver during the transfer. The restarted process discards the staged chunks and starts over.
     cluster.members[learner].start(true);
     let copy = await_transfer_in_progress(&cluster, learner).await;
     println!("the learner is killed: {copy:?}");

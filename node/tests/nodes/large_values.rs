@@ -44,13 +44,13 @@ fn write_backup(path: &Path, value: &[u8]) {
         estimated_rows: 2,
     });
     let rows = [version.row(Slot(1)).expect("a row"), progress_row(progress, true)];
-    let mut pieces: Vec<_> = rows
+    let mut chunks: Vec<_> = rows
         .iter()
         .filter_map(|(key, value)| composer.push(key, value))
         .collect();
-    pieces.push(composer.finish());
+    chunks.push(composer.finish());
     let mut encoder = Encoder::default();
-    let mut parts: Vec<_> = pieces.iter().map(|piece| encoder.piece(&piece.payload)).collect();
+    let mut parts: Vec<_> = chunks.iter().map(|chunk| encoder.chunk(&chunk.payload)).collect();
     parts.push(encoder.finish());
     std::fs::write(path, parts.concat()).expect("written");
 }

@@ -11,7 +11,9 @@ use quorum::NodeId;
 use relay::Relay;
 use tempfile::TempDir;
 use tokio::sync::mpsc;
-use transport::{Class, Credentials, Identity, InboundFrames, PeerAddress, QueueLimits, Transport, TransportSettings};
+use transport::{
+    Credentials, Identity, InboundFrames, PeerAddress, QueueLimits, TrafficClass, Transport, TransportSettings,
+};
 
 const CLUSTER: &str = "orders";
 const CLUSTER_ID: u64 = 0x5eed;
@@ -149,9 +151,9 @@ async fn until(what: &str, mut condition: impl FnMut() -> bool) {
         .unwrap_or_else(|_| panic!("waited {TEST_TIMEOUT:?} for {what}"));
 }
 
-fn frame(from: u64, to: u64, class: Class, number: u32) -> Bytes {
+fn frame(from: u64, to: u64, class: TrafficClass, number: u32) -> Bytes {
     // Every tenth bulk frame is large, so that it spans many packets and takes the encoder's zero-copy path.
-    let padding = if class == Class::Bulk && number.is_multiple_of(10) {
+    let padding = if class == TrafficClass::Bulk && number.is_multiple_of(10) {
         100_000
     } else {
         50
@@ -190,7 +192,7 @@ async fn three_nodes_exchange_frames_of_all_classes_in_order() {
         let sender = std::thread::spawn(move || {
             for number in 0..FRAMES {
                 for other in (1..=3).filter(|other| *other != me) {
-                    for class in Class::ALL {
+                    for class in TrafficClass::ALL {
                         assert!(transport.send(NodeId(other), class, frame(me, other, class, number)));
                     }
                 }
@@ -199,7 +201,7 @@ async fn three_nodes_exchange_frames_of_all_classes_in_order() {
         sender.join().expect("the sender does not panic");
     }
     for (me, node) in (1u64..).zip(&mut nodes) {
-        let mut next: BTreeMap<(NodeId, Class), u32> = BTreeMap::new();
+        let mut next: BTreeMap<(NodeId, TrafficClass), u32> = BTreeMap::new();
         for _ in 0..FRAMES * 6 {
             if next.values().sum::<u32>() == FRAMES * 6 {
                 break;
@@ -258,8 +260,8 @@ async fn an_unknown_node_is_dialled_back_at_its_source_address() {
         (2, 1, &two.transport, &mut one.inbound),
         (1, 2, &one.transport, &mut two.inbound),
     ] {
-        let sent = frame(from, to, Class::Control, 1);
-        assert!(node.send(NodeId(to), Class::Control, sent.clone()));
+        let sent = frame(from, to, TrafficClass::Control, 1);
+        assert!(node.send(NodeId(to), TrafficClass::Control, sent.clone()));
         let inbound = tokio::time::timeout(TEST_TIMEOUT, other.recv())
             .await
             .expect("in time")
@@ -332,7 +334,7 @@ async fn a_restarted_peer_is_dialled_again() {
     until("the loss to be noticed", || !one.transport.is_connected(NodeId(2))).await;
     assert!(
         !one.transport
-            .send(NodeId(2), Class::Control, Bytes::from_static(b"into the void"))
+            .send(NodeId(2), TrafficClass::Control, Bytes::from_static(b"into the void"))
     );
     assert_eq!(
         one.metric("synod_peer_dropped_frames_total", &[("reason", "disconnected")]),
@@ -349,7 +351,7 @@ async fn a_restarted_peer_is_dialled_again() {
     .await;
     assert!(
         two.transport
-            .send(NodeId(1), Class::Control, Bytes::from_static(b"back"))
+            .send(NodeId(1), TrafficClass::Control, Bytes::from_static(b"back"))
     );
     let inbound = tokio::time::timeout(TEST_TIMEOUT, one.inbound.recv())
         .await
@@ -385,7 +387,7 @@ async fn a_full_queue_drops_and_counts_and_classes_do_not_wait_for_each_other() 
     let large = Bytes::from(vec![7; 1 << 20]);
     let mut accepted = 0u32;
     until("the bulk queue to fill", || {
-        let sent = one.transport.send(NodeId(2), Class::Bulk, large.clone());
+        let sent = one.transport.send(NodeId(2), TrafficClass::Bulk, large.clone());
         accepted += u32::from(sent);
         // The stream's window is exhausted within the 32nd frame. After a drop, the queue may accept no further frames.
         !sent && accepted >= 32
@@ -401,14 +403,14 @@ async fn a_full_queue_drops_and_counts_and_classes_do_not_wait_for_each_other() 
     let before = one.metric("synod_peer_sent_bytes_total", &[("class", "replication")]);
     assert!(
         one.transport
-            .send(NodeId(2), Class::Replication, Bytes::from_static(b"urgent"))
+            .send(NodeId(2), TrafficClass::Replication, Bytes::from_static(b"urgent"))
     );
     until("replication to be written", || {
         one.metric("synod_peer_sent_bytes_total", &[("class", "replication")]) > before
     })
     .await;
     let oversized = Bytes::from(vec![0; (16 << 20) + 1]);
-    assert!(!one.transport.send(NodeId(2), Class::Bulk, oversized));
+    assert!(!one.transport.send(NodeId(2), TrafficClass::Bulk, oversized));
     assert_eq!(
         one.metric("synod_peer_dropped_frames_total", &[("reason", "too_long")]),
         1.0
@@ -422,7 +424,7 @@ async fn a_full_queue_drops_and_counts_and_classes_do_not_wait_for_each_other() 
             .expect("in time")
             .expect("open");
         match batch.class {
-            Class::Bulk => bulk += batch.frames.len() as u32,
+            TrafficClass::Bulk => bulk += batch.frames.len() as u32,
             _ => urgent += batch.frames.len(),
         }
     }
@@ -472,10 +474,11 @@ async fn a_long_lossy_link_still_delivers_everything_in_order() {
         assert!(next < 1_000_000, "nothing that was lost is restored");
         let end = next + 2000;
         for number in next..end {
-            assert!(
-                one.transport
-                    .send(NodeId(2), Class::Replication, frame(1, 2, Class::Replication, number))
-            );
+            assert!(one.transport.send(
+                NodeId(2),
+                TrafficClass::Replication,
+                frame(1, 2, TrafficClass::Replication, number)
+            ));
         }
         while next < end {
             let inbound = tokio::time::timeout(TEST_TIMEOUT, two.inbound.recv())
@@ -483,7 +486,7 @@ async fn a_long_lossy_link_still_delivers_everything_in_order() {
                 .expect("in time")
                 .expect("open");
             for received in inbound.frames {
-                assert_eq!(received, frame(1, 2, Class::Replication, next));
+                assert_eq!(received, frame(1, 2, TrafficClass::Replication, next));
                 next += 1;
             }
         }
@@ -513,7 +516,7 @@ async fn a_one_way_partition_is_detected_and_heals() {
     two.wait_for_connection(1).await;
     assert!(
         one.transport
-            .send(NodeId(2), Class::Control, Bytes::from_static(b"healed"))
+            .send(NodeId(2), TrafficClass::Control, Bytes::from_static(b"healed"))
     );
     let inbound = tokio::time::timeout(TEST_TIMEOUT, two.inbound.recv())
         .await
@@ -543,7 +546,7 @@ async fn throughput() {
         let sender = std::thread::spawn(move || {
             let mut refused = 0u64;
             for _ in 0..total {
-                while !transport.send(NodeId(2), Class::Replication, payload.clone()) {
+                while !transport.send(NodeId(2), TrafficClass::Replication, payload.clone()) {
                     refused += 1;
                     std::thread::sleep(Duration::from_micros(200));
                 }
@@ -570,7 +573,7 @@ async fn throughput() {
     let echoing = tokio::spawn(async move {
         while let Some(batch) = two.inbound.recv().await {
             for frame in batch.frames {
-                echo.send(batch.from, Class::Control, frame);
+                echo.send(batch.from, TrafficClass::Control, frame);
             }
         }
     });
@@ -579,7 +582,7 @@ async fn throughput() {
     for _ in 0..rounds {
         assert!(
             one.transport
-                .send(NodeId(2), Class::Control, Bytes::from_static(b"ping"))
+                .send(NodeId(2), TrafficClass::Control, Bytes::from_static(b"ping"))
         );
         one.inbound.recv().await.expect("open");
     }

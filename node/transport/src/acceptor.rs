@@ -15,14 +15,14 @@ use tokio::{
 use tracing::{debug, info, warn};
 
 use super::{
-    Class, FrameSink, InboundFrames, call,
-    frames::Decoder,
+    FrameSink, InboundFrames, TrafficClass, call,
+    frames::FrameDecoder,
     handle::SharedState,
     link::peer_identity,
     parity::RecoveringStream,
     quic::{CLOSE_MALFORMED, CLOSE_REFUSED, CLOSE_REPLACED, CLOSE_SHUTDOWN},
-    rejection::Rejection,
-    wire::{HELLO_LEN, Hello, StreamKind, WireError},
+    rejection::PeerRejection,
+    wire::{HELLO_LEN, StreamHello, StreamKind, WireError},
 };
 
 /// The maximum number of concurrent handshakes. Further handshakes wait, and are refused beyond QUIC's own limit.
@@ -71,7 +71,7 @@ async fn admit(shared: &Arc<SharedState>, incoming: quinn::Incoming) -> Option<(
     let connection = match async { incoming.accept()?.await }.await {
         Ok(connection) => connection,
         Err(error) => {
-            match Rejection::from_connection(&error) {
+            match PeerRejection::from_connection(&error) {
                 Some(rejection) => reject(shared, None, &rejection, &address),
                 None => debug!(%address, %error, "peer handshake failed"),
             }
@@ -109,14 +109,16 @@ async fn admit(shared: &Arc<SharedState>, incoming: quinn::Incoming) -> Option<(
 }
 
 /// Reads the peer's identity from its certificate, and checks that it is another node of this cluster.
-fn verify_peer(shared: &SharedState, connection: &Connection) -> Result<NodeId, Rejection> {
-    let identity = peer_identity(connection).map_err(|error| Rejection::BadCertificate(error.to_string()))?;
+fn verify_peer(shared: &SharedState, connection: &Connection) -> Result<NodeId, PeerRejection> {
+    let identity = peer_identity(connection).map_err(|error| PeerRejection::BadCertificate(error.to_string()))?;
     let own = &shared.settings.identity;
     if identity.cluster != own.cluster {
-        return Err(Rejection::WrongCluster(format!("it is {identity} and this is {own}")));
+        return Err(PeerRejection::WrongCluster(format!(
+            "it is {identity} and this is {own}"
+        )));
     }
     if identity.node == own.node {
-        return Err(Rejection::WrongIdentity(format!(
+        return Err(PeerRejection::WrongIdentity(format!(
             "it presents the certificate of {identity}, which is this node"
         )));
     }
@@ -136,7 +138,7 @@ async fn send_welcome(shared: &SharedState, connection: &Connection) -> Result<(
 fn reject(
     shared: &SharedState,
     connection: Option<&Connection>,
-    rejection: &Rejection,
+    rejection: &PeerRejection,
     address: &std::net::SocketAddr,
 ) {
     if let Some(connection) = connection {
@@ -158,7 +160,10 @@ async fn serve(shared: Arc<SharedState>, peer: NodeId, connection: Connection, i
     info!(peer = peer.0, address = %connection.remote_address(), "accepted a connection from peer");
 
     let mut readers = JoinSet::new();
-    let (parity, waiting): (Vec<_>, Vec<_>) = Class::ALL.map(|_| mpsc::channel(MAX_QUEUED_PARITY)).into_iter().unzip();
+    let (parity, waiting): (Vec<_>, Vec<_>) = TrafficClass::ALL
+        .map(|_| mpsc::channel(MAX_QUEUED_PARITY))
+        .into_iter()
+        .unzip();
     let mut waiting = waiting.into_iter();
     let parities: ParityReceivers = Arc::new(Mutex::new(std::array::from_fn(|_| waiting.next())));
     let error = loop {
@@ -204,7 +209,7 @@ struct StreamReader {
 /// Why reading from a stream stopped.
 enum StreamEnd {
     Malformed(WireError),
-    Rejected(Rejection),
+    Rejected(PeerRejection),
     /// The connection was closed, or the receiver of the frames has shut down.
     Closed,
 }
@@ -212,7 +217,7 @@ enum StreamEnd {
 impl From<WireError> for StreamEnd {
     fn from(error: WireError) -> Self {
         match error {
-            WireError::Version { .. } => StreamEnd::Rejected(Rejection::WireVersion(error.to_string())),
+            WireError::Version { .. } => StreamEnd::Rejected(PeerRejection::WireVersion(error.to_string())),
             other => StreamEnd::Malformed(other),
         }
     }
@@ -256,14 +261,14 @@ impl StreamReader {
         &self,
         stream: &mut RecvStream,
         parities: &ParityReceivers,
-    ) -> Result<(Class, mpsc::Receiver<Bytes>), StreamEnd> {
+    ) -> Result<(TrafficClass, mpsc::Receiver<Bytes>), StreamEnd> {
         let mut bytes = [0; HELLO_LEN];
         match stream.read_exact(&mut bytes).await {
             Ok(()) => {}
             Err(ReadExactError::FinishedEarly(read)) => return Err(WireError::Truncated(read).into()),
             Err(ReadExactError::ReadError(_)) => return Err(StreamEnd::Closed),
         }
-        let (hello, _) = Hello::decode(&bytes, self.shared.settings.wire_versions)?;
+        let (hello, _) = StreamHello::decode(&bytes, self.shared.settings.wire_versions)?;
         let StreamKind::Frames(class) = hello.kind else {
             return Err(WireError::StreamKind(bytes[6]).into());
         };
@@ -272,7 +277,7 @@ impl StreamReader {
                 "its certificate is for node {}, but it claims to be node {}",
                 self.peer.0, hello.from.0
             );
-            return Err(StreamEnd::Rejected(Rejection::WrongIdentity(text)));
+            return Err(StreamEnd::Rejected(PeerRejection::WrongIdentity(text)));
         }
         self.shared
             .check_cluster(hello.cluster_id)
@@ -286,11 +291,16 @@ impl StreamReader {
         Ok((class, parity))
     }
 
-    async fn read_frames(&self, mut stream: RecoveringStream, class: Class, inbound: &impl FrameSink) -> StreamEnd {
+    async fn read_frames(
+        &self,
+        mut stream: RecoveringStream,
+        class: TrafficClass,
+        inbound: &impl FrameSink,
+    ) -> StreamEnd {
         let Some(link) = self.shared.link(self.peer) else {
             return StreamEnd::Closed;
         };
-        let mut decoder = Decoder::new(self.shared.settings.max_frame);
+        let mut decoder = FrameDecoder::new(self.shared.settings.max_frame);
         loop {
             match stream.read(decoder.read_buffer()).await {
                 Ok(0) => return decoder.finish().map_or_else(StreamEnd::from, |()| StreamEnd::Closed),

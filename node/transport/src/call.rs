@@ -21,7 +21,7 @@ use super::handle::SharedState;
 use super::identity::server_name;
 use super::link::peer_identity;
 use super::quic::{CLOSE_REFUSED, CLOSE_SHUTDOWN};
-use super::rejection::Rejection;
+use super::rejection::PeerRejection;
 use super::{Credentials, Identity, IdentityError, PeerAddress, Transport, TransportError};
 
 /// The ALPN protocol of calls.
@@ -78,7 +78,7 @@ pub enum PeerCallError {
     Handshake(ConnectionError),
     /// The peer rejected the call.
     #[error(transparent)]
-    Rejected(Rejection),
+    Rejected(PeerRejection),
     /// The callee does not accept calls yet.
     #[error("it is starting")]
     Starting,
@@ -129,7 +129,7 @@ pub async fn call(
     };
     let answer = exchange.await.map_err(|reason| {
         let closed = connection.close_reason();
-        let rejection = closed.as_ref().and_then(Rejection::from_connection);
+        let rejection = closed.as_ref().and_then(PeerRejection::from_connection);
         rejection.map_or(reason, PeerCallError::Rejected)
     });
     connection.close(CLOSE_SHUTDOWN, b"");

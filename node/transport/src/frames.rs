@@ -44,35 +44,35 @@ impl From<Bytes> for Frame {
 }
 
 impl Frame {
-    fn pieces(&self) -> impl Iterator<Item = &[u8]> + Clone {
-        self.before.iter().chain([&self.last]).map(|piece| &piece[..])
+    fn chunks(&self) -> impl Iterator<Item = &[u8]> + Clone {
+        self.before.iter().chain([&self.last]).map(|chunk| &chunk[..])
     }
 
     pub(super) fn length(&self) -> usize {
-        self.pieces().map(<[u8]>::len).sum()
+        self.chunks().map(<[u8]>::len).sum()
     }
 }
 
 /// Encodes frames into a few large chunks, ready for one vectored write.
 #[derive(Debug, Default)]
-pub struct Encoder {
+pub struct FrameEncoder {
     buffer: BytesMut,
-    pieces: Vec<Bytes>,
+    chunks: Vec<Bytes>,
 }
 
-impl Encoder {
+impl FrameEncoder {
     /// Appends one frame. Its payload must be at most [`MAX_FRAME`] long.
     pub fn push(&mut self, frame: impl Into<Frame>) {
         let frame = frame.into();
         let length = frame.length();
         assert!(length <= MAX_FRAME, "a frame of {length} bytes is above {MAX_FRAME}");
-        self.copy(&header(frame.pieces(), 0));
-        for piece in frame.before.into_iter().chain([frame.last]) {
-            if piece.len() <= MAX_COPIED_BYTES {
-                self.copy(&piece);
+        self.copy(&header(frame.chunks(), 0));
+        for chunk in frame.before.into_iter().chain([frame.last]) {
+            if chunk.len() <= MAX_COPIED_BYTES {
+                self.copy(&chunk);
             } else {
                 self.finish_chunk();
-                self.pieces.push(piece);
+                self.chunks.push(chunk);
             }
         }
     }
@@ -85,34 +85,34 @@ impl Encoder {
         self.buffer.put_slice(bytes);
     }
 
-    /// Returns the chunks of everything pushed since the last [`Encoder::clear`], in order.
-    pub fn pieces(&mut self) -> &mut [Bytes] {
+    /// Returns the chunks of everything pushed since the last [`FrameEncoder::clear`], in order.
+    pub fn chunks(&mut self) -> &mut [Bytes] {
         self.finish_chunk();
-        &mut self.pieces
+        &mut self.chunks
     }
 
-    /// Compresses everything pushed since the last [`Encoder::clear`] into one packed frame, unless compression is
+    /// Compresses everything pushed since the last [`FrameEncoder::clear`] into one packed frame, unless compression is
     /// unlikely to help. Returns the number of bytes saved.
     pub fn pack(&mut self, packer: &mut FrameCompressor) -> usize {
-        let pieces = self.pieces();
-        let plain: usize = pieces.iter().map(Bytes::len).sum();
-        let Some(packed) = packer.pack(pieces) else {
+        let chunks = self.chunks();
+        let plain: usize = chunks.iter().map(Bytes::len).sum();
+        let Some(packed) = packer.pack(chunks) else {
             return 0;
         };
         let saved = plain.saturating_sub(HEADER_LEN + packed.len());
         let header = Bytes::copy_from_slice(&header([&packed[..]].into_iter(), PACKED_FLAG));
-        self.pieces = vec![header, packed.into()];
+        self.chunks = vec![header, packed.into()];
         saved
     }
 
     /// Discards the chunks after they have been written.
     pub fn clear(&mut self) {
-        self.pieces.clear();
+        self.chunks.clear();
     }
 
     fn finish_chunk(&mut self) {
         if !self.buffer.is_empty() {
-            self.pieces.push(self.buffer.split().freeze());
+            self.chunks.push(self.buffer.split().freeze());
         }
     }
 }
@@ -150,7 +150,7 @@ impl FrameHeader {
 
 /// Splits a byte stream into frames. Frames are not copied unless they are packed.
 #[derive(Debug)]
-pub struct Decoder {
+pub struct FrameDecoder {
     buffer: BytesMut,
     /// Decompressed frames that have not been returned yet.
     unpacked: BytesMut,
@@ -159,7 +159,7 @@ pub struct Decoder {
     limit: usize,
 }
 
-impl Decoder {
+impl FrameDecoder {
     /// Creates a decoder that rejects frames longer than `limit` bytes.
     pub fn new(limit: usize) -> Self {
         Self {
@@ -249,20 +249,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_frame_in_pieces_arrives_whole() {
-        let pieces = [3, MAX_COPIED_BYTES + 1, 0, MAX_COPIED_BYTES, 100_000]
+    fn a_frame_in_chunks_arrives_whole() {
+        let chunks = [3, MAX_COPIED_BYTES + 1, 0, MAX_COPIED_BYTES, 100_000]
             .map(|length| Bytes::from(vec![length as u8; length]));
-        let mut encoder = Encoder::default();
+        let mut encoder = FrameEncoder::default();
         encoder.push(Frame {
-            before: pieces[..4].to_vec(),
-            last: pieces[4].clone(),
+            before: chunks[..4].to_vec(),
+            last: chunks[4].clone(),
         });
-        let mut decoder = Decoder::new(MAX_FRAME);
-        decoder.read_buffer().extend_from_slice(&encoder.pieces().concat());
-        assert_eq!(decode_all(&mut decoder).expect("a frame"), [pieces.concat()]);
+        let mut decoder = FrameDecoder::new(MAX_FRAME);
+        decoder.read_buffer().extend_from_slice(&encoder.chunks().concat());
+        assert_eq!(decode_all(&mut decoder).expect("a frame"), [chunks.concat()]);
     }
 
-    fn decode_all(decoder: &mut Decoder) -> Result<Vec<Bytes>, WireError> {
+    fn decode_all(decoder: &mut FrameDecoder) -> Result<Vec<Bytes>, WireError> {
         let mut frames = Vec::new();
         while let Some(frame) = decoder.next_frame()? {
             frames.push(frame);
@@ -271,19 +271,19 @@ mod tests {
     }
 
     fn encode_all(frames: &[Bytes]) -> Vec<u8> {
-        let mut encoder = Encoder::default();
+        let mut encoder = FrameEncoder::default();
         frames.iter().cloned().for_each(|frame| encoder.push(frame));
-        encoder.pieces().concat()
+        encoder.chunks().concat()
     }
 
     /// Encodes frames as for a distant peer, with `in_one` frames per write.
     fn pack_all(frames: &[Bytes], in_one: usize) -> Vec<u8> {
-        let (mut encoder, mut packer) = (Encoder::default(), FrameCompressor::default());
+        let (mut encoder, mut packer) = (FrameEncoder::default(), FrameCompressor::default());
         let mut bytes = Vec::new();
         for write in frames.chunks(in_one) {
             write.iter().cloned().for_each(|frame| encoder.push(frame));
             encoder.pack(&mut packer);
-            bytes.extend(encoder.pieces().concat());
+            bytes.extend(encoder.chunks().concat());
             encoder.clear();
         }
         bytes
@@ -304,7 +304,7 @@ mod tests {
         #[test]
         fn frames_survive_any_split_into_chunks(frames in frames(), packed in 0..4usize, cuts in vec(1..50_000usize, 1..40)) {
             let bytes = if packed > 0 { pack_all(&frames, packed) } else { encode_all(&frames) };
-            let mut decoder = Decoder::new(MAX_FRAME);
+            let mut decoder = FrameDecoder::new(MAX_FRAME);
             let mut decoded = Vec::new();
             let mut rest = &bytes[..];
             for cut in cuts.iter().cycle() {
@@ -322,7 +322,7 @@ mod tests {
 
         #[test]
         fn random_bytes_never_panic_and_never_pass_the_limit(bytes in vec(any::<u8>(), 0..4000), limit in 1..3000usize) {
-            let mut decoder = Decoder::new(limit);
+            let mut decoder = FrameDecoder::new(limit);
             decoder.read_buffer().put_slice(&bytes);
             if let Ok(frames) = decode_all(&mut decoder) {
                 prop_assert!(frames.iter().all(|frame| frame.len() <= limit));
@@ -338,7 +338,7 @@ mod tests {
             let mut bytes = if packed { pack_all(frames, 1) } else { encode_all(frames) };
             let at = at.index(bytes.len());
             bytes[at] ^= 1 << bit;
-            let mut decoder = Decoder::new(MAX_FRAME);
+            let mut decoder = FrameDecoder::new(MAX_FRAME);
             decoder.read_buffer().put_slice(&bytes);
             let result = decode_all(&mut decoder);
             prop_assert!(result.is_err() || decoder.finish().is_err(), "accepted {result:?}");

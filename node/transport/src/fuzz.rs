@@ -5,11 +5,11 @@
 
 use bytes::Bytes;
 
-use super::frames::{Decoder, Encoder, HEADER_LEN, MAX_FRAME};
+use super::frames::{FrameDecoder, FrameEncoder, HEADER_LEN, MAX_FRAME};
 use super::packing::FrameCompressor;
 use super::parity;
-use super::wire::{HELLO_LEN, Hello, StreamKind, VERSIONS, WireError};
-use super::{Class, NodeId};
+use super::wire::{HELLO_LEN, StreamHello, StreamKind, VERSIONS, WireError};
+use super::{NodeId, TrafficClass};
 
 /// A raw stream: a hello, followed by frames.
 const RAW_STREAM: u8 = 0;
@@ -30,9 +30,9 @@ pub fn run(input: &[u8]) {
             let Some((hello, frames)) = stream.split_first_chunk::<HELLO_LEN>() else {
                 return;
             };
-            match Hello::decode(hello, VERSIONS) {
+            match StreamHello::decode(hello, VERSIONS) {
                 Ok((decoded, version)) => {
-                    assert_eq!(Hello::decode(&decoded.encode(), VERSIONS), Ok((decoded, version)))
+                    assert_eq!(StreamHello::decode(&decoded.encode(), VERSIONS), Ok((decoded, version)))
                 }
                 Err(error) => assert!(!error.to_string().is_empty()),
             }
@@ -50,7 +50,7 @@ fn check_frames(stream: &[u8]) {
 }
 
 fn decode(stream: &[u8], chunk: usize) -> (Vec<Bytes>, Result<(), WireError>) {
-    let (mut decoder, mut frames) = (Decoder::new(MAX_FRAME), Vec::new());
+    let (mut decoder, mut frames) = (FrameDecoder::new(MAX_FRAME), Vec::new());
     let result = stream.chunks(chunk).try_for_each(|bytes| {
         decoder.read_buffer().extend_from_slice(bytes);
         while let Some(frame) = decoder.next_frame()? {
@@ -76,8 +76,8 @@ fn with_checksums(mut list: &[u8]) -> Vec<u8> {
 /// Returns the seed corpus: a sender's output, with and without compression and parity.
 #[must_use]
 pub fn seeds() -> Vec<Vec<u8>> {
-    let hello = Hello {
-        kind: StreamKind::Frames(Class::Replication),
+    let hello = StreamHello {
+        kind: StreamKind::Frames(TrafficClass::Replication),
         cluster_id: 1,
         from: NodeId(2),
         incarnation: 3,
@@ -85,11 +85,11 @@ pub fn seeds() -> Vec<Vec<u8>> {
     };
     let mut raw = [&[RAW_STREAM], &hello.encode()[..]].concat();
     let mut list = vec![FRAME_LIST];
-    let (mut encoder, mut packer) = (Encoder::default(), FrameCompressor::default());
+    let (mut encoder, mut packer) = (FrameEncoder::default(), FrameCompressor::default());
     for repetitions in [0, 1, 100, 200] {
         encoder.push(Bytes::from(b"value".repeat(repetitions)));
         let is_packed = encoder.pack(&mut packer) > 0;
-        let frame = encoder.pieces().concat();
+        let frame = encoder.chunks().concat();
         encoder.clear();
         list.extend([u8::from(is_packed), (frame.len() - HEADER_LEN) as u8]);
         list.extend(&frame[HEADER_LEN..]);

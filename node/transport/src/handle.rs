@@ -18,15 +18,15 @@ use tokio::{
 use tracing::info;
 
 use super::{
-    Class, Credentials, CredentialsError, FrameSink, IncomingCall, PeerAddress, TransportError, TransportSettings,
-    acceptor,
+    Credentials, CredentialsError, FrameSink, IncomingCall, PeerAddress, TrafficClass, TransportError,
+    TransportSettings, acceptor,
     frames::Frame,
     link::PeerLink,
     metrics::TransportMetrics,
     quic,
-    rejection::{LogRateLimiter, Rejection},
+    rejection::{LogRateLimiter, PeerRejection},
     tls::CertificateExpiry,
-    wire::{Hello, StreamKind},
+    wire::{StreamHello, StreamKind},
 };
 
 /// Timeout of [`Transport::shutdown`] for flushing links and closing connections.
@@ -145,7 +145,7 @@ impl Transport {
     ///
     /// Returns false if the frame was dropped: `to` is not a peer or not connected, its queue is full, or the frame is
     /// too long. Even if the result is true, the frame is lost if the connection closes before it is sent.
-    pub fn send(&self, to: NodeId, class: Class, frame: impl Into<Frame>) -> bool {
+    pub fn send(&self, to: NodeId, class: TrafficClass, frame: impl Into<Frame>) -> bool {
         let frame = frame.into();
         let links = self.shared.links.read().unwrap_or_else(PoisonError::into_inner);
         links
@@ -306,8 +306,8 @@ impl SharedState {
     }
 
     /// Returns this node's hello for a stream of this kind.
-    pub(super) fn hello(&self, kind: StreamKind) -> Hello {
-        Hello {
+    pub(super) fn hello(&self, kind: StreamKind) -> StreamHello {
+        StreamHello {
             kind,
             cluster_id: self.settings.cluster_id,
             from: self.settings.identity.node,
@@ -317,12 +317,12 @@ impl SharedState {
     }
 
     /// Rejects a cluster id that differs from this node's.
-    pub(super) fn check_cluster(&self, cluster_id: u64) -> Result<(), Rejection> {
+    pub(super) fn check_cluster(&self, cluster_id: u64) -> Result<(), PeerRejection> {
         let own = self.settings.cluster_id;
         if cluster_id == own {
             return Ok(());
         }
-        Err(Rejection::WrongCluster(format!(
+        Err(PeerRejection::WrongCluster(format!(
             "its cluster id is {cluster_id:016x}, but this node's is {own:016x}. All nodes of a restored cluster must \
              be restored from the same file with the same flags"
         )))

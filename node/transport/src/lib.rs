@@ -8,7 +8,7 @@
 //!
 //! Every node **dials every peer** and sends only over the connections that it dialled. It receives over the
 //! connections that its peers dialled. A pair of nodes thus has two connections, one per direction, and simultaneous
-//! dials cause no conflict. Each connection carries three long-lived unidirectional streams, one per [`Class`]. They
+//! dials cause no conflict. Each connection carries three long-lived unidirectional streams, one per [`TrafficClass`]. They
 //! have separate priorities and flow-control windows, so a snapshot never delays a heartbeat.
 //!
 //! ```text
@@ -83,7 +83,7 @@ pub use tls::{CertificateExpiry, Credentials};
 
 /// The priority class of a frame. Each class has its own queue and its own stream, so classes never block each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Class {
+pub enum TrafficClass {
     /// Heartbeats, promises and rejections. These messages are small but urgent, because a delay can cause an election.
     Control,
     /// Accept and accepted messages, which carry the commands.
@@ -92,34 +92,34 @@ pub enum Class {
     Bulk,
 }
 
-impl Class {
+impl TrafficClass {
     /// All classes, most urgent first.
-    pub const ALL: [Class; 3] = [Class::Control, Class::Replication, Class::Bulk];
+    pub const ALL: [TrafficClass; 3] = [TrafficClass::Control, TrafficClass::Replication, TrafficClass::Bulk];
 
     /// Returns the class's name in metrics and logs.
     pub const fn name(self) -> &'static str {
         match self {
-            Class::Control => "control",
-            Class::Replication => "replication",
-            Class::Bulk => "bulk",
+            TrafficClass::Control => "control",
+            TrafficClass::Replication => "replication",
+            TrafficClass::Bulk => "bulk",
         }
     }
 
-    /// Returns the class's index in [`Class::ALL`].
+    /// Returns the class's index in [`TrafficClass::ALL`].
     const fn index(self) -> usize {
         match self {
-            Class::Control => 0,
-            Class::Replication => 1,
-            Class::Bulk => 2,
+            TrafficClass::Control => 0,
+            TrafficClass::Replication => 1,
+            TrafficClass::Bulk => 2,
         }
     }
 
     /// Returns the class's QUIC stream priority. Higher values are sent first.
     const fn priority(self) -> i32 {
         match self {
-            Class::Control => 2,
-            Class::Replication => 1,
-            Class::Bulk => 0,
+            TrafficClass::Control => 2,
+            TrafficClass::Replication => 1,
+            TrafficClass::Bulk => 0,
         }
     }
 }
@@ -134,7 +134,7 @@ pub struct InboundFrames {
     /// The sender, from its certificate.
     pub from: NodeId,
     /// The class of the stream that carried the frames.
-    pub class: Class,
+    pub class: TrafficClass,
     /// The frames, oldest first; never empty.
     pub frames: Vec<Bytes>,
 }

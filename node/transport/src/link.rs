@@ -16,7 +16,7 @@ use tokio::{net::lookup_host, sync::Notify, task::JoinSet, time::timeout};
 use tracing::{debug, info, warn};
 
 use super::{
-    Class, Identity,
+    Identity, TrafficClass,
     backoff::Backoff,
     frames::Frame,
     handle::SharedState,
@@ -24,8 +24,8 @@ use super::{
     metrics::{DropReason, PeerMetrics},
     queue::{FrameQueue, PushOutcome},
     quic::{self, CLOSE_REFUSED, CLOSE_REPLACED, CLOSE_SHUTDOWN, PacketOrdering},
-    rejection::Rejection,
-    wire::{HELLO_LEN, Hello, PACKING_SINCE, StreamKind, WireError},
+    rejection::PeerRejection,
+    wire::{HELLO_LEN, PACKING_SINCE, StreamHello, StreamKind, WireError},
     writer::write,
 };
 
@@ -88,14 +88,14 @@ enum DialError {
     #[error("{0}")]
     Lost(ConnectionError),
     #[error("{0}")]
-    Rejected(Rejection),
+    Rejected(PeerRejection),
     #[error("its handshake response is invalid: {0}")]
     Malformed(WireError),
 }
 
 impl From<ConnectionError> for DialError {
     fn from(error: ConnectionError) -> Self {
-        match (Rejection::from_connection(&error), &error) {
+        match (PeerRejection::from_connection(&error), &error) {
             (Some(rejection), _) => Self::Rejected(rejection),
             (None, ConnectionError::TimedOut) => Self::Timeout,
             (None, _) => Self::Lost(error),
@@ -122,7 +122,7 @@ impl PeerLink {
     }
 
     /// Queues a frame, or drops and counts it.
-    pub(super) fn send(&self, class: Class, frame: Frame, max_frame: usize) -> bool {
+    pub(super) fn send(&self, class: TrafficClass, frame: Frame, max_frame: usize) -> bool {
         let drop = if frame.length() > max_frame {
             DropReason::TooLong
         } else {
@@ -316,10 +316,14 @@ impl PeerLink {
     }
 
     /// Checks the peer's identity, and waits until it accepts the connection.
-    async fn await_welcome(&self, shared: &SharedState, connection: &Connection) -> Result<(Hello, u16), DialError> {
-        let wrong = |text: String| DialError::Rejected(Rejection::WrongIdentity(text));
+    async fn await_welcome(
+        &self,
+        shared: &SharedState,
+        connection: &Connection,
+    ) -> Result<(StreamHello, u16), DialError> {
+        let wrong = |text: String| DialError::Rejected(PeerRejection::WrongIdentity(text));
         let identity = peer_identity(connection)
-            .map_err(|error| DialError::Rejected(Rejection::BadCertificate(error.to_string())))?;
+            .map_err(|error| DialError::Rejected(PeerRejection::BadCertificate(error.to_string())))?;
         if identity.cluster != shared.settings.identity.cluster || identity.node != self.node {
             return Err(wrong(format!("its certificate belongs to {identity}")));
         }
@@ -332,10 +336,10 @@ impl PeerLink {
                 quinn::ReadExactError::ReadError(_) => DialError::Malformed(WireError::Truncated(0)),
             });
         }
-        let (hello, version) = match Hello::decode(&bytes, shared.settings.wire_versions) {
+        let (hello, version) = match StreamHello::decode(&bytes, shared.settings.wire_versions) {
             Ok(read) => read,
             Err(error @ WireError::Version { .. }) => {
-                return Err(DialError::Rejected(Rejection::WireVersion(error.to_string())));
+                return Err(DialError::Rejected(PeerRejection::WireVersion(error.to_string())));
             }
             Err(error) => return Err(DialError::Malformed(error)),
         };
@@ -367,7 +371,7 @@ impl PeerLink {
             }
         };
         let mut writers = JoinSet::new();
-        for (class, stream) in Class::ALL.into_iter().zip(streams) {
+        for (class, stream) in TrafficClass::ALL.into_iter().zip(streams) {
             self.queues[class.index()].open();
             let packs = outbound.version >= PACKING_SINCE;
             writers.spawn(write(self.clone(), class, stream, connection.clone(), packs));
@@ -414,8 +418,8 @@ impl PeerLink {
         shared: &SharedState,
         connection: &Connection,
     ) -> Result<Vec<SendStream>, ConnectionError> {
-        let mut streams = Vec::with_capacity(Class::ALL.len());
-        for class in Class::ALL {
+        let mut streams = Vec::with_capacity(TrafficClass::ALL.len());
+        for class in TrafficClass::ALL {
             let mut stream = connection.open_uni().await?;
             let hello = shared.hello(StreamKind::Frames(class));
             let closed = |connection: &Connection| connection.close_reason().unwrap_or(ConnectionError::LocallyClosed);
@@ -435,7 +439,7 @@ impl PeerLink {
         *self.outbound() = None;
         self.metrics.up.set(0);
         self.metrics.rtt.set(0.0);
-        for class in Class::ALL {
+        for class in TrafficClass::ALL {
             let dropped = self.queues[class.index()].close();
             self.metrics.dropped(class, DropReason::Disconnected, dropped as u64);
         }
@@ -443,7 +447,7 @@ impl PeerLink {
 
     fn report_disconnect(&self, shared: &SharedState, error: &ConnectionError) {
         self.metrics.reconnects.inc();
-        if let Some(rejection) = Rejection::from_connection(error) {
+        if let Some(rejection) = PeerRejection::from_connection(error) {
             shared.metrics.rejected(&rejection);
         }
         if let Some(suppressed) = shared

@@ -7,7 +7,7 @@ use prometheus::{
 };
 use quorum::NodeId;
 
-use super::{Class, rejection::Rejection, wire::WireError};
+use super::{TrafficClass, rejection::PeerRejection, wire::WireError};
 
 /// The bucket bounds in seconds. They are dense in the range of round trips between regions. One bound equals the
 /// threshold of etcd's round-trip alert, so that interpolation within a bucket cannot trigger the alert for shorter
@@ -150,7 +150,7 @@ impl TransportMetrics {
                 &["cert"],
             )?,
         };
-        for reason in Rejection::REASONS {
+        for reason in PeerRejection::REASONS {
             metrics.rejections.with_label_values(&[reason]);
         }
         for reason in WireError::REASONS {
@@ -159,7 +159,7 @@ impl TransportMetrics {
         Ok(metrics)
     }
 
-    pub(super) fn rejected(&self, rejection: &Rejection) {
+    pub(super) fn rejected(&self, rejection: &PeerRejection) {
         self.rejections.with_label_values(&[rejection.reason()]).inc();
     }
 
@@ -187,7 +187,8 @@ impl TransportMetrics {
 
     pub(super) fn peer(&self, peer: NodeId) -> PeerMetrics {
         let peer = peer.0.to_string();
-        let of_class = |vec: &IntCounterVec| Class::ALL.map(|class| vec.with_label_values(&[&*peer, class.name()]));
+        let of_class =
+            |vec: &IntCounterVec| TrafficClass::ALL.map(|class| vec.with_label_values(&[&*peer, class.name()]));
         PeerMetrics {
             up: self.up.with_label_values(&[&peer]),
             rtt: self.rtt.with_label_values(&[&peer]),
@@ -199,7 +200,7 @@ impl TransportMetrics {
             parity: self.sent.with_label_values(&[&*peer, "parity"]),
             restored: self.restored.with_label_values(&[&peer]),
             saved: self.saved.with_label_values(&[&peer]),
-            dropped: Class::ALL.map(|class| {
+            dropped: TrafficClass::ALL.map(|class| {
                 DropReason::ALL.map(|drop| self.dropped.with_label_values(&[&*peer, class.name(), drop.reason()]))
             }),
             reconnects: self.reconnects.with_label_values(&[&peer]),
@@ -225,15 +226,15 @@ pub(super) struct PeerMetrics {
 }
 
 impl PeerMetrics {
-    pub(super) fn sent(&self, class: Class, bytes: u64) {
+    pub(super) fn sent(&self, class: TrafficClass, bytes: u64) {
         self.sent[class.index()].inc_by(bytes);
     }
 
-    pub(super) fn received(&self, class: Class, bytes: u64) {
+    pub(super) fn received(&self, class: TrafficClass, bytes: u64) {
         self.received[class.index()].inc_by(bytes);
     }
 
-    pub(super) fn dropped(&self, class: Class, drop: DropReason, frames: u64) {
+    pub(super) fn dropped(&self, class: TrafficClass, drop: DropReason, frames: u64) {
         self.dropped[class.index()][drop as usize].inc_by(frames);
     }
 }

@@ -46,20 +46,20 @@ impl Default for FrameCompressor {
 impl FrameCompressor {
     /// Compresses frames, or returns `None` if compression is unlikely to help. Once compressed, the result must be
     /// sent, because the receiver needs every part of the DEFLATE stream.
-    pub fn pack(&mut self, pieces: &[Bytes]) -> Option<Vec<u8>> {
-        let plain: usize = pieces.iter().map(Bytes::len).sum();
+    pub fn pack(&mut self, chunks: &[Bytes]) -> Option<Vec<u8>> {
+        let plain: usize = chunks.iter().map(Bytes::len).sum();
         if self.pause_remaining > 0 || !(MIN_PLAIN_BYTES..=MAX_PLAIN_BYTES).contains(&plain) {
             self.pause_remaining = self.pause_remaining.saturating_sub(plain);
             return None;
         }
         let mut packed = Vec::with_capacity(plain / 2 + 64);
-        for (place, piece) in pieces.iter().enumerate() {
-            let flush = if place + 1 == pieces.len() {
+        for (place, chunk) in chunks.iter().enumerate() {
+            let flush = if place + 1 == chunks.len() {
                 FlushCompress::Sync
             } else {
                 FlushCompress::None
             };
-            self.append(piece, &mut packed, flush);
+            self.append(chunk, &mut packed, flush);
         }
         // Pause unless compression saved at least an eighth.
         self.pause_bytes = if packed.len() <= plain - plain / 8 {
@@ -71,11 +71,11 @@ impl FrameCompressor {
         Some(packed)
     }
 
-    fn append(&mut self, piece: &[u8], packed: &mut Vec<u8>, flush: FlushCompress) {
+    fn append(&mut self, chunk: &[u8], packed: &mut Vec<u8>, flush: FlushCompress) {
         let begun = self.stream.total_in();
         loop {
             let taken = (self.stream.total_in() - begun) as usize;
-            let status = self.stream.compress_vec(&piece[taken..], packed, flush);
+            let status = self.stream.compress_vec(&chunk[taken..], packed, flush);
             status.expect("the stream is never ended");
             // If the output buffer is not full, the compressor has no more data.
             if packed.len() < packed.capacity() {
@@ -143,13 +143,13 @@ mod tests {
         fn packed_data_round_trips(writes in vec(vec((0..70_000usize, any::<bool>(), any::<u64>()), 1..5), 1..12)) {
             let (mut packer, mut unpacker) = (FrameCompressor::default(), FrameDecompressor::default());
             for write in writes {
-                let piece = |(length, plain, seed): (usize, bool, u64)| match plain {
+                let chunk = |(length, plain, seed): (usize, bool, u64)| match plain {
                     true => Bytes::from(vec![seed as u8; length]),
                     false => noise(length, seed),
                 };
-                let pieces: Vec<Bytes> = write.into_iter().map(piece).collect();
-                if let Some(packed) = packer.pack(&pieces) {
-                    prop_assert_eq!(unpacker.unpack(&packed), Some(pieces.concat()));
+                let chunks: Vec<Bytes> = write.into_iter().map(chunk).collect();
+                if let Some(packed) = packer.pack(&chunks) {
+                    prop_assert_eq!(unpacker.unpack(&packed), Some(chunks.concat()));
                 }
             }
         }

@@ -19,7 +19,7 @@ use tracing::info;
 
 use super::{
     CongestionControl, Credentials, TransportError, TransportSettings,
-    congestion::{ACK_THRESHOLD, RateConfig, has_reordering},
+    congestion::{ACK_THRESHOLD, RateControllerFactory, has_reordering},
 };
 
 /// The flow-control window of a stream. It is enough for 1 Gbit/s at a round trip of 250 ms.
@@ -146,7 +146,7 @@ fn transport_config(
 ) -> quinn::TransportConfig {
     let idle = IdleTimeout::try_from(idle_timeout).expect("settings bound the idle timeout to ten minutes");
     let control: Arc<dyn ControllerFactory + Send + Sync> = match congestion {
-        CongestionControl::Rate => Arc::new(RateConfig {
+        CongestionControl::Rate => Arc::new(RateControllerFactory {
             initial_window: INITIAL_WINDOW,
         }),
         CongestionControl::Cubic => {

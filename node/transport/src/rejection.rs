@@ -20,7 +20,7 @@ mod alert {
 
 /// Why a connection was rejected, by this node or by the peer.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Rejection {
+pub enum PeerRejection {
     /// The certificate was not issued by a trusted CA.
     #[error("its certificate was issued by a CA that this node does not trust ({0})")]
     UnknownCa(String),
@@ -47,7 +47,7 @@ pub enum Rejection {
     Handshake(String),
 }
 
-impl Rejection {
+impl PeerRejection {
     /// All values of the label `reason`.
     pub const REASONS: [&'static str; 8] = [
         "unknown_ca",
@@ -63,14 +63,14 @@ impl Rejection {
     /// Returns the value of the label `reason` in `synod_peer_rejections_total`.
     pub const fn reason(&self) -> &'static str {
         match self {
-            Rejection::UnknownCa(_) => "unknown_ca",
-            Rejection::Expired(_) => "expired",
-            Rejection::BadCertificate(_) => "bad_certificate",
-            Rejection::WrongIdentity(_) => "wrong_identity",
-            Rejection::WrongCluster(_) => "wrong_cluster",
-            Rejection::WireVersion(_) => "wire_version",
-            Rejection::RefusedByPeer(_) => "refused_by_peer",
-            Rejection::Handshake(_) => "handshake",
+            PeerRejection::UnknownCa(_) => "unknown_ca",
+            PeerRejection::Expired(_) => "expired",
+            PeerRejection::BadCertificate(_) => "bad_certificate",
+            PeerRejection::WrongIdentity(_) => "wrong_identity",
+            PeerRejection::WrongCluster(_) => "wrong_cluster",
+            PeerRejection::WireVersion(_) => "wire_version",
+            PeerRejection::RefusedByPeer(_) => "refused_by_peer",
+            PeerRejection::Handshake(_) => "handshake",
         }
     }
 

@@ -16,7 +16,7 @@ use std::fmt;
 use bytes::Buf;
 use quorum::NodeId;
 
-use super::Class;
+use super::TrafficClass;
 
 /// First bytes of every stream.
 pub const MAGIC: [u8; 4] = *b"SYND";
@@ -154,14 +154,14 @@ fn version_advice(theirs: VersionRange, ours: VersionRange) -> &'static str {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StreamKind {
     /// The stream carries frames of this class from the dialling node.
-    Frames(Class),
+    Frames(TrafficClass),
     /// The stream tells the dialling node that its connection was accepted. No data follows the hello.
     Welcome,
 }
 
 /// The first bytes of every stream: the sender and the purpose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Hello {
+pub struct StreamHello {
     /// The purpose of the stream.
     pub kind: StreamKind,
     /// The cluster id.
@@ -174,7 +174,7 @@ pub struct Hello {
     pub versions: VersionRange,
 }
 
-impl Hello {
+impl StreamHello {
     /// Encodes the hello.
     pub fn encode(&self) -> [u8; HELLO_LEN] {
         let kind = match self.kind {
@@ -216,7 +216,11 @@ impl Hello {
         let hello = Self {
             kind: match kind {
                 WELCOME => StreamKind::Welcome,
-                index => StreamKind::Frames(*Class::ALL.get(usize::from(index)).ok_or(WireError::StreamKind(kind))?),
+                index => StreamKind::Frames(
+                    *TrafficClass::ALL
+                        .get(usize::from(index))
+                        .ok_or(WireError::StreamKind(kind))?,
+                ),
             },
             cluster_id: rest.get_u64_le(),
             from: NodeId(rest.get_u64_le()),
@@ -241,14 +245,14 @@ mod tests {
 
     use super::*;
 
-    fn hello() -> impl Strategy<Value = Hello> {
+    fn hello() -> impl Strategy<Value = StreamHello> {
         let kind = prop_oneof![
             Just(StreamKind::Welcome),
-            Just(StreamKind::Frames(Class::Control)),
-            Just(StreamKind::Frames(Class::Replication)),
-            Just(StreamKind::Frames(Class::Bulk))
+            Just(StreamKind::Frames(TrafficClass::Control)),
+            Just(StreamKind::Frames(TrafficClass::Replication)),
+            Just(StreamKind::Frames(TrafficClass::Bulk))
         ];
-        (kind, any::<u64>(), any::<u64>(), any::<u64>()).prop_map(|(kind, cluster_id, from, incarnation)| Hello {
+        (kind, any::<u64>(), any::<u64>(), any::<u64>()).prop_map(|(kind, cluster_id, from, incarnation)| StreamHello {
             kind,
             cluster_id,
             from: NodeId(from),
@@ -262,19 +266,19 @@ mod tests {
 
         #[test]
         fn a_hello_reads_back(hello in hello()) {
-            prop_assert_eq!(Hello::decode(&hello.encode(), VERSIONS), Ok((hello, VERSIONS.newest)));
+            prop_assert_eq!(StreamHello::decode(&hello.encode(), VERSIONS), Ok((hello, VERSIONS.newest)));
         }
 
         #[test]
         fn a_hello_of_random_bytes_is_refused(bytes in any::<[u8; HELLO_LEN]>()) {
-            prop_assert!(Hello::decode(&bytes, VERSIONS).is_err());
+            prop_assert!(StreamHello::decode(&bytes, VERSIONS).is_err());
         }
 
         #[test]
         fn a_hello_with_a_flipped_bit_is_refused(hello in hello(), at in 0..HELLO_LEN, bit in 0..8u32) {
             let mut bytes = hello.encode();
             bytes[at] ^= 1 << bit;
-            prop_assert!(Hello::decode(&bytes, VERSIONS).is_err());
+            prop_assert!(StreamHello::decode(&bytes, VERSIONS).is_err());
         }
     }
 
@@ -283,7 +287,7 @@ mod tests {
     }
 
     fn encoded_hello(speaks: VersionRange) -> [u8; HELLO_LEN] {
-        let hello = Hello {
+        let hello = StreamHello {
             kind: StreamKind::Welcome,
             cluster_id: 1,
             from: NodeId(1),
@@ -301,7 +305,8 @@ mod tests {
             (range(1, 3), range(1, 2), 2),
             (range(2, 4), range(1, 3), 3),
         ] {
-            let read = Hello::decode(&encoded_hello(theirs), ours).map(|(hello, version)| (hello.versions, version));
+            let read =
+                StreamHello::decode(&encoded_hello(theirs), ours).map(|(hello, version)| (hello.versions, version));
             assert_eq!(read, Ok((theirs, talked)));
         }
     }
@@ -320,7 +325,7 @@ mod tests {
                 "the peer speaks wire version 1 to 2 and this node speaks 3 to 4: upgrade the peer",
             ),
         ] {
-            let error = Hello::decode(&encoded_hello(theirs), ours).expect_err("nothing in common");
+            let error = StreamHello::decode(&encoded_hello(theirs), ours).expect_err("nothing in common");
             assert_eq!(error, WireError::Version { theirs, ours });
             assert_eq!(error.to_string(), sentence);
         }

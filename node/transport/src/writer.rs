@@ -6,8 +6,8 @@ use bytes::Bytes;
 use quinn::{Connection, SendStream};
 
 use super::{
-    Class,
-    frames::Encoder,
+    TrafficClass,
+    frames::FrameEncoder,
     link::PeerLink,
     packing::{FrameCompressor, MIN_RTT_FOR_COMPRESSION},
     parity::ParityEncoder,
@@ -21,14 +21,14 @@ const WRITE_BYTES: usize = 256 << 10;
 /// Writes one class's queue to its stream, combining all queued frames into a few large chunks.
 pub(super) async fn write(
     link: Arc<PeerLink>,
-    class: Class,
+    class: TrafficClass,
     mut stream: SendStream,
     connection: Connection,
     packs: bool,
 ) {
     let queue = &link.queues[class.index()];
     let mut batch = Vec::new();
-    let mut encoder = Encoder::default();
+    let mut encoder = FrameEncoder::default();
     let (mut min_rtt, mut packer) = (Duration::MAX, None);
     let mut cover = ParityEncoder::new(connection.clone(), class, link.metrics.clone(), HELLO_LEN as u64);
     loop {
@@ -50,10 +50,10 @@ pub(super) async fn write(
             let saved = encoder.pack(packer.get_or_insert_with(FrameCompressor::default));
             link.metrics.saved.inc_by(saved as u64);
         }
-        let pieces = encoder.pieces();
-        let bytes: usize = pieces.iter().map(Bytes::len).sum();
-        cover.before_write(pieces);
-        if stream.write_all_chunks(pieces).await.is_err() {
+        let chunks = encoder.chunks();
+        let bytes: usize = chunks.iter().map(Bytes::len).sum();
+        cover.before_write(chunks);
+        if stream.write_all_chunks(chunks).await.is_err() {
             // Either the connection has already closed, or the peer has stopped this stream. The connection is useless
             // without the stream, so close it.
             connection.close(CLOSE_MALFORMED, b"a stream was stopped");

@@ -6,7 +6,7 @@ use core::time::Duration;
 use bytes::{Buf, BufMut, Bytes};
 
 use super::CodecError;
-use super::pieces::Encoder;
+use super::chunks::Encoder;
 
 /// A type that can be encoded and decoded as a field of a message.
 pub(super) trait Field: Sized {

@@ -332,9 +332,9 @@ fn parse_link(link: &str) -> Result<(&str, &str), ParseError> {
         .ok_or_else(|| ParseError::InvalidLink(link.to_owned()))
 }
 
-/// Returns whether a message is of this kind. A snapshot piece also matches its kind followed by its number.
+/// Returns whether a message is of this kind. A snapshot chunk also matches its kind followed by its number.
 fn is_of_kind(message: &Message, kind: &str) -> bool {
-    matches!(message, Message::SnapshotPiece(piece) if kind == format!("SnapshotPiece{}", piece.number))
+    matches!(message, Message::SnapshotPiece(chunk) if kind == format!("SnapshotPiece{}", chunk.number))
         || Notation::NUMBERS.message(message).split([' ', ',', ':']).next() == Some(kind)
 }
 

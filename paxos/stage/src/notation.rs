@@ -114,7 +114,7 @@ impl Notation {
             Message::Chosen(it) => self.chosen(it),
             Message::Trimmed(it) => format!("Trimmed up to slot {}", it.trimmed),
             Message::AskSnapshot(it) => ask_snapshot(it),
-            Message::SnapshotPiece(it) => piece(it),
+            Message::SnapshotPiece(it) => chunk(it),
             Message::SnapshotGone(message::SnapshotGone { snapshot: Some(id) }) => {
                 format!("SnapshotGone {}", snapshot(*id))
             }
@@ -187,12 +187,12 @@ fn ask_snapshot(ask: &message::AskSnapshot) -> String {
     )
 }
 
-fn piece(piece: &message::SnapshotPiece) -> String {
-    let last = text_if(piece.last, ", the last");
+fn chunk(chunk: &message::SnapshotPiece) -> String {
+    let last = text_if(chunk.last, ", the last");
     format!(
         "SnapshotPiece {}, piece {}{last}",
-        snapshot(piece.snapshot),
-        piece.number
+        snapshot(chunk.snapshot),
+        chunk.number
     )
 }
 

@@ -1,4 +1,4 @@
-//! Fake snapshots of three pieces that contain only their slot. The receiver gets the state of that slot from the
+//! Fake snapshots of three chunks that contain only their slot. The receiver gets the state of that slot from the
 //! checker.
 
 use paxos::{Input, Output, Slot, SnapshotId};
@@ -6,8 +6,8 @@ use paxos::{Input, Output, Slot, SnapshotId};
 use crate::cluster::Cluster;
 use crate::notation;
 
-/// Pieces of every snapshot.
-const PIECES_PER_SNAPSHOT: u64 = 3;
+/// Chunks of every snapshot.
+const CHUNKS_PER_SNAPSHOT: u64 = 3;
 
 /// The snapshots that a node serves and receives.
 #[derive(Debug, Default)]
@@ -15,11 +15,11 @@ pub(crate) struct SnapshotState {
     /// The last snapshot that this process created for a peer.
     served: Option<SnapshotId>,
     made: u64,
-    /// The snapshot that this process is staging, and the number of staged pieces.
+    /// The snapshot that this process is staging, and the number of staged chunks.
     staged: Option<(SnapshotId, u64)>,
     /// The slot of a complete snapshot on disk that is not installed yet.
     complete: Option<Slot>,
-    /// Whether the next staged piece fails verification.
+    /// Whether the next staged chunk fails verification.
     pub(crate) corrupt_next: bool,
 }
 
@@ -55,15 +55,15 @@ impl Cluster {
                 if snapshots.served != Some(id) {
                     return self.step_once(name, Input::SnapshotGone { peer, snapshot });
                 }
-                for number in from..(from + count).min(PIECES_PER_SNAPSHOT) {
-                    let piece = Input::SnapshotRead {
+                for number in from..(from + count).min(CHUNKS_PER_SNAPSHOT) {
+                    let chunk = Input::SnapshotRead {
                         peer,
                         snapshot: id,
                         number,
-                        last: number + 1 == PIECES_PER_SNAPSHOT,
+                        last: number + 1 == CHUNKS_PER_SNAPSHOT,
                         payload: format!("{number} of s{}", id.slot).into(),
                     };
-                    self.step_once(name, piece);
+                    self.step_once(name, chunk);
                 }
             }
             Output::StageSnapshot {

@@ -264,7 +264,7 @@ struct SearchGoal {
 /// The sort key of a quorum system, compared lexicographically. Lower is better.
 type SortKey = [u64; 18];
 
-struct BestCandidates {
+struct TiedBestSystems {
     rank: SortKey,
     seat: usize,
     systems: Vec<CandidateSystem>,
@@ -293,7 +293,7 @@ struct PlanSearch<'a> {
     /// these systems.
     named: BTreeSet<u64>,
     goals: Vec<SearchGoal>,
-    found: Vec<Option<BestCandidates>>,
+    found: Vec<Option<TiedBestSystems>>,
     examined: u64,
 }
 
@@ -401,7 +401,7 @@ impl<'a> PlanSearch<'a> {
                     }
                     Some(known) if known.rank == rank => {}
                     _ => {
-                        *found = Some(BestCandidates {
+                        *found = Some(TiedBestSystems {
                             rank,
                             seat: number,
                             systems: vec![candidate.clone()],

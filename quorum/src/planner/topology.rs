@@ -50,7 +50,7 @@ impl RegionShape {
 
 /// The members that have responded by a given time.
 #[derive(Copy, Clone, Debug)]
-pub(super) struct ResponseStep {
+pub(super) struct RespondersAtTime {
     pub(super) time: u64,
     pub(super) set: NodeSet,
     pub(super) cell: usize,
@@ -64,14 +64,14 @@ pub(super) enum QuorumCheck<'a> {
 }
 
 impl QuorumCheck<'_> {
-    fn holds(&self, phase: Phase, step: &ResponseStep) -> bool {
+    fn holds(&self, phase: Phase, step: &RespondersAtTime) -> bool {
         match self {
             QuorumCheck::Cells(cells) => cells[phase.position()] >> step.cell & 1 == 1,
             QuorumCheck::Rules(configuration) => configuration.is_quorum(phase, step.set),
         }
     }
 
-    fn time(&self, phase: Phase, steps: &[ResponseStep]) -> Option<u64> {
+    fn time(&self, phase: Phase, steps: &[RespondersAtTime]) -> Option<u64> {
         steps.iter().find(|step| self.holds(phase, step)).map(|step| step.time)
     }
 }
@@ -85,7 +85,7 @@ pub(super) struct LeaderCandidate {
     /// Whether this is the first candidate of its region. If the nodes of a region are interchangeable, the others are
     /// skipped.
     pub(super) is_representative: bool,
-    steps: Vec<ResponseStep>,
+    steps: Vec<RespondersAtTime>,
 }
 
 /// The cluster without some members.
@@ -95,7 +95,7 @@ struct FailureScenario {
     /// Whether this scenario is evaluated even if the nodes of a region are interchangeable. Equivalent scenarios are
     /// then skipped.
     is_representative: bool,
-    survivors: ResponseStep,
+    survivors: RespondersAtTime,
     candidates: Vec<LeaderCandidate>,
 }
 
@@ -171,7 +171,7 @@ impl Topology {
     /// Returns the lowest possible commit latency under this leader, given that every phase 2 quorum must have a member
     /// outside each of the sets in `fatal`.
     pub(super) fn min_commit_latency(seat: &LeaderCandidate, fatal: &[NodeSet]) -> Option<u64> {
-        let outside = |step: &&ResponseStep| !fatal.iter().any(|lost| step.set.is_subset(*lost));
+        let outside = |step: &&RespondersAtTime| !fatal.iter().any(|lost| step.set.is_subset(*lost));
         seat.steps.iter().find(outside).map(|step| step.time)
     }
 }
@@ -190,7 +190,7 @@ impl FailureScenario {
             .iter()
             .map(|member| wish.region_index(&member.region))
             .collect();
-        let step = |time, set| ResponseStep {
+        let step = |time, set| RespondersAtTime {
             time,
             set,
             cell: shape.map_or(0, |shape| shape.cell(set)),

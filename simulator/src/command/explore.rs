@@ -75,12 +75,12 @@ pub(super) struct Arguments {
     #[arg(long, value_name = "PROPERTY", value_parser = plan_options::parse_property)]
     only: Option<Property>,
     /// The output format.
-    #[arg(long, short, value_enum, default_value_t = Format::Text)]
-    output: Format,
+    #[arg(long, short, value_enum, default_value_t = OutputFormatChoice::Text)]
+    output: OutputFormatChoice,
 }
 
 #[derive(Copy, Clone, ValueEnum)]
-enum Format {
+enum OutputFormatChoice {
     Text,
     Json,
 }
@@ -126,8 +126,8 @@ pub(super) fn execute(arguments: &Arguments) -> ExitCode {
         }
     };
     match arguments.output {
-        Format::Text => print_text(arguments, &exploration, begun.elapsed()),
-        Format::Json => print_json(arguments, &exploration, begun.elapsed()),
+        OutputFormatChoice::Text => print_text(arguments, &exploration, begun.elapsed()),
+        OutputFormatChoice::Json => print_json(arguments, &exploration, begun.elapsed()),
     }
     if matches!(exploration.ending, SearchOutcome::Violated(..)) {
         ExitCode::FAILURE

@@ -7,15 +7,15 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 use super::report::RunReport;
 
-pub(super) struct Progress {
+pub(super) struct SeedProgressBar {
     bar: ProgressBar,
     first: u64,
     limit: Option<Duration>,
 }
 
-impl Progress {
+impl SeedProgressBar {
     /// Creates a progress bar that counts seeds, or seconds if there is a time limit.
-    pub(super) fn new(seeds: &Range<u64>, limit: Option<Duration>) -> Progress {
+    pub(super) fn new(seeds: &Range<u64>, limit: Option<Duration>) -> SeedProgressBar {
         let (length, unit) = match limit {
             Some(limit) => (limit.as_secs(), "s"),
             None => (seeds.end - seeds.start, "seeds"),
@@ -25,7 +25,7 @@ impl Progress {
         if let Ok(style) = style {
             bar.set_style(style);
         }
-        Progress {
+        SeedProgressBar {
             bar,
             first: seeds.start,
             limit,

@@ -10,7 +10,7 @@ use simulator::{MUTANTS_ENABLED, Plan, Reduction, RunFailure, run, run_traced, s
 
 use super::host::{clock_seed, revision};
 use super::plan_options::PlanOptions;
-use super::progress::Progress;
+use super::progress::SeedProgressBar;
 use super::report::{FailureReport, RunReport};
 
 /// The output format.
@@ -104,7 +104,7 @@ fn run_seeds(arguments: &Arguments) -> bool {
         .map(|minutes| Duration::from_secs_f64(minutes.max(0.0) * 60.0));
     let begun = Instant::now();
     let mut total = RunReport::new(revision());
-    let progress = Progress::new(&seeds, limit);
+    let progress = SeedProgressBar::new(&seeds, limit);
     for seed in seeds {
         if limit.is_some_and(|limit| begun.elapsed() >= limit) || total.failures() >= arguments.failures {
             break;

@@ -10,7 +10,7 @@ pub(super) type Fingerprint = u128;
 /// A 128-bit hasher: two multiply-and-fold lanes with different keys.
 pub(super) struct FingerprintHasher(u64, u64);
 
-const KEYS: [u64; 4] = [
+const HASH_KEYS: [u64; 4] = [
     0x9E37_79B9_7F4A_7C15,
     0xD6E8_FEB8_6659_FD93,
     0xA076_1D64_78BD_642F,
@@ -24,8 +24,8 @@ fn fold(a: u64, b: u64) -> u64 {
 
 impl FingerprintHasher {
     fn mix(&mut self, mix: u64) {
-        self.0 = fold(self.0 ^ mix ^ KEYS[0], KEYS[1]).wrapping_add(mix);
-        self.1 = fold(self.1 ^ mix.rotate_left(32) ^ KEYS[2], KEYS[3]).wrapping_sub(mix);
+        self.0 = fold(self.0 ^ mix ^ HASH_KEYS[0], HASH_KEYS[1]).wrapping_add(mix);
+        self.1 = fold(self.1 ^ mix.rotate_left(32) ^ HASH_KEYS[2], HASH_KEYS[3]).wrapping_sub(mix);
     }
 }
 
@@ -62,9 +62,9 @@ impl Hasher for FingerprintHasher {
 
 /// Returns the fingerprint of the data that `feed` writes to the hasher.
 pub(super) fn fingerprint_of(feed: impl FnOnce(&mut FingerprintHasher)) -> Fingerprint {
-    let mut lanes = FingerprintHasher(KEYS[3], KEYS[0]);
+    let mut lanes = FingerprintHasher(HASH_KEYS[3], HASH_KEYS[0]);
     feed(&mut lanes);
-    lanes.mix(KEYS[1]);
+    lanes.mix(HASH_KEYS[1]);
     u128::from(lanes.0) << 64 | u128::from(lanes.1)
 }
 

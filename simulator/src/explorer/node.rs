@@ -48,7 +48,7 @@ pub(super) enum Observation {
 
 /// The settings of a node that stay the same across restarts.
 #[derive(Clone)]
-struct NodeEnvironment {
+struct FixedNodeSettings {
     slots: u64,
     /// The maximum size of one page of a promise, in bytes.
     page: usize,
@@ -62,7 +62,7 @@ struct NodeEnvironment {
 #[derive(Clone)]
 pub(super) struct Node {
     pub(super) host: NodeIndex,
-    environment: NodeEnvironment,
+    environment: FixedNodeSettings,
     replica: Replica,
     disk: JournalContents,
     /// Writes that are not durable yet, oldest first.
@@ -79,7 +79,7 @@ impl Node {
         (configuration, next): (&Configuration, Option<&Configuration>),
         bounds: &Bounds,
     ) -> Node {
-        let environment = NodeEnvironment {
+        let environment = FixedNodeSettings {
             slots: bounds.slots,
             page: if bounds.pages { 1 } else { 1 << 20 },
             nodes: bounds.nodes,
@@ -91,7 +91,7 @@ impl Node {
 
     fn start(
         host: NodeIndex,
-        environment: NodeEnvironment,
+        environment: FixedNodeSettings,
         (disk, boot): (JournalContents, u64),
         facts: &mut Vec<Observation>,
     ) -> Node {

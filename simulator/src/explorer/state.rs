@@ -11,7 +11,7 @@ pub(super) const MAX_NODES: usize = 3;
 
 /// The number of events of each kind that may still occur.
 #[derive(Copy, Clone, Eq, PartialEq, Hash, Debug)]
-pub(super) struct Budget {
+pub(super) struct EventBudget {
     pub(super) ballots: u8,
     pub(super) crashes: u8,
     pub(super) duplicates: u8,
@@ -27,7 +27,7 @@ pub(super) struct GlobalState {
     /// The IDs of the messages in flight, sorted. There is no action for losing a message, because a lost message is
     /// equivalent to one that is never delivered.
     pub(super) network: Vec<u32>,
-    pub(super) budget: Budget,
+    pub(super) budget: EventBudget,
 }
 
 /// One step of an execution.

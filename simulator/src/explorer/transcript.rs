@@ -9,7 +9,7 @@ use crate::explorer::transitions::{StepResult, TransitionTable};
 use crate::node_index::NodeIndex;
 
 /// All commands have the same payload, so they are printed by ID.
-const WORDS: Notation = Notation {
+const TRANSCRIPT_NOTATION: Notation = Notation {
     command: |command| format!("[{}:{}]", command.id.origin, command.id.sequence),
     ..Notation::NUMBERS
 };
@@ -39,7 +39,7 @@ fn describe_action(rules: &TransitionTable, action: Action) -> String {
     let arrives = |message: u32| {
         let Envelope { from, to, message, .. } = &rules.messages[message];
         let (from, to) = (NodeIndex::of(from.node), NodeIndex::of(to.node));
-        format!("{to} receives from {from} {}", WORDS.message(message))
+        format!("{to} receives from {from} {}", TRANSCRIPT_NOTATION.message(message))
     };
     match action {
         Action::Deliver(message) => arrives(message),
@@ -69,24 +69,30 @@ fn describe_observation(fact: &Observation) -> Option<String> {
                 format!(
                     "to {} {}",
                     NodeIndex::of(envelope.to.node),
-                    WORDS.message(&envelope.message)
+                    TRANSCRIPT_NOTATION.message(&envelope.message)
                 )
             })
         }
         Observation::Durable(Record::Promised(ballot)) => Some(format!("its disk promises {ballot}")),
-        Observation::Durable(Record::Voted { slot, ballot, value }) => {
-            Some(format!("its disk votes {}", WORDS.vote(*slot, *ballot, value)))
-        }
-        Observation::Durable(Record::Learned { slot, value }) => {
-            Some(format!("its disk has {} chosen in slot {slot}", WORDS.value(value)))
-        }
+        Observation::Durable(Record::Voted { slot, ballot, value }) => Some(format!(
+            "its disk votes {}",
+            TRANSCRIPT_NOTATION.vote(*slot, *ballot, value)
+        )),
+        Observation::Durable(Record::Learned { slot, value }) => Some(format!(
+            "its disk has {} chosen in slot {slot}",
+            TRANSCRIPT_NOTATION.value(value)
+        )),
         Observation::Durable(Record::Chosen(slot)) => Some(format!("its disk has all chosen up to slot {slot}")),
         Observation::Durable(Record::Configurations(configurations)) => Some(format!(
             "its disk has configuration {}",
             configurations.newest().epoch()
         )),
         Observation::Durable(Record::Heard(_)) => None,
-        Observation::Applied(entry, _) => Some(format!("applies {} in slot {}", WORDS.value(&entry.value), entry.slot)),
+        Observation::Applied(entry, _) => Some(format!(
+            "applies {} in slot {}",
+            TRANSCRIPT_NOTATION.value(&entry.value),
+            entry.slot
+        )),
         Observation::Submitted(id) => Some(format!(
             "a client submits {}:{} of process {}",
             id.origin, id.sequence, id.boot

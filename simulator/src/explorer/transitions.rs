@@ -12,7 +12,7 @@ use crate::explorer::checker::{ConfigurationPair, HistoryChecker};
 use crate::explorer::coverage::{self, CoverageGoal};
 use crate::explorer::fingerprint::{BuildIdentityHasher, Fingerprint, Interner, fingerprint_of};
 use crate::explorer::node::{Node, Observation};
-use crate::explorer::state::{Action, Budget, GlobalState, MAX_NODES};
+use crate::explorer::state::{Action, EventBudget, GlobalState, MAX_NODES};
 use crate::node_index::NodeIndex;
 use crate::run::catch_panic;
 use crate::verification::checker::Violation;
@@ -110,7 +110,7 @@ impl TransitionTable {
             nodes,
             history: self.histories.intern(HistoryChecker::new(self.bounds.nodes)),
             network: Vec::new(),
-            budget: Budget {
+            budget: EventBudget {
                 ballots,
                 crashes,
                 duplicates,

@@ -51,7 +51,7 @@ pub enum Mutant {
     Amnesia,
     /// Breaks C3: a snapshot claims a later slot than its rows reflect.
     SnapshotBehind,
-    /// Breaks C3: the checksums of snapshot pieces are ignored.
+    /// Breaks C3: the checksums of snapshot chunks are ignored.
     PieceUnverified,
     /// Breaks A7: installing a snapshot resets the promise.
     InstallResetsPromise,

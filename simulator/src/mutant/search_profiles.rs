@@ -29,7 +29,7 @@ fn initial_scenario(name: &str) -> Scenario {
 }
 
 fn weights(name: &str) -> EventWeights {
-    let duel = EventWeights::DUEL;
+    let duel = EventWeights::COMPETING_CANDIDATES;
     let disks = EventWeights {
         crash: 12,
         hold: 10,

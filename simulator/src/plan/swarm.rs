@@ -145,8 +145,8 @@ pub(crate) struct NodeTuning {
     pub(crate) trim_step: u64,
     pub(crate) max_log_slots: u64,
     pub(crate) max_log_bytes: u64,
-    /// The approximate size of a snapshot piece.
-    pub(crate) piece_bytes: usize,
+    /// The approximate size of a snapshot chunk.
+    pub(crate) chunk_bytes: usize,
     pub(crate) page_bytes: usize,
     /// The mean time to apply the queued entries.
     pub(crate) apply: Duration,
@@ -489,6 +489,6 @@ fn tuning(random: &mut Random, heartbeat_interval: Duration, election_timeout: D
         measures: random.chance(800),
         max_log_slots: *random.pick(&[u64::MAX, u64::MAX, 4, 30, 100, 400]),
         max_log_bytes: *random.pick(&[u64::MAX, u64::MAX, 4 << 10, 64 << 10]),
-        piece_bytes: *random.pick(&[128, 512, 4 << 10, 1 << 20]),
+        chunk_bytes: *random.pick(&[128, 512, 4 << 10, 1 << 20]),
     }
 }

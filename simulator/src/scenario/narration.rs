@@ -9,7 +9,7 @@ use super::transcript::{Transcript, TranscriptLine};
 use crate::node_index::NodeIndex;
 use crate::verification::checker::Violation;
 
-const WORDS: Notation = Notation::LETTERS;
+const NARRATION_NOTATION: Notation = Notation::LETTERS;
 
 /// Returns the transcript of a cluster's steps, ending with the violation, if any.
 pub(super) fn transcript(cluster: &Cluster, violation: Option<&Violation>) -> Transcript {
@@ -23,7 +23,7 @@ pub(super) fn transcript(cluster: &Cluster, violation: Option<&Violation>) -> Tr
             Step::Received(envelope) => story.lines.push(TranscriptLine::Arrow {
                 from: NodeIndex::of(envelope.from.node),
                 to: at,
-                text: WORDS.message(&envelope.message),
+                text: NARRATION_NOTATION.message(&envelope.message),
             }),
             Step::Chose(fact) => story.lines.push(TranscriptLine::Fact(fact.clone())),
             Step::Kept(record, promised) => describe_durable_record(&mut story, at, record, *promised),
@@ -32,7 +32,10 @@ pub(super) fn transcript(cluster: &Cluster, violation: Option<&Violation>) -> Tr
                     if let Record::Voted { slot, ballot, value } = record
                         && ballot.leader == at.node()
                     {
-                        story.note(at, format!("proposes {}", WORDS.vote(*slot, *ballot, value)));
+                        story.note(
+                            at,
+                            format!("proposes {}", NARRATION_NOTATION.vote(*slot, *ballot, value)),
+                        );
                     }
                 }
             }
@@ -51,19 +54,23 @@ pub(super) fn transcript(cluster: &Cluster, violation: Option<&Violation>) -> Tr
 fn describe_durable_record(story: &mut Transcript, at: NodeIndex, record: &Record, promised: Ballot) {
     match record {
         Record::Promised(ballot) if ballot.leader != at.node() => {
-            let text = format!("promises {}", WORDS.ballot(*ballot));
+            let text = format!("promises {}", NARRATION_NOTATION.ballot(*ballot));
             if *ballot > promised {
-                story.answer(at, &format!("{},", WORDS.ballot(*ballot)), text);
+                story.answer(at, &format!("{},", NARRATION_NOTATION.ballot(*ballot)), text);
             } else {
                 story.note(at, text);
             }
         }
         Record::Voted { slot, ballot, value } => {
-            let text = format!("votes {}", WORDS.vote(*slot, *ballot, value));
+            let text = format!("votes {}", NARRATION_NOTATION.vote(*slot, *ballot, value));
             if ballot.leader == at.node() {
                 story.note(at, format!("proposes and {text}"));
             } else if *ballot >= promised {
-                story.answer(at, &format!("{}, slot {slot}:", WORDS.ballot(*ballot)), text);
+                story.answer(
+                    at,
+                    &format!("{}, slot {slot}:", NARRATION_NOTATION.ballot(*ballot)),
+                    text,
+                );
             } else {
                 story.note(at, text);
             }
@@ -71,7 +78,10 @@ fn describe_durable_record(story: &mut Transcript, at: NodeIndex, record: &Recor
         Record::Learned { slot, value } => {
             story.note(
                 at,
-                format!("learns that {} is chosen in slot {slot}", WORDS.value(value)),
+                format!(
+                    "learns that {} is chosen in slot {slot}",
+                    NARRATION_NOTATION.value(value)
+                ),
             );
         }
         _ => {}
@@ -82,12 +92,12 @@ fn note(step: &Step) -> Option<String> {
     Some(match step {
         Step::Abstained(true) => "has no vote for that on its disk".to_owned(),
         Step::Abstained(false) => "does not vote for that".to_owned(),
-        Step::Applied(slot, value) => format!("applies {} from slot {slot}", WORDS.value(value)),
+        Step::Applied(slot, value) => format!("applies {} from slot {slot}", NARRATION_NOTATION.value(value)),
         Step::Flushed(slot) => format!("reports that its state is durable up to slot {slot}"),
         Step::Trimmed(slot) => format!("trims its journal up to slot {slot}"),
-        Step::Reported(Event::Preparing(ballot)) => format!("campaigns with {}", WORDS.ballot(*ballot)),
-        Step::Reported(Event::Leading(ballot)) => format!("leads with {}", WORDS.ballot(*ballot)),
-        Step::Reported(Event::SteppedDown { to, .. }) => format!("steps down for {}", WORDS.ballot(*to)),
+        Step::Reported(Event::Preparing(ballot)) => format!("campaigns with {}", NARRATION_NOTATION.ballot(*ballot)),
+        Step::Reported(Event::Leading(ballot)) => format!("leads with {}", NARRATION_NOTATION.ballot(*ballot)),
+        Step::Reported(Event::SteppedDown { to, .. }) => format!("steps down for {}", NARRATION_NOTATION.ballot(*to)),
         Step::Reported(Event::Overtaken { slot, .. }) => format!("steps down: another value is chosen in slot {slot}"),
         Step::Asked(Some(text)) => format!("is asked by a client to write {text}"),
         Step::Asked(None) => "is asked by a client to read".to_owned(),
@@ -113,8 +123,11 @@ fn note(step: &Step) -> Option<String> {
 
 fn describe_crash(records: &[Record]) -> String {
     let lost = records.iter().filter_map(|record| match record {
-        Record::Promised(ballot) => Some(format!("its promise of {}", WORDS.ballot(*ballot))),
-        Record::Voted { slot, ballot, value } => Some(format!("its vote for {}", WORDS.vote(*slot, *ballot, value))),
+        Record::Promised(ballot) => Some(format!("its promise of {}", NARRATION_NOTATION.ballot(*ballot))),
+        Record::Voted { slot, ballot, value } => Some(format!(
+            "its vote for {}",
+            NARRATION_NOTATION.vote(*slot, *ballot, value)
+        )),
         _ => None,
     });
     match &lost.collect::<Vec<_>>()[..] {
@@ -124,10 +137,10 @@ fn describe_crash(records: &[Record]) -> String {
 }
 
 fn describe_restart(promised: Ballot, log: &[(Slot, JournalEntry)]) -> String {
-    let promise = (promised > Ballot::ZERO).then(|| format!("promised {}", WORDS.ballot(promised)));
+    let promise = (promised > Ballot::ZERO).then(|| format!("promised {}", NARRATION_NOTATION.ballot(promised)));
     let entries = log.iter().map(|(slot, logged)| match logged {
-        JournalEntry::Voted(ballot, value) => format!("voted {}", WORDS.vote(*slot, *ballot, value)),
-        JournalEntry::Learned(value) => format!("learned {} in slot {slot}", WORDS.value(value)),
+        JournalEntry::Voted(ballot, value) => format!("voted {}", NARRATION_NOTATION.vote(*slot, *ballot, value)),
+        JournalEntry::Learned(value) => format!("learned {} in slot {slot}", NARRATION_NOTATION.value(value)),
     });
     let found: Vec<String> = promise.into_iter().chain(entries).collect();
     format!("restarts and finds on its disk: {}", format_list(&found))

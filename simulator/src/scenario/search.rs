@@ -34,7 +34,7 @@ pub(crate) struct EventWeights {
 
 impl EventWeights {
     /// Weights for runs with competing candidates and a few writes, and no other events.
-    pub(crate) const DUEL: EventWeights = EventWeights {
+    pub(crate) const COMPETING_CANDIDATES: EventWeights = EventWeights {
         campaign: 16,
         write: 12,
         read: 0,
@@ -239,7 +239,7 @@ mod tests {
             scenario: "> cluster 3 majority untimed".parse().expect("a valid scenario"),
             weights: EventWeights {
                 read: 15,
-                ..EventWeights::DUEL
+                ..EventWeights::COMPETING_CANDIDATES
             },
         };
         let found = hunt.search(mutant, property, 20_000, 1).expect("a stale read");

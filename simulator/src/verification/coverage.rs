@@ -93,7 +93,7 @@ counted! {
         OldDisk = "disks put back",
         /// An administrator requested a configuration change.
         Change = "changes of configuration asked for",
-        /// A snapshot piece was corrupted, so its checksum failed.
+        /// A snapshot chunk was corrupted, so its checksum failed.
         PieceDamaged = "snapshot pieces damaged",
         /// A process crashed repeatedly soon after starting.
         CrashLoop = "crash loops",
@@ -209,7 +209,7 @@ counted! {
         SnapshotInstalled = "a snapshot was installed",
         /// A candidate had to restart during phase 1 to install a snapshot.
         InstalledInPhase1 = "a snapshot was installed in mid-phase-1",
-        /// A snapshot transfer was resumed from a piece other than the first.
+        /// A snapshot transfer was resumed from a chunk other than the first.
         SnapshotResumed = "a snapshot was resumed after a cut",
         /// A member relayed a message of the leader.
         Relayed = "a member passed on what a leader said",
@@ -300,7 +300,7 @@ counted! {
         Flushed = "the state flushed, not reported",
         /// A trim of the journal is queued.
         Trimmed = "a trim queued",
-        /// A snapshot piece is staged, and the replica has not been notified.
+        /// A snapshot chunk is staged, and the replica has not been notified.
         Staged = "a piece staged, not reported",
         /// A snapshot is complete and durable, and the replica has not been notified.
         SnapshotComplete = "a snapshot staged, not installed",

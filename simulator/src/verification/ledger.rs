@@ -114,7 +114,7 @@ pub(crate) enum VoteEffect {
 }
 
 /// A configuration that took effect.
-struct ConfigurationEntry {
+struct EffectiveConfiguration {
     /// The slot in which the configuration was chosen.
     chosen: Slot,
     /// The first slot that the configuration governs.
@@ -126,7 +126,7 @@ struct ConfigurationEntry {
 /// The proposals, votes and configurations of a run.
 pub(crate) struct Ledger {
     /// Every configuration that took effect, oldest first, derived from the chosen values alone (R1, R2).
-    governing: Vec<ConfigurationEntry>,
+    governing: Vec<EffectiveConfiguration>,
     /// The configurations that were requested, and may still be chosen.
     requested: Vec<(Configuration, QuorumTable)>,
     nodes: usize,
@@ -142,7 +142,7 @@ pub(crate) struct Ledger {
 impl Ledger {
     pub(crate) fn new(configuration: &Configuration) -> Ledger {
         Ledger {
-            governing: vec![ConfigurationEntry {
+            governing: vec![EffectiveConfiguration {
                 chosen: Slot::ZERO,
                 from: Slot(1),
                 configuration: configuration.clone(),
@@ -209,7 +209,8 @@ impl Ledger {
 
     /// Returns whether this incarnation of a node was ever a member.
     pub(crate) fn was_ever_member(&self, who: MemberId) -> bool {
-        let is_member = |each: &ConfigurationEntry| each.configuration.index_of(who.node, who.incarnation).is_some();
+        let is_member =
+            |each: &EffectiveConfiguration| each.configuration.index_of(who.node, who.incarnation).is_some();
         self.governing.iter().any(is_member)
     }
 
@@ -323,7 +324,7 @@ impl Ledger {
         {
             return;
         }
-        self.governing.push(ConfigurationEntry {
+        self.governing.push(EffectiveConfiguration {
             chosen: slot,
             from: slot.plus(before.alpha()),
             quorums: QuorumTable::new(&next, self.nodes),

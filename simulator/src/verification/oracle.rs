@@ -11,7 +11,7 @@ use crate::verification::checker::acknowledged::AcknowledgedWrites;
 use crate::verification::checker::applied::AppliedChecker;
 use crate::verification::checker::promises::PromiseChecker;
 use crate::verification::checker::real_time::RealTimeChecker;
-use crate::verification::checker::snapshot_pieces::SnapshotPieces;
+use crate::verification::checker::snapshot_chunks::SnapshotChunks;
 use crate::verification::checker::{
     CheckResult, adoption, agreement, ballots, chosen_stays, claims, configurations, ensure, evidence, exactly_once,
     identical_state, membership, one_value, quorum_intersection, replies, trimming, validity, window,
@@ -20,7 +20,7 @@ use crate::verification::commands::{CommandFacts, CommandOutcome, CommandRegistr
 use crate::verification::coverage::{CoveragePoint, RunCounters};
 use crate::verification::ledger::{Ledger, VoteEffect, same_value};
 use crate::verification::reference::ReferenceStore;
-use crate::world::machine::Machine;
+use crate::world::machine::SimulatedStateMachine;
 use crate::world::store::JournalContents;
 use crate::world::workload::{OpId, Query, QueryResult};
 
@@ -35,7 +35,7 @@ pub(crate) struct Oracle {
     acknowledged: AcknowledgedWrites,
     real_time: RealTimeChecker,
     reference: ReferenceStore,
-    pieces: SnapshotPieces,
+    chunks: SnapshotChunks,
     /// The last slot that the reference store has applied.
     reference_slot: Slot,
     /// The durable slot of each node's state machine.
@@ -57,7 +57,7 @@ impl Oracle {
             acknowledged: AcknowledgedWrites::default(),
             real_time: RealTimeChecker::default(),
             reference: ReferenceStore::new(),
-            pieces: SnapshotPieces::default(),
+            chunks: SnapshotChunks::default(),
             reference_slot: Slot::ZERO,
             flushed: vec![Slot::ZERO; nodes],
             alpha: plan.configuration.alpha(),
@@ -116,7 +116,7 @@ impl Oracle {
     pub(crate) fn on_start(
         &mut self,
         host: NodeIndex,
-        machine: &Machine,
+        machine: &SimulatedStateMachine,
     ) -> Result<u64, crate::verification::checker::Violation> {
         self.promises.on_start(host);
         self.applied.on_start(host, machine.applied());
@@ -310,12 +310,15 @@ impl Oracle {
     }
 
     /// Checks a state machine after it has applied entries.
-    pub(crate) fn on_state(&self, host: NodeIndex, machine: &Machine) -> CheckResult {
+    pub(crate) fn on_state(&self, host: NodeIndex, machine: &SimulatedStateMachine) -> CheckResult {
         self.filter(self.applied.on_state(host, machine))
     }
 
     /// Checks at the end of a run that state machines at the same slot are byte-identical.
-    pub(crate) fn compare<'m>(&self, machines: impl Iterator<Item = (NodeIndex, &'m Machine)>) -> CheckResult {
+    pub(crate) fn compare<'m>(
+        &self,
+        machines: impl Iterator<Item = (NodeIndex, &'m SimulatedStateMachine)>,
+    ) -> CheckResult {
         let expected = self.applied.tables_digest();
         for (host, machine) in machines {
             self.filter(identical_state::check(
@@ -340,9 +343,9 @@ impl Oracle {
         self.filter(trimming::on_trim(host, slot, flushed))
     }
 
-    /// I21: checks that a snapshot piece equals the same piece of other snapshots of that slot.
-    pub(crate) fn on_piece(&mut self, host: NodeIndex, slot: Slot, number: u64, payload: &[u8]) -> CheckResult {
-        let verdict = self.pieces.on_piece(host, slot, number, payload);
+    /// I21: checks that a snapshot chunk equals the same chunk of other snapshots of that slot.
+    pub(crate) fn on_chunk(&mut self, host: NodeIndex, slot: Slot, number: u64, payload: &[u8]) -> CheckResult {
+        let verdict = self.chunks.on_chunk(host, slot, number, payload);
         self.filter(verdict)
     }
 

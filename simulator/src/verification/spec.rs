@@ -17,7 +17,7 @@ use crate::verification::ledger::same_value;
 const BALLOTS_PER_ROUND: u64 = 16;
 
 /// The trace of a run for the TLA+ model.
-pub(crate) struct SpecTrace {
+pub(crate) struct TlaTrace {
     lines: Vec<String>,
     limit: usize,
     values: Vec<Value>,
@@ -31,10 +31,10 @@ pub(crate) struct SpecTrace {
     dying: Option<usize>,
 }
 
-impl SpecTrace {
+impl TlaTrace {
     /// Creates an empty trace for `nodes` nodes that records at most `limit` steps.
-    pub(crate) fn new(nodes: usize, limit: usize) -> SpecTrace {
-        SpecTrace {
+    pub(crate) fn new(nodes: usize, limit: usize) -> TlaTrace {
+        TlaTrace {
             lines: Vec::new(),
             limit,
             values: Vec::new(),

@@ -15,7 +15,7 @@ pub(crate) enum OpKind {
 
 /// An operation in progress.
 #[derive(Clone, Debug)]
-pub(crate) struct OpenOp {
+pub(crate) struct InFlightOperation {
     pub(crate) id: OpId,
     pub(crate) request: Request,
     pub(crate) host: NodeIndex,
@@ -25,7 +25,7 @@ pub(crate) struct OpenOp {
     pub(crate) call: Option<CallId>,
 }
 
-impl OpenOp {
+impl InFlightOperation {
     pub(crate) fn kind(&self) -> OpKind {
         match self.request {
             Request::Command(_) => OpKind::Write,
@@ -47,7 +47,7 @@ pub(crate) enum OpOutcome {
 pub(crate) struct Client {
     /// The node that the client sends its requests to.
     pub(crate) host: NodeIndex,
-    pub(crate) open: Option<OpenOp>,
+    pub(crate) open: Option<InFlightOperation>,
     /// A failed request that the client will retry as a new operation.
     pub(crate) retry: Option<Request>,
     /// The remaining operations of a fixed script, in reverse order. A client without a script runs random operations

@@ -13,7 +13,7 @@ use storage::machine::{
 use storage::tables::Tables;
 
 use crate::mutant::Mutant;
-use crate::world::tables::{DiskTables, MUTANT_ORIGIN};
+use crate::world::tables::{MUTANT_ORIGIN, SimulatedTables};
 use crate::world::users;
 use crate::world::watcher::WATCH_LIMITS;
 use crate::world::workload::{Query, QueryResult};
@@ -22,12 +22,12 @@ use crate::world::workload::{Query, QueryResult};
 const HEAD_CACHE_BYTES: usize = 2 << 10;
 
 /// The state machine of one process, or of a checker.
-pub(crate) struct Machine {
-    store: Store<DiskTables>,
-    reader: Reader<DiskTables>,
-    sweeper: GarbageCollector<DiskTables>,
+pub(crate) struct SimulatedStateMachine {
+    store: Store<SimulatedTables>,
+    reader: Reader<SimulatedTables>,
+    sweeper: GarbageCollector<SimulatedTables>,
     /// Delivers events to watchers.
-    pub(crate) hub: WatchHub<DiskTables>,
+    pub(crate) hub: WatchHub<SimulatedTables>,
     deduplication_mutant: Option<DeduplicationMutant>,
 }
 
@@ -46,15 +46,15 @@ const GC_STEP: GcLimits = GcLimits {
     bytes: u64::MAX,
 };
 
-impl Machine {
+impl SimulatedStateMachine {
     /// Opens the state machine in these tables, for a cluster whose initial configuration is `genesis`.
-    pub(crate) fn open(tables: DiskTables, genesis: &Configuration) -> Machine {
+    pub(crate) fn open(tables: SimulatedTables, genesis: &Configuration) -> SimulatedStateMachine {
         let mut store = Store::open(tables, HEAD_CACHE_BYTES).expect("tables in memory can be read");
         store.set_genesis(genesis.clone());
         let reader = store.reader();
         let sweeper = store.garbage_collector().expect("tables in memory can be read");
         let hub = store.hub(WATCH_LIMITS);
-        Machine {
+        SimulatedStateMachine {
             store,
             reader,
             sweeper,
@@ -64,7 +64,7 @@ impl Machine {
     }
 
     /// Enables the mutant if it concerns the deduplication of commands.
-    pub(crate) fn with_mutant(mut self, mutant: Option<Mutant>) -> Machine {
+    pub(crate) fn with_mutant(mut self, mutant: Option<Mutant>) -> SimulatedStateMachine {
         self.deduplication_mutant = mutant
             .filter(|mutant| matches!(mutant, Mutant::RepeatApplied | Mutant::EarlierProcessApplied))
             .map(|mutant| DeduplicationMutant {
@@ -145,7 +145,7 @@ impl Machine {
     }
 
     /// Returns the underlying tables.
-    pub(crate) fn tables(&self) -> &DiskTables {
+    pub(crate) fn tables(&self) -> &SimulatedTables {
         self.store.tables()
     }
 

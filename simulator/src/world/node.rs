@@ -6,21 +6,21 @@ use paxos::{Ballot, Entry, Lessor, Replica, Slot, Time, WakeReason};
 use quorum::{Configuration, Incarnation};
 
 use crate::verification::coverage::CrashPoint;
-use crate::world::client::OpenOp;
+use crate::world::client::InFlightOperation;
 use crate::world::clock::{Clock, TrueTime};
 use crate::world::cluster::event::NodeEvent;
 use crate::world::cluster::lease_clients::PendingTask;
 use crate::world::cluster::snapshots::SnapshotTransfers;
 use crate::world::disk::Disk;
-use crate::world::machine::Machine;
+use crate::world::machine::SimulatedStateMachine;
 use crate::world::store::JournalContents;
-use crate::world::tables::DiskTables;
+use crate::world::tables::SimulatedTables;
 
 /// The parts of a node that outlive its processes.
 pub(crate) struct Node {
     pub(crate) disk: Disk,
     /// The state machine's tables.
-    pub(crate) tables: DiskTables,
+    pub(crate) tables: SimulatedTables,
     /// The slot up to which the state machine is durable.
     pub(crate) flushed: Slot,
     /// The durable chosen prefix before the last disk fault (R6).
@@ -42,11 +42,11 @@ pub(crate) struct Node {
     /// Whether the node was reported as no longer needed, and is shut down until it is a member again (R6).
     pub(crate) shut_down: bool,
     /// A complete snapshot, which the next start installs (C3).
-    pub(crate) incoming: Option<DiskTables>,
+    pub(crate) incoming: Option<SimulatedTables>,
     /// The number of upcoming process starts that are each followed by an early crash.
     pub(crate) crash_loop: u32,
     /// A backup of the state, and its applied slot.
-    pub(crate) backup: Option<(DiskTables, Slot)>,
+    pub(crate) backup: Option<(SimulatedTables, Slot)>,
     /// A copy of the whole disk.
     pub(crate) copy: Option<DiskCopy>,
     /// Whether the disk was rolled back to a copy, and the node has not been told yet.
@@ -60,7 +60,7 @@ pub(crate) struct Node {
 /// The contents of a whole disk: journal and state.
 pub(crate) struct DiskCopy {
     pub(crate) store: JournalContents,
-    pub(crate) tables: DiskTables,
+    pub(crate) tables: SimulatedTables,
     /// The applied slot of the state.
     pub(crate) flushed: Slot,
 }
@@ -69,7 +69,7 @@ pub(crate) struct DiskCopy {
 #[derive(Clone, Debug)]
 pub(crate) struct PendingRequest {
     pub(crate) client: usize,
-    pub(crate) op: OpenOp,
+    pub(crate) op: InFlightOperation,
 }
 
 /// A running process: the parts of a node that are lost in a crash.
@@ -78,7 +78,7 @@ pub(crate) struct Process {
     pub(crate) boot: u64,
     pub(crate) replica: Replica,
     pub(crate) clock: Clock,
-    pub(crate) machine: Machine,
+    pub(crate) machine: SimulatedStateMachine,
     pub(crate) to_apply: VecDeque<Entry>,
     pub(crate) pending: BTreeMap<u64, PendingRequest>,
     /// Tracks the expiry of client leases. The next field, `tasks`, has the pending requests for leases, authentication

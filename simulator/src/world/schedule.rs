@@ -13,16 +13,16 @@ struct HeapKey {
 }
 
 /// A priority queue of future events.
-pub(crate) struct Schedule<E> {
+pub(crate) struct EventQueue<E> {
     heap: BinaryHeap<Reverse<HeapKey>>,
     places: Vec<Option<E>>,
     free: Vec<u32>,
     sequence: u64,
 }
 
-impl<E> Schedule<E> {
-    pub(crate) fn new() -> Schedule<E> {
-        Schedule {
+impl<E> EventQueue<E> {
+    pub(crate) fn new() -> EventQueue<E> {
+        EventQueue {
             heap: BinaryHeap::new(),
             places: Vec::new(),
             free: Vec::new(),
@@ -70,7 +70,7 @@ mod tests {
 
     #[test]
     fn equal_moments_keep_their_order() {
-        let mut schedule = Schedule::new();
+        let mut schedule = EventQueue::new();
         for (at, event) in [(5, 'b'), (1, 'a'), (5, 'c'), (9, 'e'), (5, 'd')] {
             schedule.push(TrueTime(at), event);
         }

@@ -21,16 +21,16 @@ fn is_mutant_session(key: &[u8]) -> bool {
 
 /// The tables of one node. Clones share the same tables.
 #[derive(Clone, Default)]
-pub(crate) struct DiskTables {
+pub(crate) struct SimulatedTables {
     memory: Arc<MemoryTables>,
     /// Only with a mutant: the progress record that the next batch will write.
     late: Option<Arc<Mutex<Option<Vec<u8>>>>>,
 }
 
-impl DiskTables {
+impl SimulatedTables {
     /// Creates a mutant's tables, in which each batch writes the progress record of the previous batch.
-    pub(crate) fn with_late_progress() -> DiskTables {
-        DiskTables {
+    pub(crate) fn with_late_progress() -> SimulatedTables {
+        SimulatedTables {
             memory: Arc::default(),
             late: Some(Arc::default()),
         }
@@ -45,15 +45,15 @@ impl DiskTables {
     }
 
     /// Returns new tables that contain `memory`, with the same mutant enabled as in `self`.
-    pub(crate) fn with_contents(&self, memory: MemoryTables) -> DiskTables {
-        DiskTables {
+    pub(crate) fn with_contents(&self, memory: MemoryTables) -> SimulatedTables {
+        SimulatedTables {
             memory: Arc::new(memory),
             late: self.late.as_ref().map(|_| Arc::default()),
         }
     }
 
     /// Only with a mutant: returns a copy of these rows with the progress record of `other`.
-    pub(crate) fn with_progress_of(&self, other: &DiskTables) -> DiskTables {
+    pub(crate) fn with_progress_of(&self, other: &SimulatedTables) -> SimulatedTables {
         let copy = self.copy();
         let mut batch = copy.memory.batch(64);
         if let Some(progress) = other.memory.get(PROGRESS_KEY).expect("memory does not fail") {
@@ -116,7 +116,7 @@ impl DiskTables {
     }
 
     /// Returns an independent copy of the tables, fully flushed.
-    pub(crate) fn copy(&self) -> DiskTables {
+    pub(crate) fn copy(&self) -> SimulatedTables {
         let copy = MemoryTables::new();
         let mut batch = copy.batch(0);
         let copied = self.memory.scan(b"", None, &mut |key, value| {
@@ -127,19 +127,19 @@ impl DiskTables {
             .and_then(|()| copy.write(batch))
             .and_then(|()| copy.flush())
             .expect("memory does not fail");
-        DiskTables {
+        SimulatedTables {
             memory: Arc::new(copy),
             late: self.late.as_ref().map(|_| Arc::default()),
         }
     }
 }
 
-impl Tables for DiskTables {
-    type Batch = DiskBatch;
+impl Tables for SimulatedTables {
+    type Batch = SimulatedTablesBatch;
     type Frozen<'t> = MemorySnapshot;
 
-    fn batch(&self, bytes: usize) -> DiskBatch {
-        DiskBatch {
+    fn batch(&self, bytes: usize) -> SimulatedTablesBatch {
+        SimulatedTablesBatch {
             changes: self.memory.batch(bytes),
             late: self.late.clone(),
         }
@@ -166,7 +166,7 @@ impl Tables for DiskTables {
         self.memory.freeze()
     }
 
-    fn write(&self, batch: DiskBatch) -> Result<(), TablesError> {
+    fn write(&self, batch: SimulatedTablesBatch) -> Result<(), TablesError> {
         self.memory.write(batch.changes)
     }
 
@@ -183,13 +183,13 @@ impl Tables for DiskTables {
     }
 }
 
-/// A batch of writes to [`DiskTables`].
-pub(crate) struct DiskBatch {
+/// A batch of writes to [`SimulatedTables`].
+pub(crate) struct SimulatedTablesBatch {
     changes: <MemoryTables as Tables>::Batch,
     late: Option<Arc<Mutex<Option<Vec<u8>>>>>,
 }
 
-impl TableBatch for DiskBatch {
+impl TableBatch for SimulatedTablesBatch {
     fn put(&mut self, key: &[u8], value: &[u8]) {
         match &self.late {
             Some(late) if key == PROGRESS_KEY => {

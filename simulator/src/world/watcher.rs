@@ -17,7 +17,7 @@ use crate::random::{Random, RandomStream};
 use crate::verification::checker::{CheckResult, watches};
 use crate::verification::coverage::{CoveragePoint, RunCounters};
 use crate::verification::reference::ReferenceStore;
-use crate::world::tables::DiskTables;
+use crate::world::tables::SimulatedTables;
 
 /// Limits that are so low that watches constantly fall behind.
 pub(crate) const WATCH_LIMITS: WatchLimits = WatchLimits {
@@ -59,7 +59,7 @@ struct Connection {
 pub(crate) struct WatchServer<'t> {
     pub(crate) host: NodeIndex,
     pub(crate) boot: u64,
-    pub(crate) hub: &'t mut WatchHub<DiskTables>,
+    pub(crate) hub: &'t mut WatchHub<SimulatedTables>,
     pub(crate) reference: &'t ReferenceStore,
     pub(crate) tally: &'t mut RunCounters,
 }

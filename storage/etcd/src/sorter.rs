@@ -133,14 +133,14 @@ fn length(bytes: &[u8]) -> io::Result<u32> {
 }
 
 /// Writes a run. Each row is preceded by the lengths of its key and value.
-struct RunWriter(BufWriter<CheckedFile>);
+struct RunWriter(BufWriter<SpaceCheckedFile>);
 
-struct CheckedFile {
+struct SpaceCheckedFile {
     file: File,
     space_check: SpaceCheck,
 }
 
-impl Write for CheckedFile {
+impl Write for SpaceCheckedFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         (self.space_check)(bytes.len() as u64)?;
         self.file.write(bytes)
@@ -156,7 +156,7 @@ impl RunWriter {
         let (file, space_check) = (tempfile::tempfile_in(dir)?, space_check.clone());
         Ok(RunWriter(BufWriter::with_capacity(
             BUFFER_BYTES,
-            CheckedFile { file, space_check },
+            SpaceCheckedFile { file, space_check },
         )))
     }
 

@@ -4,7 +4,7 @@
 //! or the block of another slot, independently of the engine's checks.
 
 use bytes::{Bytes, BytesMut};
-use paxos::{EncodedPieces, JournalEntry, Slot};
+use paxos::{EncodedChunks, JournalEntry, Slot};
 
 use crate::values::ValueLocation;
 
@@ -34,13 +34,13 @@ pub(super) fn encode(slot: Slot, logged: &JournalEntry, bytes: &mut BytesMut) {
     head.copy_from_slice(&checksum(slot, content).to_le_bytes());
 }
 
-/// Encodes a slot's entry without copying a large batch. Returns the checksum and the remaining bytes in pieces.
+/// Encodes a slot's entry without copying a large batch. Returns the checksum and the remaining bytes in chunks.
 pub(super) fn encode_vectored(slot: Slot, logged: &JournalEntry) -> ([u8; CHECKSUM_LEN], Vec<Bytes>) {
-    let EncodedPieces { mut before, last } = logged.pieces();
+    let EncodedChunks { mut before, last } = logged.pieces();
     before.extend(Some(last).filter(|last| !last.is_empty()));
     let sum = before
         .iter()
-        .fold(checksum(slot, &[]), |sum, piece| crc32c::crc32c_append(sum, piece));
+        .fold(checksum(slot, &[]), |sum, chunk| crc32c::crc32c_append(sum, chunk));
     (sum.to_le_bytes(), before)
 }
 

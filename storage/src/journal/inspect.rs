@@ -152,7 +152,7 @@ impl JournalReport {
             reason,
         };
         let mark = synced::read(&dir.join(synced::FILE)).map_err(|error| engine(error.to_string()))?;
-        if let synced::MarkFile::Mark {
+        if let synced::SyncedMarkFile::Mark {
             number,
             single_cell: alone,
             ..

@@ -3,7 +3,7 @@
 use prometheus::{Error, Histogram, HistogramOpts, IntGauge, Registry, exponential_buckets};
 
 /// The journal's metrics, registered on the node's registry.
-pub(super) struct Metrics {
+pub(super) struct JournalMetrics {
     pub(super) sync_seconds: Histogram,
     pub(super) batch_writes: Histogram,
     pub(super) batch_bytes: Histogram,
@@ -13,8 +13,8 @@ pub(super) struct Metrics {
     pub(super) log_bytes: IntGauge,
 }
 
-impl Metrics {
-    pub(super) fn register(registry: &Registry) -> Result<Metrics, Error> {
+impl JournalMetrics {
+    pub(super) fn register(registry: &Registry) -> Result<JournalMetrics, Error> {
         let histogram = |name: &str, help: &str, buckets: Vec<f64>| -> Result<Histogram, Error> {
             let histogram = Histogram::with_opts(HistogramOpts::new(name, help).buckets(buckets))?;
             registry.register(Box::new(histogram.clone()))?;
@@ -28,7 +28,7 @@ impl Metrics {
         // The fastest disks need some 20 microseconds; after three seconds a disk counts as failed.
         let mut seconds = vec![0.000_02, 0.000_05];
         seconds.extend(exponential_buckets(0.000_1, 2.0, 16)?);
-        Ok(Metrics {
+        Ok(JournalMetrics {
             sync_seconds: histogram(
                 "synod_journal_sync_seconds",
                 "Time to make one batch of writes durable.",

@@ -63,7 +63,7 @@ use prometheus::Registry;
 
 use engine::{EngineError, StorageEngine, WriteSet};
 use failure::Watchdog;
-use metrics::Metrics;
+use metrics::JournalMetrics;
 pub(crate) use opening::lock_holder;
 use queue::WriteQueue;
 use rocks::RocksEngine;
@@ -154,7 +154,7 @@ impl Journal {
         hooks: JournalHooks,
         registry: &Registry,
     ) -> Result<Journal, OpenError> {
-        let metrics = Metrics::register(registry).map_err(|error| OpenError::Engine {
+        let metrics = JournalMetrics::register(registry).map_err(|error| OpenError::Engine {
             dir: dir.to_owned(),
             reason: error.to_string(),
         })?;

@@ -115,7 +115,7 @@ pub(super) fn check_identity(db: &DB, dir: &Path, expected: &Identity) -> Result
 pub(super) fn check_synced_mark(
     dir: &Path,
     format: JournalFormat,
-    mark: &synced::MarkFile,
+    mark: &synced::SyncedMarkFile,
     owner: u32,
     last: u64,
 ) -> Result<(), OpenError> {

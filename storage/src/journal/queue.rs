@@ -33,7 +33,7 @@ struct QueueState {
 
 /// The work that the journal thread takes from the queue in one go.
 #[derive(Debug)]
-pub(super) struct WorkBatch {
+pub(super) struct JournalWorkBatch {
     pub(super) writes: Vec<Write>,
     pub(super) bytes: usize,
     /// The last slot that may be trimmed.
@@ -96,7 +96,7 @@ impl WriteQueue {
 
     /// Blocks until there are writes, a trim beyond slot `trim` is requested, or the queue is closed. Takes as many
     /// writes as fit into one commit.
-    pub(super) fn take(&self, trim: Slot) -> WorkBatch {
+    pub(super) fn take(&self, trim: Slot) -> JournalWorkBatch {
         let mut waiting = self.lock();
         let idle =
             |waiting: &QueueState| waiting.writes.is_empty() && waiting.trim <= trim && waiting.idle_waiter.is_none();
@@ -116,7 +116,7 @@ impl WriteQueue {
         let rest = waiting.writes.split_off(count);
         waiting.bytes -= bytes;
         let all = rest.is_empty();
-        WorkBatch {
+        JournalWorkBatch {
             writes: std::mem::replace(&mut waiting.writes, rest),
             bytes,
             trim: waiting.trim,

@@ -55,7 +55,7 @@ pub(super) struct RocksEngine {
     /// Used only by the journal's thread.
     mark: Mutex<SyncedMark>,
     /// Memory for encoding; used only by the journal's thread.
-    scratch: Mutex<WriterState>,
+    scratch: Mutex<EngineWriterState>,
     /// The minimum size at which a memtable with few live entries is flushed.
     min_flush_bytes: u64,
     identity: Identity,
@@ -69,7 +69,7 @@ pub(super) struct RocksEngine {
 }
 
 /// The state that only the journal thread uses.
-struct WriterState {
+struct EngineWriterState {
     /// The reused buffer for entries.
     entry: BytesMut,
     flush_policy: FlushPolicy,
@@ -131,8 +131,7 @@ impl RocksEngine {
         let marked = dir.join(synced::FILE);
         let mark = synced::read(&marked).map_err(failed)?;
         let owner = synced::owner(expected);
-        let reached =
-            matches!(mark, synced::MarkFile::Mark { owner: of, number, .. } if of == owner && number <= tail.last);
+        let reached = matches!(mark, synced::SyncedMarkFile::Mark { owner: of, number, .. } if of == owner && number <= tail.last);
         let mut options = options(settings);
         options.create_if_missing(false);
         if !reached || tail.torn_tail.is_some() || ValueLog::exists_in(dir) {
@@ -152,7 +151,7 @@ impl RocksEngine {
         let last = db.latest_sequence_number();
         check_synced_mark(dir, format, &mark, owner, last)?;
         let mark = match mark {
-            synced::MarkFile::Mark { number, cell, .. } if format >= JournalFormat::SYNCED => {
+            synced::SyncedMarkFile::Mark { number, cell, .. } if format >= JournalFormat::SYNCED => {
                 SyncedMark::open(&marked, owner, number, cell, last)
             }
             _ => SyncedMark::create(&marked, owner, last),
@@ -162,7 +161,7 @@ impl RocksEngine {
             db,
             synced: synced(),
             mark: Mutex::new(mark.map_err(failed)?),
-            scratch: Mutex::new(WriterState {
+            scratch: Mutex::new(EngineWriterState {
                 entry: BytesMut::new(),
                 flush_policy: FlushPolicy::default(),
                 preallocator: WalPreallocator::new(dir),
@@ -241,7 +240,7 @@ impl RocksEngine {
         &self,
         entries: &[(Slot, JournalEntry)],
         changes: &WriteSet,
-        scratch: &mut WriterState,
+        scratch: &mut EngineWriterState,
     ) -> Result<(), EngineError> {
         let unindexed = lock(&self.unindexed).clone();
         let bytes: usize = entries.iter().map(|(_, logged)| logged.value().size()).sum();
@@ -486,7 +485,7 @@ mod tests {
                 let tail = tail::check(dir.path()).expect("intact log files");
                 assert_eq!(tail.last, engine.db.latest_sequence_number(), "slot {slot}");
                 assert!(tail.files > 0 && tail.torn == 0 && tail.batches <= batches);
-                let synced::MarkFile::Mark { number, .. } =
+                let synced::SyncedMarkFile::Mark { number, .. } =
                     synced::read(&dir.path().join(synced::FILE)).expect("the mark")
                 else {
                     panic!("the mark is intact")

@@ -54,7 +54,7 @@ pub(super) struct SyncedMark {
 
 /// The result of reading a mark file.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum MarkFile {
+pub(super) enum SyncedMarkFile {
     /// There is no such file.
     Missing,
     /// No cell can be read.
@@ -81,27 +81,27 @@ pub(super) fn owner(identity: &Identity) -> u32 {
         .fold(0, |sum, number| crc32c::crc32c_append(sum, &number.to_le_bytes()))
 }
 
-impl MarkFile {
+impl SyncedMarkFile {
     /// Returns the number and the cell that contains it. If the mark is missing, damaged or not owned by `expected`,
     /// returns an error message that names `file`.
     pub(super) fn validate(&self, expected: u32, file: &str) -> Result<(u64, u64), String> {
         let fault = match *self {
-            MarkFile::Mark {
+            SyncedMarkFile::Mark {
                 owner, number, cell, ..
             } if owner == expected => return Ok((number, cell)),
-            MarkFile::Mark { .. } => "was copied from another node's journal",
-            MarkFile::Missing => "is missing, so the journal's completeness cannot be verified",
-            MarkFile::Unreadable => "is damaged, so the journal's completeness cannot be verified",
+            SyncedMarkFile::Mark { .. } => "was copied from another node's journal",
+            SyncedMarkFile::Missing => "is missing, so the journal's completeness cannot be verified",
+            SyncedMarkFile::Unreadable => "is damaged, so the journal's completeness cannot be verified",
         };
         Err(format!("the file {file} {fault}"))
     }
 }
 
 /// Reads the mark file without modifying it.
-pub(super) fn read(path: &Path) -> io::Result<MarkFile> {
+pub(super) fn read(path: &Path) -> io::Result<SyncedMarkFile> {
     let bytes = match fs::read(path) {
         Ok(bytes) => bytes,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(MarkFile::Missing),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(SyncedMarkFile::Missing),
         Err(error) => return Err(error),
     };
     let cells = (0..CELLS).filter_map(|cell| {
@@ -113,11 +113,13 @@ pub(super) fn read(path: &Path) -> io::Result<MarkFile> {
     Ok(cells
         .iter()
         .max()
-        .map_or(MarkFile::Unreadable, |(number, owner, cell)| MarkFile::Mark {
-            owner: *owner,
-            number: *number,
-            cell: *cell,
-            single_cell: cells.len() < 2,
+        .map_or(SyncedMarkFile::Unreadable, |(number, owner, cell)| {
+            SyncedMarkFile::Mark {
+                owner: *owner,
+                number: *number,
+                cell: *cell,
+                single_cell: cells.len() < 2,
+            }
         }))
 }
 
@@ -217,7 +219,7 @@ mod tests {
 
     fn number(dir: &Path) -> Option<u64> {
         match read(&dir.join(FILE)).expect("a readable directory") {
-            MarkFile::Mark { number, owner: 7, .. } => Some(number),
+            SyncedMarkFile::Mark { number, owner: 7, .. } => Some(number),
             _ => None,
         }
     }
@@ -227,7 +229,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         assert_eq!(
             read(&dir.path().join(FILE)).expect("a readable directory"),
-            MarkFile::Missing
+            SyncedMarkFile::Missing
         );
         let mut mark = SyncedMark::create(&dir.path().join(FILE), 7, 3).expect("a writable directory");
         assert_eq!(number(dir.path()), Some(3));
@@ -235,7 +237,7 @@ mod tests {
             mark.raise(raised).expect("a writable file");
             mark.sync_if_due(raised == 9).expect("a writable file");
             assert_eq!(number(dir.path()), Some(raised));
-            let MarkFile::Mark { number, cell, .. } = read(&dir.path().join(FILE)).expect("a readable directory")
+            let SyncedMarkFile::Mark { number, cell, .. } = read(&dir.path().join(FILE)).expect("a readable directory")
             else {
                 panic!("it was there a moment ago")
             };
@@ -262,7 +264,7 @@ mod tests {
                 fs::write(dir.path().join(FILE), &flipped).expect("a writable file");
                 assert_eq!(
                     read(&dir.path().join(FILE)).expect("a readable directory"),
-                    MarkFile::Unreadable
+                    SyncedMarkFile::Unreadable
                 );
             }
         }

@@ -187,8 +187,8 @@ mod tests {
 
     #[test]
     fn an_interrupted_batch_may_end_anywhere_before_zeros() {
-        let pieces = [(FULL, 300), (FIRST, 32_454), (LAST, 900)];
-        let (whole, starts) = records::build_test_file(&pieces);
+        let chunks = [(FULL, 300), (FIRST, 32_454), (LAST, 900)];
+        let (whole, starts) = records::build_test_file(&chunks);
         for end in (starts[1]..whole.len())
             .step_by(61)
             .chain(whole.len() - 20..whole.len())
@@ -204,9 +204,9 @@ mod tests {
     /// file, and is damage if another batch follows.
     #[test]
     fn a_batch_that_lacks_pages_is_an_end_only_as_the_last_of_the_newest_file() {
-        let pieces = [(FULL, 300), (FIRST, 32_454), (MIDDLE, 32_761), (LAST, 9000)];
-        let (whole, starts) = records::build_test_file(&pieces);
-        let followed = [&pieces[..], &[(FULL, 50)]].concat();
+        let chunks = [(FULL, 300), (FIRST, 32_454), (MIDDLE, 32_761), (LAST, 9000)];
+        let (whole, starts) = records::build_test_file(&chunks);
+        let followed = [&chunks[..], &[(FULL, 50)]].concat();
         let (followed, _) = records::build_test_file(&followed);
         let pages: Vec<usize> = (0..whole.len()).step_by(4096).collect();
         for missing in 1..1u32 << pages.len() {

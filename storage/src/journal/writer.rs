@@ -10,8 +10,8 @@ use super::JournalHooks;
 use super::engine::{EngineError, JournalMetadata, StorageEngine, WriteSet};
 use super::error::JournalError;
 use super::failure::FailureReporter;
-use super::metrics::Metrics;
-use super::queue::{WorkBatch, WriteQueue};
+use super::metrics::JournalMetrics;
+use super::queue::{JournalWorkBatch, WriteQueue};
 use crate::step::{CrashPoint, reached};
 
 /// The number of trimmable slots that triggers a trim. Trims are batched, because deleting a range costs about the same
@@ -25,7 +25,7 @@ const SIZE_UPDATE_COMMITS: u64 = 256;
 struct JournalWriter {
     engine: Arc<dyn StorageEngine>,
     queue: Arc<WriteQueue>,
-    metrics: Metrics,
+    metrics: JournalMetrics,
     sync_delay: Duration,
     metadata: JournalMetadata,
     last_write: WriteId,
@@ -40,7 +40,7 @@ pub(super) fn spawn(
     metadata: JournalMetadata,
     sync_delay: Duration,
     hooks: JournalHooks,
-    metrics: Metrics,
+    metrics: JournalMetrics,
 ) -> std::io::Result<(JoinHandle<()>, Arc<FailureReporter>)> {
     let JournalHooks {
         release,
@@ -87,7 +87,7 @@ impl JournalWriter {
         let _guard = PanicGuard(Arc::clone(&alarm));
         let mut requested_trim = Slot::ZERO;
         loop {
-            let WorkBatch {
+            let JournalWorkBatch {
                 writes,
                 bytes,
                 trim,
@@ -360,7 +360,7 @@ mod tests {
             persisted: Box::new(move |id| said.send(Ok(id)).expect("the receiver is alive")),
             failed: Box::new(move |error| failed.send(Err(error)).expect("the receiver is alive")),
         };
-        let metrics = Metrics::register(&Registry::new()).expect("an empty registry");
+        let metrics = JournalMetrics::register(&Registry::new()).expect("an empty registry");
         let disk: Arc<dyn StorageEngine> = engine.clone();
         let (thread, _) = spawn(
             disk,
@@ -449,7 +449,7 @@ mod tests {
             persisted: Box::new(move |id| said.send(Ok(id)).expect("the receiver is alive")),
             failed: Box::new(move |error| failed.send(Err(error)).expect("the receiver is alive")),
         };
-        let metrics = Metrics::register(&Registry::new()).expect("an empty registry");
+        let metrics = JournalMetrics::register(&Registry::new()).expect("an empty registry");
         let disk: Arc<dyn StorageEngine> = engine.clone();
         let (thread, alarm) = spawn(
             Arc::clone(&disk),
@@ -489,7 +489,7 @@ mod tests {
             persisted: Box::new(move |id| said.send(id).expect("the receiver is alive")),
             failed: Box::new(|error| panic!("{error}")),
         };
-        let metrics = Metrics::register(&Registry::new()).expect("an empty registry");
+        let metrics = JournalMetrics::register(&Registry::new()).expect("an empty registry");
         let disk: Arc<dyn StorageEngine> = engine.clone();
         spawn(disk, queue, JournalMetadata::default(), Duration::ZERO, hooks, metrics)
             .expect("a thread")

@@ -11,7 +11,7 @@ use super::alarms::AlarmState;
 use super::auth::AuthStore;
 use super::command::Command;
 use super::configurations::ConfigurationState;
-use super::copying::CopyState;
+use super::copying::ImportState;
 use super::digest::Digest;
 use super::encoding::CommandDecodeError;
 use super::error::KvError;
@@ -29,7 +29,7 @@ use super::reader::{Flusher, Reader};
 use super::record::VersionRecord;
 use super::reply::{CommandResult, Revision};
 use super::sessions::{DedupResult, Sessions};
-use super::view::{ReadView, ValueMode};
+use super::view::{ReadView, ValueRequirement};
 use super::write::CommandExecutor;
 use crate::step::{CrashPoint, reached};
 use crate::tables::{RowFinder, TableBatch, Tables, TablesError, ValueSource};
@@ -51,7 +51,7 @@ pub struct StateMachine<T: Tables> {
     pub(super) alarm_state: AlarmState,
     pub(super) keyspace_state: KeyspaceState,
     pub(super) leases: LeaseState,
-    pub(super) copying: CopyState,
+    pub(super) copying: ImportState,
     pub(super) permit_state: PermitState,
     /// The batch of the slot that is being applied.
     batch: Bytes,
@@ -94,7 +94,7 @@ impl<T: Tables> StateMachine<T> {
         shared.publish_alarms(&alarm_state.alarms);
         let keyspace_state = KeyspaceState::load(&shared.tables)?;
         shared.publish_keyspaces(&keyspace_state.keyspaces);
-        let copying = CopyState::load(&shared.tables)?;
+        let copying = ImportState::load(&shared.tables)?;
         shared.publish_copy_progress(copying.progress.as_ref());
         let permit_state = PermitState::load(&shared.tables)?;
         shared.publish_permits(&permit_state.permits);
@@ -371,7 +371,7 @@ impl<T: Tables> StateMachine<T> {
         }
         let mut head = None;
         self.view(i64::MAX)
-            .look_up(key, i64::MAX, ValueMode::Unneeded, finder, &mut |kv| {
+            .look_up(key, i64::MAX, ValueRequirement::Unneeded, finder, &mut |kv| {
                 head = Some(KeyMetadata {
                     create_revision: kv.create_revision,
                     version: kv.version,

@@ -76,7 +76,7 @@ impl RangeCount {
 
 /// The result of counting a range: the first key and the number of keys of each new segment.
 #[derive(Default, Debug)]
-pub(super) struct CountResult {
+pub(super) struct SegmentCounts {
     /// The revision at which the keys were counted.
     pub(super) revision: i64,
     pub(super) segments: Vec<(Box<[u8]>, u32)>,
@@ -85,7 +85,7 @@ pub(super) struct CountResult {
 }
 
 /// A range to count: its first key, and its exclusive end if it has one.
-pub(super) type CountTask = (Box<[u8]>, Option<Box<[u8]>>);
+pub(super) type SegmentCountTask = (Box<[u8]>, Option<Box<[u8]>>);
 
 /// The key count index, shared by all threads.
 pub(super) struct KeyCountIndex {
@@ -174,7 +174,7 @@ impl KeyCountIndex {
     }
 
     /// Returns the next range to count.
-    pub(super) fn next_task(&self) -> Option<CountTask> {
+    pub(super) fn next_task(&self) -> Option<SegmentCountTask> {
         let mut table = self.table();
         if !table.needs_work {
             return None;
@@ -186,7 +186,7 @@ impl KeyCountIndex {
     }
 
     /// Stores the result of counting a range. Returns `false` if too many keys changed in the meantime.
-    pub(super) fn store_result(&self, task: &CountTask, result: CountResult) -> bool {
+    pub(super) fn store_result(&self, task: &SegmentCountTask, result: SegmentCounts) -> bool {
         self.table().store_result(task, result)
     }
 }
@@ -277,7 +277,7 @@ impl SegmentTable {
         Some(tally)
     }
 
-    fn store_result(&mut self, (from, to): &CountTask, result: CountResult) -> bool {
+    fn store_result(&mut self, (from, to): &SegmentCountTask, result: SegmentCounts) -> bool {
         let at = self.segment_of(from);
         // There is only one key counter, so the segment should still have the same bounds.
         let same = self.starts[at] == *from && self.starts.get(at + 1) == to.as_ref();

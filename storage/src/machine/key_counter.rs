@@ -3,10 +3,10 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use super::key_count_index::{CountResult, CountTask, SEGMENT_KEYS};
+use super::key_count_index::{SEGMENT_KEYS, SegmentCountTask, SegmentCounts};
 use super::progress::SharedState;
 use super::span::KeySpan;
-use super::view::{ReadView, StillWanted, ValueMode};
+use super::view::{ReadView, StillWanted, ValueRequirement};
 use crate::tables::{Tables, TablesError};
 
 /// The number of keys counted in one step. Steps are short, because the changes during a step must be kept in memory.
@@ -46,18 +46,23 @@ impl<T: Tables> KeyCounter<T> {
         Ok(true)
     }
 
-    fn count_keys(&self, (from, to): &CountTask, at: i64, wanted: StillWanted<'_>) -> Result<CountResult, TablesError> {
+    fn count_keys(
+        &self,
+        (from, to): &SegmentCountTask,
+        at: i64,
+        wanted: StillWanted<'_>,
+    ) -> Result<SegmentCounts, TablesError> {
         let view = ReadView::new(&self.shared.tables, None, at)
             .without_caching()
             .with_cancellation(wanted);
         let span = to.as_ref().map_or(KeySpan::From(from), |to| KeySpan::Between(from, to));
-        let mut result = CountResult {
+        let mut result = SegmentCounts {
             revision: at,
             segments: Vec::new(),
             rest: None,
         };
         let (mut keys, mut start, mut last) = (0, from.clone(), Vec::new());
-        view.walk(span, at, ValueMode::Unneeded, &mut |found| {
+        view.walk(span, at, ValueRequirement::Unneeded, &mut |found| {
             if keys == SEGMENT_KEYS {
                 result.segments.push((std::mem::take(&mut start), keys));
                 start = shortest_separator(&last, found.key).into();

@@ -103,18 +103,18 @@ paxos::mutants! {
 
 /// A mutant, a test that must fail when the mutant is enabled, and a fragment of the expected failure message.
 #[cfg(test)]
-pub(crate) type KillCase<M> = (M, fn(), &'static str);
+pub(crate) type MutantTestCase<M> = (M, fn(), &'static str);
 
 /// Checks that each test passes without its mutant, and fails in the expected way with it.
 #[cfg(test)]
-pub(in crate::machine) fn assert_killed(cases: &[KillCase<StorageMutant>]) {
+pub(in crate::machine) fn assert_killed(cases: &[MutantTestCase<StorageMutant>]) {
     assert_killed_with(cases, set, hits);
 }
 
 /// Like [`assert_killed`], for any list of mutants, given the functions that activate a mutant and count its hits.
 #[cfg(test)]
 pub(crate) fn assert_killed_with<M: Copy + std::fmt::Debug>(
-    cases: &[KillCase<M>],
+    cases: &[MutantTestCase<M>],
     set: fn(Option<M>),
     hits: fn() -> u64,
 ) {

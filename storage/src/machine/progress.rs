@@ -42,7 +42,7 @@ const FORMAT_LEASES: u8 = 5;
 /// The format from the first keyspace on. Builds without keyspaces reject it.
 const FORMAT_KEYSPACES: u8 = 6;
 /// The format of a store that was imported or has local reads. Builds without import support reject it.
-const FORMAT_COPIES: u8 = 7;
+const FORMAT_IMPORTS: u8 = 7;
 const ROW_LEN_FORMAT_1: usize = 1 + 8 + 8 + 8;
 pub(super) const PROGRESS_ROW_LEN: usize = ROW_LEN_FORMAT_1 + 8;
 
@@ -74,7 +74,7 @@ impl ApplyProgress {
 
     /// Like [`encode`](ApplyProgress::encode), for a state that has local reads, or in which an import has begun.
     pub(super) fn encode_with_copy(self) -> [u8; PROGRESS_ROW_LEN] {
-        self.encode_as(FORMAT_COPIES)
+        self.encode_as(FORMAT_IMPORTS)
     }
 
     fn encode_as(self, format: u8) -> [u8; PROGRESS_ROW_LEN] {
@@ -146,7 +146,7 @@ impl ApplyProgress {
         let number = |at: usize| u64::from_le_bytes(std::array::from_fn(|index| bytes[at + index]));
         let compacted = match (bytes.first(), bytes.len()) {
             (Some(1), ROW_LEN_FORMAT_1) => NEVER_COMPACTED,
-            (Some(2..=FORMAT_COPIES), PROGRESS_ROW_LEN) => number(25).cast_signed(),
+            (Some(2..=FORMAT_IMPORTS), PROGRESS_ROW_LEN) => number(25).cast_signed(),
             _ => return Err(decode_error(bytes)),
         };
         Ok(ApplyProgress {
@@ -166,9 +166,9 @@ pub(super) fn has_lease_format(tables: &impl Tables) -> Result<bool, TablesError
 
 fn decode_error(bytes: &[u8]) -> TablesError {
     match bytes.first() {
-        Some(format) if *format > FORMAT_COPIES => TablesError::Newer {
+        Some(format) if *format > FORMAT_IMPORTS => TablesError::Newer {
             found: *format,
-            known: FORMAT_COPIES,
+            known: FORMAT_IMPORTS,
         },
         _ => TablesError::Damaged {
             what: format!("{bytes:?} is not a valid progress row"),
@@ -395,7 +395,7 @@ mod tests {
         assert_eq!(load(&progress.encode_with_keyspaces()), Ok(progress));
         assert_eq!(load(&progress.encode_with_copy()), Ok(progress));
         let mut newer = progress.encode();
-        newer[0] = FORMAT_COPIES + 1;
+        newer[0] = FORMAT_IMPORTS + 1;
         let error = load(&newer).expect_err("a newer format").to_string();
         assert!(
             error.contains("format 8, and this build reads formats up to 7"),

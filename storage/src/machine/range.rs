@@ -8,7 +8,7 @@ use super::command::{Range, SortOrder, SortTarget};
 use super::error::KvError;
 use super::reply::{KeyValue, RangeReply};
 use super::span::KeySpan;
-use super::view::{KeyValueRef, ReadView, ValueMode};
+use super::view::{KeyValueRef, ReadView, ValueRequirement};
 use crate::tables::{Tables, TablesError};
 
 impl Range {
@@ -179,10 +179,10 @@ impl<'r, 'p> RangeCollector<'r, 'p> {
     }
 
     /// Returns whether the next key's value is needed.
-    fn values(&self) -> ValueMode {
+    fn values(&self) -> ValueRequirement {
         let range = self.range;
         let is_beyond = range.count_only || range.in_key_order() && self.passed >= self.limit;
-        ValueMode::needed_if(!is_beyond && (!range.keys_only || range.sort_target == SortTarget::Value))
+        ValueRequirement::needed_if(!is_beyond && (!range.keys_only || range.sort_target == SortTarget::Value))
     }
 
     fn take(&mut self, found: &KeyValueRef<'_>) -> ControlFlow<()> {

@@ -39,21 +39,25 @@ pub type StillWanted<'a> = &'a dyn Fn() -> bool;
 
 /// Whether a visitor needs values. If not, large values may be passed as empty ones.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub(super) enum ValueMode {
+pub(super) enum ValueRequirement {
     Needed,
     Unneeded,
 }
 
-impl ValueMode {
-    pub(super) fn needed_if(needed: bool) -> ValueMode {
-        if needed { ValueMode::Needed } else { ValueMode::Unneeded }
+impl ValueRequirement {
+    pub(super) fn needed_if(needed: bool) -> ValueRequirement {
+        if needed {
+            ValueRequirement::Needed
+        } else {
+            ValueRequirement::Unneeded
+        }
     }
 
     /// Returns as much of the row as the visitor needs.
     fn of(self, row: &mut dyn StoredRow) -> Result<&[u8], TablesError> {
         match self {
-            ValueMode::Needed => row.whole(),
-            ValueMode::Unneeded => Ok(row.head()),
+            ValueRequirement::Needed => row.whole(),
+            ValueRequirement::Unneeded => Ok(row.head()),
         }
     }
 }
@@ -189,7 +193,7 @@ impl<'a, T: Tables> ReadView<'a, T> {
     /// Returns the number of keys in `span` at `revision`.
     pub(super) fn count(&self, span: KeySpan<'_>, revision: i64) -> Result<i64, TablesError> {
         let mut keys = 0;
-        self.walk(span, revision, ValueMode::Unneeded, &mut |_| {
+        self.walk(span, revision, ValueRequirement::Unneeded, &mut |_| {
             keys += 1;
             ControlFlow::Continue(())
         })?;
@@ -218,7 +222,7 @@ impl<'a, T: Tables> ReadView<'a, T> {
     /// Returns one key as it was at `revision`.
     pub(super) fn find(&self, key: &[u8], revision: i64) -> Result<Option<KeyValue>, TablesError> {
         let mut found = None;
-        self.walk(KeySpan::One(key), revision, ValueMode::Needed, &mut |at| {
+        self.walk(KeySpan::One(key), revision, ValueRequirement::Needed, &mut |at| {
             found = Some(at.to_key_value(true));
             ControlFlow::Break(())
         })?;
@@ -230,7 +234,7 @@ impl<'a, T: Tables> ReadView<'a, T> {
         &self,
         span: KeySpan<'_>,
         revision: i64,
-        values: ValueMode,
+        values: ValueRequirement,
         visit: &mut dyn FnMut(KeyValueRef<'_>) -> ControlFlow<()>,
     ) -> Result<(), TablesError> {
         self.walk_changing(span, revision, &Cell::new(values), visit)
@@ -242,7 +246,7 @@ impl<'a, T: Tables> ReadView<'a, T> {
         &self,
         span: KeySpan<'_>,
         revision: i64,
-        values: &Cell<ValueMode>,
+        values: &Cell<ValueRequirement>,
         visit: &mut dyn FnMut(KeyValueRef<'_>) -> ControlFlow<()>,
     ) -> Result<(), TablesError> {
         if let KeySpan::One(key) = span {
@@ -281,7 +285,7 @@ impl<'a, T: Tables> ReadView<'a, T> {
         &self,
         key: &[u8],
         revision: i64,
-        values: ValueMode,
+        values: ValueRequirement,
         finder: &mut RowFinder<'_>,
         visit: &mut dyn FnMut(KeyValueRef<'_>) -> ControlFlow<()>,
     ) -> Result<(), TablesError> {
@@ -301,7 +305,7 @@ impl<'a, T: Tables> ReadView<'a, T> {
         let mut damage = None;
         let mut parsed = Vec::new();
         finder(&table_key, &mut |table_key, row| {
-            let is_whole = values == ValueMode::Needed || !row.is_apart();
+            let is_whole = values == ValueRequirement::Needed || !row.is_apart();
             let bytes = match values.of(row) {
                 Ok(bytes) => bytes,
                 Err(error) => return damage = Some(error),
@@ -325,7 +329,7 @@ impl<'a, T: Tables> ReadView<'a, T> {
         &self,
         span: KeySpan<'_>,
         revision: i64,
-        values: &Cell<ValueMode>,
+        values: &Cell<ValueRequirement>,
         visit: &mut RecordVisitor<'_>,
     ) -> Result<(), TablesError> {
         let (from, end) = match span {
@@ -400,7 +404,7 @@ impl<'a, T: Tables> ReadView<'a, T> {
     fn compare_holds(&self, compare: &Compare) -> Result<bool, TablesError> {
         let mut any = false;
         let mut all = true;
-        let values = ValueMode::needed_if(matches!(compare.target, CompareTarget::Value(_)));
+        let values = ValueRequirement::needed_if(matches!(compare.target, CompareTarget::Value(_)));
         self.walk(
             KeySpan::new(&compare.key, &compare.range_end),
             self.now,

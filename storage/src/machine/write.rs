@@ -12,7 +12,7 @@ use super::mutant::{StorageMutant, mutated};
 use super::record::VersionRecord;
 use super::reply::{DeleteRangeReply, KeyValue, OpReply, OpResult, PutReply, RangeReply, Reply, Revision, TxnReply};
 use super::span::KeySpan;
-use super::view::{ReadView, ValueMode};
+use super::view::{ReadView, ValueRequirement};
 use crate::tables::{RowFinder, Tables, TablesError};
 
 /// Executes one command. All its changes share one new revision. If it changes nothing, the store's revision stays the
@@ -218,16 +218,21 @@ impl<'m, 't, T: Tables> CommandExecutor<'m, 't, T> {
             );
         } else {
             let view = self.view();
-            view.walk(span, view.now, ValueMode::needed_if(wants_previous), &mut |found| {
-                if wants_previous {
-                    let previous = found.to_key_value(true);
-                    keys.push((previous.key.clone(), previous.lease));
-                    prev_kvs.push(previous);
-                } else {
-                    keys.push((Bytes::copy_from_slice(found.key), found.lease));
-                }
-                ControlFlow::Continue(())
-            })?;
+            view.walk(
+                span,
+                view.now,
+                ValueRequirement::needed_if(wants_previous),
+                &mut |found| {
+                    if wants_previous {
+                        let previous = found.to_key_value(true);
+                        keys.push((previous.key.clone(), previous.lease));
+                        prev_kvs.push(previous);
+                    } else {
+                        keys.push((Bytes::copy_from_slice(found.key), found.lease));
+                    }
+                    ControlFlow::Continue(())
+                },
+            )?;
         }
         for (key, lease) in &keys {
             self.machine

@@ -1,17 +1,17 @@
 //! Builds a snapshot from rows that do not come from tables, such as those of an etcd backup.
 
-use super::header::{RunningTotals, SnapshotHeader};
-use super::piece::{Piece, PieceWriter};
-use super::source::PIECE_BYTES;
+use super::chunk::{ChunkWriter, SnapshotChunk};
+use super::header::{SnapshotHeader, SnapshotTotals};
+use super::source::CHUNK_BYTES;
 use crate::machine::CompactionFilter;
 
-/// Splits rows into the same pieces as a [`SnapshotSource`](super::SnapshotSource) of the same state.
+/// Splits rows into the same chunks as a [`SnapshotSource`](super::SnapshotSource) of the same state.
 pub struct SnapshotBuilder {
     slot: u64,
-    sums: RunningTotals,
+    sums: SnapshotTotals,
     leftovers: CompactionFilter,
     number: u64,
-    writer: PieceWriter,
+    writer: ChunkWriter,
 }
 
 impl SnapshotBuilder {
@@ -21,33 +21,33 @@ impl SnapshotBuilder {
         let slot = header.progress.applied.0;
         SnapshotBuilder {
             slot,
-            sums: RunningTotals::start(header),
+            sums: SnapshotTotals::start(header),
             leftovers: CompactionFilter::new(header.progress.compacted),
             number: 0,
-            writer: PieceWriter::new(0, slot, &header.encode(), PIECE_BYTES),
+            writer: ChunkWriter::new(0, slot, &header.encode(), CHUNK_BYTES),
         }
     }
 
-    /// Adds the next row, in table key order. Returns a piece when one is full. Versions that compaction drops are
+    /// Adds the next row, in table key order. Returns a chunk when one is full. Versions that compaction drops are
     /// skipped.
-    pub fn push(&mut self, key: &[u8], value: &[u8]) -> Option<Piece> {
+    pub fn push(&mut self, key: &[u8], value: &[u8]) -> Option<SnapshotChunk> {
         if self.leftovers.drops(key, value) {
             return None;
         }
-        let full = self.writer.rows > 0 && self.writer.len() + key.len() + value.len() > PIECE_BYTES;
-        let piece = full.then(|| {
+        let full = self.writer.rows > 0 && self.writer.len() + key.len() + value.len() > CHUNK_BYTES;
+        let chunk = full.then(|| {
             self.number += 1;
-            let next = PieceWriter::new(self.number, self.slot, &[], PIECE_BYTES);
+            let next = ChunkWriter::new(self.number, self.slot, &[], CHUNK_BYTES);
             std::mem::replace(&mut self.writer, next).finish(None)
         });
         self.writer.push(key, value);
         self.sums.add(key, value);
-        piece
+        chunk
     }
 
-    /// Returns the last piece.
+    /// Returns the last chunk.
     #[must_use]
-    pub fn finish(self) -> Piece {
+    pub fn finish(self) -> SnapshotChunk {
         self.writer.finish(Some(&self.sums.encode()))
     }
 }
@@ -63,7 +63,7 @@ mod tests {
     use crate::tables::{MemoryTables, ScanStep, TableBatch, Tables, TablesSnapshot};
 
     #[test]
-    fn its_pieces_are_those_of_the_same_state_in_tables() {
+    fn its_chunks_are_those_of_the_same_state_in_tables() {
         let tables = MemoryTables::new();
         let mut batch = tables.batch(0);
         let progress = ApplyProgress {
@@ -95,19 +95,19 @@ mod tests {
             epoch: Epoch(1),
         };
         let frozen = tables.freeze();
-        let mut source = SnapshotSource::new(tables.freeze(), origin, 9, PIECE_BYTES).expect("memory");
+        let mut source = SnapshotSource::new(tables.freeze(), origin, 9, CHUNK_BYTES).expect("memory");
         let mut composer = SnapshotBuilder::new(source.header());
-        let mut pieces = Vec::new();
+        let mut chunks = Vec::new();
         let pushed = frozen.scan(b"", None, &mut |key, value| {
-            pieces.extend(composer.push(key, value));
+            chunks.extend(composer.push(key, value));
             ScanStep::Next
         });
         pushed.expect("memory");
-        pieces.push(composer.finish());
-        assert!(pieces.len() > 1);
-        for piece in &pieces {
-            assert_eq!(source.piece(piece.number).expect("memory").as_ref(), Some(piece));
+        chunks.push(composer.finish());
+        assert!(chunks.len() > 1);
+        for chunk in &chunks {
+            assert_eq!(source.chunk(chunk.number).expect("memory").as_ref(), Some(chunk));
         }
-        assert!(source.piece(pieces.len() as u64).expect("memory").is_none());
+        assert!(source.chunk(chunks.len() as u64).expect("memory").is_none());
     }
 }

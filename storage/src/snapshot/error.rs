@@ -2,7 +2,7 @@
 
 use thiserror::Error;
 
-use super::piece::FORMAT;
+use super::chunk::FORMAT;
 use crate::tables::TablesError;
 
 /// A snapshot is invalid. Discard everything that was built from it.
@@ -14,15 +14,15 @@ pub enum SnapshotError {
         /// The snapshot's format version.
         found: u16,
     },
-    /// A piece is damaged.
+    /// A chunk is damaged.
     #[error("piece {number} of the snapshot is damaged: {what}")]
     Damaged {
-        /// The number of the expected piece.
+        /// The number of the expected chunk.
         number: u64,
         /// A description of the damage.
         what: String,
     },
-    /// A piece is out of order.
+    /// A chunk is out of order.
     #[error("received piece {found} of the snapshot, but expected piece {expected}")]
     Misplaced {
         /// The expected number.

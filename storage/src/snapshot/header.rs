@@ -30,7 +30,7 @@ pub struct SnapshotHeader {
     pub estimated_rows: u64,
 }
 
-/// The encoded form of a header. It has no format version of its own, because the enclosing piece has one.
+/// The encoded form of a header. It has no format version of its own, because the enclosing chunk has one.
 #[derive(Serialize, Deserialize)]
 struct StoredHeader {
     cluster: String,
@@ -79,7 +79,7 @@ impl SnapshotHeader {
 
 /// Running totals over the rows of a snapshot. The final totals are the snapshot's trailer.
 #[derive(Copy, Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) struct RunningTotals {
+pub(super) struct SnapshotTotals {
     pub(super) rows: u64,
     /// Bytes of keys and values.
     pub(super) bytes: u64,
@@ -87,15 +87,15 @@ pub(super) struct RunningTotals {
     pub(super) checksum: u64,
 }
 
-impl RunningTotals {
-    pub(super) fn start(header: &SnapshotHeader) -> RunningTotals {
+impl SnapshotTotals {
+    pub(super) fn start(header: &SnapshotHeader) -> SnapshotTotals {
         let mut digest = Digest::START;
         let said = SnapshotHeader {
             estimated_rows: 0,
             ..header.clone()
         };
         digest.bytes(&said.encode());
-        RunningTotals {
+        SnapshotTotals {
             rows: 0,
             bytes: 0,
             checksum: digest.0,
@@ -115,7 +115,7 @@ impl RunningTotals {
         postcard::to_allocvec(self).expect("writing to a vector does not fail")
     }
 
-    pub(super) fn decode(bytes: &[u8]) -> Option<RunningTotals> {
+    pub(super) fn decode(bytes: &[u8]) -> Option<SnapshotTotals> {
         let (sums, rest) = postcard::take_from_bytes(bytes).ok()?;
         rest.is_empty().then_some(sums)
     }

@@ -1,44 +1,44 @@
-//! Splits pieces that are too long for one message between nodes into slices.
+//! Splits chunks that are too long for one message between nodes into slices.
 //!
-//! A piece contains whole rows, and a row from a backup may have any length. Peers therefore request messages by number
-//! rather than pieces: an ordinary piece is one message, and a long piece is split into several.
+//! A chunk contains whole rows, and a row from a backup may have any length. Peers therefore request messages by number
+//! rather than chunks: an ordinary chunk is one message, and a long chunk is split into several.
 //!
 //! ```text
-//! slice = mark 6 | more 1 | a part of the piece
+//! slice = mark 6 | more 1 | a part of the chunk
 //! ```
 //!
-//! The piece's own checksum covers all its slices.
+//! The chunk's own checksum covers all its slices.
 
 use bytes::{Bytes, BytesMut};
 
+use super::chunk::SnapshotChunk;
 use super::error::SnapshotError;
-use super::piece::Piece;
-use super::source::{PIECE_BYTES, SnapshotSource};
+use super::source::{CHUNK_BYTES, SnapshotSource};
 use crate::tables::{TablesError, TablesSnapshot};
 
-/// The prefix of a slice. To a build without slices it looks like a piece in a newer format, so that build reports a
+/// The prefix of a slice. To a build without slices it looks like a chunk in a newer format, so that build reports a
 /// clear error.
 const SLICE_PREFIX: &[u8; 6] = b"syns\0\x80";
 
-/// The maximum length of a piece. A piece normally contains about 1 MiB of rows, but is larger if a single row is.
-pub const MAX_PIECE_BYTES: usize = 1 << 30;
+/// The maximum length of a chunk. A chunk normally contains about 1 MiB of rows, but is larger if a single row is.
+pub const MAX_CHUNK_BYTES: usize = 1 << 30;
 
 /// Reads the messages of a snapshot, in any order and repeatedly.
-pub struct PieceSlicer<F> {
+pub struct ChunkSlicer<F> {
     source: SnapshotSource<F>,
-    /// The longest piece that is sent whole.
+    /// The longest chunk that is sent whole.
     whole: usize,
-    /// The number of the first message of each piece read so far, followed by that of the next piece.
+    /// The number of the first message of each chunk read so far, followed by that of the next chunk.
     first_messages: Vec<u64>,
-    /// The most recently read piece.
-    cached: Option<Piece>,
+    /// The most recently read chunk.
+    cached: Option<SnapshotChunk>,
 }
 
-impl<F: TablesSnapshot> PieceSlicer<F> {
-    /// Creates a slicer that splits pieces longer than `whole` bytes.
+impl<F: TablesSnapshot> ChunkSlicer<F> {
+    /// Creates a slicer that splits chunks longer than `whole` bytes.
     #[must_use]
-    pub fn new(source: SnapshotSource<F>, whole: usize) -> PieceSlicer<F> {
-        PieceSlicer {
+    pub fn new(source: SnapshotSource<F>, whole: usize) -> ChunkSlicer<F> {
+        ChunkSlicer {
             source,
             whole,
             first_messages: vec![0],
@@ -50,17 +50,17 @@ impl<F: TablesSnapshot> PieceSlicer<F> {
     ///
     /// # Errors
     /// Returns a [`TablesError`] if the state cannot be read.
-    pub fn message(&mut self, number: u64) -> Result<Option<Piece>, TablesError> {
+    pub fn message(&mut self, number: u64) -> Result<Option<SnapshotChunk>, TablesError> {
         loop {
             let at = self.first_messages.partition_point(|first| *first <= number) - 1;
             if self.cached.as_ref().is_none_or(|cached| cached.number != at as u64) {
-                self.cached = self.source.piece(at as u64)?;
+                self.cached = self.source.chunk(at as u64)?;
             }
-            let Some(Piece { last, payload, .. }) = &self.cached else {
+            let Some(SnapshotChunk { last, payload, .. }) = &self.cached else {
                 return Ok(None);
             };
             let is_whole = payload.len() <= self.whole;
-            let mut parts = payload.chunks(if is_whole { usize::MAX } else { PIECE_BYTES });
+            let mut parts = payload.chunks(if is_whole { usize::MAX } else { CHUNK_BYTES });
             if self.first_messages.len() == at + 1 {
                 self.first_messages.push(self.first_messages[at] + parts.len() as u64);
             }
@@ -72,27 +72,27 @@ impl<F: TablesSnapshot> PieceSlicer<F> {
                     [SLICE_PREFIX, &[u8::from(more)][..], part].concat().into()
                 };
                 let last = *last && !more;
-                return Ok(Some(Piece { number, last, payload }));
+                return Ok(Some(SnapshotChunk { number, last, payload }));
             }
         }
     }
 }
 
-/// Reassembles pieces from the messages of a snapshot, which must arrive in order.
+/// Reassembles chunks from the messages of a snapshot, which must arrive in order.
 #[derive(Default)]
-pub struct PieceJoiner {
+pub struct ChunkJoiner {
     begun: BytesMut,
 }
 
-impl PieceJoiner {
-    /// Adds the message with this number. Returns a piece once it is complete.
+impl ChunkJoiner {
+    /// Adds the message with this number. Returns a chunk once it is complete.
     ///
     /// # Errors
-    /// Returns [`SnapshotError::Damaged`] if the slices do not form a piece.
+    /// Returns [`SnapshotError::Damaged`] if the slices do not form a chunk.
     pub fn take(&mut self, number: u64, message: Bytes) -> Result<Option<Bytes>, SnapshotError> {
         match message.strip_prefix(SLICE_PREFIX) {
             None if self.begun.is_empty() => Ok(Some(message)),
-            Some([more @ (0 | 1), part @ ..]) if self.begun.len() + part.len() <= MAX_PIECE_BYTES => {
+            Some([more @ (0 | 1), part @ ..]) if self.begun.len() + part.len() <= MAX_CHUNK_BYTES => {
                 self.begun.extend_from_slice(part);
                 Ok((*more == 0).then(|| std::mem::take(&mut self.begun).freeze()))
             }
@@ -113,10 +113,10 @@ mod tests {
     use super::*;
     use crate::tables::{MemoryTables, TableBatch, Tables};
 
-    const WHOLE: usize = 2 * PIECE_BYTES;
+    const WHOLE: usize = 2 * CHUNK_BYTES;
 
     #[test]
-    fn no_message_is_too_long_and_together_they_are_the_pieces() {
+    fn no_message_is_too_long_and_together_they_are_the_chunks() {
         for lengths in [[1, 1, 1], [3 * WHOLE, 1, WHOLE], [1, WHOLE + 1, WHOLE - 100]] {
             let tables = MemoryTables::new();
             let mut batch = tables.batch(0);
@@ -130,25 +130,25 @@ mod tests {
                     cluster_id: ClusterId(5),
                     epoch: Epoch(1),
                 };
-                SnapshotSource::new(tables.freeze(), origin, 3, PIECE_BYTES).expect("memory")
+                SnapshotSource::new(tables.freeze(), origin, 3, CHUNK_BYTES).expect("memory")
             };
-            let (mut slicer, mut joiner) = (PieceSlicer::new(source(), WHOLE), PieceJoiner::default());
+            let (mut slicer, mut joiner) = (ChunkSlicer::new(source(), WHOLE), ChunkJoiner::default());
             let messages: Vec<_> = (0..)
                 .map_while(|number| slicer.message(number).expect("memory"))
                 .collect();
-            let mut backwards = PieceSlicer::new(source(), WHOLE);
+            let mut backwards = ChunkSlicer::new(source(), WHOLE);
             for (from_the_end, message) in messages.iter().rev().enumerate() {
                 assert!(message.payload.len() <= WHOLE && message.last == (from_the_end == 0));
                 assert!(backwards.message(message.number).expect("memory").as_ref() == Some(message));
             }
-            let join = |message: Piece| joiner.take(message.number, message.payload).expect("in order");
+            let join = |message: SnapshotChunk| joiner.take(message.number, message.payload).expect("in order");
             let mut whole = source();
-            let pieces = (0..).map_while(|number| whole.piece(number).expect("memory"));
+            let chunks = (0..).map_while(|number| whole.chunk(number).expect("memory"));
             assert!(
                 messages
                     .into_iter()
                     .filter_map(join)
-                    .eq(pieces.map(|piece| piece.payload))
+                    .eq(chunks.map(|chunk| chunk.payload))
             );
         }
     }

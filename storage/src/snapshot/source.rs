@@ -1,37 +1,37 @@
-//! Reads a snapshot of the tables piece by piece.
+//! Reads a snapshot of the tables chunk by chunk.
 
-use super::header::{RunningTotals, SnapshotHeader, SnapshotOrigin};
-use super::piece::{Piece, PieceWriter};
+use super::chunk::{ChunkWriter, SnapshotChunk};
+use super::header::{SnapshotHeader, SnapshotOrigin, SnapshotTotals};
 use crate::machine::auth::{SecretHasher, seal_row};
 use crate::machine::{ApplyProgress, CompactionFilter, configurations};
 use crate::tables::{LOCAL_PREFIX, ScanStep, TablesError, TablesSnapshot};
 
-/// Approximate size of a piece. A single row may be longer.
-pub const PIECE_BYTES: usize = 1 << 20;
+/// Approximate size of a chunk. A single row may be longer.
+pub const CHUNK_BYTES: usize = 1 << 20;
 
-/// Reads the pieces of one state. It remembers where each piece starts, so that any piece can be read again.
+/// Reads the chunks of one state. It remembers where each chunk starts, so that any chunk can be read again.
 pub struct SnapshotSource<F> {
     frozen: F,
     header: SnapshotHeader,
-    piece_bytes: usize,
+    chunk_bytes: usize,
     /// For a backup: the function that hashes the token signing secret.
     seal: Option<SecretHasher>,
-    /// The start position of each piece read so far, followed by that of the next piece.
-    starts: Vec<PieceStart>,
-    /// The number of pieces, once it is known.
-    pieces: Option<u64>,
+    /// The start position of each chunk read so far, followed by that of the next chunk.
+    starts: Vec<ChunkStart>,
+    /// The number of chunks, once it is known.
+    chunks: Option<u64>,
 }
 
-/// Where a piece begins.
-struct PieceStart {
+/// Where a chunk begins.
+struct ChunkStart {
     key: Vec<u8>,
     /// The totals over all earlier rows.
-    sums: RunningTotals,
+    sums: SnapshotTotals,
 }
 
 impl<F: TablesSnapshot> SnapshotSource<F> {
-    /// Creates a source for `frozen`, which has about `estimated_rows` rows, with pieces of about `piece_bytes`. All
-    /// nodes must use the same piece size to produce equal pieces; see [`PIECE_BYTES`].
+    /// Creates a source for `frozen`, which has about `estimated_rows` rows, with chunks of about `chunk_bytes`. All
+    /// nodes must use the same chunk size to produce equal chunks; see [`CHUNK_BYTES`].
     ///
     /// The epoch in `origin` must be that of the first configuration. If the configuration has changed, the epoch is
     /// read from the state instead.
@@ -42,7 +42,7 @@ impl<F: TablesSnapshot> SnapshotSource<F> {
         frozen: F,
         mut origin: SnapshotOrigin,
         estimated_rows: u64,
-        piece_bytes: usize,
+        chunk_bytes: usize,
     ) -> Result<SnapshotSource<F>, TablesError> {
         let progress = ApplyProgress::from_snapshot(&frozen)?;
         if let Some(configurations) = configurations::read_from_snapshot(&frozen)? {
@@ -53,17 +53,17 @@ impl<F: TablesSnapshot> SnapshotSource<F> {
             progress,
             estimated_rows,
         };
-        let first = PieceStart {
+        let first = ChunkStart {
             key: Vec::new(),
-            sums: RunningTotals::start(&header),
+            sums: SnapshotTotals::start(&header),
         };
         Ok(SnapshotSource {
             frozen,
             header,
-            piece_bytes,
+            chunk_bytes,
             seal: None,
             starts: vec![first],
-            pieces: None,
+            chunks: None,
         })
     }
 
@@ -82,32 +82,32 @@ impl<F: TablesSnapshot> SnapshotSource<F> {
         &self.header
     }
 
-    /// Returns the piece with this number, or `None` if the snapshot has fewer pieces. Skipping ahead reads all pieces
+    /// Returns the chunk with this number, or `None` if the snapshot has fewer chunks. Skipping ahead reads all chunks
     /// in between.
     ///
     /// # Errors
     /// Returns a [`TablesError`] if the state cannot be read.
-    pub fn piece(&mut self, number: u64) -> Result<Option<Piece>, TablesError> {
-        let reached = |starts: &[PieceStart]| starts.len() as u64 - 1;
-        while self.pieces.is_none() && number > reached(&self.starts) {
+    pub fn chunk(&mut self, number: u64) -> Result<Option<SnapshotChunk>, TablesError> {
+        let reached = |starts: &[ChunkStart]| starts.len() as u64 - 1;
+        while self.chunks.is_none() && number > reached(&self.starts) {
             self.read(reached(&self.starts))?;
         }
-        if self.pieces.is_some_and(|pieces| number >= pieces) {
+        if self.chunks.is_some_and(|chunks| number >= chunks) {
             return Ok(None);
         }
         self.read(number).map(Some)
     }
 
-    /// Reads a piece whose start position is known, and records the start position of the next piece.
-    fn read(&mut self, number: u64) -> Result<Piece, TablesError> {
+    /// Reads a chunk whose start position is known, and records the start position of the next chunk.
+    fn read(&mut self, number: u64) -> Result<SnapshotChunk, TablesError> {
         let head = if number == 0 { self.header.encode() } else { Vec::new() };
         let at = usize::try_from(number).expect("its start is in memory");
         let start = &self.starts[at];
         let mut sums = start.sums;
-        let mut writer = PieceWriter::new(number, self.header.progress.applied.0, &head, self.piece_bytes);
+        let mut writer = ChunkWriter::new(number, self.header.progress.applied.0, &head, self.chunk_bytes);
         let mut next = None;
-        let limit = self.piece_bytes;
-        // The filter needs no state from earlier pieces. A piece starts with a row that compaction keeps, so the
+        let limit = self.chunk_bytes;
+        // The filter needs no state from earlier chunks. A chunk starts with a row that compaction keeps, so the
         // preceding versions of that key are all newer than the compacted revision, and hide no rows.
         let mut leftovers = CompactionFilter::new(self.header.progress.compacted);
         self.frozen.scan(&start.key, None, &mut |key, value| {
@@ -131,11 +131,11 @@ impl<F: TablesSnapshot> SnapshotSource<F> {
             ScanStep::Next
         })?;
         let Some(key) = next else {
-            self.pieces = Some(number + 1);
+            self.chunks = Some(number + 1);
             return Ok(writer.finish(Some(&sums.encode())));
         };
         if self.starts.len() == at + 1 {
-            self.starts.push(PieceStart { key, sums });
+            self.starts.push(ChunkStart { key, sums });
         }
         Ok(writer.finish(None))
     }

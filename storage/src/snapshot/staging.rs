@@ -5,7 +5,7 @@ use paxos::{ClusterId, Slot};
 use super::error::SnapshotError;
 use super::header::{SnapshotHeader, SnapshotSummary};
 use super::installed;
-use super::verifier::{AcceptedPiece, SnapshotVerifier};
+use super::verifier::{AcceptedChunk, SnapshotVerifier};
 use crate::tables::{MemoryTables, TableBatch, Tables, TablesError};
 
 /// The receiver of the rows of a new state, in key order.
@@ -26,7 +26,7 @@ pub trait Sink {
     fn finish(self, summary: &SnapshotSummary) -> Result<Self::State, TablesError>;
 }
 
-/// Builds a new state from the pieces of the announced snapshot, and returns it only if all of it is verified.
+/// Builds a new state from the chunks of the announced snapshot, and returns it only if all of it is verified.
 pub struct SnapshotStager<S> {
     cluster: ClusterId,
     slot: Slot,
@@ -45,11 +45,11 @@ impl<S: Sink> SnapshotStager<S> {
         }
     }
 
-    /// Verifies the next piece, and writes its rows to the sink.
+    /// Verifies the next chunk, and writes its rows to the sink.
     ///
     /// # Errors
     /// Returns a [`SnapshotError`], after which the stager must be dropped.
-    pub fn take(&mut self, payload: &[u8]) -> Result<AcceptedPiece, SnapshotError> {
+    pub fn take(&mut self, payload: &[u8]) -> Result<AcceptedChunk, SnapshotError> {
         let sink = &mut self.sink;
         let taken = self.verifier.take(payload, &mut |key, value| sink.put(key, value))?;
         let header = self.verifier.header().expect("a piece was accepted");
@@ -67,7 +67,7 @@ impl<S: Sink> SnapshotStager<S> {
         Ok(taken)
     }
 
-    /// Returns the snapshot's header, once the first piece has arrived.
+    /// Returns the snapshot's header, once the first chunk has arrived.
     #[must_use]
     pub fn header(&self) -> Option<&SnapshotHeader> {
         self.verifier.header()
@@ -82,7 +82,7 @@ impl<S: Sink> SnapshotStager<S> {
     /// Makes the new state durable, and returns it.
     ///
     /// # Errors
-    /// Returns a [`SnapshotError`] if it cannot be written, or if the last piece is missing.
+    /// Returns a [`SnapshotError`] if it cannot be written, or if the last chunk is missing.
     pub fn finish(self) -> Result<(S::State, SnapshotSummary), SnapshotError> {
         let Some(summary) = self.verifier.summary() else {
             return Err(SnapshotError::Foreign {

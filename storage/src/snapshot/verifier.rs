@@ -1,8 +1,8 @@
-//! Verifies the pieces of a snapshot in order.
+//! Verifies the chunks of a snapshot in order.
 
+use super::chunk::{self, DecodedChunk};
 use super::error::SnapshotError;
-use super::header::{RunningTotals, SnapshotHeader, SnapshotSummary};
-use super::piece::{self, DecodedPiece};
+use super::header::{SnapshotHeader, SnapshotSummary, SnapshotTotals};
 use crate::machine::keys::META;
 use crate::machine::{ApplyProgress, CompactionFilter};
 use crate::tables::{LOCAL_PREFIX, TablesError};
@@ -10,8 +10,8 @@ use crate::tables::{LOCAL_PREFIX, TablesError};
 /// A callback that receives the key and value of each row.
 pub type RowVisitor<'r> = dyn FnMut(&[u8], &[u8]) -> Result<(), TablesError> + 'r;
 
-/// Verifies a snapshot while its pieces arrive. Rows of a rejected piece may already have been passed on, so the caller
-/// must discard everything after an error. The verifier then accepts no more pieces.
+/// Verifies a snapshot while its chunks arrive. Rows of a rejected chunk may already have been passed on, so the caller
+/// must discard everything after an error. The verifier then accepts no more chunks.
 #[derive(Default)]
 pub struct SnapshotVerifier {
     next: u64,
@@ -22,45 +22,45 @@ pub struct SnapshotVerifier {
 
 struct VerifierState {
     header: SnapshotHeader,
-    sums: RunningTotals,
+    sums: SnapshotTotals,
     last_key: Vec<u8>,
     leftovers: CompactionFilter,
     /// The progress that was decoded from the snapshot's progress row. It must match the progress in the header.
     progress: ApplyProgress,
 }
 
-/// The result of accepting a piece.
+/// The result of accepting a chunk.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub struct AcceptedPiece {
-    /// The number of the piece.
+pub struct AcceptedChunk {
+    /// The number of the chunk.
     pub number: u64,
-    /// Whether this was the last piece, and the whole snapshot is verified.
+    /// Whether this was the last chunk, and the whole snapshot is verified.
     pub complete: bool,
 }
 
 impl SnapshotVerifier {
-    /// Creates a verifier that expects the first piece.
+    /// Creates a verifier that expects the first chunk.
     #[must_use]
     pub fn new() -> SnapshotVerifier {
         SnapshotVerifier::default()
     }
 
-    /// Verifies the next piece, and passes its rows to `row` in order.
+    /// Verifies the next chunk, and passes its rows to `row` in order.
     ///
     /// # Errors
     /// Returns a [`SnapshotError`]. All later calls return the same error.
-    pub fn take(&mut self, payload: &[u8], row: &mut RowVisitor<'_>) -> Result<AcceptedPiece, SnapshotError> {
+    pub fn take(&mut self, payload: &[u8], row: &mut RowVisitor<'_>) -> Result<AcceptedChunk, SnapshotError> {
         if let Some(error) = &self.error {
             return Err(error.clone());
         }
-        let taken = self.verify_piece(payload, row);
+        let taken = self.verify_chunk(payload, row);
         if let Err(error) = &taken {
             self.error = Some(error.clone());
         }
         taken
     }
 
-    /// Returns the snapshot's header, once the first piece has arrived.
+    /// Returns the snapshot's header, once the first chunk has arrived.
     #[must_use]
     pub fn header(&self) -> Option<&SnapshotHeader> {
         self.state.as_ref().map(|state| &state.header)
@@ -74,16 +74,16 @@ impl SnapshotVerifier {
             .map_or((0, 0), |state| (state.sums.rows, state.sums.bytes))
     }
 
-    /// Returns the summary, after the last piece and all checks.
+    /// Returns the summary, after the last chunk and all checks.
     #[must_use]
     pub fn summary(&self) -> Option<&SnapshotSummary> {
         self.summary.as_ref()
     }
 
-    fn verify_piece(&mut self, payload: &[u8], row: &mut RowVisitor<'_>) -> Result<AcceptedPiece, SnapshotError> {
+    fn verify_chunk(&mut self, payload: &[u8], row: &mut RowVisitor<'_>) -> Result<AcceptedChunk, SnapshotError> {
         let number = self.next;
         let damaged = |what: String| SnapshotError::Damaged { number, what };
-        let parts = piece::parse(payload, number)?;
+        let parts = chunk::parse(payload, number)?;
         if self.summary.is_some() || parts.number != number {
             return Err(SnapshotError::Misplaced {
                 expected: number,
@@ -94,7 +94,7 @@ impl SnapshotVerifier {
             let header =
                 SnapshotHeader::decode(parts.head).ok_or_else(|| damaged("its header is invalid".to_owned()))?;
             self.state = Some(VerifierState {
-                sums: RunningTotals::start(&header),
+                sums: SnapshotTotals::start(&header),
                 last_key: Vec::new(),
                 leftovers: CompactionFilter::new(header.progress.compacted),
                 progress: ApplyProgress::START,
@@ -111,7 +111,7 @@ impl SnapshotVerifier {
             return Err(damaged("it has totals, which only the last piece has".to_owned()));
         }
         self.next += 1;
-        Ok(AcceptedPiece {
+        Ok(AcceptedChunk {
             number,
             complete: parts.last,
         })
@@ -121,7 +121,7 @@ impl SnapshotVerifier {
 impl VerifierState {
     fn verify_rows(
         &mut self,
-        parts: &DecodedPiece<'_>,
+        parts: &DecodedChunk<'_>,
         number: u64,
         row: &mut RowVisitor<'_>,
     ) -> Result<(), SnapshotError> {
@@ -157,8 +157,8 @@ impl VerifierState {
     }
 
     /// Returns the summary, if the final totals and the header match the rows.
-    fn finish(&self, parts: &DecodedPiece<'_>) -> Result<SnapshotSummary, String> {
-        let said = RunningTotals::decode(parts.tail).ok_or("its totals are invalid")?;
+    fn finish(&self, parts: &DecodedChunk<'_>) -> Result<SnapshotSummary, String> {
+        let said = SnapshotTotals::decode(parts.tail).ok_or("its totals are invalid")?;
         if said != self.sums {
             return Err(format!(
                 "the final totals are {said:?}, but those of the pieces are {:?}",

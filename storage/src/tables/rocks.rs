@@ -26,7 +26,7 @@ use rocksdb::{
 use self::links::ValueLogLinks;
 use self::options::filter_bytes;
 use self::references::ValueReference;
-use super::write_buffer::{FillLevel, Row, WriteBuffer};
+use super::write_buffer::{BufferFillLevel, BufferedRow, WriteBuffer};
 use super::{CachePolicy, RowFinder, ScanStep, StoredRow, Tables, TablesError};
 use crate::manifest::ShadowDirectory;
 use crate::{background, manifest};
@@ -134,7 +134,7 @@ impl RocksTables {
         &self,
         cursor: &mut DBRawIterator<'_>,
         from: &[u8],
-        buffer: Option<Row>,
+        buffer: Option<BufferedRow>,
         visit: &mut dyn FnMut(&[u8], &[u8]),
     ) -> Result<(), TablesError> {
         cursor.seek(from);
@@ -164,12 +164,12 @@ impl RocksTables {
     /// the check takes a lock that low-priority readers also hold.
     fn write_rows(&self, rows: WriteBatch) -> Result<(), TablesError> {
         match self.buffer.add(&rows) {
-            Some(FillLevel::Low) => Ok(()),
-            Some(FillLevel::Full) => match self.writing.try_lock() {
+            Some(BufferFillLevel::Low) => Ok(()),
+            Some(BufferFillLevel::Full) => match self.writing.try_lock() {
                 Ok(mut writing) => self.write_all(&mut writing),
                 Err(_) => Ok(()),
             },
-            Some(FillLevel::TooMany) => self.flush_buffer(),
+            Some(BufferFillLevel::TooMany) => self.flush_buffer(),
             None => {
                 let mut writing = self.writing.lock().expect("no thread panics while it holds the lock");
                 self.write_all(&mut writing)?;

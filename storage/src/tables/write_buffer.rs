@@ -31,13 +31,13 @@ const MAX_AVERAGE_ROW_BYTES: usize = 2 << 10;
 const ROW_OVERHEAD: usize = 64;
 
 /// A key and its value.
-pub(super) type Row = (Arc<[u8]>, Arc<[u8]>);
+pub(super) type BufferedRow = (Arc<[u8]>, Arc<[u8]>);
 
 type SortedRows = BTreeMap<Arc<[u8]>, Arc<[u8]>>;
 
 /// How full the buffer is.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub(super) enum FillLevel {
+pub(super) enum BufferFillLevel {
     /// The rows can stay in the buffer.
     Low,
     /// The rows should be written soon.
@@ -64,7 +64,7 @@ struct BufferState {
 impl WriteBuffer {
     /// Adds the rows of a batch, which become visible to readers atomically. If the batch contains deletions or large
     /// rows, adds nothing and returns `None`.
-    pub(super) fn add(&self, batch: &WriteBatch) -> Option<FillLevel> {
+    pub(super) fn add(&self, batch: &WriteBatch) -> Option<BufferFillLevel> {
         if batch.size_in_bytes() > MAX_AVERAGE_ROW_BYTES * batch.len() {
             return None;
         }
@@ -85,9 +85,9 @@ impl WriteBuffer {
             }
         }
         Some(match rows.bytes {
-            0..FLUSH_BYTES => FillLevel::Low,
-            FLUSH_BYTES..MAX_BUFFER_BYTES => FillLevel::Full,
-            _ => FillLevel::TooMany,
+            0..FLUSH_BYTES => BufferFillLevel::Low,
+            FLUSH_BYTES..MAX_BUFFER_BYTES => BufferFillLevel::Full,
+            _ => BufferFillLevel::TooMany,
         })
     }
 
@@ -100,7 +100,7 @@ impl WriteBuffer {
 
     /// Returns the first buffered row at or after `from` in the same group, and the number of completed writes to
     /// RocksDB. A RocksDB cursor that is created after those writes sees all rows that have left the buffer.
-    pub(super) fn first_in_group(&self, from: &[u8]) -> (Option<Row>, u64) {
+    pub(super) fn first_in_group(&self, from: &[u8]) -> (Option<BufferedRow>, u64) {
         let rows = self.read();
         let first = |rows: &SortedRows| {
             let (key, value) = rows
@@ -119,12 +119,12 @@ impl WriteBuffer {
     /// Returns the buffered rows in the range `from..to`, and the number of completed writes to RocksDB. `to` must be
     /// above `from`. The rows that are being written are copied after the lock is released, because the applier needs
     /// the lock and the caller may have a low priority.
-    pub(super) fn between(&self, from: &[u8], to: Option<&[u8]>) -> (Vec<Row>, u64) {
+    pub(super) fn between(&self, from: &[u8], to: Option<&[u8]>) -> (Vec<BufferedRow>, u64) {
         let bounds = (Bound::Included(from), to.map_or(Bound::Unbounded, Bound::Excluded));
         let within = |rows: &SortedRows| {
             let rows = rows.range::<[u8], _>(bounds);
             rows.map(|(key, value)| (key.clone(), value.clone()))
-                .collect::<Vec<Row>>()
+                .collect::<Vec<BufferedRow>>()
         };
         let (newest, in_flight, generation) = {
             let rows = self.read();
@@ -196,7 +196,7 @@ impl WriteBuffer {
 
 /// Collects the puts of a batch.
 struct PutCollector {
-    rows: Vec<Row>,
+    rows: Vec<BufferedRow>,
     /// Whether the batch contains only puts.
     only_puts: bool,
 }
@@ -221,7 +221,7 @@ mod tests {
         let put = |rows: [(&str, &str); 3]| {
             let mut batch = WriteBatch::default();
             rows.iter().for_each(|(key, value)| batch.put(key, value));
-            assert_eq!(unwritten.add(&batch), Some(FillLevel::Low));
+            assert_eq!(unwritten.add(&batch), Some(BufferFillLevel::Low));
         };
         let between = || {
             let (rows, generation) = unwritten.between(b"a", Some(b"d"));

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use super::mutant::{self, ValueLogMutant};
 use super::*;
 use crate::journal::{Identity, JournalHooks, JournalSettings, OpenError};
-use crate::machine::mutant::{KillCase, assert_killed_with};
+use crate::machine::mutant::{MutantTestCase, assert_killed_with};
 use crate::machine::{
     Command, Compact, GcLimits, GuardedCommand, LeaseGrant, Op, Put, Range, ReadError, StateMachine, Txn,
 };
@@ -365,7 +365,7 @@ fn a_damaged_value_is_not_served() {
 
 #[test]
 fn each_rule_holds_and_its_mutant_dies() {
-    let cases: [KillCase<ValueLogMutant>; ValueLogMutant::ALL.len()] = [
+    let cases: [MutantTestCase<ValueLogMutant>; ValueLogMutant::ALL.len()] = [
         (
             ValueLogMutant::EndUnread,
             votes_without_rows_are_found_by_every_reader,

@@ -177,7 +177,7 @@ fn garbage_collection_does_not_affect_snapshots() {
         }
     }
     store.compact(50).expect("it exists");
-    let pieces = |store: &TestStore<MemoryTables>| {
+    let chunks = |store: &TestStore<MemoryTables>| {
         let origin = SnapshotOrigin {
             cluster: "test".to_owned(),
             cluster_id: ClusterId(1),
@@ -186,20 +186,20 @@ fn garbage_collection_does_not_affect_snapshots() {
         // Use small chunks, so that many of them begin in the middle of a key's versions.
         let mut source =
             SnapshotSource::new(store.machine.tables().freeze(), origin, 0, 40).expect("memory does not fail");
-        let next = |number| source.piece(number).expect("memory does not fail");
-        let pieces: Vec<Bytes> = (0..).map_while(next).map(|piece| piece.payload).collect();
-        pieces
+        let next = |number| source.chunk(number).expect("memory does not fail");
+        let chunks: Vec<Bytes> = (0..).map_while(next).map(|chunk| chunk.payload).collect();
+        chunks
     };
-    let before = pieces(&store);
+    let before = chunks(&store);
     assert!(before.len() > 10, "{} pieces", before.len());
     let mut staging = SnapshotStager::new(ClusterId(1), Slot(store.slot), MemorySink::new());
-    for piece in &before {
-        staging.take(piece).expect("it is intact");
+    for chunk in &before {
+        staging.take(chunk).expect("it is intact");
     }
     let (tables, summary) = staging.finish().expect("it is intact");
     assert_eq!(summary.header.progress, store.machine.progress());
     assert!(store.collect_garbage() > 0);
-    assert_eq!(pieces(&store), before);
+    assert_eq!(chunks(&store), before);
     let taker = TestStore {
         machine: StateMachine::open(tables, HEAD_CACHE_BYTES).expect("an intact state"),
         slot: store.slot,

@@ -135,8 +135,8 @@ fn a_snapshot_includes_the_configurations() {
     assert_eq!(source.header().origin.epoch, Epoch(2), "that of slot 7");
     let mut staging = SnapshotStager::new(ClusterId(7), Slot(7), MemorySink::new());
     let mut number = 0;
-    while let Some(piece) = source.piece(number).expect("memory") {
-        staging.take(&piece.payload).expect("whole");
+    while let Some(chunk) = source.chunk(number).expect("memory") {
+        staging.take(&chunk.payload).expect("whole");
         number += 1;
     }
     let (tables, _) = staging.finish().expect("whole");

@@ -41,7 +41,7 @@ fn peer(slots: u64) -> StateMachine<MemoryTables> {
 }
 
 /// Stages a snapshot of the peer's state in `dir`. If `pieces` is set, stops after that many chunks.
-fn stage(dir: &Path, peer: &StateMachine<MemoryTables>, pieces: Option<u64>) {
+fn stage(dir: &Path, peer: &StateMachine<MemoryTables>, chunks: Option<u64>) {
     let origin = SnapshotOrigin {
         cluster: "test".to_owned(),
         cluster_id: ClusterId(0xabc),
@@ -52,10 +52,10 @@ fn stage(dir: &Path, peer: &StateMachine<MemoryTables>, pieces: Option<u64>) {
     let options = RocksSinkOptions::new(SETTINGS);
     let sink = RocksSink::begin(dir, &identity(), &options).expect("a healthy disk");
     let mut staging = SnapshotStager::new(ClusterId(0xabc), peer.progress().applied, sink);
-    for number in 0..pieces.unwrap_or(u64::MAX) {
-        let piece = source.piece(number).expect("memory").expect("it has so many");
-        staging.take(&piece.payload).expect("it is intact");
-        if piece.last {
+    for number in 0..chunks.unwrap_or(u64::MAX) {
+        let chunk = source.chunk(number).expect("memory").expect("it has so many");
+        staging.take(&chunk.payload).expect("it is intact");
+        if chunk.last {
             let (slot, _) = staging.finish().expect("a healthy disk");
             assert_eq!(slot, peer.progress().applied);
             return;
@@ -179,8 +179,8 @@ fn an_incompletely_staged_snapshot_is_removed() {
     let dir = tempfile::tempdir().expect("a directory");
     let live = dir.path().join("live");
     create_lagging_node(&live);
-    for pieces in [0, 1, 5] {
-        stage(&live, &peer(100), Some(pieces));
+    for chunks in [0, 1, 5] {
+        stage(&live, &peer(100), Some(chunks));
         assert!(live.join("incoming").exists());
         assert_old(&live);
     }

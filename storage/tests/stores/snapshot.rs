@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use quorum::{Epoch, NodeId};
 use storage::machine::{ApplyProgress, Command, DeleteRange, KvError, Put, StateMachine};
 use storage::snapshot::{
-    FORMAT, MemorySink, Piece, SnapshotError, SnapshotOrigin, SnapshotSource, SnapshotStager, SnapshotSummary,
+    FORMAT, MemorySink, SnapshotChunk, SnapshotError, SnapshotOrigin, SnapshotSource, SnapshotStager, SnapshotSummary,
     SnapshotVerifier,
 };
 use storage::tables::{LOCAL_PREFIX, MemorySnapshot, MemoryTables, ScanStep, TableBatch, Tables};
@@ -59,14 +59,14 @@ fn machine(changes: &[(u8, usize)], batch: usize, local: &[u8]) -> StateMachine<
     machine
 }
 
-fn source(machine: &StateMachine<MemoryTables>, piece_bytes: usize) -> SnapshotSource<MemorySnapshot> {
+fn source(machine: &StateMachine<MemoryTables>, chunk_bytes: usize) -> SnapshotSource<MemorySnapshot> {
     let tables = machine.tables();
-    SnapshotSource::new(tables.freeze(), origin(), 42, piece_bytes).expect("memory")
+    SnapshotSource::new(tables.freeze(), origin(), 42, chunk_bytes).expect("memory")
 }
 
-fn pieces(source: &mut SnapshotSource<MemorySnapshot>) -> Vec<Piece> {
+fn chunks(source: &mut SnapshotSource<MemorySnapshot>) -> Vec<SnapshotChunk> {
     (0..)
-        .map_while(|number| source.piece(number).expect("memory"))
+        .map_while(|number| source.chunk(number).expect("memory"))
         .collect()
 }
 
@@ -99,15 +99,15 @@ fn verify<'p>(payloads: impl IntoIterator<Item = &'p [u8]>) -> Result<(SnapshotS
         .ok_or(SnapshotError::Misplaced { expected: 0, found: 0 })
 }
 
-fn verify_all(pieces: &[Piece]) -> Result<(SnapshotSummary, Rows), SnapshotError> {
-    verify(pieces.iter().map(|piece| &piece.payload[..]))
+fn verify_all(chunks: &[SnapshotChunk]) -> Result<(SnapshotSummary, Rows), SnapshotError> {
+    verify(chunks.iter().map(|chunk| &chunk.payload[..]))
 }
 
-fn stage(pieces: &[Piece], slot: Slot) -> Result<(MemoryTables, SnapshotSummary), SnapshotError> {
+fn stage(chunks: &[SnapshotChunk], slot: Slot) -> Result<(MemoryTables, SnapshotSummary), SnapshotError> {
     let mut staging = SnapshotStager::new(CLUSTER, slot, MemorySink::new());
-    for piece in pieces {
-        let taken = staging.take(&piece.payload)?;
-        assert_eq!((taken.number, taken.complete), (piece.number, piece.last));
+    for chunk in chunks {
+        let taken = staging.take(&chunk.payload)?;
+        assert_eq!((taken.number, taken.complete), (chunk.number, chunk.last));
     }
     staging.finish()
 }
@@ -116,13 +116,13 @@ fn changes() -> impl Strategy<Value = Vec<(u8, usize)>> {
     prop::collection::vec((0..6u8, 0..60usize), 1..80)
 }
 
-/// Returns a snapshot of several pieces.
-fn sample() -> (ApplyProgress, Vec<Piece>) {
+/// Returns a snapshot of several chunks.
+fn sample() -> (ApplyProgress, Vec<SnapshotChunk>) {
     let changes: Vec<_> = (0..40u8).map(|n| (n % 7, usize::from(n) % 5 * 9)).collect();
     let machine = machine(&changes, 5, b"own");
-    let pieces = pieces(&mut source(&machine, 400));
-    assert!(pieces.len() > 3, "{} pieces are no test of order", pieces.len());
-    (machine.progress(), pieces)
+    let chunks = chunks(&mut source(&machine, 400));
+    assert!(chunks.len() > 3, "{} pieces are no test of order", chunks.len());
+    (machine.progress(), chunks)
 }
 
 fn with_checksum(payload: &[u8]) -> Vec<u8> {
@@ -133,10 +133,10 @@ fn with_checksum(payload: &[u8]) -> Vec<u8> {
 
 proptest! {
     #[test]
-    fn staged_snapshot_equals_its_source(changes in changes(), piece_bytes in 1..500usize) {
+    fn staged_snapshot_equals_its_source(changes in changes(), chunk_bytes in 1..500usize) {
         let machine = machine(&changes, 3, b"mine");
-        let pieces = pieces(&mut source(&machine, piece_bytes));
-        let (tables, summary) = stage(&pieces, Slot(changes.len() as u64)).expect("it is intact");
+        let chunks = chunks(&mut source(&machine, chunk_bytes));
+        let (tables, summary) = stage(&chunks, Slot(changes.len() as u64)).expect("it is intact");
         prop_assert_eq!(state(&tables), state(machine.tables()));
         prop_assert_eq!(tables.get(&[LOCAL_PREFIX]).expect("memory"), None, "local keys stay where they are");
         prop_assert_eq!(summary.header.progress, machine.progress());
@@ -156,29 +156,29 @@ proptest! {
     #[test]
     fn equal_slots_give_equal_bytes_whatever_is_local(changes in changes(), a in 1..9usize, b in 1..9usize) {
         let (one, other) = (machine(&changes, a, b"one"), machine(&changes, b, b"other"));
-        prop_assert_eq!(pieces(&mut source(&one, 200)), pieces(&mut source(&other, 200)));
-        let cut_otherwise = verify_all(&pieces(&mut source(&other, 90))).expect("it is intact");
-        prop_assert_eq!(verify_all(&pieces(&mut source(&one, 200))).expect("it is intact"), cut_otherwise);
+        prop_assert_eq!(chunks(&mut source(&one, 200)), chunks(&mut source(&other, 200)));
+        let cut_otherwise = verify_all(&chunks(&mut source(&other, 90))).expect("it is intact");
+        prop_assert_eq!(verify_all(&chunks(&mut source(&one, 200))).expect("it is intact"), cut_otherwise);
     }
 
     #[test]
-    fn a_piece_is_identical_on_every_request(changes in changes(), wanted in prop::collection::vec(0..30u64, 1..20)) {
+    fn a_chunk_is_identical_on_every_request(changes in changes(), wanted in prop::collection::vec(0..30u64, 1..20)) {
         let mut machine = machine(&changes, 3, b"mine");
-        let whole = pieces(&mut source(&machine, 200));
+        let whole = chunks(&mut source(&machine, 200));
         let mut again = source(&machine, 200);
         // Writes after the snapshot was taken do not appear in it.
         let more = entry(changes.len() as u64 + 1, (1, 30));
         machine.apply([&more], |_| false, |_, _| {}).expect("memory");
         for number in wanted {
-            let piece = again.piece(number).expect("memory");
-            prop_assert_eq!(piece.as_ref(), whole.get(number as usize));
+            let chunk = again.chunk(number).expect("memory");
+            prop_assert_eq!(chunk.as_ref(), whole.get(number as usize));
         }
     }
 
     #[test]
     fn garbage_is_refused_without_a_panic(bytes: Vec<u8>, whole: bool) {
-        let (_, pieces) = sample();
-        let mut payload = pieces[0].payload[..6].to_vec();
+        let (_, chunks) = sample();
+        let mut payload = chunks[0].payload[..6].to_vec();
         payload.extend(bytes);
         if whole {
             payload.extend([0; 4]);
@@ -190,12 +190,12 @@ proptest! {
 
 #[test]
 fn every_flipped_bit_is_noticed() {
-    let (_, pieces) = sample();
-    for (at, piece) in pieces.iter().enumerate() {
-        for byte in 0..piece.payload.len() {
-            let mut flipped = piece.payload.to_vec();
+    let (_, chunks) = sample();
+    for (at, chunk) in chunks.iter().enumerate() {
+        for byte in 0..chunk.payload.len() {
+            let mut flipped = chunk.payload.to_vec();
             flipped[byte] ^= 1 << (byte % 8);
-            let payloads = pieces.iter().map(|piece| &piece.payload[..]);
+            let payloads = chunks.iter().map(|chunk| &chunk.payload[..]);
             let payloads = payloads
                 .enumerate()
                 .map(|(n, whole)| if n == at { &flipped[..] } else { whole });
@@ -208,15 +208,15 @@ fn every_flipped_bit_is_noticed() {
 /// undetected is one to the estimated row count in the header.
 #[test]
 fn corruption_before_checksumming_is_detected_at_the_end() {
-    let (_, pieces) = sample();
-    let (_, rows) = verify_all(&pieces).expect("it is intact");
+    let (_, chunks) = sample();
+    let (_, rows) = verify_all(&chunks).expect("it is intact");
     let mut harmless = 0;
-    for (at, piece) in pieces.iter().enumerate() {
-        for byte in 0..piece.payload.len() - 4 {
-            let mut flipped = piece.payload.to_vec();
+    for (at, chunk) in chunks.iter().enumerate() {
+        for byte in 0..chunk.payload.len() - 4 {
+            let mut flipped = chunk.payload.to_vec();
             flipped[byte] ^= 1 << (byte % 8);
             let flipped = with_checksum(&flipped);
-            let payloads = pieces.iter().map(|piece| &piece.payload[..]);
+            let payloads = chunks.iter().map(|chunk| &chunk.payload[..]);
             let payloads = payloads
                 .enumerate()
                 .map(|(n, whole)| if n == at { &flipped[..] } else { whole });
@@ -231,46 +231,46 @@ fn corruption_before_checksumming_is_detected_at_the_end() {
 }
 
 #[test]
-fn pieces_are_accepted_only_complete_in_order_and_once() {
-    let (progress, pieces) = sample();
-    for at in 0..pieces.len() {
-        for end in 0..pieces[at].payload.len() {
-            let cut = &pieces[at].payload[..end];
-            let payloads = pieces[..at].iter().map(|piece| &piece.payload[..]).chain([cut]);
+fn chunks_are_accepted_only_complete_in_order_and_once() {
+    let (progress, chunks) = sample();
+    for at in 0..chunks.len() {
+        for end in 0..chunks[at].payload.len() {
+            let cut = &chunks[at].payload[..end];
+            let payloads = chunks[..at].iter().map(|chunk| &chunk.payload[..]).chain([cut]);
             assert!(verify(payloads).is_err(), "piece {at} cut at {end}");
         }
-        let mut repeated = pieces.clone();
-        repeated.insert(at, pieces[at].clone());
+        let mut repeated = chunks.clone();
+        repeated.insert(at, chunks[at].clone());
         assert!(matches!(verify_all(&repeated), Err(SnapshotError::Misplaced { .. })));
-        let mut missing = pieces.clone();
+        let mut missing = chunks.clone();
         missing.remove(at);
         assert!(verify_all(&missing).is_err(), "without piece {at}");
         if at > 0 {
-            let mut swapped = pieces.clone();
+            let mut swapped = chunks.clone();
             swapped.swap(at - 1, at);
             assert!(matches!(verify_all(&swapped), Err(SnapshotError::Misplaced { .. })));
         }
     }
-    let Err(error) = stage(&pieces[..pieces.len() - 1], progress.applied) else {
+    let Err(error) = stage(&chunks[..chunks.len() - 1], progress.applied) else {
         panic!("a snapshot without its last piece was accepted")
     };
     assert!(error.to_string().contains("its last piece is missing"));
 }
 
 #[test]
-fn no_piece_is_accepted_after_a_rejected_one() {
-    let (_, pieces) = sample();
+fn no_chunk_is_accepted_after_a_rejected_one() {
+    let (_, chunks) = sample();
     let mut verifier = SnapshotVerifier::new();
     let mut take = |payload: &[u8]| verifier.take(payload, &mut |_, _| Ok(()));
-    take(&pieces[0].payload).expect("the first");
-    let error = take(&pieces[2].payload).expect_err("the third is not the second");
-    assert_eq!(take(&pieces[1].payload), Err(error));
+    take(&chunks[0].payload).expect("the first");
+    let error = take(&chunks[2].payload).expect_err("the third is not the second");
+    assert_eq!(take(&chunks[1].payload), Err(error));
 }
 
 #[test]
 fn a_newer_format_is_rejected_with_advice() {
-    let (_, pieces) = sample();
-    let mut newer = pieces[0].payload.to_vec();
+    let (_, chunks) = sample();
+    let mut newer = chunks[0].payload.to_vec();
     newer[4..6].copy_from_slice(&(FORMAT + 1).to_le_bytes());
     let error = verify([&newer[..]]).expect_err("a newer format");
     assert_eq!(error, SnapshotError::Newer { found: FORMAT + 1 });
@@ -281,38 +281,38 @@ fn a_newer_format_is_rejected_with_advice() {
 
 #[test]
 fn another_clusters_or_slots_snapshot_is_refused() {
-    let (progress, pieces) = sample();
+    let (progress, chunks) = sample();
     assert!(matches!(
-        stage(&pieces, progress.applied.next()),
+        stage(&chunks, progress.applied.next()),
         Err(SnapshotError::Foreign { .. })
     ));
     let mut staging = SnapshotStager::new(ClusterId(8), progress.applied, MemorySink::new());
     assert!(matches!(
-        staging.take(&pieces[0].payload),
+        staging.take(&chunks[0].payload),
         Err(SnapshotError::Foreign { .. })
     ));
     // Follow the first chunk with the chunks of an older snapshot of the same cluster.
     let older = machine(&[(0, 9); 30], 5, b"own");
-    let older = self::pieces(&mut source(&older, 400));
-    let mixed = [&pieces[..1], &older[1..]].concat();
+    let older = self::chunks(&mut source(&older, 400));
+    let mixed = [&chunks[..1], &older[1..]].concat();
     assert!(matches!(verify_all(&mixed), Err(SnapshotError::Foreign { .. })));
 }
 
 #[test]
 fn an_empty_state_is_a_snapshot_too() {
     let machine = machine(&[], 1, b"own");
-    let pieces = pieces(&mut source(&machine, 100));
-    assert_eq!(pieces.len(), 1);
-    let (tables, summary) = stage(&pieces, Slot::ZERO).expect("it is intact");
+    let chunks = chunks(&mut source(&machine, 100));
+    assert_eq!(chunks.len(), 1);
+    let (tables, summary) = stage(&chunks, Slot::ZERO).expect("it is intact");
     assert_eq!((summary.rows, state(&tables)), (0, Vec::new()));
 }
 
 #[test]
-fn a_row_longer_than_a_piece_is_a_piece_of_its_own() {
+fn a_row_longer_than_a_chunk_is_a_chunk_of_its_own() {
     let machine = machine(&[(0, 10), (1, 5000), (2, 10)], 3, b"own");
-    let pieces = pieces(&mut source(&machine, 1000));
-    assert_eq!(pieces.len(), 3);
-    assert!(stage(&pieces, Slot(3)).is_ok());
+    let chunks = chunks(&mut source(&machine, 1000));
+    assert_eq!(chunks.len(), 3);
+    assert!(stage(&chunks, Slot(3)).is_ok());
 }
 
 /// X1: the state records which commands of each node have been executed, so a node that installs a snapshot executes no
@@ -320,7 +320,7 @@ fn a_row_longer_than_a_piece_is_a_piece_of_its_own() {
 #[test]
 fn a_command_that_is_chosen_again_after_a_snapshot_has_no_effect() {
     let mut original = machine(&[(1, 5), (2, 5), (3, 5)], 2, b"");
-    let (tables, _) = stage(&pieces(&mut source(&original, 100)), Slot(3)).expect("an intact snapshot");
+    let (tables, _) = stage(&chunks(&mut source(&original, 100)), Slot(3)).expect("an intact snapshot");
     let mut copy = StateMachine::open(tables, 1 << 10).expect("an intact snapshot");
     assert_eq!(copy.newest_process(NodeId(1)), 1);
     let again = Entry {

@@ -161,11 +161,11 @@ mod tests {
         ];
         let plain = lengths.map(message).concat();
         for cut in [900, 70_000, usize::MAX] {
-            let pieces = plain
+            let chunks = plain
                 .chunks(cut)
-                .map(|piece| Ok::<_, Status>(Bytes::copy_from_slice(piece)));
-            let pieces = Pieces::from_stream(tokio_stream::iter(pieces.collect::<Vec<_>>()));
-            let answer = compress(http::Response::new(Body::new(pieces)));
+                .map(|chunk| Ok::<_, Status>(Bytes::copy_from_slice(chunk)));
+            let chunks = Pieces::from_stream(tokio_stream::iter(chunks.collect::<Vec<_>>()));
+            let answer = compress(http::Response::new(Body::new(chunks)));
             assert!(is_gzip(answer.headers()));
             let whole = to_bytes(Pieces::new(answer.into_body()), usize::MAX).await;
             let whole = whole.expect("it does not fail");

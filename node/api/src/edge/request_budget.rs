@@ -84,13 +84,13 @@ impl RequestBudget {
 /// Collects a body. An oversized body is discarded but still read to its end, because many clients do not read the
 /// response until they have sent everything.
 async fn collect_body(body: axum::body::Body, most: usize) -> Result<Bytes, Status> {
-    let mut pieces = body.into_data_stream();
+    let mut chunks = body.into_data_stream();
     let (mut whole, mut length) = (BytesMut::new(), 0);
-    while let Some(piece) = pieces.next().await {
-        let piece = piece.map_err(|error| Status::invalid_argument(format!("the request cannot be read: {error}")))?;
-        length += piece.len();
+    while let Some(chunk) = chunks.next().await {
+        let chunk = chunk.map_err(|error| Status::invalid_argument(format!("the request cannot be read: {error}")))?;
+        length += chunk.len();
         if length <= most {
-            whole.extend_from_slice(&piece);
+            whole.extend_from_slice(&chunk);
         } else {
             whole = BytesMut::new();
         }
@@ -275,10 +275,10 @@ mod tests {
     }
 
     /// Returns a body that yields `pieces` and then stays pending.
-    fn arrival(intake: &Arc<RequestBudget>, pieces: &[&[u8]]) -> BudgetedBody<axum::body::Body> {
-        let pieces: Vec<_> = pieces.iter().map(|piece| Bytes::copy_from_slice(piece)).collect();
-        let pieces = iter(pieces).map(Ok::<_, std::convert::Infallible>).chain(pending());
-        BudgetedBody::new(axum::body::Body::from_stream(pieces), intake.clone())
+    fn arrival(intake: &Arc<RequestBudget>, chunks: &[&[u8]]) -> BudgetedBody<axum::body::Body> {
+        let chunks: Vec<_> = chunks.iter().map(|chunk| Bytes::copy_from_slice(chunk)).collect();
+        let chunks = iter(chunks).map(Ok::<_, std::convert::Infallible>).chain(pending());
+        BudgetedBody::new(axum::body::Body::from_stream(chunks), intake.clone())
     }
 
     async fn next(arrival: &mut BudgetedBody<axum::body::Body>) -> Result<usize, Status> {

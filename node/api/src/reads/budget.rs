@@ -69,13 +69,13 @@ impl ResponseBudget {
     }
 
     /// Charges a response to the budget.
-    pub(crate) fn track(self: &Arc<ResponseBudget>, pieces: Vec<Bytes>) -> Arc<UnsentResponse> {
-        let bytes = pieces.iter().map(Bytes::len).sum();
+    pub(crate) fn track(self: &Arc<ResponseBudget>, chunks: Vec<Bytes>) -> Arc<UnsentResponse> {
+        let bytes = chunks.iter().map(Bytes::len).sum();
         self.add(bytes);
         let answer = Arc::new(UnsentResponse {
             budget: self.clone(),
             state: Mutex::new(UnsentChunks {
-                chunks: pieces.into(),
+                chunks: chunks.into(),
                 bytes,
                 last_read_at: Instant::now(),
                 evicted: false,
@@ -169,14 +169,14 @@ impl UnsentResponse {
         if state.evicted {
             return Err(EvictedError);
         }
-        let Some(piece) = state.chunks.pop_front() else {
+        let Some(chunk) = state.chunks.pop_front() else {
             return Ok(None);
         };
-        state.bytes -= piece.len();
+        state.bytes -= chunk.len();
         state.last_read_at = Instant::now();
         drop(state);
-        self.budget.remove(piece.len());
-        Ok(Some(piece))
+        self.budget.remove(chunk.len());
+        Ok(Some(chunk))
     }
 
     fn state(&self) -> MutexGuard<'_, UnsentChunks> {

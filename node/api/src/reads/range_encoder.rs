@@ -238,7 +238,7 @@ impl Body for EncodedBody {
             return Poll::Ready(None);
         }
         Poll::Ready(Some(match self.unsent.next() {
-            Ok(Some(piece)) => Ok(Frame::data(piece)),
+            Ok(Some(chunk)) => Ok(Frame::data(chunk)),
             Ok(None) => {
                 self.ended = true;
                 let mut trailers = HeaderMap::with_capacity(1);

@@ -62,8 +62,8 @@ impl Api {
         let reserve = DiskReserve::new(self.inner.store.directory(), status.disk.reserve_bytes);
         let mut exporter = Exporter::new(reserve.dir(), SORT_BUFFER_BYTES).with_reserve(&reserve);
         let (mut verifier, mut failure) = (SnapshotVerifier::new(), None);
-        let read = self.inner.store.snapshot(origin(&status), &mut |_, piece| {
-            let taken = verifier.take(&piece, &mut |key, value| exporter.row(key, value));
+        let read = self.inner.store.snapshot(origin(&status), &mut |_, chunk| {
+            let taken = verifier.take(&chunk, &mut |key, value| exporter.row(key, value));
             failure = taken.err();
             failure.is_none() && !sender.is_closed()
         });

@@ -33,14 +33,14 @@ struct BackupQuery {
 pub fn backup_page(api: Api, has_token: bool) -> MethodRouter {
     let answer = async move |State(api): State<Api>, Query(query): Query<BackupQuery>| {
         let unavailable = |status: Status| (StatusCode::SERVICE_UNAVAILABLE, format!("{}\n", status.message()));
-        let mut pieces = api.backup(&query).await.map_err(unavailable)?;
+        let mut chunks = api.backup(&query).await.map_err(unavailable)?;
         // Wait for the first chunk, by which time the snapshot has been taken. The check below then sees an auth state
         // that is at least as new as the snapshot.
-        let first = pieces.recv().await;
+        let first = chunks.recv().await;
         if !has_token && api.check_logged_in().is_err() {
             return Err((StatusCode::FORBIDDEN, TOKEN_REQUIRED_MESSAGE.to_owned()));
         }
-        let blobs = iter(first).chain(ReceiverStream::new(pieces));
+        let blobs = iter(first).chain(ReceiverStream::new(chunks));
         Ok(Body::from_stream(blobs.map_ok(|response| response.blob)))
     };
     get(answer).with_state(api)

@@ -165,9 +165,9 @@ impl Maintenance for Api {
         // that are at least as new as the snapshot.
         let first = receiver.recv().await.transpose()?;
         self.check_logged_in()?;
-        let pieces = iter(first.map(Ok)).chain(ReceiverStream::new(receiver));
-        let pieces = pieces.map(move |piece| auth.check().and(piece));
-        Ok(Response::new(pieces.boxed()))
+        let chunks = iter(first.map(Ok)).chain(ReceiverStream::new(receiver));
+        let chunks = chunks.map(move |chunk| auth.check().and(chunk));
+        Ok(Response::new(chunks.boxed()))
     }
 
     /// Transfers leadership to another member. Only the leader accepts this call. Unlike in etcd, a target of 0 selects
@@ -289,9 +289,9 @@ impl Api {
             sender.blocking_send(Ok(response)).is_ok()
         };
         let mut wanted = true;
-        let read = self.inner.store.snapshot(origin(&status), &mut |revision, piece| {
+        let read = self.inner.store.snapshot(origin(&status), &mut |revision, chunk| {
             at = revision;
-            let mut bytes = encoder.piece(&piece);
+            let mut bytes = encoder.chunk(&chunk);
             while wanted && !bytes.is_empty() {
                 wanted = send(revision, bytes.split_to(bytes.len().min(MAX_BLOB_BYTES)), false);
             }

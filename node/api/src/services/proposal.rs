@@ -17,7 +17,7 @@ use crate::Api;
 use crate::error::{from_failure, from_kv_error};
 
 /// A client command that can be proposed to the log and has a typed reply.
-pub(crate) trait Proposal {
+pub(crate) trait ProposableCommand {
     /// The type of the reply.
     type Reply;
 
@@ -64,7 +64,7 @@ proposals! {
 
 impl Api {
     /// Validates, throttles and proposes a KV command, and records its metrics.
-    pub(crate) async fn propose<P: Proposal>(
+    pub(crate) async fn propose<P: ProposableCommand>(
         &self,
         operation: ClientOperation,
         proposal: P,
@@ -85,7 +85,7 @@ impl Api {
     }
 
     /// Validates and proposes a command that is not a KV operation, without throttling or KV metrics.
-    pub(crate) async fn propose_unmetered<P: Proposal>(
+    pub(crate) async fn propose_unmetered<P: ProposableCommand>(
         &self,
         proposal: P,
         deadline: Duration,
@@ -99,7 +99,7 @@ impl Api {
         self.read_reply::<P>(self.inner.requests.propose(payload, deadline).await)
     }
 
-    fn read_reply<P: Proposal>(
+    fn read_reply<P: ProposableCommand>(
         &self,
         answer: Result<CommandResult, RequestError>,
     ) -> Result<(Revision, P::Reply), Status> {

@@ -79,13 +79,13 @@ impl Api {
             start_revision: if is_now { Revision(range.revision) } else { now },
             range,
         };
-        let pieces = try_unfold(Some(rest), |rest| async move {
+        let chunks = try_unfold(Some(rest), |rest| async move {
             match rest {
                 Some(rest) => rest.next().await.map(Some),
                 None => Ok(None),
             }
         });
-        Ok(Response::new(pieces.boxed()))
+        Ok(Response::new(chunks.boxed()))
     }
 }
 
@@ -129,21 +129,21 @@ impl RangeCursor {
         }
         let range = self.range.clone();
         let read = move |store: &dyn AppliedState, wanted: StillWanted<'_>| {
-            let mut piece = RangeChunk::default();
-            let read = store.range(&range, &mut piece, wanted)?;
-            Ok((read.is_some() || piece.is_full).then_some(piece))
+            let mut chunk = RangeChunk::default();
+            let read = store.range(&range, &mut chunk, wanted)?;
+            Ok((read.is_some() || chunk.is_full).then_some(chunk))
         };
-        let piece = self.api.read_on_pool(self.until, read).await?;
+        let chunk = self.api.read_on_pool(self.until, read).await?;
         self.auth.check()?;
-        let taken = i64::try_from(piece.kvs.len()).unwrap_or(i64::MAX);
-        let last = piece.kvs.last().filter(|_| piece.is_full);
+        let taken = i64::try_from(chunk.kvs.len()).unwrap_or(i64::MAX);
+        let last = chunk.kvs.last().filter(|_| chunk.is_full);
         let left = last.map(|last| {
             let mut behind = BytesMut::from(&last.key[..]);
             behind.put_u8(0);
             behind.freeze()
         });
         let mut answer = RangeResponse {
-            kvs: piece.kvs,
+            kvs: chunk.kvs,
             ..RangeResponse::default()
         };
         let rest = match left {

@@ -8,7 +8,7 @@ use paxos::{ClusterId, Entry, Slot, Value};
 use storage::RecoveredDisk;
 use storage::journal::Identity;
 use storage::machine::StateMachine;
-use storage::snapshot::{PIECE_BYTES, RocksSink, RocksSinkOptions, SnapshotOrigin, SnapshotSource, SnapshotStager};
+use storage::snapshot::{CHUNK_BYTES, RocksSink, RocksSinkOptions, SnapshotOrigin, SnapshotSource, SnapshotStager};
 use storage::tables::{RocksTables, StateSettings, Tables};
 
 use super::decide::{ContradictionError, SlotOutcome, decide};
@@ -100,9 +100,9 @@ fn copy_best(
     let sink = RocksSink::begin(building, identity, &options).map_err(state_error(building))?;
     let mut staging = SnapshotStager::new(ClusterId(lost.cluster_id), best.applied(), sink);
     let mut number = 0;
-    while let Some(piece) = source.piece(number).map_err(state_error(building))? {
-        part.require_space(piece.payload.len() as u64)?;
-        staging.take(&piece.payload).map_err(state_error(building))?;
+    while let Some(chunk) = source.chunk(number).map_err(state_error(building))? {
+        part.require_space(chunk.payload.len() as u64)?;
+        staging.take(&chunk.payload).map_err(state_error(building))?;
         number += 1;
     }
     staging.finish().map_err(state_error(building))?;
@@ -162,11 +162,11 @@ fn save(
     mut file: BufWriter<PartialFileWriter>,
 ) -> Result<BackupSummary, RecoverError> {
     let named = |error: std::io::Error| part.write_error(error);
-    let source = SnapshotSource::new(tables.freeze(), origin, tables.rows(), PIECE_BYTES)?;
+    let source = SnapshotSource::new(tables.freeze(), origin, tables.rows(), CHUNK_BYTES)?;
     let mut source = source.for_backup(seal);
     let (mut encoder, mut number) = (Encoder::default(), 0);
-    while let Some(piece) = source.piece(number)? {
-        file.write_all(&encoder.piece(&piece.payload)).map_err(named)?;
+    while let Some(chunk) = source.chunk(number)? {
+        file.write_all(&encoder.chunk(&chunk.payload)).map_err(named)?;
         number += 1;
     }
     file.write_all(&encoder.finish()).map_err(named)?;

@@ -15,7 +15,7 @@ use status::NodeStatus;
 use super::FaultContext;
 use crate::cluster::leader;
 use crate::node_process::NodeState;
-use crate::plan::{KEYSPACE, Plan, REGIONS, systems};
+use crate::plan::{KEYSPACE, REGIONS, RoundPlan, systems};
 
 /// The time that a command waits for its change to complete.
 const CHANGE_TIMEOUT: &str = "20s";
@@ -254,7 +254,7 @@ impl Administrator {
             "--node",
             &node.to_string(),
             "--region",
-            Plan::region(node),
+            RoundPlan::region(node),
             "--address",
             &format!("127.0.0.1:{}", ports.peers),
             "--client-url",

@@ -17,8 +17,8 @@ use super::FaultContext;
 use crate::cluster::leader;
 use crate::key_history::Violation;
 use crate::node_process::NodeState;
-use crate::sabotage::Sabotage;
-use crate::wire::{Connection, KvRequest, Outcome};
+use crate::sabotage::DeliberateBug;
+use crate::wire::{Connection, KvOutcome, KvRequest};
 
 const NO_AUTOMATIC_OUTAGE: &str = "no automatic action stops a cluster that commits";
 const AUTOMATIC_RECOVERY: &str = "a node recovers by itself";
@@ -87,7 +87,7 @@ impl From<anyhow::Error> for DrillError {
 pub(crate) struct Drills {
     pub(crate) context: FaultContext,
     pub(crate) random: Random,
-    pub(crate) sabotage: Option<Sabotage>,
+    pub(crate) sabotage: Option<DeliberateBug>,
 }
 
 impl Drills {
@@ -224,7 +224,7 @@ impl Drills {
         self.throttle(behind, Some(THROTTLED_BANDWIDTH));
         cluster.restart(behind, None)?;
         // Wait until the node is fetching a snapshot. `catching_up` cannot show this, because it is set only after the
-        // first piece has arrived, and this snapshot may have only one. Instead, wait until the node knows of chosen
+        // first chunk has arrived, and this snapshot may have only one. Instead, wait until the node knows of chosen
         // slots but has applied none. All its peers have trimmed those slots, so it needs a snapshot.
         let is_fetching = |status: &NodeStatus| status.node == behind.0 && status.applied == 0 && status.lag() > 0;
         if !self.await_statuses(|statuses| statuses.iter().any(is_fetching)).await {
@@ -240,7 +240,7 @@ impl Drills {
             let mut ask = ["maintenance", "request", &format!("n{node}")]
                 .map(str::to_owned)
                 .to_vec();
-            ask.extend((self.sabotage == Some(Sabotage::ForcedLeave)).then(|| "--force".to_owned()));
+            ask.extend((self.sabotage == Some(DeliberateBug::ForcedLeave)).then(|| "--force".to_owned()));
             if self
                 .context
                 .command("leave during a snapshot", &ask, RECOVERY_TIMEOUT)
@@ -277,7 +277,7 @@ impl Drills {
                     Some(value) => link.put_bytes(BALLAST_KEY, value).await,
                     None => matches!(
                         link.request(&KvRequest::Delete(BALLAST_KEY.to_owned())).await,
-                        Outcome::Done(_)
+                        KvOutcome::Done(_)
                     ),
                 };
                 if is_acknowledged {

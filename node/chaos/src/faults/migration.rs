@@ -27,7 +27,7 @@ use crate::key_history::Violation;
 use crate::node_process::{NodePorts, NodeState, free_ports};
 use crate::plan::MIGRATED_KEYSPACE;
 use crate::process::ProcessSpawner;
-use crate::sabotage::Sabotage;
+use crate::sabotage::DeliberateBug;
 use crate::wire::REQUEST_TIMEOUT;
 
 const NO_LOST_WRITE: &str = "a migration loses no acknowledged write";
@@ -41,9 +41,9 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(40);
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The migration test, with its client and its administrator.
-pub(crate) struct Migration {
+pub(crate) struct MigrationScenario {
     context: FaultContext,
-    sabotage: Option<Sabotage>,
+    sabotage: Option<DeliberateBug>,
     /// The ports of etcd: `clients` for clients, and `http` for peers.
     ports: NodePorts,
     spawner: ProcessSpawner,
@@ -76,12 +76,12 @@ fn find_binary(name: &str) -> Option<PathBuf> {
         .find(|file| file.is_file())
 }
 
-impl Migration {
+impl MigrationScenario {
     /// Runs complete cycles until the fault phase ends, and at least one. Does nothing if etcd is not installed.
     pub(crate) async fn run(
         context: FaultContext,
         mut random: Random,
-        sabotage: Option<Sabotage>,
+        sabotage: Option<DeliberateBug>,
     ) -> anyhow::Result<()> {
         if find_binary("etcd").and(find_binary("etcdctl")).is_none() {
             eprintln!("etcd or etcdctl is not installed, so this round has no migration");
@@ -89,7 +89,7 @@ impl Migration {
         }
         let nodes = context.cluster.plan.nodes();
         let mut last_port = nodes.last().map_or(0, |node| context.cluster.process(node).ports.http);
-        let migration = Migration {
+        let migration = MigrationScenario {
             ports: free_ports(&mut last_port)?,
             spawner: ProcessSpawner::new().context("cannot start the spawner thread")?,
             acknowledged: Mutex::default(),
@@ -158,7 +158,7 @@ impl Migration {
     /// Rolls the migration back, and creates the data directory for this cycle's etcd from a backup.
     async fn roll_back(&self, cycle: u64, random: &mut Random) -> anyhow::Result<()> {
         let file = format!("back-{cycle}.db");
-        let is_early = self.sabotage == Some(Sabotage::EarlyBackup);
+        let is_early = self.sabotage == Some(DeliberateBug::EarlyBackup);
         if is_early {
             self.save(&file, random).await;
             let known = self.acknowledged().len();

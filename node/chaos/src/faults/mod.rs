@@ -22,7 +22,7 @@ use crate::key_history::KeyHistory;
 
 pub(crate) use admin::Administrator;
 pub(crate) use drills::Drills;
-pub(crate) use migration::Migration;
+pub(crate) use migration::MigrationScenario;
 pub(crate) use network::NetworkFaults;
 pub(crate) use processes::ProcessFaults;
 pub(crate) use tenant::Tenant;

@@ -8,7 +8,7 @@ use simulator::random::Random;
 use super::FaultContext;
 use crate::cluster::leader;
 use crate::node_process::NodeState;
-use crate::plan::{Plan, REGIONS};
+use crate::plan::{REGIONS, RoundPlan};
 
 /// Cuts links, delays them and makes them lossy.
 pub(crate) struct NetworkFaults {
@@ -142,5 +142,5 @@ impl NetworkFaults {
 }
 
 fn is_in(node: NodeId, region: usize) -> bool {
-    Plan::region(node) == REGIONS[region]
+    RoundPlan::region(node) == REGIONS[region]
 }

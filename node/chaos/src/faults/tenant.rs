@@ -12,8 +12,8 @@ use simulator::random::Random;
 
 use super::FaultContext;
 use crate::node_process::NodeState;
-use crate::plan::{Plan, REGIONS, TENANTS};
-use crate::sabotage::Sabotage;
+use crate::plan::{REGIONS, RoundPlan, TENANTS};
+use crate::sabotage::DeliberateBug;
 use crate::tenant_history::{ExpectedKeys, TenantHistory};
 use crate::wire::{Connection, KvRequest};
 
@@ -28,14 +28,14 @@ pub(crate) struct Tenant {
     random: Random,
     /// The tenant's index in [`TENANTS`].
     index: usize,
-    sabotage: Option<Sabotage>,
+    sabotage: Option<DeliberateBug>,
     history: TenantHistory,
     /// The newest backup.
     backup: Option<(PathBuf, ExpectedKeys)>,
 }
 
 impl Tenant {
-    pub(crate) fn new(context: FaultContext, random: Random, index: usize, sabotage: Option<Sabotage>) -> Tenant {
+    pub(crate) fn new(context: FaultContext, random: Random, index: usize, sabotage: Option<DeliberateBug>) -> Tenant {
         Tenant {
             context,
             random,
@@ -88,7 +88,7 @@ impl Tenant {
         let Some(log) = connect.add_key(&key).await else {
             return false;
         };
-        if self.sabotage == Some(Sabotage::LostTenantKey) {
+        if self.sabotage == Some(DeliberateBug::LostTenantKey) {
             connect.request(&KvRequest::Delete(key.clone())).await;
         }
         self.history.acknowledged(log, key)
@@ -129,7 +129,7 @@ impl Tenant {
             return Ok(());
         };
         let mut victims = cluster.nodes_in(&NodeState::MEMBERS);
-        victims.sort_by_key(|node| Plan::region(*node) != shown.home);
+        victims.sort_by_key(|node| RoundPlan::region(*node) != shown.home);
         victims.truncate(victims.len() / 2 + 1);
         self.context
             .record_fault("a home lost", &format!("{name} on {victims:?}"));

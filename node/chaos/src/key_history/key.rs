@@ -14,7 +14,7 @@ use simulator::random::Random;
 use super::once;
 use super::order::RevisionOrder;
 use super::violation::Violation;
-use crate::wire::{Condition, Entry, KvRequest};
+use crate::wire::{KvRequest, StoredEntry, WriteCondition};
 
 /// The number of operations after which a key is closed.
 const MAX_OPERATIONS: u32 = 200;
@@ -42,7 +42,7 @@ pub(super) enum KeyOp {
     /// A serializable read, from one node that may lag.
     StaleRead,
     Write(u64),
-    WriteIf(u64, Condition),
+    WriteIf(u64, WriteCondition),
     Append(u64),
     Delete,
 }
@@ -63,7 +63,7 @@ impl KeyOp {
 /// The part of a response that concerns one key.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum KeyResult {
-    Found(Option<Entry>),
+    Found(Option<StoredEntry>),
     Written,
     NotWritten,
     Deleted(bool),
@@ -84,7 +84,7 @@ pub(crate) struct TrackedKey {
     /// The number of operations in progress.
     pub(super) open: u32,
     /// The last value that was read. Conditional writes compare against it.
-    seen: Option<Entry>,
+    seen: Option<StoredEntry>,
 }
 
 /// An operation on a key that is in progress.
@@ -100,13 +100,13 @@ pub(crate) struct KeyCheckResult {
     pub(crate) violations: Vec<Violation>,
     /// Whether the search reached its step limit without a result.
     pub(crate) undecided: bool,
-    pub(crate) last: FinalState,
+    pub(crate) last: FinalKeyState,
 }
 
 /// The final state of a key.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct FinalState {
-    pub(crate) entry: Option<Entry>,
+pub(crate) struct FinalKeyState {
+    pub(crate) entry: Option<StoredEntry>,
     /// The values of the writes with an unknown outcome, which may still take effect.
     pub(crate) open: Vec<u64>,
     /// Whether a deletion may still take effect.
@@ -151,8 +151,8 @@ impl TrackedKey {
         match (&self.track, random.below(100)) {
             (ModelHistory::List(..), 0..50) => {
                 let (list, is) = match &self.seen {
-                    Some(entry) => (entry.values.clone(), Condition::Modified(entry.modified)),
-                    None => (Vec::new(), Condition::Version(0)),
+                    Some(entry) => (entry.values.clone(), WriteCondition::Modified(entry.modified)),
+                    None => (Vec::new(), WriteCondition::Version(0)),
                 };
                 let values = [list, values].concat();
                 (KeyOp::Append(value), KvRequest::PutIf { key, is, values })
@@ -160,9 +160,9 @@ impl TrackedKey {
             (ModelHistory::Register(_), 0..30) => (KeyOp::Write(value), KvRequest::Put { key, values }),
             (ModelHistory::Register(_), 30..50) => {
                 let is = match &self.seen {
-                    Some(entry) if random.chance(500) => Condition::Value(entry.values[0]),
-                    Some(entry) => Condition::Version(entry.version),
-                    None => Condition::Version(0),
+                    Some(entry) if random.chance(500) => WriteCondition::Value(entry.values[0]),
+                    Some(entry) => WriteCondition::Version(entry.version),
+                    None => WriteCondition::Version(0),
                 };
                 (KeyOp::WriteIf(value, is), KvRequest::PutIf { key, is, values })
             }
@@ -185,10 +185,10 @@ impl TrackedKey {
             ModelHistory::Register(history) => {
                 let op = match op_kind {
                     KeyOp::Write(value) => register::Op::Put(value),
-                    KeyOp::WriteIf(value, Condition::Value(is)) => {
+                    KeyOp::WriteIf(value, WriteCondition::Value(is)) => {
                         register::Op::CompareAndPut(register::Compare::Value(is), value)
                     }
-                    KeyOp::WriteIf(value, Condition::Version(is)) => {
+                    KeyOp::WriteIf(value, WriteCondition::Version(is)) => {
                         register::Op::CompareAndPut(register::Compare::Version(is.unsigned_abs()), value)
                     }
                     KeyOp::Delete => register::Op::Delete,
@@ -281,7 +281,7 @@ impl TrackedKey {
     }
 
     /// Checks the key's whole history. `entry` is the result of the last read.
-    pub(crate) fn check(self, entry: Option<Entry>) -> KeyCheckResult {
+    pub(crate) fn check(self, entry: Option<StoredEntry>) -> KeyCheckResult {
         let TrackedKey { name, track, order, .. } = self;
         let (mut violations, undecided) = match &track {
             ModelHistory::Register(history) => check_linearizable(history),
@@ -292,7 +292,7 @@ impl TrackedKey {
                 (violations, undecided)
             }
         };
-        let last = FinalState {
+        let last = FinalKeyState {
             entry,
             open: order.open(),
             perhaps_deleted: order.is_perhaps_deleted(),
@@ -336,9 +336,9 @@ fn check_linearizable<M: Model>(history: &History<M>) -> (Vec<Violation>, bool) 
     }
 }
 
-impl FinalState {
+impl FinalKeyState {
     /// Returns whether `found` is a possible current value of the key.
-    pub(crate) fn allows(&self, found: Option<&Entry>) -> bool {
+    pub(crate) fn allows(&self, found: Option<&StoredEntry>) -> bool {
         match (found, &self.entry) {
             (None, None) => true,
             (None, Some(_)) => self.perhaps_deleted,
@@ -353,8 +353,8 @@ impl FinalState {
 mod tests {
     use super::*;
 
-    fn entry(values: &[u64], version: i64, modified: i64) -> Entry {
-        Entry {
+    fn entry(values: &[u64], version: i64, modified: i64) -> StoredEntry {
+        StoredEntry {
             values: values.to_vec(),
             version,
             modified,
@@ -384,8 +384,8 @@ mod tests {
     fn valid_histories_pass() {
         let fine = [
             (KeyOp::Write(1), KeyResult::Written, 10),
-            (KeyOp::WriteIf(2, Condition::Version(1)), KeyResult::Written, 11),
-            (KeyOp::WriteIf(3, Condition::Version(1)), KeyResult::NotWritten, 11),
+            (KeyOp::WriteIf(2, WriteCondition::Version(1)), KeyResult::Written, 11),
+            (KeyOp::WriteIf(3, WriteCondition::Version(1)), KeyResult::NotWritten, 11),
             (KeyOp::Read, KeyResult::Found(Some(entry(&[2], 2, 11))), 15),
             (KeyOp::Delete, KeyResult::Deleted(true), 16),
             (KeyOp::Read, KeyResult::Found(None), 16),

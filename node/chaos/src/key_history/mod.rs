@@ -25,8 +25,8 @@ use anyhow::Context;
 use serde_json::json;
 use simulator::random::Random;
 
-use crate::wire::{Entry, KvRequest, KvResponse, Outcome, ResponseBody};
-use key::{FinalState, KeyKind, KeyOp, KeyResult, PendingOp, TrackedKey};
+use crate::wire::{KvOutcome, KvRequest, KvResponse, ResponseBody, StoredEntry};
+use key::{FinalKeyState, KeyKind, KeyOp, KeyResult, PendingOp, TrackedKey};
 pub(crate) use tally::OperationStats;
 pub(crate) use violation::Violation;
 
@@ -58,7 +58,7 @@ struct HistoryState {
     keys: BTreeMap<u64, TrackedKey>,
     active: Vec<u64>,
     closing: VecDeque<u64>,
-    retired: BTreeMap<String, FinalState>,
+    retired: BTreeMap<String, FinalKeyState>,
     /// The highest revision in any response so far. `floor_by` describes that response.
     floor: i64,
     floor_by: Arc<str>,
@@ -95,7 +95,7 @@ struct PlannedOperation {
 }
 
 /// What a client should do next.
-pub(crate) enum NextAction {
+pub(crate) enum KvClientAction {
     Do(OpenOperation),
     Wait,
     Finished,
@@ -104,7 +104,7 @@ pub(crate) enum NextAction {
 /// A key whose last read has completed.
 pub(crate) struct ClosedKey {
     key: TrackedKey,
-    entry: Option<Entry>,
+    entry: Option<StoredEntry>,
 }
 
 /// A closed key's name, and the result of its check.
@@ -173,13 +173,13 @@ impl KeyHistory {
     }
 
     /// Draws a client's next request to this node, and records its start.
-    pub(crate) fn begin(&self, client: u64, node: u64, random: &mut Random) -> NextAction {
+    pub(crate) fn begin(&self, client: u64, node: u64, random: &mut Random) -> KvClientAction {
         let mut inner = self.lock();
         let Some(PlannedOperation { request, key_ops, last }) = inner.draw(random) else {
             return if inner.keys.is_empty() {
-                NextAction::Finished
+                KvClientAction::Finished
             } else {
-                NextAction::Wait
+                KvClientAction::Wait
             };
         };
         let called = self.now();
@@ -188,7 +188,7 @@ impl KeyHistory {
             let key = inner.keys.get_mut(&id).expect("a key in use");
             (id, key.begin(client, deed, called))
         });
-        NextAction::Do(OpenOperation {
+        KvClientAction::Do(OpenOperation {
             request,
             client,
             node,
@@ -202,18 +202,18 @@ impl KeyHistory {
 
     /// Records the outcome of an operation. If it was a key's last read, returns the key, which the caller checks
     /// outside the lock.
-    pub(crate) fn end(&self, job: &OpenOperation, outcome: &Outcome) -> Option<ClosedKey> {
+    pub(crate) fn end(&self, job: &OpenOperation, outcome: &KvOutcome) -> Option<ClosedKey> {
         let mut inner = self.lock();
         let at = self.now();
         inner.log_operation(job, outcome, at);
         inner.count(job, outcome);
         match outcome {
-            Outcome::Done(told) => inner.done(job, told, at),
-            Outcome::Refused(_) | Outcome::Unknown(_) => {
+            KvOutcome::Done(told) => inner.done(job, told, at),
+            KvOutcome::Refused(_) | KvOutcome::Unknown(_) => {
                 for (id, pending) in &job.parts {
                     let key = inner.keys.get_mut(id).expect("a key with an open operation");
                     match outcome {
-                        Outcome::Refused(_) => key.refused(pending),
+                        KvOutcome::Refused(_) => key.refused(pending),
                         _ => key.unknown(pending),
                     }
                 }
@@ -282,9 +282,9 @@ impl KeyHistory {
     }
 
     /// Compares the whole store with the final state of each key.
-    pub(crate) fn compare(&self, content: &[(String, Entry)]) {
+    pub(crate) fn compare(&self, content: &[(String, StoredEntry)]) {
         let mut inner = self.lock();
-        let found: BTreeMap<&str, &Entry> = content.iter().map(|(key, entry)| (&key[..], entry)).collect();
+        let found: BTreeMap<&str, &StoredEntry> = content.iter().map(|(key, entry)| (&key[..], entry)).collect();
         let mut wrong = Vec::new();
         for (key, last) in &inner.retired {
             let entry = found.get(&key[..]).copied();
@@ -412,12 +412,12 @@ impl HistoryState {
     }
 
     /// Removes and returns a key after its last read. If that read failed, queues it again.
-    fn retire(&mut self, job: &OpenOperation, outcome: &Outcome) -> Option<ClosedKey> {
+    fn retire(&mut self, job: &OpenOperation, outcome: &KvOutcome) -> Option<ClosedKey> {
         if !job.last {
             return None;
         }
         let id = job.parts[0].0;
-        let Outcome::Done(KvResponse {
+        let KvOutcome::Done(KvResponse {
             body: ResponseBody::Found(found),
             ..
         }) = outcome
@@ -445,7 +445,7 @@ impl HistoryState {
         }
     }
 
-    fn count(&mut self, job: &OpenOperation, outcome: &Outcome) {
+    fn count(&mut self, job: &OpenOperation, outcome: &KvOutcome) {
         let kind = match &job.request {
             KvRequest::Get { stale: true, .. } => "read at one node",
             KvRequest::Get { .. } => "read",
@@ -456,7 +456,7 @@ impl HistoryState {
             KvRequest::Delete(_) => "delete",
         };
         self.tally.count(kind, outcome);
-        if matches!(outcome, Outcome::Done(_)) && !matches!(job.request, KvRequest::Get { stale: true, .. }) {
+        if matches!(outcome, KvOutcome::Done(_)) && !matches!(job.request, KvRequest::Get { stale: true, .. }) {
             self.end_outage();
         }
     }
@@ -475,14 +475,14 @@ impl HistoryState {
         }
     }
 
-    fn log_operation(&mut self, job: &OpenOperation, outcome: &Outcome, at: u64) {
+    fn log_operation(&mut self, job: &OpenOperation, outcome: &KvOutcome, at: u64) {
         if self.file.is_none() {
             return;
         }
         let (outcome, revision, told) = match outcome {
-            Outcome::Done(told) => ("done", Some(told.revision), format!("{:?}", told.body)),
-            Outcome::Refused(reason) => ("refused", None, reason.clone()),
-            Outcome::Unknown(reason) => ("unknown", None, reason.clone()),
+            KvOutcome::Done(told) => ("done", Some(told.revision), format!("{:?}", told.body)),
+            KvOutcome::Refused(reason) => ("refused", None, reason.clone()),
+            KvOutcome::Unknown(reason) => ("unknown", None, reason.clone()),
         };
         self.line(&json!({
             "called_us": job.called, "answered_us": at, "client": job.client, "node": job.node,

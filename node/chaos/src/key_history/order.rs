@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use super::violation::Violation;
-use crate::wire::Entry;
+use crate::wire::StoredEntry;
 
 const REVISION_ORDER: &str = "revisions agree with one order";
 
@@ -56,7 +56,7 @@ impl RevisionOrder {
         self.perhaps_deleted = true;
     }
 
-    pub(crate) fn read(&mut self, revision: i64, found: Option<&Entry>) {
+    pub(crate) fn read(&mut self, revision: i64, found: Option<&StoredEntry>) {
         let shown = found.map(|entry| (entry.values.last().copied().unwrap_or(0), entry.modified));
         self.reads.insert((revision, shown));
     }
@@ -134,8 +134,8 @@ fn name(value: Option<u64>) -> String {
 mod tests {
     use super::*;
 
-    fn shows(value: u64, modified: i64) -> Entry {
-        Entry {
+    fn shows(value: u64, modified: i64) -> StoredEntry {
+        StoredEntry {
             values: vec![value],
             version: 1,
             modified,
@@ -155,7 +155,7 @@ mod tests {
         order
     }
 
-    fn with(reads: &[(i64, Option<Entry>)]) -> Result<(), Violation> {
+    fn with(reads: &[(i64, Option<StoredEntry>)]) -> Result<(), Violation> {
         let mut order = order();
         for (at, found) in reads {
             order.read(*at, found.as_ref());

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::wire::Outcome;
+use crate::wire::KvOutcome;
 
 /// Counts of operations and keys.
 #[derive(Clone, Debug, Default)]
@@ -29,12 +29,12 @@ pub(crate) struct OutcomeCounts {
 }
 
 impl OperationStats {
-    pub(super) fn count(&mut self, kind: &'static str, outcome: &Outcome) {
+    pub(super) fn count(&mut self, kind: &'static str, outcome: &KvOutcome) {
         let ends = self.operations.entry(kind).or_default();
         match outcome {
-            Outcome::Done(_) => ends.done += 1,
-            Outcome::Refused(_) => ends.refused += 1,
-            Outcome::Unknown(_) => ends.unknown += 1,
+            KvOutcome::Done(_) => ends.done += 1,
+            KvOutcome::Refused(_) => ends.refused += 1,
+            KvOutcome::Unknown(_) => ends.unknown += 1,
         }
     }
 

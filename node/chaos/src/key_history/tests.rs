@@ -8,7 +8,7 @@ use super::*;
 #[derive(Default)]
 struct FakeStore {
     revision: i64,
-    entries: BTreeMap<String, Entry>,
+    entries: BTreeMap<String, StoredEntry>,
     bug: Option<StoreBug>,
     responses: u64,
 }
@@ -27,7 +27,7 @@ impl FakeStore {
         self.revision += 1;
         let version = self.entries.get(key).map_or(0, |entry| entry.version) + 1;
         let modified = self.revision;
-        let entry = Entry {
+        let entry = StoredEntry {
             values,
             version,
             modified,
@@ -35,7 +35,7 @@ impl FakeStore {
         self.entries.insert(key.to_owned(), entry);
     }
 
-    fn answer(&mut self, ask: &KvRequest) -> Outcome {
+    fn answer(&mut self, ask: &KvRequest) -> KvOutcome {
         self.responses += 1;
         // Trigger the bug often enough that later operations cannot hide it, and not at the very beginning.
         let bug = self
@@ -46,7 +46,7 @@ impl FakeStore {
                 let revision = self.revision - 50;
                 let entry = self.entries.get(key).filter(|entry| entry.modified <= revision);
                 let said = ResponseBody::Found(vec![entry.cloned()]);
-                return Outcome::Done(KvResponse { revision, body: said });
+                return KvOutcome::Done(KvResponse { revision, body: said });
             }
             KvRequest::Get { key, .. } => ResponseBody::Found(vec![self.entries.get(key).cloned()]),
             KvRequest::GetAll(keys) => {
@@ -59,7 +59,7 @@ impl FakeStore {
             KvRequest::Put { key, values } => {
                 self.put(key, values.clone());
                 match bug {
-                    Some(StoreBug::RefusedAndDone) => return Outcome::Refused("no leader".to_owned()),
+                    Some(StoreBug::RefusedAndDone) => return KvOutcome::Refused("no leader".to_owned()),
                     Some(StoreBug::ReusedRevision) => self.revision -= 1,
                     _ => {}
                 }
@@ -68,9 +68,9 @@ impl FakeStore {
             KvRequest::PutIf { key, is, values } => {
                 let entry = self.entries.get(key);
                 let holds = match is {
-                    crate::wire::Condition::Version(version) => entry.map_or(0, |entry| entry.version) == *version,
-                    crate::wire::Condition::Value(value) => entry.is_some_and(|entry| entry.values == [*value]),
-                    crate::wire::Condition::Modified(at) => entry.is_some_and(|entry| entry.modified == *at),
+                    crate::wire::WriteCondition::Version(version) => entry.map_or(0, |entry| entry.version) == *version,
+                    crate::wire::WriteCondition::Value(value) => entry.is_some_and(|entry| entry.values == [*value]),
+                    crate::wire::WriteCondition::Modified(at) => entry.is_some_and(|entry| entry.modified == *at),
                 };
                 if holds {
                     let mut values = values.clone();
@@ -88,7 +88,7 @@ impl FakeStore {
             }
         };
         let revision = self.revision;
-        Outcome::Done(KvResponse { revision, body: said })
+        KvOutcome::Done(KvResponse { revision, body: said })
     }
 }
 
@@ -102,11 +102,11 @@ fn violated(bug: Option<StoreBug>) -> Vec<&'static str> {
             history.finish();
         }
         match history.begin(count % 5, 1, &mut random) {
-            NextAction::Do(job) => {
+            KvClientAction::Do(job) => {
                 let outcome = store.answer(&job.request);
                 // Occasionally lose a response.
                 let outcome = if count.is_multiple_of(41) && !job.last {
-                    Outcome::Unknown("lost".to_owned())
+                    KvOutcome::Unknown("lost".to_owned())
                 } else {
                     outcome
                 };
@@ -114,8 +114,8 @@ fn violated(bug: Option<StoreBug>) -> Vec<&'static str> {
                     history.record_result(closed.check());
                 }
             }
-            NextAction::Wait => panic!("no other operation is open"),
-            NextAction::Finished => break,
+            KvClientAction::Wait => panic!("no other operation is open"),
+            KvClientAction::Finished => break,
         }
     }
     let content: Vec<_> = store.entries.clone().into_iter().collect();
@@ -151,7 +151,7 @@ fn lost_keys_and_invented_keys_are_found() {
         if count == 500 {
             history.finish();
         }
-        let NextAction::Do(job) = history.begin(1, 1, &mut random) else {
+        let KvClientAction::Do(job) = history.begin(1, 1, &mut random) else {
             break;
         };
         if let Some(closed) = history.end(&job, &store.answer(&job.request)) {

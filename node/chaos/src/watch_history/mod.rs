@@ -15,7 +15,7 @@ use std::time::Instant;
 
 use crate::key_history::{KeyHistory, Violation};
 use crate::wire::lease::HeldLock;
-use crate::wire::{Entry, WatchSpec, WatchUpdate};
+use crate::wire::{StoredEntry, WatchSpec, WatchUpdate};
 use leases::LeaseHistory;
 use locks::LockHistory;
 use watchers::WatcherSet;
@@ -148,7 +148,7 @@ impl WatchHistory {
     }
 
     /// Runs the final checks against the store's `content`, after all watchers have received all events.
-    pub(crate) fn check(&self, content: &[(String, Entry)]) {
+    pub(crate) fn check(&self, content: &[(String, StoredEntry)]) {
         let inner = self.lock();
         let verdicts = [
             inner.watchers.check(content, &self.history.acknowledged()),

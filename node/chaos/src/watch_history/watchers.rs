@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use super::{KeyState, WatchEvent};
 use crate::key_history::Violation;
-use crate::wire::{Entry, WatchSpec, WatchUpdate};
+use crate::wire::{StoredEntry, WatchSpec, WatchUpdate};
 
 const EVENT_ORDER: &str = "no event is repeated or out of order";
 const NO_MISSED_EVENT: &str = "no event is missed";
@@ -93,7 +93,7 @@ impl WatcherSet {
     /// Runs the final checks, after all watchers have received all events.
     pub(super) fn check(
         &self,
-        content: &[(String, Entry)],
+        content: &[(String, StoredEntry)],
         acknowledged: &BTreeMap<i64, (String, u64)>,
     ) -> Result<(), Violation> {
         for (number, watcher) in self.watchers.iter().enumerate() {
@@ -250,7 +250,7 @@ mod tests {
         audience.receive(first, 1, &WatchUpdate::Events(all.to_vec()))?;
         audience.receive(second, 2, &WatchUpdate::Events(some.to_vec()))?;
         audience.receive(second, 2, &WatchUpdate::Progress(6))?;
-        let entry = |modified, version| Entry {
+        let entry = |modified, version| StoredEntry {
             values: vec![modified as u64],
             version,
             modified,

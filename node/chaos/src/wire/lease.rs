@@ -11,7 +11,7 @@ use proto::v3lockpb::{LockRequest, UnlockRequest};
 use tonic::codegen::tokio_stream;
 use tonic::{Code, Request, Status};
 
-use super::{Condition, Connection, REQUEST_TIMEOUT, TxnOp, compare, put, range, step, with_deadline};
+use super::{Connection, REQUEST_TIMEOUT, TxnOp, WriteCondition, compare, put, range, step, with_deadline};
 
 /// How long a client waits for a lock.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(4);
@@ -112,7 +112,7 @@ impl Connection {
             ..put(&key, &[1])
         };
         let txn = TxnRequest {
-            compare: vec![compare(&key, Condition::Version(0))],
+            compare: vec![compare(&key, WriteCondition::Version(0))],
             success: vec![step(TxnOp::RequestPut(place))],
             ..TxnRequest::default()
         };

@@ -35,7 +35,7 @@ pub(crate) enum KvRequest {
     /// Writes if the comparison holds.
     PutIf {
         key: String,
-        is: Condition,
+        is: WriteCondition,
         values: Vec<u64>,
     },
     /// Deletes a key.
@@ -44,7 +44,7 @@ pub(crate) enum KvRequest {
 
 /// The comparison that a conditional write makes on its key.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Condition {
+pub(crate) enum WriteCondition {
     Version(i64),
     Value(u64),
     Modified(i64),
@@ -52,7 +52,7 @@ pub(crate) enum Condition {
 
 /// The content of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Entry {
+pub(crate) struct StoredEntry {
     /// The numbers in the value: one for a register, and all elements for a list.
     pub(crate) values: Vec<u64>,
     pub(crate) version: i64,
@@ -69,7 +69,7 @@ pub(crate) struct KvResponse {
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum ResponseBody {
-    Found(Vec<Option<Entry>>),
+    Found(Vec<Option<StoredEntry>>),
     Put,
     Compared(bool),
     Deleted(bool),
@@ -77,7 +77,7 @@ pub(crate) enum ResponseBody {
 
 /// The outcome of an operation, as its client sees it.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Outcome {
+pub(crate) enum KvOutcome {
     Done(KvResponse),
     /// The operation definitely had no effect.
     Refused(String),
@@ -107,12 +107,12 @@ impl Connection {
     }
 
     /// Sends a request, and waits for the response until the client's deadline.
-    pub(crate) async fn request(&mut self, request: &KvRequest) -> Outcome {
+    pub(crate) async fn request(&mut self, request: &KvRequest) -> KvOutcome {
         // The request carries the deadline, but the client enforces it too, because a paused node cannot.
         match tokio::time::timeout(REQUEST_TIMEOUT * 11 / 10, self.send(request)).await {
-            Ok(Ok(told)) => Outcome::Done(told),
+            Ok(Ok(told)) => KvOutcome::Done(told),
             Ok(Err(status)) => outcome(&status),
-            Err(_) => Outcome::Unknown("no answer".to_owned()),
+            Err(_) => KvOutcome::Unknown("no answer".to_owned()),
         }
     }
 
@@ -171,7 +171,7 @@ impl Connection {
     }
 
     /// Returns the revision and all keys of the node's local state.
-    pub(crate) async fn read_all(&mut self) -> Result<(i64, Vec<(String, Entry)>), Status> {
+    pub(crate) async fn read_all(&mut self) -> Result<(i64, Vec<(String, StoredEntry)>), Status> {
         let request = RangeRequest {
             key: vec![0].into(),
             range_end: vec![0].into(),
@@ -181,7 +181,7 @@ impl Connection {
         let mut client = self.client.clone().max_decoding_message_size(1 << 30);
         let answer = client.range(request).await?.into_inner();
         let all = answer.kvs.iter().map(|kv| {
-            let entry = Entry {
+            let entry = StoredEntry {
                 values: numbers(&kv.value),
                 version: kv.version,
                 modified: kv.mod_revision,
@@ -194,7 +194,7 @@ impl Connection {
 }
 
 /// Converts an error to an outcome. Only errors that guarantee that nothing happened count as refused.
-fn outcome(status: &Status) -> Outcome {
+fn outcome(status: &Status) -> KvOutcome {
     const NOT_DONE: [&str; 5] = [
         "there is no connection available",
         "etcdserver: no leader",
@@ -211,9 +211,9 @@ fn outcome(status: &Status) -> Outcome {
     };
     let text = format!("{:?}: {text}", status.code());
     if refused {
-        Outcome::Refused(text)
+        KvOutcome::Refused(text)
     } else {
-        Outcome::Unknown(text)
+        KvOutcome::Unknown(text)
     }
 }
 
@@ -251,11 +251,11 @@ fn step(request: TxnOp) -> RequestOp {
     RequestOp { request: Some(request) }
 }
 
-fn compare(key: &str, is: Condition) -> Compare {
+fn compare(key: &str, is: WriteCondition) -> Compare {
     let (target, operand) = match is {
-        Condition::Version(version) => (CompareTarget::Version, TargetUnion::Version(version)),
-        Condition::Value(value) => (CompareTarget::Value, TargetUnion::Value(text(&[value]).into())),
-        Condition::Modified(revision) => (CompareTarget::Mod, TargetUnion::ModRevision(revision)),
+        WriteCondition::Version(version) => (CompareTarget::Version, TargetUnion::Version(version)),
+        WriteCondition::Value(value) => (CompareTarget::Value, TargetUnion::Value(text(&[value]).into())),
+        WriteCondition::Modified(revision) => (CompareTarget::Mod, TargetUnion::ModRevision(revision)),
     };
     Compare {
         result: CompareResult::Equal.into(),
@@ -266,8 +266,8 @@ fn compare(key: &str, is: Condition) -> Compare {
     }
 }
 
-fn entry(answer: &RangeResponse) -> Option<Entry> {
-    answer.kvs.first().map(|kv| Entry {
+fn entry(answer: &RangeResponse) -> Option<StoredEntry> {
+    answer.kvs.first().map(|kv| StoredEntry {
         values: numbers(&kv.value),
         version: kv.version,
         modified: kv.mod_revision,
@@ -296,7 +296,7 @@ mod tests {
 
     #[test]
     fn only_definite_errors_count_as_refused() {
-        let refused = |status: Status| matches!(outcome(&status), Outcome::Refused(_));
+        let refused = |status: Status| matches!(outcome(&status), KvOutcome::Refused(_));
         assert!(refused(Status::unavailable("etcdserver: no leader")));
         assert!(refused(Status::resource_exhausted("etcdserver: too many requests")));
         for text in [

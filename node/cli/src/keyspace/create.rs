@@ -12,7 +12,7 @@ use status::KeyspaceStatus;
 
 use super::AdminTarget;
 use super::reads::{self, DEFAULT_WRITE_RATE, WriteOptions};
-use crate::Format;
+use crate::PrintFormat;
 use crate::output::print_step;
 use crate::quorum::apply::check_risks;
 use crate::quorum::comparison::ConfigComparison;
@@ -46,7 +46,7 @@ pub(super) struct CreateArgs {
 }
 
 impl CreateArgs {
-    pub(super) fn run(&self, output: Format) -> Result<()> {
+    pub(super) fn run(&self, output: PrintFormat) -> Result<()> {
         let wanted = KeyspaceSpec {
             name: &self.name,
             home: Some(&self.home),
@@ -90,7 +90,7 @@ pub(crate) struct KeyspaceSpec<'a> {
     /// If set, the preview also shows the cost of local reads with these write options.
     pub(crate) everywhere: Option<&'a WriteOptions>,
     /// The format of the progress messages.
-    pub(crate) output: Format,
+    pub(crate) output: PrintFormat,
 }
 
 impl KeyspaceSpec<'_> {

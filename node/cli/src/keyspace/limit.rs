@@ -7,7 +7,7 @@ use clap::{ArgGroup, Args};
 use server::http::keyspaces::KeyspaceRequest;
 
 use super::AdminTarget;
-use crate::Format;
+use crate::PrintFormat;
 use crate::output::print_step;
 
 #[derive(Debug, Args)]
@@ -38,7 +38,7 @@ fn writes(text: &str) -> Result<NonZeroU32, &'static str> {
 }
 
 impl LimitArgs {
-    pub(super) fn run(&self, output: Format) -> Result<()> {
+    pub(super) fn run(&self, output: PrintFormat) -> Result<()> {
         let (name, writes) = (self.name.clone(), self.writes);
         self.admin.nodes().send(&KeyspaceRequest::Limit { name, writes })?;
         let text = match writes {

@@ -9,7 +9,7 @@ use tabled::builder::Builder;
 use tabled::settings::Style;
 
 use super::admin_client::{list_keyspaces, unsupported_error};
-use crate::Format;
+use crate::PrintFormat;
 
 #[derive(Debug, Args)]
 pub(super) struct ListArgs {
@@ -18,9 +18,9 @@ pub(super) struct ListArgs {
 }
 
 impl ListArgs {
-    pub(super) fn run(&self, output: Format) -> Result<()> {
+    pub(super) fn run(&self, output: PrintFormat) -> Result<()> {
         let all = self.fetch_keyspaces()?;
-        if output == Format::Json {
+        if output == PrintFormat::Json {
             println!("{:#}", json!(all));
             return Ok(());
         }

@@ -33,11 +33,11 @@ pub(crate) struct StuckKeyspace {
 
 /// Tracks the progress of each keyspace: its epoch, its blocker, and the time at which either of them last changed.
 #[derive(Default)]
-pub(crate) struct MembershipTracker(BTreeMap<String, (u64, Blocker, Instant)>);
+pub(crate) struct MembershipTracker(BTreeMap<String, (u64, MembershipBlocker, Instant)>);
 
 /// The reason why a keyspace has not made its next membership change.
 #[derive(Clone, Debug, PartialEq)]
-enum Blocker {
+enum MembershipBlocker {
     /// The keyspace's quorum system does not allow the change.
     System,
     NoLeader,
@@ -103,18 +103,18 @@ impl MembershipTracker {
     }
 }
 
-impl Blocker {
+impl MembershipBlocker {
     /// Returns the cause and a suggested fix if this blocker has lasted so long that the keyspace counts as stuck.
     fn stuck_reason(&self, name: &str, changes: &str, lasted: Duration) -> Option<String> {
         match self {
-            Blocker::System => Some(changes.to_owned()),
-            Blocker::NoLeader if lasted >= UNAVAILABLE_TIMEOUT => {
+            MembershipBlocker::System => Some(changes.to_owned()),
+            MembershipBlocker::NoLeader if lasted >= UNAVAILABLE_TIMEOUT => {
                 Some(format!("it has no quorum. {}", no_quorum_advice(name)))
             }
-            Blocker::LearnerUnavailable(learner, why) if lasted >= UNAVAILABLE_TIMEOUT => {
+            MembershipBlocker::LearnerUnavailable(learner, why) if lasted >= UNAVAILABLE_TIMEOUT => {
                 Some(format!("{learner} must catch up in it, but {why}"))
             }
-            Blocker::Unknown if lasted >= STALL_TIMEOUT => Some(format!(
+            MembershipBlocker::Unknown if lasted >= STALL_TIMEOUT => Some(format!(
                 "it has made no progress for {STALL_TIMEOUT:?} (remaining: {changes}). `synod member list --keyspace {name}` shows the members \
                  that are behind, and the leader's log shows what it is waiting for"
             )),
@@ -145,7 +145,11 @@ impl KeyspaceLists {
         Ok(KeyspaceLists(lists))
     }
 
-    fn blocker(&self, shown: &KeyspaceStatus, member: &dyn Fn(u64) -> Option<(String, Option<String>)>) -> Blocker {
+    fn blocker(
+        &self,
+        shown: &KeyspaceStatus,
+        member: &dyn Fn(u64) -> Option<(String, Option<String>)>,
+    ) -> MembershipBlocker {
         let views = || {
             self.0.iter().filter_map(|(node, list)| {
                 let view = list.iter().find(|view| view.number == shown.number)?;
@@ -153,10 +157,10 @@ impl KeyspaceLists {
             })
         };
         if !views().any(|(_, view)| view.has_working_leader()) {
-            return Blocker::NoLeader;
+            return MembershipBlocker::NoLeader;
         }
         if shown.blocked {
-            return Blocker::System;
+            return MembershipBlocker::System;
         }
         let absent = shown.awaited.iter().find_map(|learner| {
             let (name, away) = member(*learner)?;
@@ -166,12 +170,12 @@ impl KeyspaceLists {
                 Some(reason) => format!("it reports: {reason}"),
                 None => away?,
             };
-            Some(Blocker::LearnerUnavailable(name, why))
+            Some(MembershipBlocker::LearnerUnavailable(name, why))
         });
         absent.unwrap_or(if shown.awaited.is_empty() {
-            Blocker::Unknown
+            MembershipBlocker::Unknown
         } else {
-            Blocker::CatchingUp
+            MembershipBlocker::CatchingUp
         })
     }
 }

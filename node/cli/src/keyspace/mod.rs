@@ -20,7 +20,7 @@ use client::survey::admin::AdminCredentials;
 use server::http::keyspaces::{DeletionRisk, KeyspaceRequest};
 use settings::keyspace::check_name;
 
-use super::Format;
+use super::PrintFormat;
 use super::output::{change_exit_code, exit_code, invalid_usage, print_step};
 use super::quorum::cluster_status::Endpoints;
 use admin_client::KeyspaceClient;
@@ -52,7 +52,7 @@ pub(super) struct Arguments {
     command: Command,
     /// Output format; in JSON, a change prints one line per step
     #[arg(short, long, global = true, value_enum, default_value = "table")]
-    output: Format,
+    output: PrintFormat,
 }
 
 #[derive(Debug, Subcommand)]
@@ -157,7 +157,7 @@ impl AdminTarget {
 }
 
 impl MoveArgs {
-    fn run(&self, output: Format) -> Result<()> {
+    fn run(&self, output: PrintFormat) -> Result<()> {
         let (name, home, nodes) = (self.name.clone(), self.home.clone(), self.admin.nodes());
         nodes.send(&KeyspaceRequest::Move { name, home })?;
         print_step(output, "done", &nodes.wait_for_leader(&self.name, Some(&self.home))?);
@@ -166,7 +166,7 @@ impl MoveArgs {
 }
 
 impl DeleteArgs {
-    fn run(&self, output: Format) -> Result<()> {
+    fn run(&self, output: PrintFormat) -> Result<()> {
         let name = &self.name;
         let warning = self.admin.nodes().send(&KeyspaceRequest::Delete {
             name: name.clone(),
@@ -185,14 +185,14 @@ impl DeleteArgs {
 }
 
 impl NameArgs {
-    fn undelete(&self, output: Format) -> Result<()> {
+    fn undelete(&self, output: PrintFormat) -> Result<()> {
         let name = self.name.clone();
         self.admin.nodes().send(&KeyspaceRequest::Undelete { name })?;
         print_step(output, "done", &format!("{} is restored", self.name));
         Ok(())
     }
 
-    fn purge(&self, output: Format) -> Result<()> {
+    fn purge(&self, output: PrintFormat) -> Result<()> {
         let name = self.name.clone();
         let remark = self.admin.nodes().send(&KeyspaceRequest::Purge { name })?;
         let purged = || {

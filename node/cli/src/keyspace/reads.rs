@@ -16,7 +16,7 @@ use tabled::settings::{Alignment, Style};
 
 use super::AdminTarget;
 use super::admin_client::KeyspaceClient;
-use crate::Format;
+use crate::PrintFormat;
 use crate::output::print_step;
 use crate::quorum::comparison::format_millis;
 
@@ -74,7 +74,7 @@ fn rate(text: &str) -> Result<f64> {
 }
 
 impl ReadsArgs {
-    pub(super) fn run(&self, output: Format) -> Result<()> {
+    pub(super) fn run(&self, output: PrintFormat) -> Result<()> {
         let (name, nodes) = (self.name.as_str(), self.admin.nodes());
         let write_within = self.everywhere.then(|| self.writes.write_within.unwrap_or_default());
         let changes = self.everywhere || self.at_leader;
@@ -117,7 +117,7 @@ pub(super) fn set_read_mode(
     nodes: &KeyspaceClient<'_>,
     name: &str,
     write_within: Option<Duration>,
-    output: Format,
+    output: PrintFormat,
 ) -> Result<()> {
     nodes.send(&request(name, write_within, false))?;
     let is_settled = |status: &NodeStatus| {

@@ -13,7 +13,7 @@ use settings::normalize::{host_and_port, trimmed};
 use super::activity::{self, MemberActivity};
 use super::editor::{MemberEditor, NewMember};
 use super::{AddArgs, JoinArgs, ReplaceArgs, change_member};
-use crate::Format;
+use crate::PrintFormat;
 use crate::output::print_step;
 use crate::quorum::apply::reconfigure;
 
@@ -64,7 +64,7 @@ pub(super) fn add(add: &AddArgs) -> Result<()> {
         write(
             &ClusterStatus::fetch(admin)?,
             name,
-            DiskState::Empty,
+            JoinDiskState::Empty,
             add.out.as_deref(),
             options.output,
         )?;
@@ -122,7 +122,13 @@ pub(super) fn replace(replace: &ReplaceArgs) -> Result<()> {
         return Ok(());
     }
     let live = ClusterStatus::fetch(&options.common.admin)?;
-    write(&live, name, DiskState::Empty, replace.out.as_deref(), options.output)
+    write(
+        &live,
+        name,
+        JoinDiskState::Empty,
+        replace.out.as_deref(),
+        options.output,
+    )
 }
 
 pub(super) fn reissue(join: &JoinArgs) -> Result<()> {
@@ -143,16 +149,16 @@ pub(super) fn reissue(join: &JoinArgs) -> Result<()> {
         );
     }
     let disk = if join.has_data {
-        DiskState::Kept
+        JoinDiskState::Kept
     } else {
-        DiskState::Empty
+        JoinDiskState::Empty
     };
-    write(&live, name, disk, join.out.as_deref(), Format::Table)
+    write(&live, name, disk, join.out.as_deref(), PrintFormat::Table)
 }
 
 /// The state of the disk that a join document is meant for.
 #[derive(Copy, Clone)]
-enum DiskState {
+enum JoinDiskState {
     Empty,
     Kept,
 }
@@ -168,14 +174,20 @@ fn replace_command(admin: &Endpoints, name: &str) -> String {
 }
 
 /// Writes a member's join document.
-fn write(live: &ClusterStatus, member: &str, disk: DiskState, out: Option<&Path>, output: Format) -> Result<()> {
+fn write(
+    live: &ClusterStatus,
+    member: &str,
+    disk: JoinDiskState,
+    out: Option<&Path>,
+    output: PrintFormat,
+) -> Result<()> {
     let newest = live.newest();
     let goal = MemberEditor::new(newest);
     let member = goal.find(member)?;
     let (node, name) = (member.node, &member.name);
     let (endpoint, status) = &live.nodes[0];
     if keyspace_of(endpoint).is_some() {
-        if output == Format::Table {
+        if output == PrintFormat::Table {
             println!("node {node} ({name}) joins this keyspace automatically");
         }
         return Ok(());
@@ -198,14 +210,14 @@ fn write(live: &ClusterStatus, member: &str, disk: DiskState, out: Option<&Path>
         anyhow!("cannot write {shown}: {error}. `synod member join {name} --out FILE` writes the document elsewhere")
     })?;
     let disk = match disk {
-        DiskState::Empty => "on an empty disk",
-        DiskState::Kept => "on its data directory, never on an empty one,",
+        JoinDiskState::Empty => "on an empty disk",
+        JoinDiskState::Kept => "on its data directory, never on an empty one,",
     };
     match output {
-        Format::Table => println!(
+        PrintFormat::Table => println!(
             "{shown} is written; start node {node} ({name}) {disk} with\n  synod start --settings FILE --join {shown}"
         ),
-        Format::Json => println!("{}", json!({ "step": "document", "file": shown.to_string() })),
+        PrintFormat::Json => println!("{}", json!({ "step": "document", "file": shown.to_string() })),
     }
     Ok(())
 }

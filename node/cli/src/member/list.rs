@@ -7,14 +7,14 @@ use serde_json::{Value, json};
 use tabled::builder::Builder;
 use tabled::settings::Style;
 
-use crate::Format;
+use crate::PrintFormat;
 use crate::quorum::cluster_status::ClusterStatus;
 
 #[derive(Debug, Args)]
 pub(super) struct ListArgs {
     /// Output format
     #[arg(short, long, value_enum, default_value = "table")]
-    output: Format,
+    output: PrintFormat,
     #[command(flatten)]
     admin: KeyspaceEndpoints,
 }
@@ -22,7 +22,7 @@ pub(super) struct ListArgs {
 pub(super) fn run(list: &ListArgs) -> Result<()> {
     let live = ClusterStatus::fetch_all(&list.admin)?;
     match list.output {
-        Format::Table => {
+        PrintFormat::Table => {
             let mut table = Builder::default();
             table.push_record([
                 "node",
@@ -50,7 +50,7 @@ pub(super) fn run(list: &ListArgs) -> Result<()> {
                 live.newest().epoch()
             );
         }
-        Format::Json => {
+        PrintFormat::Json => {
             let members = live.newest().members().iter().map(|member| {
                 let mut json = json!(member);
                 json["chosen"] = json!(chosen(&live, member.node.0));

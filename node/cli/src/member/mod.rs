@@ -16,7 +16,7 @@ use client::survey::keyspace_endpoints::KeyspaceEndpoints;
 use quorum::{Configuration, Role};
 use settings::normalize::{host_and_port, trimmed};
 
-use super::Format;
+use super::PrintFormat;
 use super::output::{change_exit_code, exit_code};
 use super::quorum::apply::{ReconfigureOptions, reconfigure};
 use super::quorum::cluster_status::ClusterStatus;
@@ -200,7 +200,7 @@ struct MemberChangeOptions {
     dry_run: bool,
     /// Output format
     #[arg(short, long, value_enum, default_value = "table")]
-    output: Format,
+    output: PrintFormat,
     #[command(flatten)]
     common: ReconfigureOptions,
 }

@@ -10,15 +10,15 @@ use server::http::import::{ADDRESS_PATH, CHECK_PATH};
 use storage::machine::{CopyProgress, MirrorRejection};
 
 use super::arguments::MigrationRisk;
-use super::discovery::SourceState;
+use super::discovery::SourceEtcdState;
 use super::etcd::EtcdClient;
 use super::feed::{self, payload};
-use super::members::{ConsistencyCheck, V2ApiState};
-use super::preparation::SwitchPreparation;
+use super::members::{MemberConsistency, V2ApiState};
+use super::preparation::CutoverPreparation;
 use super::replicator::check_storable;
 use super::report::line;
 use super::{Migration, MigrationMode};
-use crate::copy::{CopyError, STEP_TIMEOUT, StepSender, retry_until};
+use crate::copy::{CopyError, ImportStepSender, STEP_TIMEOUT, retry_until};
 use crate::keyspace::KeyspaceSpec;
 
 /// How long a dry run retries a request, for example during an election.
@@ -54,7 +54,12 @@ impl CheckResults {
 
 impl Migration<'_> {
     /// Runs the checks that do not need to read keys.
-    pub(super) fn check(&self, etcd: &EtcdClient, look: &SourceState, copied: Option<&CopyProgress>) -> CheckResults {
+    pub(super) fn check(
+        &self,
+        etcd: &EtcdClient,
+        look: &SourceEtcdState,
+        copied: Option<&CopyProgress>,
+    ) -> CheckResults {
         let (arguments, name) = (self.arguments, self.name);
         let mut findings = CheckResults {
             obstacles: look.obstacles(copied.and_then(|copied| copied.mirror.as_ref()), &self.live),
@@ -106,7 +111,13 @@ impl Migration<'_> {
     }
 
     /// Checks for writes that the fence would not stop.
-    fn check_fence(&self, etcd: &EtcdClient, look: &SourceState, leads_to_switch: bool, findings: &mut CheckResults) {
+    fn check_fence(
+        &self,
+        etcd: &EtcdClient,
+        look: &SourceEtcdState,
+        leads_to_switch: bool,
+        findings: &mut CheckResults,
+    ) {
         match etcd.v2_api(&look.responding_members()) {
             V2ApiState::Disabled => {}
             V2ApiState::Empty => (findings.warnings)
@@ -183,14 +194,14 @@ impl Migration<'_> {
         let (keys, largest) = (HumanCount(keys), DecimalBytes(largest as u64));
         println!("{}", line("keys", &format!("{keys}, the largest with {largest}")));
         findings.obstacles.extend(oversized.map(|error| error.to_string()));
-        let prepared = SwitchPreparation::read(etcd, &rounds.leased, self.max_request_bytes)?;
+        let prepared = CutoverPreparation::read(etcd, &rounds.leased, self.max_request_bytes)?;
         findings.warnings.extend(prepared.latency_warning());
         Ok(())
     }
 
     /// Asks the keyspace whether it would accept an import.
     fn dry_run_steps(&self) -> Result<(), CopyError> {
-        let mut sender = StepSender::new(self.name, self.admin).map_err(CopyError::fatal)?;
+        let mut sender = ImportStepSender::new(self.name, self.admin).map_err(CopyError::fatal)?;
         let is_usable: bool = retry_until(Instant::now() + RETRY_TIMEOUT, || {
             sender.post(CHECK_PATH, "", STEP_TIMEOUT)
         })?;
@@ -200,7 +211,7 @@ impl Migration<'_> {
     }
 }
 
-fn check_members(etcd: &EtcdClient, look: &SourceState, findings: &mut CheckResults) {
+fn check_members(etcd: &EtcdClient, look: &SourceEtcdState, findings: &mut CheckResults) {
     if let Some((major, minor)) = look.oldest_version().filter(|version| *version < (3, 3)) {
         let text = format!(
             "etcd {major}.{minor} lacks the alarm CORRUPT, so it cannot be fenced: upgrade it, or restore a backup"
@@ -216,12 +227,12 @@ fn check_members(etcd: &EtcdClient, look: &SourceState, findings: &mut CheckResu
         return;
     }
     match etcd.compare(&look.responding_members()) {
-        ConsistencyCheck::Equal(compared) if compared >= look.voters => {}
-        ConsistencyCheck::Equal(compared) => findings.warnings.push(format!(
+        MemberConsistency::Equal(compared) if compared >= look.voters => {}
+        MemberConsistency::Equal(compared) => findings.warnings.push(format!(
             "only {compared} of the old etcd's {} voting members could be checked for equal data: give the addresses of all",
             look.voters
         )),
-        ConsistencyCheck::Different(each) => findings.obstacles.push(format!(
+        MemberConsistency::Different(each) => findings.obstacles.push(format!(
             "the members of the old etcd have different data: {each}. Find the one that differs with `etcdctl endpoint hashkv --cluster`, \
              and remove or replace it. A copy that has begun may have its data: cancel it with --abort"
         )),

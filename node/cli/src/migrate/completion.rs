@@ -11,9 +11,9 @@ use storage::machine::{CopyProgress, MirrorRejection, MirrorStep};
 use super::etcd::EtcdClient;
 use super::replicator::{CHECK_INTERVAL, Replicator};
 use super::report::{format_clients, line};
-use super::switch::SwitchSummary;
+use super::switch::CutoverSummary;
 use super::{Migration, MigrationMode};
-use crate::copy::{CopyError, RETRY_DELAY, STEP_RETRY_TIMEOUT, STEP_TIMEOUT, StepSender, retry_until};
+use crate::copy::{CopyError, ImportStepSender, RETRY_DELAY, STEP_RETRY_TIMEOUT, STEP_TIMEOUT, retry_until};
 use crate::keyspace::list_keyspaces;
 
 impl Migration<'_> {
@@ -69,7 +69,7 @@ impl Migration<'_> {
         if self.keyspace().is_none_or(|keyspace| keyspace.deleted.is_some()) {
             bail!("there is no keyspace {name}: see `synod keyspace list`");
         }
-        let mut sender = StepSender::new(name, self.admin)?;
+        let mut sender = ImportStepSender::new(name, self.admin)?;
         let revision = match retry_until(Instant::now() + STEP_RETRY_TIMEOUT, || {
             sender.post(ROLLBACK_PATH, "", STEP_TIMEOUT)
         }) {
@@ -134,7 +134,7 @@ impl Migration<'_> {
         etcd: &EtcdClient,
         is_trial: bool,
         revision: i64,
-        opened: Option<SwitchSummary>,
+        opened: Option<CutoverSummary>,
     ) -> Result<()> {
         let (name, aim, revision) = (self.name, self.arguments.mode(), HumanCount(revision.cast_unsigned()));
         if is_trial {

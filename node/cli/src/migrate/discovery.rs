@@ -26,7 +26,7 @@ const ELECTION_TIMEOUT: Duration = Duration::from_secs(4);
 const DISK_SPACE_FACTOR: u64 = 3;
 
 /// The state of the old etcd when the command started.
-pub(super) struct SourceState {
+pub(super) struct SourceEtcdState {
     status: StatusResponse,
     /// The number of voting members.
     pub(super) voters: usize,
@@ -130,11 +130,11 @@ pub(super) fn check_not_self(
     Ok(())
 }
 
-impl SourceState {
-    pub(super) fn read(etcd: &mut EtcdClient, status: StatusResponse) -> Result<SourceState, EtcdError> {
+impl SourceEtcdState {
+    pub(super) fn read(etcd: &mut EtcdClient, status: StatusResponse) -> Result<SourceEtcdState, EtcdError> {
         let (voters, statuses) = find_members(etcd)?;
         let deadline = Instant::now() + ELECTION_TIMEOUT;
-        Ok(SourceState {
+        Ok(SourceEtcdState {
             status,
             voters,
             statuses,
@@ -208,7 +208,7 @@ impl SourceState {
     }
 }
 
-impl fmt::Display for SourceState {
+impl fmt::Display for SourceEtcdState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} member{}", self.voters, if self.voters == 1 { "" } else { "s" })?;
         if let silent @ 1.. = self.voters.saturating_sub(self.responding_members().len()) {

@@ -18,10 +18,10 @@ use super::Migration;
 use super::arguments::MigrationRisk;
 use super::checks::CheckResults;
 use super::error::EtcdError;
-use super::preparation::AccountSteps;
+use super::preparation::AuthImportSteps;
 use super::replicator::{CHECK_INTERVAL, Replicator};
 use super::report::line;
-use crate::copy::{CopyError, STEP_RETRY_TIMEOUT, STEP_TIMEOUT, StepSender, fetch_terms, retry_until};
+use crate::copy::{CopyError, ImportStepSender, STEP_RETRY_TIMEOUT, STEP_TIMEOUT, fetch_terms, retry_until};
 
 /// The amount by which the revision is raised. The same amount is recommended for restoring an old backup.
 const REVISION_BUMP: i64 = 1_000_000_000;
@@ -57,14 +57,14 @@ impl Migration<'_> {
             }
             None => AuthData::default(),
         };
-        let accounts = AccountSteps::new(accounts, self.max_request_bytes)?;
+        let accounts = AuthImportSteps::new(accounts, self.max_request_bytes)?;
         let mut findings = CheckResults::default();
         self.check_address(true, &mut findings);
         findings.report()?;
 
         let mut etcd = self.connect(std::slice::from_ref(&mirror.origin.address))?;
         etcd.cluster = copied.source;
-        let sender = StepSender::new(name, self.admin).map_err(CopyError::fatal)?;
+        let sender = ImportStepSender::new(name, self.admin).map_err(CopyError::fatal)?;
         if !etcd.reachable_members().is_empty() || self.has_other_replicator(&sender, mirror) {
             return Err(CopyError::Fatal(format!(
                 "the old etcd is not lost: it answers at {}, or to a command that follows it. Give that address, and switch without --accept-risk lost-writes",
@@ -142,7 +142,7 @@ impl Migration<'_> {
     }
 
     /// Returns whether another `synod migrate` process can still reach the old etcd, perhaps over another network path.
-    fn has_other_replicator(&self, sender: &StepSender<'_>, before: &Mirror) -> bool {
+    fn has_other_replicator(&self, sender: &ImportStepSender<'_>, before: &Mirror) -> bool {
         let started_at = Instant::now();
         // Require a report that is more than a second newer, because the other process may send its last changes
         // shortly after the old etcd has failed.

@@ -14,7 +14,7 @@ use crate::copy::RETRY_DELAY;
 const HASH_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The result of comparing the members' data.
-pub(super) enum ConsistencyCheck {
+pub(super) enum MemberConsistency {
     /// This many members have the same data. The others could not be compared.
     Equal(usize),
     /// The members differ. The text lists each member's revision or hash.
@@ -39,9 +39,9 @@ struct StoreHash {
 }
 
 impl EtcdClient {
-    pub(super) fn compare(&self, members: &[usize]) -> ConsistencyCheck {
+    pub(super) fn compare(&self, members: &[usize]) -> MemberConsistency {
         let revisions = || self.call_each(members, self.timeout(), async |caller| self.revision_at(caller).await);
-        let mut result = ConsistencyCheck::Equal(1);
+        let mut result = MemberConsistency::Equal(1);
         // Try up to three times, because a compaction may happen between the requests. The second attempt asks for
         // revision 0 (the current one), because an idle etcd may be compacted at its newest revision, and cannot hash
         // that revision by number.
@@ -69,18 +69,18 @@ impl EtcdClient {
                 .first()
                 .is_some_and(|(_, one)| peers(*one).count() == current.len())
             {
-                return ConsistencyCheck::Equal(current.len());
+                return MemberConsistency::Equal(current.len());
             }
             std::thread::sleep(RETRY_DELAY);
         }
         result
     }
 
-    fn describe<A>(&self, responses: &[(usize, A)], show: impl Fn(&A) -> String) -> ConsistencyCheck {
+    fn describe<A>(&self, responses: &[(usize, A)], show: impl Fn(&A) -> String) -> MemberConsistency {
         let each = responses
             .iter()
             .map(|(member, response)| format!("{} has {}", self.url(*member), show(response)));
-        ConsistencyCheck::Different(each.collect::<Vec<_>>().join(", "))
+        MemberConsistency::Different(each.collect::<Vec<_>>().join(", "))
     }
 
     /// Returns each member's hash up to `revision`; 0 means the member's current revision.

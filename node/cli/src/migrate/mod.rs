@@ -42,12 +42,12 @@ use storage::machine::{CopyProgress, MirrorOrigin, MirrorRejection};
 
 pub(crate) use arguments::Arguments;
 
-use crate::Format;
-use crate::copy::{CopyError, STEP_RETRY_TIMEOUT, StepSender, fetch_terms, retry_until};
+use crate::PrintFormat;
+use crate::copy::{CopyError, ImportStepSender, STEP_RETRY_TIMEOUT, fetch_terms, retry_until};
 use crate::keyspace::{AdminTarget, KeyspaceSpec, list_keyspaces};
 use crate::output::exit_code;
 use crate::quorum::risk::RiskKind;
-use discovery::{DiscoveryError, SourceState};
+use discovery::{DiscoveryError, SourceEtcdState};
 use etcd::EtcdClient;
 use forced::FORCE_HINT;
 use replicator::{CHECK_INTERVAL, Replicator};
@@ -158,7 +158,7 @@ impl<'a> Migration<'a> {
             }
             (Err(error), _) => return Err(error.into()),
         };
-        let look = SourceState::read(&mut etcd, status).map_err(|error| match mirrored {
+        let look = SourceEtcdState::read(&mut etcd, status).map_err(|error| match mirrored {
             Some(_) if !error.is_permanent() => anyhow!("{}.\n{FORCE_HINT}", error.with_advice()),
             _ => anyhow!(error.with_advice()),
         })?;
@@ -168,12 +168,12 @@ impl<'a> Migration<'a> {
 
     /// Continues the migration in the normal case, in which the old etcd is reachable and the keyspace is not open to
     /// clients yet.
-    fn migrate(&self, etcd: &EtcdClient, look: &SourceState, copy_state: Option<&CopyProgress>) -> Result<()> {
+    fn migrate(&self, etcd: &EtcdClient, look: &SourceEtcdState, copy_state: Option<&CopyProgress>) -> Result<()> {
         let (arguments, aim) = (self.arguments, self.arguments.mode());
         let explain = |trouble| self.explain(trouble);
         let mut follower = Replicator::new(
             etcd,
-            StepSender::new(self.name, self.admin)?,
+            ImportStepSender::new(self.name, self.admin)?,
             self.max_request_bytes,
             self.scanner(),
         );
@@ -254,7 +254,7 @@ impl<'a> Migration<'a> {
             for_restore: true,
             validate_on_nodes: false,
             everywhere: None,
-            output: Format::Table,
+            output: PrintFormat::Table,
         }
     }
 

@@ -27,9 +27,9 @@ const MIN_CALL_TIMEOUT: Duration = Duration::from_secs(1);
 /// The approximate number of sequential requests that the command makes while the old etcd is fenced.
 const FENCED_CALLS: u32 = 8;
 
-pub(super) struct SwitchPreparation {
+pub(super) struct CutoverPreparation {
     pub(super) stamp: AuthFingerprint,
-    pub(super) accounts: AccountSteps,
+    pub(super) accounts: AuthImportSteps,
     /// The granted TTL of each lease, in seconds.
     pub(super) lease_ttls: BTreeMap<i64, i64>,
     /// The members that respond.
@@ -42,19 +42,19 @@ pub(super) struct SwitchPreparation {
 
 /// The steps that import the users and roles, and the totals that the mirror must have after those steps.
 #[derive(Default)]
-pub(super) struct AccountSteps {
+pub(super) struct AuthImportSteps {
     pub(super) steps: Vec<MirrorStep>,
     pub(super) inventory: CopyTotals,
 }
 
-impl SwitchPreparation {
+impl CutoverPreparation {
     /// Reads the data from the old etcd. `leased` maps each lease that has keys attached to one of those keys.
     /// `largest` is the cluster's `limits.max_request_bytes`.
     pub(super) fn read(
         etcd: &EtcdClient,
         leased: &BTreeMap<i64, Bytes>,
         largest: usize,
-    ) -> Result<SwitchPreparation, CopyError> {
+    ) -> Result<CutoverPreparation, CopyError> {
         let deadline = || Instant::now() + PREPARE_TIMEOUT;
         let leases = retry(deadline(), || etcd.leases())?;
         if let Some((lease, key)) = retry(deadline(), || find_orphan(etcd, leased, &leases))? {
@@ -73,9 +73,9 @@ impl SwitchPreparation {
         })?;
         // Take the faster of two measurements, because one may include a failover.
         let latency = retry(deadline(), || Ok(measure_latency(etcd)?.min(measure_latency(etcd)?)))?;
-        Ok(SwitchPreparation {
+        Ok(CutoverPreparation {
             stamp,
-            accounts: AccountSteps::new(accounts, largest)?,
+            accounts: AuthImportSteps::new(accounts, largest)?,
             lease_ttls,
             members,
             latency,
@@ -98,9 +98,9 @@ impl SwitchPreparation {
     }
 }
 
-impl AccountSteps {
+impl AuthImportSteps {
     /// Packs the users and roles into steps of at most `largest` bytes.
-    pub(super) fn new(accounts: AuthData, largest: usize) -> Result<AccountSteps, CopyError> {
+    pub(super) fn new(accounts: AuthData, largest: usize) -> Result<AuthImportSteps, CopyError> {
         let inventory = CopyTotals {
             accounts: (accounts.users.len() + accounts.roles.len()) as u64,
             auth_enabled: accounts.enabled,
@@ -137,7 +137,7 @@ impl AccountSteps {
             }
             room -= size;
         }
-        Ok(AccountSteps { steps, inventory })
+        Ok(AuthImportSteps { steps, inventory })
     }
 }
 

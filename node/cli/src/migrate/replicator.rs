@@ -10,12 +10,12 @@ use status::MigrationStatus;
 use storage::machine::{
     CopiedVersion, CopyStep, Mirror, MirrorChange, MirrorOrigin, MirrorRejection, MirrorStep, SourceObservation,
 };
-use storage::snapshot::PIECE_BYTES;
+use storage::snapshot::CHUNK_BYTES;
 
 use super::etcd::EtcdClient;
 use super::feed::{ChangeFeed, WatchEnd, payload, take_batch};
 use super::scan::KeyScanner;
-use crate::copy::{CopyError, RETRY_DELAY, STEP_RETRY_TIMEOUT, STEP_TIMEOUT, StepSender, fetch_terms};
+use crate::copy::{CopyError, ImportStepSender, RETRY_DELAY, STEP_RETRY_TIMEOUT, STEP_TIMEOUT, fetch_terms};
 
 /// How often the old etcd's revision and alarms are checked. Each check is reported to the mirror.
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(3);
@@ -35,7 +35,7 @@ const PUT_OVERHEAD_BYTES: usize = 16;
 
 pub(super) struct Replicator<'a> {
     pub(super) etcd: &'a EtcdClient,
-    pub(super) sender: StepSender<'a>,
+    pub(super) sender: ImportStepSender<'a>,
     /// The cluster's `limits.max_request_bytes`.
     pub(super) max_request_bytes: usize,
     /// Timeout for each step at each node.
@@ -64,7 +64,7 @@ impl<'a> Replicator<'a> {
     /// Creates a replicator that has not claimed a turn yet.
     pub(super) fn new(
         etcd: &'a EtcdClient,
-        sender: StepSender<'a>,
+        sender: ImportStepSender<'a>,
         max_request_bytes: usize,
         rounds: KeyScanner,
     ) -> Replicator<'a> {
@@ -88,7 +88,7 @@ impl<'a> Replicator<'a> {
 
     /// Returns the approximate size of one step.
     pub(super) fn step_bytes(&self) -> usize {
-        self.max_request_bytes.min(PIECE_BYTES)
+        self.max_request_bytes.min(CHUNK_BYTES)
     }
 
     /// Proposes a step under the current turn number, and stores the mirror's resulting state.

@@ -8,7 +8,7 @@ use storage::machine::{CopyTotals, MirrorRejection, MirrorStep, SwitchOutcome, S
 
 use super::error::retry;
 use super::fence::FENCE_ALARMS;
-use super::preparation::{AccountSteps, FENCE_TIMEOUT_FACTOR, PREPARE_TIMEOUT, SwitchPreparation};
+use super::preparation::{AuthImportSteps, CutoverPreparation, FENCE_TIMEOUT_FACTOR, PREPARE_TIMEOUT};
 use super::replicator::{CHECK_INTERVAL, Replicator};
 use super::report::StatusDisplay;
 use crate::copy::{CopyError, RETRY_DELAY, retry_until};
@@ -18,7 +18,7 @@ const MAX_LEASE_BYTES: usize = 20;
 
 /// The result of a successful cutover.
 #[derive(Default)]
-pub(super) struct SwitchSummary {
+pub(super) struct CutoverSummary {
     /// How long neither store accepted writes.
     pub(super) paused: Duration,
     /// The shortest lease TTL, in seconds.
@@ -28,7 +28,7 @@ pub(super) struct SwitchSummary {
 impl Replicator<'_> {
     /// Performs the cutover: fences the old etcd and opens the keyspace. After an error, the old etcd accepts writes
     /// again unless the error message says otherwise.
-    pub(super) fn switch(&mut self, report: &mut StatusDisplay<'_>) -> Result<SwitchSummary, CopyError> {
+    pub(super) fn switch(&mut self, report: &mut StatusDisplay<'_>) -> Result<CutoverSummary, CopyError> {
         let mut prepared = self.prepare(report)?;
         // Ignore SIGHUP, so that closing the terminal does not leave the old etcd fenced.
         let _ = signal_hook::flag::register(signal_hook::consts::SIGHUP, std::sync::Arc::default());
@@ -53,7 +53,7 @@ impl Replicator<'_> {
                 SwitchStep::Void => self.invalidate_turn(turn),
                 SwitchStep::Lift => self.lift_fence(turn),
                 SwitchStep::Opened => {
-                    return Ok(SwitchSummary {
+                    return Ok(CutoverSummary {
                         paused: started_at.elapsed(),
                         shortest_lease: prepared.lease_ttls.values().min().copied(),
                     });
@@ -95,12 +95,12 @@ impl Replicator<'_> {
 
     /// Prepares a cutover or trial. Replicates until a fresh scan has found no differences, imports the users and
     /// roles, and waits until the mirror has caught up.
-    fn prepare(&mut self, report: &mut StatusDisplay<'_>) -> Result<SwitchPreparation, CopyError> {
+    fn prepare(&mut self, report: &mut StatusDisplay<'_>) -> Result<CutoverPreparation, CopyError> {
         self.rounds.hurry();
         self.replicate_until(report, Replicator::is_compared)?;
         let (etcd, leased, largest) = (self.etcd, self.rounds.leased.clone(), self.max_request_bytes);
         let prepared = std::thread::scope(|scope| {
-            let reading = scope.spawn(|| SwitchPreparation::read(etcd, &leased, largest));
+            let reading = scope.spawn(|| CutoverPreparation::read(etcd, &leased, largest));
             self.replicate_until(report, |_| reading.is_finished())?;
             reading.join().expect("the reader thread does not panic")
         })?;
@@ -120,7 +120,7 @@ impl Replicator<'_> {
         )))
     }
 
-    pub(super) fn send_accounts(&mut self, accounts: &AccountSteps) -> Result<(), CopyError> {
+    pub(super) fn send_accounts(&mut self, accounts: &AuthImportSteps) -> Result<(), CopyError> {
         let mut steps = accounts.steps.iter();
         steps.try_for_each(|step| retry_until(Instant::now() + PREPARE_TIMEOUT, || self.send(step.clone())))
     }
@@ -157,7 +157,7 @@ impl Replicator<'_> {
     }
 
     /// Brings the mirror to the final revision of the fenced etcd, and returns the `Open` step to propose next.
-    fn drain(&mut self, prepared: &mut SwitchPreparation, deadline: Instant) -> Result<MirrorStep, CopyError> {
+    fn drain(&mut self, prepared: &mut CutoverPreparation, deadline: Instant) -> Result<MirrorStep, CopyError> {
         let etcd = self.etcd;
         let last = retry(deadline, || etcd.summary())?;
         let alarms = retry(deadline, || etcd.alarms())?;
@@ -202,7 +202,7 @@ impl Replicator<'_> {
     /// in the number of keys.
     fn send_leases(
         &mut self,
-        prepared: &mut SwitchPreparation,
+        prepared: &mut CutoverPreparation,
         ids: &[i64],
         deadline: Instant,
     ) -> Result<CopyTotals, CopyError> {

@@ -10,7 +10,7 @@ use storage::machine::{CopyProgress, MirrorOrigin, MirrorRejection};
 
 use super::replicator::{CHECK_INTERVAL, Replicator};
 use super::report::{StatusDisplay, line};
-use super::switch::SwitchSummary;
+use super::switch::CutoverSummary;
 use super::{Migration, MigrationMode};
 use crate::copy::{CopyError, fetch_terms};
 use crate::keyspace::list_keyspaces;
@@ -21,7 +21,7 @@ const STANDBY_TIMEOUT: Duration = Duration::from_secs(12);
 impl Migration<'_> {
     /// Replicates until the keyspace is open to clients. Returns the summary of the cutover if this process performed
     /// it.
-    pub(super) fn run_until_open(&self, follower: &mut Replicator<'_>) -> Result<Option<SwitchSummary>, CopyError> {
+    pub(super) fn run_until_open(&self, follower: &mut Replicator<'_>) -> Result<Option<CutoverSummary>, CopyError> {
         let (aim, clients) = (self.arguments.mode(), Mutex::new(self.clients()));
         let origin = self.origin();
         let (running, ended) = sync_channel::<()>(0);

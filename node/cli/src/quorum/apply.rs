@@ -19,7 +19,7 @@ use super::risk::{AddedRisk, RiskKind, UnacceptedRisksError};
 use super::show::activation_status;
 use super::steps::Reconfiguration;
 use super::target::target;
-use crate::Format;
+use crate::PrintFormat;
 use crate::output::{change_exit_code, invalid_usage};
 
 #[derive(Debug, Args)]
@@ -55,7 +55,7 @@ pub(super) struct ApplyArgs {
     dry_run: bool,
     /// Output format; JSON has one object for the effect of the change, then one line per step
     #[arg(short, long, value_enum, default_value = "table")]
-    output: Format,
+    output: PrintFormat,
     #[command(flatten)]
     common: ReconfigureOptions,
 }
@@ -98,11 +98,11 @@ pub(crate) fn reconfigure(
     after: &Configuration,
     common: &ReconfigureOptions,
     dry_run: bool,
-    output: Format,
+    output: PrintFormat,
 ) -> Result<()> {
     let before = live.newest();
     if before.is_same(after) {
-        if output == Format::Table {
+        if output == PrintFormat::Table {
             println!(
                 "epoch {} is that configuration already: {}",
                 before.epoch(),
@@ -118,9 +118,9 @@ pub(crate) fn reconfigure(
             down: &Availability::evaluate(live).unavailable(),
         };
         match output {
-            Format::Table => print!("{}", comparison.table()),
-            Format::Json if dry_run => println!("{:#}", comparison.json()),
-            Format::Json => println!("{}", comparison.json()),
+            PrintFormat::Table => print!("{}", comparison.table()),
+            PrintFormat::Json if dry_run => println!("{:#}", comparison.json()),
+            PrintFormat::Json => println!("{}", comparison.json()),
         }
         check_risks(&comparison, &common.accept, dry_run)?;
     }

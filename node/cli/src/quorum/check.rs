@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use settings::{SettingError, document, genesis, text};
 
 use super::describe::{describe, to_json};
-use crate::Format;
+use crate::PrintFormat;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -26,7 +26,7 @@ pub(super) struct CheckArgs {
     file: PathBuf,
     /// Output format
     #[arg(short, long, value_enum, default_value = "table")]
-    output: Format,
+    output: PrintFormat,
 }
 
 pub(super) fn run(check: &CheckArgs) -> ExitCode {
@@ -38,22 +38,22 @@ pub(super) fn run(check: &CheckArgs) -> ExitCode {
         }
     };
     match (read(&check.file, &text), check.output) {
-        (Ok(configuration), Format::Table) => {
+        (Ok(configuration), PrintFormat::Table) => {
             print!("{}", describe(&configuration));
             ExitCode::SUCCESS
         }
-        (Ok(configuration), Format::Json) => {
+        (Ok(configuration), PrintFormat::Json) => {
             println!("{:#}", to_json(&configuration));
             ExitCode::SUCCESS
         }
-        (Err(faults), Format::Table) => {
+        (Err(faults), PrintFormat::Table) => {
             eprintln!("synod quorum check: {} cannot be used:", check.file.display());
             for fault in faults {
                 eprintln!("  {fault}");
             }
             ExitCode::FAILURE
         }
-        (Err(faults), Format::Json) => {
+        (Err(faults), PrintFormat::Json) => {
             let faults: Vec<Value> = faults
                 .iter()
                 .map(|fault| json!({ "line": fault.line, "key": fault.key, "reason": fault.reason }))

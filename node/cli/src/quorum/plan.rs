@@ -19,7 +19,7 @@ use status::ReadsStatus;
 
 use super::cluster_status::ClusterStatus;
 use super::plan_table::{commands, table};
-use crate::Format;
+use crate::PrintFormat;
 use crate::keyspace::reads::{DEFAULT_WRITE_RATE, WriteOptions};
 
 #[derive(Debug, Args)]
@@ -87,7 +87,7 @@ pub(super) struct PlanArgs {
     systems: Vec<String>,
     /// Output format
     #[arg(short, long, value_enum, default_value = "table")]
-    output: Format,
+    output: PrintFormat,
     #[command(flatten)]
     admin: KeyspaceEndpoints,
 }
@@ -126,8 +126,8 @@ pub(super) fn run(plan: &PlanArgs) -> ExitCode {
     match plan.compute() {
         Ok((input, requirements, planned)) => {
             match plan.output {
-                Format::Table => print!("{}", table(&input, &requirements, &planned)),
-                Format::Json => println!(
+                PrintFormat::Table => print!("{}", table(&input, &requirements, &planned)),
+                PrintFormat::Json => println!(
                     "{:#}",
                     json!({ "wish": requirements, "plan": planned, "apply": commands(&input, &requirements, &planned) })
                 ),
@@ -136,7 +136,7 @@ pub(super) fn run(plan: &PlanArgs) -> ExitCode {
         }
         Err(reason) => {
             eprintln!("synod quorum plan: {reason:#}");
-            if plan.output == Format::Json {
+            if plan.output == PrintFormat::Json {
                 println!("{:#}", json!({ "impossible": format!("{reason:#}") }));
             }
             ExitCode::FAILURE

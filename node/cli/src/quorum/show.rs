@@ -14,7 +14,7 @@ use super::cluster_status::ClusterStatus;
 use super::comparison::{format_millis, predictions_json};
 use super::describe;
 use super::estimate::predict;
-use crate::Format;
+use crate::PrintFormat;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -30,7 +30,7 @@ Exit codes: 0 at least one node responded; 1 no node responded.")]
 pub(super) struct ShowArgs {
     /// Output format
     #[arg(short, long, value_enum, default_value = "table")]
-    output: Format,
+    output: PrintFormat,
     #[command(flatten)]
     admin: KeyspaceEndpoints,
 }
@@ -44,8 +44,8 @@ pub(super) fn run(show: &ShowArgs) -> ExitCode {
         }
     };
     match show.output {
-        Format::Table => print!("{}", table(&live)),
-        Format::Json => println!("{:#}", to_json(&live)),
+        PrintFormat::Table => print!("{}", table(&live)),
+        PrintFormat::Json => println!("{:#}", to_json(&live)),
     }
     for reason in &live.failures {
         eprintln!("synod quorum show: {reason}");

@@ -17,7 +17,7 @@ use status::NodeStatus;
 
 use super::cluster_status::{ClusterStatus, Endpoints};
 use super::risk::RiskKind;
-use crate::Format;
+use crate::PrintFormat;
 use crate::keyspace::{MembershipTracker, StuckKeyspace};
 
 /// How often the nodes are polled.
@@ -41,12 +41,12 @@ pub(crate) struct Reconfiguration<'a> {
     /// How long to wait. After that the command fails and leaves the change unfinished.
     pub(crate) timeout: Duration,
     /// The output format.
-    pub(crate) output: Format,
+    pub(crate) output: PrintFormat,
 }
 
 /// Prints the steps of a change, and remembers which ones it has printed.
 struct ProgressReporter {
-    output: Format,
+    output: PrintFormat,
     bar: ProgressBar,
     chosen: Option<u64>,
     in_force: bool,
@@ -55,7 +55,7 @@ struct ProgressReporter {
 }
 
 /// The next action towards the target configuration.
-enum NextAction {
+enum ReconfigureAction {
     /// Request this configuration.
     Request(Configuration),
     /// Wait for this condition.
@@ -63,8 +63,8 @@ enum NextAction {
 }
 
 impl ProgressReporter {
-    fn new(output: Format) -> ProgressReporter {
-        let bar = if output == Format::Table && std::io::stderr().is_terminal() {
+    fn new(output: PrintFormat) -> ProgressReporter {
+        let bar = if output == PrintFormat::Table && std::io::stderr().is_terminal() {
             ProgressBar::new_spinner()
         } else {
             ProgressBar::hidden()
@@ -84,8 +84,8 @@ impl ProgressReporter {
     fn step(&self, step: &str, facts: Value, words: &str) {
         self.bar.suspend(|| {
             match self.output {
-                Format::Table => println!("  {words}"),
-                Format::Json => {
+                PrintFormat::Table => println!("  {words}"),
+                PrintFormat::Json => {
                     let mut line = json!({ "step": step, "text": words });
                     if let (Some(line), Value::Object(facts)) = (line.as_object_mut(), facts) {
                         line.extend(facts);
@@ -163,8 +163,8 @@ impl Reconfiguration<'_> {
                     self.report_progress(&live, &mut reporter);
                 }
                 Ok(live) => match next(&live, goal)? {
-                    NextAction::Wait(what) => reporter.waiting(&what),
-                    NextAction::Request(configuration) => {
+                    ReconfigureAction::Wait(what) => reporter.waiting(&what),
+                    ReconfigureAction::Request(configuration) => {
                         asked = Some(configuration.clone());
                         if self.request(&live, &configuration, &mut reporter)? {
                             expected = configuration;
@@ -390,20 +390,20 @@ fn is_changing(live: &ClusterStatus) -> bool {
 }
 
 /// Returns the next configuration on the way to `goal`, or the condition to wait for first.
-fn next(live: &ClusterStatus, goal: &Configuration) -> Result<NextAction> {
+fn next(live: &ClusterStatus, goal: &Configuration) -> Result<ReconfigureAction> {
     let newest = live.newest();
     let next = newest.next_step_towards(goal)?;
     if let Some(leader) = live.leader() {
         let voters = next.new_voters(newest).into_iter();
         let late: Vec<String> = voters.filter_map(|member| lag(leader, newest, member)).collect();
         if !late.is_empty() {
-            return Ok(NextAction::Wait(format!(
+            return Ok(ReconfigureAction::Wait(format!(
                 "learners are catching up: {}",
                 late.join(", ")
             )));
         }
     }
-    Ok(NextAction::Request(next))
+    Ok(ReconfigureAction::Request(next))
 }
 
 /// Describes how far a learner lags behind the leader, if that is more than `alpha` slots.

@@ -13,8 +13,8 @@ use settings::keyspace::{DEFAULT, check_name};
 use storage::machine::{CopyProgress, CopyStep};
 
 use super::progress_bar;
-use crate::Format;
-use crate::copy::{CopyError, STEP_RETRY_TIMEOUT, STEP_TIMEOUT, StepSender, fetch_terms, retry_until};
+use crate::PrintFormat;
+use crate::copy::{CopyError, ImportStepSender, STEP_RETRY_TIMEOUT, STEP_TIMEOUT, fetch_terms, retry_until};
 use crate::keyspace::{AdminTarget, KeyspaceSpec};
 use crate::quorum::risk::RiskKind;
 
@@ -45,7 +45,7 @@ impl RestoreTarget {
         if name != DEFAULT {
             check_name(name)?;
         }
-        let mut sender = StepSender::new(name, &self.admin)?;
+        let mut sender = ImportStepSender::new(name, &self.admin)?;
         let endpoints = nodes
             .endpoints
             .iter()
@@ -66,7 +66,7 @@ impl RestoreTarget {
             dry_run: false,
             validate_on_nodes: false,
             everywhere: None,
-            output: Format::Table,
+            output: PrintFormat::Table,
         };
         if name != DEFAULT {
             wanted.create(&self.admin)?;
@@ -91,7 +91,7 @@ fn check_capacity(
     capacity.check(overhead + journal + remaining(steps.stored_bytes), steps.stored_bytes)
 }
 
-fn send_all(sender: &mut StepSender<'_>, steps: &RestoreSteps) -> Result<()> {
+fn send_all(sender: &mut ImportStepSender<'_>, steps: &RestoreSteps) -> Result<()> {
     let name = sender.name;
     let mut send = |step: CopyStep| -> Result<CopyProgress> {
         let sent = retry_until(Instant::now() + STEP_RETRY_TIMEOUT, || {

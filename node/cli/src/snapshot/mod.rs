@@ -16,7 +16,7 @@ use storage::journal::Identity;
 
 use self::keyspace::RestoreTarget;
 use self::save::SaveArgs;
-use super::Format;
+use super::PrintFormat;
 use super::convert::ConvertArgs;
 use super::environment::environment;
 use super::output::exit_code;
@@ -68,7 +68,7 @@ struct StatusArgs {
     file: PathBuf,
     /// Output format
     #[arg(short, long, value_enum, default_value = "table")]
-    output: Format,
+    output: PrintFormat,
 }
 
 #[derive(Debug, Args)]
@@ -97,7 +97,7 @@ struct RestoreArgs {
     mark_compacted: bool,
     /// Output format
     #[arg(short, long, value_enum, default_value = "table")]
-    output: Format,
+    output: PrintFormat,
     #[command(flatten, next_help_heading = "With --keyspace")]
     target: RestoreTarget,
 }
@@ -178,13 +178,13 @@ fn restore_node(args: &RestoreArgs, settings: &Path) -> Result<BackupSummary> {
     Ok(archive::restore(&args.file, &settings, args.bump_revision, identity)?)
 }
 
-pub(super) fn format_summary(facts: &BackupSummary, output: Format) -> String {
+pub(super) fn format_summary(facts: &BackupSummary, output: PrintFormat) -> String {
     match output {
-        Format::Json => format!(
+        PrintFormat::Json => format!(
             "{:#}\n",
             serde_json::to_value(facts).expect("texts and numbers are JSON")
         ),
-        Format::Table => format!(
+        PrintFormat::Table => format!(
             "cluster     {} ({:016x})\nslot        {}\nrevision    {}\ncompacted   {}\nkeys        {}\nrows        {}\nbytes       \
              {}\nchecksum    {}, ok\n",
             facts.cluster,

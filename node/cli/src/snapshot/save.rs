@@ -17,7 +17,7 @@ use status::KeyspaceStatus;
 use time::OffsetDateTime;
 
 use super::{format_summary, progress_bar};
-use crate::Format;
+use crate::PrintFormat;
 
 /// Timeout for the next bytes from an admin port. It is longer than the node's own timeout.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
@@ -50,7 +50,7 @@ pub(super) struct SaveArgs {
     operator: AdminCredentials,
     /// Output format
     #[arg(short, long, value_enum, default_value = "table")]
-    output: Format,
+    output: PrintFormat,
     #[command(flatten)]
     trust: TlsOptions,
     #[command(flatten)]
@@ -205,7 +205,7 @@ impl SaveArgs {
     }
 
     fn summary(&self, saved: &[(String, PathBuf, BackupSummary)]) -> String {
-        if self.output == Format::Json {
+        if self.output == PrintFormat::Json {
             let one = |(name, file, facts): &(String, PathBuf, BackupSummary)| {
                 let mut one = json!(facts);
                 (one["keyspace"], one["file"]) = (json!(name), json!(file.display().to_string()));

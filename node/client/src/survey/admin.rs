@@ -222,14 +222,14 @@ pub fn download<E: From<RequestError>>(
     let endpoint = request.node.to_string();
     block_on(async {
         match request.send().await.map_err(failed)? {
-            Outcome::Success(mut response) => {
+            AdminResponse::Success(mut response) => {
                 while let Some(chunk) = response.chunk().await.map_err(failed)? {
                     write(&chunk)?;
                 }
                 Ok(())
             }
-            Outcome::Failure(404, body) if body.is_empty() => Err(RequestError::Unsupported { endpoint }.into()),
-            Outcome::Failure(code, body) => Err(RequestError::Status { endpoint, code, body }.into()),
+            AdminResponse::Failure(404, body) if body.is_empty() => Err(RequestError::Unsupported { endpoint }.into()),
+            AdminResponse::Failure(code, body) => Err(RequestError::Status { endpoint, code, body }.into()),
         }
     })?
 }
@@ -242,7 +242,7 @@ struct AdminRequest<'a> {
     timeout: Duration,
 }
 
-enum Outcome {
+enum AdminResponse {
     /// A response with status 200, whose body may be too large for memory.
     Success(Box<HttpResponse>),
     /// The status code and the body of any other response.
@@ -286,8 +286,8 @@ impl<'a> AdminRequest<'a> {
     fn run(&self) -> Result<(u16, String), RequestError> {
         let exchange = async {
             match self.send().await? {
-                Outcome::Success(response) => Ok((200, response.text(MAX_RESPONSE_BYTES).await?)),
-                Outcome::Failure(code, body) => Ok((code, body)),
+                AdminResponse::Success(response) => Ok((200, response.text(MAX_RESPONSE_BYTES).await?)),
+                AdminResponse::Failure(code, body) => Ok((code, body)),
             }
         };
         let result = if tokio::runtime::Handle::try_current().is_ok() {
@@ -304,11 +304,11 @@ impl<'a> AdminRequest<'a> {
     }
 
     /// Sends the request, and retries with TLS if a node on this machine requires it.
-    async fn send(&self) -> Result<Outcome, HttpError> {
+    async fn send(&self) -> Result<AdminResponse, HttpError> {
         let connector = Connector::for_node(&self.node, self.timeout);
         match self.send_with(&connector).await? {
             // The node has not processed the request, so the retry is safe.
-            Outcome::Failure(400, body) if self.node.is_local() && body.contains(TLS_REQUIRED_MESSAGE) => {
+            AdminResponse::Failure(400, body) if self.node.is_local() && body.contains(TLS_REQUIRED_MESSAGE) => {
                 self.send_with(&connector.with_tls(TlsOptions::for_loopback(self.certificate)))
                     .await
             }
@@ -316,11 +316,11 @@ impl<'a> AdminRequest<'a> {
         }
     }
 
-    async fn send_with(&self, connector: &Connector) -> Result<Outcome, HttpError> {
+    async fn send_with(&self, connector: &Connector) -> Result<AdminResponse, HttpError> {
         let response = http1::send(connector.dial(&[]).await?, self.request.clone(), self.timeout).await?;
         Ok(match response.status() {
-            200 => Outcome::Success(Box::new(response)),
-            code => Outcome::Failure(code, response.text(MAX_RESPONSE_BYTES).await?),
+            200 => AdminResponse::Success(Box::new(response)),
+            code => AdminResponse::Failure(code, response.text(MAX_RESPONSE_BYTES).await?),
         })
     }
 }

@@ -69,7 +69,7 @@ pub struct ClusterStatus {
 
 /// The responses of the nodes cannot be combined into the status of one cluster.
 #[derive(Debug, Error)]
-pub enum SurveyError {
+pub enum ClusterStatusError {
     /// No endpoint returned a status.
     #[error("no node responded: {}. Pass the admin port of a running node with --endpoints", failures.join("; "))]
     NoResponse {
@@ -106,7 +106,7 @@ pub enum SurveyError {
 
 impl ClusterStatus {
     /// Queries the given endpoints in parallel.
-    pub fn fetch(endpoints: &Endpoints) -> Result<ClusterStatus, SurveyError> {
+    pub fn fetch(endpoints: &Endpoints) -> Result<ClusterStatus, ClusterStatusError> {
         let (mut nodes, mut failures) = (Vec::new(), Vec::new());
         for (endpoint, answer) in endpoints.fetch_statuses() {
             match answer.map(|text| serde_json::from_str(&text)) {
@@ -119,7 +119,7 @@ impl ClusterStatus {
     }
 
     /// Queries the given endpoints, and then all other members that can be discovered.
-    pub fn fetch_all(endpoints: &Endpoints) -> Result<ClusterStatus, SurveyError> {
+    pub fn fetch_all(endpoints: &Endpoints) -> Result<ClusterStatus, ClusterStatusError> {
         let mut live = ClusterStatus::fetch(endpoints)?;
         live.discover_members(endpoints.timeout);
         Ok(live)
@@ -192,12 +192,12 @@ impl ClusterStatus {
     pub fn from_statuses(
         nodes: Vec<(String, NodeStatus)>,
         failures: Vec<String>,
-    ) -> Result<ClusterStatus, SurveyError> {
+    ) -> Result<ClusterStatus, ClusterStatusError> {
         let Some((_, first)) = nodes.first() else {
-            return Err(SurveyError::NoResponse { failures });
+            return Err(ClusterStatusError::NoResponse { failures });
         };
         if let Some((endpoint, other)) = nodes.iter().find(|(_, status)| status.cluster_id != first.cluster_id) {
-            return Err(SurveyError::DifferentClusters {
+            return Err(ClusterStatusError::DifferentClusters {
                 endpoint: endpoint.clone(),
                 cluster: other.cluster.clone(),
                 expected: first.cluster.clone(),
@@ -265,19 +265,19 @@ impl ClusterStatus {
 }
 
 /// Returns the newest configuration that any node knows, and the first slot that it governs.
-fn newest(nodes: &[(String, NodeStatus)]) -> Result<(Configuration, u64), SurveyError> {
+fn newest(nodes: &[(String, NodeStatus)]) -> Result<(Configuration, u64), ClusterStatusError> {
     let known = nodes.iter().flat_map(|(_, status)| &status.configurations);
-    let newest =
-        known
-            .max_by_key(|known| known.configuration.epoch)
-            .ok_or_else(|| SurveyError::MissingConfiguration {
-                endpoint: nodes[0].0.clone(),
-            })?;
-    let checked =
-        Configuration::new(newest.configuration.clone()).map_err(|faults| SurveyError::InvalidConfiguration {
+    let newest = known.max_by_key(|known| known.configuration.epoch).ok_or_else(|| {
+        ClusterStatusError::MissingConfiguration {
+            endpoint: nodes[0].0.clone(),
+        }
+    })?;
+    let checked = Configuration::new(newest.configuration.clone()).map_err(|faults| {
+        ClusterStatusError::InvalidConfiguration {
             endpoint: nodes[0].0.clone(),
             faults,
-        })?;
+        }
+    })?;
     Ok((checked, newest.from_slot))
 }
 

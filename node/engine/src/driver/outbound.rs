@@ -1,9 +1,9 @@
 //! Sends messages to peers, from the driver and from the journal's thread.
 
-use paxos::{EncodedPieces, Envelope, Input, MemberId, MessagePriority};
+use paxos::{EncodedChunks, Envelope, Input, MemberId, MessagePriority};
 use transport::frames::Frame;
 use transport::wire::VERSIONS;
-use transport::{Class, Transport};
+use transport::{TrafficClass, Transport};
 
 use super::CoreSender;
 
@@ -23,9 +23,9 @@ impl MessageSender {
     /// Sends one message. If the transport's queue is full, the message is dropped and counted; the protocol repeats it if necessary.
     pub fn send(&self, envelope: &Envelope) {
         let class = match envelope.message.urgency() {
-            MessagePriority::Control => Class::Control,
-            MessagePriority::Replication => Class::Replication,
-            MessagePriority::Bulk => Class::Bulk,
+            MessagePriority::Control => TrafficClass::Control,
+            MessagePriority::Replication => TrafficClass::Replication,
+            MessagePriority::Bulk => TrafficClass::Bulk,
         };
         let to = envelope.to.node;
         // Do not send a message that the peer's build cannot decode, because the peer would only log an error.
@@ -33,7 +33,7 @@ impl MessageSender {
         if since > VERSIONS.oldest && self.transport.wire_version(to).is_some_and(|version| version < since) {
             return;
         }
-        let EncodedPieces { before, last } = envelope.pieces();
+        let EncodedChunks { before, last } = envelope.pieces();
         self.transport.send(to, class, Frame { before, last });
     }
 

@@ -26,7 +26,7 @@ use paxos::ClusterId;
 use quorum::{Incarnation, NodeId};
 use status::Abstention;
 use tokio::sync::Notify;
-use transport::{Class, Transport};
+use transport::{TrafficClass, Transport};
 
 /// The first wire version with vote status reports.
 pub const VOTE_REPORTS_SINCE: u16 = 10;
@@ -164,7 +164,7 @@ impl VoteReports {
             let is_due = at.is_none_or(|at| at.elapsed() >= RESEND_INTERVAL);
             if is_due
                 && supports_vote_reports(transport, *peer)
-                && transport.send(*peer, Class::Control, own.encode(cluster))
+                && transport.send(*peer, TrafficClass::Control, own.encode(cluster))
             {
                 *at = Some(Instant::now());
             }

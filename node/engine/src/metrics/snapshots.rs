@@ -9,9 +9,9 @@ use super::{gauge, registered};
 pub struct SnapshotMetrics {
     /// The number of snapshots being served.
     pub serving: IntGauge,
-    /// The bytes of snapshot pieces read for peers.
+    /// The bytes of snapshot chunks read for peers.
     pub served_bytes: IntCounter,
-    /// The bytes of snapshot pieces received from peers.
+    /// The bytes of snapshot chunks received from peers.
     pub received_bytes: IntCounter,
 }
 

@@ -51,10 +51,10 @@ const DEADLINE_GRACE: Duration = Duration::from_millis(75);
 /// The handle through which the API submits requests to a log. Cheap to clone.
 #[derive(Clone)]
 pub struct RequestHandle {
-    shared: Arc<SharedState>,
+    shared: Arc<RequestHandleInner>,
 }
 
-struct SharedState {
+struct RequestHandleInner {
     clock: Clock,
     /// The maximum number of requests that wait for the driver or for an inbox.
     capacity: usize,
@@ -151,7 +151,7 @@ pub struct RequestInbox {
 pub fn open(clock: Clock, capacity: usize, status: NodeStatus) -> (RequestHandle, RequestInbox) {
     let status = watch::Sender::new(Arc::new(status));
     let (lock_queue, inbox) = SubmitQueue::to_inbox(capacity, status.clone());
-    let shared = Arc::new(SharedState {
+    let shared = Arc::new(RequestHandleInner {
         clock,
         capacity,
         queue: Mutex::new(lock_queue),

@@ -1,20 +1,20 @@
-//! Snapshot transfer between nodes (C3): reads and writes snapshot pieces for the core.
+//! Snapshot transfer between nodes (C3): reads and writes snapshot chunks for the core.
 //!
-//! The core requests pieces to be read for a peer and received pieces to be stored, and it knows when a snapshot is
+//! The core requests chunks to be read for a peer and received chunks to be stored, and it knows when a snapshot is
 //! complete. Reading and writing block, so they run on separate threads and never delay the driver, the journal or the
 //! applier:
 //!
 //! | module | task |
 //! |---|---|
 //! | `sources` | one thread per outgoing snapshot, which reads a frozen state and exits when the peer's requests stop |
-//! | `sink` | one thread that verifies incoming pieces and builds the new state next to the current one |
+//! | `sink` | one thread that verifies incoming chunks and builds the new state next to the current one |
 //! | `progress` | the progress of the incoming snapshot, or the reason why it is stuck, for the status, the probes and the log |
 //!
-//! Pieces use the bulk stream, a few at a time, so votes and heartbeats never wait for them. The outgoing snapshots of
+//! Chunks use the bulk stream, a few at a time, so votes and heartbeats never wait for them. The outgoing snapshots of
 //! all keyspaces share one rate limit.
 //!
 //! `paxos` chooses the peer, repeats requests and checks the age of a snapshot. `storage` defines the content of a
-//! piece.
+//! chunk.
 
 mod progress;
 mod sink;
@@ -77,7 +77,7 @@ pub struct SnapshotManager {
 }
 
 impl SnapshotManager {
-    /// Starts the thread that receives pieces. The threads that serve snapshots start on demand.
+    /// Starts the thread that receives chunks. The threads that serve snapshots start on demand.
     pub fn start(parts: SnapshotContext) -> std::io::Result<SnapshotManager> {
         let (progress, driver) = (parts.progress.clone(), parts.driver.clone());
         let sink = SnapshotReceiver::start(&parts)?;
@@ -104,7 +104,7 @@ impl SnapshotManager {
         }
     }
 
-    /// Records that the first piece of a snapshot has arrived from `peer`.
+    /// Records that the first chunk of a snapshot has arrived from `peer`.
     pub fn begin(&self, peer: NodeId) {
         self.progress.set_sender(peer);
     }
@@ -115,7 +115,7 @@ impl SnapshotManager {
         self.sink.abandon();
     }
 
-    /// Whether the last piece was refused for lack of space.
+    /// Whether the last chunk was refused for lack of space.
     #[must_use]
     pub fn lacks_space(&self) -> bool {
         self.progress.lacks_space()

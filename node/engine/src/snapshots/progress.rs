@@ -10,7 +10,7 @@ use quorum::NodeId;
 use status::SnapshotTransferStatus;
 use storage::snapshot::SnapshotError;
 
-/// A transfer counts as stalled after this long without a piece.
+/// A transfer counts as stalled after this long without a chunk.
 pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The progress of the incoming snapshot. The receiving thread writes it, and other threads read it.
@@ -29,7 +29,7 @@ struct FailedAttempts {
     count: u32,
     /// The reason why the last attempt failed.
     reason: String,
-    /// The reason why this node rejected a piece of the current attempt.
+    /// The reason why this node rejected a chunk of the current attempt.
     refusal: String,
     /// Set if the current attempt has reached the disk reserve.
     lack: Option<NoSpaceError>,
@@ -42,7 +42,7 @@ struct IncomingTransfer {
     from: u64,
     slot: Slot,
     begun: Instant,
-    /// When the last piece arrived.
+    /// When the last chunk arrived.
     heard: Instant,
     rows: u64,
     estimated_rows: u64,
@@ -51,12 +51,12 @@ struct IncomingTransfer {
 }
 
 impl SnapshotProgress {
-    /// Records that this node rejected a piece.
+    /// Records that this node rejected a chunk.
     pub(super) fn record_rejection(&self, error: &SnapshotError) {
         self.failures().refusal = error.to_string();
     }
 
-    /// Records that storing the next piece would reduce the free space to the disk reserve.
+    /// Records that storing the next chunk would reduce the free space to the disk reserve.
     pub(super) fn record_no_space(&self, error: &NoSpaceError) {
         self.failures().lack = Some(error.clone());
     }

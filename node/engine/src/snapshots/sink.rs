@@ -1,4 +1,4 @@
-//! Receives a peer's snapshot: verifies the pieces, and builds the new state from them.
+//! Receives a peer's snapshot: verifies the chunks, and builds the new state from them.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use base::space::{DiskReserve, NoSpaceError};
 use bytes::Bytes;
 use paxos::{ClusterId, Input, SnapshotId};
 use storage::journal::Identity;
-use storage::snapshot::{PieceJoiner, RocksSink, RocksSinkOptions, SnapshotError, SnapshotStager, discard_staged};
+use storage::snapshot::{ChunkJoiner, RocksSink, RocksSinkOptions, SnapshotError, SnapshotStager, discard_staged};
 use tokio::sync::mpsc;
 use tracing::{Span, info, warn};
 
@@ -18,13 +18,13 @@ use super::progress::STALL_TIMEOUT;
 use super::{SnapshotContext, SnapshotProgress};
 use crate::metrics::SnapshotMetrics;
 
-/// Maximum number of pieces that wait for the disk; the core requests fewer at a time.
-const MAX_PIECES: usize = 32;
+/// Maximum number of chunks that wait for the disk; the core requests fewer at a time.
+const MAX_CHUNKS: usize = 32;
 
 /// How often the progress is logged.
 const PROGRESS_LOG_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The handle of the receiving thread. Dropping it lets the thread finish its queued pieces, and joins it.
+/// The handle of the receiving thread. Dropping it lets the thread finish its queued chunks, and joins it.
 pub(super) struct SnapshotReceiver {
     jobs: Option<SyncSender<ReceiverJob>>,
     thread: Option<JoinHandle<()>>,
@@ -42,7 +42,7 @@ enum ReceiverJob {
 
 impl SnapshotReceiver {
     pub(super) fn start(parts: &SnapshotContext) -> std::io::Result<SnapshotReceiver> {
-        let (jobs, queue) = sync_channel(MAX_PIECES);
+        let (jobs, queue) = sync_channel(MAX_CHUNKS);
         let options = RocksSinkOptions::new(parts.state);
         let work = ReceiverThread {
             dir: parts.dir.clone(),
@@ -63,7 +63,7 @@ impl SnapshotReceiver {
         })
     }
 
-    /// Queues the next piece; returns false if the queue is full.
+    /// Queues the next chunk; returns false if the queue is full.
     pub(super) fn stage(&self, snapshot: SnapshotId, number: u64, last: bool, payload: Bytes) -> bool {
         let job = ReceiverJob::Stage {
             snapshot,
@@ -74,7 +74,7 @@ impl SnapshotReceiver {
         self.jobs.as_ref().is_some_and(|jobs| jobs.try_send(job).is_ok())
     }
 
-    /// Discards the staged pieces. If the queue is full, the next snapshot or the next start removes them.
+    /// Discards the staged chunks. If the queue is full, the next snapshot or the next start removes them.
     pub(super) fn abandon(&self) {
         if let Some(jobs) = &self.jobs {
             let _ = jobs.try_send(ReceiverJob::Abandon);
@@ -103,7 +103,7 @@ struct ReceiverThread {
     progress: Arc<SnapshotProgress>,
 }
 
-/// The reason why a piece could not be staged.
+/// The reason why a chunk could not be staged.
 #[derive(Debug, thiserror::Error)]
 enum StageError {
     #[error(transparent)]
@@ -115,7 +115,7 @@ enum StageError {
 /// The snapshot being received.
 struct IncomingSnapshot<'o> {
     snapshot: SnapshotId,
-    joiner: PieceJoiner,
+    joiner: ChunkJoiner,
     staging: SnapshotStager<RocksSink<'o>>,
     begun: Instant,
     last_logged: Instant,
@@ -140,7 +140,7 @@ impl ReceiverThread {
             let input = match self.stage(&mut current, options, snapshot, number, last, payload) {
                 Ok(()) => Input::SnapshotStaged { snapshot, number },
                 Err(error) => {
-                    warn!(slot = %snapshot.slot, number, %error, "snapshot piece rejected, discarding the snapshot");
+                    warn!(slot = %snapshot.slot, number, %error, "snapshot chunk rejected, discarding the snapshot");
                     current = None;
                     match &error {
                         StageError::Snapshot(error) => self.progress.record_rejection(error),
@@ -192,7 +192,7 @@ impl ReceiverThread {
             self.progress.begin(snapshot.slot);
             *current = Some(IncomingSnapshot {
                 snapshot,
-                joiner: PieceJoiner::default(),
+                joiner: ChunkJoiner::default(),
                 staging: SnapshotStager::new(self.cluster, snapshot.slot, sink),
                 begun: now,
                 last_logged: now,
@@ -205,8 +205,8 @@ impl ReceiverThread {
             }
             .into());
         };
-        let piece = taking.joiner.take(number, payload)?;
-        let taken = piece.map(|piece| taking.staging.take(&piece)).transpose()?;
+        let chunk = taking.joiner.take(number, payload)?;
+        let taken = chunk.map(|chunk| taking.staging.take(&chunk)).transpose()?;
         if taken.is_some_and(|taken| taken.complete) != last {
             return Err(SnapshotError::Damaged {
                 number,

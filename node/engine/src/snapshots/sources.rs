@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use base::rate_limit::RateLimit;
 use paxos::{Input, MemberId, SnapshotId};
 use storage::machine::Reader;
-use storage::snapshot::{PIECE_BYTES, PieceSlicer, SnapshotOrigin, SnapshotSource};
+use storage::snapshot::{CHUNK_BYTES, ChunkSlicer, SnapshotOrigin, SnapshotSource};
 use storage::tables::{RocksTables, Tables, TablesError};
 use tokio::sync::mpsc;
 use tracing::{Span, info, warn};
@@ -30,14 +30,14 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 const MAX_QUEUED_REQUESTS: usize = 4;
 
 /// If a peer repeats its request for a new snapshot, its existing snapshot is reused, provided that at most this many
-/// pieces of it were requested.
-const MAX_REUSE_PIECES: u64 = 8;
+/// chunks of it were requested.
+const MAX_REUSE_CHUNKS: u64 = 8;
 
 /// The maximum age at which a snapshot is reused for a repeated request.
 const MAX_REUSE_AGE: Duration = Duration::from_secs(30);
 
-/// The largest piece that fits into a frame together with its envelope. Larger pieces are sent in slices.
-const MAX_PIECE_BYTES: usize = MAX_FRAME - 4096;
+/// The largest chunk that fits into a frame together with its envelope. Larger chunks are sent in slices.
+const MAX_CHUNK_BYTES: usize = MAX_FRAME - 4096;
 
 /// The snapshots being served.
 pub(super) struct SnapshotSenders {
@@ -64,15 +64,15 @@ struct SenderContext {
 struct OutgoingSnapshot {
     peer: MemberId,
     begun: Instant,
-    /// One past the highest piece number requested so far.
+    /// One past the highest chunk number requested so far.
     asked: u64,
-    piece_requests: SyncSender<PieceRequest>,
+    chunk_requests: SyncSender<ChunkRequest>,
     /// Set when the sending thread has exited.
     ended: Arc<AtomicBool>,
 }
 
-/// A request to read the pieces `from .. from + count`.
-struct PieceRequest {
+/// A request to read the chunks `from .. from + count`.
+struct ChunkRequest {
     from: u64,
     count: u64,
 }
@@ -95,7 +95,7 @@ impl SnapshotSenders {
         }
     }
 
-    /// Requests pieces for `peer`; returns false if the snapshot does not exist, or cannot be made now.
+    /// Requests chunks for `peer`; returns false if the snapshot does not exist, or cannot be made now.
     pub(super) fn read(&mut self, peer: MemberId, snapshot: Option<SnapshotId>, from: u64, count: u64) -> bool {
         self.served.retain(|_, served| !served.ended.load(Ordering::Relaxed));
         self.threads.retain(|thread| !thread.is_finished());
@@ -114,7 +114,7 @@ impl SnapshotSenders {
         };
         served.asked = served.asked.max(from + count);
         !matches!(
-            served.piece_requests.try_send(PieceRequest { from, count }),
+            served.chunk_requests.try_send(ChunkRequest { from, count }),
             Err(TrySendError::Disconnected(_))
         )
     }
@@ -122,7 +122,7 @@ impl SnapshotSenders {
     /// Returns the serial number of a snapshot that was just created for this peer and can be reused.
     fn find_reusable(&self, peer: MemberId) -> Option<u64> {
         let fresh =
-            |served: &OutgoingSnapshot| served.asked <= MAX_REUSE_PIECES && served.begun.elapsed() < MAX_REUSE_AGE;
+            |served: &OutgoingSnapshot| served.asked <= MAX_REUSE_CHUNKS && served.begun.elapsed() < MAX_REUSE_AGE;
         let mut served = self.served.iter();
         served
             .find(|(_, served)| served.peer == peer && fresh(served))
@@ -137,7 +137,7 @@ impl SnapshotSenders {
             return None;
         }
         self.serial = self.serial.wrapping_add(1);
-        let (piece_requests, asked) = sync_channel(MAX_QUEUED_REQUESTS);
+        let (chunk_requests, asked) = sync_channel(MAX_QUEUED_REQUESTS);
         let ended = Arc::new(AtomicBool::new(false));
         let work = SenderThread {
             context: self.context.clone(),
@@ -156,7 +156,7 @@ impl SnapshotSenders {
                     peer,
                     begun: Instant::now(),
                     asked: 0,
-                    piece_requests,
+                    chunk_requests,
                     ended,
                 };
                 self.threads.push(thread);
@@ -192,9 +192,9 @@ struct SenderThread {
 }
 
 impl SenderThread {
-    fn run(self, piece_requests: &Receiver<PieceRequest>) {
+    fn run(self, chunk_requests: &Receiver<ChunkRequest>) {
         self.context.metrics.serving.inc();
-        if let Err(error) = self.serve(piece_requests) {
+        if let Err(error) = self.serve(chunk_requests) {
             self.context
                 .guard
                 .report(&format!("cannot read a snapshot for node {}", self.peer.node), &error);
@@ -203,32 +203,32 @@ impl SenderThread {
         self.ended.store(true, Ordering::Relaxed);
     }
 
-    /// Serves pieces until the peer stops requesting them or starts a new snapshot.
-    fn serve(&self, piece_requests: &Receiver<PieceRequest>) -> Result<(), TablesError> {
+    /// Serves chunks until the peer stops requesting them or starts a new snapshot.
+    fn serve(&self, chunk_requests: &Receiver<ChunkRequest>) -> Result<(), TablesError> {
         let tables = self.context.reader.tables();
-        let source = SnapshotSource::new(tables.freeze(), self.context.origin.clone(), tables.rows(), PIECE_BYTES)?;
+        let source = SnapshotSource::new(tables.freeze(), self.context.origin.clone(), tables.rows(), CHUNK_BYTES)?;
         let snapshot = SnapshotId {
             slot: source.header().progress.applied,
             serial: self.serial,
         };
-        let mut slicer = PieceSlicer::new(source, MAX_PIECE_BYTES);
+        let mut slicer = ChunkSlicer::new(source, MAX_CHUNK_BYTES);
         let begun = Instant::now();
         let mut bytes = 0;
         info!(peer = %self.peer.node, slot = %snapshot.slot, "sending snapshot to peer");
-        while let Ok(PieceRequest { from, count }) = piece_requests.recv_timeout(IDLE_TIMEOUT) {
+        while let Ok(ChunkRequest { from, count }) = chunk_requests.recv_timeout(IDLE_TIMEOUT) {
             for number in from..from.saturating_add(count) {
-                let Some(piece) = slicer.message(number)? else { break };
-                if !self.context.rate_limit.wait(piece.payload.len(), &self.stop) {
+                let Some(chunk) = slicer.message(number)? else { break };
+                if !self.context.rate_limit.wait(chunk.payload.len(), &self.stop) {
                     return Ok(());
                 }
-                bytes += piece.payload.len() as u64;
-                self.context.metrics.served_bytes.inc_by(piece.payload.len() as u64);
+                bytes += chunk.payload.len() as u64;
+                self.context.metrics.served_bytes.inc_by(chunk.payload.len() as u64);
                 let read = Input::SnapshotRead {
                     peer: self.peer,
                     snapshot,
                     number,
-                    last: piece.last,
-                    payload: piece.payload,
+                    last: chunk.last,
+                    payload: chunk.payload,
                 };
                 // A closed channel means that the node is stopping.
                 if self.context.driver.blocking_send(read).is_err() {

@@ -30,7 +30,7 @@ use paxos::ClusterId;
 use quorum::NodeId;
 use tokio::runtime::Handle;
 use tracing::warn;
-use transport::{Class, Transport};
+use transport::{TrafficClass, Transport};
 
 use admission::ThrottleState;
 use pace::{AdmissionRate, KeyspaceDemand};
@@ -108,7 +108,7 @@ impl FairScheduler {
         drop(lock);
         let Some(report) = quietest else { return };
         for peer in peers.filter(|peer| transport.wire_version(*peer) >= Some(REPORTS_SINCE)) {
-            transport.send(peer, Class::Control, report.encode(cluster));
+            transport.send(peer, TrafficClass::Control, report.encode(cluster));
         }
     }
 }

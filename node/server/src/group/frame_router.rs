@@ -81,14 +81,14 @@ impl FrameSink for FrameRouter {
 #[cfg(test)]
 mod tests {
     use quorum::NodeId;
-    use transport::Class;
+    use transport::TrafficClass;
 
     use super::*;
 
     fn inbound(logs: &[u64]) -> InboundFrames {
         InboundFrames {
             from: NodeId(2),
-            class: Class::Control,
+            class: TrafficClass::Control,
             frames: logs
                 .iter()
                 .map(|log| Bytes::copy_from_slice(&log.to_le_bytes()))

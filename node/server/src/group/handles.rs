@@ -5,7 +5,7 @@ use std::sync::Arc;
 use api::AppliedState;
 use api::watch::{WatchHandle, WatchIntervals};
 use base::clock::Clock;
-use engine::current_state::CurrentState;
+use engine::current_state::StateHandle;
 use engine::guard::StateErrorHandler;
 use engine::leases::{self, LeaseClient, LeaseHandle, LeaseTable};
 use engine::metrics::{ConsensusMetrics, LeaseMetrics};
@@ -36,7 +36,7 @@ pub struct GroupHandles {
     /// The watches.
     pub watches: WatchHandle,
     /// Gives access to the current state.
-    pub current_state: Arc<CurrentState>,
+    pub current_state: Arc<StateHandle>,
     /// Handles errors of the state.
     pub guard: StateErrorHandler,
     /// Counts the core's events, and records the last commit.
@@ -69,7 +69,7 @@ impl GroupHandles {
             None => members > 1,
         };
         let guard = StateErrorHandler::new(&settings.data_dir, has_peers, failed).of_keyspace(settings.keyspace_name());
-        let (current_state, swept) = (Arc::<CurrentState>::default(), watch::Sender::new(0));
+        let (current_state, swept) = (Arc::<StateHandle>::default(), watch::Sender::new(0));
         let replayed = watch::Sender::new(false);
         let state = LocalState {
             restored: replayed.subscribe(),

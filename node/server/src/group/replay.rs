@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use engine::current_state::CurrentState;
+use engine::current_state::StateHandle;
 use paxos::{RecoveredState, Slot};
 use storage::journal::last_without_gap;
 use tokio::time::{sleep, timeout};
@@ -52,7 +52,7 @@ pub(super) fn run(
     }
 }
 
-async fn wait_until_applied(present: &CurrentState, slot: Slot) {
+async fn wait_until_applied(present: &StateHandle, slot: Slot) {
     while present.applied() < slot {
         sleep(POLL_INTERVAL).await;
     }

@@ -8,23 +8,23 @@ use std::time::Duration;
 use api::{AppliedState, StateReadError};
 use archive::seal;
 use bytes::Bytes;
-use engine::current_state::{CurrentState, NoStateError};
+use engine::current_state::{NoStateError, StateHandle};
 use engine::guard::StateErrorHandler;
 use paxos::Slot;
 use storage::machine::auth::AuthState;
 use storage::machine::{
     Alarms, CopyProgress, Page, Range, RangeSummary, ReadError, Reader, Revision, StillWanted, StoreHash, Txn, TxnReply,
 };
-use storage::snapshot::{PIECE_BYTES, SnapshotOrigin, SnapshotSource};
+use storage::snapshot::{CHUNK_BYTES, SnapshotOrigin, SnapshotSource};
 use storage::tables::{RocksTables, TablesError};
 use tokio::sync::watch;
 
-/// How often sending a backup piece to a slow client is retried.
+/// How often sending a backup chunk to a slow client is retried.
 const SEND_RETRY_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Reads this node's applied state. If the state is replaced during a read, the read is repeated in the new one.
 pub(super) struct LocalState {
-    pub(super) present: Arc<CurrentState>,
+    pub(super) present: Arc<StateHandle>,
     /// Becomes true when the journal replay is done: the state again contains everything that this node had applied
     /// before it restarted.
     pub(super) restored: watch::Receiver<bool>,
@@ -66,19 +66,19 @@ impl LocalState {
         StateReadError::Stopping
     }
 
-    /// Reads the pieces of a backup and sends them to `client`. If the state must be closed, stops at once instead of
+    /// Reads the chunks of a backup and sends them to `client`. If the state must be closed, stops at once instead of
     /// waiting for a slow client.
-    fn pieces(
+    fn chunks(
         &self,
         reader: &Reader<RocksTables>,
         origin: SnapshotOrigin,
         client: &SyncSender<(Revision, Bytes)>,
     ) -> Result<(), TablesError> {
-        let mut source = SnapshotSource::new(reader.freeze(), origin, reader.rows(), PIECE_BYTES)?.for_backup(seal);
+        let mut source = SnapshotSource::new(reader.freeze(), origin, reader.rows(), CHUNK_BYTES)?.for_backup(seal);
         let revision = source.header().progress.revision;
         let mut number = 0;
-        while let Some(piece) = source.piece(number)? {
-            let mut offer = (revision, piece.payload);
+        while let Some(chunk) = source.chunk(number)? {
+            let mut offer = (revision, chunk.payload);
             while let Err(refused) = client.try_send(offer) {
                 let TrySendError::Full(again) = refused else {
                     return Ok(());
@@ -152,11 +152,11 @@ impl AppliedState for LocalState {
         take: &mut dyn FnMut(Revision, Bytes) -> bool,
     ) -> Result<(), StateReadError> {
         let reader = self.present.reader(&|| true).map_err(|_| StateReadError::Stopping)?;
-        let (client, pieces) = sync_channel(1);
+        let (client, chunks) = sync_channel(1);
         let read = std::thread::scope(|scope| {
-            let work = scope.spawn(move || self.pieces(&reader, origin, &client));
-            for (revision, piece) in pieces {
-                if !take(revision, piece) {
+            let work = scope.spawn(move || self.chunks(&reader, origin, &client));
+            for (revision, chunk) in chunks {
+                if !take(revision, chunk) {
                     break;
                 }
             }

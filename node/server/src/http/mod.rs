@@ -35,7 +35,7 @@ mod reference_tests;
 pub use console::ConsoleState;
 pub use directory::{KeyspaceDirectory, KeyspaceEntry, LookupError, OpenKeyspace, UnservedReason};
 pub use host_names::has_host_name;
-pub use keyspaces::KeyspaceSources;
+pub use keyspaces::KeyspaceRouteSources;
 pub use other_keyspaces::OtherKeyspaces;
 
 use std::path::PathBuf;
@@ -99,7 +99,7 @@ pub struct AdminState {
     /// The route that sends a backup.
     pub backup: MethodRouter,
     /// The log's state on this node.
-    pub state: Arc<engine::current_state::CurrentState>,
+    pub state: Arc<engine::current_state::StateHandle>,
     /// The clients that have recently sent requests, recorded while the keyspace is being migrated.
     pub callers: api::RecentClients,
     /// The maximum size of a client request.
@@ -115,7 +115,7 @@ pub struct AdminState {
 /// Serves the admin port until `stop` becomes true. `more` has additional node-wide routes.
 pub async fn serve(
     pages: Arc<AdminState>,
-    keyspaces: KeyspaceSources,
+    keyspaces: KeyspaceRouteSources,
     more: Router,
     port: Port,
     stop: watch::Receiver<bool>,
@@ -402,7 +402,7 @@ mod tests {
         let listener = listen::bind(pages.listen.http).expect("loopback has ports");
         let address = listener.local_addr().expect("it is bound");
         let (stop, stopped) = watch::channel(false);
-        let catalogue = KeyspaceSources {
+        let catalogue = KeyspaceRouteSources {
             directory: KeyspaceDirectory::default(),
             present: Arc::default(),
         };

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use api::KeyspaceResolver;
-use engine::current_state::CurrentState;
+use engine::current_state::StateHandle;
 use engine::metrics::keyspaces::{MAX_KEYSPACES, add};
 use prometheus::proto::MetricFamily;
 use quorum::{Member, NodeId};
@@ -22,7 +22,7 @@ pub struct OtherKeyspaces {
     /// The keyspaces that run on this node.
     pub directory: KeyspaceDirectory,
     /// The state of `default`, which contains the keyspace catalogue.
-    pub present: Arc<CurrentState>,
+    pub present: Arc<StateHandle>,
     /// This node.
     pub node: NodeId,
     /// Resolves host names to keyspaces and nodes.

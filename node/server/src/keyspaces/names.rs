@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use api::listen::RequestRejection;
 use api::{KeyspaceResolver, KeyspaceServices};
-use engine::current_state::CurrentState;
+use engine::current_state::StateHandle;
 use engine::requests::RequestHandle;
 use settings::Settings;
 
@@ -16,7 +16,7 @@ pub struct HostResolver {
     ports: Vec<(String, u16)>,
     directory: KeyspaceDirectory,
     /// The state of `default`, which contains the keyspace catalogue.
-    present: Arc<CurrentState>,
+    present: Arc<StateHandle>,
     /// The request handle of `default`, whose status lists the cluster's members.
     requests: RequestHandle,
 }
@@ -27,7 +27,7 @@ impl HostResolver {
     pub fn new(
         settings: &Settings,
         directory: KeyspaceDirectory,
-        present: Arc<CurrentState>,
+        present: Arc<StateHandle>,
         requests: RequestHandle,
     ) -> HostResolver {
         let ports = settings.keyspace_ports.iter();

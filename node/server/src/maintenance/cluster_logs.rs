@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::current_state::CurrentState;
+use engine::current_state::StateHandle;
 use engine::requests::RequestHandle;
 use quorum::{Configuration, NodeId, Phase, Voters};
 use settings::keyspace::DEFAULT;
@@ -26,7 +26,7 @@ pub(crate) struct ClusterLogs {
     pub(crate) me: NodeId,
     pub(crate) default: RequestHandle,
     /// The state of `default`, which contains the keyspace catalogue.
-    pub(crate) state: Arc<CurrentState>,
+    pub(crate) state: Arc<StateHandle>,
     pub(crate) directory: KeyspaceDirectory,
     /// Calls other nodes about the keyspaces that this node does not serve.
     pub(crate) caller: CallClient,

@@ -291,12 +291,12 @@ async fn write_and_flush(stream: &mut impl Stream, bytes: &[u8]) -> io::Result<(
 
 async fn read_body(mut body: h2::RecvStream) -> io::Result<Vec<u8>> {
     let mut whole = Vec::new();
-    while let Some(piece) = body.data().await {
-        let piece = piece.map_err(io::Error::other)?;
+    while let Some(chunk) = body.data().await {
+        let chunk = chunk.map_err(io::Error::other)?;
         body.flow_control()
-            .release_capacity(piece.len())
+            .release_capacity(chunk.len())
             .map_err(io::Error::other)?;
-        whole.extend_from_slice(&piece);
+        whole.extend_from_slice(&chunk);
     }
     Ok(whole)
 }

@@ -519,14 +519,14 @@ async fn a_user_that_was_root_a_moment_ago_neither_gets_the_state_nor_changes_th
         is_learner: true,
     };
     refused("a member more", cluster.member_add(with_token(&token, add)).await);
-    let mut pieces = maintenance
+    let mut chunks = maintenance
         .snapshot(with_token(&fixture.root, SnapshotRequest {}))
         .await
         .expect("root is root")
         .into_inner();
     let mut bytes = 0;
-    while let Some(piece) = pieces.message().await.expect("a piece") {
-        bytes += piece.blob.len();
+    while let Some(chunk) = chunks.message().await.expect("a piece") {
+        bytes += chunk.blob.len();
     }
     assert!(bytes > 0);
     drop((maintenance, cluster));

@@ -11,16 +11,16 @@ use super::standalone::StandaloneNode;
 /// Reads a whole stream, and returns the number of chunks and their combined content.
 async fn read_all(kv: &mut KvClient<Channel>, range: RangeRequest) -> Result<(usize, RangeResponse), Status> {
     let mut stream = kv.range_stream(range).await?.into_inner();
-    let (mut pieces, mut whole) = (0, RangeResponse::default());
-    while let Some(piece) = stream.message().await? {
+    let (mut chunks, mut whole) = (0, RangeResponse::default());
+    while let Some(chunk) = stream.message().await? {
         assert!(whole.header.is_none(), "a chunk followed the last one");
-        let mut piece = piece.range_response.expect("there is nothing else in it");
-        pieces += 1;
-        whole.kvs.append(&mut piece.kvs);
-        (whole.header, whole.count, whole.more) = (piece.header, piece.count, piece.more);
+        let mut chunk = chunk.range_response.expect("there is nothing else in it");
+        chunks += 1;
+        whole.kvs.append(&mut chunk.kvs);
+        (whole.header, whole.count, whole.more) = (chunk.header, chunk.count, chunk.more);
     }
     assert!(whole.header.is_some(), "the end is missing");
-    Ok((pieces, whole))
+    Ok((chunks, whole))
 }
 
 /// Clients watch from the revision in the last chunk, so writes during the stream must have later revisions.
@@ -50,8 +50,8 @@ async fn the_last_chunk_has_the_revision_at_which_the_keys_were_read() {
         assert_eq!(first.range_response.expect("it has keys").header, None);
         let late = kv.put(put("k-late", "")).await.expect("written").into_inner().header;
         let mut end = None;
-        while let Some(piece) = stream.message().await.expect("a piece") {
-            end = piece.range_response.expect("it has keys").header;
+        while let Some(chunk) = stream.message().await.expect("a piece") {
+            end = chunk.range_response.expect("it has keys").header;
         }
         assert_eq!(end, before, "{late:?} is in no piece, and not before the end");
     }
@@ -98,9 +98,9 @@ async fn the_chunks_add_up_to_the_range_response() {
         (by_creation(key("none")), 1),
     ] {
         let expected = kv.range(range.clone()).await.expect("read").into_inner();
-        let (pieces, found) = read_all(&mut kv, range.clone()).await.expect("read in pieces");
+        let (chunks, found) = read_all(&mut kv, range.clone()).await.expect("read in pieces");
         assert!(found == expected, "{range:?}");
-        assert!(pieces >= least, "{pieces} pieces of {range:?}");
+        assert!(chunks >= least, "{chunks} pieces of {range:?}");
     }
 
     let sorted = RangeRequest { sort_order: 2, ..all() };

@@ -23,7 +23,7 @@ use storage::machine::{
     self, Alarms, CommandResult, GuardedCommand, Page, Range, RangeSummary, ReadError, Reader, RequestLimits, Revision,
     StateMachine, StillWanted, StoreHash, Txn, TxnReply,
 };
-use storage::snapshot::{PIECE_BYTES, SnapshotOrigin, SnapshotSource};
+use storage::snapshot::{CHUNK_BYTES, SnapshotOrigin, SnapshotSource};
 use storage::tables::{MemoryTables, TablesError};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -367,11 +367,11 @@ impl AppliedState for InMemoryState {
         let fail = |error| -> ! { panic!("the state cannot be read: {error}") };
         let frozen = self.reader.freeze();
         let mut source =
-            SnapshotSource::new(frozen, origin, self.reader.rows(), PIECE_BYTES).unwrap_or_else(|error| fail(error));
+            SnapshotSource::new(frozen, origin, self.reader.rows(), CHUNK_BYTES).unwrap_or_else(|error| fail(error));
         let revision = source.header().progress.revision;
         let mut number = 0;
-        while let Some(piece) = source.piece(number).unwrap_or_else(|error| fail(error)) {
-            if !take(revision, piece.payload) {
+        while let Some(chunk) = source.chunk(number).unwrap_or_else(|error| fail(error)) {
+            if !take(revision, chunk.payload) {
                 break;
             }
             number += 1;

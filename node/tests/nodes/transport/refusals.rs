@@ -5,9 +5,9 @@ use cli::certs::CertificateFiles;
 use prometheus::Registry;
 use quorum::NodeId;
 use tokio::sync::mpsc;
-use transport::frames::Encoder;
-use transport::wire::{Hello, StreamKind, VERSIONS, VersionRange};
-use transport::{Class, Credentials, InboundFrames, Transport, TransportError, TransportSettings};
+use transport::frames::FrameEncoder;
+use transport::wire::{StreamHello, StreamKind, VERSIONS, VersionRange};
+use transport::{Credentials, InboundFrames, TrafficClass, Transport, TransportError, TransportSettings};
 
 use super::{CLUSTER, CLUSTER_ID, TEST_TIMEOUT, TestCa, TestNode, identity, settings, until};
 
@@ -162,17 +162,17 @@ async fn garbage_from_an_authenticated_peer_closes_the_connection_and_is_counted
     let mut one = TestNode::start(settings(1, issuer.credentials(&identity(1)))).await;
     // Nothing listens on port 9: node 2 is known and down.
     one.set_peers(&[(2, 9)]);
-    let hello = Hello {
-        kind: StreamKind::Frames(Class::Control),
+    let hello = StreamHello {
+        kind: StreamKind::Frames(TrafficClass::Control),
         cluster_id: CLUSTER_ID,
         from: NodeId(2),
         incarnation: 1,
         versions: VERSIONS,
     };
     let hello_with = |bytes: &[u8]| [&hello.encode()[..], bytes].concat();
-    let mut good = Encoder::default();
+    let mut good = FrameEncoder::default();
     good.push(Bytes::from_static(b"good"));
-    let good = good.pieces().concat();
+    let good = good.chunks().concat();
     let mut bad_checksum = good.clone();
     bad_checksum[9] ^= 1;
     let mut unknown_kind = hello.encode().to_vec();
@@ -198,7 +198,7 @@ async fn garbage_from_an_authenticated_peer_closes_the_connection_and_is_counted
     );
 
     let next = VERSIONS.newest + 1;
-    let newer = Hello {
+    let newer = StreamHello {
         versions: VersionRange {
             oldest: next,
             newest: next,
@@ -212,7 +212,7 @@ async fn garbage_from_an_authenticated_peer_closes_the_connection_and_is_counted
     );
     one.wait_for_count("synod_peer_rejections_total", "wire_version").await;
 
-    let impostor = Hello {
+    let impostor = StreamHello {
         from: NodeId(3),
         ..hello
     };
@@ -253,8 +253,8 @@ async fn a_cluster_is_upgraded_node_by_node_and_incompatible_versions_are_reject
         })
         .await;
         let frame = Bytes::from(format!("round {round}"));
-        assert!(one.transport.send(NodeId(2), Class::Replication, frame.clone()));
-        assert!(two.transport.send(NodeId(1), Class::Replication, frame.clone()));
+        assert!(one.transport.send(NodeId(2), TrafficClass::Replication, frame.clone()));
+        assert!(two.transport.send(NodeId(1), TrafficClass::Replication, frame.clone()));
         for node in [&mut one, &mut two] {
             assert_eq!(
                 node.inbound.recv().await.expect("open").frames,

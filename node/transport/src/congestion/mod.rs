@@ -24,7 +24,7 @@ pub(super) const ACK_THRESHOLD: u32 = 10;
 
 /// A factory for rate-based congestion controllers with the given initial window.
 #[derive(Clone, Debug)]
-pub(super) struct RateConfig {
+pub(super) struct RateControllerFactory {
     pub(super) initial_window: u64,
 }
 
@@ -42,7 +42,7 @@ pub(super) fn has_reordering(control: Box<dyn Controller>) -> bool {
     control.is_ok_and(|rate| rate.has_reordering())
 }
 
-impl ControllerFactory for RateConfig {
+impl ControllerFactory for RateControllerFactory {
     fn build(self: Arc<Self>, now: Instant, mtu: u16) -> Box<dyn Controller> {
         Box::new(RateController::new(now, self.initial_window, u64::from(mtu)))
     }

@@ -252,15 +252,15 @@ mod tests {
 
     /// Splits `bytes` into packets of `packet` bytes, and returns those that are not `lost`.
     fn transmit(bytes: &[u8], start: u64, packet: usize, offset: usize, lost: &[usize]) -> SparseBuffer {
-        let mut pieces = SparseBuffer::default();
+        let mut chunks = SparseBuffer::default();
         let (mut at, mut end, mut index) = (0, offset.clamp(1, packet).min(bytes.len()), 0);
         while at < bytes.len() {
             if !lost.contains(&index) {
-                pieces.insert(start + at as u64, Bytes::copy_from_slice(&bytes[at..end]));
+                chunks.insert(start + at as u64, Bytes::copy_from_slice(&bytes[at..end]));
             }
             (at, end, index) = (end, (end + packet).min(bytes.len()), index + 1);
         }
-        pieces
+        chunks
     }
 
     proptest! {

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use quinn::Connection;
 
 use super::{
-    super::{Class, congestion, metrics::PeerMetrics},
+    super::{TrafficClass, congestion, metrics::PeerMetrics},
     block::{HEADER_LEN, MAX_PARITY_ROWS, MAX_ROWS, ParityBlock, ParityDatagram},
 };
 
@@ -29,7 +29,7 @@ const MAX_BLOCK_DELAY: Duration = Duration::from_millis(10);
 /// Collects the bytes written to a stream into blocks, and sends their parity.
 pub(crate) struct ParityEncoder {
     connection: Connection,
-    class: Class,
+    class: TrafficClass,
     metrics: PeerMetrics,
     /// The stream offset of the next byte.
     end: u64,
@@ -43,7 +43,7 @@ pub(crate) struct ParityEncoder {
 
 impl ParityEncoder {
     /// Creates the encoder for a stream to which `after_write` bytes have already been written.
-    pub(crate) fn new(connection: Connection, class: Class, metrics: PeerMetrics, after_write: u64) -> Self {
+    pub(crate) fn new(connection: Connection, class: TrafficClass, metrics: PeerMetrics, after_write: u64) -> Self {
         Self {
             path: LossEstimator::new(Instant::now()),
             connection,
@@ -65,34 +65,34 @@ impl ParityEncoder {
     }
 
     /// Records the chunks that are about to be written to the stream, if they need parity.
-    pub(crate) fn before_write(&mut self, pieces: &[Bytes]) {
+    pub(crate) fn before_write(&mut self, chunks: &[Bytes]) {
         self.path.sample(Instant::now(), &self.connection);
-        if self.class != Class::Bulk && self.path.wants_parity() {
-            self.writing.extend_from_slice(pieces);
+        if self.class != TrafficClass::Bulk && self.path.wants_parity() {
+            self.writing.extend_from_slice(chunks);
         } else {
-            self.skip(pieces);
+            self.skip(chunks);
         }
     }
 
     /// Skips bytes that get no parity.
-    fn skip(&mut self, pieces: &[Bytes]) {
-        self.end += pieces.iter().map(|piece| piece.len() as u64).sum::<u64>();
+    fn skip(&mut self, chunks: &[Bytes]) {
+        self.end += chunks.iter().map(|chunk| chunk.len() as u64).sum::<u64>();
         self.block.clear();
         self.due = None;
     }
 
     /// Adds the bytes that were just written to the current block.
     pub(crate) fn after_write(&mut self) {
-        let pieces = std::mem::take(&mut self.writing);
-        if pieces.is_empty() {
+        let chunks = std::mem::take(&mut self.writing);
+        if chunks.is_empty() {
             return;
         }
         let Some(width) = self.width() else {
-            return self.skip(&pieces);
+            return self.skip(&chunks);
         };
         let now = Instant::now();
-        for piece in &pieces {
-            let mut rest = &piece[..];
+        for chunk in &chunks {
+            let mut rest = &chunk[..];
             while !rest.is_empty() {
                 let (taken, left) = rest.split_at(rest.len().min((width * MAX_ROWS).saturating_sub(self.block.len())));
                 self.block.extend_from_slice(taken);
@@ -134,12 +134,12 @@ impl ParityEncoder {
         let mut place = 0;
         while place < parity.len() {
             let end = parity.len().min(place + datagram - HEADER_LEN);
-            let piece = ParityDatagram {
+            let chunk = ParityDatagram {
                 block,
                 offset: place as u32,
                 bytes: parity.slice(place..end),
             };
-            let datagram = piece.encode(self.class.index() as u8);
+            let datagram = chunk.encode(self.class.index() as u8);
             self.metrics.parity.inc_by(datagram.len() as u64);
             // Errors are ignored, because parity is only an optimisation.
             let _ = self.connection.send_datagram(datagram);

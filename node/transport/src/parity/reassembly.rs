@@ -62,12 +62,12 @@ impl Reassembler {
             return;
         }
         let full = self.blocks.len() >= MAX_BLOCKS;
-        let (_, pieces) = match self.blocks.entry(block.start) {
+        let (_, chunks) = match self.blocks.entry(block.start) {
             Entry::Occupied(known) if known.get().0 == block => known.into_mut(),
             Entry::Vacant(new) if !full => new.insert((block, SparseBuffer::default())),
             _ => return,
         };
-        pieces.insert(u64::from(parity.offset), parity.bytes);
+        chunks.insert(u64::from(parity.offset), parity.bytes);
     }
 
     /// Appends the bytes that are now in order to `to`, and returns their number.

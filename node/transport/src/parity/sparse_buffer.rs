@@ -14,9 +14,9 @@ impl SparseBuffer {
         let missing = self.missing(at..at + bytes.len() as u64);
         let mut new = 0;
         for range in missing {
-            let piece = bytes.slice((range.start - at) as usize..(range.end - at) as usize);
-            new += piece.len();
-            self.0.insert(range.start, piece);
+            let chunk = bytes.slice((range.start - at) as usize..(range.end - at) as usize);
+            new += chunk.len();
+            self.0.insert(range.start, chunk);
         }
         new
     }
@@ -25,11 +25,11 @@ impl SparseBuffer {
     pub(super) fn missing(&self, range: Range<u64>) -> Vec<Range<u64>> {
         let mut missing = Vec::new();
         let mut chunk_at = range.start;
-        for (at, piece) in self.overlapping(&range) {
+        for (at, chunk) in self.overlapping(&range) {
             if *at > chunk_at {
                 missing.push(chunk_at..*at);
             }
-            chunk_at = chunk_at.max(at + piece.len() as u64);
+            chunk_at = chunk_at.max(at + chunk.len() as u64);
         }
         if chunk_at < range.end {
             missing.push(chunk_at..range.end);
@@ -40,19 +40,19 @@ impl SparseBuffer {
     /// Returns a copy of `range`, with zeros in the gaps.
     pub(super) fn copy(&self, range: Range<u64>) -> Vec<u8> {
         let mut whole = vec![0; (range.end - range.start) as usize];
-        for (at, piece) in self.overlapping(&range) {
-            let (chunk_at, to) = (range.start.max(*at), range.end.min(at + piece.len() as u64));
+        for (at, chunk) in self.overlapping(&range) {
+            let (chunk_at, to) = (range.start.max(*at), range.end.min(at + chunk.len() as u64));
             whole[(chunk_at - range.start) as usize..(to - range.start) as usize]
-                .copy_from_slice(&piece[(chunk_at - at) as usize..(to - at) as usize]);
+                .copy_from_slice(&chunk[(chunk_at - at) as usize..(to - at) as usize]);
         }
         whole
     }
 
     /// Returns the bytes from the offset `place` to the end of their chunk.
     pub(super) fn chunk_at(&self, place: u64) -> Option<Bytes> {
-        let (at, piece) = self.0.range(..=place).next_back()?;
+        let (at, chunk) = self.0.range(..=place).next_back()?;
         let passed = (place - at) as usize;
-        (passed < piece.len()).then(|| piece.slice(passed..))
+        (passed < chunk.len()).then(|| chunk.slice(passed..))
     }
 
     /// Drops the chunks that end at or before the offset `place`.
@@ -68,7 +68,7 @@ impl SparseBuffer {
     fn overlapping(&self, range: &Range<u64>) -> impl Iterator<Item = (&u64, &Bytes)> {
         let before = self.0.range(..range.start).next_back();
         let first = before
-            .filter(|(at, piece)| *at + piece.len() as u64 > range.start)
+            .filter(|(at, chunk)| *at + chunk.len() as u64 > range.start)
             .map_or(range.start, |(at, _)| *at);
         self.0.range(first..range.end.max(first))
     }

@@ -9,8 +9,8 @@ use crate::node_index::NodeIndex;
 use crate::verification::checker::{CheckResult, claims, ensure};
 use crate::verification::ledger::Ledger;
 use crate::verification::slots::SlotMap;
-use crate::world::machine::Machine;
-use crate::world::tables::DiskTables;
+use crate::world::machine::SimulatedStateMachine;
+use crate::world::tables::SimulatedTables;
 
 /// The number of slots after which the checker flushes its own state machine, to discard the undo data.
 const FLUSH_INTERVAL_SLOTS: u64 = 64;
@@ -20,7 +20,7 @@ pub(crate) struct AppliedChecker {
     last_applied: Vec<Slot>,
     /// The digest and revision after each slot, computed by the checker's own state machine.
     states: SlotMap<(u64, Revision)>,
-    shadow: Machine,
+    shadow: SimulatedStateMachine,
 }
 
 impl AppliedChecker {
@@ -28,7 +28,7 @@ impl AppliedChecker {
         AppliedChecker {
             last_applied: vec![Slot::ZERO; nodes],
             states: SlotMap::default(),
-            shadow: Machine::open(DiskTables::default(), genesis),
+            shadow: SimulatedStateMachine::open(SimulatedTables::default(), genesis),
         }
     }
 
@@ -78,7 +78,7 @@ impl AppliedChecker {
     }
 
     /// Checks a state machine's digest and revision at its applied slot.
-    pub(crate) fn on_state(&self, host: NodeIndex, machine: &Machine) -> CheckResult {
+    pub(crate) fn on_state(&self, host: NodeIndex, machine: &SimulatedStateMachine) -> CheckResult {
         let slot = machine.applied();
         let expected = if slot == Slot::ZERO {
             Some((0, Revision::FIRST))

@@ -8,7 +8,7 @@ use crate::verification::ledger::Ledger;
 
 /// Tracks the membership changes of one keyspace.
 #[derive(Default)]
-pub(crate) struct MembershipFollowChecker {
+pub(crate) struct KeyspaceMembershipChecker {
     /// The configurations that the keyspace's leaders requested, each with the epoch of `default` whose members it
     /// copies.
     requested: Vec<(Configuration, Epoch)>,
@@ -18,7 +18,7 @@ pub(crate) struct MembershipFollowChecker {
     newest: u64,
 }
 
-impl MembershipFollowChecker {
+impl KeyspaceMembershipChecker {
     /// Records that a leader requests the configuration `next`, which copies the members of `default` at epoch
     /// `cluster`.
     pub(crate) fn on_requested(&mut self, next: &Configuration, cluster: Epoch) {

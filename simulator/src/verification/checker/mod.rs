@@ -26,7 +26,7 @@ pub(crate) mod promises;
 pub(crate) mod quorum_intersection;
 pub(crate) mod real_time;
 pub(crate) mod replies;
-pub(crate) mod snapshot_pieces;
+pub(crate) mod snapshot_chunks;
 pub(crate) mod trimming;
 pub(crate) mod validity;
 pub(crate) mod watches;

@@ -40,7 +40,7 @@ enum ListEntry {
 }
 
 /// A placement that backtracking can undo.
-struct Decision<S> {
+struct Placement<S> {
     entry: usize,
     before: S,
     /// Whether the operation changed nothing, so that no alternative needs to be tried.
@@ -61,7 +61,7 @@ pub(super) struct Search<'a, M: Model> {
     answers: Vec<Option<usize>>,
     state: M::State,
     placed: PlacedSet,
-    choices: Vec<Decision<M::State>>,
+    choices: Vec<Placement<M::State>>,
     visited: HashSet<(Box<[u64]>, M::State)>,
 }
 
@@ -198,7 +198,7 @@ impl<'a, M: Model> Search<'a, M> {
             self.open -= 1;
         }
         let before = std::mem::replace(&mut self.state, after);
-        self.choices.push(Decision { entry, before, at_once });
+        self.choices.push(Placement { entry, before, at_once });
         true
     }
 

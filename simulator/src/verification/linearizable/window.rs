@@ -32,21 +32,21 @@ impl fmt::Display for ViolationWindow {
 /// Returns the window of `operations` on one key, which must have no valid order. Each search may take `limit` steps.
 /// If that is not enough, the window is larger than necessary.
 pub(super) fn narrow<M: Model>(operations: &[&Operation<M>], limit: u64) -> ViolationWindow {
-    let (starts, piece) = first_invalid_segment(operations, limit);
-    let cannot = |piece: &[Operation<M>]| {
+    let (starts, chunk) = first_invalid_segment(operations, limit);
+    let cannot = |chunk: &[Operation<M>]| {
         starts.iter().all(|start| {
-            let all: Vec<_> = start.left.iter().copied().chain(piece).collect();
+            let all: Vec<_> = start.left.iter().copied().chain(chunk).collect();
             Search::new(start.state.clone(), &all).find(&mut limit.clone()) == SearchOutcome::Impossible
         })
     };
-    let mut answers: Vec<u64> = piece
+    let mut answers: Vec<u64> = chunk
         .iter()
         .filter(|op| op.answered.is_some())
         .map(|op| op.returned())
         .collect();
     answers.sort_unstable();
-    let first = answers.partition_point(|end| !cannot(&until(&piece, *end)));
-    let mut rest = until(&piece, answers.get(first).copied().unwrap_or(u64::MAX));
+    let first = answers.partition_point(|end| !cannot(&until(&chunk, *end)));
+    let mut rest = until(&chunk, answers.get(first).copied().unwrap_or(u64::MAX));
     let reads: Vec<_> = rest.extract_if(.., |op| M::is_read(&op.op)).collect();
     let mut kept = Vec::new();
     minimize_reads(&reads, &mut kept, &|reads| {
@@ -81,11 +81,11 @@ fn first_invalid_segment<'a, M: Model>(
     limit: u64,
 ) -> (Vec<EndState<'a, M>>, Vec<Operation<M>>) {
     let mut starts = vec![initial_state()];
-    for piece in split_at_quiescence(operations) {
+    for chunk in split_at_quiescence(operations) {
         let mut ends: Vec<EndState<M>> = Vec::new();
         let mut steps = limit;
         for start in &starts {
-            let all: Vec<_> = start.left.iter().chain(&piece).copied().collect();
+            let all: Vec<_> = start.left.iter().chain(&chunk).copied().collect();
             let Some(found) = Search::new(start.state.clone(), &all).end_states(&mut steps) else {
                 return (
                     vec![initial_state()],
@@ -103,7 +103,7 @@ fn first_invalid_segment<'a, M: Model>(
             }
         }
         if ends.is_empty() {
-            return (starts, piece.into_iter().cloned().collect());
+            return (starts, chunk.into_iter().cloned().collect());
         }
         starts = ends;
     }
@@ -114,23 +114,23 @@ fn first_invalid_segment<'a, M: Model>(
 fn split_at_quiescence<'a, M: Model>(operations: &[&'a Operation<M>]) -> Vec<Vec<&'a Operation<M>>> {
     let mut sorted = operations.to_vec();
     sorted.sort_by_key(|op| op.called);
-    let mut pieces: Vec<Vec<&Operation<M>>> = Vec::new();
+    let mut chunks: Vec<Vec<&Operation<M>>> = Vec::new();
     let mut busy_until = None;
     for op in sorted {
         if busy_until.is_none_or(|until| until < op.called) {
-            pieces.push(Vec::new());
+            chunks.push(Vec::new());
         }
         if op.answered.is_some() {
             busy_until = busy_until.max(Some(op.returned()));
         }
-        pieces.last_mut().expect("the first operation opens a piece").push(op);
+        chunks.last_mut().expect("the first operation opens a piece").push(op);
     }
-    pieces
+    chunks
 }
 
 /// Returns the history as of time `end`: later calls are omitted, and later replies become unknown outcomes.
-fn until<M: Model>(piece: &[Operation<M>], end: u64) -> Vec<Operation<M>> {
-    let called = piece.iter().filter(|op| op.called <= end).cloned();
+fn until<M: Model>(chunk: &[Operation<M>], end: u64) -> Vec<Operation<M>> {
+    let called = chunk.iter().filter(|op| op.called <= end).cloned();
     let seen = called.map(|mut op| {
         op.answered = op.answered.filter(|(at, _)| *at <= end);
         op

@@ -15,7 +15,7 @@ use crate::random::Random;
 use crate::verification::checker::CheckResult;
 use crate::verification::coverage::Fault;
 use crate::world::node::DiskCopy;
-use crate::world::tables::DiskTables;
+use crate::world::tables::SimulatedTables;
 
 use super::Cluster;
 use super::event::{Event, NodeEvent};
@@ -116,7 +116,7 @@ impl Cluster {
         self.crash(host)?;
         let node = &mut self.nodes[host.index()];
         node.former_chosen_prefix = node.max_durable_chosen();
-        (node.tables, node.flushed) = (DiskTables::default(), Slot::ZERO);
+        (node.tables, node.flushed) = (SimulatedTables::default(), Slot::ZERO);
         (node.backup, node.copy, node.incoming) = (None, None, None);
         node.disk.wipe();
         Ok(())

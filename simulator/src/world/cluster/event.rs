@@ -34,14 +34,14 @@ pub(crate) enum NodeEvent {
         to: Slot,
         max_bytes: usize,
     },
-    /// Pieces of a snapshot are read for a peer.
+    /// Chunks of a snapshot are read for a peer.
     ReadSnapshot {
         peer: MemberId,
         snapshot: Option<SnapshotId>,
         from: u64,
         count: u64,
     },
-    /// The next piece of a peer's snapshot is staged.
+    /// The next chunk of a peer's snapshot is staged.
     Stage,
     /// The process learns whether its disk has enough free space.
     DiskSpace { enough: bool },

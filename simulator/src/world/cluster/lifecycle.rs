@@ -11,10 +11,10 @@ use crate::node_index::NodeIndex;
 use crate::plan::swarm::CLUSTER;
 use crate::verification::checker::{CheckResult, Violation, ensure};
 use crate::verification::coverage::{CoveragePoint, CrashPoint, Fault};
-use crate::verification::spec::SpecTrace;
+use crate::verification::spec::TlaTrace;
 use crate::world::clock::{Clock, TrueTime};
 use crate::world::disk::DiskJob;
-use crate::world::machine::Machine;
+use crate::world::machine::SimulatedStateMachine;
 use crate::world::node::Process;
 use crate::world::store::JournalContents;
 
@@ -29,7 +29,8 @@ impl Cluster {
         self.install(host);
         let installed = self.installed(host);
         let node = &mut self.nodes[host.index()];
-        let machine = Machine::open(node.tables.clone(), &self.plan.configuration).with_mutant(self.plan.mutant);
+        let machine =
+            SimulatedStateMachine::open(node.tables.clone(), &self.plan.configuration).with_mutant(self.plan.mutant);
         let recovered = node.disk.recover(machine.applied(), installed);
         if node.disk.full && recovered.is_ok() {
             self.tally.coverage.hit(CoveragePoint::StartOnFullDisk);
@@ -57,7 +58,12 @@ impl Cluster {
         }
     }
 
-    fn start_process(&mut self, host: NodeIndex, machine: Machine, mut recovered: RecoveredState) -> CheckResult {
+    fn start_process(
+        &mut self,
+        host: NodeIndex,
+        machine: SimulatedStateMachine,
+        mut recovered: RecoveredState,
+    ) -> CheckResult {
         if recovered
             .log
             .iter()
@@ -155,7 +161,7 @@ impl Cluster {
     }
 
     /// Creates a lessor with the leases that are in the state.
-    fn lessor(&self, machine: &Machine, now: Time) -> Lessor {
+    fn lessor(&self, machine: &SimulatedStateMachine, now: Time) -> Lessor {
         let Some(holding) = self.plan.client_leases else {
             return Lessor::default();
         };
@@ -238,7 +244,7 @@ impl Cluster {
         if lost > 0 && !kept.is_empty() {
             self.tally.coverage.hit(CoveragePoint::SyncTorn);
         }
-        self.for_spec(SpecTrace::begin_crash);
+        self.for_spec(TlaTrace::begin_crash);
         for job in &kept {
             self.make_durable(host, job)?;
         }

@@ -15,7 +15,7 @@ use crate::plan::fault_scheduler::FaultKind;
 use crate::verification::checker::{CheckResult, ensure};
 use crate::verification::coverage::CoveragePoint;
 use crate::verification::linearizable;
-use crate::world::client::{Client, OpenOp};
+use crate::world::client::{Client, InFlightOperation};
 use crate::world::clock::TrueTime;
 
 use super::event::Event;
@@ -98,9 +98,9 @@ impl Cluster {
     fn snapshot_time(&self) -> Duration {
         let states = self.nodes.iter().filter_map(|node| node.process.as_ref());
         let largest = states.map(|process| process.machine.tables().bytes()).max();
-        let pieces = largest.unwrap_or_default() / self.plan.tuning.piece_bytes;
+        let chunks = largest.unwrap_or_default() / self.plan.tuning.chunk_bytes;
         let farthest = self.plan.delays.iter().flatten().max().copied().unwrap_or_default();
-        farthest * 4 * pieces as u32
+        farthest * 4 * chunks as u32
     }
 
     /// In some runs, stops enough nodes that the rest contain no phase-2 quorum, and keeps the cluster running like
@@ -146,7 +146,7 @@ impl Cluster {
     }
 
     /// Checks that an operation that began in the no-quorum phase does not complete in it.
-    pub(super) fn check_may_complete(&self, op: &OpenOp) -> CheckResult {
+    pub(super) fn check_may_complete(&self, op: &InFlightOperation) -> CheckResult {
         ensure!(
             self.phase != RunPhase::NoQuorum || op.id.0 <= self.ops_before_no_quorum,
             Starved,

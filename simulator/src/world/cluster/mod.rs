@@ -48,15 +48,15 @@ use crate::verification::ledger::same_value;
 use crate::verification::linearizable::History;
 use crate::verification::linearizable::register::Register;
 use crate::verification::oracle::Oracle;
-use crate::verification::spec::SpecTrace;
+use crate::verification::spec::TlaTrace;
 use crate::verification::trace::Trace;
 use crate::world::client::Client;
 use crate::world::clock::TrueTime;
 use crate::world::disk::Disk;
 use crate::world::network::Network;
 use crate::world::node::{Node, Process};
-use crate::world::schedule::Schedule;
-use crate::world::tables::DiskTables;
+use crate::world::schedule::EventQueue;
+use crate::world::tables::SimulatedTables;
 use crate::world::watcher::Watchers;
 
 use event::{Event, NodeEvent};
@@ -88,7 +88,7 @@ enum RunPhase {
 pub(crate) struct Cluster {
     plan: Plan,
     now: TrueTime,
-    schedule: Schedule<Event>,
+    schedule: EventQueue<Event>,
     network: Network,
     nodes: Vec<Node>,
     clients: Vec<Client>,
@@ -117,7 +117,7 @@ pub(crate) struct Cluster {
     pub(crate) tally: RunCounters,
     pub(crate) trace: Trace,
     /// The trace for the TLA+ model, if one was requested.
-    pub(crate) spec: Option<SpecTrace>,
+    pub(crate) spec: Option<TlaTrace>,
     /// Each time that clients saw a higher slot than before, with that slot. This is used to check reported staleness,
     /// and is recorded only if clock drift is bounded.
     seen: VecDeque<(TrueTime, Slot)>,
@@ -153,8 +153,8 @@ impl Cluster {
     pub(crate) fn new(plan: Plan, lines_from: u64) -> Cluster {
         let stream = |concern| Random::new(plan.seed, concern);
         let tables = |plan: &Plan| match plan.mutant {
-            Some(Mutant::ApplyTwice) => DiskTables::with_late_progress(),
-            _ => DiskTables::default(),
+            Some(Mutant::ApplyTwice) => SimulatedTables::with_late_progress(),
+            _ => SimulatedTables::default(),
         };
         let node = |_| Node {
             disk: Disk::new(plan.disk),
@@ -181,7 +181,7 @@ impl Cluster {
         let watches = matches!(plan.mutant, None | Some(Mutant::Store(_)));
         Cluster {
             now: TrueTime::START,
-            schedule: Schedule::new(),
+            schedule: EventQueue::new(),
             network: Network::new(plan.delays.clone(), plan.network.clone(), stream(RandomStream::Network)),
             nodes: (0..plan.nodes()).map(node).collect(),
             clients: Vec::new(),
@@ -225,7 +225,7 @@ impl Cluster {
             self.start(host)?;
         }
         self.begin_load();
-        while self.trace.events() < self.plan.events && !self.spec.as_ref().is_some_and(SpecTrace::is_full) {
+        while self.trace.events() < self.plan.events && !self.spec.as_ref().is_some_and(TlaTrace::is_full) {
             self.next()?;
         }
         self.run_no_quorum_phase()?;
@@ -253,7 +253,7 @@ impl Cluster {
     }
 
     /// Updates the trace for the TLA+ model, if one was requested.
-    fn for_spec(&mut self, note: impl FnOnce(&mut SpecTrace)) {
+    fn for_spec(&mut self, note: impl FnOnce(&mut TlaTrace)) {
         if let Some(spec) = &mut self.spec {
             note(spec);
         }

@@ -13,7 +13,7 @@ use crate::verification::coverage::{CoveragePoint, Fault};
 use crate::verification::history;
 use crate::verification::linearizable::register::Reply;
 use crate::verification::trace::digest;
-use crate::world::client::{OpKind, OpOutcome, OpenOp};
+use crate::world::client::{InFlightOperation, OpKind, OpOutcome};
 use crate::world::node::{PendingRequest, Process};
 use crate::world::workload::{OpId, Request};
 
@@ -68,7 +68,7 @@ impl Cluster {
         } else {
             load.client_timeout()
         };
-        self.clients[client].open = Some(OpenOp {
+        self.clients[client].open = Some(InFlightOperation {
             id,
             request,
             host,
@@ -130,7 +130,7 @@ impl Cluster {
     }
 
     /// Returns the client's open operation, if it has this ID.
-    fn open_operation(&self, client: usize, id: OpId) -> Option<OpenOp> {
+    fn open_operation(&self, client: usize, id: OpId) -> Option<InFlightOperation> {
         self.clients[client]
             .open
             .clone()
@@ -215,7 +215,7 @@ impl Cluster {
     }
 
     /// Records a reply in the linearizability history, if the client is still waiting for it.
-    fn record(&mut self, client: usize, op: &OpenOp, reply: Option<Reply>) {
+    fn record(&mut self, client: usize, op: &InFlightOperation, reply: Option<Reply>) {
         let listens = self.clients[client]
             .open
             .as_ref()
@@ -339,7 +339,7 @@ fn check_second_answer(host: NodeIndex, request: RequestId, outcome: &Outcome) -
 
 /// D6: checks a request that the replica allows to be served. It must be a read, and the state must have applied the
 /// slot that the replica requires.
-fn check_may_serve(host: NodeIndex, op: &OpenOp, slot: paxos::Slot, process: &Process) -> CheckResult {
+fn check_may_serve(host: NodeIndex, op: &InFlightOperation, slot: paxos::Slot, process: &Process) -> CheckResult {
     let applied = process.machine.applied();
     ensure!(
         op.kind() == OpKind::Read && slot <= applied,
@@ -352,7 +352,7 @@ fn check_may_serve(host: NodeIndex, op: &OpenOp, slot: paxos::Slot, process: &Pr
 }
 
 /// Returns the violation of a request that was not answered by its deadline.
-fn unanswered_violation(op: &OpenOp, request: u64) -> CheckResult {
+fn unanswered_violation(op: &InFlightOperation, request: u64) -> CheckResult {
     ensure!(
         false,
         Liveness,

@@ -16,8 +16,8 @@ use crate::verification::checker::CheckResult;
 use crate::verification::coverage::{CoveragePoint, CrashPoint, Fault};
 use crate::verification::trace::digest;
 use crate::world::clock::TrueTime;
-use crate::world::machine::Machine;
-use crate::world::tables::DiskTables;
+use crate::world::machine::SimulatedStateMachine;
+use crate::world::tables::SimulatedTables;
 
 use super::event::{Event, NodeEvent};
 use super::{Cluster, RunPhase};
@@ -35,15 +35,15 @@ pub(crate) struct ServedSnapshot {
     peer: MemberId,
     id: SnapshotId,
     source: SnapshotSource<MemorySnapshot>,
-    /// One more than the highest piece read so far.
+    /// One more than the highest chunk read so far.
     reached: u64,
     /// The time of the last request for the snapshot.
     used: TrueTime,
 }
 
-/// A piece that waits to be staged.
+/// A chunk that waits to be staged.
 #[derive(Clone, Debug)]
-pub(crate) struct QueuedPiece {
+pub(crate) struct QueuedChunk {
     snapshot: SnapshotId,
     number: u64,
     last: bool,
@@ -55,13 +55,13 @@ pub(crate) struct QueuedPiece {
 pub(crate) struct SnapshotTransfers {
     served: Vec<ServedSnapshot>,
     made: u64,
-    to_stage: VecDeque<QueuedPiece>,
+    to_stage: VecDeque<QueuedChunk>,
     staging: Option<(SnapshotId, SnapshotStager<MemorySink>)>,
-    /// Only with a mutant: whether a corrupt piece was accepted.
+    /// Only with a mutant: whether a corrupt chunk was accepted.
     tainted: bool,
 }
 
-/// The reason why a snapshot piece is rejected.
+/// The reason why a snapshot chunk is rejected.
 #[derive(Debug, thiserror::Error)]
 enum StagingError {
     #[error("the first piece of this snapshot was not staged")]
@@ -100,7 +100,7 @@ impl Cluster {
                     return Ok(());
                 };
                 let idle = process.transfers.to_stage.is_empty();
-                process.transfers.to_stage.push_back(QueuedPiece {
+                process.transfers.to_stage.push_back(QueuedChunk {
                     snapshot,
                     number,
                     last,
@@ -126,7 +126,7 @@ impl Cluster {
         }
     }
 
-    /// Reads snapshot pieces for a peer. Creates a new snapshot if `wanted` is `None`.
+    /// Reads snapshot chunks for a peer. Creates a new snapshot if `wanted` is `None`.
     pub(super) fn on_read_snapshot(
         &mut self,
         host: NodeIndex,
@@ -135,7 +135,7 @@ impl Cluster {
         (from, count): (u64, u64),
     ) -> CheckResult {
         let (now, idle) = (self.now, self.plan.tuning.election_timeout * IDLE_ELECTION_TIMEOUTS);
-        let piece_bytes = self.plan.tuning.piece_bytes;
+        let chunk_bytes = self.plan.tuning.chunk_bytes;
         let epoch = self.plan.configuration.epoch();
         let (behind, late) = (
             self.plan.has_mutant(Mutant::SnapshotBehind),
@@ -170,7 +170,7 @@ impl Cluster {
                 cluster_id: CLUSTER,
                 epoch,
             };
-            let source = SnapshotSource::new(frozen, origin, 0, piece_bytes).expect("tables in memory do not fail");
+            let source = SnapshotSource::new(frozen, origin, 0, chunk_bytes).expect("tables in memory do not fail");
             transfers.made += 1;
             let id = SnapshotId {
                 slot: source.header().progress.applied,
@@ -194,25 +194,25 @@ impl Cluster {
         };
         served.used = now;
         let resumed = from > 0 && from < served.reached;
-        let mut pieces = Vec::new();
+        let mut chunks = Vec::new();
         for number in from..from + count {
-            let read = served.source.piece(number).expect("tables in memory do not fail");
-            let Some(piece) = read else { break };
+            let read = served.source.chunk(number).expect("tables in memory do not fail");
+            let Some(chunk) = read else { break };
             served.reached = served.reached.max(number + 1);
-            pieces.push((served.id, number, piece));
+            chunks.push((served.id, number, chunk));
         }
         if resumed {
             self.tally.coverage.hit(CoveragePoint::SnapshotResumed);
         }
-        for (snapshot, number, piece) in pieces {
-            self.trace.mix(digest(&piece.payload));
-            self.oracle.on_piece(host, snapshot.slot, number, &piece.payload)?;
+        for (snapshot, number, chunk) in chunks {
+            self.trace.mix(digest(&chunk.payload));
+            self.oracle.on_chunk(host, snapshot.slot, number, &chunk.payload)?;
             let input = Input::SnapshotRead {
                 peer,
                 snapshot,
                 number,
-                last: piece.last,
-                payload: piece.payload,
+                last: chunk.last,
+                payload: chunk.payload,
             };
             self.step(host, input);
         }
@@ -224,22 +224,22 @@ impl Cluster {
         self.schedule_at_node(span, host, NodeEvent::Stage);
     }
 
-    /// Stages the next queued piece.
+    /// Stages the next queued chunk.
     pub(super) fn on_stage(&mut self, host: NodeIndex) -> CheckResult {
         let damaged = self.phase == RunPhase::Faults && self.plan.network.damage > 0 && self.random.disk.chance(100);
         let unverified = self.plan.has_mutant(Mutant::PieceUnverified);
         let next = |process: &mut crate::world::node::Process| process.transfers.to_stage.pop_front();
-        let Some(piece) = self.process(host).and_then(next) else {
+        let Some(chunk) = self.process(host).and_then(next) else {
             return Ok(());
         };
-        let doomed = (piece.number == 0).then(|| self.draw_snapshot_crash()).flatten();
+        let doomed = (chunk.number == 0).then(|| self.draw_snapshot_crash()).flatten();
         let Some(process) = self.process(host) else {
             return Ok(());
         };
         process.crash_point = doomed.or(process.crash_point);
         let transfers = &mut process.transfers;
         let more = !transfers.to_stage.is_empty();
-        let mut payload = piece.payload.to_vec();
+        let mut payload = chunk.payload.to_vec();
         if damaged {
             let at = payload.len() / 2;
             if unverified {
@@ -248,19 +248,19 @@ impl Cluster {
                 payload[at] ^= 0x10;
             }
         }
-        let taken = transfers.stage(&piece, &payload);
+        let taken = transfers.stage(&chunk, &payload);
         if damaged {
             self.tally.faults.hit(Fault::PieceDamaged);
         }
         if more {
             self.stage_later(host);
         }
-        let snapshot = piece.snapshot;
+        let snapshot = chunk.snapshot;
         match taken {
             Err(why) => {
                 let now = self.now;
                 self.trace
-                    .line(|| format!("{now:?} {host} refuses piece {} of {snapshot:?}: {why}", piece.number));
+                    .line(|| format!("{now:?} {host} refuses piece {} of {snapshot:?}: {why}", chunk.number));
                 self.step(host, Input::SnapshotRefused { snapshot });
                 return Ok(());
             }
@@ -277,7 +277,7 @@ impl Cluster {
                 }
             }
         }
-        let number = piece.number;
+        let number = chunk.number;
         self.step(host, Input::SnapshotStaged { snapshot, number });
         Ok(())
     }
@@ -301,8 +301,8 @@ impl Cluster {
             return;
         };
         let (old, new) = (
-            Machine::open(node.tables.clone(), genesis).applied(),
-            Machine::open(incoming.clone(), genesis).applied(),
+            SimulatedStateMachine::open(node.tables.clone(), genesis).applied(),
+            SimulatedStateMachine::open(incoming.clone(), genesis).applied(),
         );
         let trimmed = node.disk.store().trimmed;
         if new <= old || new < trimmed {
@@ -334,31 +334,31 @@ impl Cluster {
 }
 
 impl SnapshotTransfers {
-    /// Stages a piece. Returns the new tables if it was the last one.
+    /// Stages a chunk. Returns the new tables if it was the last one.
     fn stage(
         &mut self,
-        piece: &QueuedPiece,
+        chunk: &QueuedChunk,
         payload: &[u8],
     ) -> Result<Option<storage::tables::MemoryTables>, StagingError> {
-        if piece.number == 0 {
-            let staging = SnapshotStager::new(CLUSTER, piece.snapshot.slot, MemorySink::new());
-            self.staging = Some((piece.snapshot, staging));
+        if chunk.number == 0 {
+            let staging = SnapshotStager::new(CLUSTER, chunk.snapshot.slot, MemorySink::new());
+            self.staging = Some((chunk.snapshot, staging));
         }
-        let Some((_, staging)) = self.staging.as_mut().filter(|(id, _)| *id == piece.snapshot) else {
+        let Some((_, staging)) = self.staging.as_mut().filter(|(id, _)| *id == chunk.snapshot) else {
             return Err(StagingError::NotStarted);
         };
         if let Err(error) = staging.take(payload) {
             self.staging = None;
             return Err(error.into());
         }
-        if !piece.last {
+        if !chunk.last {
             return Ok(None);
         }
         let whole = self.staging.take().map(|(_, staging)| staging.finish());
         match whole {
             Some(Ok((tables, _))) => {
                 if std::mem::take(&mut self.tainted) {
-                    DiskTables::flip_bit(&tables);
+                    SimulatedTables::flip_bit(&tables);
                 }
                 Ok(Some(tables))
             }

@@ -7,7 +7,7 @@ use quorum::{Configuration, Incarnation, Member, Role};
 use crate::node_index::NodeIndex;
 use crate::verification::checker::CheckResult;
 
-use super::{DEFAULT, MultiLogCluster};
+use super::{DEFAULT_LOG, MultiLogCluster};
 
 /// A configuration change that a node is working on.
 pub(super) struct PendingChange {
@@ -19,7 +19,7 @@ pub(super) struct PendingChange {
 impl MultiLogCluster {
     pub(super) fn manage_members(&mut self) -> CheckResult {
         for host in self.hosts() {
-            if self.logs[DEFAULT].is_lost(host) {
+            if self.logs[DEFAULT_LOG].is_lost(host) {
                 // All logs of a node share one process and one disk.
                 self.lose_keyspaces(host)?;
             }
@@ -34,7 +34,7 @@ impl MultiLogCluster {
     /// If the node's incarnation differs from the one in the configuration of `default`, gives the node an empty disk
     /// for all logs and starts it as that incarnation.
     fn replace_disk(&mut self, host: NodeIndex) -> CheckResult {
-        let default = &self.logs[DEFAULT];
+        let default = &self.logs[DEFAULT_LOG];
         let newest = default.ledger().newest().clone();
         let Some(member) = newest.member(host.node()) else {
             return Ok(());
@@ -46,17 +46,17 @@ impl MultiLogCluster {
         self.lose_keyspaces(host)?;
         self.copies.remove(&host);
         let life = member.incarnation;
-        self.in_log(DEFAULT, |default| default.start_as(host, life, newest))
+        self.in_log(DEFAULT_LOG, |default| default.start_as(host, life, newest))
     }
 
     /// Returns whether every keyspace in which the node participates can tolerate the loss of the node's data.
     fn may_lose_keyspaces(&self, host: NodeIndex) -> bool {
-        let mut others = self.logs[DEFAULT + 1..].iter();
+        let mut others = self.logs[DEFAULT_LOG + 1..].iter();
         others.all(|log| log.is_lost(host) || log.can_lose(host))
     }
 
     pub(super) fn lose_keyspaces(&mut self, host: NodeIndex) -> CheckResult {
-        for log in DEFAULT + 1..self.logs.len() {
+        for log in DEFAULT_LOG + 1..self.logs.len() {
             self.rosters[log][host.index()] = None;
             if !self.logs[log].is_lost(host) {
                 self.in_log(log, |cluster| cluster.lose_directory(host))?;
@@ -117,27 +117,27 @@ impl MultiLogCluster {
         let later = Incarnation(newest.epoch().0 + 1);
         let present = |member: &Member| {
             let host = NodeIndex::of(member.node);
-            let stays = self.wanted.contains(host.0) || log != DEFAULT;
+            let stays = self.wanted.contains(host.0) || log != DEFAULT_LOG;
             let cluster = &self.logs[log];
             let is_same = member.incarnation == cluster.id(host).incarnation;
             // A keyspace automatically replaces a member that lost its whole disk.
-            let begun = log == DEFAULT || self.rosters[log][host.index()].is_some();
+            let begun = log == DEFAULT_LOG || self.rosters[log][host.index()].is_some();
             let replaced = cluster.is_lost(host) && is_same && begun;
             stays.then(|| Member {
                 incarnation: if replaced { later } else { member.incarnation },
-                role: if log == DEFAULT { Role::Voter } else { member.role },
+                role: if log == DEFAULT_LOG { Role::Voter } else { member.role },
                 ..member.clone()
             })
         };
         let mut proposal = newest.proposal().clone();
         proposal.members = newest.members().iter().filter_map(present).collect();
-        if log == DEFAULT {
+        if log == DEFAULT_LOG {
             let absent = self.plan.configuration.members().iter();
             let absent = absent.filter(|member| newest.member(member.node).is_none());
             let absent = absent.filter(|member| self.wanted.contains(NodeIndex::of(member.node).0));
             // A re-added node gets an empty disk, so wait until every keyspace has removed its old incarnation.
             let absent = absent.filter(|member| {
-                let mut keyspaces = self.logs[DEFAULT + 1..].iter();
+                let mut keyspaces = self.logs[DEFAULT_LOG + 1..].iter();
                 keyspaces.all(|log| log.ledger().newest().member(member.node).is_none())
             });
             proposal.members.extend(absent.map(|member| Member {

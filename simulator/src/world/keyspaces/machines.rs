@@ -8,11 +8,11 @@ use crate::random::Random;
 use crate::verification::checker::CheckResult;
 use crate::world::node::DiskCopy;
 
-use super::{DEFAULT, MultiLogCluster};
+use super::{DEFAULT_LOG, MultiLogCluster};
 
 /// A copy of a machine's whole disk. For each log, it has the log's data and the member ID with which the node had
 /// joined that log.
-pub(super) struct MachineCopy(Vec<(Option<DiskCopy>, Option<MemberId>)>);
+pub(super) struct WholeDiskCopy(Vec<(Option<DiskCopy>, Option<MemberId>)>);
 
 /// The mean number of supervisor rounds between two machine crashes. The following constants give the same interval for
 /// the other faults.
@@ -41,8 +41,8 @@ impl MultiLogCluster {
         if random.below(DISK_LOSS_INTERVAL_ROUNDS) == 0
             && self.logs.iter().all(|log| log.is_lost(host) || log.can_lose(host))
         {
-            if !self.logs[DEFAULT].is_lost(host) {
-                self.in_log(DEFAULT, |default| default.lose_directory(host))?;
+            if !self.logs[DEFAULT_LOG].is_lost(host) {
+                self.in_log(DEFAULT_LOG, |default| default.lose_directory(host))?;
             }
             self.lose_keyspaces(host)?;
         }
@@ -56,14 +56,14 @@ impl MultiLogCluster {
     }
 
     pub(super) fn copy(&mut self, host: NodeIndex) {
-        if self.logs[DEFAULT].is_lost(host) {
+        if self.logs[DEFAULT_LOG].is_lost(host) {
             return;
         }
         let disks = (0..self.logs.len()).map(|log| {
             let record = self.rosters[log][host.index()];
             (self.logs[log].copy_disk(host), record)
         });
-        let copy = MachineCopy(disks.collect());
+        let copy = WholeDiskCopy(disks.collect());
         self.copies.insert(host, copy);
     }
 
@@ -71,7 +71,7 @@ impl MultiLogCluster {
     /// if every peer can detect the rollback, both in the log of `default` and in each other log that the copy
     /// contains.
     fn roll_back(&mut self, host: NodeIndex) -> CheckResult {
-        let Some(MachineCopy(disks)) = self.copies.get(&host) else {
+        let Some(WholeDiskCopy(disks)) = self.copies.get(&host) else {
             return Ok(());
         };
         let may = self
@@ -86,10 +86,10 @@ impl MultiLogCluster {
                     .is_none_or(|disk| is_same && log.detects_rollback(host, disk));
                 noticed && (log.is_lost(host) || log.can_lose(host))
             });
-        if !may || disks[DEFAULT].0.is_none() {
+        if !may || disks[DEFAULT_LOG].0.is_none() {
             return Ok(());
         }
-        let Some(MachineCopy(disks)) = self.copies.remove(&host) else {
+        let Some(WholeDiskCopy(disks)) = self.copies.remove(&host) else {
             return Ok(());
         };
         for (log, (disk, record)) in disks.into_iter().enumerate() {
@@ -105,7 +105,7 @@ impl MultiLogCluster {
 
     /// Erases the directory of one keyspace, but keeps the node's record that it had joined the keyspace (S2).
     fn lose_directory(&mut self, host: NodeIndex, random: &mut Random) -> CheckResult {
-        let log = DEFAULT + 1 + random.index(self.logs.len() - 1);
+        let log = DEFAULT_LOG + 1 + random.index(self.logs.len() - 1);
         let cluster = &self.logs[log];
         if cluster.is_lost(host) || !cluster.can_lose(host) {
             return Ok(());

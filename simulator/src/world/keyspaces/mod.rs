@@ -23,7 +23,7 @@ use quorum::{Configuration, NodeSet};
 use crate::node_index::NodeIndex;
 use crate::plan::swarm::Plan;
 use crate::random::{Random, RandomStream};
-use crate::verification::checker::keyspaces::MembershipFollowChecker;
+use crate::verification::checker::keyspaces::KeyspaceMembershipChecker;
 use crate::verification::checker::{CheckResult, Violation};
 use crate::verification::coverage::RunCounters;
 use crate::verification::trace::Trace;
@@ -31,11 +31,11 @@ use crate::world::clock::TrueTime;
 use crate::world::cluster::{Cluster, RunSummary};
 
 use admin::PendingChange;
-use machines::MachineCopy;
+use machines::WholeDiskCopy;
 use supervisor::PendingStep;
 
 /// The index of the log of `default`.
-const DEFAULT: usize = 0;
+const DEFAULT_LOG: usize = 0;
 
 /// The maximum number of events for each stage of the recovery phase.
 const MAX_RECOVERY_EVENTS: u64 = 600_000;
@@ -52,12 +52,12 @@ pub(crate) struct MultiLogCluster {
     /// For each node, the boot number of its process for `default`, and the configuration in the status that this
     /// process last published.
     published: BTreeMap<NodeIndex, (u64, Configuration)>,
-    followed: Vec<MembershipFollowChecker>,
+    followed: Vec<KeyspaceMembershipChecker>,
     /// The nodes that should be members.
     wanted: NodeSet,
     /// The administrator's pending change in each log.
     pending_changes: BTreeMap<usize, PendingChange>,
-    copies: BTreeMap<NodeIndex, MachineCopy>,
+    copies: BTreeMap<NodeIndex, WholeDiskCopy>,
     /// The number of the most recent keyspace change request, over all logs.
     last_request_number: u64,
     random: Random,
@@ -81,7 +81,7 @@ impl MultiLogCluster {
             rosters: vec![vec![None; plan.nodes()]; logs.clone().count()],
             steps: BTreeMap::new(),
             published: BTreeMap::new(),
-            followed: logs.map(|_| MembershipFollowChecker::default()).collect(),
+            followed: logs.map(|_| KeyspaceMembershipChecker::default()).collect(),
             wanted: NodeSet::first(plan.nodes() as u8),
             pending_changes: BTreeMap::new(),
             copies: BTreeMap::new(),
@@ -101,7 +101,7 @@ impl MultiLogCluster {
     /// the same members.
     pub(crate) fn run(&mut self) -> Result<RunSummary, Violation> {
         for log in 0..self.logs.len() {
-            self.in_log(log, |cluster| cluster.begin_run(log == DEFAULT))?;
+            self.in_log(log, |cluster| cluster.begin_run(log == DEFAULT_LOG))?;
         }
         // The first disk copies predate all keyspaces.
         self.hosts().for_each(|host| self.copy(host));
@@ -185,7 +185,7 @@ impl MultiLogCluster {
     /// Returns the name of a log's keyspace.
     fn name(&self, log: usize) -> String {
         match log {
-            DEFAULT => "default".to_owned(),
+            DEFAULT_LOG => "default".to_owned(),
             log => format!("k{log}"),
         }
     }

@@ -10,7 +10,7 @@ use crate::verification::checker::CheckResult;
 use crate::verification::coverage::CoveragePoint;
 use crate::world::cluster::logs::ProcessView;
 
-use super::{DEFAULT, MultiLogCluster};
+use super::{DEFAULT_LOG, MultiLogCluster};
 
 /// The mean number of rounds between two publications of a node's status.
 const PUBLISH_INTERVAL_ROUNDS: u64 = 16;
@@ -41,7 +41,7 @@ impl MultiLogCluster {
         }
         self.manage_members()?;
         self.create()?;
-        for log in DEFAULT + 1..self.logs.len() {
+        for log in DEFAULT_LOG + 1..self.logs.len() {
             for host in self.hosts() {
                 self.join_if_allowed(log, host)?;
                 self.follow(log, host)?;
@@ -62,17 +62,19 @@ impl MultiLogCluster {
     fn create(&mut self) -> CheckResult {
         let views = self
             .hosts()
-            .filter_map(|host| Some((host, self.logs[DEFAULT].view(host)?)));
+            .filter_map(|host| Some((host, self.logs[DEFAULT_LOG].view(host)?)));
         let Some((host, view)) = views.into_iter().find(|(_, view)| view.leads) else {
             return Ok(());
         };
-        for log in DEFAULT + 1..self.logs.len() {
+        for log in DEFAULT_LOG + 1..self.logs.len() {
             if self.catalogue_row(log, &view).is_none() {
                 let genesis = self.logs[log].genesis();
                 let catalogue_row = Keyspace::new(self.name(log), log as u64, String::new(), genesis);
                 self.last_request_number += 1;
                 let (number, change) = (self.last_request_number, KeyspaceChange::Create(catalogue_row));
-                self.in_log(DEFAULT, |default| default.propose_keyspace_change(host, number, change))?;
+                self.in_log(DEFAULT_LOG, |default| {
+                    default.propose_keyspace_change(host, number, change)
+                })?;
             }
         }
         Ok(())
@@ -80,7 +82,7 @@ impl MultiLogCluster {
 
     /// S1 to S3: decides whether a node joins a keyspace, remains a member of it, or must not participate.
     fn join_if_allowed(&mut self, log: usize, host: NodeIndex) -> CheckResult {
-        let Some(default) = self.logs[DEFAULT].view(host) else {
+        let Some(default) = self.logs[DEFAULT_LOG].view(host) else {
             return Ok(());
         };
         let Some(catalogue_row) = self.catalogue_row(log, &default) else {
@@ -91,7 +93,7 @@ impl MultiLogCluster {
             begun,
             folder: begun.is_some() && self.logs[log].has_directory(host),
         };
-        let seen = match catalogue_row.participation(self.logs[DEFAULT].id(host), default.trusted, found) {
+        let seen = match catalogue_row.participation(self.logs[DEFAULT_LOG].id(host), default.trusted, found) {
             Participation::Begins(member) => {
                 // Do not join while another node's disk rollback is undetected, because a new incarnation could not
                 // detect it (A10).
@@ -119,7 +121,7 @@ impl MultiLogCluster {
     /// S4: makes a keyspace's leader change its members to follow those of `default`, one step at a time.
     fn follow(&mut self, log: usize, host: NodeIndex) -> CheckResult {
         let own = self.logs[log].view(host).filter(|view| view.leads);
-        let (Some(own), Some(default)) = (own, self.logs[DEFAULT].view(host)) else {
+        let (Some(own), Some(default)) = (own, self.logs[DEFAULT_LOG].view(host)) else {
             self.steps.remove(&(log, host));
             return Ok(());
         };
@@ -129,7 +131,7 @@ impl MultiLogCluster {
             return self.continue_step(log, host, step);
         }
         let catalogue_row = self.catalogue_row(log, &default);
-        let (disk, dismissed) = (self.logs[DEFAULT].id(host), default.dismissed);
+        let (disk, dismissed) = (self.logs[DEFAULT_LOG].id(host), default.dismissed);
         let cluster = self.published(host, default);
         if dismissed || cluster.index_of(disk.node, disk.incarnation).is_none() {
             return self.in_log(log, |cluster| cluster.transfer_leadership(host));
@@ -147,7 +149,9 @@ impl MultiLogCluster {
             let change = KeyspaceChange::introduce(catalogue_row.number, own.newest);
             let awaited = AwaitedResult::Introduced(number);
             self.steps.insert((log, host), PendingStep { boot, awaited });
-            return self.in_log(DEFAULT, |default| default.propose_keyspace_change(host, number, change));
+            return self.in_log(DEFAULT_LOG, |default| {
+                default.propose_keyspace_change(host, number, change)
+            });
         }
         let wanted = catalogue_row.target_configuration(&own.newest, &cluster);
         let Some(wanted) = wanted
@@ -187,7 +191,7 @@ impl MultiLogCluster {
     fn continue_step(&mut self, log: usize, host: NodeIndex, step: PendingStep) -> CheckResult {
         let boot = step.boot;
         let awaited = match step.awaited {
-            AwaitedResult::Introduced(number) => match self.logs[DEFAULT].take_change_result(number) {
+            AwaitedResult::Introduced(number) => match self.logs[DEFAULT_LOG].take_change_result(number) {
                 // The result is lost if the process of `default` crashes, so eventually give up.
                 None if self.random.below(32) > 0 => AwaitedResult::Introduced(number),
                 _ => return Ok(()),

@@ -23,7 +23,7 @@ const ENTRY_HEAD_LEN: usize = 12;
 
 /// A commit in a file.
 #[derive(Debug)]
-pub(super) struct Commit {
+pub(super) struct ValueLogCommit {
     /// The entries, in order.
     pub(super) entries: Vec<(Slot, ValueLocation)>,
     /// The chosen prefix, or zero if it did not change.
@@ -35,19 +35,24 @@ pub(super) struct Commit {
     pub(super) end: LogPosition,
 }
 
-impl Commit {
+impl ValueLogCommit {
     /// Encodes these changes as a commit at position `at`. The returned buffers share the memory of large values.
-    pub(super) fn encode(changes: &WriteSet, complete: bool, salt: u32, at: LogPosition) -> (Commit, Vec<Bytes>) {
+    pub(super) fn encode(
+        changes: &WriteSet,
+        complete: bool,
+        salt: u32,
+        at: LogPosition,
+    ) -> (ValueLogCommit, Vec<Bytes>) {
         let narrow = |bytes: usize| u32::try_from(bytes).expect("files and commits have far less than 4 GiB");
-        let mut pieces = vec![Bytes::new()];
+        let mut chunks = vec![Bytes::new()];
         let mut entries = Vec::with_capacity(changes.entries.len());
         let mut offset = at.offset + narrow(HEAD_LEN);
         for (slot, logged) in &changes.entries {
             let (checksum, content) = entry::encode_vectored(*slot, logged);
             let length = narrow(checksum.len() + content.iter().map(Bytes::len).sum::<usize>());
             let head = [&slot.0.to_le_bytes()[..], &length.to_le_bytes(), &checksum];
-            pieces.push(head.concat().into());
-            pieces.extend(content);
+            chunks.push(head.concat().into());
+            chunks.extend(content);
             let place = ValueLocation {
                 file: at.file,
                 offset: offset + narrow(ENTRY_HEAD_LEN),
@@ -59,21 +64,21 @@ impl Commit {
         let chosen = changes.chosen.unwrap_or(Slot::ZERO);
         let length = offset - at.offset - narrow(HEAD_LEN);
         let fields = [&length.to_le_bytes()[..], &chosen.0.to_le_bytes(), &[complete.into()]].concat();
-        pieces[0] = [&checksum(salt, at, &fields).to_le_bytes()[..], &fields]
+        chunks[0] = [&checksum(salt, at, &fields).to_le_bytes()[..], &fields]
             .concat()
             .into();
-        let commit = Commit {
+        let commit = ValueLogCommit {
             entries,
             chosen,
             complete,
             end: LogPosition { offset, ..at },
         };
-        (commit, pieces)
+        (commit, chunks)
     }
 
     /// Decodes the commit at the start of `bytes`, which were read at position `at`. Returns `None` if it is incomplete
     /// or damaged.
-    pub(super) fn decode(bytes: &[u8], salt: u32, at: LogPosition) -> Option<Commit> {
+    pub(super) fn decode(bytes: &[u8], salt: u32, at: LogPosition) -> Option<ValueLogCommit> {
         let (length, chosen, complete) = head(bytes, salt, at)?;
         let mut rest = bytes.get(HEAD_LEN..HEAD_LEN + length as usize)?;
         let end = at.offset.checked_add(HEAD_LEN as u32)?.checked_add(length)?;
@@ -92,7 +97,7 @@ impl Commit {
             entries.push((slot, place));
             rest = behind;
         }
-        Some(Commit {
+        Some(ValueLogCommit {
             entries,
             chosen,
             complete,
@@ -123,9 +128,9 @@ fn checksum(salt: u32, at: LogPosition, fields: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c_append(salt, &at.number().to_le_bytes()), fields)
 }
 
-/// Writes pieces with as few system calls as possible.
-pub(super) fn write(mut file: impl Write, pieces: &[Bytes]) -> io::Result<()> {
-    let mut slices: Vec<IoSlice<'_>> = pieces.iter().map(|piece| IoSlice::new(piece)).collect();
+/// Writes chunks with as few system calls as possible.
+pub(super) fn write(mut file: impl Write, chunks: &[Bytes]) -> io::Result<()> {
+    let mut slices: Vec<IoSlice<'_>> = chunks.iter().map(|chunk| IoSlice::new(chunk)).collect();
     let mut rest = &mut slices[..];
     while !rest.is_empty() {
         match file.write_vectored(rest) {

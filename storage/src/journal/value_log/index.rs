@@ -10,7 +10,7 @@ use paxos::Slot;
 use rocksdb::DB;
 use serde::{Deserialize, Serialize};
 
-use super::commit::Commit;
+use super::commit::ValueLogCommit;
 use super::{LogPosition, MARK_FILE};
 use crate::journal::error::OpenError;
 use crate::journal::rows::VALUE_FILES;
@@ -73,7 +73,7 @@ impl ValueLogIndex {
     }
 
     /// Records a commit that was written to its file.
-    pub(super) fn add(&mut self, commit: &Commit) {
+    pub(super) fn add(&mut self, commit: &ValueLogCommit) {
         let listed = self.files.entry(commit.end.file).or_default();
         listed.last = commit
             .entries
@@ -91,7 +91,7 @@ impl ValueLogIndex {
 }
 
 impl UnindexedCommits {
-    pub(super) fn add(&mut self, commit: &Commit) {
+    pub(super) fn add(&mut self, commit: &ValueLogCommit) {
         self.entries.extend(commit.entries.iter().copied());
         self.chosen = self.chosen.max(commit.chosen);
     }
@@ -151,7 +151,7 @@ impl RecoveredValueLog {
         });
         read.map_err(|error| ValueLogError::from_io(begin.file, &error))?;
         let within = |at: LogPosition| (at.offset - begin.offset) as usize;
-        while let Some(commit) = Commit::decode(&bytes[within(self.index.end)..], salt, self.index.end)
+        while let Some(commit) = ValueLogCommit::decode(&bytes[within(self.index.end)..], salt, self.index.end)
             && (commit.complete || mutated(ValueLogMutant::HalfTaken))
         {
             self.index.add(&commit);
@@ -160,7 +160,7 @@ impl RecoveredValueLog {
         let end = self.index.end;
         // A12: a commit is written only after the previous commit is durable, so an unreadable commit that is followed
         // by a valid one is damage.
-        if Commit::exists_later(&bytes[within(end)..], salt, end) && !mutated(ValueLogMutant::LaterIgnored) {
+        if ValueLogCommit::exists_later(&bytes[within(end)..], salt, end) && !mutated(ValueLogMutant::LaterIgnored) {
             return Err(ValueLogError::Damaged(format!(
                 "the commit at {end} cannot be read, and it is not the last one"
             )));

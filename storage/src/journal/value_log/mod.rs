@@ -29,7 +29,7 @@ use super::preallocation::PreallocatedSpace;
 use super::rows::VALUE_FILES;
 use super::synced::SyncedMark;
 use crate::values::{self, SharedValueLog, ValueLocation};
-use commit::Commit;
+use commit::ValueLogCommit;
 use index::ValueLogIndex;
 
 /// The name of the value log's synced mark, which stores a [`LogPosition`].
@@ -94,7 +94,7 @@ impl Drop for ActiveFile {
 }
 
 /// A commit that is durable in its file.
-pub(super) struct AppendedCommit(Commit);
+pub(super) struct AppendedCommit(ValueLogCommit);
 
 impl AppendedCommit {
     /// Returns whether the commit needs no additional write to RocksDB.
@@ -190,8 +190,8 @@ impl ValueLog {
             None => self.create()?,
         };
         let newest = self.newest.insert(newest);
-        let (commit, pieces) = Commit::encode(changes, complete, self.index.salt, at);
-        commit::write(&newest.file, &pieces)?;
+        let (commit, chunks) = ValueLogCommit::encode(changes, complete, self.index.salt, at);
+        commit::write(&newest.file, &chunks)?;
         newest.end = commit.end.offset.into();
         newest.length = newest.length.max(newest.end);
         if let Some(zeros) = newest.zeros.record_commit((commit.end.offset - at.offset) as usize) {

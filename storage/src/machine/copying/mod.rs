@@ -66,7 +66,7 @@ const FORMAT: u8 = 1;
 
 /// The progress of the import, if there was one, and whether that progress has changes that are not in the tables yet.
 #[derive(Default)]
-pub(super) struct CopyState {
+pub(super) struct ImportState {
     pub(super) progress: Option<Arc<CopyProgress>>,
     dirty: bool,
     /// Whether the current entry has completed the import. Commands cannot read imported versions until those are in
@@ -74,13 +74,13 @@ pub(super) struct CopyState {
     pub(super) opening: bool,
 }
 
-impl CopyState {
+impl ImportState {
     /// Loads the progress of the import from the tables.
-    pub(super) fn load(tables: &impl Tables) -> Result<CopyState, TablesError> {
+    pub(super) fn load(tables: &impl Tables) -> Result<ImportState, TablesError> {
         let progress = tables.get(keys::COPY)?.map(|row| decode(&row)).transpose()?;
-        Ok(CopyState {
+        Ok(ImportState {
             progress: progress.map(Arc::new),
-            ..CopyState::default()
+            ..ImportState::default()
         })
     }
 

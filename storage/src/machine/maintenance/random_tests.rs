@@ -64,7 +64,7 @@ struct PermitRequest {
     down: NodeSet,
 }
 
-struct Simulation {
+struct MaintenanceSimulation {
     random: TestRng,
     machine: StateMachine<MemoryTables>,
     /// The logs, each with the nodes that its leader cannot reach.
@@ -80,8 +80,8 @@ fn id(node: u8) -> NodeId {
     NodeId(u64::from(node) + 1)
 }
 
-impl Simulation {
-    fn new(seed: u64) -> Simulation {
+impl MaintenanceSimulation {
+    fn new(seed: u64) -> MaintenanceSimulation {
         let mut random = TestRng::from_seed(RngAlgorithm::ChaCha, &seed.to_le_bytes().repeat(4));
         let mut below = |bound: usize| random.next_u32() as usize % bound;
         let (count, systems) = SYSTEMS[below(SYSTEMS.len())];
@@ -95,7 +95,7 @@ impl Simulation {
             wants: None,
             is_upgraded: false,
         };
-        Simulation {
+        MaintenanceSimulation {
             logs: logs.collect(),
             random,
             machine: StateMachine::open(MemoryTables::new(), 0).expect("empty tables"),
@@ -297,7 +297,7 @@ impl Simulation {
 #[test]
 fn no_log_loses_a_quorum_to_planned_absences_and_every_upgrade_ends() {
     let run = |seed| {
-        Simulation::new(seed)
+        MaintenanceSimulation::new(seed)
             .run()
             .unwrap_or_else(|violation| panic!("seed {seed}: {violation}"))
     };
@@ -317,7 +317,7 @@ fn each_mutant_costs_a_log_its_quorum() {
         StorageMutant::BackBeforeGone,
     ] {
         mutant::set(Some(broken));
-        let violation = (0..SEEDS).find_map(|seed| Simulation::new(seed).run().err());
+        let violation = (0..SEEDS).find_map(|seed| MaintenanceSimulation::new(seed).run().err());
         mutant::set(None);
         assert!(
             violation

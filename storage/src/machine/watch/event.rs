@@ -9,7 +9,7 @@ use super::feed::FeedChange;
 use crate::machine::progress::SharedState;
 use crate::machine::record::VersionRecord;
 use crate::machine::reply::KeyValue;
-use crate::machine::view::{ReadView, ValueMode};
+use crate::machine::view::{ReadView, ValueRequirement};
 use crate::tables::{RowFinder, Tables, TablesError};
 
 /// A change of one key, shared by all watches that receive it.
@@ -108,7 +108,7 @@ impl WatchEvent {
             ReadView::new(&shared.tables, None, before).look_up(
                 &self.kv.key,
                 before,
-                ValueMode::Needed,
+                ValueRequirement::Needed,
                 finder,
                 &mut |found| {
                     previous = Some(found.to_key_value(true));

@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use super::event::WatchEvent;
 use super::ranges::IntervalTree;
-use super::recent::EventWindow;
+use super::recent::HistoryScanResult;
 use crate::machine::span::KeySpan;
 
 /// The events that a watch selects.
@@ -50,7 +50,7 @@ pub(super) struct WatchGroup {
     /// Whether a history scan for the waiting watches is running or queued.
     pub(super) reading: bool,
     /// The events that the last history scan found.
-    pub(super) window: Option<EventWindow>,
+    pub(super) window: Option<HistoryScanResult>,
 }
 
 /// The key range and filter of a watch group.

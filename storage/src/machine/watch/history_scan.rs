@@ -12,7 +12,7 @@ use bytes::Bytes;
 use super::event::WatchEvent;
 use super::group::WatchTopic;
 use super::mutant::{StorageMutant, mutated};
-use super::recent::EventWindow;
+use super::recent::HistoryScanResult;
 use crate::machine::keys;
 use crate::machine::progress::SharedState;
 use crate::machine::span::KeySpan;
@@ -184,9 +184,9 @@ impl<T: Tables> HistoryScan<T> {
 
     /// Returns the events, or `None` if the store was compacted beyond the start of the scan, so that events may be
     /// missing.
-    pub(super) fn finish(self) -> Option<EventWindow> {
+    pub(super) fn finish(self) -> Option<HistoryScanResult> {
         let whole = self.shared.oldest_watchable_revision() <= self.from || mutated(StorageMutant::CompactionMissed);
-        whole.then(|| EventWindow {
+        whole.then(|| HistoryScanResult {
             from: self.from,
             through: self.through,
             events: self.events.unwrap_or_default(),

@@ -28,7 +28,7 @@ pub(super) const LIMITS: WatchLimits = WatchLimits {
 };
 
 #[derive(Clone, Debug)]
-pub(super) enum Action {
+pub(super) enum WatchTestAction {
     Put(u8),
     Delete(u8, u8),
     /// Puts two keys and deletes a third in one revision.
@@ -74,7 +74,7 @@ pub(super) struct TestClient {
     pub(super) revision: i64,
 }
 
-pub(super) struct Simulation {
+pub(super) struct WatchSimulation {
     pub(super) machine: StateMachine<MemoryTables>,
     pub(super) collector: GarbageCollector<MemoryTables>,
     pub(super) hub: WatchHub<MemoryTables>,
@@ -137,11 +137,11 @@ pub(super) fn start(
     (machine, collector, hub)
 }
 
-impl Simulation {
-    pub(super) fn new() -> Simulation {
+impl WatchSimulation {
+    pub(super) fn new() -> WatchSimulation {
         let (machine, collector, mut hub) = start(MemoryTables::new());
         let clients = (0..2).map(|_| TestClient::open(&mut hub)).collect();
-        Simulation {
+        WatchSimulation {
             machine,
             collector,
             hub,
@@ -202,20 +202,20 @@ impl Simulation {
         }
     }
 
-    pub(super) fn step(&mut self, step: Action) {
+    pub(super) fn step(&mut self, step: WatchTestAction) {
         let slot = self.machine.progress().applied.0;
         let now = self.machine.progress().revision.0;
         match step {
-            Action::Put(number) => {
+            WatchTestAction::Put(number) => {
                 let put = put(number, slot);
                 self.change(&[], std::slice::from_ref(&put));
                 self.apply(&Command::Put(put));
             }
-            Action::Delete(from, end) => {
+            WatchTestAction::Delete(from, end) => {
                 self.change(&[(from, end)], &[]);
                 self.apply(&Command::DeleteRange(delete(from, end)));
             }
-            Action::Txn(number) => {
+            WatchTestAction::Txn(number) => {
                 let puts = [put(number + 2, slot), put(number + 1, slot)];
                 self.change(&[(number, number + 1)], &puts);
                 let mut success = vec![Op::DeleteRange(delete(number, number + 1))];
@@ -225,15 +225,15 @@ impl Simulation {
                     ..Txn::default()
                 }));
             }
-            Action::Compact(back) => self.apply(&Command::Compact(Compact { revision: now - back })),
-            Action::CollectGarbage => {
+            WatchTestAction::Compact(back) => self.apply(&Command::Compact(Compact { revision: now - back })),
+            WatchTestAction::CollectGarbage => {
                 let stride = GcLimits {
                     rows: 5,
                     bytes: 1 << 20,
                 };
                 self.collector.step(stride).expect("memory does not fail");
             }
-            Action::Watch(client, from, end, back, what) => {
+            WatchTestAction::Watch(client, from, end, back, what) => {
                 let request = WatchSpec {
                     key: key(from),
                     range_end: if end == 0 { Bytes::new() } else { key(end) },
@@ -249,12 +249,12 @@ impl Simulation {
                 };
                 self.clients[client].watch(&mut self.hub, request);
             }
-            Action::Cancel(client, watch) => self.hub.cancel(self.clients[client].stream, watch),
-            Action::RequestProgress(client) => self.hub.request_progress(self.clients[client].stream),
-            Action::PeriodicProgress(client) => self.hub.send_periodic_progress(self.clients[client].stream),
-            Action::ProcessChanges => self.hub.process_changes().expect("memory does not fail"),
-            Action::CatchUp => _ = self.hub.catch_up().expect("memory does not fail"),
-            Action::Scan(which) => {
+            WatchTestAction::Cancel(client, watch) => self.hub.cancel(self.clients[client].stream, watch),
+            WatchTestAction::RequestProgress(client) => self.hub.request_progress(self.clients[client].stream),
+            WatchTestAction::PeriodicProgress(client) => self.hub.send_periodic_progress(self.clients[client].stream),
+            WatchTestAction::ProcessChanges => self.hub.process_changes().expect("memory does not fail"),
+            WatchTestAction::CatchUp => _ = self.hub.catch_up().expect("memory does not fail"),
+            WatchTestAction::Scan(which) => {
                 self.scans.extend(self.hub.next_scan());
                 if !self.scans.is_empty() {
                     let mut pass = self.scans.swap_remove(which % self.scans.len());
@@ -262,14 +262,14 @@ impl Simulation {
                     self.hub.return_scan(pass);
                 }
             }
-            Action::Read(client) => _ = self.read(client),
-            Action::DropChanges => {
+            WatchTestAction::Read(client) => _ = self.read(client),
+            WatchTestAction::DropChanges => {
                 if self.hub.listening {
                     self.hub.shared.feed.take();
                     self.hub.shared.feed.push(0, now, None);
                 }
             }
-            Action::Restart(as_peer) => {
+            WatchTestAction::Restart(as_peer) => {
                 self.scans.clear();
                 (self.machine, self.collector, self.hub) = start(copy(&self.machine, as_peer));
                 for client in &mut self.clients {
@@ -280,7 +280,7 @@ impl Simulation {
                     }
                 }
             }
-            Action::InstallSnapshot => {
+            WatchTestAction::InstallSnapshot => {
                 self.scans.clear();
                 let (machine, collector, mut hub) = start(copy(&self.machine, true));
                 hub.attach(std::mem::replace(&mut self.hub, machine.hub(LIMITS)).detach());

@@ -16,7 +16,7 @@ pub(super) struct RecentEvents {
 }
 
 /// The result of a history scan: all events of a watch group in a range of revisions.
-pub(super) struct EventWindow {
+pub(super) struct HistoryScanResult {
     pub(super) from: i64,
     pub(super) through: i64,
     pub(super) events: Vec<Arc<WatchEvent>>,
@@ -76,7 +76,7 @@ impl RecentEvents {
     }
 }
 
-impl EventWindow {
+impl HistoryScanResult {
     pub(super) fn contains(&self, revision: i64) -> bool {
         self.from <= revision && revision <= self.through
     }

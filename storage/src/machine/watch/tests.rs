@@ -8,42 +8,42 @@ use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
 
-use super::model::{Action, Simulation, TestClient};
+use super::model::{TestClient, WatchSimulation, WatchTestAction};
 use super::mutant::{self, StorageMutant};
 use super::*;
 
-fn steps() -> impl Strategy<Value = Vec<Action>> {
+fn steps() -> impl Strategy<Value = Vec<WatchTestAction>> {
     let client = 0..2usize;
     let one = prop_oneof![
-        12 => (0..5u8).prop_map(Action::Put),
-        3 => (0..5u8, 0..6u8).prop_map(|(from, end)| Action::Delete(from, end)),
-        3 => (0..3u8).prop_map(Action::Txn),
-        3 => (0..5i64).prop_map(Action::Compact),
-        4 => Just(Action::CollectGarbage),
-        5 => (client.clone(), 0..5u8, 0..6u8, -1..14i64, 0..8u8).prop_map(|(c, f, e, b, w)| Action::Watch(c, f, e, b, w)),
-        1 => (client.clone(), 0..3i64).prop_map(|(client, watch)| Action::Cancel(client, watch)),
-        2 => client.clone().prop_map(Action::RequestProgress),
-        1 => client.clone().prop_map(Action::PeriodicProgress),
-        8 => Just(Action::ProcessChanges),
-        6 => Just(Action::CatchUp),
-        6 => (0..2usize).prop_map(Action::Scan),
-        8 => client.prop_map(Action::Read),
-        1 => Just(Action::DropChanges),
-        1 => any::<bool>().prop_map(Action::Restart),
-        1 => Just(Action::InstallSnapshot),
+        12 => (0..5u8).prop_map(WatchTestAction::Put),
+        3 => (0..5u8, 0..6u8).prop_map(|(from, end)| WatchTestAction::Delete(from, end)),
+        3 => (0..3u8).prop_map(WatchTestAction::Txn),
+        3 => (0..5i64).prop_map(WatchTestAction::Compact),
+        4 => Just(WatchTestAction::CollectGarbage),
+        5 => (client.clone(), 0..5u8, 0..6u8, -1..14i64, 0..8u8).prop_map(|(c, f, e, b, w)| WatchTestAction::Watch(c, f, e, b, w)),
+        1 => (client.clone(), 0..3i64).prop_map(|(client, watch)| WatchTestAction::Cancel(client, watch)),
+        2 => client.clone().prop_map(WatchTestAction::RequestProgress),
+        1 => client.clone().prop_map(WatchTestAction::PeriodicProgress),
+        8 => Just(WatchTestAction::ProcessChanges),
+        6 => Just(WatchTestAction::CatchUp),
+        6 => (0..2usize).prop_map(WatchTestAction::Scan),
+        8 => client.prop_map(WatchTestAction::Read),
+        1 => Just(WatchTestAction::DropChanges),
+        1 => any::<bool>().prop_map(WatchTestAction::Restart),
+        1 => Just(WatchTestAction::InstallSnapshot),
     ];
     prop::collection::vec(one, 1..120)
 }
 
 /// Runs a random sequence of actions, and checks the result.
-fn run_scenario(steps: Vec<Action>) {
-    let mut world = Simulation::new();
+fn run_scenario(steps: Vec<WatchTestAction>) {
+    let mut world = WatchSimulation::new();
     for step in steps {
         world.step(step);
     }
     world.run_until_idle();
     for client in 0..world.clients.len() {
-        world.step(Action::RequestProgress(client));
+        world.step(WatchTestAction::RequestProgress(client));
     }
     world.run_until_idle();
     let now = world.machine.progress().revision.0;
@@ -76,7 +76,7 @@ proptest! {
 /// Two watches of the same keys are at different revisions, so each needs its own history scan.
 #[test]
 fn scans_for_the_same_keys_do_not_block_each_other() {
-    use Action::{CollectGarbage, Delete, Put, RequestProgress, Scan, Txn, Watch};
+    use WatchTestAction::{CollectGarbage, Delete, Put, RequestProgress, Scan, Txn, Watch};
     let scenario = [
         Txn(0),
         Txn(0),
@@ -109,16 +109,19 @@ fn scans_for_the_same_keys_do_not_block_each_other() {
 
 /// Returns actions in which a compaction and its garbage collection remove versions while a history scan is still
 /// running. The random tests rarely reach this case.
-fn overtaken() -> Vec<Action> {
-    let puts = || (0..4).map(Action::Put);
-    let watch = Action::Watch(0, 0, 5, 20, 4);
-    let begun = puts()
-        .chain(puts())
-        .chain([watch, Action::ProcessChanges, Action::CatchUp, Action::Scan(0)]);
-    let swept = (0..6).map(|_| Action::CollectGarbage);
+fn overtaken() -> Vec<WatchTestAction> {
+    let puts = || (0..4).map(WatchTestAction::Put);
+    let watch = WatchTestAction::Watch(0, 0, 5, 20, 4);
+    let begun = puts().chain(puts()).chain([
+        watch,
+        WatchTestAction::ProcessChanges,
+        WatchTestAction::CatchUp,
+        WatchTestAction::Scan(0),
+    ]);
+    let swept = (0..6).map(|_| WatchTestAction::CollectGarbage);
     begun
         .chain(puts())
-        .chain([Action::Compact(0), Action::ProcessChanges])
+        .chain([WatchTestAction::Compact(0), WatchTestAction::ProcessChanges])
         .chain(swept)
         .collect()
 }
@@ -180,12 +183,12 @@ fn payloads(client: &TestClient) -> Vec<WatchPayload> {
 
 #[test]
 fn there_is_one_copy_of_an_event_for_all_its_watches() {
-    let mut world = Simulation::new();
+    let mut world = WatchSimulation::new();
     for client in &mut world.clients {
         client.watch(&mut world.hub, request("a", "c", EventFilter::CHANGES));
     }
-    world.step(Action::Put(0));
-    world.step(Action::ProcessChanges);
+    world.step(WatchTestAction::Put(0));
+    world.step(WatchTestAction::ProcessChanges);
     let events = |payloads| match payloads {
         WatchPayload::Events { events, .. } => Some(events),
         _ => None,
@@ -199,12 +202,12 @@ fn there_is_one_copy_of_an_event_for_all_its_watches() {
 
 #[test]
 fn a_client_that_never_reads_uses_only_its_mailbox() {
-    let mut world = Simulation::new();
+    let mut world = WatchSimulation::new();
     world.clients[0].watch(&mut world.hub, request("a", "z", EventFilter::CHANGES));
     for round in 0..300 {
-        world.step(Action::Put(round as u8 % 5));
-        world.step(Action::ProcessChanges);
-        world.step(Action::CatchUp);
+        world.step(WatchTestAction::Put(round as u8 % 5));
+        world.step(WatchTestAction::ProcessChanges);
+        world.step(WatchTestAction::CatchUp);
     }
     assert_eq!(world.hub.counts().behind, 1);
     assert!(world.hub.counts().events < 5, "{:?}", world.hub.counts());
@@ -214,14 +217,14 @@ fn a_client_that_never_reads_uses_only_its_mailbox() {
 
 #[test]
 fn nothing_is_collected_without_watches() {
-    let mut world = Simulation::new();
+    let mut world = WatchSimulation::new();
     let stream = world.clients[0].stream;
     world.clients[0].watch(&mut world.hub, request("a", "", EventFilter::CHANGES));
     world.hub.cancel(stream, 0);
     for _ in 0..20 {
         assert!(world.machine.shared.feed.collect().is_some(), "a client may come back");
-        world.step(Action::Put(1));
-        world.step(Action::ProcessChanges);
+        world.step(WatchTestAction::Put(1));
+        world.step(WatchTestAction::ProcessChanges);
         if !world.hub.listening {
             break;
         }

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use rocksdb::{DBRawIterator, ReadOptions};
 
 use super::RocksTables;
-use crate::tables::write_buffer::Row;
+use crate::tables::write_buffer::BufferedRow;
 use crate::tables::{CachePolicy, ScanStep, TablesError};
 
 /// Returns the read options for rows before `to`.
@@ -51,7 +51,7 @@ impl RocksTables {
     pub(super) fn walk(
         &self,
         mut cursor: DBRawIterator<'_>,
-        mut unwritten: &[Row],
+        mut unwritten: &[BufferedRow],
         from: &[u8],
         visit: &mut dyn FnMut(&[u8], &[u8]) -> ScanStep,
     ) -> Result<(), TablesError> {

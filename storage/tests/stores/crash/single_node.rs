@@ -238,8 +238,8 @@ fn copy(reader: &Reader<RocksTables>, directory: &Path) -> Result<Slot, Snapshot
     let sink = RocksSink::begin(directory, &identity(), &options)?;
     let mut staging = SnapshotStager::new(cluster, source.header().progress.applied, sink);
     let mut number = 0;
-    while let Some(piece) = source.piece(number)? {
-        staging.take(&piece.payload)?;
+    while let Some(chunk) = source.chunk(number)? {
+        staging.take(&chunk.payload)?;
         number += 1;
     }
     staging.finish().map(|(slot, _)| slot)

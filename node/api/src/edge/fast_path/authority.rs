@@ -32,10 +32,10 @@ mod tests {
     use super::super::responses::ResponseWriter;
 
     /// Returns the bytes that hyper receives when the client's bytes arrive in `pieces`.
-    fn forwarded(pieces: &[&[u8]]) -> Result<Vec<u8>, Reason> {
+    fn forwarded(chunks: &[&[u8]]) -> Result<Vec<u8>, Reason> {
         let (mut requests, mut responses, mut input) = (RequestReader::new(), ResponseWriter::new(), Vec::new());
-        for piece in pieces {
-            input.extend_from_slice(piece);
+        for chunk in chunks {
+            input.extend_from_slice(chunk);
             let consumed = requests.receive(&input, &mut responses)?;
             input.drain(..consumed);
         }
@@ -129,8 +129,8 @@ mod tests {
             let mut cuts: Vec<_> = cuts.iter().map(|cut| cut.index(sent.len())).collect();
             cuts.extend([0, sent.len()]);
             cuts.sort_unstable();
-            let pieces: Vec<_> = cuts.windows(2).map(|cut| &sent[cut[0]..cut[1]]).collect();
-            prop_assert_eq!(forwarded(&pieces), forwarded(&[&sent]));
+            let chunks: Vec<_> = cuts.windows(2).map(|cut| &sent[cut[0]..cut[1]]).collect();
+            prop_assert_eq!(forwarded(&chunks), forwarded(&[&sent]));
         }
     }
 }

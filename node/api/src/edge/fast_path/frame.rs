@@ -86,8 +86,8 @@ pub(super) fn write_headers(flags: u8, stream: u32, mut block: &[u8], to: &mut B
     let mut kind = HEADERS;
     let mut flags = flags & !END_HEADERS;
     while block.len() > MAX_PAYLOAD_LEN {
-        let (piece, rest) = block.split_at(MAX_PAYLOAD_LEN);
-        write(kind, flags, stream, piece, to);
+        let (chunk, rest) = block.split_at(MAX_PAYLOAD_LEN);
+        write(kind, flags, stream, chunk, to);
         (kind, flags, block) = (CONTINUATION, 0, rest);
     }
     write(kind, flags | END_HEADERS, stream, block, to);

@@ -111,7 +111,7 @@ impl AsyncWrite for HyperEnd {
     fn poll_write_vectored(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-        pieces: &[IoSlice<'_>],
+        chunks: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let mut shared = lock(&self.0);
         if shared.from_hyper.len() >= MAX_BUFFERED_BYTES {
@@ -119,8 +119,8 @@ impl AsyncWrite for HyperEnd {
             return Poll::Pending;
         }
         let before = shared.from_hyper.len();
-        for piece in pieces {
-            shared.from_hyper.extend_from_slice(piece);
+        for chunk in chunks {
+            shared.from_hyper.extend_from_slice(chunk);
         }
         Poll::Ready(Ok(shared.from_hyper.len() - before))
     }

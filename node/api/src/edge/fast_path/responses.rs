@@ -319,8 +319,8 @@ impl ResponseWriter {
                 // Send the part of the frame that fits the window. The frame header for the remainder is written over
                 // the bytes that were just sent.
                 let flags = head.flags & !frame::END_STREAM;
-                let piece = &blocked_frames[frame::HEADER_LEN..][..room];
-                frame::write(frame::DATA, flags, head.stream, piece, &mut self.out);
+                let chunk = &blocked_frames[frame::HEADER_LEN..][..room];
+                frame::write(frame::DATA, flags, head.stream, chunk, &mut self.out);
                 blocked_frames.advance(room);
                 let length = head.length - room;
                 blocked_frames[..frame::HEADER_LEN].copy_from_slice(&FrameHeader { length, ..head }.to_bytes());
@@ -364,7 +364,7 @@ impl ResponseWriter {
         };
         match reply {
             KvReply::Message(message) => respond.chunk = message,
-            KvReply::Chunked(pieces) => respond.rest = Some(pieces),
+            KvReply::Chunked(chunks) => respond.rest = Some(chunks),
             KvReply::Error(status) => {
                 respond.block = Some(error_headers(status));
                 respond.is_error = true;

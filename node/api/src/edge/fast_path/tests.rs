@@ -29,10 +29,10 @@ struct ChunkedSocket(DuplexStream, usize);
 
 impl AsyncRead for ChunkedSocket {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let mut piece = vec![0; self.1.min(buffer.remaining())];
-        let mut piece = ReadBuf::new(&mut piece);
-        ready!(Pin::new(&mut self.0).poll_read(cx, &mut piece))?;
-        buffer.put_slice(piece.filled());
+        let mut chunk = vec![0; self.1.min(buffer.remaining())];
+        let mut chunk = ReadBuf::new(&mut chunk);
+        ready!(Pin::new(&mut self.0).poll_read(cx, &mut chunk))?;
+        buffer.put_slice(chunk.filled());
         Poll::Ready(Ok(()))
     }
 }
@@ -157,10 +157,10 @@ async fn send_one(client: &h2::client::SendRequest<Bytes>, ask: TestRequest) -> 
     let response = response.await.expect("a response");
     let (head, mut body) = response.into_parts();
     let mut bytes = Vec::new();
-    while let Some(piece) = body.data().await {
-        let piece = piece.expect("the rest of it");
-        bytes.extend_from_slice(&piece);
-        body.flow_control().release_capacity(piece.len()).expect("it was taken");
+    while let Some(chunk) = body.data().await {
+        let chunk = chunk.expect("the rest of it");
+        bytes.extend_from_slice(&chunk);
+        body.flow_control().release_capacity(chunk.len()).expect("it was taken");
     }
     let trailers = body.trailers().await.expect("the rest of it");
     Some((head.headers, bytes, trailers))

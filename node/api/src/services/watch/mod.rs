@@ -34,16 +34,16 @@ use super::auth::WatchAuth;
 use super::open_stream::needs_leader;
 use crate::Api;
 use crate::error::not_served;
-use stream::Stream;
+use stream::WatchResponseStream;
 
 /// How often the node checks whether it has been removed or has no leader, in which case streams must be closed.
 pub(crate) const STREAM_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 #[tonic::async_trait]
 impl Watch for Api {
-    type WatchStream = Stream;
+    type WatchStream = WatchResponseStream;
 
-    async fn watch(&self, request: Request<Streaming<WatchRequest>>) -> Result<Response<Stream>, Status> {
+    async fn watch(&self, request: Request<Streaming<WatchRequest>>) -> Result<Response<WatchResponseStream>, Status> {
         let needs_leader = needs_leader(request.metadata());
         let viewer = WatchAuth::from_request(&request);
         let (_, requests) = self.admit(request)?;
@@ -52,7 +52,7 @@ impl Watch for Api {
             return Err(not_served("watching"));
         };
         let registration = watches.open(needs_leader).await?;
-        Ok(Response::new(Stream::new(
+        Ok(Response::new(WatchResponseStream::new(
             self.clone(),
             watches,
             registration,

@@ -24,7 +24,7 @@ type PendingRecheck = (WatchRequest, Pin<Box<dyn Future<Output = ()> + Send>>);
 
 /// The response stream of a watch call. The connection polls it whenever it can send, and the client's requests are
 /// read only then. A client that does not read responses therefore cannot send requests either.
-pub struct Stream {
+pub struct WatchResponseStream {
     api: Api,
     watches: WatchHandle,
     registration: StreamRegistration,
@@ -41,15 +41,15 @@ pub struct Stream {
     _open: StreamGuard,
 }
 
-impl Stream {
+impl WatchResponseStream {
     pub(super) fn new(
         api: Api,
         watches: WatchHandle,
         registration: StreamRegistration,
         requests: Streaming<WatchRequest>,
         auth: WatchAuth,
-    ) -> Stream {
-        Stream {
+    ) -> WatchResponseStream {
+        WatchResponseStream {
             _open: api.inner.metrics.streams().watch(),
             api,
             watches,
@@ -133,7 +133,7 @@ impl Stream {
     }
 }
 
-impl tokio_stream::Stream for Stream {
+impl tokio_stream::Stream for WatchResponseStream {
     type Item = Result<WatchResponse, Status>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {

@@ -149,11 +149,11 @@ fn read(endpoint: &str, cluster: u64, node: NodeId) -> Option<PeerStatus> {
 
 fn parse(endpoint: &str, text: &str) -> Option<PeerStatus> {
     #[derive(serde::Deserialize)]
-    struct ExtraFields {
+    struct PeerStatusExtras {
         #[serde(default)]
         last_commit: Option<LastCommit>,
     }
-    let ExtraFields { last_commit } = serde_json::from_str(text).ok()?;
+    let PeerStatusExtras { last_commit } = serde_json::from_str(text).ok()?;
     Some(PeerStatus {
         endpoint: endpoint.to_owned(),
         status: serde_json::from_str(text).ok()?,

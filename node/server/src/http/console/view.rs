@@ -64,12 +64,12 @@ struct MemberView {
     /// The reason why the member does not vote although it is up.
     abstains: Option<String>,
     on_leave: bool,
-    page: Option<OwnStatus>,
+    page: Option<MemberSelfReport>,
 }
 
 /// The status that a member reports about itself.
 #[derive(Serialize)]
-struct OwnStatus {
+struct MemberSelfReport {
     endpoint: String,
     role: Role,
     version: String,
@@ -213,9 +213,9 @@ impl ClusterSurvey {
     }
 }
 
-fn own_status(page: &PeerStatus) -> OwnStatus {
+fn own_status(page: &PeerStatus) -> MemberSelfReport {
     let status = &page.status;
-    OwnStatus {
+    MemberSelfReport {
         endpoint: page.endpoint.clone(),
         role: status.role,
         version: status.version.clone(),

@@ -29,7 +29,7 @@ use tracing::info;
 
 pub use error::no_quorum_advice;
 
-use engine::current_state::CurrentState;
+use engine::current_state::StateHandle;
 use engine::peer_versions::{self, VersionError};
 use engine::requests::{RequestError, RequestHandle};
 use settings::keyspace::DEFAULT;
@@ -38,11 +38,11 @@ use super::{AdminState, KeyspaceDirectory, LookupError, UnservedReason, admin_au
 use error::KeyspaceError;
 
 /// The data sources that the keyspace routes read.
-pub struct KeyspaceSources {
+pub struct KeyspaceRouteSources {
     /// The keyspaces that run on this node.
     pub directory: KeyspaceDirectory,
     /// The state of `default`, which contains the keyspace catalogue.
-    pub present: Arc<CurrentState>,
+    pub present: Arc<StateHandle>,
 }
 
 /// An administrator's request to change a keyspace.
@@ -130,10 +130,10 @@ pub enum DeletionRisk {
 struct KeyspaceAdmin {
     /// The admin state of `default`.
     pages: Arc<AdminState>,
-    catalogue: KeyspaceSources,
+    catalogue: KeyspaceRouteSources,
 }
 
-pub(super) fn router(pages: Arc<AdminState>, catalogue: KeyspaceSources) -> Router {
+pub(super) fn router(pages: Arc<AdminState>, catalogue: KeyspaceRouteSources) -> Router {
     let admit = middleware::from_fn_with_state(pages.clone(), admin_auth::authenticate);
     Router::new()
         .route("/v1/keyspaces", post(change))

@@ -3,7 +3,7 @@
 use super::super::super::metadata_cache::KeyMetadata;
 use super::super::super::mutant::{StorageMutant, mutated};
 use super::super::CopiedVersion;
-use super::{MirrorRejection, MirrorUpdate, StepResult, SyncRound};
+use super::{MirrorRejection, MirrorStepResult, MirrorUpdate, SyncRound};
 use crate::tables::Tables;
 
 impl<T: Tables> MirrorUpdate<'_, '_, T> {
@@ -13,7 +13,7 @@ impl<T: Tables> MirrorUpdate<'_, '_, T> {
         part: u64,
         versions: &[CopiedVersion],
         more: bool,
-    ) -> StepResult {
+    ) -> MirrorStepResult {
         let (Some(first), Some(last)) = (versions.first(), versions.last()) else {
             return Ok(Err(MirrorRejection::Malformed));
         };

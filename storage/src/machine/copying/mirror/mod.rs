@@ -71,7 +71,7 @@ pub struct SyncRound {
 }
 
 /// The result of a step: the outer error is a storage failure, and the inner one a rejection of the step.
-type StepResult = Result<Result<(), MirrorRejection>, TablesError>;
+type MirrorStepResult = Result<Result<(), MirrorRejection>, TablesError>;
 
 impl Mirror {
     /// Returns whether the first round has reached this key.
@@ -156,7 +156,7 @@ impl<T: Tables> StateMachine<T> {
 
 impl<T: Tables> MirrorUpdate<'_, '_, T> {
     /// Applies a step. All checks precede the first change, so a rejected step has no effect.
-    fn step(&mut self, step: MirrorStep) -> StepResult {
+    fn step(&mut self, step: MirrorStep) -> MirrorStepResult {
         match step {
             MirrorStep::Claim(_) => {
                 let first = u64::from(self.mirror.origin.mark) << u32::BITS;
@@ -200,7 +200,7 @@ impl<T: Tables> MirrorUpdate<'_, '_, T> {
     }
 
     /// B10: opens the mirror to clients, if it is complete and equal to its source.
-    fn open(&mut self, at: i64, inventory: CopyTotals) -> StepResult {
+    fn open(&mut self, at: i64, inventory: CopyTotals) -> MirrorStepResult {
         if !self.is_at(at) && !mutated(StorageMutant::OpenedBehind) {
             return Ok(Err(MirrorRejection::Misplaced));
         }

@@ -10,9 +10,9 @@ use super::super::super::keys;
 use super::super::super::mutant::{StorageMutant, mutated};
 use super::super::super::span::KeySpan;
 use super::super::CopiedVersion;
-use super::{Fingerprint, MirrorRange, MirrorRejection, MirrorUpdate, StepResult, SyncRound};
+use super::{Fingerprint, MirrorRange, MirrorRejection, MirrorStepResult, MirrorUpdate, SyncRound};
 use crate::machine::reader::Reader;
-use crate::machine::view::{ReadView, ValueMode};
+use crate::machine::view::{ReadView, ValueRequirement};
 use crate::tables::{Tables, TablesError};
 
 /// The limits of a [`MirrorPage`]. They are small, because comparing a page blocks the applier.
@@ -41,7 +41,7 @@ impl<T: Tables> Reader<T> {
         let (mut fingerprint, mut leases) = (Fingerprint::default(), BTreeSet::new());
         let (mut bytes, mut end) = (0, None);
         let view = ReadView::new(self.tables(), None, at).without_caching();
-        view.walk(KeySpan::From(&first), at, ValueMode::Needed, &mut |found| {
+        view.walk(KeySpan::From(&first), at, ValueRequirement::Needed, &mut |found| {
             if fingerprint.keys >= MAX_PAGE_KEYS || bytes >= MAX_PAGE_BYTES {
                 end = Some(Bytes::copy_from_slice(found.key));
                 return ControlFlow::Break(());
@@ -68,7 +68,7 @@ impl MirrorRange {
 }
 
 impl<T: Tables> MirrorUpdate<'_, '_, T> {
-    pub(super) fn apply_page(&mut self, extent: &MirrorRange, versions: &[CopiedVersion]) -> StepResult {
+    pub(super) fn apply_page(&mut self, extent: &MirrorRange, versions: &[CopiedVersion]) -> MirrorStepResult {
         if let Err(objection) = self.check(extent) {
             return Ok(Err(objection));
         }
@@ -99,13 +99,13 @@ impl<T: Tables> MirrorUpdate<'_, '_, T> {
         Ok(Ok(()))
     }
 
-    pub(super) fn compare(&mut self, extent: &MirrorRange, original: Fingerprint) -> StepResult {
+    pub(super) fn compare(&mut self, extent: &MirrorRange, original: Fingerprint) -> MirrorStepResult {
         if let Err(objection) = self.check(extent) {
             return Ok(Err(objection));
         }
         let mut own = Fingerprint::default();
         let view = self.machine.view(extent.at).without_caching();
-        view.walk(extent.span(), extent.at, ValueMode::Needed, &mut |found| {
+        view.walk(extent.span(), extent.at, ValueRequirement::Needed, &mut |found| {
             own.add(found);
             if own.keys > original.keys {
                 ControlFlow::Break(())
@@ -144,7 +144,7 @@ impl<T: Tables> MirrorUpdate<'_, '_, T> {
         let mut missing: BTreeMap<&[u8], _> = versions.iter().map(|version| (&version.key[..], version)).collect();
         let (mut repairs, revision) = (Vec::new(), self.machine.revision);
         let view = self.machine.view(revision).without_caching();
-        view.walk(extent.span(), revision, ValueMode::Needed, &mut |found| {
+        view.walk(extent.span(), revision, ValueRequirement::Needed, &mut |found| {
             match missing.remove(found.key) {
                 Some(version) if version.as_key_value() == Some(found) => {}
                 Some(version) => repairs.push(version.clone()),

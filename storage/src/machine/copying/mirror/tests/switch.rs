@@ -7,14 +7,14 @@ use super::*;
 
 /// A request in flight.
 #[derive(Clone, Debug)]
-enum SwitchRequest {
+enum CutoverRequest {
     Raise(u64),
     Lift(u64),
     Propose(u64, MirrorStep),
 }
 
 #[derive(Copy, Clone, Debug)]
-enum SwitchEvent {
+enum CutoverEvent {
     /// A process claims the next turn, in order to begin a cutover.
     Start,
     /// A process takes a step, and receives the response.
@@ -31,19 +31,19 @@ enum SwitchEvent {
     Write,
 }
 
-struct Simulation {
+struct CutoverSimulation {
     pair: MirrorFixture,
     fences: BTreeSet<u64>,
     /// For each process: its turn, its next step, and its `Open` step.
     commands: Vec<(u64, SwitchStep, MirrorStep)>,
-    delayed: Vec<SwitchRequest>,
+    delayed: Vec<CutoverRequest>,
     seen_progress: Mirror,
 }
 
-impl Simulation {
-    fn after(events: &[SwitchEvent]) -> Simulation {
+impl CutoverSimulation {
+    fn after(events: &[CutoverEvent]) -> CutoverSimulation {
         let pair = MirrorFixture::compared();
-        let mut world = Simulation {
+        let mut world = CutoverSimulation {
             seen_progress: pair.mirror(),
             pair,
             fences: BTreeSet::new(),
@@ -58,25 +58,25 @@ impl Simulation {
         !self.pair.target.copying.is_closed()
     }
 
-    fn on(&mut self, event: SwitchEvent) {
+    fn on(&mut self, event: CutoverEvent) {
         match event {
-            SwitchEvent::Start if self.pair.send(claim()).is_ok() => {
+            CutoverEvent::Start if self.pair.send(claim()).is_ok() => {
                 let turn = self.pair.mirror().turn;
                 self.commands.push((turn, SwitchStep::Fence, MirrorStep::Report));
             }
-            SwitchEvent::Step(index) | SwitchEvent::Stall(index) if !self.commands.is_empty() => {
-                self.step(index % self.commands.len(), matches!(event, SwitchEvent::Stall(_)));
+            CutoverEvent::Step(index) | CutoverEvent::Stall(index) if !self.commands.is_empty() => {
+                self.step(index % self.commands.len(), matches!(event, CutoverEvent::Stall(_)));
             }
-            SwitchEvent::Arrive(index) if !self.delayed.is_empty() => {
+            CutoverEvent::Arrive(index) if !self.delayed.is_empty() => {
                 let request = self.delayed.remove(index % self.delayed.len());
                 self.deliver(request);
             }
-            SwitchEvent::ReadProgress => self.seen_progress = self.pair.mirror(),
-            SwitchEvent::RemoveFences => self
+            CutoverEvent::ReadProgress => self.seen_progress = self.pair.mirror(),
+            CutoverEvent::RemoveFences => self
                 .fences
                 .retain(|fence| !self.seen_progress.is_obsolete_fence(*fence)),
-            SwitchEvent::Abandon => _ = self.pair.send(MirrorStep::Abandon),
-            SwitchEvent::Write if self.fences.is_empty() => self.pair.write(&[put("a", 0)]),
+            CutoverEvent::Abandon => _ = self.pair.send(MirrorStep::Abandon),
+            CutoverEvent::Write if self.fences.is_empty() => self.pair.write(&[put("a", 0)]),
             _ => {}
         }
         if self.is_open() {
@@ -90,14 +90,14 @@ impl Simulation {
     fn step(&mut self, index: usize, is_late: bool) {
         let (turn, next, open) = self.commands[index].clone();
         let request = match next {
-            SwitchStep::Fence => SwitchRequest::Raise(turn),
+            SwitchStep::Fence => CutoverRequest::Raise(turn),
             SwitchStep::Drain => {
                 self.commands[index].2 = self.pair.open();
-                SwitchRequest::Propose(turn, self.pair.changes(usize::MAX).unwrap_or(MirrorStep::Report))
+                CutoverRequest::Propose(turn, self.pair.changes(usize::MAX).unwrap_or(MirrorStep::Report))
             }
-            SwitchStep::Open => SwitchRequest::Propose(turn, open),
-            SwitchStep::Void => SwitchRequest::Propose(turn, claim()),
-            SwitchStep::Lift => SwitchRequest::Lift(turn),
+            SwitchStep::Open => CutoverRequest::Propose(turn, open),
+            SwitchStep::Void => CutoverRequest::Propose(turn, claim()),
+            SwitchStep::Lift => CutoverRequest::Lift(turn),
             SwitchStep::Opened | SwitchStep::Undone => return,
         };
         let outcome = if is_late {
@@ -109,26 +109,26 @@ impl Simulation {
         self.commands[index].1 = next.after(outcome);
     }
 
-    fn deliver(&mut self, request: SwitchRequest) -> SwitchOutcome {
+    fn deliver(&mut self, request: CutoverRequest) -> SwitchOutcome {
         let result = match request {
-            SwitchRequest::Raise(turn) => Ok(self.fences.insert(turn)),
-            SwitchRequest::Lift(turn) => Ok(self.fences.remove(&turn)),
-            SwitchRequest::Propose(turn, step) => self.pair.propose(of(SOURCE, turn, step)).map(|()| true),
+            CutoverRequest::Raise(turn) => Ok(self.fences.insert(turn)),
+            CutoverRequest::Lift(turn) => Ok(self.fences.remove(&turn)),
+            CutoverRequest::Propose(turn, step) => self.pair.propose(of(SOURCE, turn, step)).map(|()| true),
         };
         result.map_or_else(SwitchOutcome::Refused, |_| SwitchOutcome::Done)
     }
 }
 
-fn event() -> impl Strategy<Value = SwitchEvent> {
+fn event() -> impl Strategy<Value = CutoverEvent> {
     prop_oneof![
-        6 => Just(SwitchEvent::Start),
-        24 => (0..6usize).prop_map(SwitchEvent::Step),
-        9 => (0..6usize).prop_map(SwitchEvent::Stall),
-        6 => (0..6usize).prop_map(SwitchEvent::Arrive),
-        4 => Just(SwitchEvent::ReadProgress),
-        4 => Just(SwitchEvent::RemoveFences),
-        1 => Just(SwitchEvent::Abandon),
-        6 => Just(SwitchEvent::Write),
+        6 => Just(CutoverEvent::Start),
+        24 => (0..6usize).prop_map(CutoverEvent::Step),
+        9 => (0..6usize).prop_map(CutoverEvent::Stall),
+        6 => (0..6usize).prop_map(CutoverEvent::Arrive),
+        4 => Just(CutoverEvent::ReadProgress),
+        4 => Just(CutoverEvent::RemoveFences),
+        1 => Just(CutoverEvent::Abandon),
+        6 => Just(CutoverEvent::Write),
     ]
 }
 
@@ -138,38 +138,38 @@ proptest! {
         events in prop::collection::vec(event(), 0..30),
         gives_up: bool,
     ) {
-        let mut world = Simulation::after(&events);
+        let mut world = CutoverSimulation::after(&events);
         while !world.delayed.is_empty() {
-            world.on(SwitchEvent::Arrive(0));
+            world.on(CutoverEvent::Arrive(0));
         }
         if gives_up {
-            [SwitchEvent::Abandon, SwitchEvent::ReadProgress, SwitchEvent::RemoveFences].into_iter().for_each(|event| world.on(event));
+            [CutoverEvent::Abandon, CutoverEvent::ReadProgress, CutoverEvent::RemoveFences].into_iter().for_each(|event| world.on(event));
             prop_assert!(world.is_open() || world.fences.is_empty());
         } else {
             world.commands.clear();
-            [SwitchEvent::Start, SwitchEvent::Step(0), SwitchEvent::Step(0), SwitchEvent::Step(0)].into_iter().for_each(|event| world.on(event));
+            [CutoverEvent::Start, CutoverEvent::Step(0), CutoverEvent::Step(0), CutoverEvent::Step(0)].into_iter().for_each(|event| world.on(event));
             prop_assert!(world.is_open() || world.pair.mirror().abandoned);
         }
     }
 }
 
 fn a_fence_without_an_answer_does_not_count() {
-    use SwitchEvent::{Stall, Start, Step};
-    let world = Simulation::after(&[Start, Stall(0), Step(0), Step(0)]);
+    use CutoverEvent::{Stall, Start, Step};
+    let world = CutoverSimulation::after(&[Start, Stall(0), Step(0), Step(0)]);
     assert_eq!(world.commands[0].1, SwitchStep::Undone);
 }
 
 fn the_fence_stays_while_an_open_is_under_way() {
-    use SwitchEvent::{Arrive, Stall, Start, Step};
-    let voided = Simulation::after(&[Start, Step(0), Step(0), Stall(0), Step(0), Arrive(0), Step(0)]);
+    use CutoverEvent::{Arrive, Stall, Start, Step};
+    let voided = CutoverSimulation::after(&[Start, Step(0), Step(0), Stall(0), Step(0), Arrive(0), Step(0)]);
     assert!(!voided.is_open() && voided.fences.is_empty());
-    let opened = Simulation::after(&[Start, Step(0), Step(0), Stall(0), Arrive(0), Step(0)]);
+    let opened = CutoverSimulation::after(&[Start, Step(0), Step(0), Stall(0), Arrive(0), Step(0)]);
     assert_eq!(opened.commands[0].1, SwitchStep::Opened);
 }
 
 fn a_slow_command_does_not_remove_the_fence_of_a_later_switch() {
-    use SwitchEvent::{ReadProgress, RemoveFences, Start, Step};
-    let world = Simulation::after(&[
+    use CutoverEvent::{ReadProgress, RemoveFences, Start, Step};
+    let world = CutoverSimulation::after(&[
         Start,
         Step(0),
         Start,

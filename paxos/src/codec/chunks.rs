@@ -1,25 +1,25 @@
-//! An encoding in pieces, so that a large value reaches socket and disk without a copy.
+//! An encoding in chunks, so that a large value reaches socket and disk without a copy.
 
 use alloc::vec::Vec;
 use core::ops::{Deref, DerefMut};
 
 use bytes::{Bytes, BytesMut};
 
-/// Smaller values are copied, because a separate piece would cost more than the copy.
+/// Smaller values are copied, because a separate chunk would cost more than the copy.
 const MIN_SHARED_BYTES: usize = 4 << 10;
 
-/// The bytes of an encoding, in order. Large values are pieces that share their memory.
+/// The bytes of an encoding, in order. Large values are chunks that share their memory.
 #[derive(Clone, Debug)]
-pub struct EncodedPieces {
-    /// All pieces but the last; none if there is no large value.
+pub struct EncodedChunks {
+    /// All chunks but the last; none if there is no large value.
     pub before: Vec<Bytes>,
-    /// The last piece, which may be empty.
+    /// The last chunk, which may be empty.
     pub last: Bytes,
 }
 
 /// The output buffer of an encoding in progress.
 pub(super) struct Encoder {
-    /// `None` if all bytes go into one piece.
+    /// `None` if all bytes go into one chunk.
     before: Option<Vec<Bytes>>,
     last: BytesMut,
 }
@@ -40,14 +40,14 @@ impl Encoder {
         Encoder::append_to(BytesMut::new(), write).freeze()
     }
 
-    /// Returns the output of `write` in pieces. `values` is the approximate size of the values, for preallocation.
-    pub(super) fn pieces(values: usize, write: impl FnOnce(&mut Encoder)) -> EncodedPieces {
+    /// Returns the output of `write` in chunks. `values` is the approximate size of the values, for preallocation.
+    pub(super) fn chunks(values: usize, write: impl FnOnce(&mut Encoder)) -> EncodedChunks {
         let mut out = Encoder {
             before: Some(Vec::new()),
             last: BytesMut::with_capacity(128 + if values < MIN_SHARED_BYTES { values } else { 0 }),
         };
         write(&mut out);
-        EncodedPieces {
+        EncodedChunks {
             before: out.before.unwrap_or_default(),
             last: out.last.freeze(),
         }

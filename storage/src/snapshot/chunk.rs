@@ -1,11 +1,11 @@
-//! The encoding of a snapshot piece.
+//! The encoding of a snapshot chunk.
 //!
 //! ```text
 //! magic 4 | format 2 | number 8 | slot 8 | last 1 | head 4+n | rows 4, each key length 4, value length 4, key, value | tail 4+n | checksum 4
 //! ```
 //!
-//! Numbers are little-endian. `head` contains the snapshot's header in the first piece, and is empty in all others.
-//! `tail` contains the totals in the last piece. The checksum is the CRC-32C of everything before it. Only the magic
+//! Numbers are little-endian. `head` contains the snapshot's header in the first chunk, and is empty in all others.
+//! `tail` contains the totals in the last chunk. The checksum is the CRC-32C of everything before it. Only the magic
 //! and the format are read before the checksum is verified.
 
 use bytes::Bytes;
@@ -18,19 +18,19 @@ pub const FORMAT: u16 = 1;
 const MAGIC: [u8; 4] = *b"syns";
 const CHECKSUM_LEN: usize = 4;
 
-/// An encoded piece.
+/// An encoded chunk.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Piece {
-    /// The index of the piece, starting at 0.
+pub struct SnapshotChunk {
+    /// The index of the chunk, starting at 0.
     pub number: u64,
-    /// Whether this is the last piece.
+    /// Whether this is the last chunk.
     pub last: bool,
-    /// The encoded piece, which also contains the fields above.
+    /// The encoded chunk, which also contains the fields above.
     pub payload: Bytes,
 }
 
-/// A piece that is being written.
-pub(super) struct PieceWriter {
+/// A chunk that is being written.
+pub(super) struct ChunkWriter {
     number: u64,
     bytes: Vec<u8>,
     /// Offset of the number of rows.
@@ -41,8 +41,8 @@ pub(super) struct PieceWriter {
 /// Offset of `last`.
 const LAST_FLAG_OFFSET: usize = 4 + 2 + 8 + 8;
 
-impl PieceWriter {
-    pub(super) fn new(number: u64, slot: u64, head: &[u8], capacity: usize) -> PieceWriter {
+impl ChunkWriter {
+    pub(super) fn new(number: u64, slot: u64, head: &[u8], capacity: usize) -> ChunkWriter {
         let mut bytes = Vec::with_capacity(capacity + 256);
         bytes.extend_from_slice(&MAGIC);
         bytes.extend_from_slice(&FORMAT.to_le_bytes());
@@ -52,7 +52,7 @@ impl PieceWriter {
         push_sized(&mut bytes, head);
         let count_at = bytes.len();
         bytes.extend_from_slice(&[0; 4]);
-        PieceWriter {
+        ChunkWriter {
             number,
             bytes,
             count_at,
@@ -72,14 +72,14 @@ impl PieceWriter {
         self.rows += 1;
     }
 
-    /// Completes the piece. Only the last piece has a `tail`.
-    pub(super) fn finish(mut self, tail: Option<&[u8]>) -> Piece {
+    /// Completes the chunk. Only the last chunk has a `tail`.
+    pub(super) fn finish(mut self, tail: Option<&[u8]>) -> SnapshotChunk {
         self.bytes[LAST_FLAG_OFFSET] = u8::from(tail.is_some());
         self.bytes[self.count_at..self.count_at + 4].copy_from_slice(&self.rows.to_le_bytes());
         push_sized(&mut self.bytes, tail.unwrap_or_default());
         let checksum = crc32c::crc32c(&self.bytes);
         self.bytes.extend_from_slice(&checksum.to_le_bytes());
-        Piece {
+        SnapshotChunk {
             number: self.number,
             last: tail.is_some(),
             payload: self.bytes.into(),
@@ -98,8 +98,8 @@ fn push_sized(into: &mut Vec<u8>, bytes: &[u8]) {
     into.extend_from_slice(bytes);
 }
 
-/// A decoded piece with a valid checksum.
-pub(super) struct DecodedPiece<'p> {
+/// A decoded chunk with a valid checksum.
+pub(super) struct DecodedChunk<'p> {
     pub(super) number: u64,
     pub(super) slot: u64,
     pub(super) last: bool,
@@ -108,8 +108,8 @@ pub(super) struct DecodedPiece<'p> {
     pub(super) tail: &'p [u8],
 }
 
-/// Decodes a piece. `expected` is the piece number to report in an error.
-pub(super) fn parse(payload: &[u8], expected: u64) -> Result<DecodedPiece<'_>, SnapshotError> {
+/// Decodes a chunk. `expected` is the chunk number to report in an error.
+pub(super) fn parse(payload: &[u8], expected: u64) -> Result<DecodedChunk<'_>, SnapshotError> {
     let damaged = |what: &str| SnapshotError::Damaged {
         number: expected,
         what: what.to_owned(),
@@ -133,7 +133,7 @@ pub(super) fn parse(payload: &[u8], expected: u64) -> Result<DecodedPiece<'_>, S
     parse_checked(checked).ok_or_else(|| damaged("its checksum is right, but its fields are invalid"))
 }
 
-fn parse_checked(checked: &[u8]) -> Option<DecodedPiece<'_>> {
+fn parse_checked(checked: &[u8]) -> Option<DecodedChunk<'_>> {
     let mut rest = checked.get(MAGIC.len() + 2..)?;
     let number = u64::from_le_bytes(take(&mut rest)?);
     let slot = u64::from_le_bytes(take(&mut rest)?);
@@ -152,7 +152,7 @@ fn parse_checked(checked: &[u8]) -> Option<DecodedPiece<'_>> {
         rows.push((take_slice(&mut rest, key)?, take_slice(&mut rest, value)?));
     }
     let tail = take_sized(&mut rest)?;
-    rest.is_empty().then_some(DecodedPiece {
+    rest.is_empty().then_some(DecodedChunk {
         number,
         slot,
         last,
