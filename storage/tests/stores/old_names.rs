@@ -33,7 +33,8 @@ mod watch {
 
 mod snapshot {
     use storage::snapshot::{
-        Composer, Header, Joiner, LONGEST_PIECE, Origin, Slicer, Source, Staging, Summary, TakeRow, Taken, Verifier,
+        Composer, Header, Joiner, LONGEST_PIECE, Origin, PIECE_BYTES, Piece, Slicer, Source, Staging, Summary, TakeRow,
+        Taken, Verifier,
     };
 }
 

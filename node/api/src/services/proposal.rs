@@ -32,7 +32,7 @@ pub(crate) trait ProposableCommand {
 
 macro_rules! proposals {
     ($($proposal:ident as $command:ident: $pattern:pat => $reply:expr, $type:ty;)+) => {$(
-        impl Proposal for $proposal {
+        impl ProposableCommand for $proposal {
             type Reply = $type;
 
             const METHOD: &'static str = stringify!($command);
