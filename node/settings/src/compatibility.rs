@@ -25,7 +25,7 @@ fn complete(fragment: &str) -> String {
 fn with_deployment_environment(layers: SettingsLayers, dir: &Path) -> SettingsLayers {
     layers.with_environment([
         ("SYNOD_NODE", Path::new("1")),
-        ("SYNOD_DATA_DIR", dir),
+        ("SYNOD_DATA_DIR", dir.join("data").as_path()),
         ("SYNOD_CERTIFICATES_AUTHORITY", Path::new("ca.pem")),
         ("SYNOD_CERTIFICATES_CERTIFICATE", Path::new("node.pem")),
         ("SYNOD_CERTIFICATES_KEY", Path::new("node.key")),

@@ -208,6 +208,8 @@ async fn a_damaged_large_value_of_the_first_key_is_fetched_again() {
     cluster.members[victim].start(false);
     while data.join("journal").join(file.file_name()).exists() {
         assert!(begun.elapsed() < TIMEOUT, "the journal keeps the file");
+        // A member that falls behind would install a snapshot, which replaces the state and its link to the file.
+        cluster.await_agreement().await;
         put_with_retry(&cluster, port, put("filler", &"f".repeat(1_000_000))).await;
         tokio::time::sleep(Duration::from_millis(100)).await;
     }

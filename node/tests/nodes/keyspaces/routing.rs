@@ -438,7 +438,7 @@ async fn check_name_collisions(node: &RoutingFixture) {
         (["keyspace", "create", "n1", "--home", "region-1"], "n1.synod.example"),
         (
             ["member", "update", "1", "--client-url", "http://users.synod.example:1"],
-            "users.synod.example means",
+            "users.synod.example is the host name of the keyspace users",
         ),
     ] {
         let refused = synod(&node.cluster, &command).await;
