@@ -134,7 +134,7 @@ impl Drills {
         }
         let mut is_admitted = false;
         // The two stopped nodes may have left a keyspace without a leader, so check that the cluster still commits.
-        if spares_two && self.commits().await {
+        if spares_two && self.commits(true).await {
             is_admitted = self.kill_joiner_at(joiner, JoinStep::Admitted).await?;
         }
         cluster.restart(dead, None)?;
@@ -251,13 +251,17 @@ impl Drills {
                 if !cluster.client_statuses().await.iter().any(is_fetching) {
                     self.throttle(behind, None);
                 }
+                // The node may have caught up in `default` while it still fetches the clients' keyspace. The quorum of
+                // `default` may then legitimately depend on the throttled link, so check that log after the throttling.
+                let checks_default = cluster.statuses().await.iter().any(is_fetching);
                 cluster.process(node).kill();
                 stopped.push(node);
-                self.check_commits(&format!("stopping node {node} for maintenance"))
+                self.check_commits_in(checks_default, &format!("stopping node {node} for maintenance"))
                     .await?;
             }
         }
         self.throttle(behind, None);
+        self.check_commits("stopping every node that has a permit").await?;
         for node in stopped {
             cluster.restart(node, None)?;
         }
@@ -324,22 +328,27 @@ impl Drills {
     }
 
     async fn check_commits(&self, after: &str) -> Result<(), DrillError> {
+        self.check_commits_in(true, after).await
+    }
+
+    /// Checks that the clients' keyspace still commits, and also `default` if `checks_default` is set.
+    async fn check_commits_in(&self, checks_default: bool, after: &str) -> Result<(), DrillError> {
         sleep(SETTLING_TIME).await;
-        if self.commits().await {
+        if self.commits(checks_default).await {
             return Ok(());
         }
         let text = format!("nothing was committed within {COMMIT_TIMEOUT:?} after: {after}");
         Err(DrillError::Violated(Violation::new(NO_AUTOMATIC_OUTAGE, text)))
     }
 
-    /// Returns whether both the clients' keyspace and `default` commit within the timeout.
-    async fn commits(&self) -> bool {
+    /// Returns whether the clients' keyspace commits within the timeout, and also `default` if `checks_default` is set.
+    async fn commits(&self, checks_default: bool) -> bool {
         let cluster = &self.context.cluster;
         let revision = async || leader(&cluster.client_statuses().await).map(|leader| leader.revision);
         let (begun, mut first) = (Instant::now(), None);
         // If the clients use another keyspace, nothing writes to `default`, so test it by writing a key. If the clients
         // use `default`, their own writes show progress, and the final checks would reject an extra key.
-        let mut has_written_default = !cluster.plan.in_keyspace;
+        let mut has_written_default = !(checks_default && cluster.plan.in_keyspace);
         while begun.elapsed() < COMMIT_TIMEOUT {
             let now = revision().await;
             first = first.or(now);
