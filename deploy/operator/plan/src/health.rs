@@ -1,7 +1,7 @@
 //! Computes the status conditions of the resources.
 
 use quorum::Phase;
-use quorum::resilience::Domain;
+use quorum::resilience::FailureDomain;
 
 use crate::cluster::{missing_quorum, select_members};
 use crate::{ClusterState, KeyspaceState, Reason, StatusNote};
@@ -79,10 +79,10 @@ pub fn ready(log: &KeyspaceState) -> Condition {
 pub fn resilience(synod: &ClusterState) -> [Condition; 2] {
     let stuck = synod
         .keyspaces()
-        .find(|log| slack(log, &[Phase::One], Domain::Node).is_none());
+        .find(|log| slack(log, &[Phase::One], FailureDomain::Node).is_none());
     let exposed = synod
         .keyspaces()
-        .find(|log| slack(log, &Phase::BOTH, Domain::Region) < Some(1));
+        .find(|log| slack(log, &Phase::BOTH, FailureDomain::Region) < Some(1));
     let condition = |kind, worst: Option<&KeyspaceState>, reason, fault| match worst {
         Some(log) => Condition::new(kind, false, reason, format!("{} {fault}", log.name)),
         None => Condition::new(kind, true, "AllKeyspaces", ""),
@@ -103,11 +103,11 @@ pub fn resilience(synod: &ClusterState) -> [Condition; 2] {
 pub fn spare(synod: &ClusterState) -> Option<u32> {
     synod
         .keyspaces()
-        .map(|log| slack(log, &Phase::BOTH, Domain::Node))
+        .map(|log| slack(log, &Phase::BOTH, FailureDomain::Node))
         .min()?
 }
 
-fn slack(log: &KeyspaceState, phases: &[Phase], domain: Domain) -> Option<u32> {
+fn slack(log: &KeyspaceState, phases: &[Phase], domain: FailureDomain) -> Option<u32> {
     let each = log.configurations().flat_map(|configuration| {
         let present = select_members(configuration, |member| log.present.contains(&member.node));
         // If a quorum system is too complex to analyse, assume that it has a quorum but no slack.

@@ -6,7 +6,7 @@
 //!
 //! Changes that put acknowledged writes at risk are rejected here, because etcd's API has no field for accepting the
 //! risk; `synod member` and `synod quorum apply` have options for that. Changes that depend on members that are down
-//! are rejected for every client ([`Requests::reconfigure`](engine::requests::Requests)).
+//! are rejected for every client ([`RequestHandle::reconfigure`](engine::requests::RequestHandle)).
 //!
 //! Clients recognise etcd's errors by their exact text. An error that also exists in etcd therefore keeps etcd's text,
 //! and the suggested fix is only logged. All other errors include the suggested fix.

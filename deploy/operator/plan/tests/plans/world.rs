@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use plan::{ByteSize, ClaimState, ClusterState, KeyspaceState, Pod, PodState, SharedState, Step, WorkloadState};
-use quorum::resilience::Domain;
+use quorum::resilience::FailureDomain;
 use quorum::{Configuration, Member, NodeId, Phase, QuorumSystem, Role};
 
 use crate::{REGIONS, log, member, node};
@@ -405,5 +405,9 @@ fn works_in(phase: Phase, configuration: &Configuration, nodes: &BTreeSet<NodeId
         .map(|(index, _)| index)
         .collect();
     configuration.rule(phase).is_satisfied(alive)
-        && (spare == 0 || configuration.slack(phase, Domain::Node, alive).expect("few nodes") >= Some(spare))
+        && (spare == 0
+            || configuration
+                .slack(phase, FailureDomain::Node, alive)
+                .expect("few nodes")
+                >= Some(spare))
 }
