@@ -3,7 +3,7 @@
 (* The protocol of paxos/src, as far as the safety of the log goes:        *)
 (* Flexible Multi-Paxos with durable acceptors that crash.                 *)
 (*                                                                         *)
-(* The numbers are those of docs/internals/protocol.md.  Each rule that can be       *)
+(* The numbers are those of docs/protocol.md.  Each rule that can be       *)
 (* broken alone is an operator of its own in the first part, so that a     *)
 (* mutant is one replaced operator (Mutants.tla).  What must hold is in    *)
 (* Properties.tla, what this leaves out in README.md.                      *)
