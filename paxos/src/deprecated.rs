@@ -14,15 +14,15 @@ use crate::{
     RiskWaivers, Slot, Time, TimeToLive, TransferRejection,
 };
 
-/// The former name of [`ConfigChange`](crate::ConfigChange).
+/// The former name of [`ConfigChange`].
 #[deprecated(note = "renamed to `ConfigChange`")]
 pub type Change = crate::ConfigChange;
 
-/// The former name of [`RiskWaivers`](crate::RiskWaivers).
+/// The former name of [`RiskWaivers`].
 #[deprecated(note = "renamed to `RiskWaivers`")]
 pub type Waivers = crate::RiskWaivers;
 
-/// The former name of [`ChangeRejection`](crate::ChangeRejection).
+/// The former name of [`ChangeRejection`].
 #[deprecated(note = "renamed to `ChangeRejection`")]
 pub type Objection = crate::ChangeRejection;
 
@@ -30,7 +30,7 @@ pub type Objection = crate::ChangeRejection;
 #[deprecated(note = "renamed to `EncodedChunks`")]
 pub type Pieces = crate::EncodedChunks;
 
-/// The former name of [`JournalEntry`](crate::JournalEntry).
+/// The former name of [`JournalEntry`].
 #[deprecated(note = "renamed to `JournalEntry`")]
 pub type Logged = crate::JournalEntry;
 
@@ -58,7 +58,7 @@ pub type ServedBy = crate::ReadSource;
 #[deprecated(note = "renamed to `DiskWatermark`")]
 pub type Extent = crate::DiskWatermark;
 
-/// The former name of [`TransferRejection`](crate::TransferRejection).
+/// The former name of [`TransferRejection`].
 #[deprecated(note = "renamed to `TransferRejection`")]
 pub type Stays = crate::TransferRejection;
 
@@ -94,7 +94,7 @@ pub type LendingStatus = crate::ReadLeaseStatus;
 #[deprecated(note = "renamed to `RenewalResult`")]
 pub type Renewal = crate::RenewalResult;
 
-/// The former name of [`TimeToLive`](crate::TimeToLive).
+/// The former name of [`TimeToLive`].
 #[deprecated(note = "renamed to `TimeToLive`")]
 pub type Left = crate::TimeToLive;
 

@@ -13,11 +13,11 @@ use crate::{
     QuorumShortfall, SystemSpec,
 };
 
-/// The former name of [`QuorumShortfall`](crate::QuorumShortfall).
+/// The former name of [`QuorumShortfall`].
 #[deprecated(note = "renamed to `QuorumShortfall`")]
 pub type Shortage = crate::QuorumShortfall;
 
-/// The former name of [`MemberChange`](crate::MemberChange).
+/// The former name of [`MemberChange`].
 #[deprecated(note = "renamed to `MemberChange`")]
 pub type Fate = crate::MemberChange;
 
@@ -29,15 +29,15 @@ pub type Obstacle = crate::ChangeObstacle;
 #[deprecated(note = "renamed to `MemberRef`")]
 pub type Who = crate::MemberRef;
 
-/// The former name of [`ErrorLocation`](crate::ErrorLocation).
+/// The former name of [`ErrorLocation`].
 #[deprecated(note = "renamed to `ErrorLocation`")]
 pub type Place = crate::ErrorLocation;
 
-/// The former name of [`ConfigurationError`](crate::ConfigurationError).
+/// The former name of [`ConfigurationError`].
 #[deprecated(note = "renamed to `ConfigurationError`")]
 pub type Fault = crate::ConfigurationError;
 
-/// The former name of [`ConfigurationErrors`](crate::ConfigurationErrors).
+/// The former name of [`ConfigurationErrors`].
 #[deprecated(note = "renamed to `ConfigurationErrors`")]
 pub type Faults = crate::ConfigurationErrors;
 
@@ -265,7 +265,7 @@ pub(crate) mod in_planner {
     #[deprecated(note = "renamed to `ChoiceReason`")]
     pub type Reason = crate::planner::ChoiceReason;
 
-    /// The former name of [`PlanChoice`](crate::planner::PlanChoice).
+    /// The former name of [`PlanChoice`].
     #[deprecated(note = "renamed to `PlanChoice`")]
     pub type Choice = crate::planner::PlanChoice;
 
@@ -277,7 +277,7 @@ pub(crate) mod in_planner {
     #[deprecated(note = "renamed to `NodeCapacity`")]
     pub type Capacity = crate::planner::NodeCapacity;
 
-    /// The former name of [`PlanError`](crate::planner::PlanError).
+    /// The former name of [`PlanError`].
     #[deprecated(note = "renamed to `PlanError`")]
     pub type Impossible = crate::planner::PlanError;
 
@@ -285,7 +285,7 @@ pub(crate) mod in_planner {
     #[deprecated(note = "renamed to `OutageReport`")]
     pub type Outage = crate::planner::OutageReport;
 
-    /// The former name of [`PlanRequest`](crate::planner::PlanRequest).
+    /// The former name of [`PlanRequest`].
     #[deprecated(note = "renamed to `PlanRequest`")]
     pub type Wish = crate::planner::PlanRequest;
 

@@ -224,7 +224,7 @@ impl<T: Tables> Reader<T> {
         Arc::strong_count(&self.shared) == 1
     }
 
-    /// Checks that all background writes of the tables have succeeded; see [`Tables::check_health`].
+    /// Checks that all background writes of the tables have succeeded; see [`Tables::sound`].
     ///
     /// # Errors
     /// Returns a [`TablesError`], after which the node must stop.

@@ -106,7 +106,7 @@ impl CopyStep {
 }
 
 impl CopiedVersion {
-    /// Creates a version from a [row](super::super::StateRow::KeyVersion) of the source.
+    /// Creates a version from a [row](super::super::StateRow::Version) of the source.
     #[must_use]
     pub fn new(key: Bytes, revision: i64, put: Option<KeyVersion<'_>>) -> CopiedVersion {
         let put = put.map(|put| CopiedPut {
