@@ -17,7 +17,7 @@ concurrency:
 jobs:
   gate:
     runs-on: ubuntu-24.04
-    # Cold, RocksDB included, it takes under an hour on two cores; warm, under 25 minutes.
+    # Cold, RocksDB included, it takes under an hour on two cores; warm, about 35 minutes.
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
