@@ -1,0 +1,1 @@
+//! Continuous backup to object storage, and point-in-time restore.
