@@ -9,6 +9,9 @@
 //! A peer that receives a snapshot from this node will next fetch the slots after it. If those were trimmed, the
 //! transfer would be wasted. So they are retained beyond the limits until the peer has caught up, as long as they take
 //! less space than the snapshot.
+//!
+//! The driver may ask to retain slots for a reader of its own, such as a backup. That reader is treated like a slow
+//! member: it is served within the limits.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -21,6 +24,7 @@ use crate::event::{Event, RetentionEndReason};
 use crate::message::{MemberId, SnapshotId};
 use crate::mutant::wrong;
 use crate::reconfiguration::Reconfiguration;
+use crate::replica::Replica;
 use crate::time::Time;
 
 /// The maximum number of segments tracked. Beyond that, neighbouring segments are merged.
@@ -54,6 +58,8 @@ pub(crate) struct LogTrimmer {
     bytes: u64,
     /// Peers that read a snapshot from this node, and then the log.
     readers: Vec<SnapshotReader>,
+    /// The driver still needs the slots after this one.
+    retained_after: Option<Slot>,
 }
 
 /// A run of consecutive slots, which starts where the previous segment ends.
@@ -272,6 +278,7 @@ impl LogTrimmer {
         wrong!(TrimmedAlone => shared = cx.log.flushed());
         let (slots, bytes) = (cx.options.keep_slots, cx.options.keep_bytes);
         let shared = self.before(shared, slots, bytes);
+        let shared = self.retained_after.map_or(shared, |needed| shared.min(needed));
         let to = shared.max(self.surplus(cx).min(trimmable));
         let trimmed = cx.log.trimmed();
         if to <= trimmed || reconfiguration.awaits_record(cx) {
@@ -283,6 +290,14 @@ impl LogTrimmer {
             self.forget(to);
             cx.output(Output::Trim(to));
         }
+    }
+}
+
+impl Replica {
+    /// Keeps the slots after `slot` in the journal even if no member needs them, as long as the log is within
+    /// `max_log_slots` and `max_log_bytes`. `None` ends that. It takes effect at the next trim.
+    pub fn retain_log_after(&mut self, slot: Option<Slot>) {
+        self.trimming.retained_after = slot;
     }
 }
 

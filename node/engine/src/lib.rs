@@ -12,6 +12,7 @@
 //! | [`snapshots`] | sends and receives snapshots of the state |
 //! | [`current_state`] | gives access to the state, which a snapshot may replace |
 //! | [`guard`], [`scrub`] | handle disk corruption, and search for it |
+//! | [`backup`] | shares the progress of continuous backup with the archiver |
 //! | [`drain`] | moves leadership and clients away before a shutdown |
 //! | [`peer_versions`] | checks that all members support a feature |
 //! | [`probes`] | liveness and readiness checks |
@@ -20,6 +21,7 @@
 //! | [`slow_requests`] | logs slow requests with a breakdown of their time |
 //! | [`metrics`] | all metrics except those of the transport |
 
+pub mod backup;
 pub mod capacity;
 pub mod current_state;
 pub mod drain;

@@ -14,7 +14,7 @@ use super::normalize::{host_and_port, trimmed};
 use super::validation::SettingError;
 
 /// The keys with a single string or number as their value. Environment variables and flags can set them too.
-pub(super) const SCALAR_KEYS: [&str; 73] = [
+pub(super) const SCALAR_KEYS: [&str; 79] = [
     "cluster",
     "node",
     "data_dir",
@@ -78,6 +78,12 @@ pub(super) const SCALAR_KEYS: [&str; 73] = [
     "compaction.keep",
     "compaction.interval",
     "catch_up.max_bytes_per_second",
+    "backup.url",
+    "backup.endpoint",
+    "backup.region",
+    "backup.keep",
+    "backup.interval",
+    "backup.max_bytes_per_second",
     "scrub.bytes_per_second",
     "scrub.pause",
     "storage.reserve_bytes",
@@ -116,7 +122,8 @@ pub(super) fn suggest_variable(name: &str) -> Option<String> {
         // Also compare the name with the last part of the key, with two exceptions. Short parts such as "node" and
         // "mode" are too common. Renamed keys are skipped because a match stops the node from starting, and earlier
         // releases ignored variables such as `SYNOD_CA_FILE`.
-        if last.len() > 6 && old_name(key).is_none() {
+        // The same holds for the keys of `[backup]`, and `SYNOD_ENDPOINT` is a likely variable in scripts.
+        if last.len() > 6 && old_name(key).is_none() && !key.starts_with("backup.") {
             full.min(strsim::damerau_levenshtein(&name, last))
         } else {
             full

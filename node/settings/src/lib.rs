@@ -13,6 +13,7 @@
 //! * `aliases`: the old names of renamed settings
 //! * [`keys`]: extracts typed values and collects errors
 //! * `timing`, `limits`, [`compaction`]: intervals and timeouts, limits, and history retention
+//! * `backup`: continuous backup
 //! * [`genesis`]: members and quorum system
 //! * `bootstrap`: the initial configuration in the data directory of an initial member
 //! * [`restored`]: the common first epoch of the nodes of a restored cluster
@@ -27,6 +28,7 @@
 //! * [`units`]: `100ms`, `64MiB`
 
 mod aliases;
+mod backup;
 mod bootstrap;
 mod compaction;
 mod credentials;
@@ -63,6 +65,7 @@ use paxos::LeaseOptions;
 use quorum::local_reads::DEFAULT_MAX_ROUND_TRIP;
 use quorum::{Configuration, NodeId};
 
+pub use backup::BackupSettings;
 pub use bootstrap::FILE_NAME as FOUNDED;
 pub use compaction::{CompactionSettings, Retention};
 pub use credentials::CredentialDirectory;
@@ -159,6 +162,8 @@ pub struct Settings {
     pub compaction: CompactionSettings,
     /// The settings for sending snapshots to lagging peers.
     pub catch_up: CatchUpSettings,
+    /// Continuous backup; `None` if it is disabled.
+    pub backup: Option<BackupSettings>,
     /// The settings of the scrub.
     pub scrub: ScrubSettings,
     /// Space that must be free on the disk of the data directory for the node to accept writes.
@@ -292,6 +297,7 @@ impl Settings {
         let limits = Limits::read(keys);
         let compaction = CompactionSettings::read(keys);
         let catch_up = CatchUpSettings::read(keys);
+        let backup = BackupSettings::read(keys);
         let scrub = read_scrub(keys);
         let reserve_bytes = keys.or("storage.reserve_bytes", DEFAULT_RESERVE_BYTES, units::bytes);
         let quota_bytes = keys.or("storage.quota_bytes", 0, units::bytes_or_zero);
@@ -361,6 +367,7 @@ impl Settings {
             limits: limits?,
             compaction: compaction?,
             catch_up: catch_up?,
+            backup: backup?,
             scrub: scrub?,
             reserve_bytes: reserve_bytes? as u64,
             quota_bytes: quota_bytes? as u64,

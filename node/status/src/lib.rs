@@ -4,6 +4,7 @@
 //! field never changes its meaning. `docs/reference/http-api.md` lists all fields.
 
 mod abstention;
+mod backup;
 mod keyspace;
 mod migration;
 mod reads;
@@ -16,6 +17,7 @@ use quorum::{Configuration, Proposal};
 use serde::{Deserialize, Serialize};
 
 pub use abstention::{Abstention, VOTING_WINDOWS, members_where, short_of_votes};
+pub use backup::BackupStatus;
 pub use keyspace::KeyspaceStatus;
 pub use migration::MigrationStatus;
 pub use reads::{NoReadLeaseReason, ReadsStatus};
@@ -156,6 +158,9 @@ pub struct NodeStatus {
     /// Whether the node is being drained.
     #[serde(default)]
     pub draining: bool,
+    /// The continuous backup; `None` if it is disabled on this node.
+    #[serde(default)]
+    pub backup: Option<BackupStatus>,
     /// The scrub's progress and faults.
     #[serde(default)]
     pub scrub: ScrubStatus,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use settings::keyspace::DEFAULT;
-use status::{Abstention, KeyspaceStatus, NodeStatus, RequestSummary};
+use status::{Abstention, BackupStatus, KeyspaceStatus, NodeStatus, RequestSummary};
 
 use super::admin::{get, split_keyspace};
 use super::availability::Availability;
@@ -35,6 +35,8 @@ pub struct KeyspaceSummary {
     pub commits_in_one_region: bool,
     /// How reads are served, if the keyspace has local reads.
     pub reads: Option<String>,
+    /// The continuous backup, if it is enabled.
+    pub backup: Option<BackupStatus>,
 }
 
 /// The health of a keyspace, ordered from best to worst.
@@ -138,6 +140,7 @@ fn summarize(name: &str, reports: &[KeyspaceReport<'_>], timeout: Duration) -> K
             survives: String::new(),
             commits_in_one_region: false,
             reads: None,
+            backup: None,
         };
     };
     // Add the nodes with a full disk here, because older versions do not report a full disk to their leader.
@@ -175,6 +178,7 @@ fn summary_from_status(
         survives: String::new(),
         commits_in_one_region: false,
         reads: status.reads_everywhere(),
+        backup: status.backup.clone(),
     };
     status
         .abstaining

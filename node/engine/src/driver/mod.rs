@@ -18,6 +18,7 @@
 //! Syncing and applying block, so they run on their own threads. Retries and all protocol logic are in `paxos`.
 
 mod applier;
+mod backup;
 mod contacts;
 mod core_sender;
 mod frames;
@@ -191,6 +192,8 @@ impl Driver {
         let mut internal_inputs = Vec::with_capacity(MAX_STEPS);
         let mut frames = Vec::with_capacity(MAX_STEPS);
         let mut requests = Vec::with_capacity(MAX_STEPS);
+        self.sample_backup_progress();
+        self.retain_unarchived_slots();
         if let Some(slot) = self.drain_outputs()? {
             return Ok(ExitReason::Install(slot));
         }
@@ -226,6 +229,9 @@ impl Driver {
             let now = self.clock.now();
             for input in internal_inputs.drain(..) {
                 self.step_timer.observe(&input, &self.slow_requests);
+                if let Input::Applied(_) = input {
+                    self.sample_backup_progress();
+                }
                 if let Input::SnapshotRefused { snapshot } = input
                     && self.snapshots.lacks_space()
                 {
@@ -332,10 +338,11 @@ impl Driver {
         Ok(install)
     }
 
-    /// K2: answers a query to the leader, which is either a lease query or a vote check.
+    /// K2: answers a query to the leader, which is a lease query, a query about the backup, or a vote check.
     fn answer(&mut self, question: &LeaderQuery) {
         let inquirer = question.inquirer;
-        if let Some(answer) = self.leases.answer(question) {
+        let about_backup = || self.publisher.backup.as_ref()?.answer(&question.text);
+        if let Some(answer) = self.leases.answer(question).or_else(about_backup) {
             self.replica.step(self.clock.now(), Input::Told { inquirer, answer });
         } else {
             self.vote_checks.accept(question, || self.replica.status().chosen);
@@ -408,6 +415,7 @@ impl Driver {
             self.replica.step(now, Input::Broken { node });
         }
         self.peers.sync_with_core(&self.replica, &self.transport);
+        self.retain_unarchived_slots();
         self.publish();
     }
 

@@ -19,6 +19,7 @@ use transport::Transport;
 use transport::wire::LOCAL_READS_SINCE;
 
 use super::LogPeers;
+use crate::backup::BackupProgress;
 use crate::peer_versions::PeerVersions;
 use crate::requests::PendingRequests;
 use crate::scrub::ScrubProgress;
@@ -47,6 +48,8 @@ pub struct StatusPublisher {
     pub progress: Arc<SnapshotProgress>,
     /// Progress and faults of the scrub.
     pub scrub: Arc<ScrubProgress>,
+    /// Progress of the continuous backup, if it is enabled.
+    pub backup: Option<Arc<BackupProgress>>,
     /// The disk usage.
     pub space: watch::Receiver<DiskStatus>,
     /// Whether the node is being drained.
@@ -140,6 +143,7 @@ impl StatusPublisher {
             write_limit: self.reader.keyspaces().write_limit.map(Into::into),
             handing_over: status.handing_over.map(|node| node.0),
             draining: *self.draining.borrow(),
+            backup: self.backup.as_deref().map(BackupProgress::status),
             scrub: self.scrub.get(),
             queues: QueueLengths {
                 queued_commands: status.queued as u64,

@@ -13,8 +13,12 @@ pub const MAX_KEYSPACES: usize = 100;
 
 /// The metric families that are exported for each keyspace. Each comes with the labels that are removed by summing its
 /// series.
-const FAMILIES: [(&str, &[&str]); 32] = [
+const FAMILIES: [(&str, &[&str]); 36] = [
     ("synod_applied_index", &[]),
+    ("synod_backup_failing", &[]),
+    ("synod_backup_gaps_total", &[]),
+    ("synod_backup_lag_seconds", &[]),
+    ("synod_backup_window_start_timestamp_seconds", &[]),
     ("synod_client_requests_total", &["op"]),
     ("synod_consensus_duration_seconds", &["op", "path"]),
     ("synod_home_info", &[]),

@@ -10,6 +10,7 @@
 //! * [`NodeGauges`]: the node's status, read at each scrape
 //! * [`QuorumGauges`]: fault tolerance, and the expected commit latency
 //! * [`LeaseMetrics`]: client leases
+//! * [`BackupMetrics`]: continuous backup
 //! * [`CanaryMetrics`]: the node's own no-op writes
 //! * [`RenewalMetrics`]: certificate reloads
 //! * [`openmetrics`]: the OpenMetrics format, for scrapers that request it
@@ -24,6 +25,7 @@
 //! * [`SnapshotMetrics`]: snapshots sent and received
 
 mod api;
+mod backup;
 mod canary;
 mod commits;
 mod consensus;
@@ -48,6 +50,7 @@ mod watches;
 mod writes;
 
 pub use api::{ApiMetrics, ClientOperation, Consistency, ResultCode, StreamGuard};
+pub use backup::BackupMetrics;
 pub use canary::CanaryMetrics;
 pub use commits::{CommitTracker, LastCommit};
 pub use consensus::ConsensusMetrics;

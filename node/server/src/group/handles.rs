@@ -5,6 +5,7 @@ use std::sync::Arc;
 use api::AppliedState;
 use api::watch::{WatchHandle, WatchIntervals};
 use base::clock::Clock;
+use engine::backup::BackupProgress;
 use engine::current_state::StateHandle;
 use engine::guard::StateErrorHandler;
 use engine::leases::{self, LeaseClient, LeaseHandle, LeaseTable};
@@ -14,6 +15,7 @@ use engine::slow_requests::SlowRequestLog;
 use engine::throttle::KeyspaceThrottle;
 use prometheus::Registry;
 use settings::Settings;
+use status::BackupStatus;
 use tokio::sync::{mpsc, watch};
 
 use super::options;
@@ -41,6 +43,8 @@ pub struct GroupHandles {
     pub guard: StateErrorHandler,
     /// Counts the core's events, and records the last commit.
     pub consensus: Arc<ConsensusMetrics>,
+    /// The progress of the continuous backup, if it is enabled.
+    pub(crate) backup: Option<Arc<BackupProgress>>,
     /// The compacted revision up to which old versions have been garbage-collected.
     pub(super) swept: watch::Sender<i64>,
     /// Becomes true when the journal replay is done: the state again contains everything that this node had applied
@@ -87,7 +91,14 @@ impl GroupHandles {
             stopping: shut,
         };
         leases.table.set_status_source(requests.clone());
+        let backup = settings.backup.as_ref().map(|backup| BackupStatus {
+            url: backup.url.clone(),
+            endpoint: backup.endpoint.clone(),
+            region: backup.region.clone(),
+            ..BackupStatus::default()
+        });
         GroupHandles {
+            backup: backup.map(|status| Arc::new(BackupProgress::new(status))),
             requests,
             throttle: KeyspaceThrottle::new(registry),
             slow_requests: Arc::new(SlowRequestLog::new(settings)),

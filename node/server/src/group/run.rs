@@ -158,6 +158,7 @@ impl GroupRun {
                 waiters: waiters.clone(),
                 progress,
                 scrub: log.scrub.clone(),
+                backup: handles.backup.clone(),
                 space: log.space.clone(),
                 draining: node.draining.clone(),
                 in_maintenance: node.in_maintenance.clone(),

@@ -7,8 +7,8 @@ use engine::metrics::{LastCommit, QuorumAnalyzer};
 use quorum::Proposal;
 use serde_json::Value;
 use status::{
-    ConfigurationStatus, KeyspaceStatus, LatencyQuantiles, MemberStatus, MigrationStatus, NodeStatus, RequestSummary,
-    SnapshotTransferStatus,
+    BackupStatus, ConfigurationStatus, KeyspaceStatus, LatencyQuantiles, MemberStatus, MigrationStatus, NodeStatus,
+    RequestSummary, SnapshotTransferStatus,
 };
 
 use super::StatusResponse;
@@ -91,6 +91,7 @@ fn every_status_field_is_documented() {
         }],
         members: vec![MemberStatus::default()],
         catching_up: Some(SnapshotTransferStatus::default()),
+        backup: Some(BackupStatus::default()),
         take_over: Some(MigrationStatus::default()),
         ..NodeStatus::default()
     };

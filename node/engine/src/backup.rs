@@ -1,0 +1,206 @@
+//! The data that a log's driver shares with the archiver of continuous backup, which is in the crate `server`.
+//!
+//! Log entries have no time, so the driver records which slot was applied in each second. It also reads how much of the
+//! journal the archiver still needs, publishes the archiver's status, and answers followers' queries about it. The lock
+//! is never held during I/O, so the driver never waits for the bucket.
+
+use std::collections::VecDeque;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use paxos::Slot;
+use status::BackupStatus;
+use storage::machine::ApplyProgress;
+
+/// The query with which a follower asks its leader for the archiver's report (K2). A leader of an older build, or one
+/// without continuous backup, does not respond.
+pub const REPORT_QUERY: Bytes = Bytes::from_static(b"b");
+
+/// The maximum number of samples. Beyond it, every second sample of the older half is dropped.
+const MAX_SAMPLES: usize = 4096;
+
+/// The progress of the state machine at one time.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub struct ProgressSample {
+    /// What was applied.
+    pub progress: ApplyProgress,
+    /// The Unix time, which was read after `progress`.
+    pub time: Duration,
+    /// Whether the entries since the previous sample may have been committed much earlier than `time`.
+    pub late: bool,
+}
+
+/// The progress of one log's continuous backup.
+pub struct BackupProgress(Mutex<Shared>);
+
+struct Shared {
+    /// The last sample of each second, for the slots that are not archived yet.
+    samples: VecDeque<ProgressSample>,
+    retained_after: Option<Slot>,
+    status: BackupStatus,
+    lagging_since: Option<Instant>,
+    report: Bytes,
+}
+
+impl BackupProgress {
+    /// Creates the progress of an archiver that does not know the archive yet, and so needs the whole journal.
+    #[must_use]
+    pub fn new(status: BackupStatus) -> BackupProgress {
+        BackupProgress(Mutex::new(Shared {
+            samples: VecDeque::new(),
+            retained_after: Some(Slot::ZERO),
+            status,
+            lagging_since: None,
+            report: Bytes::new(),
+        }))
+    }
+
+    /// Records a sample. It replaces an earlier one from the same second.
+    pub fn record(&self, mut sample: ProgressSample) {
+        let samples = &mut self.lock().samples;
+        if let Some(last) = samples.back() {
+            if last.progress.applied >= sample.progress.applied {
+                return;
+            }
+            if last.time.as_secs() == sample.time.as_secs() {
+                sample.late |= last.late;
+                samples.pop_back();
+            }
+        }
+        samples.push_back(sample);
+        if samples.len() > MAX_SAMPLES {
+            let mut index = 0;
+            samples.retain_mut(|sample| {
+                index += 1;
+                sample.late |= index <= MAX_SAMPLES / 2;
+                index > MAX_SAMPLES / 2 || index % 2 == 0
+            });
+        }
+    }
+
+    /// Returns the newest sample.
+    #[must_use]
+    pub fn newest_sample(&self) -> Option<ProgressSample> {
+        self.lock().samples.back().copied()
+    }
+
+    /// Returns the samples of the slots after `slot`, oldest first.
+    #[must_use]
+    pub fn samples_after(&self, slot: Slot) -> Vec<ProgressSample> {
+        let samples = &self.lock().samples;
+        let first = samples.partition_point(|sample| sample.progress.applied <= slot);
+        samples.range(first..).copied().collect()
+    }
+
+    /// Drops the samples up to `slot`, except the newest sample.
+    pub fn drop_samples_up_to(&self, slot: Slot) {
+        let samples = &mut self.lock().samples;
+        let archived = samples.partition_point(|sample| sample.progress.applied <= slot);
+        samples.drain(..archived.min(samples.len().saturating_sub(1)));
+    }
+
+    /// Asks the journal to keep the slots after `slot`, within its limits. `None` ends that.
+    pub fn retain_after(&self, slot: Option<Slot>) {
+        self.lock().retained_after = slot;
+    }
+
+    /// Returns the value of [`BackupProgress::retain_after`].
+    #[must_use]
+    pub fn retained_after(&self) -> Option<Slot> {
+        self.lock().retained_after
+    }
+
+    /// Sets the status, and the response to [`REPORT_QUERY`]. The lag keeps growing from `lagging_since`, also while
+    /// the archiver waits for the bucket.
+    pub fn publish(&self, status: BackupStatus, lagging_since: Option<Instant>, report: Bytes) {
+        let mut shared = self.lock();
+        (shared.status, shared.lagging_since, shared.report) = (status, lagging_since, report);
+    }
+
+    /// Returns the current status.
+    #[must_use]
+    pub fn status(&self) -> BackupStatus {
+        let shared = self.lock();
+        BackupStatus {
+            lag_seconds: shared.lag().as_millis() as f64 / 1000.0,
+            ..shared.status.clone()
+        }
+    }
+
+    /// Returns the response to a query, or `None` if it is another query. The response is the current lag in
+    /// milliseconds as a little-endian `u64`, followed by the archiver's report.
+    #[must_use]
+    pub fn answer(&self, query: &Bytes) -> Option<Bytes> {
+        (*query == REPORT_QUERY).then(|| {
+            let shared = self.lock();
+            let lag = u64::try_from(shared.lag().as_millis()).unwrap_or(u64::MAX);
+            [&lag.to_le_bytes()[..], &shared.report].concat().into()
+        })
+    }
+
+    /// Splits a response into the lag and the report.
+    #[must_use]
+    pub fn parse_answer(answer: &[u8]) -> Option<(Duration, &[u8])> {
+        let (lag, report) = answer.split_first_chunk()?;
+        Some((Duration::from_millis(u64::from_le_bytes(*lag)), report))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Shared> {
+        // No code under this lock can leave the data inconsistent.
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Shared {
+    fn lag(&self) -> Duration {
+        self.lagging_since.map_or(Duration::ZERO, |since| since.elapsed())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use storage::machine::Revision;
+
+    use super::*;
+
+    fn sample(slot: u64, millis: u64) -> ProgressSample {
+        let progress = ApplyProgress {
+            applied: Slot(slot),
+            revision: Revision(1),
+            digest: 0,
+            compacted: -1,
+        };
+        ProgressSample {
+            progress,
+            time: Duration::from_millis(millis),
+            late: false,
+        }
+    }
+
+    #[test]
+    fn the_last_sample_of_each_second_is_kept_until_it_is_archived() {
+        let backup = BackupProgress::new(BackupStatus::default());
+        for (slot, millis) in [(1, 100), (2, 999), (3, 1000), (4, 1500), (4, 7000), (5, 9000)] {
+            backup.record(sample(slot, millis));
+        }
+        let kept = [sample(2, 999), sample(4, 1500), sample(5, 9000)];
+        assert_eq!(backup.samples_after(Slot(0)), kept);
+        assert_eq!(backup.samples_after(Slot(2)), kept[1..]);
+        backup.drop_samples_up_to(Slot(9));
+        assert_eq!(backup.samples_after(Slot(0)), kept[2..]);
+    }
+
+    #[test]
+    fn a_long_outage_makes_only_old_samples_coarse_and_marks_them() {
+        let backup = BackupProgress::new(BackupStatus::default());
+        (1..=50_000).for_each(|second| backup.record(sample(second, second * 1000)));
+        let samples = backup.samples_after(Slot(0));
+        assert!(samples.len() <= MAX_SAMPLES);
+        for pair in samples.windows(2) {
+            let is_exact = pair[1].progress.applied == pair[0].progress.applied.next();
+            assert_eq!(pair[1].late, !is_exact, "{pair:?}");
+        }
+        assert!(samples.iter().rev().take(MAX_SAMPLES / 2).all(|sample| !sample.late));
+    }
+}

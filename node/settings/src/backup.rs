@@ -1,0 +1,168 @@
+//! Settings of continuous backup.
+//!
+//! No error repeats the value of a URL, because a mistyped one may contain a secret.
+
+use std::time::Duration;
+
+use base::rate_limit::RateLimit;
+
+use super::keys::SettingsReader;
+use super::units;
+
+/// Settings of continuous backup. They contain no credentials, so they may be logged.
+#[derive(Clone, Debug)]
+pub struct BackupSettings {
+    /// The location of the archive: an `s3://`, `gs://`, `az://` or `file://` URL.
+    pub url: String,
+    /// The URL of the storage service, if it is not the provider's own.
+    pub endpoint: Option<String>,
+    /// The region of an S3 bucket.
+    pub region: Option<String>,
+    /// How long a point in time stays restorable.
+    pub keep: Duration,
+    /// How often new log entries are uploaded.
+    pub interval: Duration,
+    /// The rate limit for uploads, shared by all keyspaces of the node.
+    pub rate_limit: RateLimit,
+}
+
+const DEFAULT_KEEP: Duration = Duration::from_secs(7 * 24 * 3600);
+const DEFAULT_INTERVAL: Duration = Duration::from_secs(3);
+const DEFAULT_BYTES_PER_SECOND: usize = 64 << 20;
+
+impl BackupSettings {
+    /// Returns `Some(None)` if continuous backup is disabled, and `None` if a key is invalid.
+    pub(super) fn read(keys: &mut SettingsReader) -> Option<Option<BackupSettings>> {
+        let url = keys.or("backup.url", None, |text| optional(text, bucket_url));
+        let endpoint = keys.or("backup.endpoint", None, |text| optional(text, endpoint));
+        let region = keys.or("backup.region", None, |text| optional(text, region));
+        let keep = keys.or("backup.keep", DEFAULT_KEEP, units::positive_duration);
+        let interval = keys.or("backup.interval", DEFAULT_INTERVAL, interval);
+        let rate = keys.or("backup.max_bytes_per_second", DEFAULT_BYTES_PER_SECOND, rate);
+        let (endpoint, region, keep, interval, rate) = (endpoint?, region?, keep?, interval?, rate?);
+        let Some(url) = url? else {
+            return Some(None);
+        };
+        if endpoint.is_some() && url.starts_with("file:") {
+            keys.add_error("backup.endpoint", "has no meaning for a file:// URL: remove it");
+        }
+        Some(Some(BackupSettings {
+            url,
+            endpoint,
+            region,
+            keep,
+            interval,
+            rate_limit: RateLimit::new(rate as u64),
+        }))
+    }
+}
+
+/// Treats an empty value as absent, so that a variable or a flag can override the file.
+fn optional(text: &str, check: fn(&str) -> Result<(), &'static str>) -> Result<Option<String>, String> {
+    if text.is_empty() {
+        return Ok(None);
+    }
+    check(text)?;
+    Ok(Some(text.to_owned()))
+}
+
+fn bucket_url(text: &str) -> Result<(), &'static str> {
+    match text.split_once("://") {
+        Some(("file", path)) if path.starts_with('/') && !path.contains(['?', '#']) => Ok(()),
+        Some(("file", _)) => Err("needs an absolute path without ? or #, as in file:///mnt/backups"),
+        Some(("s3" | "gs" | "az", rest)) => check_location(rest),
+        Some(("http" | "https", _)) => {
+            Err("is a web address: set it as backup.endpoint, and name the bucket here, as in s3://BUCKET/PREFIX")
+        }
+        _ => Err("is none of s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX, file:///DIRECTORY"),
+    }
+}
+
+fn endpoint(text: &str) -> Result<(), &'static str> {
+    match text.split_once("://") {
+        Some(("http" | "https", rest)) => check_location(rest),
+        _ => Err("is not a URL such as https://s3.example.com:9000"),
+    }
+}
+
+/// Checks the part of a URL that follows the scheme.
+fn check_location(rest: &str) -> Result<(), &'static str> {
+    if rest.contains(['@', '?', '#']) {
+        Err(
+            "must not contain credentials or options (@, ? or #): pass credentials in the provider's environment variables",
+        )
+    } else if rest.is_empty() || rest.starts_with('/') {
+        Err("has no name after ://")
+    } else if rest.contains(char::is_whitespace) {
+        Err("contains a space")
+    } else {
+        Ok(())
+    }
+}
+
+fn region(text: &str) -> Result<(), &'static str> {
+    let is_valid = text
+        .bytes()
+        .all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
+    is_valid.then_some(()).ok_or("is not a region such as eu-west-1")
+}
+
+fn interval(text: &str) -> Result<Duration, String> {
+    let interval = units::duration(text)?;
+    let allowed = Duration::from_millis(100)..=Duration::from_secs(600);
+    (allowed.contains(&interval).then_some(interval)).ok_or_else(|| "is not between 100ms and 10m".to_owned())
+}
+
+fn rate(text: &str) -> Result<usize, String> {
+    match units::bytes(text)? {
+        0..0x10_0000 => Err("is below 1MiB: a base snapshot would delay the log for too long".to_owned()),
+        bytes => Ok(bytes),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::PathBuf;
+
+    use crate::{Settings, SettingsLayers};
+
+    fn resolve(backup: &str) -> Result<Settings, String> {
+        let text = format!("{}\n[backup]\n{backup}\n", include_str!("minimal.toml"));
+        let layers = SettingsLayers::new().with_text("synod.toml", PathBuf::from("/nowhere"), text);
+        Settings::resolve(&layers).map_err(|errors| errors.to_string())
+    }
+
+    #[test]
+    fn a_url_alone_enables_the_backup() {
+        assert!(resolve("keep = '1d'").expect("valid").backup.is_none());
+        assert!(resolve("url = ''").expect("valid").backup.is_none());
+        for url in ["s3://b", "gs://b/p/", "az://c/p/q", "file:///mnt/my backups"] {
+            let backup = resolve(&format!("url = '{url}'")).expect("valid").backup;
+            let backup = backup.expect("enabled");
+            assert_eq!((&*backup.url, backup.keep.as_secs()), (url, 7 * 86_400));
+        }
+    }
+
+    #[test]
+    fn an_error_names_the_key_and_never_repeats_a_secret() {
+        for (text, expected) in [
+            ("url = 's3://key:SECRET@b/p'", "backup.url must not contain credentials"),
+            ("url = 's3://key:SECRET/x@b'", "backup.url must not contain credentials"),
+            ("url = 'az://c?sig=SECRET'", "backup.url must not contain credentials"),
+            ("url = 'https://SECRET.example/b'", "set it as backup.endpoint"),
+            ("url = 'SECRET'", "backup.url is none of"),
+            ("url = 's3:///p'", "has no name"),
+            ("url = 'file://backups'", "needs an absolute path"),
+            ("endpoint = 'http://a:SECRET@h'", "backup.endpoint must not contain"),
+            ("endpoint = 'h:9000'", "backup.endpoint is not a URL"),
+            ("url = 'file:///b'\nendpoint = 'http://h'", "has no meaning"),
+            ("region = 'a/SECRET'", "backup.region is not a region"),
+            ("keep = '0'", "backup.keep must be greater than 0"),
+            ("interval = '1ms'", "backup.interval is not between"),
+            ("max_bytes_per_second = 5", "is below 1MiB"),
+        ] {
+            let error = resolve(text).expect_err(text);
+            assert!(error.contains(expected) && !error.contains("SECRET"), "{text}: {error}");
+        }
+    }
+}
