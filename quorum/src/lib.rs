@@ -17,6 +17,7 @@
 //! - [`MemberChange`] and [`ChangeObstacle`] describe the effects of a configuration change.
 //! - [`local_reads`] models the latency of reads that every node serves.
 //! - [`planner`] finds the best quorum system for given nodes. No decision of a running node depends on it.
+//! - [`goal`] derives a quorum system from a survival goal, and adapts it to the nodes that are lost.
 //!
 //! This crate knows nothing of Paxos, ballots, slots, clocks or the network. It also does not decide in which order
 //! members are contacted, because that affects only speed. No code may reduce a quorum system to the sizes of its
@@ -34,6 +35,7 @@ mod configuration;
 mod deprecated;
 mod error;
 mod fingerprint;
+pub mod goal;
 mod id;
 pub mod latency;
 mod layout;

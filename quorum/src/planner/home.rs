@@ -88,7 +88,12 @@ fn wish(cluster: &Configuration, home: &str, measured: &RoundTrips) -> Result<Pl
 
 /// Returns the shortest measured round trip between the home region and `region`. It is 0 for the home region itself
 /// and for a region without voters.
-fn distance(cluster: &Configuration, home: &str, region: &str, measured: &RoundTrips) -> Result<u64, PlanError> {
+pub(crate) fn distance(
+    cluster: &Configuration,
+    home: &str,
+    region: &str,
+    measured: &RoundTrips,
+) -> Result<u64, PlanError> {
     let members = || cluster.members().iter();
     let theirs = || members().filter(|member| member.region == region && member.role.votes());
     if region == home || theirs().next().is_none() {
@@ -100,6 +105,11 @@ fn distance(cluster: &Configuration, home: &str, region: &str, measured: &RoundT
     known.ok_or_else(|| PlanError(format!("the round trip between {home} and {region} is not known")))
 }
 
+/// Returns whether a user would notice that one round trip, in microseconds, is longer than the other.
+pub(crate) fn is_noticeably_longer(trip: u64, other: u64) -> bool {
+    trip.saturating_sub(other) >= NOTICEABLE_MICROS.max(other / 5)
+}
+
 /// Quantizes the distances. Each distance becomes a step count, which starts at 0 and rises by one wherever the sorted
 /// distances become noticeably longer.
 fn steps(distances: &[u64]) -> Vec<u64> {
@@ -108,7 +118,7 @@ fn steps(distances: &[u64]) -> Vec<u64> {
     let mut edges: Vec<u64> = Vec::new();
     for distance in sorted {
         let last = edges.last().copied().unwrap_or(0);
-        if distance - last >= NOTICEABLE_MICROS.max(last / 5) {
+        if is_noticeably_longer(distance, last) {
             edges.push(distance);
         }
     }

@@ -1,6 +1,8 @@
 //! Common parts of the tests: members, a parser of quorum expressions, and an oracle that enumerates subsets.
 #![allow(dead_code, reason = "each test file uses its own part")]
 
+pub(crate) mod goal;
+
 use quorum::{Configuration, Epoch, Incarnation, Member, NodeId, NodeSet, Proposal, Role, Rule, SystemSpec};
 
 /// Members `a`, `b`, `c` … with nodes 1, 2, 3 …, one per region given.
