@@ -39,6 +39,45 @@ pub fn quorum_cost(system: &dyn QuorumSystem, phase: Phase, costs: &[u64]) -> Op
     quorum.iter().map(|member| cost[usize::from(member)]).max()
 }
 
+/// Returns the time after which member `origin`, which has sent a write to the leader, has the vote of member `voter`. The
+/// write travels to the leader and to the voter, and the vote directly to the origin (C5).
+pub(crate) fn vote_delay(origin: u8, leader: u8, voter: u8, round_trip: &impl Fn(u8, u8) -> u64) -> u64 {
+    let legs = [(origin, leader), (leader, voter), (voter, origin)];
+    let trips = legs.map(|(from, to)| if from == to { 0 } else { round_trip(from, to) });
+    match trips.into_iter().fold(0, u64::saturating_add) {
+        u64::MAX => u64::MAX,
+        sum => sum / 2,
+    }
+}
+
+/// Returns the latency of a write at member `origin`, without leases and local reads. It completes when the leader
+/// reports the commit, or earlier if the votes of a phase 2 quorum reach `origin` first (C5).
+///
+/// `round_trip` gives the round trip between two different members, in any unit, or `u64::MAX` if one does not respond.
+/// Returns `None` if no quorum responds.
+#[must_use]
+pub fn write_cost(
+    system: &dyn QuorumSystem,
+    leader: u8,
+    origin: u8,
+    round_trip: impl Fn(u8, u8) -> u64,
+) -> Option<u64> {
+    let fastest_quorum = |delay: &dyn Fn(u8) -> u64| {
+        let mut delays = [u64::MAX; NodeSet::CAPACITY];
+        for voter in system.universe() {
+            delays[usize::from(voter)] = delay(voter);
+        }
+        quorum_cost(system, Phase::Two, &delays)
+    };
+    let commit = fastest_quorum(&|voter| if voter == leader { 0 } else { round_trip(leader, voter) })?;
+    if origin == leader {
+        return Some(commit);
+    }
+    let reported = round_trip(origin, leader).saturating_add(commit);
+    let witnessed = fastest_quorum(&|voter| vote_delay(origin, leader, voter, &round_trip));
+    Some(witnessed.map_or(reported, |witnessed| witnessed.min(reported)))
+}
+
 /// Measured round trips between nodes, in microseconds.
 #[derive(Clone, Eq, PartialEq, Debug, Default)]
 pub struct RoundTrips {

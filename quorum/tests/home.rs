@@ -4,6 +4,7 @@
 mod common;
 
 use common::{configuration, try_spec};
+use quorum::goal::find_improvement;
 use quorum::latency::{RoundTrips, commit_cost};
 use quorum::planner::plan_for_home;
 use quorum::resilience::FailureDomain;
@@ -71,6 +72,36 @@ fn a_faster_system_still_survives_the_usual_losses() {
 fn a_risk_of_the_cluster_is_not_passed_on() {
     let safe = chosen(&["a", "a", "b", "b", "c"], "counts 4/2", 70_000);
     assert!(survives(&safe, FailureDomain::Region) >= 1, "{safe:?}");
+}
+
+#[test]
+fn counts_of_the_cluster_become_weights_that_survive_more() {
+    let weighted = chosen(&["a", "a", "b", "b", "b"], "counts 4/2", 70_000);
+    assert_eq!(weighted.spec().to_string(), "weighted 4/4 of (1=2, 2=2, 3, 4, 5)");
+}
+
+#[test]
+fn an_improvement_is_no_slower_and_survives_strictly_more() {
+    let five = ["a", "a", "b", "b", "c"];
+    let nine = ["a", "a", "a", "b", "b", "b", "c", "c", "c"];
+    let weighted = "weighted 4/4 of (1=2, 2=2, 3, 4, 5)";
+    for (regions, system, expected) in [
+        (&five[..], "counts 4/2", Some((weighted, "c, d"))),
+        (&five, "counts 2/4", Some(("majority", "a, b"))),
+        (&five, weighted, None),
+        (&five, "majority", None),
+        (&five, "counts 5/1", None),
+        (&["a", "b", "c"], "majority", None),
+        // Each of these survives a loss that weights or majorities do not.
+        (&nine, "zones 2x2/2x2", None),
+        (&nine, "grid regions each-row/rows", None),
+    ] {
+        let present = configuration(regions, system);
+        let found = find_improvement(&present, "a", &measured(&present, 70_000, 0));
+        let found = found.map(|found| (found.configuration.spec().to_string(), found.example.join(", ")));
+        let found = found.as_ref().map(|(system, example)| (&**system, &**example));
+        assert_eq!(found, expected, "{system}");
+    }
 }
 
 #[test]

@@ -185,8 +185,48 @@ fn columns(request: &PlanRequest, system: &Configuration, leader: u8) -> Vec<u64
         worst(FailureDomain::Node),
         worst(FailureDomain::Region),
     ];
-    columns.extend((0..request.regions.len()).map(|from| request.round_trips[from][region(leader)] + commit));
+    columns.extend((0..request.regions.len()).map(|from| write_latency(request, system, leader, from, commit)));
     columns
+}
+
+/// Returns the latency of a write from a region: the earliest time at which either the leader's reply or the votes of a
+/// phase 2 quorum have reached the region's first node.
+fn write_latency(request: &PlanRequest, system: &Configuration, leader: u8, from: usize, commit: u64) -> u64 {
+    let region = |member: u8| {
+        let name = &system.members()[usize::from(member)].region;
+        request.regions.iter().position(|known| known == name).expect("known")
+    };
+    let reply = request.round_trips[from][region(leader)] + commit;
+    let Some(origin) = system
+        .universe()
+        .iter()
+        .find(|member| region(*member) == from && from != region(leader))
+    else {
+        return reply;
+    };
+    let trip = |a: u8, b: u8| {
+        if a == b {
+            0
+        } else {
+            request.round_trips[region(a)][region(b)]
+        }
+    };
+    let arrival = |voter: u8| (trip(origin, leader) + trip(leader, voter) + trip(voter, origin)) / 2;
+    let has_quorum = |time: &u64| {
+        system.is_phase2_quorum(
+            system
+                .universe()
+                .iter()
+                .filter(|voter| arrival(*voter) <= *time)
+                .collect(),
+        )
+    };
+    system
+        .universe()
+        .iter()
+        .map(arrival)
+        .filter(has_quorum)
+        .fold(reply, u64::min)
 }
 
 /// Returns the criteria that do not depend on the leader; lower is better.
@@ -314,6 +354,13 @@ fn recommended(request: &PlanRequest) -> Recommendation {
     let mut columns = columns(request, &system, seat);
     let after = [best.commit_without_node, best.commit_without_region].map(|cost| cost.unwrap_or(u64::MAX));
     assert_eq!(columns[..4], [best.commit, best.election, after[0], after[1]]);
+    let writes = best.clients.iter().map(|wait| {
+        (
+            request.regions.iter().position(|region| *region == wait.region),
+            wait.write,
+        )
+    });
+    writes.for_each(|(region, write)| assert_eq!(write, columns[4 + region.expect("known")]));
     columns.extend(fragility(&system));
     Recommendation { system, columns }
 }
@@ -411,16 +458,19 @@ fn client_latency_matches_the_reference_values() {
                 .find(|choice| choice.region == leader["region"].as_str().expect("a region"));
             let choice = choice.expect("every region has a leader");
             assert_eq!(choice.commit, micros(&leader["commit_ms"]));
+            // The reference values are for a request that waits for the leader's reply, as every read does.
             for wait in &choice.clients {
+                assert!(wait.write <= wait.read);
                 assert_eq!(
-                    wait.write,
+                    wait.read,
                     micros(&leader["client_write_ms"][&wait.region]),
                     "{}: {}",
                     scenario["name"],
                     wait.region
                 );
             }
-            assert!(choice.mean.abs_diff(micros(&leader["mean_client_write_ms"])) <= 1);
+            let mean = choice.clients.iter().map(|wait| wait.read).sum::<u64>() / choice.clients.len() as u64;
+            assert!(mean.abs_diff(micros(&leader["mean_client_write_ms"])) <= 1);
         }
     }
 }
@@ -440,6 +490,12 @@ fn an_outage_reports_which_operations_still_work() {
     assert_eq!(ever(&every_day), (true, true, Some(1)));
     assert_eq!((every_day.commit, every_day.election), (Some(70_508), Some(141_016)));
     assert_eq!(every_day.quorum, [1, 2, 3].map(NodeId));
+    // A far node receives the votes directly, so its writes need only one round trip, and its reads two.
+    let millis = every_day
+        .clients
+        .iter()
+        .map(|wait| (wait.write / 1000, wait.read / 1000));
+    assert_eq!(millis.collect::<Vec<_>>(), [(70, 70), (70, 141), (152, 222)]);
     assert_eq!(
         every_day.electing,
         Some(FailureCounts {
@@ -493,6 +549,27 @@ fn an_outage_reports_which_operations_still_work() {
             (choice.clients.clone(), Some(choice.electing)),
             "{system}"
         );
+    }
+}
+
+#[test]
+fn among_equally_fast_systems_the_one_that_survives_the_most_losses_is_recommended() {
+    let for_clients_at_home = |sizes| {
+        let mut request = request("aws", sizes, losses(1, 0), losses(1, 0));
+        request.clients = vec![ClientShare {
+            region: "us-east-1".to_owned(),
+            share: 1,
+        }];
+        recommended(&request).system
+    };
+    let five = for_clients_at_home([2, 2, 1]);
+    assert_eq!(five.spec().to_string(), "weighted 4/4 of (1=2, 2=2, 3, 4, 5)");
+    for system in [five, for_clients_at_home([2, 2, 2]), for_clients_at_home([3, 3, 3])] {
+        assert!(system.is_phase2_quorum(common::set("ab")), "{}", system.spec());
+        for far in &system.units(FailureDomain::Region)[1..] {
+            let left = system.universe().minus(far.members);
+            assert!(system.is_phase1_quorum(left), "{} without {}", system.spec(), far.name);
+        }
     }
 }
 

@@ -8,15 +8,19 @@
 //!
 //! A [`GoalController`] runs on the leader. It tracks which nodes are lost, and decides when to propose a change. The
 //! change is an ordinary reconfiguration, so consistency does not depend on this module.
+//!
+//! [`find_improvement`] uses the same search to advise administrators who have set a system by hand.
 
 mod controller;
 mod error;
+mod improvement;
 mod search;
 mod tracker;
 mod weights;
 
 pub use controller::{ChangeReason, GoalChange, GoalController};
 pub use error::GoalError;
+pub use improvement::{Improvement, find_improvement};
 pub use tracker::{AdaptTimings, Presence};
 
 use crate::latency::RoundTrips;
@@ -110,7 +114,7 @@ impl SurvivalGoal {
         let members = self.checked_members(members)?;
         let is_lost = |index: &u8| lost.contains(&members.members()[usize::from(*index)].node);
         let lost: NodeSet = members.universe().iter().filter(is_lost).collect();
-        let search = Search::new(self, &members, round_trips);
+        let search = Search::new(self.survive.domain(), self.home.as_deref(), &members, round_trips);
         let system = match present {
             Some(present) if search.is_best(present, lost) => present.clone(),
             _ => {
@@ -158,7 +162,7 @@ impl SurvivalGoal {
         };
         let is_light = |index: &u8| system.weight(NodeSet::single(*index)) == LOST_WEIGHT;
         let light: NodeSet = configuration.universe().iter().filter(is_light).collect();
-        let search = Search::new(self, configuration, round_trips);
+        let search = Search::new(self.survive.domain(), self.home.as_deref(), configuration, round_trips);
         if search.is_best(spec, NodeSet::EMPTY) || !search.is_best(spec, light) {
             return Vec::new();
         }

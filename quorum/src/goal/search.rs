@@ -4,7 +4,6 @@
 //! region, its nearest region (the *partner*), and all other regions. Each class gets one of a few weights. Two failure
 //! domains are enough for a commit, so no further region affects the latency.
 
-use super::SurvivalGoal;
 use super::weights::{LOST_WEIGHT, WeightedSystem, weight_of};
 use crate::latency::RoundTrips;
 use crate::planner::{distance, is_noticeably_longer};
@@ -55,7 +54,9 @@ const CRITERIA: [Criterion; 8] = [
 /// The inputs of a search that do not depend on which nodes are lost.
 pub(super) struct Search<'a> {
     members: &'a Configuration,
-    /// The zones or regions that the goal is about.
+    /// The kind of failure to survive.
+    domain: FailureDomain,
+    /// The voters in each unit of that kind.
     domains: Vec<NodeSet>,
     /// The voters of the home region; empty without a home.
     home: NodeSet,
@@ -64,14 +65,20 @@ pub(super) struct Search<'a> {
 }
 
 impl<'a> Search<'a> {
-    pub(super) fn new(goal: &SurvivalGoal, members: &'a Configuration, round_trips: &RoundTrips) -> Search<'a> {
-        let is_home = |region: &FailureUnit| goal.home.as_ref() == Some(&region.name);
-        let (home, others): (Vec<_>, Vec<_>) = members.units(FailureDomain::Region).into_iter().partition(is_home);
-        let measured = |region: &FailureUnit| distance(members, goal.home.as_ref()?, &region.name, round_trips).ok();
+    pub(super) fn new(
+        domain: FailureDomain,
+        home: Option<&str>,
+        members: &'a Configuration,
+        round_trips: &RoundTrips,
+    ) -> Search<'a> {
+        let is_home = |region: &FailureUnit| home == Some(region.name.as_str());
+        let (at_home, others): (Vec<_>, Vec<_>) = members.units(FailureDomain::Region).into_iter().partition(is_home);
+        let measured = |region: &FailureUnit| distance(members, home?, &region.name, round_trips).ok();
         Search {
             members,
-            domains: units(members, goal.survive.domain(), members.universe()),
-            home: home.first().map_or(NodeSet::EMPTY, |home| home.members),
+            domain,
+            domains: units(members, domain, members.universe()),
+            home: at_home.first().map_or(NodeSet::EMPTY, |home| home.members),
             others: others.iter().map(|region| (region.members, measured(region))).collect(),
         }
     }
@@ -147,6 +154,7 @@ impl<'a> Search<'a> {
             leaders,
             home,
             near,
+            zones: units(self.members, self.domain.min(FailureDomain::Zone), up),
             units: FailureDomain::ALL.map(|domain| units(self.members, domain, up)),
         }
     }
@@ -168,7 +176,7 @@ impl<'a> Search<'a> {
             let mut commits = vec![balanced];
             for near in [scenario.home, scenario.near] {
                 let whole = weight_of(&weights, near);
-                let zones = scenario.units(FailureDomain::Zone).iter();
+                let zones = scenario.zones.iter();
                 commits.push(whole);
                 commits.extend(zones.map(|zone| whole - weight_of(&weights, near & *zone)));
             }
@@ -248,6 +256,8 @@ struct Scenario {
     home: NodeSet,
     /// The home region and its partner. Empty if `home` is.
     near: NodeSet,
+    /// The zones. If only the loss of a node must be survived, each node counts as a zone.
+    zones: Vec<NodeSet>,
     /// The nodes, zones and regions.
     units: [Vec<NodeSet>; 3],
 }
@@ -300,7 +310,7 @@ impl Scenario {
         let survives = |lost: NodeSet, weight: u64| weight <= spare && !self.leaders.is_subset(lost);
         let commits = |set: &NodeSet| system.weight(*set) >= system.commit;
         let commits_without_zone = |near: NodeSet| {
-            let zones = self.units(FailureDomain::Zone).iter();
+            let zones = self.zones.iter();
             zones.map(|zone| near.minus(*zone)).filter(commits).count()
         };
         let survived_pairs = |units: &[NodeSet]| {

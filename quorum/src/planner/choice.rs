@@ -102,14 +102,27 @@ pub(super) fn millis(micros: u64) -> String {
 }
 
 /// Returns the write and read latency of a client in region `from` with the leader in region `to`: the round trip to
-/// the leader plus the leader's wait for a quorum.
-pub(super) fn client_latency(wish: &PlanRequest, from: usize, to: usize, commit: u64) -> (u64, u64) {
+/// the leader plus the leader's wait for a quorum. Without leases, a write ends earlier if the client's node has
+/// `witnessed` the votes by then (C5).
+pub(super) fn client_latency(
+    wish: &PlanRequest,
+    from: usize,
+    to: usize,
+    commit: u64,
+    witnessed: Option<u64>,
+) -> (u64, u64) {
     if let Some(everywhere) = wish.everywhere {
         return client_latency_with_local_reads(wish, &everywhere, from, to, commit);
     }
     let way = wish.round_trips[from][to];
-    let write = way.saturating_add(commit);
-    (write, if wish.leases { way } else { write })
+    let via_leader = way.saturating_add(commit);
+    if wish.leases {
+        return (via_leader, way);
+    }
+    (
+        witnessed.map_or(via_leader, |witnessed| witnessed.min(via_leader)),
+        via_leader,
+    )
 }
 
 /// Returns the write and read latency of a client in region `from` with local reads. The client uses the nearest node.
@@ -192,13 +205,15 @@ impl ChoiceBuilder<'_> {
         seat: &LeaderCandidate,
         reason: ChoiceReason,
     ) -> PlanChoice {
-        let costs = self.topology.costs(&QuorumCheck::Rules(configuration), seat);
+        let judge = QuorumCheck::Rules(configuration);
+        let costs = self.topology.costs(&judge, seat);
         let leader = &configuration.members()[usize::from(seat.leader)];
         let ever = |micros: u64| (micros != u64::MAX).then_some(micros);
         let mut clients = Vec::new();
         let (mut sum, mut requests) = (0, 0);
         for (region, share) in self.demand {
-            let (write, read) = client_latency(self.wish, *region, seat.region, costs.commit);
+            let witnessed = seat.witnessed_commit(&judge, *region);
+            let (write, read) = client_latency(self.wish, *region, seat.region, costs.commit, witnessed);
             let reads = u64::from(self.wish.reads);
             sum += share * (write * (100 - reads) + read * reads);
             requests += share * 100;

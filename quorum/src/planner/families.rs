@@ -113,8 +113,8 @@ fn weights(members: &Configuration) -> Vec<SystemSpec> {
             .map(|(weight, index)| (weight, Clause::Node(members.members()[usize::from(index)].node)))
             .collect();
         let total: u32 = of.iter().map(|(weight, _)| weight).sum();
-        let system = |count| SystemSpec::Weighted {
-            phase1: None,
+        let system = |count: u32| SystemSpec::Weighted {
+            phase1: Some(Count::AtLeast(total + 1 - count)),
             phase2: Count::AtLeast(count),
             of: of.clone(),
         };

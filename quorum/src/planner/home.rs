@@ -5,6 +5,7 @@
 //! notice.
 
 use super::{ClientShare, FailureCounts, PlanChoice, PlanError, PlanRequest, evaluate, plan};
+use crate::goal::find_improvement;
 use crate::latency::RoundTrips;
 use crate::resilience::FailureDomain;
 use crate::{Configuration, SystemSpec};
@@ -22,7 +23,8 @@ const STEP_MICROS: u64 = 10_000;
 
 /// Returns the quorum system with the fastest commits in `home` among those that tolerate the [default
 /// failures](FailureCounts::default_for). Among systems that are about equally fast, it prefers the cluster's own, and
-/// then one that is as fault tolerant as the cluster's.
+/// then one that is as fault tolerant as the cluster's. If the cluster's own is not `majority` and has an
+/// [improvement](find_improvement), the result is that improvement.
 ///
 /// # Errors
 /// [`PlanError`] if a round trip from `home` is unknown, or no system tolerates the default failures.
@@ -38,7 +40,9 @@ pub fn plan_for_home(cluster: &Configuration, home: &str, measured: &RoundTrips)
     let fastest = from_home(plan(&usual)?.choices).ok_or_else(nobody)?;
     let is_as_fast = |choice: &PlanChoice| choice.commit / STEP_MICROS <= fastest.commit / STEP_MICROS;
     if is_as_fast(&own) && own.electing.covers(usual.electing) && own.committing.covers(usual.committing) {
-        return Ok(own.system);
+        // Majorities stay, because they need no attention when members change.
+        let better = find_improvement(cluster, home, measured).filter(|_| own.system != SystemSpec::Majority);
+        return Ok(better.map_or(own.system, |better| better.configuration.spec().clone()));
     }
     // Compute the cluster's own fault tolerance. A failure is tolerated only if both phases tolerate it.
     let most = |domain| (own.electing.of(domain).min(own.committing.of(domain))).max(usual.electing.of(domain));

@@ -2,7 +2,7 @@
 
 use super::choice::client_latency;
 use super::{ClientLatency, FailureCounts, PlanError, PlanRequest, build_configuration};
-use crate::latency::commit_cost;
+use crate::latency::{commit_cost, write_cost};
 use crate::resilience::FailureDomain;
 use crate::{Configuration, NodeId, NodeSet, Phase, QuorumSystem, SystemSpec};
 use alloc::string::{String, ToString};
@@ -86,7 +86,13 @@ pub fn outage(
         .into_iter()
         .filter(|region| !(region.members & left).is_empty());
     let clients = clients.map(|region| {
-        let (write, read) = client_latency(wish, wish.region_index(&region.name), home, commit);
+        let origin = (region.members & left)
+            .iter()
+            .next()
+            .filter(|_| !region.members.contains(leader));
+        let trip = |from, to| round_trip(wish, &configuration, from, to, gone);
+        let witnessed = origin.and_then(|origin| write_cost(&configuration, leader, origin, trip));
+        let (write, read) = client_latency(wish, wish.region_index(&region.name), home, commit, witnessed);
         ClientLatency {
             region: region.name,
             write,
@@ -134,12 +140,19 @@ fn stopped(configuration: &Configuration, elections: bool, left: NodeSet) -> Out
 
 /// Returns the response time of each member to `leader`, which is `u64::MAX` for members that are down.
 fn costs(wish: &PlanRequest, configuration: &Configuration, leader: u8, gone: NodeSet) -> Vec<u64> {
-    let members = configuration.members();
-    let home = wish.region_index(&members[usize::from(leader)].region);
-    let cost = |(index, member): (u8, &crate::Member)| match index {
-        gone_one if gone.contains(gone_one) => u64::MAX,
-        itself if itself == leader => 0,
-        _ => wish.round_trips[home][wish.region_index(&member.region)],
-    };
-    (0..).zip(members).map(cost).collect()
+    let members = 0..configuration.members().len() as u8;
+    members
+        .map(|member| round_trip(wish, configuration, leader, member, gone))
+        .collect()
+}
+
+fn round_trip(wish: &PlanRequest, configuration: &Configuration, from: u8, to: u8, gone: NodeSet) -> u64 {
+    let region = |member: u8| wish.region_index(&configuration.members()[usize::from(member)].region);
+    if gone.contains(from) || gone.contains(to) {
+        u64::MAX
+    } else if from == to {
+        0
+    } else {
+        wish.round_trips[region(from)][region(to)]
+    }
 }

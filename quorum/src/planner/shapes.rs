@@ -79,8 +79,15 @@ pub(super) fn for_each_system(shape: &RegionShape, visit: &mut dyn FnMut(u64)) -
     let mut found = Vec::new();
     // The whole cluster is a quorum, the empty set is none.
     let complete = cells == 1 || grow(&above, cells - 1, 1 << (cells - 1), &mut found);
+    // A configuration must count every voter, so skip the systems in which a region's nodes never make a difference.
+    let with_room = |region: usize| {
+        let room = (0..cells).filter(|cell| shape.counts(*cell)[region] < shape.regions[region].len());
+        room.fold(0_u64, |mask, cell| mask | 1 << cell)
+    };
+    let masks: Vec<(usize, u64)> = steps.iter().copied().zip((0..steps.len()).map(with_room)).collect();
+    let counts_every_region = |system: &u64| masks.iter().all(|(step, room)| ((system >> step) ^ system) & room != 0);
     if complete {
-        found.into_iter().for_each(visit);
+        found.into_iter().filter(counts_every_region).for_each(visit);
     }
     complete
 }

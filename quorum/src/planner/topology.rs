@@ -1,8 +1,10 @@
 //! The members' response times to each possible leader, with all nodes up and after the loss of a node or a region.
 
 use super::request::PlanRequest;
+use crate::latency::vote_delay;
 use crate::resilience::FailureDomain;
 use crate::{Configuration, NodeSet, Phase, QuorumSystem};
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 /// The voters grouped by region. If the nodes of each region are interchangeable, a set of nodes is fully described by
@@ -86,6 +88,16 @@ pub(super) struct LeaderCandidate {
     /// skipped.
     pub(super) is_representative: bool,
     steps: Vec<RespondersAtTime>,
+    /// For each region of the request, the votes that reach its first voter after that node has sent a write (C5). Empty
+    /// for the leader's region, for regions without voters, and in scenarios with failures.
+    witnessed: Vec<Vec<RespondersAtTime>>,
+}
+
+impl LeaderCandidate {
+    /// Returns when a node in `region` that has sent a write has the votes of a phase 2 quorum.
+    pub(super) fn witnessed_commit(&self, judge: &QuorumCheck<'_>, region: usize) -> Option<u64> {
+        judge.time(Phase::Two, self.witnessed.get(region)?)
+    }
 }
 
 /// The cluster without some members.
@@ -106,6 +118,8 @@ pub(super) struct Topology {
     healthy: FailureScenario,
     without_node: Vec<FailureScenario>,
     without_region: Vec<FailureScenario>,
+    /// The survivors of each loss of a zone, a region or up to two nodes, unless none of them may lead.
+    survivors: Vec<RespondersAtTime>,
 }
 
 /// The latencies of a quorum system under a given leader, in microseconds. `u64::MAX` means that the operation is
@@ -139,8 +153,15 @@ impl Topology {
             healthy: scene(NodeSet::EMPTY, true),
             without_node: without_node.collect(),
             without_region: regions.iter().map(|region| scene(*region, true)).collect(),
+            survivors: survivors_of_losses(members, shape.as_ref()),
             shape: shape.clone(),
         }
+    }
+
+    /// Returns the number of losses of a zone, a region or up to two nodes that leave no quorum in some phase.
+    pub(super) fn count_fatal_losses(&self, judge: &QuorumCheck<'_>) -> u64 {
+        let is_fatal = |left: &&RespondersAtTime| !Phase::BOTH.iter().all(|phase| judge.holds(*phase, left));
+        self.survivors.iter().filter(is_fatal).count() as u64
     }
 
     /// Returns the members that may lead.
@@ -176,6 +197,25 @@ impl Topology {
     }
 }
 
+fn survivors_of_losses(members: &Configuration, shape: Option<&RegionShape>) -> Vec<RespondersAtTime> {
+    let voters = members.universe();
+    let units = FailureDomain::ALL.into_iter().flat_map(|domain| members.units(domain));
+    let pairs = voters
+        .iter()
+        .flat_map(|one| voters.iter().map(move |other| NodeSet::from_iter([one, other])));
+    let losses: BTreeSet<u64> = units.map(|unit| unit.members).chain(pairs).map(NodeSet::bits).collect();
+    let survivors = losses.into_iter().map(|lost| voters.minus(NodeSet::from_bits(lost)));
+    let describe = |set| RespondersAtTime {
+        time: 0,
+        set,
+        cell: shape.map_or(0, |shape| shape.cell(set)),
+    };
+    survivors
+        .filter(|set| !set.is_disjoint(members.leaders()))
+        .map(describe)
+        .collect()
+}
+
 impl FailureScenario {
     fn new(
         wish: &PlanRequest,
@@ -195,14 +235,8 @@ impl FailureScenario {
             set,
             cell: shape.map_or(0, |shape| shape.cell(set)),
         };
-        let mut candidates: Vec<LeaderCandidate> = Vec::new();
-        for leader in members.leaders() & alive {
-            let region = place[usize::from(leader)];
-            let mut answers: Vec<(u64, u8)> = Vec::new();
-            for member in alive {
-                let away = wish.round_trips[region][place[usize::from(member)]];
-                answers.push((if member == leader { 0 } else { away }, member));
-            }
+        let steps = |delay: &dyn Fn(u8) -> u64| {
+            let mut answers: Vec<(u64, u8)> = alive.iter().map(|member| (delay(member), member)).collect();
             answers.sort_unstable();
             let mut set = NodeSet::EMPTY;
             let mut steps = Vec::new();
@@ -210,11 +244,27 @@ impl FailureScenario {
                 set.extend(together.iter().map(|(_, member)| *member));
                 steps.push(step(together[0].0, set));
             }
+            steps
+        };
+        let trip = |from: u8, to: u8| wish.round_trips[place[usize::from(from)]][place[usize::from(to)]];
+        let mut candidates: Vec<LeaderCandidate> = Vec::new();
+        for leader in members.leaders() & alive {
+            let region = place[usize::from(leader)];
+            let witnessed = |from: usize| {
+                let origin = alive
+                    .iter()
+                    .find(|member| from != region && place[usize::from(*member)] == from);
+                origin.map_or(Vec::new(), |origin| {
+                    steps(&|voter| vote_delay(origin, leader, voter, &trip))
+                })
+            };
+            let client_regions = if lost.is_empty() { wish.regions.len() } else { 0 };
             candidates.push(LeaderCandidate {
                 leader,
                 region,
                 is_representative: candidates.iter().all(|seat| seat.region != region),
-                steps,
+                steps: steps(&|member| if member == leader { 0 } else { trip(leader, member) }),
+                witnessed: (0..client_regions).map(witnessed).collect(),
             });
         }
         FailureScenario {
