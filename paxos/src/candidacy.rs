@@ -62,7 +62,7 @@ impl Replica {
         }
         self.leases.forget_grant(ballot);
         self.watermarks.confirm_self();
-        self.election.record_campaign(ballot);
+        self.election.record_campaign(&self.cx, ballot);
         let promise = self.acceptor.promise(ballot);
         let mut from = self.cx.log.chosen().next();
         wrong!(PreparedFromLast => from = self.cx.log.last().next());

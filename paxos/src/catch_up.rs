@@ -1,8 +1,9 @@
 //! Catching up: fetching chosen values that this node missed, nearest peer first (rules C1, C3, C4, L7).
 //!
-//! A node prefers a peer that has supplied slots which another peer lacked, and then the nearest peer. Its leader
-//! counts as a peer even if no known configuration contains it. Log entries are cheaper than a snapshot, so the node
-//! requests a snapshot only when all responses are `Trimmed` and the other peers have ignored two requests.
+//! A node prefers a peer that has supplied slots which another peer lacked, and then the nearest peer. A leader
+//! that was just replaced is asked last. The current leader counts as a peer even if no known configuration
+//! contains it. Log entries are cheaper than a snapshot, so the node requests a snapshot only when all responses are
+//! `Trimmed` and the other peers have ignored two requests.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -184,7 +185,10 @@ impl Replica {
         }
         let mut peers = self.sources();
         let server = self.catch_up.preferred_peer;
-        peers.sort_by_key(|peer| (Some(*peer) != server, self.cx.round_trip(peer.node)));
+        peers.sort_by_key(|peer| {
+            let is_lost = self.election.is_lost_leader(&self.cx, peer.node);
+            (Some(*peer) != server, is_lost, self.cx.round_trip(peer.node))
+        });
         let untried = |tried: &[NodeId]| peers.iter().copied().find(|peer| !tried.contains(&peer.node));
         let mut next = untried(&self.catch_up.tried);
         if next.is_none() {

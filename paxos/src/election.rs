@@ -1,29 +1,30 @@
-//! Elections: failure detection, pre-vote, following a leader and stepping down (rules E1, E2, L6). Phase 1 is in
-//! `candidacy`.
+//! Elections: failure detection, following a leader and stepping down (rules E1, E2, L6). The pre-vote is in
+//! `pre_vote`, the timing of the first attempt in `failover`, and phase 1 in `candidacy`.
 //!
 //! Safety depends only on the L rules. The timing of a campaign affects only speed and stability.
 //!
-//! E1: a node considers its leader lost after a random time between one and two election timeouts, and no sooner than
-//! four times the longest round trip. A node denies a pre-vote if it hears from a healthy leader or a candidate, is a
-//! candidate itself, or has trimmed slots that the requester lacks. A pre-vote also exchanges the two nodes' chosen
-//! prefixes, and the node that is behind fetches the missing slots. A node that cannot campaign reports after the same
-//! timeout that there is no leader. A node that may not lead in its configuration still sends pre-votes, because a
-//! newer configuration may have made it the only voter.
+//! E1: a node considers its leader lost after an election timeout, and no sooner than four times the longest round
+//! trip. A node that cannot campaign reports after the same timeout that there is no leader.
 //!
-//! E2: exponential backoff resolves duelling candidates, and does not interrupt a slow phase 1 that is making progress.
+//! E2: a random wait with exponential backoff resolves duelling candidates, and does not interrupt a slow phase 1 that
+//! is making progress.
+
+mod failover;
+mod pre_vote;
 
 use alloc::boxed::Box;
-use alloc::vec::Vec;
 use core::time::Duration;
 
-use quorum::Phase;
+use quorum::{NodeId, Phase};
 
+use self::failover::{Failover, MAX_RELUCTANCE};
+use self::pre_vote::PreVote;
 use crate::ballot::{Ballot, Slot};
 use crate::candidacy::Candidacy;
 use crate::context::Context;
 use crate::event::Event;
 use crate::leader::LeaderState;
-use crate::message::{self, MemberId, Message};
+use crate::message::MemberId;
 use crate::mutant::{Mutant, mutated, wrong};
 use crate::replica::{Replica, members};
 use crate::time::Time;
@@ -68,15 +69,6 @@ impl Role {
     }
 }
 
-/// A pre-vote in progress.
-#[derive(Clone, Hash, Debug)]
-pub(crate) struct PreVote {
-    /// The members that granted the pre-vote, because they have lost the leader too.
-    granted: Vec<MemberId>,
-    /// Members that answered.
-    answered: Vec<MemberId>,
-}
-
 /// What a node knows about leadership, whatever its role.
 #[derive(Clone, Hash, Debug, Default)]
 pub(crate) struct Election {
@@ -107,6 +99,8 @@ pub(crate) struct Election {
     attempt: u64,
     /// The highest ballot seen from any node. The next campaign uses a higher one.
     highest: Ballot,
+    /// E8, E9: the timing of the first attempt after the leader has fallen silent.
+    failover: Failover,
 }
 
 impl Election {
@@ -124,8 +118,9 @@ impl Election {
     }
 
     /// Records that this process campaigns under `ballot`.
-    pub(crate) fn record_campaign(&mut self, ballot: Ballot) {
+    pub(crate) fn record_campaign(&mut self, cx: &Context, ballot: Ballot) {
         self.first_own_ballot.get_or_insert(ballot);
+        self.failover.on_leader_replaced(cx, ballot.leader);
         self.highest = ballot;
     }
 
@@ -157,12 +152,19 @@ impl Election {
             .is_some_and(|first_own_ballot| ballot >= first_own_ballot)
     }
 
-    /// E1, E2: restarts the randomized election timer. It is longer after failed attempts and with higher reluctance.
+    /// Returns whether `node` was a leader that has recently been replaced after falling silent.
+    pub(crate) fn is_lost_leader(&self, cx: &Context, node: NodeId) -> bool {
+        self.failover.is_lost_leader(cx, node)
+    }
+
+    /// E2: restarts the election timer with a random wait, which is longer after failed attempts and with higher
+    /// reluctance.
     pub(crate) fn reset_timeout(&mut self, cx: &mut Context) {
+        self.failover.end_first_attempt();
         let effective_timeout = cx.effective_timeout();
         let mut jitter = cx.rng.up_to(effective_timeout * (1 << self.failures.min(4)));
         wrong!(NoBackOff => jitter = Duration::ZERO);
-        let reluctance = effective_timeout * cx.options.reluctance.min(16) / 2;
+        let reluctance = effective_timeout * cx.options.reluctance.min(MAX_RELUCTANCE) / 2;
         self.timeout_at = cx.now + effective_timeout + reluctance + jitter;
     }
 
@@ -264,6 +266,7 @@ impl Replica {
             _ if self.is_passive() && self.election.leader.is_none() => Time::NEVER,
             _ if self.is_passive() || self.only_probes() => self.election.timeout_at,
             Role::Candidate(candidacy) => self.election.timeout_at.min(candidacy.deadline()),
+            Role::PreCandidate(pre_vote) => self.election.timeout_at.min(pre_vote.deadline()),
             _ => self.election.timeout_at,
         }
     }
@@ -286,15 +289,21 @@ impl Replica {
             }
             // D3, D4: a granted lease also forbids this node to promise its own ballot.
             Role::Follower if !self.promise_delay().is_zero() => {
-                self.election.timeout_at =
-                    self.cx.now + self.promise_delay() + self.cx.rng.up_to(self.cx.response_timeout());
+                let rank = self.election.failover.rank_delay(&self.cx);
+                let wait = rank.unwrap_or_else(|| self.cx.rng.up_to(self.cx.response_timeout()));
+                self.election.timeout_at = self.cx.now + self.promise_delay() + wait;
             }
             Role::Follower => self.start_pre_vote(),
             Role::Candidate(_) if self.cx.now < self.election.timeout_at => self.resend_prepares(),
+            Role::PreCandidate(_) if self.cx.now < self.election.timeout_at => self.resend_pre_vote(),
             Role::PreCandidate(_) | Role::Candidate(_) => {
-                self.election.failures += 1;
                 self.role = Role::Follower;
-                self.election.reset_timeout(&mut self.cx);
+                if let Some(deadline) = self.election.failover.on_pre_vote_failed(&self.cx) {
+                    self.election.timeout_at = deadline;
+                } else {
+                    self.election.failures += 1;
+                    self.election.reset_timeout(&mut self.cx);
+                }
             }
         }
     }
@@ -309,127 +318,25 @@ impl Replica {
                 && self.cx.configurations.knows_newest(self.cx.me())
     }
 
-    /// Asks the peers for their chosen prefix. A removed node may learn that it can stop (R6). A learner may learn that
-    /// it has been promoted and is needed for a quorum, since the leader that made the change may be gone (R1).
-    fn probe_peers(&mut self) {
-        self.on_leader_timeout();
-        self.election.reset_timeout(&mut self.cx);
-        self.send_pre_vote(0);
-    }
-
     /// E1: forgets a leader that has timed out. Every node does so, whether or not it may campaign.
     fn on_leader_timeout(&mut self) {
         self.succession.finish_transfer(&mut self.cx, None);
         self.election.leader = None;
     }
 
-    /// E1: before raising its ballot, a node checks that a phase-1 quorum has lost the leader too.
-    fn start_pre_vote(&mut self) {
-        self.on_leader_timeout();
-        wrong!(CanvassSkipped => return self.campaign(None));
-        self.election.attempt += 1;
-        self.election.timeout_at = self.cx.now + self.cx.response_timeout() * 2;
-        self.role = Role::PreCandidate(PreVote {
-            granted: alloc::vec![self.cx.me()],
-            answered: alloc::vec![self.cx.me()],
-        });
-        self.cx.event(Event::Canvassing);
-        self.send_pre_vote(self.election.attempt);
-        self.campaign_if_granted();
-    }
-
-    fn send_pre_vote(&mut self, attempt: u64) {
-        let chosen = self.cx.log.chosen();
-        for peer in self.cx.peers() {
-            let remembered = self.watermarks.remembered(peer);
-            let start_pre_vote = Message::Canvass(message::Canvass {
-                attempt,
-                chosen,
-                remembered,
-            });
-            self.cx.send(peer, start_pre_vote);
-        }
-    }
-
-    pub(crate) fn on_pre_vote(&mut self, from: MemberId, start_pre_vote: message::Canvass) {
-        let message::Canvass {
-            attempt,
-            chosen,
-            remembered,
-        } = start_pre_vote;
-        self.watermarks.on_remembered(&mut self.cx, from, remembered);
-        // The request carries the sender's chosen prefix, so a node without a leader still finds out that it is behind.
-        if !mutated(Mutant::CanvassUntold) {
-            self.cx.log.raise_known(chosen);
-            self.catch_up.record_ahead_peer(&self.cx, from, chosen);
-        }
-        if !self.may_vote() {
-            return;
-        }
-        let busy = match &self.role {
-            Role::Leader(leading) => leading.is_healthy(),
-            Role::Candidate(_) => self.cx.now < self.election.timeout_at,
-            Role::Follower | Role::PreCandidate(_) => false,
-        };
-        let hears = [self.election.leader_heard_at, self.election.candidate_heard_at]
-            .into_iter()
-            .flatten()
-            .any(|heard| self.cx.now.since(heard) < self.cx.options.election_timeout);
-        let in_reach = chosen >= self.cx.log.trimmed();
-        // D3, D4: deny the pre-vote while a granted lease would forbid the promise.
-        let free = self.promise_delay().is_zero();
-        let granted = (!busy && !hears && in_reach && free) || mutated(Mutant::CanvassGranted);
-        let (promised, mut chosen) = (self.acceptor.promised(), self.cx.log.chosen());
-        wrong!(CanvassUntold => chosen = Slot::ZERO);
-        self.cx.send(
-            from,
-            Message::CanvassReply(message::CanvassReply {
-                attempt,
-                granted,
-                promised,
-                chosen,
-                remembered: self.watermarks.remembered(from),
-                others: self.watermarks.all_remembered(&self.cx),
-            }),
-        );
-    }
-
-    pub(crate) fn on_pre_vote_reply(&mut self, from: MemberId, reply: message::CanvassReply) {
-        let message::CanvassReply {
-            attempt,
-            granted,
-            promised,
-            chosen,
-            remembered,
-            others,
-        } = reply;
-        self.watermarks.on_remembered(&mut self.cx, from, remembered);
-        self.watermarks.merge_all(&self.cx, others);
-        self.election.highest = self.election.highest.max(promised);
-        // The peer may know of more chosen slots. Those slots may contain a newer configuration, which may be the only
-        // one that can still elect a leader if too many members of the previous one are gone (R6).
-        self.cx.log.raise_known(chosen);
-        if let Role::PreCandidate(start_pre_vote) = &mut self.role
-            && attempt == self.election.attempt
-            && !start_pre_vote.answered.contains(&from)
+    /// E9: reports that the port of `node` is closed, so that its process has probably exited. If that node is the
+    /// leader, this node starts its pre-vote after one missed heartbeat instead of an election timeout. If it is a relay
+    /// of this leader, it is bypassed (N7). The report may be false or repeated. Like [`Replica::step`], this may change
+    /// the replica's deadline and produce outputs.
+    pub fn on_port_closed(&mut self, now: Time, node: NodeId) {
+        self.cx.begin_step(now);
+        if let Some(leading) = self.role.leading_mut() {
+            leading.avoid_relay(&mut self.cx, node);
+        } else if matches!(self.role, Role::Follower)
+            && self.can_campaign()
+            && let Some(deadline) = self.election.failover.on_port_closed(&self.cx, node)
         {
-            start_pre_vote.answered.push(from);
-            if granted {
-                start_pre_vote.granted.push(from);
-            }
-            self.campaign_if_granted();
-        }
-    }
-
-    /// Campaigns if a phase-1 quorum has granted the pre-vote and a phase-2 quorum has responded. Without a reachable
-    /// phase-2 quorum, a new leader could not commit anything either.
-    fn campaign_if_granted(&mut self) {
-        if let Role::PreCandidate(start_pre_vote) = &self.role
-            && self.cx.have_quorum(Phase::One, &start_pre_vote.granted)
-            && self.cx.have_quorum(Phase::Two, &start_pre_vote.answered)
-            && self.watermarks.is_trusted(&self.cx)
-        {
-            self.campaign(None);
+            self.election.timeout_at = self.election.timeout_at.min(deadline);
         }
     }
 
@@ -508,7 +415,7 @@ impl Replica {
         self.role = Role::Follower;
         self.election.failures = 0;
         self.election.leader_heard_at = Some(self.cx.now);
-        self.election.reset_timeout(&mut self.cx);
+        self.election.timeout_at = self.election.failover.on_leader_heard(&self.cx, ballot);
     }
 
     /// Handles a `Reject` from an acceptor that has promised a higher ballot.

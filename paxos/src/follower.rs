@@ -77,6 +77,11 @@ impl FollowerProgress {
         self.round >= round
     }
 
+    /// Returns whether the member has acknowledged a heartbeat or voted under this ballot.
+    pub(crate) fn has_responded(&self) -> bool {
+        self.round > 0 || self.relay_state.has_voted()
+    }
+
     /// Returns the time since the member last responded.
     pub(crate) fn silent_for(&self, now: Time) -> Duration {
         now.since(self.heard_at)

@@ -12,6 +12,7 @@ use crate::context::Context;
 use crate::effect::{JournalEntry, Record};
 use crate::election::Role;
 use crate::event::Event;
+use crate::far_writers::FarWriters;
 use crate::follower::Followers;
 use crate::heartbeat::HeartbeatState;
 use crate::leader_context::LeaderContext;
@@ -70,6 +71,7 @@ pub(crate) struct LeaderState {
     pub(crate) followers: Followers,
     /// N8: the members that receive proposals through a relay in another region.
     pub(crate) detour: DistantRelayPlan,
+    pub(crate) far_writers: FarWriters,
     pub(crate) heartbeat: HeartbeatState,
     pub(crate) rounds: ReadRounds,
     pub(crate) transfer: LeadershipTransfer,
@@ -94,6 +96,7 @@ impl LeaderState {
             announced: Slot::ZERO,
             followers: Followers::default(),
             detour: DistantRelayPlan::default(),
+            far_writers: FarWriters::default(),
             heartbeat: HeartbeatState::new(cx),
             rounds: ReadRounds::default(),
             transfer: LeadershipTransfer::default(),
@@ -354,7 +357,8 @@ impl LeaderContext<'_> {
         let proposal = (slot, value);
         let mut origins = self.cx.far_origins(&proposal.1);
         self.leading.record_sources(self.cx, &proposal.1, &origins);
-        let witnesses = self.cx.witnesses(self.read_leases, &origins);
+        self.leading.far_writers.record(self.cx, bytes, &origins);
+        let witnesses = self.leading.witnesses(self.cx, self.read_leases, &origins);
         if slot <= horizon {
             // N9: send full payloads for a recovered value, because its origin nodes may have dropped their commands.
             origins.clear();

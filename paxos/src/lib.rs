@@ -19,7 +19,7 @@
 //! | `leader` | proposals, counting votes, announcing (L3–L5, L8) |
 //! | `heartbeat`, `follower` | heartbeats, health, and the progress of each member (D1, E3) |
 //! | `watermark` | detection of disks that have lost records (A10) |
-//! | `election` | failure detection, pre-vote, following, stepping down (E1, E2, L6) |
+//! | `election` | failure detection, pre-vote, following, stepping down (E1, E2, E8, E9, L6) |
 //! | `candidacy`, `phase_one` | campaigning and collecting promises (L1, L2, L3, L7, L9) |
 //! | `learner` | chosen values, applied in order (C1, C2) |
 //! | `catch_up` | fetching missed values (C1) |
@@ -31,6 +31,7 @@
 //! | `witness` | sending votes directly to the clients' nodes (C5) |
 //! | `payload_elision` | omitting payloads that the receiver already has (N9) |
 //! | `relay` | one copy of each value for each region (N6 to N8) |
+//! | `far_writers` | the distant members whose clients are writing (C5, N8) |
 //! | `paths` | round trips |
 //! | `transfer` | leadership transfer (E4) |
 //! | `reads` | linearizable reads (D1, D2, D6) |
@@ -81,6 +82,7 @@ mod deprecated;
 mod effect;
 mod election;
 mod event;
+mod far_writers;
 mod fingerprint;
 mod follower;
 mod forwards;

@@ -117,12 +117,24 @@ messages! {
 /// and whether the sender can still catch up from the receiver's log.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Canvass {
-    /// The number of this pre-vote among the sender's attempts.
+    /// The number of this pre-vote among the sender's attempts, possibly with the flag [`Canvass::PORT_CLOSED`].
     pub attempt: u64,
     /// The sender's chosen prefix.
     pub chosen: Slot,
     /// A10: the watermark that the sender remembers for the receiver's disk.
     pub remembered: DiskWatermark,
+}
+
+impl Canvass {
+    /// E9: the flag in `attempt` which reports that the leader's port is closed. An older build echoes it as part of
+    /// the number, and applies its election timeout.
+    pub const PORT_CLOSED: u64 = 1 << 63;
+
+    /// Returns whether the request has the flag [`Canvass::PORT_CLOSED`].
+    #[must_use]
+    pub fn reports_closed_port(&self) -> bool {
+        self.attempt & Self::PORT_CLOSED != 0
+    }
 }
 
 /// The response to a pre-vote request, [`Message::Canvass`].

@@ -231,6 +231,12 @@ mutants! {
     CanvassGranted = "canvass-granted", "E1";
     /// A rejected candidate campaigns again immediately, without a random backoff.
     NoBackOff = "no-back-off", "E2";
+    /// All followers start their first pre-vote after the same silence, whatever their rank.
+    RanksIgnored = "ranks-ignored", "E8";
+    /// A node grants a pre-vote that reports a closed port, although it has not missed a heartbeat.
+    HintBelieved = "hint-believed", "E9";
+    /// A node acts on every report of a closed port, although the last one was false.
+    FalseHintForgotten = "false-hint-forgotten", "E9";
     /// Pre-vote requests and responses omit the chosen prefix.
     CanvassUntold = "canvass-untold", "E1";
     /// A leader does not notice that it cannot reach a phase-2 quorum.

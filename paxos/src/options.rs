@@ -32,8 +32,8 @@ pub struct Options {
     /// Whether heartbeats are sent at multiples of their interval on this node's clock, so that the heartbeats of all
     /// logs on this node can share network packets.
     pub heartbeats_together: bool,
-    /// The minimum time without a heartbeat after which the leader is suspected. The actual timeout is random, between
-    /// one and two times this value.
+    /// The minimum time without a heartbeat after which the leader is suspected. Each node adds a delay for its rank
+    /// (E8), and a closed port shortens the wait (E9).
     pub election_timeout: Duration,
     /// Whether this node bootstraps a new log. If so, and if it has never promised, it campaigns as soon as the other
     /// members are expected to have opened the log.

@@ -6,21 +6,23 @@
 //! votes are needed. All members respond to the leader directly, and forwarded messages name the leader as their
 //! sender, so the rest of the protocol is unaware of relays.
 //!
-//! A member that has not responded for an election timeout is not used as a relay. The leader bypasses a relay that
-//! fails to reach a member (N7), but for the farthest regions only after four election timeouts: no slot waits for
-//! their votes (N8), and they receive a proposal no later than its `Commit`. With local reads, `Commit`s are sent
-//! directly, because reads wait for them (D14).
+//! A member is a relay only if it has responded to this leader, and within the last election timeout. The leader
+//! bypasses a relay that fails to reach a member (N7), but for the farthest regions only after four election timeouts:
+//! no slot waits for their votes (N8), and they receive a proposal no later than its `Commit`. A distant region whose
+//! clients are writing is served directly (`far_writers`). With local reads, `Commit`s are sent directly, because reads
+//! wait for them (D14).
 
 use alloc::vec::Vec;
 use core::hash::{Hash, Hasher};
 use core::time::Duration;
 
-use quorum::{Epoch, NodeSet, Phase, QuorumSystem};
+use quorum::{Epoch, NodeId, NodeSet, Phase, QuorumSystem};
 
 use crate::ballot::Slot;
 use crate::configurations::index_of;
 use crate::context::Context;
 use crate::event::Event;
+use crate::follower::FollowerProgress;
 use crate::leader::LeaderState;
 use crate::message::{self, MemberId, Message};
 use crate::mutant::{Mutant, mutated, wrong};
@@ -55,6 +57,11 @@ impl RelayState {
     /// Records the member's vote in `slot`.
     pub(crate) fn record_vote(&mut self, slot: Slot) {
         self.voted = self.voted.max(slot);
+    }
+
+    /// Returns whether the member has voted under this leader.
+    pub(crate) fn has_voted(&self) -> bool {
+        self.voted > Slot::ZERO
     }
 }
 
@@ -144,8 +151,7 @@ impl LeaderState {
         let own = cx.region(cx.me());
         let shares = |member: MemberId| {
             let region = cx.region(member);
-            let able =
-                cx.paths.relays(member.node) && region.is_some() && region != own && self.is_responsive(cx, member);
+            let able = cx.paths.relays(member.node) && region.is_some() && region != own && self.is_alive(cx, member);
             let apart = self
                 .followers
                 .get(member)
@@ -153,11 +159,25 @@ impl LeaderState {
             able && (apart.is_some_and(|until| until <= cx.now) || mutated(Mutant::RelayTrusted))
         };
         let (mut far, mut peers) = (self.detour.to.clone(), cx.peers());
-        far.retain(|member| peers.contains(member));
+        let has_writer = |region| self.far_writers.recent().any(|writer| cx.region(writer) == region);
+        far.retain(|member| peers.contains(member) && !has_writer(cx.region(*member)));
         peers.retain(|member| !far.contains(member));
         let through = self.detour.through.and_then(|relay| cx.region(relay));
         let near = peers.into_iter().map(|peer| (peer, cx.region(peer)));
         cx.group_by_region(near.chain(far.into_iter().map(|peer| (peer, through))), shares)
+    }
+
+    /// Returns whether a member has responded to this leader, and recently. A new leader counts every member as
+    /// responsive for an election timeout, including the leader whose failure caused the election.
+    fn is_alive(&self, cx: &Context, member: MemberId) -> bool {
+        let follower = self.followers.get(member);
+        follower.is_some_and(FollowerProgress::has_responded) && self.is_responsive(cx, member)
+    }
+
+    /// Returns whether the nearest phase-2 quorum includes a member in another region.
+    pub(crate) fn commits_across_regions(&self, cx: &Context) -> bool {
+        let farthest = self.detour.through;
+        farthest.is_some_and(|member| cx.region(member) != cx.region(cx.me()))
     }
 
     /// N8: finds the members whose votes are not needed, because nearer members form a phase-2 quorum with the leader.
@@ -173,13 +193,13 @@ impl LeaderState {
         let DistantRelayPlan { epoch, through, to, .. } = &self.detour;
         let way = |member: &MemberId| cx.round_trip(member.node);
         let still = |relay: &MemberId| {
-            self.is_responsive(cx, *relay) && to.iter().all(|far| way(far) * MIN_DETOUR_HALVES >= way(relay) * 2)
+            self.is_alive(cx, *relay) && to.iter().all(|far| way(far) * MIN_DETOUR_HALVES >= way(relay) * 2)
         };
         if !to.is_empty() && !source && *epoch == Some(newest.epoch()) && through.as_ref().is_some_and(still) {
             return;
         }
         let mut near = cx.peers();
-        near.retain(|peer| self.is_responsive(cx, *peer));
+        near.retain(|peer| self.is_alive(cx, *peer));
         near.sort_by_key(way);
         let mut voters = NodeSet::EMPTY;
         voters.extend(index_of(newest, cx.me()));
@@ -309,6 +329,19 @@ impl LeaderState {
                     self.bypass_relay(cx, member, head);
                     self.resend_to(cx, member);
                 }
+            }
+        }
+    }
+
+    /// N7: stops using `node` as a relay because its port is closed, and retransmits what it should have forwarded.
+    pub(crate) fn avoid_relay(&mut self, cx: &mut Context, node: NodeId) {
+        for (head, others) in self.routes(cx) {
+            if head.node == node && !others.is_empty() {
+                self.bypass_relay(cx, head, head);
+                others.into_iter().for_each(|member| self.resend_to(cx, member));
+            } else if let Some(member) = others.into_iter().find(|member| member.node == node) {
+                // It must not replace the relay, which may have failed together with it.
+                self.bypass_relay(cx, member, member);
             }
         }
     }

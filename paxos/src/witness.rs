@@ -13,6 +13,7 @@ use quorum::{NodeSet, Phase, QuorumSystem};
 use crate::ballot::{Ballot, Slot};
 use crate::configurations::index_of;
 use crate::context::Context;
+use crate::leader::LeaderState;
 use crate::local_reads::ReadLeaseState;
 use crate::message::MemberId;
 use crate::mutant::{Mutant, mutated};
@@ -30,17 +31,23 @@ pub(crate) struct Witness {
     votes: BTreeMap<Slot, (Ballot, NodeSet)>,
 }
 
-impl Context {
-    /// C5: returns the witnesses for a value, which are the distant members whose clients wait for it. There are none
-    /// under a leader lease, because the leader then serves reads alone and must be the first to know what is chosen
-    /// (D5). The same holds while read leases are valid (D11).
-    pub(crate) fn witnesses(&self, lending: &ReadLeaseState, far_origins: &[MemberId]) -> Vec<MemberId> {
-        if self.lease().is_some() || (lending.granted_for(self).is_some() && !mutated(Mutant::WitnessWhileLending)) {
+impl LeaderState {
+    /// C5: returns the witnesses for a value: the distant members whose clients wait for it, and those whose next
+    /// command will probably have to wait for it. The latter matter only if a commit takes long.
+    ///
+    /// There are none under a leader lease, because the leader then serves reads alone and must be the first to know
+    /// what is chosen (D5). The same holds while read leases are valid (D11).
+    pub(crate) fn witnesses(&self, cx: &Context, leases: &ReadLeaseState, far_origins: &[MemberId]) -> Vec<MemberId> {
+        if cx.lease().is_some() || (leases.granted_for(cx).is_some() && !mutated(Mutant::WitnessWhileLending)) {
             return Vec::new();
         }
-        far_origins.to_vec()
+        let is_further = |writer: &MemberId| !far_origins.contains(writer) && self.commits_across_regions(cx);
+        let writers = self.far_writers.frequent().filter(is_further);
+        far_origins.iter().copied().chain(writers).collect()
     }
+}
 
+impl Context {
     /// Returns the distant members at which clients are waiting for commands in `value`.
     pub(crate) fn far_origins(&self, value: &Value) -> Vec<MemberId> {
         let Value::Commands(batch) = value else {

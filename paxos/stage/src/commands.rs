@@ -45,6 +45,7 @@ drop, delay A->B [KIND]         these are lost, or held back from a plain `deliv
 repeat A->B KIND                the last message of that kind is delivered again
 cut, heal A->B                  the link loses everything from now on, or no longer
 break A B                       their connections close, messages in flight are lost, and both nodes are notified
+port-closed N PEER              N is notified that PEER's port is closed, whether or not that is true
 measure N PEER SPAN             N finds that its round trip to PEER takes so long
 relays N                        N finds that all others pass on what it sends them for their region; 1 and 2 are in one, 3 and 4, …
 relays N FAR SPAN               the same; the round trip to nodes from FAR on takes so long
@@ -170,6 +171,7 @@ impl Cluster {
             ("elect", []) => self.elect(name),
             ("stand", peers) => self.pre_vote(name, &self.named(peers)?),
             ("break", [peer]) => self.break_link(name, self.name(peer)?),
+            ("port-closed", [peer]) => self.report_closed_port(name, self.name(peer)?),
             ("measure", [peer, long]) => self.measure(name, self.name(peer)?, parse_duration(long)?, false),
             ("relays", []) => self.relays(name, u64::MAX, Duration::ZERO),
             ("relays", [far, long]) => self.relays(name, self.name(far)?, parse_duration(long)?),

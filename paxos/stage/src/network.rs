@@ -89,6 +89,15 @@ impl Cluster {
         best.filter(|((same, _), _)| *same > 0).map(|(_, Reverse(at))| at)
     }
 
+    /// Notifies a node that a peer's port is closed.
+    pub(crate) fn report_closed_port(&mut self, name: u64, peer: u64) {
+        let node = self.node(name);
+        if let Some(replica) = &mut node.replica {
+            replica.on_port_closed(node.now, NodeId(peer));
+            self.drain(name);
+        }
+    }
+
     /// Closes the connections between two nodes, and notifies both.
     pub(crate) fn break_link(&mut self, one: u64, other: u64) {
         let links = [(one, other), (other, one)];

@@ -64,6 +64,7 @@ impl Notation {
     pub fn message(self, message: &Message) -> String {
         let b = |ballot: Ballot| self.ballot(ballot);
         match message {
+            Message::Canvass(it) if it.reports_closed_port() => format!("Canvass, port closed{}", prefix(it.chosen)),
             Message::Canvass(it) => format!("Canvass{}", prefix(it.chosen)),
             Message::CanvassReply(it) if it.granted => format!("CanvassReply: granted{}", prefix(it.chosen)),
             Message::CanvassReply(it) => format!("CanvassReply: denied{}", prefix(it.chosen)),

@@ -80,6 +80,7 @@ impl Cluster {
             NodeEvent::Wake { at } => return self.on_wake(host, at),
             NodeEvent::Measure => self.on_measure(host),
             NodeEvent::ConnectionLost { peer } => self.step(host, Input::Broken { node: peer.node() }),
+            NodeEvent::PortClosed { peer } => self.on_port_closed(host, peer),
             NodeEvent::Task(wish) => self.on_task(host, wish),
             NodeEvent::CheckLeases => self.check_leases(host),
             NodeEvent::SetLocalReads { everywhere } => self.set_local_reads(host, everywhere),

@@ -53,6 +53,8 @@ pub(crate) enum NodeEvent {
     Measure,
     /// The transport reports that messages to or from a peer may have been lost.
     ConnectionLost { peer: NodeIndex },
+    /// The transport reports that a peer's port is closed, which may be false.
+    PortClosed { peer: NodeIndex },
     /// A lease client's request arrives.
     Task(TaskRequest),
     /// The process checks for expired client leases.

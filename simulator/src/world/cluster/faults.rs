@@ -57,6 +57,7 @@ impl Cluster {
         self.trace.mix(kind as u64 | u64::from(target.0) << 8);
         self.trace
             .line(|| format!("{now:?} fault {number}: {} (aimed at {target})", kind.name()));
+        self.send_false_port_hints(target);
         match kind {
             FaultKind::Crash => {
                 if self.nodes[target.index()].process.is_some() {

@@ -257,6 +257,7 @@ impl Cluster {
             self.nodes[host.index()].disk.restore(JournalContents::default());
         }
         self.fail_requests(host, &process, &waiting);
+        self.send_port_hints(host);
         Ok(())
     }
 

@@ -6,7 +6,7 @@
 //! - [`driver`], [`applier`], [`messages`]: a node's events and outputs, its state machine, and its messages.
 //! - [`lifecycle`]: process starts and crashes.
 //! - [`requests`], [`lease_clients`]: the clients' operations and leases.
-//! - [`faults`], [`network`], [`disks`]: fault injection.
+//! - [`faults`], [`network`], [`disks`], [`port_hints`]: fault injection.
 //! - [`leader_leases`]: leader leases and leadership transfers.
 //! - [`liveness`]: the recovery phase, in which the healed nodes must make progress.
 //!
@@ -27,6 +27,7 @@ pub(crate) mod logs;
 mod messages;
 mod network;
 mod observations;
+mod port_hints;
 mod requests;
 pub(crate) mod snapshots;
 
@@ -71,6 +72,7 @@ struct RandomStreams {
     process: Random,
     holders: Random,
     lending: Random,
+    hints: Random,
 }
 
 /// The phases of a run.
@@ -198,6 +200,7 @@ impl Cluster {
                 process: stream(RandomStream::Process),
                 holders: crate::plan::client_leases::stream(plan.seed).fork(),
                 lending: stream(RandomStream::Lending).fork(),
+                hints: stream(RandomStream::Network).fork(),
             },
             fault_scheduler: FaultScheduler::new(plan.seed, plan.omitted.clone()),
             phase: RunPhase::Faults,

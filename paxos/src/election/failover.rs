@@ -1,0 +1,197 @@
+//! The timing of the first election attempt after a leader has fallen silent (rules E8, E9).
+//!
+//! E8: ballots cannot split votes, so the first attempt needs no random wait. Each node computes its own delay from its
+//! reluctance, its distance from the lost leader and its position among the possible leaders. The pre-vote of the first
+//! node reaches the others before they campaign, and they yield to it once. Later attempts follow E2.
+//!
+//! E9: a closed port is only a hint that the leader's process has exited, because firewalls send the same signal. The
+//! hint shortens the silence that is required, but never replaces it: the requester of a pre-vote and every member that
+//! grants it must each have missed a heartbeat. Once a hint has proved false, further hints are ignored for a while.
+
+use core::hash::{Hash, Hasher};
+use core::time::Duration;
+
+use quorum::NodeId;
+
+use crate::ballot::Ballot;
+use crate::context::Context;
+use crate::mutant::{Mutant, mutated};
+use crate::time::Time;
+
+/// The reluctance above which a node waits no longer.
+pub(super) const MAX_RELUCTANCE: u32 = 16;
+
+/// For this many election timeouts, a node remembers a false hint, and which leader it has lost.
+const MEMORY_TIMEOUTS: u32 = 10;
+
+/// The state of the first election attempt after the current leader's silence.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Failover {
+    /// The ballot that this node has followed last, and when its leader was last heard from.
+    followed: Option<(Ballot, Time)>,
+    /// The last leader that was replaced after it had fallen silent, and when it was replaced.
+    lost: Option<(NodeId, Time)>,
+    /// Whether the next or current pre-vote is the first attempt since the leader was last heard from.
+    is_first_attempt: bool,
+    /// Whether this node has already postponed its first attempt for another node's pre-vote.
+    has_yielded: bool,
+    /// E9: when the leader's port was reported closed.
+    hinted_at: Option<Time>,
+    /// E9: hints are ignored until this time.
+    ignores_hints_until: Time,
+}
+
+/// This state affects only durations, which are all zero in the model checker.
+impl Hash for Failover {
+    fn hash<H: Hasher>(&self, _: &mut H) {}
+}
+
+impl Context {
+    /// E9: returns the silence after which a member grants a pre-vote that reports a closed port. It is slightly longer
+    /// than the interval between heartbeats.
+    pub(super) fn hinted_grant_silence(&self) -> Duration {
+        let timeout = self.options.election_timeout;
+        (self.options.heartbeat_interval + timeout / 20).min(timeout)
+    }
+
+    /// E9: returns the silence after which a node with a hint starts its pre-vote. The margin over
+    /// [`Context::hinted_grant_silence`] covers members that heard from the leader a little later.
+    fn hinted_silence(&self) -> Duration {
+        self.hinted_grant_silence() + self.options.election_timeout / 20
+    }
+
+    /// E8: returns this node's position among the possible successors of `leader`. The nodes of the leader's region
+    /// come first, and the configuration's order breaks ties.
+    fn succession_position(&self, leader: NodeId) -> u32 {
+        let configuration = self.configurations.newest();
+        let region = |node| configuration.member(node).map(|member| member.region.as_str());
+        let (me, home) = (self.me().node, region(leader));
+        let is_remote = region(me) != home;
+        let (mut position, mut is_listed_earlier) = (0, true);
+        for index in configuration.leaders() {
+            let other = &configuration.members()[usize::from(index)];
+            is_listed_earlier &= other.node != me;
+            let other_is_remote = Some(other.region.as_str()) != home;
+            let is_ahead = if other_is_remote == is_remote {
+                is_listed_earlier
+            } else {
+                is_remote
+            };
+            position += u32::from(is_ahead && other.node != leader);
+        }
+        position
+    }
+}
+
+impl Failover {
+    /// Records a message from the healthy leader of `ballot`. Returns when the first attempt is due if no other
+    /// message follows.
+    pub(super) fn on_leader_heard(&mut self, cx: &Context, ballot: Ballot) -> Time {
+        if self.followed.is_none_or(|(followed, _)| followed != ballot) {
+            self.on_leader_replaced(cx, ballot.leader);
+            self.ignores_hints_until = Time::ZERO;
+        } else if self.hinted_at.is_some_and(|at| cx.now.since(at) > cx.hinted_silence()) {
+            // A message that was in flight when the port closed would have arrived by now.
+            self.discard_hint(cx);
+        }
+        self.followed = Some((ballot, cx.now));
+        (self.is_first_attempt, self.has_yielded) = (true, false);
+        self.deadline(cx)
+    }
+
+    /// Records that `successor` leads or campaigns in place of the leader that this node has followed.
+    pub(super) fn on_leader_replaced(&mut self, cx: &Context, successor: NodeId) {
+        self.end_first_attempt();
+        if let Some((ballot, heard)) = self.followed.take()
+            && cx.now.since(heard) >= cx.hinted_grant_silence()
+        {
+            self.lost = Some((ballot.leader, cx.now));
+        }
+        self.lost.take_if(|(node, _)| *node == successor);
+    }
+
+    /// E9: records that the port of `node` is closed. Returns the new deadline of the first attempt, if the hint
+    /// concerns the leader and is not ignored.
+    pub(super) fn on_port_closed(&mut self, cx: &Context, node: NodeId) -> Option<Time> {
+        let (ballot, _) = self.followed?;
+        if ballot.leader != node || !self.is_first_attempt || self.has_yielded || self.hinted_at.is_some() {
+            return None;
+        }
+        if cx.now < self.ignores_hints_until && !mutated(Mutant::FalseHintForgotten) {
+            self.discard_hint(cx);
+            return None;
+        }
+        self.hinted_at = Some(cx.now);
+        Some(self.deadline(cx))
+    }
+
+    /// E9: drops the hint, and ignores further ones for a while.
+    fn discard_hint(&mut self, cx: &Context) {
+        self.hinted_at = None;
+        self.ignores_hints_until = cx.now + cx.options.election_timeout * MEMORY_TIMEOUTS;
+    }
+
+    /// E9: handles a pre-vote that has failed. If it was started by a hint, returns the deadline that the first attempt
+    /// would have had without one, so that a hint never delays an election.
+    pub(super) fn on_pre_vote_failed(&mut self, cx: &Context) -> Option<Time> {
+        self.is_hinted().then(|| {
+            self.discard_hint(cx);
+            self.deadline(cx).max(cx.now)
+        })
+    }
+
+    /// Ends the first attempt. Until a leader is heard from again, all waits are random (E2).
+    pub(super) fn end_first_attempt(&mut self) {
+        (self.is_first_attempt, self.hinted_at) = (false, None);
+    }
+
+    /// E9: returns whether a pre-vote that starts now reports a closed port.
+    pub(super) fn is_hinted(&self) -> bool {
+        self.is_first_attempt && self.hinted_at.is_some()
+    }
+
+    /// E8: postpones the first attempt for another node's pre-vote, unless it is due after `due` anyway. Returns the
+    /// new deadline. A node yields only once, so that a node which cannot win does not block the others.
+    pub(super) fn yield_once(&mut self, cx: &Context, due: Time) -> Option<Time> {
+        // The other node needs a round trip for its pre-vote, an fsync, and half a round trip for its `Prepare`.
+        let until = cx.now + cx.response_timeout() + cx.options.heartbeat_interval + self.rank_delay(cx)?;
+        let yields = !self.has_yielded && due < until;
+        self.has_yielded |= yields;
+        yields.then_some(until)
+    }
+
+    /// E8: returns how much longer than the first possible successor this node waits, or `None` after the first
+    /// attempt.
+    pub(super) fn rank_delay(&self, cx: &Context) -> Option<Duration> {
+        let (ballot, _) = self.followed.filter(|_| self.is_first_attempt)?;
+        if mutated(Mutant::RanksIgnored) {
+            return Some(Duration::ZERO);
+        }
+        let timeout = cx.options.election_timeout;
+        let reluctance_step = timeout / if self.hinted_at.is_some() { 20 } else { 10 };
+        Some(
+            reluctance_step * cx.options.reluctance.min(MAX_RELUCTANCE)
+                + cx.round_trip(ballot.leader) / 2
+                + timeout / 100 * cx.succession_position(ballot.leader),
+        )
+    }
+
+    /// Returns when the first attempt is due. Without a hint, the wait includes one more heartbeat interval, so that
+    /// the election timeouts of the other members have expired when the pre-vote reaches them.
+    fn deadline(&self, cx: &Context) -> Time {
+        let heard = self.followed.map_or(cx.now, |(_, heard)| heard);
+        let silent_enough = match self.hinted_at {
+            Some(hinted_at) => hinted_at.max(heard + cx.hinted_silence()),
+            None => heard + cx.effective_timeout() + cx.options.heartbeat_interval,
+        };
+        silent_enough + self.rank_delay(cx).unwrap_or_default()
+    }
+
+    /// Returns whether `node` was a leader that has recently been replaced after falling silent, and so is probably
+    /// down.
+    pub(super) fn is_lost_leader(&self, cx: &Context, node: NodeId) -> bool {
+        let memory = cx.options.election_timeout * MEMORY_TIMEOUTS;
+        self.lost
+            .is_some_and(|(lost, at)| lost == node && cx.now.since(at) < memory)
+    }
+}

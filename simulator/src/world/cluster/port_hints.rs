@@ -1,0 +1,52 @@
+//! Reports of closed ports (rule E9): true ones after a crash, and false ones together with other faults.
+
+use crate::node_index::NodeIndex;
+use crate::verification::coverage::CoveragePoint;
+
+use super::Cluster;
+use super::event::{Event, NodeEvent};
+
+/// The chance in a thousand that a crash leaves the machine running, so that it reports the closed port.
+const PROCESS_ONLY_CHANCE: u32 = 600;
+/// The chance in a thousand that a fault comes with false reports about its target.
+const FALSE_HINT_CHANCE: u32 = 200;
+/// The chance in a thousand that a report reaches a given peer.
+const DELIVERY_CHANCE: u32 = 800;
+
+impl Cluster {
+    /// Usually notifies the peers that the port of the crashed node `host` is closed.
+    pub(super) fn send_port_hints(&mut self, host: NodeIndex) {
+        if self.random.hints.chance(PROCESS_ONLY_CHANCE) {
+            self.schedule_port_hints(host);
+        }
+    }
+
+    /// Sometimes notifies the peers that the port of `host` is closed, whatever its state.
+    pub(super) fn send_false_port_hints(&mut self, host: NodeIndex) {
+        if self.random.hints.chance(FALSE_HINT_CHANCE) {
+            if self.nodes[host.index()].leads() {
+                self.tally.coverage.hit(CoveragePoint::FalseHintAboutLeader);
+            }
+            self.schedule_port_hints(host);
+        }
+    }
+
+    fn schedule_port_hints(&mut self, peer: NodeIndex) {
+        for host in NodeIndex::all(self.nodes.len()).filter(|host| *host != peer) {
+            if self.random.hints.chance(DELIVERY_CHANCE) {
+                let delay = self.random.hints.exponential(self.plan.tuning.heartbeat_interval);
+                let what = NodeEvent::PortClosed { peer };
+                self.schedule_in(delay, Event::At { host, boot: None, what });
+            }
+        }
+    }
+
+    pub(super) fn on_port_closed(&mut self, host: NodeIndex, peer: NodeIndex) {
+        let now = self.now;
+        self.trace
+            .line(|| format!("{now:?} {host} is notified that the port of {peer} is closed"));
+        if let Some(process) = self.process(host) {
+            process.replica.on_port_closed(process.clock.read(now), peer.node());
+        }
+    }
+}
