@@ -119,6 +119,7 @@ counted! {
         LeaderCrashed = "a leader crashed",
         /// The leader's process was paused.
         LeaderPaused = "a leader was paused",
+        /// The followers of a running leader were notified that its port is closed.
         FalseHintAboutLeader = "the port of a running leader was reported closed",
         /// A new leader proposed a value that an earlier leader had proposed in the same slot.
         Recovered = "a value was recovered",
