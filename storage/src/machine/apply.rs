@@ -55,6 +55,8 @@ pub struct StateMachine<T: Tables> {
     pub(super) permit_state: PermitState,
     /// The batch of the slot that is being applied.
     batch: Bytes,
+    /// Nothing is applied once the store has reached this revision.
+    final_revision: i64,
     error: Option<ApplyError>,
 }
 
@@ -116,6 +118,7 @@ impl<T: Tables> StateMachine<T> {
             applied: progress.applied,
             digest: Digest(progress.digest),
             batch: Bytes::new(),
+            final_revision: i64::MAX,
             error: None,
         })
     }
@@ -123,6 +126,18 @@ impl<T: Tables> StateMachine<T> {
     /// Sets the first configuration of the log. Must be called before a configuration change is applied (R2).
     pub fn set_genesis(&mut self, genesis: Configuration) {
         self.configs.genesis = Some(genesis);
+    }
+
+    /// Makes the machine ignore everything after the change that reaches `revision`, even within an entry. This is for
+    /// a point-in-time restore: the resulting state cannot continue its log.
+    pub fn stop_at_revision(&mut self, revision: Revision) {
+        self.final_revision = revision.0;
+    }
+
+    /// Returns whether the revision of [`StateMachine::stop_at_revision`] is reached.
+    #[must_use]
+    pub fn is_stopped(&self) -> bool {
+        self.revision >= self.final_revision
     }
 
     /// Returns the configurations at the applied slot, or `None` if the first configuration was never changed.
@@ -216,6 +231,9 @@ impl<T: Tables> StateMachine<T> {
         let mut answers = Vec::new();
         let mut unwritten = false;
         for entry in entries {
+            if self.is_stopped() {
+                break;
+            }
             self.apply_entry(entry, &mut finder, wanted, &mut answers)?;
             unwritten = true;
             if self.pending.bytes() >= BATCH_BYTES || self.copying.opening {
@@ -256,6 +274,9 @@ impl<T: Tables> StateMachine<T> {
         if let Value::Commands(batch) = &entry.value {
             self.batch = batch.as_bytes().clone();
             for command in batch.iter() {
+                if self.is_stopped() {
+                    break;
+                }
                 let wants = wanted(command.id);
                 let result = match (self.sessions.record(command.id), Command::decode(&command.payload)) {
                     // X1: no client sees this result, because the client got its response when the command first took

@@ -275,7 +275,7 @@ impl<T: Tables> StateMachine<T> {
         if paxos::is_expiry_valid(self.leases.term, term) {
             for (id, born) in &expire.leases {
                 let meant = self.leases.all.get(id).is_some_and(|lease| lease.born.0 == *born);
-                if meant && self.end_lease(*id)? {
+                if meant && !self.is_stopped() && self.end_lease(*id)? {
                     ended += 1;
                 }
             }
