@@ -1,1 +1,30 @@
 //! Continuous backup to object storage, and point-in-time restore.
+//!
+//! An *archive* holds one [`History`] for each keyspace: *bases*, which are ordinary backup files, and *segments* of
+//! the chosen log entries. A restore applies segments to a base with the real state machine.
+//!
+//! | module | responsibility |
+//! |---|---|
+//! | `bucket` | access to S3, Google Cloud Storage, Azure Blob Storage and directories |
+//! | `format` | the names and contents of objects |
+//! | `history` | the objects of one keyspace |
+//! | `timeline` | what can be restored, computed from the names of objects |
+//! | `restore` | replays a history into a backup file, and verifies it |
+//!
+//! The node's uploader is in the crate `server`. `docs/reference/archive-format.md` specifies the format.
+
+mod bucket;
+mod format;
+mod history;
+mod restore;
+mod timeline;
+mod timestamp;
+
+pub use bucket::{Bucket, BucketError, BucketErrorKind, BucketOptions, BucketUrl, Upload, UrlError};
+pub use format::{Descriptor, FORMAT, FormatError, HistoryId, Mark, Point, Segment, SegmentBuilder, SegmentName};
+pub use history::History;
+pub use restore::{
+    ArchiveReader, ArchivedSettings, Progress, RestoreError, Restored, Target, Verification, private_directory,
+};
+pub use timeline::{Stored, Timeline, Window};
+pub use timestamp::{TimeError, Timestamp};

@@ -1,0 +1,201 @@
+//! Creates the client of a provider from options and environment variables.
+
+use std::fs::DirBuilder;
+use std::os::unix::fs::DirBuilderExt;
+use std::str::FromStr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::azure::MicrosoftAzureBuilder;
+use object_store::gcp::GoogleCloudStorageBuilder;
+use object_store::local::LocalFileSystem;
+use object_store::{ClientOptions, ObjectStore, RetryConfig};
+
+use super::error::{BucketError, BucketErrorKind, root_cause};
+use super::url::{BucketUrl, Provider};
+
+/// The timeout of one request. It lets one part of an upload pass a link of 3 Mbit/s.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+/// No retry starts later than this after the first attempt.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
+const DEFAULT_RETRIES: usize = 5;
+
+/// How to reach a bucket.
+#[derive(Clone, Default)]
+pub struct BucketOptions {
+    /// The address of the server, such as `http://127.0.0.1:9000`, if it is not the provider's.
+    pub endpoint: Option<String>,
+    /// The region of an S3 bucket.
+    pub region: Option<String>,
+    /// How often a failed request is repeated; 5 by default.
+    pub max_retries: Option<usize>,
+    /// The environment variables to use instead of those of the process.
+    pub variables: Option<Vec<(String, String)>>,
+}
+
+/// Omits the variables, which contain credentials.
+impl std::fmt::Debug for BucketOptions {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let mut fields = f.debug_struct("BucketOptions");
+        fields.field("endpoint", &self.endpoint).field("region", &self.region);
+        fields.finish_non_exhaustive()
+    }
+}
+
+/// Creates the client. It sends no request.
+pub(super) fn create(url: &BucketUrl, options: &BucketOptions) -> Result<Arc<dyn ObjectStore>, BucketError> {
+    let misconfigured = |cause| BucketError::new(BucketErrorKind::Misconfigured, url.to_string(), cause);
+    if let Some(endpoint) = &options.endpoint
+        && !is_endpoint(endpoint)
+    {
+        let cause = "the endpoint must be a URL such as https://storage.example.com, without credentials";
+        return Err(misconfigured(cause.to_owned()));
+    }
+    #[expect(
+        deprecated,
+        reason = "ring has no post-quantum key exchange, but it is the only provider in the binary"
+    )]
+    let provider = rustls::crypto::ring::default_provider();
+    // An error means that a provider is installed already.
+    let _ = provider.install_default();
+    let variables = Variables::new(options);
+    let endpoint = options.endpoint.as_deref();
+    let endpoint = endpoint.or_else(|| variables.endpoint().filter(|_| url.provider == Provider::S3));
+    let plain = endpoint.is_some_and(|endpoint| endpoint.starts_with("http://"));
+    let client = ClientOptions::new()
+        .with_timeout(REQUEST_TIMEOUT)
+        .with_allow_http(plain);
+    let mut store = build(url, options, &variables, client.clone());
+    // An image without CA certificates can still reach a server that has no TLS.
+    if store.is_err() && plain {
+        store = build(url, options, &variables, client.with_no_system_certificates(true));
+    }
+    store.map_err(|error| misconfigured(root_cause(&error)))
+}
+
+/// The library panics on an endpoint that it cannot turn into a request.
+fn is_endpoint(text: &str) -> bool {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~:/[]".contains(&byte);
+    let has_scheme = text.starts_with("http://") || text.starts_with("https://");
+    has_scheme && text.bytes().all(is_plain) && reqwest::Url::parse(text).is_ok()
+}
+
+fn build(
+    url: &BucketUrl,
+    options: &BucketOptions,
+    variables: &Variables,
+    client: ClientOptions,
+) -> object_store::Result<Arc<dyn ObjectStore>> {
+    let retry = RetryConfig {
+        max_retries: options.max_retries.unwrap_or(DEFAULT_RETRIES),
+        retry_timeout: RETRY_TIMEOUT,
+        ..RetryConfig::default()
+    };
+    Ok(match url.provider {
+        Provider::File => Arc::new(LocalFileSystem::new().with_fsync(true)),
+        Provider::S3 => {
+            // Not every S3 server can delete in bulk.
+            let builder = AmazonS3Builder::new().with_disable_bulk_delete(true);
+            let builder = builder.with_client_options(client).with_retry(retry);
+            let config = variables.aws_profile().into_iter().chain(variables.config("AWS_"));
+            let mut builder = config.fold(builder, |builder, (key, value)| builder.with_config(key, value));
+            if let Some(endpoint) = &options.endpoint {
+                builder = builder.with_config(AmazonS3ConfigKey::S3Endpoint, endpoint);
+            }
+            if let Some(region) = &options.region {
+                builder = builder.with_region(region);
+            }
+            Arc::new(builder.with_bucket_name(&url.bucket).build()?)
+        }
+        Provider::Google => {
+            let builder = GoogleCloudStorageBuilder::new();
+            let builder = builder.with_client_options(client).with_retry(retry);
+            let config = variables.config("GOOGLE_");
+            let mut builder = config.fold(builder, |builder, (key, value)| builder.with_config(key, value));
+            if let Some(endpoint) = &options.endpoint {
+                builder = builder.with_base_url(endpoint);
+            }
+            Arc::new(builder.with_bucket_name(&url.bucket).build()?)
+        }
+        Provider::Azure => {
+            let builder = MicrosoftAzureBuilder::new();
+            let builder = builder.with_client_options(client).with_retry(retry);
+            let config = variables.config("AZURE_");
+            let mut builder = config.fold(builder, |builder, (key, value)| builder.with_config(key, value));
+            if let Some(endpoint) = variables.get("IDENTITY_ENDPOINT") {
+                builder = builder.with_msi_endpoint(endpoint);
+            }
+            if let Some(endpoint) = &options.endpoint {
+                builder = builder.with_endpoint(endpoint.clone());
+            }
+            Arc::new(builder.with_container_name(&url.bucket).build()?)
+        }
+    })
+}
+
+/// Creates the directory of a `file://` URL so that only its owner can read it, and makes that durable.
+pub(super) fn create_private_directory(path: &std::path::Path) -> std::io::Result<()> {
+    let existing = base::space::nearest_existing(path);
+    if existing == path {
+        return Ok(());
+    }
+    DirBuilder::new().recursive(true).mode(0o700).create(path)?;
+    let mut changed = path.ancestors().take_while(|dir| dir.starts_with(existing));
+    changed.try_for_each(|dir| std::fs::File::open(dir)?.sync_all())
+}
+
+/// The environment variables that are not empty.
+struct Variables(Vec<(String, String)>);
+
+impl Variables {
+    fn new(options: &BucketOptions) -> Variables {
+        let mut all = options.variables.clone().unwrap_or_else(|| {
+            let variables = std::env::vars_os();
+            let text =
+                variables.filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
+            text.collect()
+        });
+        // A value that was read from a file often ends with a newline, which no header may contain.
+        all.iter_mut().for_each(|(_, value)| *value = value.trim().to_owned());
+        all.retain(|(_, value)| !value.is_empty());
+        Variables(all)
+    }
+
+    fn get(&self, name: &str) -> Option<&str> {
+        let found = self.0.iter().find(|(key, _)| key == name);
+        found.map(|(_, value)| value.as_str())
+    }
+
+    fn endpoint(&self) -> Option<&str> {
+        let names = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"];
+        names.into_iter().find_map(|name| self.get(name))
+    }
+
+    /// Returns the variables with this prefix that the provider's client knows.
+    fn config<'v, K: FromStr>(&'v self, prefix: &'v str) -> impl Iterator<Item = (K, String)> + 'v {
+        let own = self.0.iter().filter(move |(name, _)| name.starts_with(prefix));
+        own.filter_map(|(name, value)| Some((name.to_ascii_lowercase().parse().ok()?, value.clone())))
+    }
+
+    /// Reads the keys in AWS's shared credentials file, unless variables provide credentials.
+    fn aws_profile(&self) -> Vec<(AmazonS3ConfigKey, String)> {
+        if self
+            .get("AWS_ACCESS_KEY_ID")
+            .or(self.get("AWS_WEB_IDENTITY_TOKEN_FILE"))
+            .is_some()
+        {
+            return Vec::new();
+        }
+        let path = self.get("AWS_SHARED_CREDENTIALS_FILE").map(str::to_owned);
+        let path = path.or_else(|| Some(format!("{}/.aws/credentials", self.get("HOME")?)));
+        let text = path.and_then(|path| std::fs::read_to_string(path).ok());
+        let heading = format!("[{}]", self.get("AWS_PROFILE").unwrap_or("default"));
+        let lines = text.iter().flat_map(|text| text.lines()).map(str::trim);
+        let section = lines.skip_while(|line| *line != heading).skip(1);
+        let pairs = section.take_while(|line| !line.starts_with('['));
+        let pairs = pairs.filter_map(|line| line.split_once('='));
+        let known = pairs.filter_map(|(key, value)| Some((key.trim().parse().ok()?, value.trim().to_owned())));
+        known.collect()
+    }
+}

@@ -1,0 +1,99 @@
+//! Uploads a large object with bounded memory.
+
+use bytes::Bytes;
+use object_store::{MultipartUpload, ObjectStoreExt, PutPayload};
+
+use super::{Bucket, BucketError};
+
+/// The size of each part except the last. Some servers require equal parts, and S3 accepts 10,000 of them.
+const PART_BYTES: usize = 16 << 20;
+
+/// An object that is being written. It is invisible until [`Upload::finish`] succeeds. After an error, the parts are
+/// removed, and the upload must not be used again.
+pub struct Upload {
+    bucket: Bucket,
+    key: String,
+    buffer: Vec<Bytes>,
+    buffered: usize,
+    /// `None` while the object fits into one request.
+    multipart: Option<Box<dyn MultipartUpload>>,
+}
+
+impl Upload {
+    pub(super) fn new(bucket: Bucket, key: &str) -> Upload {
+        Upload {
+            bucket,
+            key: key.to_owned(),
+            buffer: Vec::new(),
+            buffered: 0,
+            multipart: None,
+        }
+    }
+
+    /// Appends bytes, and sends each part that they complete.
+    pub async fn write(&mut self, mut bytes: Bytes) -> Result<(), BucketError> {
+        while !bytes.is_empty() {
+            if self.buffered == PART_BYTES {
+                let sent = self.send_part().await;
+                self.abort_on_error(sent).await?;
+            }
+            let head = bytes.split_to(bytes.len().min(PART_BYTES - self.buffered));
+            self.buffered += head.len();
+            self.buffer.push(head);
+        }
+        Ok(())
+    }
+
+    /// Sends the rest, and makes the object visible.
+    pub async fn finish(mut self) -> Result<(), BucketError> {
+        if self.multipart.is_none() {
+            let payload = self.take_buffer();
+            return self.bucket.put_payload(&self.key, payload).await;
+        }
+        let mut sent = self.send_part().await;
+        if let (Ok(()), Some(multipart)) = (&sent, &mut self.multipart) {
+            let completed = multipart.complete().await;
+            sent = completed.map(drop).map_err(self.bucket.failure(&self.key));
+        }
+        self.abort_on_error(sent).await
+    }
+
+    /// Removes the parts that were sent.
+    pub async fn abort(mut self) {
+        self.remove_parts().await;
+    }
+
+    fn take_buffer(&mut self) -> PutPayload {
+        self.buffered = 0;
+        self.buffer.drain(..).collect()
+    }
+
+    async fn send_part(&mut self) -> Result<(), BucketError> {
+        let payload = self.take_buffer();
+        let (bucket, key) = (&self.bucket, self.key.as_str());
+        let multipart = match self.multipart.take() {
+            Some(multipart) => multipart,
+            None => {
+                bucket.prepare_directory().await?;
+                let path = bucket.path(key)?;
+                bucket.store.put_multipart(&path).await.map_err(bucket.failure(key))?
+            }
+        };
+        let sent = self.multipart.insert(multipart).put_part(payload).await;
+        sent.map_err(bucket.failure(key))
+    }
+
+    async fn abort_on_error(&mut self, result: Result<(), BucketError>) -> Result<(), BucketError> {
+        if result.is_err() {
+            self.remove_parts().await;
+        }
+        result
+    }
+
+    async fn remove_parts(&mut self) {
+        if let Some(mut multipart) = self.multipart.take() {
+            // If this fails too, the parts stay invisible until a lifecycle rule of the bucket removes them.
+            let _ = multipart.abort().await;
+        }
+    }
+}

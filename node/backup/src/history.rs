@@ -1,0 +1,129 @@
+//! The objects of one keyspace.
+
+use bytes::Bytes;
+use paxos::Slot;
+
+use crate::{
+    Bucket, BucketError, BucketErrorKind, Descriptor, HistoryId, Point, SegmentName, Stored, Timeline, Upload,
+};
+
+/// The directory of one keyspace in an archive.
+#[derive(Clone)]
+pub struct History {
+    bucket: Bucket,
+    id: HistoryId,
+}
+
+impl History {
+    /// Returns the history with this ID, which need not exist yet.
+    #[must_use]
+    pub fn new(bucket: Bucket, id: HistoryId) -> History {
+        History { bucket, id }
+    }
+
+    /// Lists the histories of all clusters, ordered by their IDs.
+    pub async fn list(bucket: &Bucket) -> Result<Vec<History>, BucketError> {
+        let mut histories = Vec::new();
+        for directory in bucket.list_directories("").await? {
+            if let Some((cluster, cluster_id)) = HistoryId::parse_directory_name(&directory) {
+                histories.extend(History::list_cluster(bucket, cluster, cluster_id).await?);
+            }
+        }
+        histories.sort_by(|a, b| a.id.cmp(&b.id));
+        Ok(histories)
+    }
+
+    /// Lists the histories of one cluster.
+    pub async fn list_cluster(bucket: &Bucket, cluster: &str, cluster_id: u64) -> Result<Vec<History>, BucketError> {
+        let directory = HistoryId::directory_name(cluster, cluster_id);
+        let names = bucket.list_directories(&directory).await?;
+        let keyspaces = names.iter().filter_map(|name| HistoryId::parse_directory_name(name));
+        let ids = keyspaces.map(|(keyspace, id)| HistoryId {
+            cluster: cluster.to_owned(),
+            cluster_id,
+            keyspace: keyspace.to_owned(),
+            id,
+        });
+        Ok(ids.map(|id| History::new(bucket.clone(), id)).collect())
+    }
+
+    /// Returns the ID.
+    #[must_use]
+    pub fn id(&self) -> &HistoryId {
+        &self.id
+    }
+
+    /// Returns the bucket.
+    #[must_use]
+    pub fn bucket(&self) -> &Bucket {
+        &self.bucket
+    }
+
+    /// Returns the key of the descriptor.
+    #[must_use]
+    pub fn descriptor_key(&self) -> String {
+        format!("{}/keyspace.json", self.id)
+    }
+
+    /// Returns the key of a base.
+    #[must_use]
+    pub fn base_key(&self, point: Point) -> String {
+        format!("{}/bases/{}", self.id, point.base_name())
+    }
+
+    /// Returns the key of a segment.
+    #[must_use]
+    pub fn segment_key(&self, name: SegmentName) -> String {
+        format!("{}/log/{}", self.id, name.file_name())
+    }
+
+    /// Writes the descriptor, unless the bucket has it. Some buckets refuse to overwrite an object.
+    pub async fn put_descriptor(&self, descriptor: &Descriptor) -> Result<(), BucketError> {
+        let key = self.descriptor_key();
+        match self.bucket.get(&key).await {
+            Ok(bytes) if Descriptor::decode(&self.id, &bytes).as_ref() == Ok(descriptor) => Ok(()),
+            Err(error) if error.kind != BucketErrorKind::NotFound => Err(error),
+            _ => self.bucket.put(&key, descriptor.encode()).await,
+        }
+    }
+
+    /// Writes a segment.
+    pub async fn put_segment(&self, name: SegmentName, bytes: Bytes) -> Result<(), BucketError> {
+        self.bucket.put(&self.segment_key(name), bytes).await
+    }
+
+    /// Begins to write a base, which is a backup file of the state at `point`.
+    #[must_use]
+    pub fn upload_base(&self, point: Point) -> Upload {
+        self.bucket.upload(&self.base_key(point))
+    }
+
+    /// Lists the bases, oldest first.
+    pub async fn bases(&self) -> Result<Vec<Stored<Point>>, BucketError> {
+        let directory = format!("{}/bases", self.id);
+        let mut bases = self.bucket.list(&directory, "", Point::parse_base_name).await?;
+        bases.sort_by_key(|base| base.name);
+        Ok(bases)
+    }
+
+    /// Lists the segments that end after `slot`, ordered by their first slots.
+    pub async fn segments_after(&self, slot: Slot) -> Result<Vec<Stored<SegmentName>>, BucketError> {
+        let (directory, offset) = (format!("{}/log", self.id), SegmentName::listing_offset(slot));
+        let mut segments = self.bucket.list(&directory, &offset, SegmentName::parse).await?;
+        segments.sort_by_key(|segment| segment.name);
+        Ok(segments)
+    }
+
+    /// Lists all bases and segments.
+    pub async fn timeline(&self) -> Result<Timeline, BucketError> {
+        let bases = self.bases().await?;
+        Ok(Timeline::new(bases, self.segments_after(Slot::ZERO).await?))
+    }
+
+    /// Lists all bases, but only the segments after the newest base. Only the end of the last window is meaningful.
+    pub async fn recent_timeline(&self) -> Result<Timeline, BucketError> {
+        let bases = self.bases().await?;
+        let newest = bases.last().map_or(Slot::ZERO, |base| base.name.slot);
+        Ok(Timeline::new(bases, self.segments_after(newest).await?))
+    }
+}

@@ -1,0 +1,139 @@
+//! The reasons why a restore is refused or fails.
+
+use std::path::{Path, PathBuf};
+
+use paxos::Slot;
+use thiserror::Error;
+
+use super::Target;
+use crate::{BucketError, FormatError, Point, Window};
+
+/// A keyspace cannot be restored from the archive.
+#[derive(Debug, Error)]
+pub enum RestoreError {
+    /// The bucket cannot be read.
+    #[error(transparent)]
+    Bucket(#[from] BucketError),
+    /// An object is missing.
+    #[error("{url} is missing")]
+    MissingObject {
+        /// The object.
+        url: String,
+    },
+    /// An object is damaged, truncated or foreign.
+    #[error("{url} cannot be used: {cause}")]
+    InvalidObject {
+        /// The object.
+        url: String,
+        /// What is wrong with it.
+        cause: FormatError,
+    },
+    /// The history has no base.
+    #[error("its archive has no base snapshot yet; `synod status` shows whether the upload is failing")]
+    NoBase,
+    /// The target is before the first window.
+    #[error("{target} is before the archive, which begins with {}", describe(*.start))]
+    BeforeStart {
+        /// The target.
+        target: Target,
+        /// The oldest base.
+        start: Point,
+    },
+    /// The target is after the last window.
+    #[error(
+        "{target} is after the archive, which ends with {}. Later changes, if there are any, are not archived yet; \
+         --latest restores the end of the archive",
+        describe(*.end)
+    )]
+    AfterEnd {
+        /// The target.
+        target: Target,
+        /// The newest point.
+        end: Point,
+    },
+    /// Entries before the target are missing.
+    #[error(
+        "{target} needs a segment with slot {}, which the archive lacks. Before this gap, you can restore up to {}{}",
+        .before.last_slot.next(),
+        describe(.before.to),
+        .after.map(|after| format!("; after it, from {}", describe(after))).unwrap_or_default()
+    )]
+    Gap {
+        /// The target.
+        target: Target,
+        /// The window before the gap.
+        before: Window,
+        /// The base after the gap.
+        after: Option<Point>,
+    },
+    /// The keyspace never had the target revision, because it was imported with a later one.
+    #[error(
+        "revision {wanted} is older than the data that was imported into this keyspace. Restore revision {imported}, \
+         and read from it with `etcdctl get --rev {wanted}`"
+    )]
+    BeforeImport {
+        /// The target revision.
+        wanted: i64,
+        /// The revision after the import.
+        imported: i64,
+    },
+    /// The keyspace had only a part of its data at the target.
+    #[error("a restore or migration into this keyspace was unfinished at that point, so it had no usable state")]
+    Importing,
+    /// The replayed state differs from the state of the node that uploaded a mark.
+    #[error(
+        "the replay of {url} differs at slot {slot} from the state that the cluster had: the base or a segment belongs \
+         to another history"
+    )]
+    Diverged {
+        /// The segment with the mark.
+        url: String,
+        /// The slot of the mark.
+        slot: Slot,
+    },
+    /// An entry cannot be applied.
+    #[error("{url} has a command that only a newer build can apply, in slot {slot}: use the cluster's build")]
+    NewerCommand {
+        /// The segment.
+        url: String,
+        /// The slot of the entry.
+        slot: Slot,
+    },
+    /// A local file or the temporary state cannot be used.
+    #[error("{}: {cause}", path.display())]
+    Local {
+        /// The file or directory.
+        path: PathBuf,
+        /// The error of the file system or the storage layer.
+        cause: Box<dyn std::error::Error + Send + Sync>,
+    },
+    /// The backup file cannot be written.
+    #[error(transparent)]
+    File(#[from] archive::ArchiveError),
+    /// The threads for downloads cannot be started.
+    #[error("cannot start the runtime: {0}")]
+    Runtime(std::io::Error),
+}
+
+impl RestoreError {
+    /// Returns the URL of the missing or invalid object, if the error is about one.
+    #[must_use]
+    pub fn unusable_object(&self) -> Option<&str> {
+        match self {
+            RestoreError::MissingObject { url } | RestoreError::InvalidObject { url, .. } => Some(url),
+            _ => None,
+        }
+    }
+
+    /// Returns a function that adds `path` to a local error.
+    pub(super) fn local<E: std::error::Error + Send + Sync + 'static>(path: &Path) -> impl Fn(E) -> RestoreError {
+        move |cause| RestoreError::Local {
+            path: path.to_owned(),
+            cause: Box::new(cause),
+        }
+    }
+}
+
+fn describe(point: Point) -> String {
+    format!("revision {} at {}", point.revision, point.time)
+}

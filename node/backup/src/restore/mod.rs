@@ -1,0 +1,297 @@
+//! Point-in-time restore: turns a base and segments into an ordinary backup file.
+//!
+//! ```text
+//! listing ─▶ Plan ─▶ base ─▶ temporary state ◀─ StateMachine ◀─ segments
+//!                                  └─▶ backup file ─▶ `synod snapshot restore`
+//! ```
+
+mod error;
+mod objects;
+mod plan;
+mod replay;
+mod verify;
+
+use std::path::Path;
+use std::sync::Arc;
+
+use archive::BackupSummary;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use paxos::Slot;
+use quorum::Configuration;
+use storage::machine::{Keyspaces, Revision};
+use tempfile::TempDir;
+use tokio::runtime::Runtime;
+
+pub use error::RestoreError;
+pub use plan::Target;
+pub use verify::Verification;
+
+use crate::{Bucket, BucketError, Descriptor, History, Point, Timeline, Timestamp};
+use plan::Plan;
+use replay::Replay;
+
+/// The number of histories that are listed at once.
+const PARALLEL_LISTINGS: usize = 8;
+
+/// Reads an archive. Its methods block.
+pub struct ArchiveReader {
+    bucket: Bucket,
+    runtime: Runtime,
+}
+
+/// What a restore or verification is doing.
+#[derive(Copy, Clone, Debug)]
+pub enum Progress<'p> {
+    /// Objects are read to verify their checksums.
+    Checking {
+        /// The number of bytes so far.
+        done: u64,
+        /// The number of all bytes.
+        total: u64,
+    },
+    /// The base is loaded, and the segments are applied.
+    Replaying {
+        /// The number of bytes so far.
+        done: u64,
+        /// The number of all bytes.
+        total: u64,
+    },
+    /// The backup file is written, and has this many bytes so far.
+    Writing(u64),
+    /// An object is unusable, so the restore starts again with others that contain the same slots.
+    Avoiding(&'p RestoreError),
+}
+
+/// A keyspace that was restored to a file.
+#[derive(Clone, Debug)]
+pub struct Restored {
+    /// The summary of the file.
+    pub summary: BackupSummary,
+    /// A time at which a node had this state or, for a state between two marks, the time of the earlier mark.
+    pub time: Timestamp,
+    /// Set if the archive does not know when the entries between `time` and this later time were applied. Some of them
+    /// may be older than the target, although they are not restored.
+    pub undated_until: Option<Timestamp>,
+    /// The settings that the keyspace had.
+    pub settings: ArchivedSettings,
+}
+
+/// The settings of a keyspace at the restored point.
+#[derive(Clone, Debug)]
+pub struct ArchivedSettings {
+    /// The home region; empty if the keyspace had none.
+    pub home: String,
+    /// The members and the quorum system.
+    pub configuration: Configuration,
+    /// The write limit and the read mode; for `default`, also the catalogue of all other keyspaces.
+    pub keyspaces: Arc<Keyspaces>,
+}
+
+/// A state at its target.
+struct Replayed {
+    replay: Replay,
+    descriptor: Descriptor,
+    undated_until: Option<Timestamp>,
+    /// The directory of the state. It is the last field, so that the state is closed before it is removed.
+    _dir: TempDir,
+}
+
+impl ArchiveReader {
+    /// Starts the threads that download from `bucket`.
+    pub fn new(bucket: Bucket) -> Result<ArchiveReader, RestoreError> {
+        let mut builder = tokio::runtime::Builder::new_multi_thread();
+        let runtime = builder.worker_threads(2).enable_all().build();
+        let runtime = runtime.map_err(RestoreError::Runtime)?;
+        Ok(ArchiveReader { bucket, runtime })
+    }
+
+    /// Returns the bucket.
+    #[must_use]
+    pub fn bucket(&self) -> &Bucket {
+        &self.bucket
+    }
+
+    /// Runs a request to the bucket.
+    pub fn block_on<F: Future>(&self, request: F) -> F::Output {
+        self.runtime.block_on(request)
+    }
+
+    /// Lists the histories of all clusters.
+    pub fn histories(&self) -> Result<Vec<History>, BucketError> {
+        self.block_on(History::list(&self.bucket))
+    }
+
+    /// Lists the objects of each history.
+    pub fn timelines(&self, histories: &[History]) -> Result<Vec<Timeline>, BucketError> {
+        let listings = stream::iter(histories.iter().map(History::timeline));
+        self.block_on(listings.buffered(PARALLEL_LISTINGS).try_collect())
+    }
+
+    /// Writes the state at `target` to the backup file `to`, which must not exist. The file appears only once it is
+    /// complete and verified. Its directory needs space for a temporary copy of the state, too.
+    pub fn restore(
+        &self,
+        history: &History,
+        target: Target,
+        to: &Path,
+        report: &mut dyn FnMut(Progress<'_>),
+    ) -> Result<Restored, RestoreError> {
+        let work_dir = to.parent().filter(|dir| *dir != Path::new(""));
+        let mut found = None;
+        let summary = archive::save_from(to, |write| {
+            let replayed = self.replay(history, target, work_dir.unwrap_or(Path::new(".")), report)?;
+            let import = replayed.replay.machine.reader().copy_progress();
+            if import.is_some_and(|import| !import.open) {
+                return Err(RestoreError::Importing);
+            }
+            let mut written = 0;
+            replayed.replay.export(&mut |bytes| {
+                written += bytes.len() as u64;
+                report(Progress::Writing(written));
+                write(bytes)
+            })?;
+            found = Some((replayed.replay.point.time, replayed.undated_until, replayed.settings()));
+            Ok(())
+        })?;
+        let (time, undated_until, settings) = found.expect("the file was written");
+        Ok(Restored {
+            summary,
+            time,
+            undated_until,
+            settings,
+        })
+    }
+
+    /// Replays up to `target`. If an object is unusable, tries others that contain the same slots.
+    fn replay(
+        &self,
+        history: &History,
+        mut target: Target,
+        work_dir: &Path,
+        report: &mut dyn FnMut(Progress<'_>),
+    ) -> Result<Replayed, RestoreError> {
+        let bases = self.block_on(history.bases())?;
+        let after = target.base(&bases).or(bases.first().copied());
+        let segments = self.block_on(history.segments_after(after.map_or(Slot::ZERO, |base| base.name.slot)))?;
+        let Some(mut plan) = Plan::new(&Timeline::new(bases, segments), target) else {
+            return Err(plan::refusal(&self.block_on(history.timeline())?, target));
+        };
+        if target == Target::Latest {
+            // Another attempt must not end earlier.
+            target = Target::Slot(plan.last_slot());
+        }
+        let mut usable = None;
+        loop {
+            let error = match self.replay_plan(history, &plan, target, work_dir, report) {
+                Ok(replayed) => return Ok(replayed),
+                Err(error) => error,
+            };
+            let Some(url) = error.unusable_object() else {
+                return Err(error);
+            };
+            let listed = usable.map_or_else(|| self.block_on(history.timeline()), Ok)?;
+            let timeline = without(history, listed, url);
+            match Plan::new(&timeline, target) {
+                Some(other) if other != plan => plan = other,
+                _ => return Err(error),
+            }
+            report(Progress::Avoiding(&error));
+            usable = Some(timeline);
+        }
+    }
+
+    fn replay_plan(
+        &self,
+        history: &History,
+        plan: &Plan,
+        target: Target,
+        work_dir: &Path,
+        report: &mut dyn FnMut(Progress<'_>),
+    ) -> Result<Replayed, RestoreError> {
+        let descriptor = self.read_descriptor(history)?;
+        let (last, undated_until) = match target {
+            Target::Latest | Target::Revision(_) => (plan.last_slot(), None),
+            Target::Slot(slot) => (slot, None),
+            Target::Time(time) => self.find_time(history, plan, time)?,
+        };
+        let dir = private_directory(work_dir).map_err(RestoreError::local(work_dir))?;
+        let (mut done, total) = (0, plan.bytes());
+        let mut advance = |bytes| {
+            done += bytes;
+            report(Progress::Replaying { done, total });
+        };
+        let mut replay = Replay::load(self, history, &descriptor, plan.base, dir.path(), &mut advance)?;
+        if let Target::Revision(revision) = target {
+            replay.machine.stop_at_revision(Revision(revision));
+        }
+        replay.apply(self, history, plan, last, &mut advance)?;
+        match (target, replay.machine.progress().revision.0) {
+            (Target::Revision(wanted), imported) if imported > wanted => {
+                Err(RestoreError::BeforeImport { wanted, imported })
+            }
+            (Target::Revision(wanted), reached) if reached < wanted => {
+                Err(plan::refusal(&self.block_on(history.timeline())?, target))
+            }
+            _ => Ok(Replayed {
+                replay,
+                descriptor,
+                undated_until,
+                _dir: dir,
+            }),
+        }
+    }
+
+    /// Returns the slot of the last mark up to `time`, and the time of the next mark if that one is late.
+    fn find_time(
+        &self,
+        history: &History,
+        plan: &Plan,
+        time: Timestamp,
+    ) -> Result<(Slot, Option<Timestamp>), RestoreError> {
+        let mut found: Point = plan.newest_point(Target::Time(time));
+        let last = &plan.segments[plan.segments.len().saturating_sub(1)..];
+        let segment = self.read_segments(history, last).next().transpose()?;
+        for mark in segment.iter().flat_map(|segment| &segment.marks) {
+            if mark.point.slot > found.slot && mark.point.time > time {
+                return Ok((found.slot, mark.late.then_some(mark.point.time)));
+            }
+            found = found.max(mark.point);
+        }
+        Ok((found.slot, None))
+    }
+}
+
+impl Replayed {
+    fn settings(&self) -> ArchivedSettings {
+        let (machine, descriptor) = (&self.replay.machine, &self.descriptor);
+        let keyspaces = machine.reader().keyspaces();
+        let changed = machine.configurations().map(|configurations| configurations.newest());
+        let home = if keyspaces.home.is_empty() {
+            &descriptor.home
+        } else {
+            &keyspaces.home
+        };
+        ArchivedSettings {
+            home: home.clone(),
+            configuration: changed.unwrap_or(&descriptor.genesis).clone(),
+            keyspaces,
+        }
+    }
+}
+
+/// Removes the object with this URL from a listing.
+fn without(history: &History, mut timeline: Timeline, url: &str) -> Timeline {
+    let is_other = |key: String| history.bucket().url_of(&key) != url;
+    timeline.bases.retain(|base| is_other(history.base_key(base.name)));
+    timeline
+        .segments
+        .retain(|segment| is_other(history.segment_key(segment.name)));
+    timeline
+}
+
+/// Creates a temporary directory in `parent` that only its owner can read.
+pub fn private_directory(parent: &Path) -> std::io::Result<TempDir> {
+    let mut builder = tempfile::Builder::new();
+    builder.permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700));
+    builder.prefix("synod-restore-").tempdir_in(parent)
+}

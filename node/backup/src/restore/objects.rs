@@ -1,0 +1,105 @@
+//! Downloads and verifies objects.
+
+use archive::{DecodeError, Decoder};
+use futures_util::{StreamExt, stream};
+use storage::snapshot::{SnapshotError, SnapshotHeader};
+use storage::tables::TablesError;
+
+use super::{ArchiveReader, RestoreError};
+use crate::bucket::in_background;
+use crate::{BucketError, BucketErrorKind, Descriptor, FormatError, History, Point, Segment, SegmentName, Stored};
+
+/// The number of segments that are downloaded ahead of the replay.
+const PARALLEL_SEGMENTS: usize = 16;
+
+impl ArchiveReader {
+    /// Reads the descriptor of a history.
+    pub(super) fn read_descriptor(&self, history: &History) -> Result<Descriptor, RestoreError> {
+        let key = history.descriptor_key();
+        let url = self.bucket.url_of(&key);
+        let bytes = self.block_on(self.bucket.get(&key)).map_err(unreadable(&url))?;
+        Descriptor::decode(history.id(), &bytes).map_err(invalid(&url))
+    }
+
+    /// Reads segments in the given order.
+    pub(super) fn read_segments(
+        &self,
+        history: &History,
+        segments: &[Stored<SegmentName>],
+    ) -> impl Iterator<Item = Result<Segment, RestoreError>> {
+        let requests = segments
+            .iter()
+            .map(|segment| in_background(read_segment(history.clone(), segment.name)));
+        let mut responses = Box::pin(stream::iter(requests).buffered(PARALLEL_SEGMENTS));
+        std::iter::from_fn(move || self.block_on(responses.next()))
+    }
+
+    /// Reads a base, and passes each verified chunk to `take`, which returns whether to go on. After an error, the
+    /// caller must discard the chunks.
+    pub(super) fn read_base(
+        &self,
+        history: &History,
+        base: Stored<Point>,
+        take: &mut dyn FnMut(&[u8]) -> bool,
+    ) -> Result<SnapshotHeader, RestoreError> {
+        let key = history.base_key(base.name);
+        let url = self.bucket.url_of(&key);
+        let undecodable = |error| {
+            invalid(&url)(match error {
+                DecodeError::Truncated { bytes } => FormatError::Truncated(bytes),
+                DecodeError::Damaged { what } => FormatError::Damaged(what),
+                error => FormatError::Damaged(error.to_string()),
+            })
+        };
+        let mut chunk = |chunk: &[u8]| {
+            take(chunk)
+                .then_some(())
+                .ok_or(SnapshotError::from(TablesError::Unwanted))
+        };
+        let (mut ranges, mut decoder) = (Box::pin(self.bucket.download(&key, base.bytes)), Decoder::default());
+        while let Some(range) = self.block_on(ranges.next()) {
+            let range = range.map_err(unreadable(&url))?;
+            decoder
+                .feed(&range, &mut chunk, &mut |_, _| Ok(()))
+                .map_err(undecodable)?;
+            if let Some(header) = decoder.header() {
+                check_header(history, base.name, header).map_err(invalid(&url))?;
+            }
+        }
+        Ok(decoder.finish().map_err(undecodable)?.header)
+    }
+}
+
+async fn read_segment(history: History, name: SegmentName) -> Result<Segment, RestoreError> {
+    let key = history.segment_key(name);
+    let url = history.bucket().url_of(&key);
+    let bytes = history.bucket().get(&key).await.map_err(unreadable(&url))?;
+    Segment::decode(history.id(), name, &bytes).map_err(invalid(&url))
+}
+
+/// Checks that a base has the state that its name promises.
+fn check_header(history: &History, name: Point, header: &SnapshotHeader) -> Result<(), FormatError> {
+    let (id, SnapshotHeader { origin, progress, .. }) = (history.id(), header);
+    let (log, slot, revision) = (origin.cluster_id.0, progress.applied, progress.revision.0);
+    if (&origin.cluster, log, slot, revision) == (&id.cluster, id.id, name.slot, name.revision) {
+        return Ok(());
+    }
+    Err(FormatError::Foreign(format!(
+        "it has slot {slot} and revision {revision} of the log {log:016x} in the cluster {}",
+        origin.cluster
+    )))
+}
+
+fn unreadable(url: &str) -> impl Fn(BucketError) -> RestoreError {
+    move |error| match error.kind {
+        BucketErrorKind::NotFound => RestoreError::MissingObject { url: url.to_owned() },
+        _ => error.into(),
+    }
+}
+
+fn invalid(url: &str) -> impl Fn(FormatError) -> RestoreError {
+    move |cause| RestoreError::InvalidObject {
+        url: url.to_owned(),
+        cause,
+    }
+}
