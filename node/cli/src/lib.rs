@@ -7,6 +7,7 @@
 #[macro_use]
 extern crate base;
 
+mod backup;
 mod bootstrap;
 pub mod certs;
 #[cfg(test)]
@@ -59,6 +60,7 @@ Examples:
   synod move-leader --to 3
   synod maintenance
   synod drain --wait 5m
+  synod backup restore orders --at '10 minutes ago' --keyspace orders-before
   synod disk check /var/lib/synod/node
   synod bench put --endpoints 127.0.0.1:2379 --clients 64
 
@@ -88,6 +90,7 @@ enum Command {
     Disk(disk::Arguments),
     Certs(certs::Args),
     Demo(demo::Args),
+    Backup(backup::Arguments),
     Snapshot(snapshot::Arguments),
     Recover(recover::Arguments),
     Bench(bench::BenchArgs),
@@ -117,6 +120,7 @@ fn execute(command: Command) -> ExitCode {
         Command::Disk(arguments) => disk::run(&arguments),
         Command::Certs(arguments) => output::exit_code("certs", certs::run(arguments).map_err(Into::into)),
         Command::Demo(arguments) => demo::run(&arguments),
+        Command::Backup(arguments) => backup::run(&arguments),
         Command::Snapshot(arguments) => snapshot::run(&arguments),
         Command::Recover(arguments) => recover::run(&arguments),
         Command::Bench(arguments) => bench::run(&arguments),

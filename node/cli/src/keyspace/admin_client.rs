@@ -19,9 +19,15 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const FIRST_LEADER_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A client for the keyspace routes of the admin API.
-pub(super) struct KeyspaceClient<'a> {
-    pub(super) admin: Endpoints,
+pub(crate) struct KeyspaceClient<'a> {
+    pub(crate) admin: Endpoints,
     operator: &'a AdminCredentials,
+}
+
+impl super::AdminTarget {
+    pub(crate) fn client(&self) -> KeyspaceClient<'_> {
+        self.nodes()
+    }
 }
 
 impl<'a> KeyspaceClient<'a> {
@@ -36,7 +42,7 @@ impl<'a> KeyspaceClient<'a> {
 
     /// Sends the request to each node in turn, until one accepts it or rejects it permanently. Returns the
     /// informational message in the response, if there is one.
-    pub(super) fn send(&self, request: &KeyspaceRequest) -> Result<Option<String>> {
+    pub(crate) fn send(&self, request: &KeyspaceRequest) -> Result<Option<String>> {
         self.admin.trust.install();
         let json = serde_json::to_string(request)?;
         let mut reasons = Vec::new();
@@ -83,7 +89,7 @@ impl<'a> KeyspaceClient<'a> {
     }
 
     /// Returns the keyspace's status from the first node that responds.
-    pub(super) fn find(&self, name: &str) -> Option<KeyspaceStatus> {
+    pub(crate) fn find(&self, name: &str) -> Option<KeyspaceStatus> {
         self.views(name).next().flatten()
     }
 

@@ -40,23 +40,7 @@ pub(super) struct RestoreTarget {
 impl RestoreTarget {
     /// Restores `file` into the keyspace `name`, with its revision raised by `bump`.
     pub(super) fn restore(&self, name: &str, file: &Path, bump: u64) -> Result<BackupSummary> {
-        let nodes = &self.admin.nodes;
-        nodes.trust.install();
-        if name != DEFAULT {
-            check_name(name)?;
-        }
-        let mut sender = ImportStepSender::new(name, &self.admin)?;
-        let endpoints = nodes
-            .endpoints
-            .iter()
-            .map(|endpoint| split_keyspace(endpoint).0.to_owned());
-        let endpoints: Vec<String> = endpoints.collect();
-        // The whole file is checked before anything changes.
-        let steps = RestoreSteps::check(file, bump, fetch_terms(&endpoints, nodes.timeout)?.max_request_bytes)?;
-        // The keyspace may not exist yet, or an earlier run may have copied part of the file.
-        let present = fetch_terms(&sender.endpoints, nodes.timeout).ok();
-        let capacity = fetch_terms(&endpoints, nodes.timeout)?.capacity;
-        check_capacity(&steps, &capacity, present).map_err(|error| anyhow!("nothing is restored, because {error}"))?;
+        let steps = check_restore(&self.admin, name, file, bump)?;
         let wanted = KeyspaceSpec {
             name,
             home: self.home.as_deref(),
@@ -71,9 +55,30 @@ impl RestoreTarget {
         if name != DEFAULT {
             wanted.create(&self.admin)?;
         }
-        send_all(&mut sender, &steps)?;
+        send_restore(&self.admin, name, &steps)?;
         Ok(steps.into_summary())
     }
+}
+
+/// Checks the whole file, and that the keyspace `name` has space for it. Nothing changes.
+pub(crate) fn check_restore(admin: &AdminTarget, name: &str, file: &Path, bump: u64) -> Result<RestoreSteps> {
+    let nodes = &admin.nodes;
+    nodes.trust.install();
+    if name != DEFAULT {
+        check_name(name)?;
+    }
+    let sender = ImportStepSender::new(name, admin)?;
+    let endpoints = nodes
+        .endpoints
+        .iter()
+        .map(|endpoint| split_keyspace(endpoint).0.to_owned());
+    let endpoints: Vec<String> = endpoints.collect();
+    let steps = RestoreSteps::check(file, bump, fetch_terms(&endpoints, nodes.timeout)?.max_request_bytes)?;
+    // The keyspace may not exist yet, or an earlier run may have copied part of the file.
+    let present = fetch_terms(&sender.endpoints, nodes.timeout).ok();
+    let capacity = fetch_terms(&endpoints, nodes.timeout)?.capacity;
+    check_capacity(&steps, &capacity, present).map_err(|error| anyhow!("nothing is restored, because {error}"))?;
+    Ok(steps)
 }
 
 /// Checks that the remaining data fits on every disk, and that all data fits the quota. `present` describes the
@@ -91,8 +96,9 @@ fn check_capacity(
     capacity.check(overhead + journal + remaining(steps.stored_bytes), steps.stored_bytes)
 }
 
-fn send_all(sender: &mut ImportStepSender<'_>, steps: &RestoreSteps) -> Result<()> {
-    let name = sender.name;
+/// Proposes all steps that the existing keyspace `name` lacks.
+pub(crate) fn send_restore(admin: &AdminTarget, name: &str, steps: &RestoreSteps) -> Result<()> {
+    let mut sender = ImportStepSender::new(name, admin)?;
     let mut send = |step: CopyStep| -> Result<CopyProgress> {
         let sent = retry_until(Instant::now() + STEP_RETRY_TIMEOUT, || {
             sender.send(steps.source, step.clone(), STEP_TIMEOUT)

@@ -1,5 +1,6 @@
 //! `synod snapshot`: backup and restore.
 
+mod bucket;
 mod keyspace;
 mod save;
 
@@ -14,9 +15,12 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use settings::{Settings, SettingsLayers, permissions, restored};
 use storage::journal::Identity;
 
+use self::bucket::LocalCopy;
 use self::keyspace::RestoreTarget;
+pub(crate) use self::keyspace::{check_restore, send_restore};
 use self::save::SaveArgs;
 use super::PrintFormat;
+use super::backup::BucketFlags;
 use super::convert::ConvertArgs;
 use super::environment::environment;
 use super::output::exit_code;
@@ -30,12 +34,15 @@ Examples:
   synod snapshot save --into /backups --keep 14 && synod snapshot status /backups
   synod snapshot save --all-keyspaces --into /backups --keep 14 --endpoints 127.0.0.1:7480
   ETCDCTL_USER=backup:secret synod snapshot save monday.snap
+  synod snapshot save s3://backups/monday.snap
   synod snapshot status monday.snap -o json
   synod snapshot restore monday.snap --keyspace orders --home eu-west-1
   synod snapshot restore monday.snap --settings new.toml --data-dir /var/lib/synod-new
   synod snapshot restore monday.snap --settings new.toml --bump-revision 1000000000 --mark-compacted
   synod snapshot convert etcd.db orders.snap
   synod snapshot convert monday.snap monday.db --to etcd
+
+Files and directories may be s3://, gs://, az:// or file:// URLs. The backup then passes through TMPDIR.
 
 With --keyspace, `restore` writes into a running cluster. The keyspace must be missing or empty, and rejects clients \
 until the restore is complete. If the command is interrupted, run it again.
@@ -69,6 +76,8 @@ struct StatusArgs {
     /// Output format
     #[arg(short, long, value_enum, default_value = "table")]
     output: PrintFormat,
+    #[command(flatten)]
+    bucket: BucketFlags,
 }
 
 #[derive(Debug, Args)]
@@ -87,6 +96,20 @@ struct RestoreArgs {
     /// The member to restore, by number or name [default: from the settings]
     #[arg(long)]
     node: Option<String>,
+    #[command(flatten)]
+    bump: RevisionBump,
+    /// Output format
+    #[arg(short, long, value_enum, default_value = "table")]
+    output: PrintFormat,
+    #[command(flatten)]
+    bucket: BucketFlags,
+    #[command(flatten, next_help_heading = "With --keyspace")]
+    target: RestoreTarget,
+}
+
+/// The options that raise the revision of a restored store.
+#[derive(Debug, Args)]
+pub(crate) struct RevisionBump {
     /// Raises the revision by this number. Use more than the old cluster can have written since the backup, so that
     /// clients do not wait for revisions that they have already seen
     #[arg(long, value_name = "NUMBER", default_value_t = 0)]
@@ -95,24 +118,43 @@ struct RestoreArgs {
     /// again; must be used with --bump-revision
     #[arg(long)]
     mark_compacted: bool,
-    /// Output format
-    #[arg(short, long, value_enum, default_value = "table")]
-    output: PrintFormat,
-    #[command(flatten, next_help_heading = "With --keyspace")]
-    target: RestoreTarget,
+}
+
+impl RevisionBump {
+    /// Returns the number by which the revision is raised.
+    pub(crate) fn amount(&self) -> Result<u64> {
+        // etcd has the same rule. Without a compaction, a client that resumes from an earlier revision would silently
+        // miss changes.
+        if self.mark_compacted != (self.bump_revision > 0) {
+            bail!("--mark-compacted and a --bump-revision above 0 must be used together");
+        }
+        Ok(self.bump_revision)
+    }
 }
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
     let shown = |output| move |facts: BackupSummary| format_summary(&facts, output);
     let done = match &arguments.command {
         Command::Save(args) => args.run(),
-        Command::Status(args) => resolve_backup(&args.file)
-            .and_then(|file| Ok(archive::inspect(&file)?))
-            .map(shown(args.output)),
+        Command::Status(args) => read_backup(&args.file, &args.bucket, |file| {
+            Ok(archive::inspect(&resolve_backup(file)?)?)
+        })
+        .map(shown(args.output)),
         Command::Restore(args) => restore(args).map(shown(args.output)),
         Command::Convert(args) => args.run(),
     };
     exit_code("snapshot", done.map(|summary| print!("{summary}")))
+}
+
+/// Calls `read` with `path`, or with a temporary copy if it is a URL.
+fn read_backup<T>(path: &Path, flags: &BucketFlags, read: impl FnOnce(&Path) -> Result<T>) -> Result<T> {
+    match bucket::parse_url(path)? {
+        Some(url) => {
+            let copy = LocalCopy::download(&url, flags)?;
+            read(&copy.path).with_context(|| url.to_string())
+        }
+        None => read(path),
+    }
 }
 
 /// Returns `path`, or the newest backup in it if it is a directory.
@@ -136,23 +178,19 @@ pub(super) fn progress_bar(template: &str) -> ProgressBar {
 }
 
 fn restore(args: &RestoreArgs) -> Result<BackupSummary> {
-    // etcd has the same rule. Without a compaction, a client that resumes from an earlier revision would silently miss
-    // changes.
-    if args.mark_compacted != (args.bump_revision > 0) {
-        bail!("--mark-compacted and a --bump-revision above 0 must be used together");
-    }
+    let bump = args.bump.amount()?;
     match (&args.keyspace, &args.settings) {
-        (Some(name), _) => args
-            .target
-            .restore(name, &resolve_backup(&args.file)?, args.bump_revision),
-        (None, Some(settings)) => restore_node(args, settings),
+        (Some(name), _) => read_backup(&args.file, &args.bucket, |file| {
+            args.target.restore(name, &resolve_backup(file)?, bump)
+        }),
+        (None, Some(settings)) => restore_node(args, settings, bump),
         (None, None) => Err(anyhow!(
             "give a keyspace with --keyspace, or a node's settings with --settings"
         )),
     }
 }
 
-fn restore_node(args: &RestoreArgs, settings: &Path) -> Result<BackupSummary> {
+fn restore_node(args: &RestoreArgs, settings: &Path, bump: u64) -> Result<BackupSummary> {
     // Apply the environment as the node does, because a pod's settings may come from variables.
     let mut layers = SettingsLayers::new()
         .with_file(settings)?
@@ -175,7 +213,12 @@ fn restore_node(args: &RestoreArgs, settings: &Path) -> Result<BackupSummary> {
         incarnation: member.incarnation,
     };
     permissions::restrict(&settings.data_dir);
-    Ok(archive::restore(&args.file, &settings, args.bump_revision, identity)?)
+    if bucket::parse_url(&args.file)?.is_some_and(|url| bucket::is_directory(&url)) {
+        bail!("give the URL of one backup that ends with .snap, so that every node is restored from the same one");
+    }
+    read_backup(&args.file, &args.bucket, |file| {
+        Ok(archive::restore(file, &settings, bump, identity)?)
+    })
 }
 
 pub(super) fn format_summary(facts: &BackupSummary, output: PrintFormat) -> String {

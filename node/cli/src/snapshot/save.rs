@@ -16,8 +16,9 @@ use settings::keyspace::{DEFAULT, check_name};
 use status::KeyspaceStatus;
 use time::OffsetDateTime;
 
-use super::{format_summary, progress_bar};
+use super::{bucket, format_summary, progress_bar};
 use crate::PrintFormat;
+use crate::backup::BucketFlags;
 
 /// Timeout for the next bytes from an admin port. It is longer than the node's own timeout.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
@@ -25,7 +26,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("named").args(["keyspace", "all_keyspaces"]).conflicts_with("user"))]
 pub(super) struct SaveArgs {
-    /// The file to write; must not exist
+    /// The file or URL to write; must not exist
     #[arg(required_unless_present = "into", conflicts_with = "all_keyspaces")]
     file: Option<PathBuf>,
     /// Writes the backup into this directory, with a timestamped name such as backup-20261121T231500Z.snap
@@ -55,10 +56,12 @@ pub(super) struct SaveArgs {
     trust: TlsOptions,
     #[command(flatten)]
     login: LoginOptions,
+    #[command(flatten)]
+    bucket: BucketFlags,
 }
 
 /// A function that downloads a backup into the given file.
-type FetchBackup<'f> = dyn Fn(&Path) -> Result<BackupSummary> + 'f;
+pub(super) type FetchBackup<'f> = dyn Fn(&Path) -> Result<BackupSummary> + 'f;
 
 impl SaveArgs {
     /// Saves the backups, and returns the summary to print.
@@ -71,13 +74,20 @@ impl SaveArgs {
         let facts = match (&self.into, &self.file) {
             (Some(dir), _) if self.all_keyspaces => return self.save_all(dir),
             (Some(dir), _) => self.add_to(dir, &fetch)?.1,
-            (None, file) => fetch(file.as_deref().context("give a file, or a directory with --into")?)?,
+            (None, Some(file)) => match bucket::parse_url(file)? {
+                Some(url) => bucket::save(&url, &self.bucket, &fetch)?,
+                None => fetch(file)?,
+            },
+            (None, None) => bail!("give a file, or a directory with --into"),
         };
         Ok(format_summary(&facts, self.output))
     }
 
     /// Adds a backup to a directory, and removes the oldest ones beyond `--keep`.
     fn add_to(&self, dir: &Path, fetch: &FetchBackup<'_>) -> Result<(PathBuf, BackupSummary)> {
+        if let Some(url) = bucket::parse_url(dir)? {
+            return bucket::add_to(&url, &self.bucket, self.keep, fetch);
+        }
         let backups = BackupDirectory::open(dir)?;
         let file = backups.next_path(OffsetDateTime::now_utc())?;
         let facts = fetch(&file)?;
@@ -149,11 +159,19 @@ impl SaveArgs {
 
     /// Saves as many keyspaces as possible, and fails if any could not be saved.
     fn save_all(&self, dir: &Path) -> Result<String> {
-        BackupDirectory::open(dir)?;
+        let is_local = bucket::parse_url(dir)?.is_none();
+        if is_local {
+            BackupDirectory::open(dir)?;
+        }
         let (mut saved, mut failed) = (Vec::new(), Vec::new());
         let mut save = |name: &str| {
             let own = dir.join(name);
-            let made = std::fs::create_dir_all(&own).with_context(|| own.display().to_string());
+            let made = if is_local {
+                std::fs::create_dir_all(&own)
+            } else {
+                Ok(())
+            };
+            let made = made.with_context(|| own.display().to_string());
             match made.and_then(|()| self.add_to(&own, &|file| self.save_via_admin_port(name, file))) {
                 Ok((file, facts)) => saved.push((name.to_owned(), file, facts)),
                 Err(reason) => {

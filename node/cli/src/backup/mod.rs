@@ -1,0 +1,70 @@
+//! `synod backup`: lists, verifies and restores the continuous backup.
+
+mod cluster;
+mod list;
+mod placement;
+mod progress;
+mod restore;
+mod source;
+mod verify;
+
+use std::path::Path;
+use std::process::ExitCode;
+
+use anyhow::{Context, Result};
+use clap::{Args, Subcommand};
+use tempfile::TempDir;
+
+pub(crate) use self::source::BucketFlags;
+use crate::PrintFormat;
+use crate::output::exit_code;
+
+/// Lists and verifies the continuous backup, and restores keyspaces to any point in it
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Nodes with the setting backup.url archive every keyspace to object storage. These commands read that archive. They take \
+its URL from --url, from the file in --settings, or else from the running cluster. Credentials come from the \
+provider's environment variables, files or workload identity.
+
+Examples:
+  synod backup list
+  synod backup verify --url s3://backups/synod
+  synod backup restore orders --at '10 minutes ago' --keyspace orders-before
+  synod backup restore orders --at '2026-12-26 10:15:00Z' --keyspace orders-before
+  synod backup restore orders --revision 81422 --to orders.snap --url s3://backups/synod
+  synod backup restore --all --url s3://backups/synod
+
+Exit codes: 0 success; 1 the archive cannot be read, it is damaged, or the restore was refused or failed.")]
+pub(super) struct Arguments {
+    #[command(subcommand)]
+    command: Command,
+    /// Output format
+    #[arg(short, long, value_enum, default_value = "table", global = true)]
+    output: PrintFormat,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Shows from when to when each keyspace can be restored, and how far its archive lags behind
+    List(list::ListArgs),
+    /// Checks every object in the archive, and replays the latest state of each keyspace
+    Verify(verify::VerifyArgs),
+    /// Restores one keyspace or all of them to a time, a revision or the latest state
+    Restore(Box<restore::RestoreArgs>),
+}
+
+pub(super) fn run(arguments: &Arguments) -> ExitCode {
+    let done = match &arguments.command {
+        Command::List(list) => list.run(arguments.output),
+        Command::Verify(verify) => verify.run(arguments.output),
+        Command::Restore(restore) => restore.run(arguments.output),
+    };
+    exit_code("backup", done)
+}
+
+/// Creates a private temporary directory in `parent`, or else in `TMPDIR`.
+pub(crate) fn work_directory(parent: Option<&Path>) -> Result<TempDir> {
+    let parent = parent.map_or_else(std::env::temp_dir, Path::to_owned);
+    let created = backup::private_directory(&parent);
+    created.with_context(|| format!("cannot create a temporary directory in {}", parent.display()))
+}

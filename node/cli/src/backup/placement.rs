@@ -1,0 +1,214 @@
+//! Gives a restored keyspace the settings that it had in the archive.
+//!
+//! The cluster may have other members than the archived one, for example after the loss of a region. A setting that
+//! does not fit is replaced by the default with a warning, because it must not keep the data from being restored.
+
+use std::time::Duration;
+
+use anyhow::{Result, anyhow, bail};
+use backup::ArchivedSettings;
+use clap::{Args, ValueEnum};
+use client::survey::availability::Availability;
+use client::survey::cluster_status::ClusterStatus;
+use quorum::{Configuration, Proposal};
+use server::http::keyspaces::KeyspaceRequest;
+use settings::keyspace::{DEFAULT, check_name};
+
+use crate::PrintFormat;
+use crate::copy::{ImportStepSender, fetch_terms};
+use crate::keyspace::{AdminTarget, KeyspaceSpec, reads};
+use crate::quorum::apply::check_risks;
+use crate::quorum::comparison::ConfigComparison;
+use crate::quorum::risk::RiskKind;
+use crate::quorum::steps::Reconfiguration;
+
+/// How long the quorum system of `default` may take to change.
+const RECONFIGURE_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// The options that override the archived settings.
+#[derive(Debug, Args)]
+pub(super) struct RestorePlacement {
+    /// The home region of new keyspaces [default: the archived one]
+    #[arg(long, value_name = "REGION")]
+    home: Option<String>,
+    /// The quorum system of a new keyspace [default: the archived one]
+    #[arg(long, value_name = "SYSTEM")]
+    system: Option<String>,
+    /// Accepts a risk of the quorum system; may be repeated. Not needed for the archived system on the same members
+    #[arg(long = "accept-risk", value_name = "RISK", value_enum)]
+    accept: Vec<RiskKind>,
+}
+
+impl RestorePlacement {
+    /// Fails if the keyspace `name` cannot be restored into. Returns whether it still needs its settings.
+    pub(super) fn check_keyspace(&self, admin: &AdminTarget, name: &str) -> Result<bool> {
+        if name != DEFAULT {
+            check_name(name)?;
+        }
+        let nodes = admin.client();
+        let live = ClusterStatus::fetch(&nodes.admin)?;
+        if let Some(home) = self.home.as_deref().filter(|home| !can_lead(live.newest(), home)) {
+            bail!("no member in the region {home} can lead: `synod member list` shows the regions");
+        }
+        let Some(present) = nodes.find(name) else {
+            return Ok(true);
+        };
+        if present.deleted.is_some() {
+            bail!("{name} is deleted, but not purged: choose another name, or run `synod keyspace purge {name}`");
+        }
+        // A keyspace with imported data may be the result of an earlier run, which only its log can tell.
+        let endpoints = ImportStepSender::new(name, admin)?.endpoints;
+        let imported = fetch_terms(&endpoints, admin.nodes.timeout)?.copied;
+        if present.revision > imported.map_or(1, |imported| imported.revision) {
+            bail!("{name} is not empty, and a restore never overwrites data: restore into a new keyspace");
+        }
+        Ok(present.restoring && name != DEFAULT)
+    }
+
+    /// Creates the keyspace `name` for a restore unless it exists, and applies the archived settings.
+    pub(super) fn create(&self, admin: &AdminTarget, name: &str, archived: &ArchivedSettings) -> Result<()> {
+        let live = ClusterStatus::fetch_all(&admin.client().admin)?;
+        if admin.client().find(name).is_none() {
+            let home = self.home(&live, name, archived);
+            let is_moved = home.unwrap_or_default() != archived.home;
+            let kept = (self.system.is_none() && !is_moved).then(|| self.archived_system(&live, name, archived));
+            let kept = kept.flatten().map(|configuration| configuration.spec().to_string());
+            let wanted = KeyspaceSpec {
+                name,
+                home,
+                system: self.system.as_deref().or(kept.as_deref()),
+                accept: if kept.is_some() {
+                    RiskKind::value_variants()
+                } else {
+                    &self.accept
+                },
+                for_restore: true,
+                dry_run: false,
+                validate_on_nodes: false,
+                everywhere: None,
+                output: PrintFormat::Table,
+            };
+            wanted.create(admin)?;
+        }
+        apply_limit_and_reads(admin, name, archived);
+        Ok(())
+    }
+
+    /// Applies the archived settings to `default`, which every cluster has.
+    pub(super) fn configure_default(
+        &self,
+        admin: &AdminTarget,
+        archived: &ArchivedSettings,
+        output: PrintFormat,
+    ) -> Result<()> {
+        let nodes = admin.client();
+        let live = ClusterStatus::fetch_all(&nodes.admin)?;
+        let before = live.newest();
+        if before.spec() != archived.configuration.spec()
+            && let Some(after) = self.archived_system(&live, DEFAULT, archived)
+        {
+            let change = Reconfiguration {
+                polled: &live.known_endpoints(&nodes.admin),
+                targets: &nodes.admin,
+                operator: &admin.operator,
+                accept: RiskKind::value_variants(),
+                timeout: RECONFIGURE_TIMEOUT,
+                output,
+            };
+            let changed = change.run(before, live.previous().as_ref().unwrap_or(before), &after);
+            warn_unless_applied(DEFAULT, "quorum system", changed);
+        }
+        if let Some(home) = self
+            .home(&live, DEFAULT, archived)
+            .filter(|_| !archived.home.is_empty())
+        {
+            let (name, home) = (DEFAULT.to_owned(), home.to_owned());
+            warn_unless_applied(
+                DEFAULT,
+                "home region",
+                nodes.send(&KeyspaceRequest::Move { name, home }),
+            );
+        }
+        apply_limit_and_reads(admin, DEFAULT, archived);
+        Ok(())
+    }
+
+    /// Returns the home region from the options or the archive, if the cluster can lead from there.
+    fn home<'h>(&'h self, live: &ClusterStatus, name: &str, archived: &'h ArchivedSettings) -> Option<&'h str> {
+        let home = self.home.as_deref().unwrap_or(&archived.home);
+        if can_lead(live.newest(), home) {
+            return Some(home);
+        }
+        if !home.is_empty() {
+            let reason = Err::<(), _>(anyhow!("no member in {home} can lead"));
+            warn_unless_applied(name, "home region and quorum system", reason);
+        }
+        None
+    }
+
+    /// Returns the cluster's members with the archived quorum system, if that is valid and its risks are accepted.
+    fn archived_system(&self, live: &ClusterStatus, name: &str, archived: &ArchivedSettings) -> Option<Configuration> {
+        let before = live.newest();
+        let check = || -> Result<Configuration> {
+            let after = before.followed_by(Proposal {
+                system: archived.configuration.spec().clone(),
+                ..before.proposal().clone()
+            })?;
+            let comparison = ConfigComparison {
+                before,
+                after: &after,
+                round_trips: &live.round_trips(),
+                down: &Availability::evaluate(live).unavailable(),
+            };
+            // On the same members, the system has only the risks that an administrator has accepted before.
+            let is_accepted = has_same_placement(before, &archived.configuration);
+            let accept = if is_accepted {
+                RiskKind::value_variants()
+            } else {
+                &self.accept
+            };
+            check_risks(&comparison, accept, false)?;
+            Ok(after)
+        };
+        let setting = format!("quorum system '{}'", archived.configuration.spec());
+        warn_unless_applied(name, &setting, check())
+    }
+}
+
+fn can_lead(configuration: &Configuration, region: &str) -> bool {
+    let mut members = configuration.members().iter();
+    members.any(|member| member.role.leads() && member.region == region)
+}
+
+/// Returns whether both have the same nodes, with the same roles and in the same zones.
+fn has_same_placement(first: &Configuration, second: &Configuration) -> bool {
+    let placement = |configuration: &Configuration| {
+        let members = configuration.members().iter();
+        let places = members.map(|member| (member.node, member.role, member.region.clone(), member.zone.clone()));
+        places.collect::<Vec<_>>()
+    };
+    placement(first) == placement(second)
+}
+
+fn apply_limit_and_reads(admin: &AdminTarget, name: &str, archived: &ArchivedSettings) {
+    let nodes = admin.client();
+    if let writes @ Some(_) = archived.keyspaces.write_limit {
+        let request = KeyspaceRequest::Limit {
+            name: name.to_owned(),
+            writes,
+        };
+        warn_unless_applied(name, "write limit", nodes.send(&request));
+    }
+    if let write_within @ Some(_) = archived.keyspaces.reads.write_within() {
+        warn_unless_applied(
+            name,
+            "local reads",
+            nodes.send(&reads::request(name, write_within, false)),
+        );
+    }
+}
+
+fn warn_unless_applied<T>(name: &str, setting: &str, result: Result<T>) -> Option<T> {
+    let warn = |reason: &anyhow::Error| eprintln!("warning: {name} does not get its archived {setting}: {reason:#}");
+    result.inspect_err(warn).ok()
+}

@@ -1,0 +1,146 @@
+//! Backups in object storage. They pass through a temporary file, so that they are verified like local ones.
+
+use std::fs::{self, File};
+use std::io::{Read, Write};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, anyhow, bail};
+use archive::{BackupDirectory, BackupSummary};
+use backup::{ArchiveReader, BucketUrl};
+use futures_util::StreamExt;
+use tempfile::TempDir;
+use time::OffsetDateTime;
+
+use super::progress_bar;
+use super::save::FetchBackup;
+use crate::backup::{BucketFlags, work_directory};
+
+const READ_BYTES: u64 = 4 << 20;
+const PROGRESS: &str = "{bar:24} {bytes} of {total_bytes}, {bytes_per_sec}";
+
+/// Returns the URL in an argument, or `None` if the argument is a local path.
+pub(super) fn parse_url(path: &Path) -> Result<Option<BucketUrl>> {
+    let text = path.to_str().filter(|text| text.contains("://"));
+    Ok(text.map(str::parse).transpose()?)
+}
+
+/// Returns whether a URL may name a directory of backups, from its name alone.
+pub(super) fn is_directory(url: &BucketUrl) -> bool {
+    let name = url.split_object().map(|(_, name)| name);
+    name.is_none_or(|name| !name.contains('.'))
+}
+
+/// A temporary copy of a backup.
+pub(super) struct LocalCopy {
+    pub(super) path: PathBuf,
+    _dir: TempDir,
+}
+
+impl LocalCopy {
+    /// Downloads the object at `url`, or else the newest backup in that directory.
+    pub(super) fn download(url: &BucketUrl, flags: &BucketFlags) -> Result<LocalCopy> {
+        if let Some((directory, name)) = url.split_object() {
+            let reader = flags.open(&directory)?;
+            if let Some(size) = reader.block_on(reader.bucket().size(&name))? {
+                return LocalCopy::of(&reader, &name, size);
+            }
+        }
+        let reader = flags.open(url)?;
+        let newest = BackupDirectory::open(list_names(&reader)?.path())?.newest();
+        let newest = newest.map_err(|_| anyhow!("{url} is neither a backup nor a directory with backups"))?;
+        let name = file_name(&newest)?;
+        eprintln!("{}", reader.bucket().url_of(name));
+        let size = reader.block_on(reader.bucket().size(name))?;
+        LocalCopy::of(&reader, name, size.with_context(|| format!("{name} was just removed"))?)
+    }
+
+    fn of(reader: &ArchiveReader, name: &str, size: u64) -> Result<LocalCopy> {
+        let dir = work_directory(None)?;
+        let path = dir.path().join(name);
+        settings::reserve::for_directory(dir.path()).check(size)?;
+        let named = || path.display().to_string();
+        let mut file = File::create(&path).with_context(named)?;
+        let (mut ranges, bar) = (Box::pin(reader.bucket().download(name, size)), progress_bar(PROGRESS));
+        bar.set_length(size);
+        while let Some(range) = reader.block_on(ranges.next()).transpose()? {
+            file.write_all(&range).with_context(named)?;
+            bar.inc(range.len() as u64);
+        }
+        bar.finish_and_clear();
+        Ok(LocalCopy { path, _dir: dir })
+    }
+}
+
+/// Saves a backup as the object at `url`, which must not exist.
+pub(super) fn save(url: &BucketUrl, flags: &BucketFlags, fetch: &FetchBackup<'_>) -> Result<BackupSummary> {
+    let object = url.split_object();
+    let (directory, name) = object.with_context(|| format!("{url} names no object: add a name, or use --into"))?;
+    let reader = flags.open(&directory)?;
+    if reader.block_on(reader.bucket().size(&name))?.is_some() {
+        bail!("{url} already exists: choose another name");
+    }
+    let dir = work_directory(None)?;
+    let file = dir.path().join(name);
+    let summary = fetch(&file)?;
+    upload(&reader, &file)?;
+    Ok(summary)
+}
+
+/// Adds a backup to the directory at `url`, and removes the oldest ones beyond `keep`. Returns the new backup's URL.
+pub(super) fn add_to(
+    url: &BucketUrl,
+    flags: &BucketFlags,
+    keep: Option<u32>,
+    fetch: &FetchBackup<'_>,
+) -> Result<(PathBuf, BackupSummary)> {
+    let reader = flags.open(url)?;
+    let (bucket, names) = (reader.bucket(), list_names(&reader)?);
+    let backups = BackupDirectory::open(names.path())?;
+    let file = backups.next_path(OffsetDateTime::now_utc())?;
+    let summary = fetch(&file)?;
+    upload(&reader, &file)?;
+    let saved = bucket.url_of(file_name(&file)?);
+    eprintln!("{saved} is saved");
+    for old in backups.prune(keep.map_or(usize::MAX, |keep| keep as usize))? {
+        reader.block_on(bucket.delete(file_name(&old)?))?;
+        eprintln!("{} is removed", bucket.url_of(file_name(&old)?));
+    }
+    Ok((saved.into(), summary))
+}
+
+/// Creates a directory with an empty file for each `.snap` object, so that [`BackupDirectory`] can choose among them.
+fn list_names(reader: &ArchiveReader) -> Result<TempDir> {
+    let parse = |name: &str| name.ends_with(".snap").then(|| name.to_owned());
+    let dir = work_directory(None)?;
+    for object in reader.block_on(reader.bucket().list("", "", parse))? {
+        fs::write(dir.path().join(&object.name), "").context(object.name)?;
+    }
+    Ok(dir)
+}
+
+/// Uploads a file under its own name.
+fn upload(reader: &ArchiveReader, path: &Path) -> Result<()> {
+    let named = || path.display().to_string();
+    let file = File::open(path).with_context(named)?;
+    let (mut upload, bar) = (reader.bucket().upload(file_name(path)?), progress_bar(PROGRESS));
+    bar.set_length(file.metadata().with_context(named)?.len());
+    loop {
+        let mut bytes = Vec::new();
+        match (&file).take(READ_BYTES).read_to_end(&mut bytes) {
+            Ok(0) => break,
+            Ok(count) => bar.inc(count as u64),
+            Err(error) => {
+                reader.block_on(upload.abort());
+                return Err(error).with_context(named);
+            }
+        }
+        reader.block_on(upload.write(bytes.into()))?;
+    }
+    bar.finish_and_clear();
+    Ok(reader.block_on(upload.finish())?)
+}
+
+fn file_name(path: &Path) -> Result<&str> {
+    let name = path.file_name().and_then(|name| name.to_str());
+    name.with_context(|| format!("{} has no file name", path.display()))
+}
