@@ -41,7 +41,7 @@ pub fn quorum_cost(system: &dyn QuorumSystem, phase: Phase, costs: &[u64]) -> Op
 
 /// Returns the time after which member `origin`, which has sent a write to the leader, has the vote of member `voter`. The
 /// write travels to the leader and to the voter, and the vote directly to the origin (C5).
-pub(crate) fn vote_delay(origin: u8, leader: u8, voter: u8, round_trip: &impl Fn(u8, u8) -> u64) -> u64 {
+fn vote_delay(origin: u8, leader: u8, voter: u8, round_trip: &impl Fn(u8, u8) -> u64) -> u64 {
     let legs = [(origin, leader), (leader, voter), (voter, origin)];
     let trips = legs.map(|(from, to)| if from == to { 0 } else { round_trip(from, to) });
     match trips.into_iter().fold(0, u64::saturating_add) {

@@ -185,7 +185,7 @@ fn columns(request: &PlanRequest, system: &Configuration, leader: u8) -> Vec<u64
         worst(FailureDomain::Node),
         worst(FailureDomain::Region),
     ];
-    columns.extend((0..request.regions.len()).map(|from| write_latency(request, system, leader, from, commit)));
+    columns.extend((0..request.regions.len()).map(|from| request.round_trips[from][region(leader)] + commit));
     columns
 }
 
@@ -235,7 +235,21 @@ fn fragility(system: &Configuration) -> Vec<u64> {
         .into_iter()
         .flat_map(|phase| FailureDomain::ALL.map(|domain| (phase, domain)));
     let survives = |(phase, domain)| system.tolerance(phase, domain).expect("small").survives;
-    each.map(|each| 64 - u64::from(survives(each))).collect()
+    let all = system.universe();
+    let areas = [FailureDomain::Zone, FailureDomain::Region]
+        .map(|domain| system.units(domain))
+        .concat();
+    let is_counted = |lost: &NodeSet| lost.len() <= 2 || areas.iter().any(|area| area.members == *lost);
+    let is_fatal =
+        |lost: &NodeSet| !system.is_phase1_quorum(all.minus(*lost)) || !system.is_phase2_quorum(all.minus(*lost));
+    let fatal = (1..=all.bits())
+        .map(NodeSet::from_bits)
+        .filter(is_counted)
+        .filter(is_fatal)
+        .count();
+    each.map(|each| 64 - u64::from(survives(each)))
+        .chain([fatal as u64])
+        .collect()
 }
 
 const LINES: [GridQuorum; 4] = [
@@ -354,13 +368,14 @@ fn recommended(request: &PlanRequest) -> Recommendation {
     let mut columns = columns(request, &system, seat);
     let after = [best.commit_without_node, best.commit_without_region].map(|cost| cost.unwrap_or(u64::MAX));
     assert_eq!(columns[..4], [best.commit, best.election, after[0], after[1]]);
-    let writes = best.clients.iter().map(|wait| {
-        (
-            request.regions.iter().position(|region| *region == wait.region),
-            wait.write,
-        )
-    });
-    writes.for_each(|(region, write)| assert_eq!(write, columns[4 + region.expect("known")]));
+    for wait in &best.clients {
+        let from = request
+            .regions
+            .iter()
+            .position(|region| *region == wait.region)
+            .expect("known");
+        assert_eq!(wait.write, write_latency(request, &system, seat, from, best.commit));
+    }
     columns.extend(fragility(&system));
     Recommendation { system, columns }
 }

@@ -7,6 +7,9 @@ use clap::Args;
 use client::survey::admin::RequestError;
 use client::survey::keyspace_endpoints::KeyspaceEndpoints;
 use client::survey::keyspaces::{self, KeyspaceHealth, KeyspaceSummary};
+use quorum::Configuration;
+use quorum::goal::find_improvement;
+use quorum::latency::RoundTrips;
 use status::{Abstention, NodeStatus, Role};
 use tabled::builder::Builder;
 use tabled::settings::Style;
@@ -119,12 +122,31 @@ fn overview(
             }));
             let keyspaces = keyspaces::summarize_all(&live, timeout);
             (
-                now.summary() + &keyspace_warnings(&keyspaces) + &reads(&live, &keyspaces),
+                now.summary() + &keyspace_warnings(&keyspaces) + &reads(&live, &keyspaces) + &advice(&live, &now),
                 keyspaces,
             )
         }
         Err(error) => (error.to_string(), Vec::new()),
     }
+}
+
+/// Returns an extra line if another quorum system would commit as fast and survive more. It is left out during
+/// failures and changes, which matter more.
+fn advice(live: &ClusterStatus, now: &Availability) -> String {
+    let is_settled = |leader: &&NodeStatus| leader.configurations.len() == 1 && now.unavailable().is_empty();
+    let leader = live.leader().filter(is_settled);
+    let better = leader.and_then(|leader| describe_improvement(live.newest(), &leader.region, &live.round_trips()));
+    better.map_or(String::new(), |text| format!("\nhint: {text}"))
+}
+
+fn describe_improvement(present: &Configuration, home: &str, round_trips: &RoundTrips) -> Option<String> {
+    let better = find_improvement(present, home, round_trips)?;
+    Some(format!(
+        "other quorums commit as fast in {home}, and also survive the loss of {}; compare them with \
+         `synod quorum apply --dry-run --system '{}'`",
+        better.example.join(" and "),
+        better.configuration.spec()
+    ))
 }
 
 /// Returns one extra line for each keyspace with local reads.
@@ -323,6 +345,23 @@ mod tests {
     use status::ConfigurationStatus;
 
     use super::*;
+
+    #[test]
+    fn a_system_that_survives_more_is_suggested() {
+        let describe = |system: &str| {
+            let mut text = format!("system = \"{system}\"\n");
+            for (node, region) in (1..).zip(["us", "us", "eu", "eu", "ap"]) {
+                text += &format!(
+                    "[[member]]\nnode = {node}\nname = \"n{node}\"\nregion = \"{region}\"\naddress = \"h:{node}\"\n"
+                );
+            }
+            describe_improvement(&toml::from_str(&text).expect("safe"), "us", &RoundTrips::default())
+        };
+        let expected = "other quorums commit as fast in us, and also survive the loss of n3 and n4; compare them with \
+                        `synod quorum apply --dry-run --system 'weighted 4/4 of (1=2, 2=2, 3, 4, 5)'`";
+        assert_eq!(describe("counts 4/2").as_deref(), Some(expected));
+        assert_eq!(describe("majority"), None);
+    }
 
     #[test]
     fn a_row_names_the_leader_and_each_fault() {

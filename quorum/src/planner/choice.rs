@@ -3,10 +3,10 @@
 use super::load::{NodeCapacity, capacity};
 use super::request::{FailureCounts, PlanRequest};
 use super::topology::{LeaderCandidate, QuorumCheck, Topology};
-use crate::latency::RoundTrips;
+use crate::latency::{RoundTrips, write_cost};
 use crate::local_reads::{LocalReadModel, ReadModeComparison};
 use crate::resilience::FailureDomain;
-use crate::{Configuration, NodeId, Phase, QuorumSystem, SystemSpec};
+use crate::{Configuration, NodeId, NodeSet, Phase, QuorumSystem, SystemSpec};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -125,6 +125,38 @@ pub(super) fn client_latency(
     )
 }
 
+/// Returns the latency of a write at the first voter that is up in region `from`, unless the leader is there.
+pub(super) fn witnessed_write(
+    wish: &PlanRequest,
+    configuration: &Configuration,
+    leader: u8,
+    from: usize,
+    gone: NodeSet,
+) -> Option<u64> {
+    let is_there = |member: &u8| configuration.members()[usize::from(*member)].region == wish.regions[from];
+    let origin = configuration
+        .universe()
+        .minus(gone)
+        .iter()
+        .find(is_there)
+        .filter(|_| !is_there(&leader))?;
+    write_cost(configuration, leader, origin, |from, to| {
+        round_trip(wish, configuration, from, to, gone)
+    })
+}
+
+/// Returns the round trip between two members, which is `u64::MAX` if one of them is `gone`.
+pub(super) fn round_trip(wish: &PlanRequest, configuration: &Configuration, from: u8, to: u8, gone: NodeSet) -> u64 {
+    let region = |member: u8| wish.region_index(&configuration.members()[usize::from(member)].region);
+    if gone.contains(from) || gone.contains(to) {
+        u64::MAX
+    } else if from == to {
+        0
+    } else {
+        wish.round_trips[region(from)][region(to)]
+    }
+}
+
 /// Returns the write and read latency of a client in region `from` with local reads. The client uses the nearest node.
 fn client_latency_with_local_reads(
     wish: &PlanRequest,
@@ -205,14 +237,13 @@ impl ChoiceBuilder<'_> {
         seat: &LeaderCandidate,
         reason: ChoiceReason,
     ) -> PlanChoice {
-        let judge = QuorumCheck::Rules(configuration);
-        let costs = self.topology.costs(&judge, seat);
+        let costs = self.topology.costs(&QuorumCheck::Rules(configuration), seat);
         let leader = &configuration.members()[usize::from(seat.leader)];
         let ever = |micros: u64| (micros != u64::MAX).then_some(micros);
         let mut clients = Vec::new();
         let (mut sum, mut requests) = (0, 0);
         for (region, share) in self.demand {
-            let witnessed = seat.witnessed_commit(&judge, *region);
+            let witnessed = witnessed_write(self.wish, configuration, seat.leader, *region, NodeSet::EMPTY);
             let (write, read) = client_latency(self.wish, *region, seat.region, costs.commit, witnessed);
             let reads = u64::from(self.wish.reads);
             sum += share * (write * (100 - reads) + read * reads);

@@ -1,8 +1,8 @@
 //! Which operations still work when some members are down, and at what latency.
 
-use super::choice::client_latency;
+use super::choice::{client_latency, round_trip, witnessed_write};
 use super::{ClientLatency, FailureCounts, PlanError, PlanRequest, build_configuration};
-use crate::latency::{commit_cost, write_cost};
+use crate::latency::commit_cost;
 use crate::resilience::FailureDomain;
 use crate::{Configuration, NodeId, NodeSet, Phase, QuorumSystem, SystemSpec};
 use alloc::string::{String, ToString};
@@ -86,13 +86,9 @@ pub fn outage(
         .into_iter()
         .filter(|region| !(region.members & left).is_empty());
     let clients = clients.map(|region| {
-        let origin = (region.members & left)
-            .iter()
-            .next()
-            .filter(|_| !region.members.contains(leader));
-        let trip = |from, to| round_trip(wish, &configuration, from, to, gone);
-        let witnessed = origin.and_then(|origin| write_cost(&configuration, leader, origin, trip));
-        let (write, read) = client_latency(wish, wish.region_index(&region.name), home, commit, witnessed);
+        let from = wish.region_index(&region.name);
+        let witnessed = witnessed_write(wish, &configuration, leader, from, gone);
+        let (write, read) = client_latency(wish, from, home, commit, witnessed);
         ClientLatency {
             region: region.name,
             write,
@@ -144,15 +140,4 @@ fn costs(wish: &PlanRequest, configuration: &Configuration, leader: u8, gone: No
     members
         .map(|member| round_trip(wish, configuration, leader, member, gone))
         .collect()
-}
-
-fn round_trip(wish: &PlanRequest, configuration: &Configuration, from: u8, to: u8, gone: NodeSet) -> u64 {
-    let region = |member: u8| wish.region_index(&configuration.members()[usize::from(member)].region);
-    if gone.contains(from) || gone.contains(to) {
-        u64::MAX
-    } else if from == to {
-        0
-    } else {
-        wish.round_trips[region(from)][region(to)]
-    }
 }

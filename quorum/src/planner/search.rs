@@ -182,8 +182,8 @@ impl<'a> PlanSearch<'a> {
         let costs = self.topology.costs(judge, seat);
         let requests: u64 = self.demand.iter().map(|(_, share)| share).sum();
         let waits = self.demand.iter().map(|(region, share)| {
-            let witnessed = seat.witnessed_commit(judge, *region);
-            let (write, read) = choice::client_latency(self.wish, *region, seat.region, costs.commit, witnessed);
+            // Rank by the wait for the leader's reply. A far node's direct votes are faster, but not under a high load.
+            let (write, read) = choice::client_latency(self.wish, *region, seat.region, costs.commit, None);
             let reads = u64::from(self.wish.reads);
             share * (write * (100 - reads) + read * reads)
         });
@@ -199,8 +199,8 @@ impl<'a> PlanSearch<'a> {
             // Worst cases hide that one system may survive nearly all pairs of nodes, and another none. This comes before
             // the tolerance of commits alone, which lasts only as long as the leader does.
             fatal,
-            less(committing.regions),
             rounded(costs.election),
+            less(committing.regions),
             less(electing.nodes),
             less(committing.nodes),
             less(electing.zones),

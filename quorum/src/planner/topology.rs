@@ -1,7 +1,6 @@
 //! The members' response times to each possible leader, with all nodes up and after the loss of a node or a region.
 
 use super::request::PlanRequest;
-use crate::latency::vote_delay;
 use crate::resilience::FailureDomain;
 use crate::{Configuration, NodeSet, Phase, QuorumSystem};
 use alloc::collections::BTreeSet;
@@ -88,16 +87,6 @@ pub(super) struct LeaderCandidate {
     /// skipped.
     pub(super) is_representative: bool,
     steps: Vec<RespondersAtTime>,
-    /// For each region of the request, the votes that reach its first voter after that node has sent a write (C5). Empty
-    /// for the leader's region, for regions without voters, and in scenarios with failures.
-    witnessed: Vec<Vec<RespondersAtTime>>,
-}
-
-impl LeaderCandidate {
-    /// Returns when a node in `region` that has sent a write has the votes of a phase 2 quorum.
-    pub(super) fn witnessed_commit(&self, judge: &QuorumCheck<'_>, region: usize) -> Option<u64> {
-        judge.time(Phase::Two, self.witnessed.get(region)?)
-    }
 }
 
 /// The cluster without some members.
@@ -235,8 +224,14 @@ impl FailureScenario {
             set,
             cell: shape.map_or(0, |shape| shape.cell(set)),
         };
-        let steps = |delay: &dyn Fn(u8) -> u64| {
-            let mut answers: Vec<(u64, u8)> = alive.iter().map(|member| (delay(member), member)).collect();
+        let mut candidates: Vec<LeaderCandidate> = Vec::new();
+        for leader in members.leaders() & alive {
+            let region = place[usize::from(leader)];
+            let mut answers: Vec<(u64, u8)> = Vec::new();
+            for member in alive {
+                let away = wish.round_trips[region][place[usize::from(member)]];
+                answers.push((if member == leader { 0 } else { away }, member));
+            }
             answers.sort_unstable();
             let mut set = NodeSet::EMPTY;
             let mut steps = Vec::new();
@@ -244,27 +239,11 @@ impl FailureScenario {
                 set.extend(together.iter().map(|(_, member)| *member));
                 steps.push(step(together[0].0, set));
             }
-            steps
-        };
-        let trip = |from: u8, to: u8| wish.round_trips[place[usize::from(from)]][place[usize::from(to)]];
-        let mut candidates: Vec<LeaderCandidate> = Vec::new();
-        for leader in members.leaders() & alive {
-            let region = place[usize::from(leader)];
-            let witnessed = |from: usize| {
-                let origin = alive
-                    .iter()
-                    .find(|member| from != region && place[usize::from(*member)] == from);
-                origin.map_or(Vec::new(), |origin| {
-                    steps(&|voter| vote_delay(origin, leader, voter, &trip))
-                })
-            };
-            let client_regions = if lost.is_empty() { wish.regions.len() } else { 0 };
             candidates.push(LeaderCandidate {
                 leader,
                 region,
                 is_representative: candidates.iter().all(|seat| seat.region != region),
-                steps: steps(&|member| if member == leader { 0 } else { trip(leader, member) }),
-                witnessed: (0..client_regions).map(witnessed).collect(),
+                steps,
             });
         }
         FailureScenario {
