@@ -30,6 +30,8 @@ pub enum RandomStream {
     Watches,
     /// Local reads.
     Lending,
+    /// Survival goals.
+    Goals,
 }
 
 /// A xoshiro256++ generator, seeded with SplitMix64.

@@ -16,6 +16,9 @@ pub(super) struct PlanOptions {
     /// Enable local reads in all runs, instead of a quarter of them.
     #[arg(long)]
     read_everywhere: bool,
+    /// Set survival goals in all runs whose nodes can meet one.
+    #[arg(long, conflicts_with = "keyspaces")]
+    goals: bool,
     /// Check only the property whose name starts with this prefix (for example I1).
     #[arg(long, value_name = "PROPERTY", value_parser = parse_property)]
     only: Option<Property>,
@@ -37,6 +40,7 @@ impl PlanOptions {
         } else {
             plan
         };
+        let plan = if self.goals { plan.with_goals() } else { plan };
         let plan = plan.reduced(&self.reduce);
         let plan = self.only.into_iter().fold(plan, Plan::checking_only);
         self.ignore.iter().fold(plan, |plan, ignored| plan.ignoring(*ignored))
@@ -61,6 +65,7 @@ impl PlanOptions {
         mutant
             .chain(keyspaces)
             .chain(everywhere)
+            .chain(self.goals.then(|| " --goals".to_owned()))
             .chain(only)
             .chain(ignored)
             .chain(reduced)

@@ -67,7 +67,7 @@ must detect the mutant, usually long before a client could notice: the last colu
 ";
 
 /// The topic of each rule letter, in the order of the protocol's documentation.
-const RULE_FAMILIES: [(char, &str); 14] = [
+const RULE_FAMILIES: [(char, &str); 15] = [
     ('A', "acceptors"),
     ('L', "leaders"),
     ('C', "learning"),
@@ -81,6 +81,7 @@ const RULE_FAMILIES: [(char, &str); 14] = [
     ('S', "keyspaces"),
     ('B', "restores"),
     ('V', "maintenance"),
+    ('G', "survival goals"),
     ('X', "replies to clients"),
 ];
 
@@ -311,6 +312,7 @@ fn describe_property(property: Property) -> &'static str {
         Property::ClientLease => "Broken: a client's lease lasts for the promised time.",
         Property::Stale => "Broken: a state is no staler than its node reports.",
         Property::Followed => "Broken: a removed member stays removed.",
+        Property::Goal => "Broken: the survival goal holds with all members up.",
         Property::Liveness => "Broken: progress.",
         _ => "Broken.",
     }

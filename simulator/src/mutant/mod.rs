@@ -63,6 +63,8 @@ pub enum Mutant {
     WallClock,
     /// Departs from D5 without causing harm: a read is served long after the lease was checked.
     ReadServedLate,
+    /// Breaks G1: the weights are adapted to the nodes that are left, without regard to the goal.
+    GoalForLivingOnly,
     /// A mutant of the core.
     Core(paxos::mutant::Mutant),
     /// A mutant of the state machine.
@@ -91,6 +93,7 @@ pub const MUTANTS: &[(&str, Mutant, &str)] = &[
     ("clock-read-early", Mutant::ClockReadEarly, "D5"),
     ("wall-clock", Mutant::WallClock, "D5"),
     ("read-served-late", Mutant::ReadServedLate, "D5"),
+    ("goal-for-living-only", Mutant::GoalForLivingOnly, "G1"),
 ];
 
 impl Mutant {

@@ -13,6 +13,7 @@ use crate::mutant::Mutant;
 use crate::plan::client_leases::ClientLeasePlan;
 use crate::plan::fault_scheduler::FaultKind;
 use crate::plan::focus::FaultFocus;
+use crate::plan::goals::GoalPlan;
 use crate::plan::leader_leases::LeaderLeasePlan;
 use crate::plan::local_reads::LocalReadPlan;
 use crate::plan::membership::{configuration, members};
@@ -54,6 +55,8 @@ pub struct Plan {
     pub(crate) local_reads: Option<LocalReadPlan>,
     /// The settings of the clients that hold leases, if there are any.
     pub(crate) client_leases: Option<ClientLeasePlan>,
+    /// The settings of survival goals, if the administrator sets any.
+    pub(crate) goals: Option<GoalPlan>,
     /// The number of keyspaces besides `default`, each with its own log.
     pub(crate) keyspaces: usize,
     /// Whether a disk may be rolled back while a message from the time of the restored contents is still in flight.
@@ -63,10 +66,10 @@ pub struct Plan {
 
 /// A set of properties, as a bit mask.
 #[derive(Copy, Clone, Debug)]
-pub(crate) struct PropertySet(u32);
+pub(crate) struct PropertySet(u64);
 
 impl PropertySet {
-    const ALL: PropertySet = PropertySet(u32::MAX);
+    const ALL: PropertySet = PropertySet(u64::MAX);
 
     pub(crate) fn contains(self, property: Property) -> bool {
         self.0 >> property as u32 & 1 == 1
@@ -204,6 +207,7 @@ impl Plan {
             leader_leases: LeaderLeasePlan::default(),
             local_reads: None,
             client_leases: None,
+            goals: None,
             keyspaces: 0,
             restores_despite_old_messages: false,
         };
@@ -213,6 +217,7 @@ impl Plan {
         // If clocks drift beyond their bound, client leases may legitimately expire early (K1).
         plan.client_leases = ClientLeasePlan::new(seed, election_timeout).filter(|_| !plan.leader_leases.excess_drift);
         plan.local_reads = LocalReadPlan::for_plan(&plan);
+        plan.goals = GoalPlan::for_plan(&plan);
         if [8, 14].contains(&(seed % 16)) {
             FaultFocus::UnknownOutcomes.apply(&mut plan);
         }
@@ -229,8 +234,8 @@ impl Plan {
         if mutant.is_some() {
             // The recorded seeds were also found without disk rollbacks.
             self.faults.every.remove(&FaultKind::OldDisk);
-            // They were also found without client leases and local reads.
-            (self.client_leases, self.local_reads) = (None, None);
+            // They were also found without client leases, local reads and goals.
+            (self.client_leases, self.local_reads, self.goals) = (None, None, None);
         }
         if mutant.is_some_and(|mutant| mutant.rule() != "E6") {
             self.tuning.max_backlog_bytes = UNLIMITED_BACKLOG;
@@ -241,6 +246,9 @@ impl Plan {
         self.mutant = mutant;
         if mutant.is_some_and(|mutant| mutant.rule().starts_with('S')) {
             return self.with_keyspaces();
+        }
+        if mutant.is_some_and(|mutant| mutant.rule().starts_with('G')) {
+            return self.with_goals();
         }
         self
     }
@@ -292,7 +300,7 @@ impl Plan {
             self.faults.every.remove(&kind);
         }
         self.faults.every.remove(&FaultKind::Change);
-        self.client_leases = None;
+        (self.client_leases, self.goals) = (None, None);
         // The model has no snapshots either, so never trim a slot that a member may need.
         (self.tuning.max_log_slots, self.tuning.max_log_bytes) = (u64::MAX, u64::MAX);
         self

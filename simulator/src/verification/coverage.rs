@@ -230,6 +230,18 @@ counted! {
         /// A leader completed phase 1 with the members of a new configuration, so it can propose in that
         /// configuration's slots (R3).
         OpenedLater = "a leader opened a new configuration's slots",
+        /// A leader changed the quorum system for a new goal.
+        GoalApplied = "a survival goal changed the quorum system",
+        /// A leader changed the weights because nodes were lost.
+        AdaptedToLoss = "the weights were adapted to lost nodes",
+        /// A leader changed the weights because lost nodes were back.
+        AdaptedToReturn = "the weights were adapted to returned nodes",
+        /// A new leader found that its predecessor had adapted the weights to its loss.
+        LeaderCountedAsLost = "a leader inherited weights in which it counts as lost",
+        /// The members changed, and the system was derived from the goal in the same change.
+        MembersChangedUnderGoal = "the members changed under a survival goal",
+        /// A node was restarted with a maintenance permit while a goal was set.
+        MaintenanceUnderGoal = "a node was in maintenance under a survival goal",
         /// A configuration was retired.
         Retired = "a configuration was retired",
         /// A node that was no longer needed was shut down.
@@ -312,6 +324,16 @@ counted! {
 }
 
 impl CoveragePoint {
+    /// The coverage points that only runs with survival goals can hit.
+    pub const OF_GOALS: &[CoveragePoint] = &[
+        CoveragePoint::GoalApplied,
+        CoveragePoint::AdaptedToLoss,
+        CoveragePoint::AdaptedToReturn,
+        CoveragePoint::LeaderCountedAsLost,
+        CoveragePoint::MembersChangedUnderGoal,
+        CoveragePoint::MaintenanceUnderGoal,
+    ];
+
     /// The coverage points that only runs with several keyspaces can hit.
     pub const OF_KEYSPACES: &[CoveragePoint] = &[
         CoveragePoint::KeyspaceJoined,

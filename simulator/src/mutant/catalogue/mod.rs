@@ -6,6 +6,7 @@ mod changes;
 mod client_leases;
 mod clients;
 mod durability;
+mod goals;
 mod keyspaces;
 mod leadership;
 mod learning;
@@ -92,6 +93,7 @@ pub const CATALOGUE: &[Chapter] = &[
     restores::RESTORES,
     restores::MIGRATION,
     maintenance::MAINTENANCE,
+    goals::GOALS,
 ];
 
 /// Returns all entries, in the order of the chapters.

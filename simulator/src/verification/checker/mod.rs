@@ -17,6 +17,7 @@ pub(crate) mod client_lease;
 pub(crate) mod configurations;
 pub(crate) mod evidence;
 pub(crate) mod exactly_once;
+pub(crate) mod goals;
 pub(crate) mod identical_state;
 pub(crate) mod keyspaces;
 pub(crate) mod lease;
@@ -101,6 +102,8 @@ counted! {
         ClientLease = "K1 no lease of a client ends early",
         /// S4: a keyspace never goes back to the members of an older configuration of `default`.
         Followed = "S4 a keyspace follows no older members than before",
+        /// G1: a configuration that was derived from a survival goal meets it.
+        Goal = "G1 the survival goal holds",
     }
 }
 

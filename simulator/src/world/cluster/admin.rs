@@ -22,27 +22,16 @@ use super::{Cluster, RunPhase};
 impl Cluster {
     /// Asks a node to change from the newest configuration that it knows to a random one.
     pub(super) fn request_change(&mut self, host: NodeIndex, random: &mut Random) -> CheckResult {
-        let (now, timeout) = (self.now, self.plan.load.timeout);
-        let Some(process) = self.process(host) else {
+        let Some(newest) = self
+            .process(host)
+            .map(|process| process.replica.configuration().clone())
+        else {
             return Ok(());
         };
-        let (boot, newest) = (process.boot, process.replica.configuration().clone());
-        let deadline = process.clock.read(now) + timeout;
-        let Some(configuration) = self.random_configuration(&newest, random) else {
+        let configuration = self.random_configuration(host, &newest, random);
+        let Some(configuration) = configuration.filter(|next| self.could_survive_damage(next)) else {
             return Ok(());
         };
-        let whole = self.nodes_where(|node| !node.is_damaged() && !node.shut_down);
-        if !self.oracle.ledger().could_make_progress(&configuration, whole) {
-            return Ok(());
-        }
-        self.tally.faults.hit(Fault::Change);
-        let id = self.oracle.on_request(boot, None);
-        self.oracle.on_change_requested(&configuration);
-        self.trace
-            .line(|| format!("{now:?} {host} is asked for {:?}", configuration.proposal()));
-        if let Some(process) = self.process(host) {
-            process.changes.insert(id.0);
-        }
         let accepts = random.chance(700);
         let waivers = RiskWaivers {
             behind: random.chance(300),
@@ -50,6 +39,33 @@ impl Cluster {
             one_zone: accepts,
         };
         self.maybe_crash_leader(random);
+        self.submit_change(host, configuration, waivers)
+    }
+
+    /// Returns whether the nodes with intact disks could make progress in this configuration.
+    pub(super) fn could_survive_damage(&self, configuration: &Configuration) -> bool {
+        let whole = self.nodes_where(|node| !node.is_damaged() && !node.shut_down);
+        self.oracle.ledger().could_make_progress(configuration, whole)
+    }
+
+    /// Asks a node to change to this configuration.
+    pub(super) fn submit_change(
+        &mut self,
+        host: NodeIndex,
+        configuration: Configuration,
+        waivers: RiskWaivers,
+    ) -> CheckResult {
+        let now = self.now;
+        let Some(process) = &mut self.nodes[host.index()].process else {
+            return Ok(());
+        };
+        let deadline = process.clock.read(now) + self.plan.load.timeout;
+        self.tally.faults.hit(Fault::Change);
+        let id = self.oracle.on_request(process.boot, None);
+        self.oracle.on_change_requested(&configuration);
+        self.trace
+            .line(|| format!("{now:?} {host} is asked for {:?}", configuration.proposal()));
+        process.changes.insert(id.0);
         self.step(
             host,
             Input::Reconfigure {
@@ -77,8 +93,13 @@ impl Cluster {
         }
     }
 
-    /// Returns a random configuration that may follow `newest`.
-    fn random_configuration(&self, newest: &Configuration, random: &mut Random) -> Option<Configuration> {
+    /// Returns a random configuration that may follow `newest`. Under a goal, only its members are random.
+    fn random_configuration(
+        &mut self,
+        host: NodeIndex,
+        newest: &Configuration,
+        random: &mut Random,
+    ) -> Option<Configuration> {
         let mut members: Vec<Member> = newest.members().to_vec();
         let at = random.index(members.len());
         match random.below(7) {
@@ -102,6 +123,9 @@ impl Cluster {
         let voters = members.iter().filter(|member| member.role.votes()).count();
         if !members.iter().any(|member| member.role.leads()) {
             return None;
+        }
+        if self.goals.is_set() {
+            return self.derive_for_members(host, newest, members);
         }
         let system = if random.chance(300) {
             newest.spec().clone()

@@ -73,6 +73,17 @@ pub(crate) enum LinkChange {
     Clog((NodeIndex, NodeIndex), TrueTime),
 }
 
+/// An event of a run with survival goals.
+#[derive(Copy, Clone, Debug)]
+pub(crate) enum GoalEvent {
+    /// The administrator sets a goal, changes the members, or begins maintenance.
+    Administer,
+    /// Every leader checks whether its quorum system should change.
+    Follow,
+    /// The maintenance permit ends.
+    EndMaintenance,
+}
+
 /// An entry of the schedule.
 #[derive(Clone, Debug)]
 pub(crate) enum Event {
@@ -104,4 +115,6 @@ pub(crate) enum Event {
     ShutDown { host: NodeIndex },
     /// A node that was added again starts with an empty disk.
     Rejoin { host: NodeIndex },
+    /// An event of survival goals.
+    Goal(GoalEvent),
 }

@@ -106,7 +106,7 @@ impl Cluster {
     /// In some runs, stops enough nodes that the rest contain no phase-2 quorum, and keeps the cluster running like
     /// that for a while.
     pub(super) fn run_no_quorum_phase(&mut self) -> CheckResult {
-        if self.plan.faults.every.contains_key(&FaultKind::Change) {
+        if self.plan.faults.every.contains_key(&FaultKind::Change) || self.goals.is_set() {
             // Skip this phase, because a configuration change could alter the quorums during it.
             return Ok(());
         }

@@ -8,6 +8,7 @@
 //! - [`requests`], [`lease_clients`]: the clients' operations and leases.
 //! - [`faults`], [`network`], [`disks`], [`port_hints`]: fault injection.
 //! - [`leader_leases`]: leader leases and leadership transfers.
+//! - [`admin`], [`goals`]: configuration changes, and survival goals.
 //! - [`liveness`]: the recovery phase, in which the healed nodes must make progress.
 //!
 //! A cluster has one log. Nodes with several keyspaces have one cluster per log ([`logs`]).
@@ -18,6 +19,7 @@ mod disks;
 mod driver;
 pub(crate) mod event;
 mod faults;
+mod goals;
 mod leader_leases;
 pub(crate) mod lease_clients;
 mod lifecycle;
@@ -61,6 +63,7 @@ use crate::world::tables::SimulatedTables;
 use crate::world::watcher::Watchers;
 
 use event::{Event, NodeEvent};
+use goals::GoalState;
 use lease_clients::LeaseClient;
 
 /// One random stream for each subsystem.
@@ -99,6 +102,7 @@ pub(crate) struct Cluster {
     /// The last lease ID that was used. The next field, `task_count`, counts the commands proposed for `TaskRequest`s.
     last_lease_id: i64,
     task_count: u64,
+    goals: GoalState,
     oracle: Oracle,
     random: RandomStreams,
     fault_scheduler: FaultScheduler,
@@ -191,6 +195,7 @@ impl Cluster {
             leases: ClientLeases::default(),
             last_lease_id: 0,
             task_count: 0,
+            goals: GoalState::new(plan.seed),
             oracle: Oracle::new(&plan),
             random: RandomStreams {
                 disk: stream(RandomStream::Disk),
@@ -253,6 +258,7 @@ impl Cluster {
         }
         self.start_lease_clients();
         self.start_faults();
+        self.start_goals();
     }
 
     /// Updates the trace for the TLA+ model, if one was requested.
@@ -279,6 +285,9 @@ impl Cluster {
         self.dispatch(event)?;
         if self.plan.client_leases.is_some() {
             self.check_expiries()?;
+        }
+        if self.goals.is_set() {
+            self.check_goals()?;
         }
         Ok(())
     }
@@ -310,6 +319,7 @@ impl Cluster {
             Event::ShutDown { host } if self.nodes[host.index()].shut_down => self.crash(host),
             Event::ShutDown { .. } => Ok(()),
             Event::Rejoin { host } => self.rejoin(host),
+            Event::Goal(event) => self.on_goal_event(event),
         }
     }
 
