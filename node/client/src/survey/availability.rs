@@ -11,6 +11,7 @@ use super::cluster_status::ClusterStatus;
 
 /// The availability of a cluster, as seen by the leader or, without a leader, by the node that reaches the most
 /// members.
+#[derive(Clone)]
 pub struct Availability {
     /// The configurations that are not retired. Losing a quorum in any of them stops the cluster.
     configurations: Vec<Configuration>,
@@ -226,7 +227,8 @@ impl Availability {
         }
         unavailable.extend(self.list_members("in maintenance:", |node| self.in_maintenance.contains(&node)));
         format!(
-            "{writes}; {elections}; {}; {}",
+            "{writes}; {elections}; {}{}; {}",
+            self.slack_condition(),
             self.describe_slack(),
             unavailable.join("; ")
         )
@@ -239,6 +241,21 @@ impl Availability {
             Some(one.ok()?.unwrap_or(0).min(two.ok()?.unwrap_or(0)))
         };
         Some((min_slack(FailureDomain::Node)?, min_slack(FailureDomain::Region)?))
+    }
+
+    /// Returns the condition under which the slack holds, if it counts on members that did not respond. Such a member may
+    /// have failed a moment ago, before its peers could notice.
+    fn slack_condition(&self) -> String {
+        let mut worst = self.clone();
+        worst.down.extend(&self.unresponsive);
+        if worst.describe_slack() == self.describe_slack() {
+            return String::new();
+        }
+        let names = self.list_members("if", |node| self.unresponsive.contains(&node));
+        match names {
+            Some(name) if self.unresponsive.len() == 1 => format!("{name} is up, "),
+            _ => "if the nodes that did not respond are up, ".to_owned(),
+        }
     }
 
     /// Describes the remaining fault tolerance for the summary line.
@@ -283,6 +300,7 @@ impl Availability {
             "elections": self.can_elect(),
             "may_still_be_lost": { "phase1": slack(Phase::One), "phase2": slack(Phase::Two) },
             "down": self.down,
+            "unresponsive": self.unresponsive,
             "abstaining": BTreeMap::from_iter(self.abstaining.iter().map(|(node, reason)| (node.0, reason))),
         })
     }
@@ -380,14 +398,29 @@ mod tests {
                 "majority",
                 &[],
                 &[2, 3],
-                "writes work; a new leader can be elected; any 2 nodes or any 1 region may still be lost; no node is \
-                 known to be down, but there was no response from n2, n3",
+                "writes work; a new leader can be elected; if the nodes that did not respond are up, any 2 nodes or any 1 \
+                 region may still be lost; no node is known to be down, but there was no response from n2, n3",
+            ),
+            // The leader was just killed, and the others have not noticed yet.
+            (
+                "counts 4/2",
+                &[],
+                &[1],
+                "writes work; a new leader can be elected; if n1 is up, any 1 node may still be lost, but no region; no node is \
+                 known to be down, but there was no response from n1",
+            ),
+            (
+                "weighted 4/4 of (1=2, 2=2, 3, 4, 5)",
+                &[],
+                &[5],
+                "writes work; a new leader can be elected; any 1 node may still be lost, but no region; no node is known to be \
+                 down, but there was no response from n5",
             ),
             (
                 "majority",
                 &[5],
                 &[4],
-                "writes work; a new leader can be elected; any 1 node may still be lost, but no region; down: n5; no response from n4",
+                "writes work; a new leader can be elected; if n4 is up, any 1 node may still be lost, but no region; down: n5; no response from n4",
             ),
             (
                 "majority",
