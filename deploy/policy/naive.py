@@ -19,6 +19,10 @@ def quorum_tests(settings):
         return [lambda up: len(up) >= half] * 2
     if found := re.fullmatch(r"counts (\d+)/(\d+)", system):
         return [lambda up, n=int(n): len(up) >= n for n in found.groups()]
+    if found := re.fullmatch(r"weighted (\d+)/(\d+) of \((.*)\)", system):
+        names = {str(member["node"]): member["name"] for member in members}
+        votes = {names[node]: int(weight or 1) for node, _, weight in (entry.partition("=") for entry in found[3].split(", "))}
+        return [lambda up, n=int(n): sum(votes[name] for name in up) >= n for n in found.groups()[:2]]
     if found := re.fullmatch(r"zones (\d+)x(\d+)/(\d+)x(\d+)", system):
         a, b, c, d = map(int, found.groups())
         full = lambda zones, each: lambda up: sum(len(row & up) >= each for row in rows) >= zones

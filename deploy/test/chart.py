@@ -117,7 +117,7 @@ REJECTIONS: list[tuple[Object, str]] = [
     ({"cluster": "No Name"}, "cluster"),
     ({"storage": {"size": "50"}}, "size"),
     ({"storage": {"preset": "aws", "class": "fast"}}, "not both"),
-    ({"topology": "ring"}, "only five-node-2-2-1, grid-3x3, nested-3x3, one-cluster"),
+    ({"topology": "ring"}, "only five-node-2-2-1, grid-3x3, nested-3x3, one-cluster, weighted-2-2-1"),
     ({"topology": "grid-3x3"}, "one of us-east-1, eu-west-1, ap-northeast-1"),
     ({"topology": "grid-3x3/a", "regions": ["a", "b"]}, "needs 3"),
     ({"topology": "five-node-2-2-1/us-east-1"} | RANGES, "firewall"),

@@ -67,3 +67,21 @@ five-node-2-2-1:
     system = "majority"
   members: |-
     # The call MemberList tells clients the `client_url` of each node: here the machine's own name.
+
+weighted-2-2-1:
+  regions:
+    - {name: us-east-1, nodes: 2}
+    - {name: eu-west-1, nodes: 2}
+    - {name: ap-northeast-1, nodes: 1}
+  network: host-network
+  certificates: secret
+  storage: local
+  header: |-
+    # Five nodes in three regions; the two in the first region have two votes each, so they commit without another region. Any
+    # node and either other region may be lost. Losing the first region stops the cluster, and losing it permanently can lose
+    # acknowledged writes.
+  system: |-
+    # Four of the seven votes elect a leader, and four commit.
+    system = "weighted 4/4 of (1=2, 2=2, 3, 4, 5)"
+  members: |-
+    # The call MemberList tells clients the `client_url` of each node: here the machine's own name.

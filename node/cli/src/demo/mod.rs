@@ -74,7 +74,8 @@ pub struct Args {
     /// The number of nodes in each region, or one number for all [default: 2,2,1 for three regions, otherwise 1]
     #[arg(long, value_delimiter = ',', value_name = "N,…")]
     nodes: Vec<usize>,
-    /// The quorum system, such as majority, "counts 4/2" or "grid 2x2 columns/rows" [default: any two nodes can commit]
+    /// The quorum system, such as majority, "counts 4/2" or "grid 2x2 columns/rows" [default: weights with which
+    /// the first region commits as fast as any two nodes]
     #[arg(long, value_name = "SYSTEM")]
     quorum: Option<String>,
     /// Round-trip times between regions: aws, gcp (both measured in 2020), or a file with lines from,to,milliseconds

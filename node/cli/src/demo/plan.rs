@@ -10,7 +10,8 @@ use std::{
 use anyhow::{Context, Result, anyhow, bail};
 use quorum::{
     Configuration, NodeId, Phase, Proposal, SystemSpec,
-    latency::{commit_cost, quorum_cost},
+    goal::find_improvement,
+    latency::{RoundTrips, commit_cost, write_cost},
     planner::{self, PlanRequest},
 };
 use relay::rtt::RttTable;
@@ -133,8 +134,12 @@ impl DemoPlan {
             plan.systems = plan.recommended()?;
             return Ok(plan);
         }
-        let text = args.quorum.clone().unwrap_or_else(|| default_system(total));
-        let chosen = plan.system(&text)?;
+        let chosen = match &args.quorum {
+            Some(text) => plan.system(text)?,
+            // Every region is a home, so none can be given more weight.
+            None if args.homes => plan.system(&any_two_commit(total))?,
+            None => plan.default_system()?,
+        };
         if !args.no_compare && !args.homes && *chosen.configuration.spec() != SystemSpec::Majority {
             plan.systems.push(plan.system("majority")?);
         }
@@ -154,6 +159,23 @@ impl DemoPlan {
             configuration,
             leader: NodeId(1),
         })
+    }
+
+    /// Returns the system that survives the most, among those that commit in the first region as fast as any two nodes.
+    fn default_system(&self) -> Result<PlannedSystem> {
+        let counts = self.system(&any_two_commit(self.nodes.len()))?;
+        let (members, mut round_trips) = (counts.configuration.members(), RoundTrips::default());
+        for (member, node) in members.iter().zip(&self.nodes) {
+            round_trips.record(
+                &members[0],
+                member,
+                self.round_trip(&self.nodes[0], node).as_micros() as u64,
+            );
+        }
+        match find_improvement(&counts.configuration, &self.regions[0], &round_trips) {
+            Some(better) => self.system(&better.configuration.spec().to_string()),
+            None => Ok(counts),
+        }
     }
 
     /// Returns all quorum systems that the planner recommends for these nodes, each with its planned leader.
@@ -244,20 +266,15 @@ impl DemoPlan {
     }
 
     /// Returns the predicted latency of a write for a client of `node`.
-    ///
-    /// The write completes when the leader's `Commit` arrives, or earlier if the votes of a phase 2 quorum reach `node`
-    /// first. A vote travels from `node` to the leader, to the voter, and back to `node`.
     pub(super) fn write_cost(&self, system: &PlannedSystem, leader: &PlannedNode, node: &PlannedNode) -> Duration {
-        let there = self.round_trip(node, leader);
-        let via_commit = there + self.commit_cost(system, leader);
-        if node.node == leader.node {
-            return via_commit;
-        }
-        let heard = self.costs(system, |to| {
-            (there + self.round_trip(leader, to) + self.round_trip(to, node)) / 2
-        });
-        let heard = quorum_cost(&system.configuration, Phase::Two, &heard);
-        via_commit.min(heard.map_or(via_commit, Duration::from_micros))
+        // The nodes are numbered from 1, in the order of the members.
+        let index = |node: &PlannedNode| (node.node.0 - 1) as u8;
+        let trip = |from: u8, to: u8| {
+            self.round_trip(&self.nodes[usize::from(from)], &self.nodes[usize::from(to)])
+                .as_micros() as u64
+        };
+        let cost = write_cost(&system.configuration, index(leader), index(node), trip);
+        Duration::from_micros(cost.expect("every member answers, and a checked system has a quorum"))
     }
 
     /// Evaluates `of` for each member of the quorum system, in microseconds.
@@ -303,7 +320,7 @@ fn counts(given: &[usize], regions: usize) -> Result<Vec<usize>> {
 }
 
 /// Returns the quorum system in which any two nodes can commit, or `majority` if two nodes already are a majority.
-fn default_system(nodes: usize) -> String {
+fn any_two_commit(nodes: usize) -> String {
     if nodes > 3 {
         format!("counts {}/2", nodes - 1)
     } else {
@@ -386,6 +403,8 @@ mod tests {
 
     use super::*;
 
+    const WEIGHTED: &str = "weighted 4/4 of (1=2, 2=2, 3, 4, 5)";
+
     #[derive(Parser)]
     struct Cli {
         #[command(flatten)]
@@ -401,11 +420,11 @@ mod tests {
     }
 
     #[test]
-    fn the_default_is_five_nodes_of_which_any_two_commit() {
+    fn the_default_is_five_nodes_with_more_weight_in_the_first_region() {
         let plan = plan(&[]).expect("good");
         assert_eq!(plan.nodes.len(), 5);
         let systems: Vec<&str> = plan.systems.iter().map(|system| system.text.as_str()).collect();
-        assert_eq!(systems, ["majority", "counts 4/2"]);
+        assert_eq!(systems, ["majority", WEIGHTED]);
         let leader = &plan.nodes[0];
         // The expected values come from deploy/rtt/rtt_aws.csv. `near` is the round trip within the leader's region,
         // and `far` is the round trip to the third nearest node, which is across an ocean.
@@ -427,7 +446,7 @@ mod tests {
         let plan = plan(&["--planned"]).expect("good");
         let systems: Vec<(&str, u64)> = plan.systems.iter().map(|it| (&*it.text, it.leader.0)).collect();
         assert_eq!(systems[..2], [("majority", 1), ("majority", 3)]);
-        assert!(systems.contains(&("counts 4/2", 1)), "{systems:?}");
+        assert!(systems.contains(&(WEIGHTED, 1)), "{systems:?}");
     }
 
     #[test]

@@ -20,13 +20,23 @@ pub(super) struct SystemMeasurement {
     pub(super) samples: Vec<RegionLatency>,
 }
 
+impl SystemMeasurement {
+    /// Returns the system without its list of weights, which is too long for a column.
+    fn short_name(&self) -> &str {
+        match self.system.split_once(" of ") {
+            Some((name, _)) if name.starts_with("weighted") => name,
+            _ => &self.system,
+        }
+    }
+}
+
 /// Formats a table of all quorum systems side by side, followed by a summary.
 pub(super) fn report(plan: &DemoPlan, measured: &[SystemMeasurement], samples: usize) -> String {
     let mut builder = Builder::default();
     let mut header = vec!["clients in".to_owned()];
     for one in measured {
         for what in ["write", "read"] {
-            header.push(format!("{}\n{what}, ms", one.system));
+            header.push(format!("{}\n{what}, ms", one.short_name()));
         }
     }
     builder.push_record(header);
@@ -60,6 +70,14 @@ pub(super) fn report(plan: &DemoPlan, measured: &[SystemMeasurement], samples: u
          quorum; a write completes as soon as the votes of such a quorum reach the client's node.\n",
     );
     for one in measured {
+        if one.short_name() != one.system {
+            writeln!(
+                text,
+                "The whole system is '{}': the votes needed to elect/commit, then each node, as NODE=VOTES if it has several.",
+                one.system
+            )
+            .expect("writing to a String cannot fail");
+        }
         if one.leader.region != plan.regions[0] {
             writeln!(
                 text,
@@ -78,9 +96,9 @@ pub(super) fn report(plan: &DemoPlan, measured: &[SystemMeasurement], samples: u
                 text,
                 "Writes in the leader's region: {} ms under {}, {} ms under {}: {:.0} times as fast.",
                 milliseconds(slow),
-                before.system,
+                before.short_name(),
                 milliseconds(fast),
-                after.system,
+                after.short_name(),
                 slow.as_secs_f64() / fast.as_secs_f64(),
             )
             .expect("writing to a String cannot fail");

@@ -37,8 +37,8 @@ With -o json, a failure ends with the line {\"step\":\"failed\",\"text\":\"…\"
 the values for --accept-risk that the change needs.
 
 Examples:
-  synod quorum apply --system 'counts 4/2' --dry-run
-  synod quorum apply --system 'counts 4/2' --accept-risk one-zone
+  synod quorum apply --system majority --dry-run
+  synod quorum apply --system 'weighted 4/4 of (1=2, 2=2, 3, 4, 5)' --accept-risk one-region
   synod quorum apply cluster.toml -o json
 
 Exit codes: 0 the change is complete (with --dry-run: possible); 1 the change was rejected, or no node responded; 2 \

@@ -313,7 +313,8 @@ mod tests {
         let every_day = told(&[]);
         assert_eq!(every_day.commit, Some(70_000));
         let waits: Vec<Option<u64>> = every_day.clients.iter().map(|wait| wait.write).collect();
-        assert_eq!(waits, [Some(71_000), Some(140_000), Some(220_000)]);
+        // The votes of "eu" may reach "ap" before those of "us", depending on the unknown distance.
+        assert_eq!(waits, [Some(71_000), Some(70_500), None]);
         // Only "eu" and "ap" remain, and the round-trip time between them is unknown.
         let without_us = told(&[1, 2]);
         assert!(without_us.writes && without_us.elections);
