@@ -269,7 +269,7 @@ class Synod(Cluster):
             node = index + 1
             self.certificate(node)
             tables += f'[[member]]\nnode = {node}\nname = "m{node}"\nregion = "{self.regions[index]}"\n'
-            tables += f'address = "{self.hosts[index]}:{peers[index]}"\nclient_url = "{self.url(index)}"\n\n'
+            tables += f'address = "{self.hosts[index]}:{peers[index]}"\nclient_url = "{self.url(index)}"\n{self.member_keys(index)}\n'
         for index in range(self.members):
             node, host = index + 1, self.hosts[index]
             path = os.path.join(self.folder, f"m{node}.toml")
@@ -284,6 +284,10 @@ class Synod(Cluster):
                     f"{certificate}{tables}"
                 )
             self.spawn([self.arguments.synod, "start", "--settings", path, "--bootstrap", *self.more(index), *self.extra()])
+
+    def member_keys(self, index: int) -> str:
+        """Further lines of a member's table in the settings."""
+        return ""
 
     def extra(self) -> list[str]:
         return [part for setting in self.arguments.set for part in ("--set", setting)]

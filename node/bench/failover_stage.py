@@ -1,0 +1,136 @@
+"""The clusters and the client of the failover trials."""
+
+import argparse
+import asyncio
+import copy
+import itertools
+import threading
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from typing import Any, Self
+
+from clusters import START_SECONDS, Etcd, Failed, Synod, fetch
+from network import Line, Network
+from regions import REGIONS, VIRGINIA, Far
+
+# The quorum systems by name. The members m1 and m2 are in Virginia.
+QUORUMS = {"weights": "weighted 4/4 of (m1=2, m2=2, m3, m4, m5)", "majority": "majority"}
+# The reluctance of each member, as in deploy/regions.
+RELUCTANCES = (0, 0, 1, 1, 2)
+CLEAN = Line(mbit=1000, loss=0, queue=100)
+
+WRITE_INTERVAL = 0.02
+WRITE_TIMEOUT = 10
+# A pause is measured until this many seconds after writes have resumed, because they may stall again.
+WATCH_SECONDS = 1
+PUT_BODY = '{"key":"aw==","value":"dg=="}'
+PUT = f"POST /v3/kv/put HTTP/1.0\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: {len(PUT_BODY)}\r\n\r\n{PUT_BODY}"
+
+
+class DefaultEtcd(Far, Etcd):
+    """etcd with its default timeouts, which equal Synod's. Those that its manual recommends for these distances fail over later."""
+
+
+class ZonedSynod(Far, Synod):
+    """Synod with each member in a zone of its own."""
+
+    def more(self, index: int) -> list[str]:
+        return ["--set", f"reluctance={self.arguments.reluctances[index]}"]
+
+    def member_keys(self, index: int) -> str:
+        return f'zone = "{self.names[index]}"\n'
+
+
+@contextmanager
+def started(
+    arguments: argparse.Namespace, system: str, line: Line = CLEAN, settings: Sequence[str] = (), reluctances: Sequence[int] = RELUCTANCES
+) -> Iterator[Far]:
+    """A cluster that Virginia leads. `system` is etcd, or the name of one of Synod's quorum systems."""
+    own = copy.copy(arguments)
+    own.system, own.set, own.reluctances = QUORUMS.get(system), [*settings, *arguments.set], reluctances
+    kind = DefaultEtcd if system == "etcd" else ZonedSynod
+    with Network(REGIONS, line) as network, kind(own, network) as cluster:
+        cluster.led_from(VIRGINIA)
+        yield cluster
+
+
+def wait_until(what: str, holds: Callable[[], bool]) -> None:
+    deadline = time.monotonic() + START_SECONDS
+    while not holds():
+        if time.monotonic() > deadline:
+            raise Failed(f"not within {START_SECONDS} s: {what}")
+        time.sleep(0.02)
+
+
+def leader_seen_by(cluster: Far, member: int, ids: list[str]) -> int | None:
+    """The leader according to one member. `ids` are those of `member_ids`."""
+    try:
+        return ids.index(cluster.status(member)["leader"])
+    except (OSError, ValueError, KeyError):
+        return None
+
+
+def member_ids(cluster: Far) -> list[str]:
+    return [cluster.status(index)["header"]["member_id"] for index in range(cluster.members)]
+
+
+def node_status(cluster: Far, member: int) -> Any:
+    """Synod's own status of a member."""
+    return fetch(f"http://{cluster.hosts[member]}:{cluster.pages[member]}/v1/status", timeout=WRITE_TIMEOUT)
+
+
+def administer(cluster: Far, *words: str) -> None:
+    """Runs a command of Synod."""
+    endpoints = ",".join(f"{host}:{port}" for host, port in zip(cluster.hosts, cluster.clients, strict=True))
+    cluster.run_once([cluster.arguments.synod, *words, "--endpoints", endpoints])
+
+
+class Writer:
+    """A client of one member. It starts a write every 20 ms without waiting for earlier ones, so a lost write hides no recovery."""
+
+    def __init__(self, cluster: Far, member: int) -> None:
+        self.address = cluster.hosts[member], cluster.clients[member]
+        # When each acknowledged write began and ended, in the order of their ends.
+        self.writes: list[tuple[float, float]] = []
+        self.stopping = False
+        self.thread = threading.Thread(target=lambda: asyncio.run(self.run()), daemon=True)
+
+    def __enter__(self) -> Self:
+        self.thread.start()
+        wait_until("the first writes are acknowledged", lambda: len(self.writes) >= 10)
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.stopping = True
+        self.thread.join()
+
+    async def run(self) -> None:
+        pending: set[asyncio.Task[None]] = set()
+        while not self.stopping:
+            task = asyncio.create_task(self.write())
+            pending.add(task)
+            task.add_done_callback(pending.discard)
+            await asyncio.sleep(WRITE_INTERVAL)
+
+    async def write(self) -> None:
+        begun = time.monotonic()
+        try:
+            async with asyncio.timeout(WRITE_TIMEOUT):
+                reader, writer = await asyncio.open_connection(*self.address)
+                try:
+                    writer.write(PUT.encode())
+                    if (await reader.read())[9:12] == b"200":
+                        self.writes.append((begun, time.monotonic()))
+                finally:
+                    writer.close()
+        except OSError:
+            # The write was refused or timed out, which shows as a pause.
+            pass
+
+    def pause_after(self, fault: float) -> float:
+        """Waits until writes have resumed after a fault at that time, and returns the longest time without an acknowledgement."""
+        wait_until("writes resume", lambda: self.writes[-1][0] > fault + WRITE_INTERVAL)
+        time.sleep(WATCH_SECONDS)
+        ends = [end for _, end in self.writes] + [time.monotonic()]
+        return max(later - earlier for earlier, later in itertools.pairwise(ends) if later > fault)
