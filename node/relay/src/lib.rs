@@ -25,12 +25,17 @@
 //! one after another, and are dropped if the queue is full. Delay and random loss apply after the queue, so a lost
 //! datagram still uses bandwidth. Each direction has its own queue, so the nodes of one region do not share bandwidth.
 //!
+//! ## Closed ports
+//!
+//! A node that probes the port of a dead peer gets an ICMP error after the link's delay, as on a real network.
+//!
 //! ## Order
 //!
 //! Datagrams of one direction leave in the order of arrival, unless it has [jitter](Relay::set_jitter).
 
 mod columns;
 mod direction;
+mod receiver;
 pub mod rtt;
 mod schedule;
 mod shaper;
@@ -45,21 +50,17 @@ use std::{
         atomic::{AtomicBool, Ordering},
     },
     thread::{self, JoinHandle},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use quorum::NodeId;
-use socket2::{Domain, Protocol, Socket, Type};
 
 use direction::DirectedLink;
 pub use direction::TrafficStats;
-use schedule::{Datagram, DeliveryQueue};
+use receiver::{Receiver, bind};
+use schedule::DeliveryQueue;
 pub use shaper::Bandwidth;
 
-/// The maximum size of a datagram.
-const MAX_DATAGRAM_BYTES: usize = 65_536;
-/// The size of the kernel's socket buffers. They absorb bursts that arrive while the relay's thread waits for a CPU.
-const SOCKET_BUFFER_BYTES: usize = 4 << 20;
 /// Maximum number of bytes in transit in one direction: 1 Gbit/s over half a second.
 const MAX_IN_TRANSIT_BYTES: usize = 64 << 20;
 
@@ -177,57 +178,4 @@ impl Drop for Relay {
             let _ = sender.join();
         }
     }
-}
-
-/// Receives datagrams from one socket and schedules them.
-struct Receiver {
-    socket: Arc<UdpSocket>,
-    /// The address of node `to`.
-    target: SocketAddr,
-    forward: Arc<DirectedLink>,
-    reverse: Arc<DirectedLink>,
-    schedule: Arc<DeliveryQueue>,
-    stopping: Arc<AtomicBool>,
-}
-
-impl Receiver {
-    fn run(self) {
-        let mut buffer = vec![0; MAX_DATAGRAM_BYTES];
-        // The source address of node `from`, once it has dialled.
-        let mut dialler = None;
-        loop {
-            let received = self.socket.recv_from(&mut buffer);
-            if self.stopping.load(Ordering::Acquire) {
-                return;
-            }
-            // An error here means that an earlier datagram went to a node that is down.
-            let Ok((length, source)) = received else { continue };
-            let now = Instant::now();
-            let (direction, destination) = if source == self.target {
-                (&self.reverse, dialler)
-            } else {
-                dialler = Some(source);
-                (&self.forward, Some(self.target))
-            };
-            let Some(destination) = destination else { continue };
-            let Some(due) = direction.admit(now, length) else {
-                continue;
-            };
-            self.schedule.push(Datagram {
-                due,
-                destination,
-                bytes: buffer[..length].into(),
-                socket: self.socket.clone(),
-                direction: direction.clone(),
-            });
-        }
-    }
-}
-
-fn bind() -> io::Result<UdpSocket> {
-    let socket = Socket::new(Domain::IPV4, Type::DGRAM, Some(Protocol::UDP))?;
-    socket.set_recv_buffer_size(SOCKET_BUFFER_BYTES)?;
-    socket.set_send_buffer_size(SOCKET_BUFFER_BYTES)?;
-    socket.bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, 0)).into())?;
-    Ok(socket.into())
 }

@@ -77,6 +77,39 @@ fn a_cut_stops_one_direction_until_it_is_healed() {
 }
 
 #[test]
+fn a_probe_of_a_closed_port_is_refused_after_the_delay_and_the_link_works_when_it_opens_again() {
+    let (_relay, a, b) = pair();
+    let target = b.local_addr().expect("bound");
+    let probe = UdpSocket::bind("127.0.0.1:0").expect("binds");
+    probe.connect(a.peer_addr().expect("connected")).expect("connects");
+    let mut buffer = [0; 100];
+    a.send(b"hello").expect("sends");
+    probe.send(&[0]).expect("sends");
+    // The relay forwards the probe from another port, and without a delay.
+    let arrived = [(); 2].map(|()| b.recv_from(&mut buffer).expect("arrives"));
+    let (_, source) = arrived.into_iter().max().expect("two datagrams");
+    b.send_to(b"answer", source).expect("sends");
+    a.recv(&mut buffer).expect("the probe has not diverted the responses");
+
+    // Connecting closes the port to everyone else, and keeps other tests from taking it.
+    let closed = Instant::now();
+    b.connect(target).expect("connects");
+    while probe.send(&[0]).is_ok() {
+        assert!(closed.elapsed() < crate::support::TIMEOUT, "no probe is refused");
+        std::thread::sleep(Duration::from_millis(1));
+    }
+    assert!(closed.elapsed() >= DELAY);
+
+    b.connect(source).expect("connects");
+    b.set_read_timeout(Some(DELAY)).expect("sets");
+    while b.recv(&mut buffer).is_err() {
+        assert!(closed.elapsed() < crate::support::TIMEOUT, "the link stays closed");
+        // The send fails while the relay's port is closed.
+        let _ = a.send(b"again");
+    }
+}
+
+#[test]
 fn a_dropped_relay_closes_its_sockets() {
     let (relay, a, _b) = pair();
     let address = a.peer_addr().expect("connected");

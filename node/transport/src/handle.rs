@@ -23,6 +23,7 @@ use super::{
     frames::Frame,
     link::PeerLink,
     metrics::TransportMetrics,
+    port_probe::{PortWatch, PortWatchers},
     quic,
     rejection::{LogRateLimiter, PeerRejection},
     tls::CertificateExpiry,
@@ -47,6 +48,7 @@ pub(super) struct SharedState {
     pub(super) local_address: SocketAddr,
     pub(super) metrics: TransportMetrics,
     pub(super) log_limiter: LogRateLimiter,
+    pub(super) port_watchers: PortWatchers,
     pub(super) stopping: watch::Sender<bool>,
     /// Whether the set of peers is known. Until then, peers cannot be distinguished from other nodes.
     pub(super) peers_known: watch::Sender<bool>,
@@ -95,6 +97,7 @@ impl Transport {
             local_address,
             metrics,
             log_limiter: LogRateLimiter::default(),
+            port_watchers: PortWatchers::default(),
             stopping: watch::Sender::new(false),
             peers_known: watch::Sender::new(false),
             calls: watch::Sender::new(None),
@@ -160,9 +163,20 @@ impl Transport {
         self.shared.link(peer).map_or(0, |link| link.loss_count())
     }
 
+    /// Returns a new watch for peers whose port is closed.
+    pub fn watch_ports(&self) -> PortWatch {
+        self.shared.port_watchers.subscribe()
+    }
+
     /// Returns the smoothed round trip to a peer, or `None` if it is not connected.
     pub fn round_trip(&self, to: NodeId) -> Option<Duration> {
         self.shared.link(to)?.round_trip()
+    }
+
+    /// Returns the shortest round trip of the connection to a peer, or `None` if it is not connected. Unlike the smoothed
+    /// round trip, it does not grow when either node is slow.
+    pub fn min_round_trip(&self, to: NodeId) -> Option<Duration> {
+        self.shared.link(to)?.min_round_trip()
     }
 
     /// Returns the wire version of the connection to a peer, or `None` if it is not connected.

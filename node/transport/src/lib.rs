@@ -26,6 +26,7 @@
 //! - On paths that lose packets without congestion, the sender adds parity datagrams, from which the receiver recovers
 //!   lost packets before QUIC retransmits them (`parity`).
 //! - Frames to distant peers are compressed if that saves bytes ([`packing`]).
+//! - Probes detect that a peer's port is closed because its process has exited ([`PortWatch`]).
 //!
 //! ## Access control
 //!
@@ -60,6 +61,7 @@ mod metrics;
 pub mod packing;
 mod parity;
 pub mod pem;
+mod port_probe;
 mod queue;
 mod quic;
 pub mod rejection;
@@ -78,6 +80,7 @@ pub use call::{IncomingCall, PeerCallError, call};
 pub use error::{CredentialsError, InvalidSettingError, TransportError};
 pub use handle::Transport;
 pub use identity::{Identity, IdentityError};
+pub use port_probe::PortWatch;
 pub use settings::{CongestionControl, PeerAddress, QueueLimits, TransportSettings};
 pub use tls::{CertificateExpiry, Credentials};
 

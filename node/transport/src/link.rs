@@ -3,6 +3,7 @@
 use std::{
     io,
     net::SocketAddr,
+    pin::pin,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering},
@@ -10,6 +11,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use futures_util::{FutureExt, future::OptionFuture};
 use quinn::{Connection, ConnectionError, SendStream};
 use quorum::NodeId;
 use tokio::{net::lookup_host, sync::Notify, task::JoinSet, time::timeout};
@@ -21,7 +23,8 @@ use super::{
     frames::Frame,
     handle::SharedState,
     identity::{IdentityError, server_name},
-    metrics::{DropReason, PeerMetrics},
+    metrics::{DropReason, GaugeUpdater, PeerMetrics},
+    port_probe::PortProbe,
     queue::{FrameQueue, PushOutcome},
     quic::{self, CLOSE_REFUSED, CLOSE_REPLACED, CLOSE_SHUTDOWN, PacketOrdering},
     rejection::PeerRejection,
@@ -154,6 +157,10 @@ impl PeerLink {
 
     pub(super) fn round_trip(&self) -> Option<Duration> {
         self.outbound().as_ref().map(|outbound| outbound.connection.rtt())
+    }
+
+    pub(super) fn min_round_trip(&self) -> Option<Duration> {
+        Some(self.outbound().as_ref()?.connection.stats().path.min_rtt)
     }
 
     pub(super) fn wire_version(&self) -> Option<u16> {
@@ -370,11 +377,19 @@ impl PeerLink {
                 return self.report_disconnect(shared, &error);
             }
         };
+        let probe = PortProbe::open(shared.local_address, address).map(Arc::new);
         let mut writers = JoinSet::new();
         for (class, stream) in TrafficClass::ALL.into_iter().zip(streams) {
             self.queues[class.index()].open();
             let packs = outbound.version >= PACKING_SINCE;
-            writers.spawn(write(self.clone(), class, stream, connection.clone(), packs));
+            writers.spawn(write(
+                self.clone(),
+                class,
+                stream,
+                connection.clone(),
+                packs,
+                probe.clone(),
+            ));
         }
         self.last_version.store(outbound.version, Ordering::Relaxed);
         *self.outbound() = Some(outbound);
@@ -386,8 +401,13 @@ impl PeerLink {
         let mut stopping = shared.stopping.subscribe();
         let mut gauges = GaugeUpdater::default();
         let mut tick = tokio::time::interval(GAUGE_INTERVAL);
+        let probing = probe
+            .as_ref()
+            .map(|probe| probe.run(self.node, &shared.port_watchers, &self.metrics));
+        let mut probing = pin!(OptionFuture::from(probing).fuse());
         let end = loop {
             tokio::select! {
+                _ = &mut probing => {}
                 error = connection.closed() => break Some(error),
                 _ = tick.tick() => {
                     gauges.update(&connection, &self.metrics);
@@ -495,21 +515,4 @@ pub(super) fn peer_identity(connection: &Connection) -> Result<Identity, Identit
         .ok_or(IdentityError::NoCertificate)?;
     let leaf = chain.first().ok_or(IdentityError::NoCertificate)?;
     Identity::from_certificate(leaf)
-}
-
-/// Updates the metrics from QUIC's statistics.
-#[derive(Debug, Default)]
-struct GaugeUpdater {
-    lost: u64,
-}
-
-impl GaugeUpdater {
-    fn update(&mut self, connection: &Connection, metrics: &PeerMetrics) {
-        let path = connection.stats().path;
-        metrics.rtt.set(path.rtt.as_secs_f64());
-        metrics.round_trips.observe(path.rtt.as_secs_f64());
-        metrics.mtu.set(i64::from(path.current_mtu));
-        metrics.lost.inc_by(path.lost_packets.saturating_sub(self.lost));
-        self.lost = path.lost_packets;
-    }
 }

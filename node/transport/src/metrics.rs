@@ -5,6 +5,7 @@ use prometheus::{
     GaugeVec, Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry,
     core::{Collector, GenericGauge},
 };
+use quinn::Connection;
 use quorum::NodeId;
 
 use super::{TrafficClass, rejection::PeerRejection, wire::WireError};
@@ -54,6 +55,7 @@ pub(super) struct TransportMetrics {
     saved: IntCounterVec,
     dropped: IntCounterVec,
     reconnects: IntCounterVec,
+    port_closed: IntCounterVec,
     rejections: IntCounterVec,
     decode_errors: IntCounterVec,
     expiry: IntGaugeVec,
@@ -131,6 +133,12 @@ impl TransportMetrics {
                 "Connections made to the peer after the first.",
                 &["peer"],
             )?,
+            port_closed: counter(
+                registry,
+                "synod_peer_port_closed_total",
+                "Times that the peer's port was found closed, which means that its process has probably exited.",
+                &["peer"],
+            )?,
             rejections: counter(
                 registry,
                 "synod_peer_rejections_total",
@@ -204,6 +212,7 @@ impl TransportMetrics {
                 DropReason::ALL.map(|drop| self.dropped.with_label_values(&[&*peer, class.name(), drop.reason()]))
             }),
             reconnects: self.reconnects.with_label_values(&[&peer]),
+            port_closed: self.port_closed.with_label_values(&[&peer]),
         }
     }
 }
@@ -223,6 +232,7 @@ pub(super) struct PeerMetrics {
     pub(super) saved: IntCounter,
     dropped: [[IntCounter; 3]; 3],
     pub(super) reconnects: IntCounter,
+    pub(super) port_closed: IntCounter,
 }
 
 impl PeerMetrics {
@@ -234,8 +244,30 @@ impl PeerMetrics {
         self.received[class.index()].inc_by(bytes);
     }
 
+    /// Returns the number of bytes received in all classes.
+    pub(super) fn total_received(&self) -> u64 {
+        self.received.iter().map(IntCounter::get).sum()
+    }
+
     pub(super) fn dropped(&self, class: TrafficClass, drop: DropReason, frames: u64) {
         self.dropped[class.index()][drop as usize].inc_by(frames);
+    }
+}
+
+/// Updates the metrics from QUIC's statistics.
+#[derive(Debug, Default)]
+pub(super) struct GaugeUpdater {
+    lost: u64,
+}
+
+impl GaugeUpdater {
+    pub(super) fn update(&mut self, connection: &Connection, metrics: &PeerMetrics) {
+        let path = connection.stats().path;
+        metrics.rtt.set(path.rtt.as_secs_f64());
+        metrics.round_trips.observe(path.rtt.as_secs_f64());
+        metrics.mtu.set(i64::from(path.current_mtu));
+        metrics.lost.inc_by(path.lost_packets.saturating_sub(self.lost));
+        self.lost = path.lost_packets;
     }
 }
 

@@ -11,6 +11,7 @@ use super::{
     link::PeerLink,
     packing::{FrameCompressor, MIN_RTT_FOR_COMPRESSION},
     parity::ParityEncoder,
+    port_probe::PortProbe,
     quic::CLOSE_MALFORMED,
     wire::HELLO_LEN,
 };
@@ -25,6 +26,7 @@ pub(super) async fn write(
     mut stream: SendStream,
     connection: Connection,
     packs: bool,
+    probe: Option<Arc<PortProbe>>,
 ) {
     let queue = &link.queues[class.index()];
     let mut batch = Vec::new();
@@ -52,6 +54,9 @@ pub(super) async fn write(
         }
         let chunks = encoder.chunks();
         let bytes: usize = chunks.iter().map(Bytes::len).sum();
+        if let Some(probe) = &probe {
+            probe.before_write(link.metrics.total_received(), || connection.rtt());
+        }
         cover.before_write(chunks);
         if stream.write_all_chunks(chunks).await.is_err() {
             // Either the connection has already closed, or the peer has stopped this stream. The connection is useless

@@ -1,0 +1,270 @@
+//! Detects that a peer's process has exited, long before its connection times out.
+//!
+//! A host responds to a datagram for a closed UDP port with an ICMP "port unreachable". The kernel reports that only to
+//! connected sockets, and QUIC's socket is not connected. So each outbound connection has a second socket, which sends
+//! a *probe* of one byte to the same address. QUIC drops a probe silently, because it is too short to be a packet.
+//!
+//! | a probe is sent | to | reason |
+//! |---|---|---|
+//! | every [`PROBE_INTERVAL`] | peers that a [`PortWatch`] selects | a follower may have nothing to send to its leader |
+//! | before a write | any peer that has stopped responding to writes | Linux sends a burst of only six ICMP errors to each host, which QUIC's packets would use up |
+//!
+//! A closed port is only a hint. A dead machine, a frozen process and a network that filters ICMP cause none, and a
+//! firewall or a forged packet may cause a false one.
+
+use std::{
+    collections::BTreeMap,
+    io::{self, ErrorKind},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    sync::{Mutex, PoisonError},
+    time::{Duration, Instant},
+};
+
+use futures_util::FutureExt;
+use quorum::NodeId;
+use socket2::SockRef;
+use tokio::{
+    io::Interest,
+    net::UdpSocket,
+    sync::{Notify, broadcast, watch},
+    time::sleep,
+};
+use tracing::{debug, info};
+
+use super::metrics::PeerMetrics;
+
+/// How often a watched peer is probed.
+const PROBE_INTERVAL: Duration = Duration::from_millis(50);
+/// The minimum time between two reports about one connection. It limits the effect of false hints.
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+/// The number of writes without a response after which further writes are preceded by a probe.
+const UNANSWERED_WRITES: u32 = 2;
+/// How long a response may take in addition to the round trip.
+const RESPONSE_MARGIN: Duration = Duration::from_millis(2);
+/// After this long without a response, writes are no longer preceded by probes.
+const MAX_PROBED_SILENCE: Duration = Duration::from_secs(1);
+/// The number of reports that a [`PortWatch`] buffers. It loses the oldest ones beyond that.
+const REPORT_CAPACITY: usize = 64;
+
+/// Connects the probes of all connections with all watches.
+#[derive(Clone, Debug)]
+pub(super) struct PortWatchers {
+    /// The number of watches that select each peer.
+    selected: watch::Sender<BTreeMap<NodeId, usize>>,
+    closed: broadcast::Sender<NodeId>,
+}
+
+impl Default for PortWatchers {
+    fn default() -> PortWatchers {
+        PortWatchers {
+            selected: watch::Sender::default(),
+            closed: broadcast::Sender::new(REPORT_CAPACITY),
+        }
+    }
+}
+
+impl PortWatchers {
+    pub(super) fn subscribe(&self) -> PortWatch {
+        PortWatch {
+            watchers: self.clone(),
+            closed: self.closed.subscribe(),
+            selected: None,
+        }
+    }
+}
+
+/// Receives the peers whose UDP port was found closed, which means that their process has probably exited.
+#[derive(Debug)]
+pub struct PortWatch {
+    watchers: PortWatchers,
+    closed: broadcast::Receiver<NodeId>,
+    selected: Option<NodeId>,
+}
+
+impl PortWatch {
+    /// Selects the peer to probe periodically. Watches that select the same peer share its probes.
+    pub fn select(&mut self, peer: Option<NodeId>) {
+        let previous = std::mem::replace(&mut self.selected, peer);
+        if previous == peer {
+            return;
+        }
+        self.watchers.selected.send_modify(|counts| {
+            if let Some(count) = previous.and_then(|previous| counts.get_mut(&previous)) {
+                *count -= 1;
+            }
+            if let Some(peer) = peer {
+                *counts.entry(peer).or_default() += 1;
+            }
+            counts.retain(|_, count| *count > 0);
+        });
+    }
+
+    /// Waits for the next peer with a closed port, which need not be the selected one. Safe to cancel.
+    pub async fn closed(&mut self) -> NodeId {
+        loop {
+            // This watch holds a sender, so the only possible error is that old reports were lost.
+            if let Ok(peer) = self.closed.recv().await {
+                return peer;
+            }
+        }
+    }
+}
+
+impl Drop for PortWatch {
+    fn drop(&mut self) {
+        self.select(None);
+    }
+}
+
+/// Probes the address of one outbound connection.
+#[derive(Debug)]
+pub(super) struct PortProbe {
+    socket: UdpSocket,
+    /// Notified when a send has returned the refusal of an earlier probe.
+    refused: Notify,
+    silence: Mutex<Silence>,
+}
+
+impl PortProbe {
+    /// Opens a socket to `peer` from the IP address of `local`. Without it, only timeouts detect the peer's failure.
+    pub(super) fn open(local: SocketAddr, peer: SocketAddr) -> Option<PortProbe> {
+        let socket = connect(local.ip(), peer).inspect_err(|error| debug!(%peer, %error, "cannot probe peer port"));
+        Some(PortProbe {
+            socket: socket.ok()?,
+            refused: Notify::new(),
+            silence: Mutex::default(),
+        })
+    }
+
+    /// Sends a probe if the peer has stopped responding. `received` is the number of bytes received from it so far.
+    pub(super) fn before_write(&self, received: u64, round_trip: impl FnOnce() -> Duration) {
+        let mut silence = self.silence.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_silent = silence.record_write(Instant::now(), received, round_trip);
+        drop(silence);
+        if is_silent {
+            self.send();
+        }
+    }
+
+    /// Probes `peer` while a watch selects it, and reports refusals. Never returns.
+    pub(super) async fn run(&self, peer: NodeId, watchers: &PortWatchers, metrics: &PeerMetrics) {
+        let mut selected = watchers.selected.subscribe();
+        loop {
+            let probe_periodically = async {
+                while selected.wait_for(|counts| counts.contains_key(&peer)).await.is_ok() {
+                    self.send();
+                    sleep(PROBE_INTERVAL).await;
+                }
+            };
+            tokio::select! {
+                () = probe_periodically => {}
+                () = self.refused.notified() => {}
+                () = self.wait_for_refusal() => {}
+            }
+            info!(peer = peer.0, "peer port is closed, its process has probably exited");
+            metrics.port_closed.inc();
+            // An error means that there is no watch.
+            let _ = watchers.closed.send(peer);
+            sleep(REPORT_INTERVAL).await;
+            // Discard the refusals that have arrived meanwhile.
+            let _ = (self.socket.take_error(), self.refused.notified().now_or_never());
+        }
+    }
+
+    fn send(&self) {
+        let sent = SockRef::from(&self.socket).send(&[0]);
+        if sent.is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused) {
+            self.refused.notify_one();
+        }
+    }
+
+    async fn wait_for_refusal(&self) {
+        let take_refusal = || match self.socket.take_error() {
+            Ok(Some(error)) if error.kind() == ErrorKind::ConnectionRefused => Ok(()),
+            _ => Err(io::Error::from(ErrorKind::WouldBlock)),
+        };
+        if self.socket.async_io(Interest::ERROR, take_refusal).await.is_err() {
+            // The next send still returns the refusal.
+            std::future::pending::<()>().await;
+        }
+    }
+}
+
+fn connect(local: IpAddr, peer: SocketAddr) -> io::Result<UdpSocket> {
+    // A dual-stack endpoint represents IPv4 peers by mapped IPv6 addresses.
+    let peer = match peer.ip().to_canonical() {
+        ip @ IpAddr::V4(_) => SocketAddr::new(ip, peer.port()),
+        IpAddr::V6(_) => peer,
+    };
+    let local = match (local.to_canonical(), peer) {
+        (IpAddr::V6(_), SocketAddr::V4(_)) => Ipv4Addr::UNSPECIFIED.into(),
+        (IpAddr::V4(_), SocketAddr::V6(_)) => Ipv6Addr::UNSPECIFIED.into(),
+        (local, _) => local,
+    };
+    let socket = std::net::UdpSocket::bind((local, 0))?;
+    socket.connect(peer)?;
+    socket.set_nonblocking(true)?;
+    UdpSocket::from_std(socket)
+}
+
+/// Tracks the writes to a peer since anything was last received from it.
+#[derive(Debug, Default)]
+struct Silence {
+    /// The number of bytes that had been received at the last write.
+    received: u64,
+    /// The time of the first unanswered write.
+    since: Option<Instant>,
+    writes: u32,
+}
+
+impl Silence {
+    /// Records a write, and returns whether a probe should precede it.
+    fn record_write(&mut self, now: Instant, received: u64, round_trip: impl FnOnce() -> Duration) -> bool {
+        if received != self.received {
+            *self = Silence {
+                received,
+                ..Silence::default()
+            };
+        }
+        let silence = now.saturating_duration_since(*self.since.get_or_insert(now));
+        self.writes = self.writes.saturating_add(1);
+        self.writes > UNANSWERED_WRITES && silence < MAX_PROBED_SILENCE && silence > round_trip() + RESPONSE_MARGIN
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_writes_to_a_peer_whose_responses_are_overdue_are_preceded_by_a_probe() {
+        let (mut silence, begun, millis) = (Silence::default(), Instant::now(), Duration::from_millis);
+        for (at, received, expected) in [
+            (0, 1, false),
+            (20, 1, false),
+            (40, 1, true),
+            (41, 2, false),
+            (42, 2, false),
+            // The response is not due yet.
+            (50, 2, false),
+            (60, 2, true),
+            (1100, 2, false),
+        ] {
+            let probes = silence.record_write(begun + millis(at), received, || millis(10));
+            assert_eq!(probes, expected, "at {at} ms");
+        }
+    }
+
+    #[test]
+    fn a_peer_is_probed_until_the_last_watch_deselects_it() {
+        let watchers = PortWatchers::default();
+        let probed = || watchers.selected.borrow().keys().map(|peer| peer.0).collect::<Vec<_>>();
+        let (mut first, mut second) = (watchers.subscribe(), watchers.subscribe());
+        first.select(Some(NodeId(2)));
+        second.select(Some(NodeId(2)));
+        first.select(Some(NodeId(3)));
+        assert_eq!(probed(), [2, 3]);
+        drop(second);
+        assert_eq!(probed(), [3]);
+    }
+}
