@@ -265,6 +265,9 @@ impl NodeRow {
             Some(error) => error.trim_start_matches("etcdserver: ").to_owned(),
             None if !status.recovered => "starting".to_owned(),
             None if !status.alarms.is_empty() => format!("alarm {}", status.alarms.join(", ")),
+            None if status.member(status.node).is_some_and(|member| member.slow) => {
+                "slow: avoids leadership".to_owned()
+            }
             None => "ok".to_owned(),
         };
         let health = match status.abstention(status.node) {

@@ -18,6 +18,7 @@
 //! | [`probes`] | liveness and readiness checks |
 //! | [`resource_limits`] | shares open files and threads between keyspaces and clients |
 //! | [`capacity`] | checks the disk space of all members before bulk writes |
+//! | [`slow_node`] | detects that this node is much slower than its peers |
 //! | [`slow_requests`] | logs slow requests with a breakdown of their time |
 //! | [`metrics`] | all metrics except those of the transport |
 
@@ -34,6 +35,7 @@ pub mod probes;
 pub mod requests;
 pub mod resource_limits;
 pub mod scrub;
+pub mod slow_node;
 pub mod slow_requests;
 pub mod snapshots;
 pub mod throttle;

@@ -125,6 +125,7 @@ async fn serve(settings: Arc<Settings>, start: StartOptions, stop_signal: stop::
         shut: signs.shut.clone(),
         stopping: stopping.clone(),
     };
+    node.peers.slow_node.start(&registry);
     let mut roster = None;
     let found = |hooks| {
         let store = disk::open(&settings, me, start.bootstrap, hooks, &registry)?;

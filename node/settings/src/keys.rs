@@ -14,7 +14,7 @@ use super::normalize::{host_and_port, trimmed};
 use super::validation::SettingError;
 
 /// The keys with a single string or number as their value. Environment variables and flags can set them too.
-pub(super) const SCALAR_KEYS: [&str; 79] = [
+pub(super) const SCALAR_KEYS: [&str; 80] = [
     "cluster",
     "node",
     "data_dir",
@@ -50,6 +50,7 @@ pub(super) const SCALAR_KEYS: [&str; 79] = [
     "self_join.client_url",
     "timing.heartbeat_interval",
     "timing.election_timeout",
+    "timing.slow_node_threshold",
     "timing.request_timeout",
     "timing.batch_interval",
     "timing.watch_progress_interval",

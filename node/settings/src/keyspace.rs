@@ -327,13 +327,20 @@ impl Settings {
     /// changed since the node became a member.
     #[must_use]
     pub fn reluctance_in(&self, region: &str, home: &str) -> u32 {
-        if home.is_empty() {
-            self.reluctance
-        } else if region == home {
-            0
-        } else {
-            REMOTE_RELUCTANCE + self.reluctance
-        }
+        reluctance_for(self.reluctance, region, home)
+    }
+}
+
+/// Returns the reluctance of a node in `region` whose `reluctance` setting is `configured`, in a keyspace with the home
+/// region `home`.
+#[must_use]
+pub fn reluctance_for(configured: u32, region: &str, home: &str) -> u32 {
+    if home.is_empty() {
+        configured
+    } else if region == home {
+        0
+    } else {
+        REMOTE_RELUCTANCE.saturating_add(configured)
     }
 }
 

@@ -15,6 +15,8 @@ pub struct TimingSettings {
     pub heartbeat_interval: Duration,
     /// The minimum time without a message from the leader before a node starts an election.
     pub election_timeout: Duration,
+    /// The delay of syncs or timers from which a node gives up leadership to a faster peer. Zero disables that.
+    pub slow_node_threshold: Duration,
     /// Deadline of requests for which the client sets none.
     pub request_timeout: Duration,
     /// The minimum time between two slots while the leader has several in flight.
@@ -30,6 +32,7 @@ impl TimingSettings {
         let millis = Duration::from_millis;
         let heartbeat_interval = keys.or("timing.heartbeat_interval", millis(100), units::positive_duration);
         let election_timeout = keys.or("timing.election_timeout", millis(1000), units::positive_duration);
+        let slow_node_threshold = keys.or("timing.slow_node_threshold", millis(100), units::duration);
         let request_timeout = keys.or("timing.request_timeout", millis(7000), units::positive_duration);
         let batch_interval = keys.or("timing.batch_interval", Duration::from_millis(1), units::duration);
         let watch_progress_interval = keys.or(
@@ -47,6 +50,7 @@ impl TimingSettings {
         let timing = TimingSettings {
             heartbeat_interval: heartbeat_interval?,
             election_timeout: election_timeout?,
+            slow_node_threshold: slow_node_threshold?,
             request_timeout: request_timeout?,
             batch_interval: batch_interval?,
             watch_progress_interval: watch_progress_interval?,

@@ -250,6 +250,9 @@ pub struct MemberStatus {
     /// Whether the member has a maintenance permit, and so may stop at any moment.
     #[serde(default)]
     pub on_leave: bool,
+    /// Whether the member avoids leadership because it is, or recently was, much slower than a peer.
+    #[serde(default)]
+    pub slow: bool,
     /// The smoothed round-trip time to the member in milliseconds, if it was measured.
     pub round_trip_ms: Option<f64>,
     /// Only at the leader: the member's chosen prefix.

@@ -20,6 +20,7 @@ mod damage;
 mod demo;
 mod drain_and_renewal;
 mod etcd_semantics;
+mod failover;
 mod from_etcd;
 mod host;
 mod import_cycles;

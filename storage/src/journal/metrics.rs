@@ -2,6 +2,36 @@
 
 use prometheus::{Error, Histogram, HistogramOpts, IntGauge, Registry, exponential_buckets};
 
+/// A handle to the statistics of a journal's syncs. It does not keep the journal open.
+#[derive(Clone, Debug)]
+pub struct SyncStats {
+    seconds: Histogram,
+    bytes: Histogram,
+}
+
+/// Sums over a journal's syncs.
+#[derive(Copy, Clone, Debug, Default, PartialEq)]
+pub struct SyncTotals {
+    /// The number of syncs.
+    pub count: u64,
+    /// Their duration in seconds.
+    pub seconds: f64,
+    /// The bytes that they made durable.
+    pub bytes: f64,
+}
+
+impl SyncStats {
+    /// Returns the sums since the journal was opened.
+    #[must_use]
+    pub fn totals(&self) -> SyncTotals {
+        SyncTotals {
+            count: self.seconds.get_sample_count(),
+            seconds: self.seconds.get_sample_sum(),
+            bytes: self.bytes.get_sample_sum(),
+        }
+    }
+}
+
 /// The journal's metrics, registered on the node's registry.
 pub(super) struct JournalMetrics {
     pub(super) sync_seconds: Histogram,
@@ -14,6 +44,13 @@ pub(super) struct JournalMetrics {
 }
 
 impl JournalMetrics {
+    pub(super) fn sync_stats(&self) -> SyncStats {
+        SyncStats {
+            seconds: self.sync_seconds.clone(),
+            bytes: self.batch_bytes.clone(),
+        }
+    }
+
     pub(super) fn register(registry: &Registry) -> Result<JournalMetrics, Error> {
         let histogram = |name: &str, help: &str, buckets: Vec<f64>| -> Result<Histogram, Error> {
             let histogram = Histogram::with_opts(HistogramOpts::new(name, help).buckets(buckets))?;

@@ -48,6 +48,7 @@ pub use applied::{AppliedMark, last_without_gap};
 pub use error::{JournalError, LoadError, OpenError, SubmitError};
 pub use identity::{FORMAT, Identity};
 pub use inspect::JournalReport;
+pub use metrics::{SyncStats, SyncTotals};
 
 pub use crate::deprecated::journal::*;
 pub(crate) use inspect::JournalView;
@@ -125,6 +126,7 @@ pub struct Journal {
     engine: Arc<dyn StorageEngine>,
     files: Arc<SharedValueLog>,
     queue: Arc<WriteQueue>,
+    sync_stats: SyncStats,
     writer: Option<JoinHandle<()>>,
     /// The watchdog. It is dropped after the writer thread, because it must still report failures while that thread is
     /// blocked.
@@ -170,6 +172,7 @@ impl Journal {
             dir: dir.to_owned(),
             reason: error.to_string(),
         };
+        let sync_stats = metrics.sync_stats();
         let (writer, alarm) = writer::spawn(
             Arc::clone(&engine),
             Arc::clone(&queue),
@@ -185,9 +188,16 @@ impl Journal {
             engine,
             files,
             queue,
+            sync_stats,
             writer: Some(writer),
             _watch: watch,
         })
+    }
+
+    /// Returns a handle to the statistics of this journal's syncs.
+    #[must_use]
+    pub fn sync_stats(&self) -> SyncStats {
+        self.sync_stats.clone()
     }
 
     /// Enables the value log for large values. Builds without value log support refuse to open the journal once it has

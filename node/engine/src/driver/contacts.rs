@@ -11,6 +11,7 @@ use tokio::sync::Notify;
 use transport::{PeerAddress, Transport};
 
 use super::vote_status::{VoteReport, VoteReports, VoteStatus, supports_vote_reports};
+use crate::slow_node::SlowNodeMonitor;
 use crate::throttle::FairScheduler;
 
 /// The peers of each log, in the order in which the logs started.
@@ -23,6 +24,8 @@ pub struct NodePeers {
     vote_reports: VoteReports,
     /// Divides the CPU between the logs.
     pub shares: FairScheduler,
+    /// Compares this node's speed with that of its peers.
+    pub slow_node: SlowNodeMonitor,
 }
 
 impl NodePeers {
@@ -43,6 +46,7 @@ impl NodePeers {
         logs.retain(|(known, _)| *known != log);
         self.set_peers(&all(&logs), transport);
         self.vote_reports.remove_log(log, transport);
+        self.slow_node.remove_journal(log);
     }
 
     fn set_peers(&self, peers: &[PeerAddress], transport: &Transport) {
@@ -137,13 +141,31 @@ impl LogPeers {
         told.filter(|_| transport.is_connected(peer))
     }
 
-    /// Stores the vote report of a peer.
-    pub(super) fn on_vote_report(&self, from: NodeId, roll: VoteReport) {
-        self.node_peers.vote_reports.receive(from, roll);
+    /// Stores a peer's frame if it is a report about the peer's node, and returns whether it was one.
+    pub(super) fn receive_report(&self, from: NodeId, frame: &[u8]) -> bool {
+        let peers = &self.node_peers;
+        if let Some(report) = VoteReport::decode(frame) {
+            peers.vote_reports.receive(from, report);
+            return true;
+        }
+        peers.shares.receive_report(from, frame) || peers.slow_node.receive_report(from, frame)
     }
 
-    pub(super) fn shares(&self) -> &FairScheduler {
-        &self.node_peers.shares
+    /// Sends the reports about this node's load and speed. Only the driver of `default` calls this.
+    pub(super) fn send_reports(&self, reluctance: u32, to: &[NodeId], transport: &Transport) {
+        let peers = &self.node_peers;
+        peers.shares.send_report(self.log, to.iter().copied(), transport);
+        peers.slow_node.send_report(self.log, reluctance, to, transport);
+    }
+
+    /// Returns whether a node, which may be this one, is marked as slow.
+    pub(super) fn is_slow(&self, node: NodeId) -> bool {
+        let monitor = &self.node_peers.slow_node;
+        if node == self.me.node {
+            monitor.is_slow()
+        } else {
+            monitor.peer(node).is_some_and(|report| report.slow)
+        }
     }
 
     /// Returns the reason that a member reports for not voting; `own` is this node's reason. Returns `None` if the

@@ -51,10 +51,9 @@ pub use vote_status::VOTE_REPORTS_SINCE;
 
 use base::clock::Clock;
 use transport::wire::{RELAYS_SINCE, VALUE_LOG_SINCE};
-use transport::{InboundFrames, Transport};
+use transport::{InboundFrames, PortWatch, Transport};
 
 use self::vote_checks::LeaderView;
-use self::vote_status::VoteReport;
 use crate::guard::JournalErrorHandler;
 use crate::leases::LeaseTable;
 use crate::metrics::ConsensusMetrics;
@@ -90,6 +89,8 @@ pub struct Driver {
     pub transport: Transport,
     /// The transport's loss counts that were last reported to the core.
     pub loss_counts: LossCounts,
+    /// Reports peers whose process has exited.
+    pub ports: PortWatch,
     /// The peers of this log.
     pub peers: LogPeers,
     /// Frames from peers. The next driver inherits this channel.
@@ -199,6 +200,7 @@ impl Driver {
         }
         loop {
             let next_wakeup = self.next_wakeup();
+            let mut closed_port = None;
             tokio::select! {
                 biased;
                 _ = stop.wait_for(|stop| *stop) => return Ok(ExitReason::Stopped),
@@ -217,6 +219,7 @@ impl Driver {
                         return Ok(ExitReason::Stopped);
                     }
                 }
+                peer = self.ports.closed() => closed_port = Some(peer),
                 _ = run_periodic_tasks.tick() => self.run_periodic_tasks(),
                 () = self.peers.changed.notified() => self.publish(),
                 () = sleep_until(next_wakeup) => {}
@@ -241,6 +244,10 @@ impl Driver {
             }
             for inbound in frames.drain(..) {
                 self.receive(now, inbound);
+            }
+            // The peer's last frames come first, because they would refute the hint.
+            if let Some(peer) = closed_port {
+                self.replica.on_port_closed(now, peer);
             }
             for request in requests.drain(..) {
                 self.replica.step(now, request);
@@ -271,11 +278,7 @@ impl Driver {
 
     fn receive(&mut self, now: Time, inbound: InboundFrames) {
         for frame in inbound.frames {
-            if let Some(roll) = VoteReport::decode(&frame) {
-                self.peers.on_vote_report(inbound.from, roll);
-                continue;
-            }
-            if self.peers.shares().receive_report(inbound.from, &frame) {
+            if self.peers.receive_report(inbound.from, &frame) {
                 continue;
             }
             match frames::decode(inbound.from, frame) {
@@ -408,8 +411,7 @@ impl Driver {
         }
         let settings = &self.publisher.settings;
         if settings.keyspace.is_none() {
-            let (cluster, peers) = (settings.cluster_id(), nodes.iter().copied());
-            self.peers.shares().send_report(cluster, peers, &self.transport);
+            self.peers.send_reports(settings.reluctance, &nodes, &self.transport);
         }
         for node in self.loss_counts.take_changed(&self.transport, nodes.into_iter()) {
             self.replica.step(now, Input::Broken { node });
@@ -419,11 +421,12 @@ impl Driver {
         self.publish();
     }
 
-    fn publish(&self) {
+    fn publish(&mut self) {
         let unwritten = self.journal.queued_bytes();
         self.publisher
             .publish(&self.replica, &self.transport, &self.peers, unwritten);
         let status = self.publisher.status.borrow();
+        self.ports.select(status.leader.map(NodeId));
         self.metrics.update(&status);
         self.throttle.limit_writes(status.write_limit);
         let difference = self.replica.clock_difference();

@@ -247,6 +247,7 @@ impl StatusPublisher {
                 connected: self.is_connected(member, transport),
                 started: Some(status.remembered.contains(&MemberId::of(member)) || contacts.has_reported(member)),
                 on_leave: self.in_maintenance.borrow().contains(&member.node),
+                slow: contacts.is_slow(member.node),
                 round_trip_ms: round_trip.map(|time| time.as_secs_f64() * 1000.0),
                 chosen: progress.map(|progress| progress.chosen.0),
                 kept: progress.map(|progress| progress.kept.0),

@@ -15,15 +15,18 @@ use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval};
 use tracing::{info, warn};
 
+use super::slow_leader::SlowLeaderGuard;
+
 /// How often the home region is checked.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Updates the core's reluctance when the home region or this node's region changes. When the home region changes, a
-/// leader outside the new home region transfers leadership at once. Runs until the core stops.
+/// Updates the core's reluctance when the home region or this node's region changes, and while this node is slow. A
+/// slow leader, or one outside a new home region, transfers leadership at once. Runs until the core stops.
 pub(super) async fn run(
     settings: Arc<Settings>,
     reader: Reader<RocksTables>,
     requests: RequestHandle,
+    mut slow_leader: SlowLeaderGuard,
     core: mpsc::Sender<Input>,
 ) {
     let mut home = settings.home(&reader.keyspaces().home).to_owned();
@@ -34,13 +37,14 @@ pub(super) async fn run(
         rounds.tick().await;
         let (known, status) = (reader.keyspaces(), requests.status());
         let (now, region) = (settings.home(&known.home), region_of(&status));
-        let wanted = settings.reluctance_in(region, now);
+        let wanted = slow_leader.check(&settings, &status, now, settings.reluctance_in(region, now));
         if wanted != reluctance {
             reluctance = wanted;
             if core.send(Input::Reluctance(reluctance)).await.is_err() {
                 return;
             }
         }
+        slow_leader.transfer_if_slow(&requests).await;
         if now != home {
             now.clone_into(&mut home);
             transfer_to_home(&requests, &home).await;

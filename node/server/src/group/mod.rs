@@ -30,6 +30,7 @@ mod replay;
 mod reserve;
 mod run;
 mod running;
+mod slow_leader;
 mod space;
 mod state;
 mod state_flusher;

@@ -29,6 +29,7 @@ use transport::InboundFrames;
 
 use super::gc::GcHandle;
 use super::log::OpenLog;
+use super::slow_leader::SlowLeaderGuard;
 use super::state_flusher::StateFlusher;
 use super::{
     auto_compaction, canary, clock_difference, gc, home_region, local_reads, options, replay, reserve, state_flusher,
@@ -135,6 +136,7 @@ impl GroupRun {
         tasks.spawn(clock_difference::persist(settings.data_dir.clone(), differences).in_current_span());
         let mut driver = Driver {
             loss_counts: LossCounts::default(),
+            ports: node.transport.watch_ports(),
             peers: LogPeers::new(settings.cluster_id(), me, settings.dial.clone(), node.peers.clone()),
             replica,
             journal: log.journal.clone(),
@@ -312,7 +314,8 @@ fn tasks(log: &OpenLog, reader: Reader<RocksTables>, core: mpsc::Sender<Input>) 
     tasks.spawn(reserve.in_current_span());
     tasks.spawn(forward_maintenance(node.in_maintenance.clone(), core.clone()));
     tasks.spawn(local_reads::run(settings.clone(), reader.clone(), core.clone()).in_current_span());
-    let moving = home_region::run(settings.clone(), reader.clone(), requests.clone(), core);
+    let slow_leader = SlowLeaderGuard::new(node);
+    let moving = home_region::run(settings.clone(), reader.clone(), requests.clone(), slow_leader, core);
     tasks.spawn(moving.in_current_span());
     let compacting = auto_compaction::run(
         settings.compaction,

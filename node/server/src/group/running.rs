@@ -67,6 +67,9 @@ impl Group {
         let (levels, space_level) = watch::channel(DiskSpace::Ample);
         let space_monitor = space_monitor(&settings, &handles, sender, levels)?;
         let journal = Arc::new(store.journal);
+        node.peers
+            .slow_node
+            .add_journal(settings.cluster_id(), journal.sync_stats());
         let journal_guard =
             JournalErrorHandler::new(me.node, &settings.data_dir, failed.clone()).of_keyspace(settings.keyspace_name());
         let scrubbed = Arc::<ScrubProgress>::default();

@@ -1,0 +1,197 @@
+//! Detects that this node is much slower than its peers, so that it can give up leadership.
+//!
+//! ```text
+//! journals' syncs, late timers ─▶ one sample per second ─▶ delays ─┬─▶ policy ─▶ each log: reluctance, transfer
+//!                                             peers ◀──▶ report ───┘
+//! ```
+//!
+//! Both measurements are taken outside the tokio runtime, so they show a slow disk or a lack of CPU time, but not the
+//! node's own queues. A leader that is merely busy is not slow, because its successor would be just as busy.
+
+mod delays;
+mod policy;
+mod report;
+
+pub use delays::Delay;
+pub use policy::Candidate;
+pub use report::DelayReport;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::{Duration, Instant};
+
+use paxos::ClusterId;
+use prometheus::Registry;
+use quorum::NodeId;
+use storage::journal::{SyncStats, SyncTotals};
+use tracing::{info, warn};
+use transport::{TrafficClass, Transport};
+
+use crate::metrics::SlowNodeMetrics;
+use delays::{DelayWindow, Sample};
+use policy::Recovery;
+use report::REPORTS_SINCE;
+
+/// The length of one sample.
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
+/// How long the monitor's thread sleeps at once. It is less than half of the 100 ms period of a cgroup's CPU quota, so
+/// that the thread notices throttling.
+const TIMER_INTERVAL: Duration = Duration::from_millis(40);
+/// How long a peer's report stays valid.
+const REPORT_TTL: Duration = Duration::from_millis(2500);
+
+/// Measures this node's delays, and knows those of its peers. Clones share the same state.
+#[derive(Clone, Default)]
+pub struct SlowNodeMonitor(Arc<Mutex<MonitorState>>);
+
+#[derive(Default)]
+struct MonitorState {
+    /// The journal of each log, and its totals at the last sample.
+    journals: BTreeMap<ClusterId, (SyncStats, SyncTotals)>,
+    window: DelayWindow,
+    recovery: Recovery,
+    /// Whether the node was last logged as slow.
+    logged_slow: bool,
+    /// Whether there is a sample that has not been reported yet.
+    report_due: bool,
+    /// The last report of each peer, and when it arrived.
+    peers: BTreeMap<NodeId, (DelayReport, Instant)>,
+    metrics: Option<SlowNodeMetrics>,
+}
+
+impl SlowNodeMonitor {
+    fn lock(&self) -> MutexGuard<'_, MonitorState> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Registers the metrics, and starts the thread that takes samples until the monitor is dropped.
+    pub fn start(&self, registry: &Registry) {
+        self.lock().metrics = Some(SlowNodeMetrics::new(registry));
+        let state = Arc::downgrade(&self.0);
+        let thread = std::thread::Builder::new().name("delays".to_owned());
+        if let Err(error) = thread.spawn(move || take_samples(&state)) {
+            warn!(%error, "failed to start the delay monitor, this node keeps leadership even if it is slow");
+        }
+    }
+
+    /// Includes the syncs of a log's journal in the samples.
+    pub fn add_journal(&self, log: ClusterId, syncs: SyncStats) {
+        let totals = syncs.totals();
+        self.lock().journals.insert(log, (syncs, totals));
+    }
+
+    pub(crate) fn remove_journal(&self, log: ClusterId) {
+        self.lock().journals.remove(&log);
+    }
+
+    /// Returns whether this node is marked as slow, which includes its recovery time.
+    #[must_use]
+    pub fn is_slow(&self) -> bool {
+        self.lock().recovery.is_slow(Instant::now())
+    }
+
+    /// Returns the latest report of a peer, unless it has expired.
+    #[must_use]
+    pub fn peer(&self, peer: NodeId) -> Option<DelayReport> {
+        let (report, arrived) = *self.lock().peers.get(&peer)?;
+        (arrived.elapsed() < REPORT_TTL).then_some(report)
+    }
+
+    /// Returns the candidate that should lead a log instead of this node, and marks this node as slow if there is one.
+    /// `leads` is whether this node leads that log now.
+    #[must_use]
+    pub fn find_replacement(&self, threshold: Duration, candidates: &[Candidate], leads: bool) -> Option<Candidate> {
+        let mut state = self.lock();
+        let own = state.window.sustained();
+        let replacement = policy::replacement(own.longest(), threshold, candidates.iter().copied())?;
+        state.recovery.mark_slow(Instant::now(), leads);
+        let was_logged = std::mem::replace(&mut state.logged_slow, true);
+        drop(state);
+        if !was_logged {
+            warn!(
+                sync_ms = own.sync.as_millis(),
+                cpu_delay_ms = own.cpu.as_millis(),
+                peer = %replacement.node,
+                peer_delay_ms = replacement.delay.as_millis(),
+                "this node is much slower than a peer, avoiding leadership; check its disk and its CPU limit"
+            );
+        }
+        Some(replacement)
+    }
+
+    /// Counts a leadership transfer that this node made because it is slow.
+    pub fn count_transfer(&self) {
+        if let Some(metrics) = &self.lock().metrics {
+            metrics.count_transfer();
+        }
+    }
+
+    /// Stores a peer's frame if it is a delay report, and returns whether it was one.
+    pub(crate) fn receive_report(&self, from: NodeId, frame: &[u8]) -> bool {
+        DelayReport::decode(frame).is_some_and(|report| {
+            self.lock().peers.insert(from, (report, Instant::now()));
+            true
+        })
+    }
+
+    /// Sends this node's report to `peers` if there is a new sample. `cluster` is the log ID of `default`.
+    pub(crate) fn send_report(&self, cluster: ClusterId, reluctance: u32, peers: &[NodeId], transport: &Transport) {
+        let mut state = self.lock();
+        let is_due = std::mem::take(&mut state.report_due);
+        let Some(peak) = state.window.peak().filter(|_| is_due) else {
+            return;
+        };
+        let report = DelayReport {
+            delay: peak.longest(),
+            reluctance,
+            slow: state.recovery.is_slow(Instant::now()),
+        };
+        drop(state);
+        for peer in peers {
+            if transport.wire_version(*peer) >= Some(REPORTS_SINCE) {
+                transport.send(*peer, TrafficClass::Control, report.encode(cluster));
+            }
+        }
+    }
+
+    /// Records the sample of an interval in which sleeps of `slept` in total took `elapsed`.
+    fn record_sample(&self, slept: Duration, elapsed: Duration) {
+        let mut state = self.lock();
+        let mut syncs = SyncTotals::default();
+        for (stats, previous) in state.journals.values_mut() {
+            let totals = stats.totals();
+            syncs.count += totals.count - previous.count;
+            syncs.seconds += totals.seconds - previous.seconds;
+            syncs.bytes += totals.bytes - previous.bytes;
+            *previous = totals;
+        }
+        state.window.push(Sample::new(syncs, slept, elapsed));
+        state.report_due = true;
+        let is_slow = state.recovery.is_slow(Instant::now());
+        if let Some(metrics) = &state.metrics {
+            let delay = state.window.sustained();
+            metrics.update(is_slow, delay.sync, delay.cpu);
+        }
+        let has_recovered = !is_slow && std::mem::take(&mut state.logged_slow);
+        drop(state);
+        if has_recovered {
+            info!("this node is no longer marked as slow");
+        }
+    }
+}
+
+/// The monitor's thread: measures how late its own timers are.
+fn take_samples(state: &Weak<Mutex<MonitorState>>) {
+    let mut due = Instant::now();
+    loop {
+        let (begun, mut slept) = (Instant::now(), Duration::ZERO);
+        // A long pause yields a single sample.
+        due = (due + SAMPLE_INTERVAL).max(begun + SAMPLE_INTERVAL / 2);
+        while slept.is_zero() || Instant::now() < due {
+            std::thread::sleep(TIMER_INTERVAL);
+            slept += TIMER_INTERVAL;
+        }
+        let Some(state) = state.upgrade() else { return };
+        SlowNodeMonitor(state).record_sample(slept, begun.elapsed());
+    }
+}
