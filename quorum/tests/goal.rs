@@ -113,6 +113,18 @@ fn commits_wait_for_the_nearest_region_that_the_goal_allows() {
 }
 
 #[test]
+fn large_and_uneven_clusters_adapt_to_the_loss_of_a_region() {
+    for sizes in [&[22, 21, 21][..], &[7, 1, 1], &[3, 4, 1, 2]] {
+        let lost: NodeSet = (sizes[0]..sizes[0] + sizes[1]).map(|index| index as u8).collect();
+        for survive in GOALS {
+            let derived = derive(sizes, survive, lost).expect("two regions remain");
+            assert_meets_goal(&derived, survive);
+            assert!(works(&derived, derived.universe().minus(lost)), "{}", derived.spec());
+        }
+    }
+}
+
+#[test]
 fn three_nodes_at_home_commit_there_without_one_of_them() {
     let derived = derive(&[3, 3, 3], Survive::Zone, NodeSet::EMPTY).expect("possible");
     assert!(derived.is_phase2_quorum(common::set("bc")), "{}", derived.spec());
