@@ -4,6 +4,8 @@ import argparse
 import asyncio
 import copy
 import itertools
+import os
+import secrets
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
@@ -19,6 +21,7 @@ QUORUMS = {"weights": "weighted 4/4 of (m1=2, m2=2, m3, m4, m5)", "majority": "m
 # The reluctance of each member, as in deploy/regions.
 RELUCTANCES = (0, 0, 1, 1, 2)
 CLEAN = Line(mbit=1000, loss=0, queue=100)
+TOKEN_FILE = "admin-token"
 
 WRITE_INTERVAL = 0.02
 WRITE_TIMEOUT = 10
@@ -35,8 +38,14 @@ class DefaultEtcd(Far, Etcd):
 class ZonedSynod(Far, Synod):
     """Synod with each member in a zone of its own."""
 
+    def start(self) -> None:
+        with open(os.open(os.path.join(self.folder, TOKEN_FILE), os.O_WRONLY | os.O_CREAT, 0o600), "w") as file:
+            file.write(secrets.token_hex(32))
+        super().start()
+
     def more(self, index: int) -> list[str]:
-        return ["--set", f"reluctance={self.arguments.reluctances[index]}"]
+        # A baseline build may know only the old name of `admin.token_file`.
+        return ["--set", f"reluctance={self.arguments.reluctances[index]}", "--set", f"operators.token_file={TOKEN_FILE}"]
 
     def member_keys(self, index: int) -> str:
         return f'zone = "{self.names[index]}"\n'
@@ -81,9 +90,9 @@ def node_status(cluster: Far, member: int) -> Any:
 
 
 def administer(cluster: Far, *words: str) -> None:
-    """Runs a command of Synod."""
-    endpoints = ",".join(f"{host}:{port}" for host, port in zip(cluster.hosts, cluster.clients, strict=True))
-    cluster.run_once([cluster.arguments.synod, *words, "--endpoints", endpoints])
+    """Runs a command of Synod on the admin ports."""
+    endpoints = ",".join(f"{host}:{port}" for host, port in zip(cluster.hosts, cluster.pages, strict=True))
+    cluster.run_once([cluster.arguments.synod, *words, "--endpoints", endpoints, "--token-file", TOKEN_FILE])
 
 
 class Writer:

@@ -21,8 +21,9 @@ Figures = dict[str, float]
 
 # Linux limits the ICMP errors to each host, and restores the full allowance within this many seconds. Real failures are further apart.
 ICMP_RECOVERY_SECONDS = 6
-# Time for a member that has just become healthy to connect to all others.
-REJOIN_SECONDS = 1
+# Time for the members to connect to each other and to measure their round trips: after a start, and after a freeze, which inflates
+# the measurements and thus Synod's timeouts.
+REJOIN_SECONDS = {signal.SIGKILL: 2, signal.SIGSTOP: 8}
 # How long a slow leader is observed.
 SLOW_SECONDS = 15
 LOSSY = Line(mbit=100, loss=2, queue=100)
@@ -62,7 +63,7 @@ def lose_leaders(
     returned: dict[int, float] = {}
     for _ in range(rounds):
         leader, member = choose()
-        time.sleep(max(REJOIN_SECONDS, returned.get(leader, 0) + ICMP_RECOVERY_SECONDS - time.monotonic()))
+        time.sleep(max(REJOIN_SECONDS[fault], returned.get(leader, 0) + ICMP_RECOVERY_SECONDS - time.monotonic()))
         with background_load(cluster, member, rate), Writer(cluster, member) as writer:
             cluster.processes[leader].send_signal(fault)
             try:
@@ -108,7 +109,7 @@ def far_successor(arguments: argparse.Namespace, system: str) -> Figures:
 
         def choose() -> tuple[int, int]:
             if cluster.leader() != 0:
-                administer(cluster, "move-leader", "--to", "1")
+                cluster.run_once([arguments.synod, "move-leader", "--to", "1", *cluster.endpoints()])
             return 0, 1
 
         return lose_leaders(cluster, arguments.rounds, choose)
