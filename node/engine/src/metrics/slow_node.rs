@@ -17,7 +17,7 @@ impl SlowNodeMetrics {
     pub(crate) fn new(registry: &Registry) -> SlowNodeMetrics {
         let delay = Opts::new(
             "synod_node_delay_seconds",
-            "The delay in at least five of the last six seconds, by cause: sync (of the journal), or cpu (late timers, per 100 ms).",
+            "The delay in at least five of the last six seconds, by cause: sync (of the journal), or cpu (pauses or throttling, per 100 ms).",
         );
         let transfers = IntCounter::new(
             "synod_slow_leader_transfers_total",

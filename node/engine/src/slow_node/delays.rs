@@ -18,6 +18,9 @@ const MIN_WRITE_RATE: f64 = 20e6;
 /// The CPU delay is the time that a node loses in addition to this much time in which it can run.
 const CPU_REFERENCE: Duration = Duration::from_millis(100);
 
+/// The kernel's statistics overstate the time of throttling, so at most this share of the time counts.
+const MAX_THROTTLED_SHARE: f64 = 0.9;
+
 /// What a node has measured in about one second.
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Sample {
@@ -25,17 +28,22 @@ pub(super) struct Sample {
     pub(super) sync: Option<Duration>,
     /// How late timers were, per [`CPU_REFERENCE`] of waiting.
     pub(super) cpu: Duration,
+    /// How long the cgroup was throttled, per [`CPU_REFERENCE`] of running.
+    pub(super) throttling: Duration,
 }
 
 impl Sample {
-    /// Creates the sample of an interval with these `syncs`, in which sleeps of `slept` in total took `elapsed`.
-    pub(super) fn new(syncs: SyncTotals, slept: Duration, elapsed: Duration) -> Sample {
+    /// Creates the sample of an interval with these `syncs`, in which sleeps of `slept` in total took `elapsed`, and the
+    /// cgroup was `throttled` for some of that time.
+    pub(super) fn new(syncs: SyncTotals, slept: Duration, throttled: Duration, elapsed: Duration) -> Sample {
+        let share = throttled.div_duration_f64(elapsed).min(MAX_THROTTLED_SHARE);
         let seconds = syncs.seconds - syncs.bytes / MIN_WRITE_RATE;
         let lateness = elapsed.saturating_sub(slept).div_duration_f64(slept);
         let duration = |seconds: f64| Duration::try_from_secs_f64(seconds).unwrap_or_default();
         Sample {
             sync: (syncs.count > 0).then(|| duration(seconds / syncs.count as f64)),
             cpu: duration(CPU_REFERENCE.as_secs_f64() * lateness),
+            throttling: duration(CPU_REFERENCE.as_secs_f64() * share / (1.0 - share)),
         }
     }
 }
@@ -47,13 +55,15 @@ pub struct Delay {
     pub sync: Duration,
     /// How late timers are, per 100 ms of waiting.
     pub cpu: Duration,
+    /// How long the cgroup's CPU limit throttles the node, per 100 ms of running.
+    pub throttling: Duration,
 }
 
 impl Delay {
-    /// Returns the larger of the two delays. They are not added, because a lack of CPU time also prolongs syncs.
+    /// Returns the largest of the delays. They are not added, because a lack of CPU time also prolongs syncs.
     #[must_use]
     pub fn longest(self) -> Duration {
-        self.sync.max(self.cpu)
+        self.sync.max(self.cpu).max(self.throttling)
     }
 }
 
@@ -62,7 +72,7 @@ impl Delay {
 pub(super) struct DelayWindow {
     /// The syncs of the latest seconds that had any, each with the number of samples since then.
     syncs: VecDeque<(Duration, u32)>,
-    cpu: VecDeque<Duration>,
+    samples: VecDeque<Sample>,
 }
 
 impl DelayWindow {
@@ -73,8 +83,8 @@ impl DelayWindow {
             self.syncs.push_front((sync, 0));
             self.syncs.truncate(WINDOW);
         }
-        self.cpu.push_front(sample.cpu);
-        self.cpu.truncate(WINDOW);
+        self.samples.push_front(sample);
+        self.samples.truncate(WINDOW);
     }
 
     /// Returns the delay that all samples but one have reached. A node judges itself by this lower bound, so a short
@@ -86,7 +96,7 @@ impl DelayWindow {
     /// Returns the delay that only one sample has exceeded, or `None` if there are too few samples. Peers judge a node by
     /// this upper bound, so it counts as fast only if it is fast consistently.
     pub(super) fn peak(&self) -> Option<Delay> {
-        (self.cpu.len() >= WINDOW - 1).then(|| self.nth_highest(1))
+        (self.samples.len() >= WINDOW - 1).then(|| self.nth_highest(1))
     }
 
     fn nth_highest(&self, index: usize) -> Delay {
@@ -96,7 +106,8 @@ impl DelayWindow {
         };
         Delay {
             sync: select(self.syncs.iter().map(|(sync, _)| *sync).collect()),
-            cpu: select(self.cpu.iter().copied().collect()),
+            cpu: select(self.samples.iter().map(|sample| sample.cpu).collect()),
+            throttling: select(self.samples.iter().map(|sample| sample.throttling).collect()),
         }
     }
 }
@@ -114,7 +125,7 @@ mod tests {
         for sync in syncs {
             window.push(Sample {
                 sync: sync.map(millis),
-                cpu: Duration::ZERO,
+                ..Sample::default()
             });
         }
         window
@@ -153,14 +164,15 @@ mod tests {
                 seconds: 1.0,
                 bytes,
             };
-            Sample::new(syncs, millis(1000), millis(1000)).sync
+            Sample::new(syncs, millis(1000), Duration::ZERO, millis(1000)).sync
         };
         assert_eq!((sync(0.0), sync(64e6)), (Some(millis(250)), Some(Duration::ZERO)));
     }
 
     #[test]
     fn a_node_that_runs_a_tenth_of_the_time_has_a_cpu_delay_of_900_ms() {
-        let sample = Sample::new(SyncTotals::default(), millis(100), millis(1000));
+        let sample = Sample::new(SyncTotals::default(), millis(100), millis(900), millis(1000));
+        assert_eq!((sample.throttling.as_secs_f64() * 1e3).round(), 900.0);
         assert_eq!((sample.sync, (sample.cpu.as_secs_f64() * 1e3).round()), (None, 900.0));
     }
 }

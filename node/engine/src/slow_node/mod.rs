@@ -5,9 +5,10 @@
 //!                                             peers ◀──▶ report ───┘
 //! ```
 //!
-//! Both measurements are taken outside the tokio runtime, so they show a slow disk or a lack of CPU time, but not the
+//! The measurements are taken outside the tokio runtime, so they show a slow disk or a lack of CPU time, but not the
 //! node's own queues. A leader that is merely busy is not slow, because its successor would be just as busy.
 
+mod cpu_limit;
 mod delays;
 mod policy;
 mod report;
@@ -28,14 +29,14 @@ use tracing::{info, warn};
 use transport::{TrafficClass, Transport};
 
 use crate::metrics::SlowNodeMetrics;
+use cpu_limit::CpuLimit;
 use delays::{DelayWindow, Sample};
 use policy::Recovery;
 use report::REPORTS_SINCE;
 
 /// The length of one sample.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
-/// How long the monitor's thread sleeps at once. It is less than half of the 100 ms period of a cgroup's CPU quota, so
-/// that the thread notices throttling.
+/// How long the monitor's thread sleeps at once. Shorter pauses of the process may go unnoticed.
 const TIMER_INTERVAL: Duration = Duration::from_millis(40);
 /// How long a peer's report stays valid.
 const REPORT_TTL: Duration = Duration::from_millis(2500);
@@ -49,6 +50,8 @@ struct MonitorState {
     /// The journal of each log, and its totals at the last sample.
     journals: BTreeMap<ClusterId, (SyncStats, SyncTotals)>,
     window: DelayWindow,
+    /// The CPU limit at the last sample, if there is one.
+    cpu_limit: Option<CpuLimit>,
     recovery: Recovery,
     /// Whether the node was last logged as slow.
     logged_slow: bool,
@@ -57,6 +60,12 @@ struct MonitorState {
     /// The last report of each peer, and when it arrived.
     peers: BTreeMap<NodeId, (DelayReport, Instant)>,
     metrics: Option<SlowNodeMetrics>,
+}
+
+impl MonitorState {
+    fn millicpus(&self) -> u32 {
+        self.cpu_limit.map_or(u32::MAX, |limit| limit.millicpus)
+    }
 }
 
 impl SlowNodeMonitor {
@@ -103,7 +112,7 @@ impl SlowNodeMonitor {
     pub fn find_replacement(&self, threshold: Duration, candidates: &[Candidate], leads: bool) -> Option<Candidate> {
         let mut state = self.lock();
         let own = state.window.sustained();
-        let replacement = policy::replacement(own.longest(), threshold, candidates.iter().copied())?;
+        let replacement = policy::replacement(own, state.millicpus(), threshold, candidates.iter().copied())?;
         state.recovery.mark_slow(Instant::now(), leads);
         let was_logged = std::mem::replace(&mut state.logged_slow, true);
         drop(state);
@@ -111,6 +120,7 @@ impl SlowNodeMonitor {
             warn!(
                 sync_ms = own.sync.as_millis(),
                 cpu_delay_ms = own.cpu.as_millis(),
+                throttling_ms = own.throttling.as_millis(),
                 peer = %replacement.node,
                 peer_delay_ms = replacement.delay.as_millis(),
                 "this node is much slower than a peer, avoiding leadership; check its disk and its CPU limit"
@@ -144,6 +154,7 @@ impl SlowNodeMonitor {
         let report = DelayReport {
             delay: peak.longest(),
             reluctance,
+            millicpus: state.millicpus(),
             slow: state.recovery.is_slow(Instant::now()),
         };
         drop(state);
@@ -156,7 +167,10 @@ impl SlowNodeMonitor {
 
     /// Records the sample of an interval in which sleeps of `slept` in total took `elapsed`.
     fn record_sample(&self, slept: Duration, elapsed: Duration) {
+        let limit = CpuLimit::read();
         let mut state = self.lock();
+        let limits = limit.zip(std::mem::replace(&mut state.cpu_limit, limit));
+        let throttled = limits.map_or(Duration::ZERO, |(now, earlier)| now.throttled_since(earlier));
         let mut syncs = SyncTotals::default();
         for (stats, previous) in state.journals.values_mut() {
             let totals = stats.totals();
@@ -165,12 +179,12 @@ impl SlowNodeMonitor {
             syncs.bytes += totals.bytes - previous.bytes;
             *previous = totals;
         }
-        state.window.push(Sample::new(syncs, slept, elapsed));
+        state.window.push(Sample::new(syncs, slept, throttled, elapsed));
         state.report_due = true;
         let is_slow = state.recovery.is_slow(Instant::now());
         if let Some(metrics) = &state.metrics {
             let delay = state.window.sustained();
-            metrics.update(is_slow, delay.sync, delay.cpu);
+            metrics.update(is_slow, delay.sync, delay.cpu.max(delay.throttling));
         }
         let has_recovered = !is_slow && std::mem::take(&mut state.logged_slow);
         drop(state);

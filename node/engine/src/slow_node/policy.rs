@@ -4,6 +4,8 @@ use std::time::{Duration, Instant};
 
 use quorum::NodeId;
 
+use super::Delay;
+
 /// A replacement must have at most `1 / MIN_SPEEDUP` of this node's delay.
 const MIN_SPEEDUP: u32 = 4;
 
@@ -25,6 +27,8 @@ pub struct Candidate {
     pub reluctance: u32,
     /// An upper bound on the peer's recent delay.
     pub delay: Duration,
+    /// The peer's CPU limit in thousandths of a CPU, or `u32::MAX` if it has none.
+    pub millicpus: u32,
     /// The round trip between this node and the peer.
     pub round_trip: Duration,
 }
@@ -37,18 +41,26 @@ impl Candidate {
     }
 }
 
-/// Returns the peer that should lead instead of a node with the sustained delay `own`. Returns `None` if that node is not
-/// slow, or if no peer would clearly be faster.
+/// Returns the peer that should lead instead of a node with the sustained delay `own` and the CPU limit `millicpus`.
+/// Returns `None` if that node is not slow, if no peer would clearly be faster, or if `threshold` is zero.
 pub(super) fn replacement(
-    own: Duration,
+    own: Delay,
+    millicpus: u32,
     threshold: Duration,
     candidates: impl Iterator<Item = Candidate>,
 ) -> Option<Candidate> {
-    if threshold.is_zero() || own < threshold {
-        return None;
-    }
+    let is_faster = |peer: &Candidate| {
+        // A peer with a similar limit would be throttled too once it leads.
+        let has_higher_limit = peer.millicpus / 2 >= millicpus;
+        let own = if has_higher_limit {
+            own.longest()
+        } else {
+            own.sync.max(own.cpu)
+        };
+        own >= threshold && peer.delay < threshold && peer.delay * MIN_SPEEDUP <= own && peer.cost() < own
+    };
     candidates
-        .filter(|peer| peer.delay < threshold && peer.delay * MIN_SPEEDUP <= own && peer.cost() < own)
+        .filter(is_faster)
         .min_by_key(|peer| (peer.reluctance, peer.cost(), peer.node))
 }
 
@@ -101,9 +113,14 @@ mod tests {
             node: NodeId(node),
             reluctance,
             delay: millis(delay),
+            millicpus: u32::MAX,
             round_trip: millis(trip),
         });
-        replacement(millis(own), millis(threshold), candidates).map(|peer| peer.node.0)
+        let own = Delay {
+            sync: millis(own),
+            ..Delay::default()
+        };
+        replacement(own, u32::MAX, millis(threshold), candidates).map(|peer| peer.node.0)
     }
 
     #[test]
@@ -123,6 +140,25 @@ mod tests {
         assert_eq!(choose(110, 100, &[(0, 90, 0)]), None, "the peer is barely faster");
         assert_eq!(choose(2000, 100, &[]), None, "it is alone");
         assert_eq!(choose(2000, 0, &[(0, 0, 0)]), None, "it is turned off");
+    }
+
+    #[test]
+    fn a_throttled_node_gives_way_only_to_a_peer_with_twice_its_cpu_limit() {
+        let own = Delay {
+            throttling: Duration::from_millis(900),
+            ..Delay::default()
+        };
+        for (millicpus, gives_way) in [(100, false), (199, false), (200, true), (u32::MAX, true)] {
+            let peer = Candidate {
+                node: NodeId(2),
+                reluctance: 0,
+                delay: Duration::ZERO,
+                millicpus,
+                round_trip: Duration::ZERO,
+            };
+            let found = replacement(own, 100, Duration::from_millis(100), [peer].into_iter());
+            assert_eq!(found.is_some(), gives_way, "{millicpus}");
+        }
     }
 
     #[test]

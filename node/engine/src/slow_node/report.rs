@@ -1,7 +1,7 @@
 //! The report by which a node tells its peers how fast it is.
 //!
 //! ```text
-//! report = cluster u64 | "SLOWNESS" | delay in microseconds u64 | reluctance u32 | slow u8
+//! report = cluster u64 | "SLOWNESS" | delay in microseconds u64 | reluctance u32 | CPU limit u32 | slow u8
 //! ```
 //!
 //! Like a vote status report, it starts with the log ID of `default`, so that log's driver receives it. Further bytes are
@@ -24,6 +24,8 @@ pub struct DelayReport {
     pub delay: Duration,
     /// The node's `reluctance` setting.
     pub reluctance: u32,
+    /// The node's CPU limit in thousandths of a CPU, or `u32::MAX` if it has none.
+    pub millicpus: u32,
     /// Whether the node is marked as slow, which includes its recovery time.
     pub slow: bool,
 }
@@ -35,6 +37,7 @@ impl DelayReport {
         frame.put_slice(MARKER);
         frame.put_u64_le(u64::try_from(self.delay.as_micros()).unwrap_or(u64::MAX));
         frame.put_u32_le(self.reluctance);
+        frame.put_u32_le(self.millicpus);
         frame.put_u8(self.slow.into());
         frame.freeze()
     }
@@ -42,10 +45,11 @@ impl DelayReport {
     /// Decodes a report. Returns `None` if the frame is something else.
     pub(super) fn decode(frame: &[u8]) -> Option<DelayReport> {
         let fields = frame.get(size_of::<ClusterId>()..)?.strip_prefix(MARKER)?;
-        let mut fields = &fields.first_chunk::<13>()?[..];
+        let mut fields = &fields.first_chunk::<17>()?[..];
         Some(DelayReport {
             delay: Duration::from_micros(fields.get_u64_le()),
             reluctance: fields.get_u32_le(),
+            millicpus: fields.get_u32_le(),
             slow: fields.get_u8() != 0,
         })
     }
@@ -62,6 +66,7 @@ mod tests {
         let report = DelayReport {
             delay: Duration::from_micros(1234),
             reluctance: 3,
+            millicpus: 500,
             slow: true,
         };
         let frame = report.encode(ClusterId(7));

@@ -71,6 +71,7 @@ impl SlowLeaderGuard {
             node: member.node,
             reluctance: reluctance_for(report.reluctance, &member.region, home),
             delay: report.delay,
+            millicpus: report.millicpus,
             round_trip,
         })
     }
