@@ -60,9 +60,9 @@ impl Context {
         self.hinted_grant_silence() + self.options.election_timeout / 20
     }
 
-    /// E8: returns this node's position among the possible successors of `leader`. The nodes of the leader's region
-    /// come first, and the configuration's order breaks ties.
-    fn succession_position(&self, leader: NodeId) -> u32 {
+    /// E8: returns the delay for this node's distance from `leader` and its position among the possible successors. The
+    /// nodes of the leader's region come first, and the configuration's order breaks ties.
+    fn succession_delay(&self, leader: NodeId) -> Duration {
         let configuration = self.configurations.newest();
         let region = |node| configuration.member(node).map(|member| member.region.as_str());
         let (me, home) = (self.me().node, region(leader));
@@ -79,7 +79,13 @@ impl Context {
             };
             position += u32::from(is_ahead && other.node != leader);
         }
-        position
+        // Within a region, the measured round trip mostly reflects pauses of the two processes.
+        let distance = if is_remote {
+            self.round_trip(leader) / 2
+        } else {
+            Duration::ZERO
+        };
+        distance + self.options.election_timeout / 100 * position
     }
 }
 
@@ -167,13 +173,8 @@ impl Failover {
         if mutated(Mutant::RanksIgnored) {
             return Some(Duration::ZERO);
         }
-        let timeout = cx.options.election_timeout;
-        let reluctance_step = timeout / if self.hinted_at.is_some() { 20 } else { 10 };
-        Some(
-            reluctance_step * cx.options.reluctance.min(MAX_RELUCTANCE)
-                + cx.round_trip(ballot.leader) / 2
-                + timeout / 100 * cx.succession_position(ballot.leader),
-        )
+        let reluctance_step = cx.options.election_timeout / if self.hinted_at.is_some() { 20 } else { 10 };
+        Some(reluctance_step * cx.options.reluctance.min(MAX_RELUCTANCE) + cx.succession_delay(ballot.leader))
     }
 
     /// Returns when the first attempt is due. Without a hint, the wait includes one more heartbeat interval, so that
