@@ -4,7 +4,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
-use client::survey::admin::RequestError;
+use client::survey::admin::{RequestError, keyspace_of};
 use client::survey::keyspace_endpoints::KeyspaceEndpoints;
 use client::survey::keyspaces::{self, KeyspaceHealth, KeyspaceSummary};
 use quorum::Configuration;
@@ -122,7 +122,11 @@ fn overview(
             }));
             let keyspaces = keyspaces::summarize_all(&live, timeout);
             (
-                now.summary() + &keyspace_warnings(&keyspaces) + &reads(&live, &keyspaces) + &advice(&live, &now),
+                now.summary()
+                    + &keyspace_warnings(&keyspaces)
+                    + &goals(&live, &keyspaces)
+                    + &reads(&live, &keyspaces)
+                    + &advice(&live, &now),
                 keyspaces,
             )
         }
@@ -131,11 +135,13 @@ fn overview(
 }
 
 /// Returns an extra line if another quorum system would commit as fast and survive more. It is left out during
-/// failures and changes, which matter more.
+/// failures and changes, which matter more, and under a survival goal, which applying a system would end.
 fn advice(live: &ClusterStatus, now: &Availability) -> String {
     let is_settled = |leader: &&NodeStatus| leader.configurations.len() == 1 && now.unavailable().is_empty();
-    let leader = live.leader().filter(is_settled);
+    let leader = live.leader().filter(is_settled).filter(|leader| leader.goal.is_none());
     let better = leader.and_then(|leader| describe_improvement(live.newest(), &leader.region, &live.round_trips()));
+    let keyspace = keyspace_of(&live.nodes[0].0).map_or(String::new(), |name| format!(" --keyspace {name}"));
+    let better = better.map(|text| text.replacen(" --dry-run", &format!("{keyspace} --dry-run"), 1));
     better.map_or(String::new(), |text| format!("\nhint: {text}"))
 }
 
@@ -147,6 +153,16 @@ fn describe_improvement(present: &Configuration, home: &str, round_trips: &Round
         better.example.join(" and "),
         better.configuration.spec()
     ))
+}
+
+/// Returns one extra line for each keyspace with a survival goal.
+fn goals(live: &ClusterStatus, keyspaces: &[KeyspaceSummary]) -> String {
+    if keyspaces.is_empty() {
+        let text = live.most_current().describe_goal();
+        return text.map_or(String::new(), |text| format!("\ngoal: {text}"));
+    }
+    let line = |line: &KeyspaceSummary| Some(format!("\ngoal of {}: {}", line.name, line.goal.as_ref()?));
+    keyspaces.iter().filter_map(line).collect()
 }
 
 /// Returns one extra line for each keyspace with local reads.

@@ -33,12 +33,12 @@ use engine::metrics::{MaintenanceMetrics, RenewalMetrics};
 use engine::peer_versions::PeerVersions;
 use paxos::MemberId;
 use settings::Settings;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tracing::{info, warn};
 use transport::wire::VersionRange;
 
 use crate::calls::CallClient;
-use crate::group::{FrameRouter, Group, NodeParts, disk};
+use crate::group::{FrameRouter, Group, MAX_CONCURRENT_GOAL_CHANGES, NodeParts, disk};
 use crate::http::KeyspaceDirectory;
 use crate::keyspaces::{KeyspaceRoster, KeyspaceSupervisor};
 use crate::maintenance::{ClusterLogs, MaintenanceManager};
@@ -122,6 +122,7 @@ async fn serve(settings: Arc<Settings>, start: StartOptions, stop_signal: stop::
         frame_router: switch,
         draining: signs.begun.clone(),
         in_maintenance: on_leave.subscribe(),
+        goal_changes: Arc::new(Semaphore::new(MAX_CONCURRENT_GOAL_CHANGES)),
         shut: signs.shut.clone(),
         stopping: stopping.clone(),
     };

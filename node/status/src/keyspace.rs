@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{MigrationStatus, NodeStatus};
+use super::{GoalStatus, MigrationStatus, NodeStatus};
 
 /// The status of a keyspace, as one node sees it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -25,6 +25,9 @@ pub struct KeyspaceStatus {
     pub revision: i64,
     /// The current quorum system, as text.
     pub quorum_system: String,
+    /// The survival goal from which the quorum system is derived, if any.
+    #[serde(default)]
+    pub goal: Option<GoalStatus>,
     /// Whether local reads are enabled, so that every node serves linearizable reads itself.
     #[serde(default)]
     pub read_everywhere: bool,
@@ -89,6 +92,7 @@ impl KeyspaceStatus {
             take_over: status.take_over.clone(),
             handed_back: status.handed_back,
             quorum_system: status.quorum_system.clone(),
+            goal: status.goal.clone(),
             read_everywhere: status.reads.everywhere,
             write_limit: status.write_limit,
             ..KeyspaceStatus::default()

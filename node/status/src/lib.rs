@@ -5,23 +5,27 @@
 
 mod abstention;
 mod backup;
+mod goal;
 mod keyspace;
 mod migration;
 mod reads;
 mod summary;
+mod system_chooser;
 
 use std::collections::BTreeMap;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use quorum::{Configuration, Proposal};
 use serde::{Deserialize, Serialize};
 
 pub use abstention::{Abstention, VOTING_WINDOWS, members_where, short_of_votes};
 pub use backup::BackupStatus;
+pub use goal::{GoalChangeStatus, GoalStatus};
 pub use keyspace::KeyspaceStatus;
 pub use migration::MigrationStatus;
 pub use reads::{NoReadLeaseReason, ReadsStatus};
 pub use summary::{LatencyQuantiles, RequestSummary};
+pub use system_chooser::{MemberFitError, SystemChooser};
 
 /// The alarm that blocks writes that add data. It is raised when a store reaches `storage.quota_bytes`, or by an
 /// administrator.
@@ -109,6 +113,9 @@ pub struct NodeStatus {
     pub epoch: u64,
     /// The current quorum system, as text.
     pub quorum_system: String,
+    /// The survival goal from which the quorum system is derived, if any.
+    #[serde(default)]
+    pub goal: Option<GoalStatus>,
     /// The configurations that are not retired, oldest first: one, or two during a change.
     #[serde(default)]
     pub configurations: Vec<ConfigurationStatus>,
@@ -276,6 +283,9 @@ pub struct MemberStatus {
     /// The wire version of the last connection to the member, even if that was before this process started.
     #[serde(default)]
     pub spoke: Option<u16>,
+    /// Only at the leader: the time since the member last responded.
+    #[serde(skip)]
+    pub silent_for: Option<Duration>,
 }
 
 /// A configuration and the first slot that it governs.

@@ -45,6 +45,7 @@ mod restored_cluster;
 mod self_join;
 mod shutdown;
 mod snapshot_install;
+mod survival_goals;
 mod transport;
 mod upgrade;
 mod watches;

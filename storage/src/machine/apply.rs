@@ -16,6 +16,7 @@ use super::digest::Digest;
 use super::encoding::CommandDecodeError;
 use super::error::KvError;
 use super::garbage_collector::GarbageCollector;
+use super::goal::{GoalCommand, GoalState};
 use super::key_count_index::KeyChange;
 use super::keys;
 use super::keyspaces::KeyspaceState;
@@ -27,7 +28,7 @@ use super::pending::{LargeValue, PendingVersions};
 use super::progress::{ApplyProgress, PROGRESS_ROW_LEN, SharedState};
 use super::reader::{Flusher, Reader};
 use super::record::VersionRecord;
-use super::reply::{CommandResult, Revision};
+use super::reply::{CommandResult, Reply, Revision};
 use super::sessions::{DedupResult, Sessions};
 use super::view::{ReadView, ValueRequirement};
 use super::write::CommandExecutor;
@@ -53,6 +54,7 @@ pub struct StateMachine<T: Tables> {
     pub(super) leases: LeaseState,
     pub(super) copying: ImportState,
     pub(super) permit_state: PermitState,
+    pub(super) goal_state: GoalState,
     /// The batch of the slot that is being applied.
     batch: Bytes,
     /// Nothing is applied once the store has reached this revision.
@@ -100,7 +102,10 @@ impl<T: Tables> StateMachine<T> {
         shared.publish_copy_progress(copying.progress.as_ref());
         let permit_state = PermitState::load(&shared.tables)?;
         shared.publish_permits(&permit_state.permits);
+        let goal_state = GoalState::load(&shared.tables)?;
+        shared.publish_goal(goal_state.record.as_ref());
         Ok(StateMachine {
+            goal_state,
             permit_state,
             copying,
             configs: ConfigurationState::load(&shared.tables)?,
@@ -270,6 +275,7 @@ impl<T: Tables> StateMachine<T> {
             // Including the change in the digest exposes a node that reaches a different result.
             self.digest.number(epoch.0);
             self.digest.number(change.configuration.fingerprint());
+            self.end_goal_if_replaced(&change.configuration);
         }
         if let Value::Commands(batch) = &entry.value {
             self.batch = batch.as_bytes().clone();
@@ -283,7 +289,10 @@ impl<T: Tables> StateMachine<T> {
                     // effect.
                     (DedupResult::Closed, _) => Err(KvError::TooLate),
                     (DedupResult::First, Ok(command)) => CommandExecutor::new(self, finder, wants).execute(command)?,
-                    (DedupResult::First, Err(CommandDecodeError::Malformed)) => Err(KvError::Malformed),
+                    (DedupResult::First, Err(CommandDecodeError::Malformed)) => {
+                        let goal = GoalCommand::decode(&command.payload).ok_or(KvError::Malformed);
+                        goal.map(|goal| self.change_goal(goal)).map(|()| Reply::Keyspace(None))
+                    }
                     (DedupResult::First, Err(reason @ CommandDecodeError::Newer(_))) => {
                         return Err(ApplyError::Newer { slot, reason });
                     }
@@ -328,6 +337,7 @@ impl<T: Tables> StateMachine<T> {
         self.keyspace_state.drain_into(&mut batch);
         self.copying.drain_into(&mut batch);
         self.permit_state.drain_into(&mut batch);
+        self.goal_state.drain_into(&mut batch);
         batch.put(keys::META, &self.encode_progress(progress));
         reached(CrashPoint::TableWrite);
         self.shared.tables.write(batch)?;
@@ -341,6 +351,7 @@ impl<T: Tables> StateMachine<T> {
         self.shared.publish_alarms(&self.alarm_state.alarms);
         self.shared.publish_keyspaces(&self.keyspace_state.keyspaces);
         self.shared.publish_permits(&self.permit_state.permits);
+        self.shared.publish_goal(self.goal_state.record.as_ref());
         self.shared.publish(progress, bytes);
         // Publish the import's progress after the revision, so that a client that is admitted to the newly opened store
         // never sees it empty.
@@ -351,7 +362,9 @@ impl<T: Tables> StateMachine<T> {
 
     /// Encodes the progress row in the oldest format that supports everything in this state.
     fn encode_progress(&self, progress: ApplyProgress) -> [u8; PROGRESS_ROW_LEN] {
-        if self.copying.progress.is_some()
+        if self.goal_state.was_ever_used {
+            progress.encode_with_goal()
+        } else if self.copying.progress.is_some()
             || self.keyspace_state.has_extended_settings()
             || self.permit_state.was_ever_used()
         {

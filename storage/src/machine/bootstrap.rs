@@ -7,6 +7,7 @@ use std::borrow::Cow;
 
 use super::auth::{SecretHasher, seal_row};
 use super::copying::is_finished_copy;
+use super::goal::is_goal_row;
 use super::keyspaces::is_keyspaces_row;
 use super::maintenance::is_permits_row;
 use super::progress::ApplyProgress;
@@ -37,6 +38,7 @@ impl BootstrapOptions {
             is_lease_term,
             is_keyspaces_row,
             is_permits_row,
+            is_goal_row,
         ];
         if cluster_specific.iter().any(|is_specific| is_specific(table_key)) || is_finished_copy(table_key, value)? {
             return Ok(None);

@@ -9,8 +9,9 @@ use super::command::{Command, Put, Txn};
 use super::keyspaces::KeyspaceChange;
 
 /// The newest command format that this build writes and reads. The first byte of every payload is the oldest format
-/// that supports its command, so that an older build stops only at a command that it does not know.
-pub const FORMAT: u8 = 5;
+/// that supports its command, so that an older build stops only at a command that it does not know. Format 6 has only
+/// the [`GoalCommand`](super::GoalCommand).
+pub const FORMAT: u8 = 6;
 
 /// The format of the commands that all builds understand: puts, deletions and transactions.
 const FORMAT_1: u8 = 1;

@@ -37,6 +37,8 @@ pub(super) const KEYSPACES: &[u8] = b"n";
 pub(super) const COPY: &[u8] = b"o";
 /// The maintenance permits. The row is absent until the first permit is granted.
 pub(super) const PERMITS: &[u8] = b"p";
+/// The survival goal. The row is absent until the first goal is set.
+pub(super) const GOAL: &[u8] = b"q";
 /// The progress of this node's garbage collector. This row is local to the node.
 pub(super) const GC_PROGRESS: &[u8] = b"i/swept";
 

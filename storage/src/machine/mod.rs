@@ -40,7 +40,7 @@
 //! A backup or a live etcd can be imported into an empty store through that store's log (`copying`).
 //!
 //! `keyspaces` lists the other keyspaces, each of which has its own state machine. `maintenance` lists the nodes that
-//! may stop.
+//! may stop. `goal` stores the log's survival goal.
 
 mod alarms;
 mod apply;
@@ -54,6 +54,7 @@ pub(crate) mod digest;
 mod encoding;
 mod error;
 mod garbage_collector;
+mod goal;
 mod hash;
 #[cfg(feature = "rocks")]
 mod inspect;
@@ -101,6 +102,7 @@ pub use copying::{
 pub use encoding::{CommandDecodeError, FORMAT, MAX_DEPTH};
 pub use error::KvError;
 pub use garbage_collector::{GarbageCollector, GcLimits, GcStepResult};
+pub use goal::{GoalCommand, GoalRecord, GoalReport, SystemChange};
 pub use hash::StoreHash;
 #[cfg(feature = "rocks")]
 pub use inspect::{ScrubResult, StateReport};

@@ -9,6 +9,7 @@ use super::alarms::Alarms;
 use super::auth::AuthState;
 use super::copying::CopyProgress;
 use super::digest::Digest;
+use super::goal::GoalRecord;
 use super::key_count_index::KeyCountIndex;
 use super::keys;
 use super::keyspaces::Keyspaces;
@@ -43,6 +44,8 @@ const FORMAT_LEASES: u8 = 5;
 const FORMAT_KEYSPACES: u8 = 6;
 /// The format of a store that was imported or has local reads. Builds without import support reject it.
 const FORMAT_IMPORTS: u8 = 7;
+/// The format from the first survival goal on. Builds without goals reject it.
+const FORMAT_GOALS: u8 = 8;
 const ROW_LEN_FORMAT_1: usize = 1 + 8 + 8 + 8;
 pub(super) const PROGRESS_ROW_LEN: usize = ROW_LEN_FORMAT_1 + 8;
 
@@ -75,6 +78,11 @@ impl ApplyProgress {
     /// Like [`encode`](ApplyProgress::encode), for a state that has local reads, or in which an import has begun.
     pub(super) fn encode_with_copy(self) -> [u8; PROGRESS_ROW_LEN] {
         self.encode_as(FORMAT_IMPORTS)
+    }
+
+    /// Like [`encode`](ApplyProgress::encode), for a state that has or had a survival goal.
+    pub(super) fn encode_with_goal(self) -> [u8; PROGRESS_ROW_LEN] {
+        self.encode_as(FORMAT_GOALS)
     }
 
     fn encode_as(self, format: u8) -> [u8; PROGRESS_ROW_LEN] {
@@ -146,7 +154,7 @@ impl ApplyProgress {
         let number = |at: usize| u64::from_le_bytes(std::array::from_fn(|index| bytes[at + index]));
         let compacted = match (bytes.first(), bytes.len()) {
             (Some(1), ROW_LEN_FORMAT_1) => NEVER_COMPACTED,
-            (Some(2..=FORMAT_IMPORTS), PROGRESS_ROW_LEN) => number(25).cast_signed(),
+            (Some(2..=FORMAT_GOALS), PROGRESS_ROW_LEN) => number(25).cast_signed(),
             _ => return Err(decode_error(bytes)),
         };
         Ok(ApplyProgress {
@@ -166,9 +174,9 @@ pub(super) fn has_lease_format(tables: &impl Tables) -> Result<bool, TablesError
 
 fn decode_error(bytes: &[u8]) -> TablesError {
     match bytes.first() {
-        Some(format) if *format > FORMAT_IMPORTS => TablesError::Newer {
+        Some(format) if *format > FORMAT_GOALS => TablesError::Newer {
             found: *format,
-            known: FORMAT_IMPORTS,
+            known: FORMAT_GOALS,
         },
         _ => TablesError::Damaged {
             what: format!("{bytes:?} is not a valid progress row"),
@@ -191,6 +199,7 @@ pub(super) struct SharedState<T> {
     keyspaces: RwLock<Arc<Keyspaces>>,
     copy_progress: RwLock<Option<Arc<CopyProgress>>>,
     permits: RwLock<Arc<MaintenancePermits>>,
+    goal: RwLock<Option<Arc<GoalRecord>>>,
     flushed: RwLock<Slot>,
     /// Approximate size of writes to the tables since the last flush.
     unflushed: AtomicU64,
@@ -221,6 +230,7 @@ impl<T: Tables> SharedState<T> {
             keyspaces: RwLock::default(),
             copy_progress: RwLock::default(),
             permits: RwLock::default(),
+            goal: RwLock::default(),
             flushed: RwLock::new(progress.applied),
             unflushed: AtomicU64::new(0),
             collected: AtomicI64::new(NEVER_COMPACTED),
@@ -295,6 +305,21 @@ impl<T: Tables> SharedState<T> {
                 .copy_progress
                 .write()
                 .expect("no thread panics while it holds the lock") = copy_progress.cloned();
+        }
+    }
+
+    /// Returns the survival goal, if there is one.
+    pub(super) fn goal(&self) -> Option<Arc<GoalRecord>> {
+        self.goal
+            .read()
+            .expect("no thread panics while it holds the lock")
+            .clone()
+    }
+
+    /// Publishes the survival goal.
+    pub(super) fn publish_goal(&self, goal: Option<&Arc<GoalRecord>>) {
+        if self.goal().as_ref().map(Arc::as_ptr) != goal.map(Arc::as_ptr) {
+            *self.goal.write().expect("no thread panics while it holds the lock") = goal.cloned();
         }
     }
 
@@ -394,11 +419,12 @@ mod tests {
         assert_eq!(load(&progress.encode_with_leases()), Ok(progress));
         assert_eq!(load(&progress.encode_with_keyspaces()), Ok(progress));
         assert_eq!(load(&progress.encode_with_copy()), Ok(progress));
+        assert_eq!(load(&progress.encode_with_goal()), Ok(progress));
         let mut newer = progress.encode();
-        newer[0] = FORMAT_IMPORTS + 1;
+        newer[0] = FORMAT_GOALS + 1;
         let error = load(&newer).expect_err("a newer format").to_string();
         assert!(
-            error.contains("format 8, and this build reads formats up to 7"),
+            error.contains("format 9, and this build reads formats up to 8"),
             "{error}"
         );
         assert!(

@@ -1,5 +1,6 @@
 //! Common parts of the state machine's tests.
 
+use bytes::Bytes;
 use paxos::{Batch, Command as Logged, CommandId, Entry, Value};
 use quorum::NodeId;
 
@@ -8,13 +9,17 @@ use crate::tables::{MemoryTables, ScanStep, TableBatch, Tables};
 
 /// Applies one command in the next slot.
 pub(super) fn apply(machine: &mut StateMachine<MemoryTables>, command: &Command) -> CommandResult {
+    apply_payload(machine, command.encode())
+}
+
+/// Applies one encoded command in the next slot.
+pub(super) fn apply_payload(machine: &mut StateMachine<MemoryTables>, payload: Bytes) -> CommandResult {
     let slot = machine.progress().applied.next();
     let id = CommandId {
         origin: NodeId(1),
         boot: 1,
         sequence: slot.0,
     };
-    let payload = command.encode();
     let value = Value::Commands(Batch::pack(&[Logged { id, payload }]));
     let mut answer = None;
     machine

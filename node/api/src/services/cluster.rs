@@ -12,7 +12,7 @@
 //! and the suggested fix is only logged. All other errors include the suggested fix.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use client::survey::region::new_region_risk;
 use engine::requests::RequestError;
@@ -24,7 +24,7 @@ use proto::etcdserverpb::{
 };
 use quorum::{Configuration, Epoch, Incarnation, NodeId, Proposal, Role};
 use settings::normalize::trimmed;
-use status::{Abstention, MemberStatus, NodeStatus};
+use status::{Abstention, MemberFitError, MemberStatus, NodeStatus, SystemChooser};
 use storage::machine::Revision;
 use tonic::{Request, Response, Status};
 use tracing::warn;
@@ -180,38 +180,69 @@ impl Api {
     }
 
     /// Applies `change` to the latest configuration, and returns the new configuration.
+    ///
+    /// Under a survival goal, the leader may change the weights at any time. The change is then repeated, as long as the
+    /// members are still the same.
     async fn change<T>(
         &self,
         deadline: Duration,
         kind: ChangeKind,
-        change: impl FnOnce(&mut Proposal) -> Result<T, Status>,
+        change: impl Fn(&mut Proposal) -> Result<T, Status>,
     ) -> Result<(Configuration, T), Status> {
-        // The barrier ensures that the change is based on the latest acknowledged configuration.
-        self.read_barrier(deadline).await?;
-        self.check_auth_unchanged()?;
-        let latest_configuration = self.latest_configuration()?;
-        let mut proposal = latest_configuration.proposal().clone();
-        proposal.epoch = Epoch(proposal.epoch.0 + 1);
-        let output = change(&mut proposal)?;
-        let configuration = Configuration::new(proposal).map_err(|faults| {
-            Status::failed_precondition(format!(
-                "synod: the members and the quorum system would not be valid: {faults}. Correct the request, or change both together: synod quorum \
-                 apply FILE"
-            ))
-        })?;
-        if let Some(risk) = new_region_risk(&latest_configuration, &configuration) {
-            return Err(Status::failed_precondition(format!(
-                "synod: {risk}; if that is accepted, use `synod member` or `synod quorum apply` with --accept-risk one-region"
-            )));
+        let give_up_at = Instant::now() + deadline;
+        let mut rejected: Option<(Configuration, RequestError)> = None;
+        loop {
+            let deadline = give_up_at.saturating_duration_since(Instant::now());
+            // The barrier ensures that the change is based on the latest acknowledged configuration.
+            self.read_barrier(deadline).await?;
+            self.check_auth_unchanged()?;
+            let present = self.latest_configuration()?;
+            if let Some((_, failure)) = rejected.filter(|(before, _)| before.members() != present.members()) {
+                return Err(change_error(failure, kind, &self.status()));
+            }
+            let mut proposal = present.proposal().clone();
+            proposal.epoch = Epoch(proposal.epoch.0 + 1);
+            let output = change(&mut proposal)?;
+            let next = checked_configuration(&present, proposal.members, &self.status())?;
+            let asked = self
+                .inner
+                .requests
+                .reconfigure(next.clone(), RiskWaivers::NONE, deadline);
+            let Err(failure) = asked.await else {
+                return Ok((next, output));
+            };
+            let has_time = Instant::now() + 2 * RETRY_INTERVAL < give_up_at;
+            if !(failure.is_concurrent_change() && self.status().goal.is_some() && has_time) {
+                return Err(change_error(failure, kind, &self.status()));
+            }
+            rejected = Some((present, failure));
+            tokio::time::sleep(RETRY_INTERVAL).await;
         }
-        let asked = self
-            .inner
-            .requests
-            .reconfigure(configuration.clone(), RiskWaivers::NONE, deadline);
-        match asked.await {
-            Ok(_) => Ok((configuration, output)),
-            Err(failure) => Err(change_error(failure, kind, &self.status())),
-        }
+    }
+}
+
+/// The pause before a change is repeated because the leader has changed the weights meanwhile.
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Returns the configuration that follows `present` with these members, unless it is invalid or adds a risk.
+fn checked_configuration(
+    present: &Configuration,
+    members: Vec<quorum::Member>,
+    status: &NodeStatus,
+) -> Result<Configuration, Status> {
+    let next = SystemChooser::of(status).with_members(present, members);
+    let next = next.map_err(|error| match error {
+        MemberFitError::Invalid(faults) => Status::failed_precondition(format!(
+            "synod: the members and the quorum system would not be valid: {faults}. Correct the request, or change both together: synod quorum \
+             apply FILE"
+        )),
+        error => Status::failed_precondition(format!("synod: {error}")),
+    })?;
+    match new_region_risk(present, &next) {
+        Some(risk) if !status.accepts_region_risk() => Err(Status::failed_precondition(format!(
+            "synod: {risk}; if that is accepted, use `synod member` or `synod quorum apply` with --accept-risk one-region"
+        ))),
+        _ => Ok(next),
     }
 }
 

@@ -112,6 +112,7 @@ impl RestorePlacement {
                 targets: &nodes.admin,
                 operator: &admin.operator,
                 accept: RiskKind::value_variants(),
+                ends_goal: live.most_current().goal.is_some(),
                 timeout: RECONFIGURE_TIMEOUT,
                 output,
             };

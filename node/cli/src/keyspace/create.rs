@@ -1,9 +1,12 @@
 //! `synod keyspace create`. Restores and migrations also use this code to create their keyspace.
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
 use client::survey::availability::Availability;
 use client::survey::cluster_status::ClusterStatus;
+use client::survey::region::commits_alone;
+use quorum::goal::{SurvivalGoal, Survive};
+use quorum::latency::RoundTrips;
 use quorum::planner::plan_for_home;
 use quorum::{Configuration, Proposal};
 use server::http::keyspaces::KeyspaceRequest;
@@ -11,6 +14,7 @@ use settings::keyspace::DEFAULT;
 use status::KeyspaceStatus;
 
 use super::AdminTarget;
+use super::goal::{GoalOptions, GoalRequest};
 use super::reads::{self, DEFAULT_WRITE_RATE, WriteOptions};
 use crate::PrintFormat;
 use crate::output::print_step;
@@ -28,8 +32,10 @@ pub(super) struct CreateArgs {
     home: String,
     /// The quorum system [default: that of `default`, unless another one has noticeably faster writes in the home
     /// region and still survives the loss of a node, and of a region if there are three]
-    #[arg(long, value_name = "SYSTEM")]
+    #[arg(long, value_name = "SYSTEM", conflicts_with_all = ["survive", "adapt"])]
     system: Option<String>,
+    #[command(flatten)]
+    goal: GoalOptions,
     /// Lets every node serve reads locally; each write then waits about one round trip to the farthest node
     #[arg(long = "local-reads", alias = "read-everywhere")]
     everywhere: bool,
@@ -47,28 +53,75 @@ pub(super) struct CreateArgs {
 
 impl CreateArgs {
     pub(super) fn run(&self, output: PrintFormat) -> Result<()> {
-        let wanted = KeyspaceSpec {
+        let (nodes, write_within) = (self.admin.nodes(), Some(self.writes.write_within.unwrap_or_default()));
+        if self.everywhere {
+            // Validate the read mode first, so that nothing is created if the cluster rejects it.
+            nodes.send(&reads::request(DEFAULT, write_within, true))?;
+        }
+        match self.goal.survive {
+            Some(survive) => self.create_with_goal(survive, output)?,
+            None => self.spec(self.system.as_deref(), output).create(&self.admin)?,
+        }
+        if self.dry_run || !self.everywhere {
+            return Ok(());
+        }
+        reads::set_read_mode(&nodes, &self.name, write_within, output)
+    }
+
+    /// Creates the keyspace with the quorum system that its leader would derive, and sets the goal. An existing
+    /// keyspace without a goal gets this one, so that an interrupted command can be repeated.
+    fn create_with_goal(&self, survive: Survive, output: PrintFormat) -> Result<()> {
+        let (name, nodes) = (self.name.as_str(), self.admin.nodes());
+        let (home, adapt) = (Some(self.home.clone()), self.goal.adapt);
+        let request = GoalRequest {
+            name,
+            goal: SurvivalGoal { survive, home, adapt },
+            accept: &self.accept,
+            dry_run: self.dry_run,
+            output,
+        };
+        if let Some(present) = nodes.find(name) {
+            if let Some(other) = present
+                .goal
+                .filter(|goal| (goal.survive, goal.adapt) != (survive, adapt))
+            {
+                bail!(
+                    "{name} already exists, with another goal ({other}). Choose another name, or change it: synod keyspace goal {name}"
+                );
+            }
+            self.spec(None, output).create(&self.admin)?;
+            return request.run(&nodes);
+        }
+        // A new keyspace has the members of `default`, so a goal that is valid there is valid for the keyspace.
+        nodes.send(&request.request(DEFAULT, true))?;
+        let live = ClusterStatus::fetch_all(&nodes.admin)?;
+        let now = live.newest();
+        let system = request.goal.derive(now.members(), &[], None, &live.round_trips())?;
+        let text = system.to_string();
+        let proposal = Proposal {
+            system,
+            ..now.proposal().clone()
+        };
+        request.check_region_risk(&live, &now.followed_by(proposal)?)?;
+        self.spec(Some(&text), output).create(&self.admin)?;
+        if self.dry_run {
+            return Ok(());
+        }
+        request.set(&nodes)
+    }
+
+    fn spec<'a>(&'a self, system: Option<&'a str>, output: PrintFormat) -> KeyspaceSpec<'a> {
+        KeyspaceSpec {
             name: &self.name,
             home: Some(&self.home),
-            system: self.system.as_deref(),
+            system,
             accept: &self.accept,
             dry_run: self.dry_run,
             for_restore: false,
             validate_on_nodes: false,
             everywhere: self.everywhere.then_some(&self.writes),
             output,
-        };
-        if !self.everywhere {
-            return wanted.create(&self.admin);
         }
-        let (nodes, write_within) = (self.admin.nodes(), Some(self.writes.write_within.unwrap_or_default()));
-        // Validate the read mode first, so that nothing is created if the cluster rejects it.
-        nodes.send(&reads::request(DEFAULT, write_within, true))?;
-        wanted.create(&self.admin)?;
-        if self.dry_run {
-            return Ok(());
-        }
-        reads::set_read_mode(&nodes, &self.name, write_within, output)
     }
 }
 
@@ -199,9 +252,33 @@ impl KeyspaceSpec<'_> {
             let trades = planned.compare_read_modes(wanted, leader, &round_trips, known.leases);
             self.print("info", &reads::table(&trades, &planned));
         }
+        if self.system.is_none() && !self.for_restore && would_commit_at_home(wanted, home, &round_trips) {
+            let text = format!(
+                "writes wait for another region; with `--survive zone --accept-risk one-region` they commit within {home}"
+            );
+            self.print("info", &text);
+        }
         // The dry run of a migration must reject everything that the real run would reject.
         check_risks(&comparison, self.accept, self.dry_run && !self.for_restore)
     }
+}
+
+/// Returns whether the goal to survive a zone would let `home` commit alone, which it cannot under `planned`.
+fn would_commit_at_home(planned: &Configuration, home: &str, round_trips: &RoundTrips) -> bool {
+    let goal = SurvivalGoal {
+        survive: Survive::Zone,
+        home: Some(home.to_owned()),
+        adapt: false,
+    };
+    let with_system = |system| {
+        let proposal = planned.proposal().clone();
+        Configuration::new(Proposal { system, ..proposal }).ok()
+    };
+    let derived = goal
+        .derive(planned.members(), &[], None, round_trips)
+        .ok()
+        .and_then(with_system);
+    !commits_alone(planned, home) && derived.is_some_and(|derived| commits_alone(&derived, home))
 }
 
 /// Returns the region of the leader of `default`.

@@ -80,9 +80,20 @@ fn notes(shown: &KeyspaceStatus) -> String {
         Some(take_over) => take_over.to_string(),
         None => "being restored; if the restore was interrupted, run it again".to_owned(),
     });
+    let goal = shown.goal.as_ref().map(|goal| {
+        let lost: Vec<String> = goal.lost.iter().map(u64::to_string).collect();
+        let state = match (&goal.problem, goal.in_force) {
+            (Some(_), _) => " (CANNOT BE MET)",
+            (None, false) => " (not in force yet)",
+            (None, true) => "",
+        };
+        let heading = if lost.is_empty() { "" } else { "; LOST nodes: " };
+        format!("goal: {goal}{state}{heading}{}", lost.join(", "))
+    });
     let reads = shown.read_everywhere.then(|| "local reads".to_owned());
     fault
         .into_iter()
+        .chain(goal)
         .chain(reads)
         .chain(
             shown

@@ -2,6 +2,7 @@
 
 mod admin_client;
 mod create;
+mod goal;
 mod limit;
 mod list;
 mod membership;
@@ -14,6 +15,7 @@ use clap::{Args, Subcommand};
 
 pub(super) use admin_client::list_keyspaces;
 pub(super) use create::KeyspaceSpec;
+pub(super) use goal::end_goal;
 pub(super) use membership::{MembershipTracker, StuckKeyspace};
 
 use client::survey::admin::AdminCredentials;
@@ -25,6 +27,7 @@ use super::output::{change_exit_code, exit_code, invalid_usage, print_step};
 use super::quorum::cluster_status::Endpoints;
 use admin_client::KeyspaceClient;
 use create::CreateArgs;
+use goal::GoalArgs;
 use limit::LimitArgs;
 use list::ListArgs;
 use reads::ReadsArgs;
@@ -38,10 +41,11 @@ keyspace by host name (listen.domain) or by port (listen.keyspaces). Commands th
 --keyspace orders, or an endpoint such as 127.0.0.1:7480/keyspaces/orders.
 
 Examples:
-  synod keyspace create orders --home eu-west-1 --system 'counts 5/2' --accept-risk one-region
+  synod keyspace create orders --home eu-west-1 --survive zone --accept-risk one-region
   synod keyspace create flags --home us-east-1 --local-reads
   synod keyspace list
   synod keyspace move orders --home us-east-1
+  synod keyspace goal orders --survive region --adapt
   synod keyspace delete orders
 
 If a keyspace has permanently lost its quorum, see `synod keyspace delete --help`.
@@ -63,6 +67,8 @@ enum Command {
     List(ListArgs),
     /// Moves a keyspace's leader to another home region
     Move(MoveArgs),
+    /// Shows, sets or ends the survival goal, from which the cluster derives the quorum system
+    Goal(GoalArgs),
     /// Shows the cost of local reads and of reads at the leader, and switches between the two
     Reads(ReadsArgs),
     /// Sets or removes a keyspace's write rate limit
@@ -131,6 +137,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
         }
         Command::List(list) => return exit_code("keyspace", list.run(output)),
         Command::Move(moved) => moved.run(output),
+        Command::Goal(goal) => goal.run(output),
         Command::Reads(reads) => reads.run(output),
         Command::Limit(limit) => limit.run(output),
         Command::Delete(delete) => delete.run(output),
@@ -161,6 +168,9 @@ impl MoveArgs {
         let (name, home, nodes) = (self.name.clone(), self.home.clone(), self.admin.nodes());
         nodes.send(&KeyspaceRequest::Move { name, home })?;
         print_step(output, "done", &nodes.wait_for_leader(&self.name, Some(&self.home))?);
+        if nodes.find(&self.name).is_some_and(|shown| shown.goal.is_some()) {
+            goal::wait_until_in_force(&nodes, &self.name, output, |status, _| status.home == self.home)?;
+        }
         Ok(())
     }
 }

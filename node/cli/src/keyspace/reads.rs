@@ -4,7 +4,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use clap::Args;
-use client::survey::cluster_status::ClusterStatus;
 use client::survey::reads::{trade_offs, writes_per_second};
 use quorum::local_reads::{LocalReadModel, MeanLatency, ReadModeComparison};
 use server::http::keyspaces::KeyspaceRequest;
@@ -83,7 +82,7 @@ impl ReadsArgs {
             nodes.send(&request(name, write_within, true))?;
         }
         let live = nodes.live(name)?;
-        let status = most_current_status(&live);
+        let status = live.most_current();
         let counted = || writes_per_second(&live, nodes.admin.timeout);
         let rate = self
             .writes
@@ -129,17 +128,13 @@ pub(super) fn set_read_mode(
     let started_at = Instant::now();
     loop {
         let live = nodes.live(name)?;
-        let status = most_current_status(&live);
+        let status = live.most_current();
         if is_settled(status) || started_at.elapsed() > APPLY_TIMEOUT {
             print_step(output, "done", &describe_read_mode(name, status));
             return Ok(());
         }
         std::thread::sleep(POLL_INTERVAL);
     }
-}
-
-fn most_current_status(live: &ClusterStatus) -> &NodeStatus {
-    live.leader().unwrap_or(&live.nodes[0].1)
 }
 
 fn describe_read_mode(name: &str, status: &NodeStatus) -> String {

@@ -1,12 +1,15 @@
 //! Computes the configuration that results from changing one member.
 
 use anyhow::{Context, Result, anyhow};
+use client::survey::cluster_status::ClusterStatus;
 use quorum::{Configuration, ConfigurationError, ErrorLocation, Incarnation, Member, NodeId, Proposal, Role};
 use settings::normalize::{host_and_port, normalize_member, trimmed};
+use status::{MemberFitError, SystemChooser};
 
 /// Derives new configurations from the current one, changing one member at a time.
 pub(super) struct MemberEditor<'a> {
     current: &'a Configuration,
+    chooser: SystemChooser,
 }
 
 /// A node to add to the cluster.
@@ -21,7 +24,16 @@ pub(super) struct NewMember<'a> {
 
 impl MemberEditor<'_> {
     pub(super) fn new(current: &Configuration) -> MemberEditor<'_> {
-        MemberEditor { current }
+        let chooser = SystemChooser::default();
+        MemberEditor { current, chooser }
+    }
+
+    /// Returns an editor for the newest configuration of a cluster, which keeps the cluster's survival goal.
+    pub(super) fn of(live: &ClusterStatus) -> MemberEditor<'_> {
+        MemberEditor {
+            current: live.newest(),
+            chooser: live.system_chooser(),
+        }
     }
 
     /// Returns the member with this name or number.
@@ -90,13 +102,18 @@ impl MemberEditor<'_> {
     }
 
     fn validate(&self, proposal: Proposal) -> Result<Configuration> {
-        self.current.followed_by(proposal).map_err(|faults| {
+        self.chooser.with_members(self.current, proposal.members).map_err(|error| {
+            let MemberFitError::Invalid(faults) = error else {
+                return error.into();
+            };
             let is_of_member = |fault: &&ConfigurationError| !fault.locations().contains(&ErrorLocation::Key("system"));
             let mistakes: Vec<String> = faults.iter().filter(is_of_member).map(ToString::to_string).collect();
             if !mistakes.is_empty() {
-                return anyhow!(mistakes.join("\n")); }
-anyhow!(
-                "the quorum system {} would not fit the new members: {faults}. Change both together: synod quorum apply FILE",
+                return anyhow!(mistakes.join("\n"));
+            }
+            anyhow!(
+                "the quorum system {} would not fit the new members: {faults}. Change both together: synod quorum apply FILE. \
+                 With a survival goal (synod keyspace goal), the system follows the members by itself",
                 self.current.spec(),
             )
         })

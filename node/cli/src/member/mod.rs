@@ -228,7 +228,7 @@ fn change_member(
     edit: impl Fn(&MemberEditor<'_>) -> Result<Configuration>,
 ) -> Result<()> {
     let live = ClusterStatus::fetch_all(&options.common.admin)?;
-    let after = edit(&MemberEditor::new(live.newest()))?;
+    let after = edit(&MemberEditor::of(&live))?;
     reconfigure(&live, &after, &options.common, options.dry_run, options.output)
 }
 

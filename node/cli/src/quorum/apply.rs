@@ -10,7 +10,8 @@ use client::survey::admin::AdminCredentials;
 use client::survey::keyspace_endpoints::KeyspaceEndpoints;
 use quorum::{ChangeObstacle, Configuration};
 
-use settings::{parse_duration, text};
+use settings::{document, parse_duration, text};
+use status::GoalStatus;
 
 use super::availability::Availability;
 use super::cluster_status::ClusterStatus;
@@ -18,16 +19,18 @@ use super::comparison::ConfigComparison;
 use super::risk::{AddedRisk, RiskKind, UnacceptedRisksError};
 use super::show::activation_status;
 use super::steps::Reconfiguration;
-use super::target::target;
+use super::target::target_with_chooser;
 use crate::PrintFormat;
-use crate::output::{change_exit_code, invalid_usage};
+use crate::keyspace::end_goal;
+use crate::output::{change_exit_code, invalid_usage, print_step};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
 The file is TOML, with `system` and one [[member]] table per node. Omitted values stay as they are, so a one-line \
 file can change only the quorum system. The exception is a learner without `role`, which becomes a voter. The \
 cluster assigns epochs and incarnations itself. New voters join as learners, and are promoted once they have caught \
-up.
+up. If the keyspace has a survival goal, a file without `system` keeps it, and the system is derived for the new \
+members. --system, or a file with another `system`, ends the goal.
 
 A change is rejected if losing one disk, zone or region could then lose acknowledged writes or stop the cluster. To \
 accept such a risk, pass the name from the error message, such as --accept-risk one-zone. The cluster stays \
@@ -83,22 +86,58 @@ pub(super) fn run(apply: &ApplyArgs) -> ExitCode {
     let done = ClusterStatus::fetch_all(&apply.common.admin)
         .map_err(anyhow::Error::from)
         .and_then(|live| {
-            let after = target(&name, &text, live.newest()).map_err(|faults| {
+            let after = target_with_chooser(&name, &text, live.newest(), &live.system_chooser()).map_err(|faults| {
                 let faults: Vec<String> = faults.iter().map(|fault| format!("\n  {fault}")).collect();
                 anyhow!("{name} cannot be used:{}", faults.concat())
             })?;
-            reconfigure(&live, &after, &apply.common, apply.dry_run, apply.output)
+            let names_system = document::parse(&name, &text).0.contains_key("system");
+            let sets_system = apply.system.is_some() || (names_system && after.spec() != live.newest().spec());
+            match &live.most_current().goal {
+                Some(goal) if sets_system => replace_goal(&live, goal, &after, apply),
+                _ => reconfigure(&live, &after, &apply.common, apply.dry_run, apply.output),
+            }
         });
     change_exit_code("quorum apply", apply.output, done)
 }
 
-/// Shows how `after` would affect the cluster, and then reconfigures the cluster unless this is a dry run.
+/// Reconfigures a cluster that has a survival goal to an explicit quorum system, which ends the goal.
+fn replace_goal(live: &ClusterStatus, goal: &GoalStatus, after: &Configuration, apply: &ApplyArgs) -> Result<()> {
+    let common = &apply.common;
+    if apply.dry_run {
+        // In JSON, a dry run prints one object only.
+        eprintln!("this change would end the survival goal ({goal})");
+    } else if live.newest().is_same(after) {
+        end_goal(&common.admin, &common.operator)?;
+    }
+    change(live, after, common, apply.dry_run, apply.output, true)?;
+    if !apply.dry_run {
+        // The change has ended the goal, unless the leader happened to derive the same system first.
+        end_goal(&common.admin, &common.operator)?;
+        let text = format!("the survival goal ({goal}) has ended: the quorum system is no longer derived from it");
+        print_step(apply.output, "goal_ended", &text);
+    }
+    Ok(())
+}
+
+/// Shows how `after` would affect the cluster, and then reconfigures the cluster unless this is a dry run. A survival
+/// goal is kept.
 pub(crate) fn reconfigure(
     live: &ClusterStatus,
     after: &Configuration,
     common: &ReconfigureOptions,
     dry_run: bool,
     output: PrintFormat,
+) -> Result<()> {
+    change(live, after, common, dry_run, output, false)
+}
+
+fn change(
+    live: &ClusterStatus,
+    after: &Configuration,
+    common: &ReconfigureOptions,
+    dry_run: bool,
+    output: PrintFormat,
+    ends_goal: bool,
 ) -> Result<()> {
     let before = live.newest();
     if before.is_same(after) {
@@ -117,12 +156,12 @@ pub(crate) fn reconfigure(
             round_trips: &round_trips,
             down: &Availability::evaluate(live).unavailable(),
         };
-        match output {
-            PrintFormat::Table => print!("{}", comparison.table()),
-            PrintFormat::Json if dry_run => println!("{:#}", comparison.json()),
-            PrintFormat::Json => println!("{}", comparison.json()),
+        comparison.print(output, dry_run);
+        let mut accept = common.accept.clone();
+        if live.most_current().accepts_region_risk() && !ends_goal {
+            accept.push(RiskKind::OneRegion);
         }
-        check_risks(&comparison, &common.accept, dry_run)?;
+        check_risks(&comparison, &accept, dry_run)?;
     }
     if dry_run {
         return Ok(());
@@ -132,6 +171,7 @@ pub(crate) fn reconfigure(
         targets: &common.admin,
         operator: &common.operator,
         accept: &common.accept,
+        ends_goal,
         timeout: common.wait,
         output,
     };

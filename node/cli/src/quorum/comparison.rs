@@ -12,6 +12,7 @@ use tabled::settings::Style;
 use super::describe;
 use super::estimate::predict;
 use super::risk::{AddedRisk, added_risks};
+use crate::PrintFormat;
 
 /// The configurations before and after a change.
 pub(crate) struct ConfigComparison<'a> {
@@ -23,6 +24,15 @@ pub(crate) struct ConfigComparison<'a> {
 }
 
 impl ConfigComparison<'_> {
+    /// Prints the comparison. JSON takes one line, unless it is the `only_output` of the command.
+    pub(crate) fn print(&self, output: PrintFormat, only_output: bool) {
+        match output {
+            PrintFormat::Table => print!("{}", self.table()),
+            PrintFormat::Json if only_output => println!("{:#}", self.json()),
+            PrintFormat::Json => println!("{}", self.json()),
+        }
+    }
+
     /// Formats the comparison as a table.
     pub(crate) fn table(&self) -> String {
         let now = format!("now (epoch {})", self.before.epoch());

@@ -38,6 +38,8 @@ pub(crate) struct Reconfiguration<'a> {
     pub(crate) operator: &'a AdminCredentials,
     /// The accepted risks.
     pub(crate) accept: &'a [RiskKind],
+    /// Whether the change ends the survival goal.
+    pub(crate) ends_goal: bool,
     /// How long to wait. After that the command fails and leaves the change unfinished.
     pub(crate) timeout: Duration,
     /// The output format.
@@ -118,7 +120,7 @@ impl Reconfiguration<'_> {
     pub(crate) fn run(&self, before: &Configuration, oldest: &Configuration, goal: &Configuration) -> Result<()> {
         let started_at = Instant::now();
         let (mut reporter, mut following) = (ProgressReporter::new(self.output), MembershipTracker::default());
-        let mut expected = before.clone();
+        let (mut expected, mut goal) = (before.clone(), goal.clone());
         // The last requested configuration. It may be chosen long after its response was lost.
         let mut asked: Option<Configuration> = None;
         loop {
@@ -139,9 +141,14 @@ impl Reconfiguration<'_> {
                     asked = None;
                     continue;
                 }
+                Ok(live) if live.newest() != &expected && is_reweighted(&live, &expected, asked.as_ref()) => {
+                    goal = self.rebased(&live, &goal)?;
+                    (expected, asked) = (live.newest().clone(), None);
+                    continue;
+                }
                 // The goal has been reached, and the newer configuration is not a conflict: a keyspace's leader starts
                 // its next membership change as soon as the requested one is complete.
-                Ok(live) if live.newest() != &expected && expected.is_same(goal) && self.targets_keyspace() => {
+                Ok(live) if live.newest() != &expected && expected.is_same(&goal) && self.targets_keyspace() => {
                     return finish(&reporter, oldest, &expected, &[]);
                 }
                 Ok(live) if live.newest() != &expected => {
@@ -152,7 +159,7 @@ impl Reconfiguration<'_> {
                         live.newest().spec()
                     );
                 }
-                Ok(live) if live.newest().is_same(goal) => {
+                Ok(live) if live.newest().is_same(&goal) => {
                     if self.report_progress(&live, &mut reporter)
                         && let Some(stuck) = self.poll_keyspaces(&live, &mut following, &mut reporter)
                     {
@@ -162,7 +169,7 @@ impl Reconfiguration<'_> {
                 Ok(live) if is_changing(&live) => {
                     self.report_progress(&live, &mut reporter);
                 }
-                Ok(live) => match next(&live, goal)? {
+                Ok(live) => match next(&live, &goal)? {
                     ReconfigureAction::Wait(what) => reporter.waiting(&what),
                     ReconfigureAction::Request(configuration) => {
                         asked = Some(configuration.clone());
@@ -175,6 +182,16 @@ impl Reconfiguration<'_> {
             }
             std::thread::sleep(POLL_INTERVAL);
         }
+    }
+
+    /// Returns the configuration to aim for instead of `target`, after the leader has changed the weights.
+    fn rebased(&self, live: &ClusterStatus, target: &Configuration) -> Result<Configuration> {
+        if self.ends_goal {
+            return Ok(live.newest().followed_by(target.proposal().clone())?);
+        }
+        Ok(live
+            .system_chooser()
+            .with_members(live.newest(), target.members().to_vec())?)
     }
 
     fn targets_keyspace(&self) -> bool {
@@ -222,6 +239,7 @@ impl Reconfiguration<'_> {
         let request = ChangeRequest {
             configuration: configuration.proposal().clone(),
             accept: RiskKind::to_request(self.accept),
+            end_goal: self.ends_goal,
         };
         let request = serde_json::to_string(&request)?;
         let response = match post(endpoint, "/v1/reconfigure", &request, self.operator, REQUEST_TIMEOUT) {
@@ -378,6 +396,13 @@ fn report_removed_nodes(
             reporter.step("may_switch_off", facts, &words);
         }
     }
+}
+
+/// Returns whether the newest configuration differs from the `expected` or the `asked` one only by what a leader
+/// changes for a survival goal.
+fn is_reweighted(live: &ClusterStatus, expected: &Configuration, asked: Option<&Configuration>) -> bool {
+    let mut known = std::iter::once(expected).chain(asked);
+    live.most_current().goal.is_some() && known.any(|known| known.members() == live.newest().members())
 }
 
 /// Returns whether the previous configuration is still needed. The leader's status decides. Without a leader, the

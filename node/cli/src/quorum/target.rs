@@ -2,9 +2,10 @@
 //! configuration.
 
 use config::{Map, Value, ValueKind};
-use quorum::{Configuration, NodeId};
+use quorum::{Configuration, NodeId, Proposal, SystemSpec};
 use settings::normalize::trimmed;
 use settings::{SettingError, document, genesis};
+use status::SystemChooser;
 
 /// The keys that keep their current values if a file omits them.
 const INHERITED_KEYS: [&str; 3] = ["system", "alpha", "member"];
@@ -37,6 +38,35 @@ pub(crate) fn target(name: &str, text: &str, now: &Configuration) -> Result<Conf
             faults.sort();
             Err(faults)
         }
+    }
+}
+
+/// Like [`target`], but if `text` omits the quorum system, `chooser` may derive one for the new members.
+pub(crate) fn target_with_chooser(
+    name: &str,
+    text: &str,
+    now: &Configuration,
+    chooser: &SystemChooser,
+) -> Result<Configuration, Vec<SettingError>> {
+    if document::parse(name, text).0.contains_key("system") {
+        return target(name, text, now);
+    }
+    // Majorities fit any members, so this finds the members and all errors that are not about the system.
+    let with_majority = Proposal {
+        system: SystemSpec::Majority,
+        ..now.proposal().clone()
+    };
+    let invalid = |error: &dyn ToString| vec![SettingError::new("", "", error.to_string())];
+    let with_majority = Configuration::new(with_majority).map_err(|faults| invalid(&faults))?;
+    let proposal = target(name, text, &with_majority)?.proposal().clone();
+    match chooser
+        .system_for(now, &proposal.members)
+        .map_err(|error| invalid(&error))?
+    {
+        Some(system) => now
+            .followed_by(Proposal { system, ..proposal })
+            .map_err(|faults| invalid(&faults)),
+        None => target(name, text, now),
     }
 }
 

@@ -6,7 +6,7 @@ use clap::Args;
 use quorum::latency::RoundTrips;
 use quorum::{Configuration, Member, NodeId};
 use settings::parse_duration;
-use status::NodeStatus;
+use status::{NodeStatus, SystemChooser};
 use thiserror::Error;
 
 use super::admin::{RequestError, get, split_keyspace};
@@ -237,6 +237,21 @@ impl ClusterStatus {
             .max_by_key(|status| status.ballot_round)
     }
 
+    /// Returns the leader's status, or else that of the node that has applied the most.
+    pub fn most_current(&self) -> &NodeStatus {
+        let statuses = self.nodes.iter().map(|(_, status)| status);
+        let ahead = || statuses.rev().max_by_key(|status| status.applied);
+        self.leader().or_else(ahead).unwrap_or(&self.nodes[0].1)
+    }
+
+    /// Returns what chooses the quorum system when the members change.
+    pub fn system_chooser(&self) -> SystemChooser {
+        SystemChooser {
+            round_trips: self.round_trips(),
+            ..SystemChooser::of(self.most_current())
+        }
+    }
+
     /// Returns the highest slot that any node knows to be chosen.
     pub fn chosen(&self) -> u64 {
         let chosen = self
@@ -250,15 +265,7 @@ impl ClusterStatus {
     pub fn round_trips(&self) -> RoundTrips {
         let mut round_trips = RoundTrips::default();
         for (_, status) in &self.nodes {
-            let proposals = status.configurations.iter().map(|known| &known.configuration);
-            let known: Vec<_> = proposals.flat_map(|proposal| &proposal.members).collect();
-            let find = |node| known.iter().rev().find(|member| member.node.0 == node);
-            let Some(from) = find(status.node) else { continue };
-            for measured in &status.members {
-                if let (Some(to), Some(millis)) = (find(measured.node), measured.round_trip_ms) {
-                    round_trips.record(from, to, (millis * 1000.0) as u64);
-                }
-            }
+            status.record_round_trips(&mut round_trips);
         }
         round_trips
     }

@@ -35,6 +35,8 @@ pub struct KeyspaceSummary {
     pub commits_in_one_region: bool,
     /// How reads are served, if the keyspace has local reads.
     pub reads: Option<String>,
+    /// The survival goal and what was done for it, if the keyspace has one.
+    pub goal: Option<String>,
     /// The continuous backup, if it is enabled.
     pub backup: Option<BackupStatus>,
 }
@@ -140,6 +142,7 @@ fn summarize(name: &str, reports: &[KeyspaceReport<'_>], timeout: Duration) -> K
             survives: String::new(),
             commits_in_one_region: false,
             reads: None,
+            goal: None,
             backup: None,
         };
     };
@@ -178,6 +181,7 @@ fn summary_from_status(
         survives: String::new(),
         commits_in_one_region: false,
         reads: status.reads_everywhere(),
+        goal: status.describe_goal(),
         backup: status.backup.clone(),
     };
     status

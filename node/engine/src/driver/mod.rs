@@ -22,6 +22,7 @@ mod backup;
 mod contacts;
 mod core_sender;
 mod frames;
+mod goal_status;
 mod link_losses;
 mod old_slots;
 mod outbound;

@@ -19,6 +19,7 @@ use transport::Transport;
 use transport::wire::LOCAL_READS_SINCE;
 
 use super::LogPeers;
+use super::goal_status::goal_status;
 use crate::backup::BackupProgress;
 use crate::peer_versions::PeerVersions;
 use crate::requests::PendingRequests;
@@ -90,6 +91,7 @@ impl StatusPublisher {
         let abstaining = self.abstaining(&status, own, transport, contacts);
         let progress = self.reader.progress();
         let ballot = status.leader.unwrap_or(status.promised);
+        let home = self.settings.home(&self.reader.keyspaces().home).to_owned();
         let published = NodeStatus {
             role,
             leader: status.leader.map(|ballot| ballot.leader.0),
@@ -124,7 +126,8 @@ impl StatusPublisher {
             may_stop: status.may_stop.map(|epoch| epoch.0),
             trusted: status.trusted,
             reluctance: status.reluctance,
-            home: self.settings.home(&self.reader.keyspaces().home).to_owned(),
+            goal: self.reader.goal().map(|record| goal_status(&record, &home)),
+            home,
             recovered: true,
             published: Some(Instant::now()),
             uptime_seconds: self.clock.now().0 / 1_000_000_000,
@@ -250,6 +253,7 @@ impl StatusPublisher {
                 slow: contacts.is_slow(member.node),
                 round_trip_ms: round_trip.map(|time| time.as_secs_f64() * 1000.0),
                 chosen: progress.map(|progress| progress.chosen.0),
+                silent_for: progress.map(|progress| progress.heard),
                 kept: progress.map(|progress| progress.kept.0),
                 clock_difference_ppm: progress.map(|progress| progress.clock),
                 headroom_bytes: if member.node.0 == self.fixed.node {

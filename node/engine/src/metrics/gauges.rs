@@ -3,7 +3,7 @@
 use prometheus::{IntGauge, IntGaugeVec, Registry};
 use status::{CORRUPT, NO_SPACE, NodeStatus, Role};
 
-use super::{gauge, gauges, migration::MigrationGauges, names::InfoGauges, registered};
+use super::{gauge, gauges, goal::GoalGauges, migration::MigrationGauges, names::InfoGauges, registered};
 
 /// Gauges from [`NodeStatus`]. The transport has its own gauges for peers.
 pub struct NodeGauges {
@@ -30,6 +30,7 @@ pub struct NodeGauges {
     raised: IntGaugeVec,
     names: InfoGauges,
     take_over: MigrationGauges,
+    goal: GoalGauges,
 }
 
 impl NodeGauges {
@@ -143,12 +144,14 @@ impl NodeGauges {
             ),
             names: InfoGauges::new(registry),
             take_over: MigrationGauges::new(registry),
+            goal: GoalGauges::new(registry),
         }
     }
 
     /// Updates the gauges from the node's status.
     pub fn update(&self, status: &NodeStatus) {
         self.names.update(status);
+        self.goal.update(status.goal.as_ref());
         self.take_over.update(status.take_over.as_ref());
         self.leader.set(i64::from(status.role == Role::Leader));
         self.leader_known.set(i64::from(status.leader.is_some()));

@@ -13,7 +13,7 @@ pub const MAX_KEYSPACES: usize = 100;
 
 /// The metric families that are exported for each keyspace. Each comes with the labels that are removed by summing its
 /// series.
-const FAMILIES: [(&str, &[&str]); 36] = [
+const FAMILIES: [(&str, &[&str]); 39] = [
     ("synod_applied_index", &[]),
     ("synod_backup_failing", &[]),
     ("synod_backup_gaps_total", &[]),
@@ -21,6 +21,9 @@ const FAMILIES: [(&str, &[&str]); 36] = [
     ("synod_backup_window_start_timestamp_seconds", &[]),
     ("synod_client_requests_total", &["op"]),
     ("synod_consensus_duration_seconds", &["op", "path"]),
+    ("synod_goal_changes_total", &[]),
+    ("synod_goal_in_force", &[]),
+    ("synod_goal_lost_nodes", &[]),
     ("synod_home_info", &[]),
     ("synod_journal_log_bytes", &[]),
     ("synod_leader", &[]),

@@ -16,6 +16,7 @@
 //! * [`openmetrics`]: the OpenMetrics format, for scrapers that request it
 //! * [`etcd`]: the same metrics under etcd's names, on the client port
 //! * [`keyspaces`]: the metrics of other keyspaces in the node's `/metrics`
+//! * [`GoalMetrics`]: changes of the quorum system for a survival goal
 //! * [`GcMetrics`]: old versions removed after compactions
 //! * [`store_writes`]: the latency of writes to the store
 //! * [`ScrubMetrics`]: data verified in the background, and faults found
@@ -32,6 +33,7 @@ mod consensus;
 pub mod etcd;
 mod gauges;
 mod gc;
+mod goal;
 pub mod keyspaces;
 mod leases;
 mod local_reads;
@@ -57,6 +59,7 @@ pub use commits::{CommitTracker, LastCommit};
 pub use consensus::ConsensusMetrics;
 pub use gauges::NodeGauges;
 pub use gc::GcMetrics;
+pub use goal::GoalMetrics;
 pub use leases::LeaseMetrics;
 pub use maintenance::MaintenanceMetrics;
 pub use quorums::{QuorumAnalyzer, QuorumGauges, QuorumHealth, RoundTripFn};

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use paxos::{RejectionReason, UnknownOutcome};
+use paxos::{ChangeRejection, RejectionReason, UnknownOutcome};
 use quorum::NodeId;
 
 /// The error of a request. It tells whether the request may have been executed.
@@ -20,6 +20,19 @@ pub enum RequestError {
     Unknown(UnknownOutcome),
     /// The node is stopping or was installing a snapshot. The request may or may not have been executed.
     Stopping,
+}
+
+impl RequestError {
+    /// Returns whether a configuration change was rejected only because another one came first.
+    #[must_use]
+    pub fn is_concurrent_change(self) -> bool {
+        matches!(
+            self,
+            RequestError::Refused(RejectionReason::Change(
+                ChangeRejection::Epoch { .. } | ChangeRejection::Pending { .. } | ChangeRejection::Unsettled { .. }
+            ))
+        )
+    }
 }
 
 impl fmt::Display for RequestError {

@@ -67,9 +67,9 @@ struct RequestHandleInner {
     change_filter: OnceLock<Box<ChangeFilter>>,
 }
 
-/// A check of a keyspace's configuration changes. It takes the newest and the proposed configuration, and rejects the
-/// change by returning a node whose membership must not be changed.
-type ChangeFilter = dyn Fn(&Configuration, &Configuration) -> Option<NodeId> + Send + Sync;
+/// A check of a keyspace's configuration changes. It takes the status, the newest and the proposed configuration, and
+/// rejects the change by returning a node whose membership must not be changed.
+type ChangeFilter = dyn Fn(&NodeStatus, &Configuration, &Configuration) -> Option<NodeId> + Send + Sync;
 
 /// Everything that is needed to queue an input. One lock protects it all, so that inputs are queued in the order of
 /// their sequence numbers.
@@ -216,9 +216,10 @@ impl RequestHandle {
         waivers: RiskWaivers,
         deadline: Duration,
     ) -> Result<ConfigChange, RequestError> {
+        let status = self.status();
         if let Some(filter) = self.shared.change_filter.get()
-            && let Some(newest) = self.status().active_configurations().pop()
-            && let Some(node) = filter(&newest, &configuration)
+            && let Some(newest) = status.active_configurations().pop()
+            && let Some(node) = filter(&status, &newest, &configuration)
         {
             return Err(RequestError::FollowsCluster(node));
         }

@@ -6,7 +6,7 @@ use std::time::Instant;
 use base::failure::{FatalError, during};
 use engine::driver::{CoreSender, DriverExit, ExitReason};
 use engine::guard::JournalErrorHandler;
-use engine::metrics::{CanaryMetrics, GcMetrics, SnapshotMetrics, WatchMetrics, store_writes};
+use engine::metrics::{CanaryMetrics, GcMetrics, GoalMetrics, SnapshotMetrics, WatchMetrics, store_writes};
 use engine::scrub::ScrubProgress;
 use paxos::{DiskSpace, MemberId, RecoveredState};
 use prometheus::{Histogram, Registry};
@@ -54,6 +54,7 @@ pub(super) struct LogMetrics {
     pub(super) sweeps: GcMetrics,
     pub(super) snapshots: SnapshotMetrics,
     pub(super) canary: CanaryMetrics,
+    pub(super) goal: GoalMetrics,
     pub(super) writes: Histogram,
 }
 
@@ -64,6 +65,7 @@ impl LogMetrics {
             sweeps: GcMetrics::new(registry),
             snapshots: SnapshotMetrics::new(registry),
             canary: CanaryMetrics::new(registry),
+            goal: GoalMetrics::new(registry),
             writes: store_writes(registry),
         }
     }

@@ -20,6 +20,7 @@ mod clock_difference;
 pub(crate) mod disk;
 mod frame_router;
 mod gc;
+mod goal;
 mod handles;
 mod home_region;
 mod local_reads;
@@ -36,6 +37,7 @@ mod state;
 mod state_flusher;
 
 pub use frame_router::FrameRouter;
+pub use goal::MAX_CONCURRENT_GOAL_CHANGES;
 pub use handles::GroupHandles;
 pub use node_parts::NodeParts;
 pub use running::Group;

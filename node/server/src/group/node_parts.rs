@@ -1,12 +1,13 @@
 //! The parts that all logs of a node share.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use base::clock::Clock;
 use engine::driver::NodePeers;
 use engine::peer_versions::PeerVersions;
 use quorum::NodeId;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use transport::Transport;
 
 use super::FrameRouter;
@@ -28,6 +29,8 @@ pub struct NodeParts {
     pub draining: watch::Receiver<bool>,
     /// The nodes in maintenance.
     pub in_maintenance: watch::Receiver<BTreeSet<NodeId>>,
+    /// Limits how many logs change their quorum system for a survival goal at the same time.
+    pub goal_changes: Arc<Semaphore>,
     /// Becomes true when clients must disconnect.
     pub shut: watch::Receiver<bool>,
     /// Becomes true when the node is about to stop.

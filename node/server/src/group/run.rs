@@ -28,6 +28,7 @@ use tracing::{Instrument, info, warn};
 use transport::InboundFrames;
 
 use super::gc::GcHandle;
+use super::goal::GoalTask;
 use super::log::OpenLog;
 use super::slow_leader::SlowLeaderGuard;
 use super::state_flusher::StateFlusher;
@@ -317,6 +318,14 @@ fn tasks(log: &OpenLog, reader: Reader<RocksTables>, core: mpsc::Sender<Input>) 
     let slow_leader = SlowLeaderGuard::new(node);
     let moving = home_region::run(settings.clone(), reader.clone(), requests.clone(), slow_leader, core);
     tasks.spawn(moving.in_current_span());
+    let goal = GoalTask {
+        settings: settings.clone(),
+        reader: reader.clone(),
+        requests: requests.clone(),
+        metrics: log.metrics.goal.clone(),
+        change_permits: node.goal_changes.clone(),
+    };
+    tasks.spawn(goal.run().in_current_span());
     let compacting = auto_compaction::run(
         settings.compaction,
         node.clock,

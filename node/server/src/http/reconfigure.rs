@@ -19,6 +19,7 @@ use quorum::{Configuration, Proposal};
 use serde::{Deserialize, Deserializer, Serialize};
 use settings::normalize::normalize_member;
 use status::{ConfigurationStatus, NodeStatus};
+use storage::machine::GoalCommand;
 use tracing::info;
 
 use super::AdminState;
@@ -34,6 +35,9 @@ pub struct ChangeRequest {
     /// The risks that the administrator accepts. A change with any other risk is rejected.
     #[serde(default)]
     pub accept: Vec<ChangeRisk>,
+    /// Whether the change ends the log's survival goal. Otherwise it must keep the goal.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub end_goal: bool,
 }
 
 fn deserialize_trimmed<'de, D: Deserializer<'de>>(text: D) -> Result<Proposal, D::Error> {
@@ -105,7 +109,8 @@ impl ChangeResponse {
             },
             Err(failure @ RequestError::Refused(refusal)) => ChangeResponse::Refused {
                 reason: failure.with_advice(status),
-                again: is_temporary(refusal),
+                // Under a goal, the change that came first may be the leader's own, which changes only the weights.
+                again: is_temporary(refusal) || (status.goal.is_some() && failure.is_concurrent_change()),
             },
             Err(failure @ RequestError::MemberNotReady(_)) => ChangeResponse::Refused {
                 reason: failure.with_advice(status),
@@ -166,6 +171,49 @@ fn unsupported_reason(status: &NodeStatus, wanted: &Configuration) -> Option<Str
     ))
 }
 
+/// Returns an error message if the change conflicts with the log's survival goal, so that the leader would undo it or
+/// could no longer meet the goal.
+fn goal_conflict(status: &NodeStatus, wanted: &Configuration) -> Option<String> {
+    let (goal, newest) = (status.goal.as_ref()?, status.active_configurations().pop()?);
+    // The leader rejects a change whose epoch is not the next one.
+    if wanted.epoch().0 <= newest.epoch().0 {
+        return None;
+    }
+    let fault = if wanted.members() == newest.members() && wanted.spec() != newest.spec() {
+        "the leader would undo this change"
+    } else if wanted.spec() == newest.spec() && !goal.with_home("", newest.members()).is_met_by(&newest) {
+        // The goal is not in force yet, and this change does not make that worse.
+        return None;
+    } else if !goal.with_home("", wanted.members()).is_met_by(wanted) {
+        "this configuration does not meet it"
+    } else {
+        return None;
+    };
+    Some(format!(
+        "the quorum system is derived from the goal to survive a {}, and {fault}. End the goal first \
+         (synod keyspace goal NAME --none), or with this change (\"end_goal\": true)",
+        goal.survive
+    ))
+}
+
+/// Makes the change, and ends the survival goal with it if that is requested.
+async fn make_change(
+    pages: &AdminState,
+    configuration: Configuration,
+    accept: &[ChangeRisk],
+    end_goal: bool,
+) -> Result<ConfigChange, RequestError> {
+    let (requests, timeout) = (&pages.requests, pages.request_timeout);
+    // Without a goal, nothing is written: an older build could not read the log entry.
+    if end_goal && requests.status().goal.is_some() {
+        let fingerprint = configuration.fingerprint();
+        requests
+            .propose(GoalCommand::EndWith { fingerprint }.encode(), timeout)
+            .await?;
+    }
+    requests.reconfigure(configuration, waivers(accept), timeout).await
+}
+
 pub(super) async fn reconfigure(State(pages): State<Arc<AdminState>>, Json(request): Json<ChangeRequest>) -> Response {
     let namesake = |wanted: &Configuration| pages.others.as_ref()?.host_name_conflict(wanted.members());
     let response = match Configuration::new(request.configuration) {
@@ -175,11 +223,15 @@ pub(super) async fn reconfigure(State(pages): State<Arc<AdminState>>, Json(reque
         Ok(configuration) if let Some(reason) = unsupported_reason(&pages.requests.status(), &configuration) => {
             ChangeResponse::Refused { reason, again: false }
         }
+        Ok(configuration)
+            if !request.end_goal
+                && let Some(reason) = goal_conflict(&pages.requests.status(), &configuration) =>
+        {
+            ChangeResponse::Refused { reason, again: false }
+        }
         Ok(configuration) => {
-            info!(epoch = %configuration.epoch(), system = %configuration.spec(), accept = ?request.accept, "configuration change requested");
-            let asked = pages
-                .requests
-                .reconfigure(configuration, waivers(&request.accept), pages.request_timeout);
+            info!(epoch = %configuration.epoch(), system = %configuration.spec(), accept = ?request.accept, end_goal = request.end_goal, "configuration change requested");
+            let asked = make_change(&pages, configuration, &request.accept, request.end_goal);
             ChangeResponse::of(asked.await, &pages.requests.status())
         }
         Err(faults) => ChangeResponse::Refused {

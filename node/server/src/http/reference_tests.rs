@@ -5,10 +5,11 @@ use std::path::Path;
 
 use engine::metrics::{LastCommit, QuorumAnalyzer};
 use quorum::Proposal;
+use quorum::goal::Survive;
 use serde_json::Value;
 use status::{
-    BackupStatus, ConfigurationStatus, KeyspaceStatus, LatencyQuantiles, MemberStatus, MigrationStatus, NodeStatus,
-    RequestSummary, SnapshotTransferStatus,
+    BackupStatus, ConfigurationStatus, GoalChangeStatus, GoalStatus, KeyspaceStatus, LatencyQuantiles, MemberStatus,
+    MigrationStatus, NodeStatus, RequestSummary, SnapshotTransferStatus,
 };
 
 use super::StatusResponse;
@@ -92,6 +93,10 @@ fn every_status_field_is_documented() {
         members: vec![MemberStatus::default()],
         catching_up: Some(SnapshotTransferStatus::default()),
         backup: Some(BackupStatus::default()),
+        goal: Some(GoalStatus {
+            last_change: Some(GoalChangeStatus::default()),
+            ..GoalStatus::new(Survive::Zone, true)
+        }),
         take_over: Some(MigrationStatus::default()),
         ..NodeStatus::default()
     };

@@ -8,7 +8,7 @@ use engine::drain::give_up_leadership;
 use engine::requests::{RequestError, RequestHandle};
 use paxos::{MemberId, RiskWaivers};
 use quorum::{Configuration, ConfigurationErrors, Member, NodeId, Voters};
-use status::{NodeStatus, Role};
+use status::{MemberFitError, NodeStatus, Role, SystemChooser};
 use storage::machine::{Command, Keyspace, KeyspaceChange, KvError};
 use tokio::time::{MissedTickBehavior, interval};
 use tracing::{info, warn};
@@ -42,8 +42,10 @@ enum MemberSyncError {
     SystemMismatch {
         keyspace: String,
         system: String,
-        faults: ConfigurationErrors,
+        faults: Box<MemberFitError>,
     },
+    #[error(transparent)]
+    GoalMismatch(MemberFitError),
     #[error("{0}")]
     InvalidConfiguration(ConfigurationErrors),
     #[error("this node is no longer the leader")]
@@ -64,10 +66,10 @@ impl MemberSync {
             self.default.current_state.clone(),
             self.default.requests.clone(),
         );
-        self.requests.filter_changes(Box::new(move |newest, next| {
+        self.requests.filter_changes(Box::new(move |status, newest, next| {
             let (known, cluster) = (present.keyspaces()?, default.status().active_configurations().pop()?);
             let row = known.catalogue.values().find(|row| row.number == number)?;
-            undone_member(row, newest, next, &cluster)
+            undone_member(row, newest, next, &cluster, &SystemChooser::of(status))
         }));
     }
 
@@ -82,7 +84,7 @@ impl MemberSync {
             rounds.tick().await;
             let (own, cluster) = (self.requests.status(), self.default.requests.status());
             let epoch = |status: &NodeStatus| status.newest().map(|newest| newest.configuration.epoch);
-            let epochs = Some((epoch(&own), epoch(&cluster), cluster.may_stop));
+            let epochs = Some((epoch(&own), epoch(&cluster), cluster.may_stop, own.goal.is_some()));
             if own.role != Role::Leader || !own.healthy || settled == epochs {
                 continue;
             }
@@ -120,13 +122,16 @@ impl MemberSync {
         if own.is_changing() {
             return Ok(false);
         }
-        let wanted =
-            row.target_configuration(&present, &cluster)
-                .map_err(|faults| MemberSyncError::SystemMismatch {
-                    keyspace: row.name.clone(),
-                    system: present.spec().to_string(),
-                    faults,
-                })?;
+        let chooser = SystemChooser::of(own);
+        let wanted = row.target_configuration_with(&present, &cluster, |members| chooser.system_for(&present, members));
+        let wanted = wanted.map_err(|faults| match faults {
+            MemberFitError::Goal { .. } => MemberSyncError::GoalMismatch(faults),
+            faults => MemberSyncError::SystemMismatch {
+                keyspace: row.name.clone(),
+                system: present.spec().to_string(),
+                faults: Box::new(faults),
+            },
+        })?;
         if wanted.is_same(&present) {
             warn_of_learners(&row.name, &present, &cluster);
             return Ok(true);
@@ -182,8 +187,10 @@ fn undone_member(
     newest: &Configuration,
     next: &Configuration,
     cluster: &Configuration,
+    chooser: &SystemChooser,
 ) -> Option<NodeId> {
-    let followed = row.target_configuration(next, cluster).ok()?;
+    let followed = row.target_configuration_with(next, cluster, |members| chooser.system_for(next, members));
+    let followed = followed.ok()?;
     // Incarnations are not compared, because the catalogue learns of a new incarnation only after the change.
     let entry = |configuration: &Configuration, node| {
         let member = configuration.member(node)?.clone();

@@ -8,9 +8,10 @@ use client::survey::region::new_region_risk;
 use engine::requests::RequestError;
 use paxos::RiskWaivers;
 use quorum::resilience::FailureDomain;
-use quorum::{Configuration, ConfigurationErrors, NodeId, Phase, QuorumSystem as _, Role, Voters};
+use quorum::{Configuration, NodeId, Phase, QuorumSystem as _, Role, Voters};
 use settings::Settings;
 use settings::join::write_atomically;
+use status::{MemberFitError, SystemChooser};
 use storage::machine::LogAvailability;
 use tokio::time::sleep;
 use tracing::{info, warn};
@@ -47,10 +48,7 @@ enum PromotionError {
 #[derive(Debug, thiserror::Error)]
 enum UnsafePromotionError {
     #[error("the quorum system {system} has no place for it: {faults}")]
-    NoPlace {
-        system: String,
-        faults: ConfigurationErrors,
-    },
+    NoPlace { system: String, faults: MemberFitError },
     #[error("with its vote, {0} would survive the loss of fewer {1}s")]
     LessSlack(Phase, FailureDomain),
     #[error("{0}")]
@@ -120,7 +118,7 @@ async fn attempt(logs: &ClusterLogs, role: Role) -> Result<(), PromotionError> {
     if present.member(logs.me).ok_or(PromotionError::NotMember)?.role.votes() {
         return Ok(());
     }
-    let next = promoted(&present, logs.me, role)?;
+    let next = promoted(&present, logs.me, role, &SystemChooser::of(&status))?;
     let hearings = logs.poll_all().await;
     if let Some(hearing) = logs.first_without_own_vote(&hearings) {
         return Err(match hearing.heard {
@@ -146,16 +144,24 @@ fn check_dispensable(default: &LogAvailability, next: &Configuration, me: NodeId
 }
 
 /// Returns the configuration in which this node is a voter. Fails if that configuration is invalid or tolerates fewer
-/// failures in any way. The leader makes the remaining checks (R5, R7).
-fn promoted(present: &Configuration, node: NodeId, role: Role) -> Result<Configuration, UnsafePromotionError> {
+/// failures in any way. With a survival goal, it need only meet the goal. The leader makes the remaining checks (R5, R7).
+fn promoted(
+    present: &Configuration,
+    node: NodeId,
+    role: Role,
+    chooser: &SystemChooser,
+) -> Result<Configuration, UnsafePromotionError> {
     let mut proposal = present.proposal().clone();
     let me = proposal.members.iter_mut().filter(|member| member.node == node);
     me.for_each(|member| member.role = role);
-    let next = present.followed_by(proposal);
+    let next = chooser.with_members(present, proposal.members);
     let next = next.map_err(|faults| UnsafePromotionError::NoPlace {
         system: present.spec().to_string(),
         faults,
     })?;
+    if chooser.goal.is_some() {
+        return Ok(next);
+    }
     let slack = |of: &Configuration, phase, domain| of.slack(phase, domain, of.universe()).ok();
     for (domain, phase) in FailureDomain::ALL
         .into_iter()
@@ -195,7 +201,10 @@ mod tests {
             ("counts 4/2", "aabbcc", Some("has no place")),
         ] {
             let (present, learner) = with_learner(system, regions);
-            match (promoted(&present, learner, Role::Voter), objection) {
+            match (
+                promoted(&present, learner, Role::Voter, &SystemChooser::default()),
+                objection,
+            ) {
                 (Ok(next), None) => assert_eq!(next.universe().len(), regions.len()),
                 (Err(harm), Some(words)) if harm.to_string().contains(words) => {}
                 other => panic!("{system} of {regions}: {other:?}"),
@@ -212,7 +221,7 @@ mod tests {
             ("aaaaa", 1, true),
         ] {
             let (present, learner) = with_learner("majority", regions);
-            let next = promoted(&present, learner, Role::Voter).expect("no harm");
+            let next = promoted(&present, learner, Role::Voter, &SystemChooser::default()).expect("no harm");
             let default = LogAvailability {
                 log: "default".to_owned(),
                 configurations: vec![present],

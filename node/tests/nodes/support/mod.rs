@@ -67,15 +67,27 @@ impl Cluster {
 
     /// Prepares a cluster with the given name.
     pub(crate) fn prepare_as(name: &str, count: u64, system: &str) -> Cluster {
-        Cluster::prepare_all(name, count, system, &[], "")
+        Cluster::prepare_all(name, count, system, &[], "", &[])
     }
 
     /// Prepares a cluster with the given learners and additional settings.
     pub(crate) fn prepare_with(count: u64, system: &str, learners: &[u64], settings: &str) -> Cluster {
-        Cluster::prepare_all("test", count, system, learners, settings)
+        Cluster::prepare_all("test", count, system, learners, settings, &[])
     }
 
-    fn prepare_all(name: &str, count: u64, system: &str, learners: &[u64], settings: &str) -> Cluster {
+    /// Prepares a cluster with one node for each entry of `regions`, each in a zone of its own.
+    pub(crate) fn prepare_in_regions(regions: &[&str], system: &str) -> Cluster {
+        Cluster::prepare_all("test", regions.len() as u64, system, &[], "", regions)
+    }
+
+    fn prepare_all(
+        name: &str,
+        count: u64,
+        system: &str,
+        learners: &[u64],
+        settings: &str,
+        regions: &[&str],
+    ) -> Cluster {
         let more = settings;
         let directory = tempfile::tempdir().expect("a temporary directory");
         let ca = CertificateAuthority::create(name, 30).expect("a CA");
@@ -84,14 +96,18 @@ impl Cluster {
         let mut members = Vec::new();
         let mut tables = String::new();
         for node in 1..=count {
-            let identity = Identity::new(name, NodeId(node), &format!("region-{node}")).expect("a name");
+            let (region, zone) = match regions.get(node as usize - 1) {
+                Some(region) => ((*region).to_owned(), format!("zone = \"zone-{node}\"\n")),
+                None => (format!("region-{node}"), String::new()),
+            };
+            let identity = Identity::new(name, NodeId(node), &region).expect("a name");
             ca.issue(&identity, &[], 30)
                 .expect("issued")
                 .write(&certificates, &identity, false)
                 .expect("written");
             let (clients, http, peers) = (free_port(), free_port(), free_port());
             tables += &format!(
-                "[[member]]\nnode = {node}\nname = \"n{node}\"\nregion = \"region-{node}\"\naddress = \"127.0.0.1:{peers}\"\n\
+                "[[member]]\nnode = {node}\nname = \"n{node}\"\nregion = \"{region}\"\n{zone}address = \"127.0.0.1:{peers}\"\n\
                  client_url = \"http://127.0.0.1:{clients}\"\n{}\n",
                 if learners.contains(&node) {
                     "role = \"learner\"\n"

@@ -20,6 +20,20 @@ impl Keyspace {
         own: &Configuration,
         cluster: &Configuration,
     ) -> Result<Configuration, ConfigurationErrors> {
+        self.target_configuration_with(own, cluster, |_| Ok(None))
+    }
+
+    /// Like [`Keyspace::target_configuration`], but lets `derive` choose the quorum system for the new members. If it
+    /// returns `None`, the keyspace keeps its kind of system.
+    ///
+    /// # Errors
+    /// Fails if `derive` does, or if the quorum system does not fit the remaining members.
+    pub fn target_configuration_with<E: From<ConfigurationErrors>>(
+        &self,
+        own: &Configuration,
+        cluster: &Configuration,
+        derive: impl Fn(&[Member]) -> Result<Option<SystemSpec>, E>,
+    ) -> Result<Configuration, E> {
         let members = cluster.members().iter().map(|member| self.target_member(own, member));
         let mut members: Vec<Member> = members.collect();
         let is_replaced = |member: &Member| {
@@ -40,14 +54,15 @@ impl Keyspace {
             };
             members = own.members().iter().map(staying).collect();
         }
-        let wanted = |members: Vec<Member>| {
-            let (epoch, alpha, system) = (own.epoch(), own.proposal().alpha, resized_system(own, &members));
-            own.followed_by(Proposal {
+        let wanted = |members: Vec<Member>| -> Result<Configuration, E> {
+            let system = derive(&members)?.unwrap_or_else(|| resized_system(own, &members));
+            let (epoch, alpha) = (own.epoch(), own.proposal().alpha);
+            Ok(own.followed_by(Proposal {
                 epoch,
                 alpha,
                 system,
                 members,
-            })
+            })?)
         };
         wanted(members.clone()).or_else(|faults| {
             // A quorum system may have no position for new voters. They stay learners until an administrator chooses

@@ -109,7 +109,7 @@ impl KeyspaceAdmin {
 }
 
 /// Returns the members of the newest configuration.
-fn members_of(status: &NodeStatus) -> Result<&[Member], KeyspaceError> {
+pub(super) fn members_of(status: &NodeStatus) -> Result<&[Member], KeyspaceError> {
     let members = status.newest().map(|newest| &newest.configuration.members[..]);
     members
         .ok_or_else(|| KeyspaceError::temporary("this node is starting and does not know the members yet: try again"))
@@ -129,7 +129,7 @@ fn check_members(members: &[Member], cluster: &[Member]) -> Result<(), KeyspaceE
 }
 
 /// Checks that the region `home` has a member that can become leader.
-fn check_home(members: &[Member], home: &str) -> Result<(), KeyspaceError> {
+pub(super) fn check_home(members: &[Member], home: &str) -> Result<(), KeyspaceError> {
     let leaders = members.iter().filter(|member| member.role.leads());
     let mut regions: Vec<&str> = leaders.map(|member| member.region.as_str()).collect();
     if regions.contains(&home) {

@@ -6,7 +6,7 @@ use axum::Json;
 use axum::extract::State;
 use quorum::{ChangeObstacle, Configuration};
 use settings::keyspace::DEFAULT;
-use status::KeyspaceStatus;
+use status::{KeyspaceStatus, MemberFitError, SystemChooser};
 use storage::machine::Keyspace;
 
 use super::KeyspaceAdmin;
@@ -30,8 +30,9 @@ impl KeyspaceAdmin {
     /// Returns the status of a keyspace. `cluster` is the configuration of `default`.
     pub(super) fn show(&self, row: &Keyspace, cluster: Option<&Configuration>) -> KeyspaceStatus {
         let newest = row.newest();
-        let here = match self.log_of(row) {
-            Ok(log) => KeyspaceStatus::of(&log.status()),
+        let status = self.log_of(row).map(|log| log.status());
+        let here = match &status {
+            Ok(status) => KeyspaceStatus::of(status),
             Err(reason) => KeyspaceStatus {
                 home: row.home.clone(),
                 quorum_system: newest.iter().map(|newest| newest.spec().to_string()).collect(),
@@ -47,20 +48,36 @@ impl KeyspaceAdmin {
             ..here
         };
         if let (Some(newest), Some(cluster), None) = (&newest, cluster, row.deleted) {
-            add_pending_changes(&mut shown, row, newest, cluster);
+            let chooser = status.map(|status| SystemChooser::of(&status)).unwrap_or_default();
+            add_pending_changes(&mut shown, row, newest, cluster, &chooser);
         }
         shown
     }
 }
 
 /// Adds the pending changes that will align the keyspace's members with those of the cluster.
-fn add_pending_changes(shown: &mut KeyspaceStatus, row: &Keyspace, newest: &Configuration, cluster: &Configuration) {
+fn add_pending_changes(
+    shown: &mut KeyspaceStatus,
+    row: &Keyspace,
+    newest: &Configuration,
+    cluster: &Configuration,
+    chooser: &SystemChooser,
+) {
     let leaving = newest.members().iter();
     let leaving = leaving.filter(|member| cluster.member(member.node).is_none());
     shown.leaving = leaving.map(|member| member.name.clone()).collect();
-    let wanted = match row.target_configuration(newest, cluster) {
+    let wanted = match row.target_configuration_with(newest, cluster, |members| chooser.system_for(newest, members)) {
         Ok(wanted) if wanted.is_same(newest) => return,
         Ok(wanted) => wanted,
+        Err(MemberFitError::Goal { survive, cause }) => {
+            shown.blocked = true;
+            shown.following = Some(format!(
+                "the members of the cluster cannot meet its goal to survive a {survive}: {cause}. Add members, or change or end the \
+                 goal: synod keyspace goal {} --none",
+                shown.name
+            ));
+            return;
+        }
         Err(_) => return mark_blocked(shown, newest, "does not fit the members of the cluster"),
     };
     // S4: the keyspace's leader accepts only those risks that the cluster itself has accepted.

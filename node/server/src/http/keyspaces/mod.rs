@@ -2,11 +2,12 @@
 //!
 //! * `GET /v1/keyspaces` lists the keyspaces and their state ([`KeyspaceStatus`](status::KeyspaceStatus)).
 //! * `POST /v1/keyspaces` takes an idempotent [`KeyspaceRequest`]. `home` creates and moves, `reads` switches local
-//!   reads, `limit` sets write rate limits, and `deletion` deletes, undeletes and purges.
+//!   reads, `goal` sets survival goals, `limit` sets write rate limits, and `deletion` deletes, undeletes and purges.
 //! * `error` builds the error responses.
 
 mod deletion;
 mod error;
+mod goal;
 mod home;
 mod limit;
 mod listing;
@@ -22,6 +23,7 @@ use axum::routing::{get, post};
 use axum::{Json, Router, middleware};
 use clap::ValueEnum;
 use quorum::Proposal;
+use quorum::goal::Survive;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use storage::machine::{Command, Keyspace, KeyspaceChange, Keyspaces, KvError};
@@ -86,6 +88,24 @@ pub enum KeyspaceRequest {
         /// How long a write may be delayed with local reads, so that several writes become visible together.
         #[serde(default)]
         write_within_ms: u64,
+        /// Whether to only validate the request.
+        #[serde(default)]
+        dry_run: bool,
+    },
+    /// Sets or ends the survival goal of a keyspace, from which its leader derives the quorum system.
+    Goal {
+        /// The name of the keyspace.
+        name: String,
+        /// The kind of failure domain whose loss the keyspace must survive; `null` ends the goal. The field is
+        /// required, so that no goal ends by an omission.
+        #[serde(deserialize_with = "Option::deserialize")]
+        survive: Option<Survive>,
+        /// The new home region; `None` keeps the current one.
+        #[serde(default)]
+        home: Option<String>,
+        /// Whether the leader adapts the weights to the nodes that are lost.
+        #[serde(default)]
+        adapt: bool,
         /// Whether to only validate the request.
         #[serde(default)]
         dry_run: bool,
@@ -166,6 +186,19 @@ async fn change(State(desk): State<Arc<KeyspaceAdmin>>, Json(wish): Json<Keyspac
             let write_within = everywhere.then(|| Duration::from_millis(write_within_ms));
             desk.set_read_mode(&name, write_within, dry_run).await.map(|()| None)
         }
+        KeyspaceRequest::Goal {
+            name,
+            survive,
+            home,
+            adapt,
+            dry_run,
+        } => match survive {
+            Some(survive) => desk.set_goal(&name, survive, home, adapt, dry_run).await.map(|()| None),
+            None if adapt || home.is_some() => Err(KeyspaceError::permanent(
+                "\"adapt\" and \"home\" belong to a goal: set \"survive\" to \"zone\" or \"region\", or omit them to end the goal",
+            )),
+            None => desk.end_goal(&name, dry_run).await.map(|()| None),
+        },
         KeyspaceRequest::Limit { name, writes } => desk.limit(&name, writes).await.map(|()| None),
         KeyspaceRequest::Delete { name, accept } => desk.delete(&name, &accept).await,
         KeyspaceRequest::Undelete { name } => desk.undelete(&name).await.map(|()| None),

@@ -1,0 +1,69 @@
+//! Sets and ends the survival goal of a keyspace.
+
+use engine::requests::RequestHandle;
+use quorum::goal::{SurvivalGoal, Survive};
+use storage::machine::{GoalCommand, KeyspaceChange};
+use transport::wire::GOALS_SINCE;
+
+use super::home::{check_home, members_of};
+use super::{KeyspaceAdmin, KeyspaceError};
+
+impl KeyspaceAdmin {
+    /// Sets the goal, and moves the keyspace if `home` is given. This needs a quorum of that keyspace only. The
+    /// keyspace's leader then changes the quorum system.
+    pub(super) async fn set_goal(
+        &self,
+        name: &str,
+        survive: Survive,
+        home: Option<String>,
+        adapt: bool,
+        dry_run: bool,
+    ) -> Result<(), KeyspaceError> {
+        let log = self.log_named(name)?;
+        let status = log.status();
+        // If the log has a goal, the check would protect no member.
+        if status.goal.is_none() {
+            self.check_all_versions(&log, GOALS_SINCE, "survival goals")
+                .map_err(KeyspaceError::temporary)?;
+        }
+        let members = members_of(&status)?;
+        if let Some(home) = &home {
+            check_home(members, home)?;
+        }
+        let goal = SurvivalGoal { survive, home, adapt };
+        goal.check(members).map_err(KeyspaceError::permanent)?;
+        if dry_run {
+            return Ok(());
+        }
+        // The home is set first, so that a new goal is never derived for the old home.
+        if let Some(region) = goal.home {
+            self.write(name, &log, KeyspaceChange::Home { region }).await?;
+        }
+        self.write_goal(name, &log, &GoalCommand::Set { survive, adapt }).await
+    }
+
+    /// Ends the goal, if there is one. The quorum system stays as it is.
+    pub(super) async fn end_goal(&self, name: &str, dry_run: bool) -> Result<(), KeyspaceError> {
+        let log = self.log_named(name)?;
+        let barrier = log.read_barrier(self.pages.request_timeout).await;
+        let slot = barrier.map_err(|failure| KeyspaceError::request_failed(name, failure))?;
+        let published = log.wait_for_status(|status| status.digest_slot >= slot.0);
+        if tokio::time::timeout(self.pages.request_timeout, published)
+            .await
+            .is_err()
+        {
+            return Err(KeyspaceError::temporary("this node is catching up: try again"));
+        }
+        // Without a goal, nothing is written: an older build could not read the log entry.
+        if dry_run || log.status().goal.is_none() {
+            return Ok(());
+        }
+        self.write_goal(name, &log, &GoalCommand::End).await
+    }
+
+    async fn write_goal(&self, name: &str, log: &RequestHandle, command: &GoalCommand) -> Result<(), KeyspaceError> {
+        let applied = log.propose(command.encode(), self.pages.request_timeout).await;
+        let applied = applied.map_err(|failure| KeyspaceError::request_failed(name, failure))?;
+        Ok(applied.result.map(drop)?)
+    }
+}

@@ -1,0 +1,215 @@
+//! Survival goals: the cluster derives the quorum system, follows members and moves with it, and adapts it to losses.
+
+use proto::etcdserverpb::MemberRemoveRequest;
+use proto::etcdserverpb::cluster_client::ClusterClient;
+use quorum::resilience::FailureDomain;
+use quorum::{Configuration, QuorumSystem as _};
+use serde_json::{Value, json};
+use status::NodeStatus;
+use tonic::transport::Channel;
+use transport::wire::GOALS_SINCE;
+
+use crate::support::Cluster;
+use crate::support::admin::{run_failing, run_ok, run_until};
+use crate::support::writer::{Writers, assert_all_present};
+
+const REGIONS: [&str; 5] = ["us", "us", "eu", "eu", "ap"];
+
+fn words(line: &str) -> Vec<&str> {
+    line.split(' ').collect()
+}
+
+async fn start_all(cluster: &mut Cluster) {
+    cluster.members.iter_mut().for_each(|member| member.start(true));
+    cluster.leader().await;
+}
+
+/// Waits until the status of a keyspace at this member meets a condition, and no change is in progress.
+async fn await_keyspace(
+    cluster: &Cluster,
+    index: usize,
+    name: &str,
+    what: &str,
+    holds: impl Fn(&NodeStatus) -> bool,
+) -> NodeStatus {
+    let path = format!("/keyspaces/{name}/v1/status");
+    let found = cluster.until(what, async || {
+        let status: NodeStatus = serde_json::from_str(&cluster.members[index].get(&path).await?).ok()?;
+        (status.newest().is_some() && !status.is_changing() && holds(&status)).then_some(status)
+    });
+    found.await
+}
+
+fn newest(status: &NodeStatus) -> Configuration {
+    status.active_configurations().pop().expect("a configuration")
+}
+
+/// Returns the regions that can commit alone.
+fn deciding_regions(status: &NodeStatus) -> Vec<String> {
+    let hazards = newest(status).hazards_of(FailureDomain::Region).into_iter();
+    hazards.map(|hazard| hazard.unit.name).collect()
+}
+
+fn voters(status: &NodeStatus) -> usize {
+    newest(status).universe().len()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_weights_follow_the_goal_the_home_and_the_members_until_a_system_ends_the_goal() {
+    let mut cluster = Cluster::prepare_in_regions(&REGIONS, "majority");
+    start_all(&mut cluster).await;
+    let goal = "keyspace goal default --survive zone --home us";
+    let refusal = run_failing(&cluster, &words(goal)).await;
+    assert!(refusal.contains("--accept-risk one-region"), "{refusal}");
+    run_ok(&cluster, &words(&format!("{goal} --dry-run"))).await;
+    assert!(
+        run_ok(&cluster, &words("keyspace goal default"))
+            .await
+            .contains("has no goal")
+    );
+    let output = run_ok(&cluster, &words(&format!("{goal} --accept-risk one-region -o json"))).await;
+    let done: Value = serde_json::from_str(output.lines().last().expect("a line")).expect("JSON");
+    assert_eq!((&done["goal"]["in_force"], &done["home"]), (&json!(true), &json!("us")));
+    let at_home = |status: &NodeStatus| deciding_regions(status) == ["us"];
+    await_keyspace(&cluster, 4, "default", "us commits alone", at_home).await;
+
+    let create = "keyspace create orders --home us --survive zone";
+    run_ok(&cluster, &words(create)).await;
+    let moved = run_ok(&cluster, &words("keyspace move orders --home eu")).await;
+    assert!(moved.contains("goal of orders: survive a zone"), "{moved}");
+    let in_eu = |status: &NodeStatus| deciding_regions(status) == ["eu"];
+    await_keyspace(&cluster, 4, "orders", "eu commits alone", in_eu).await;
+
+    // The weights name every voter, so each of these changes needs new ones, in both logs.
+    run_ok(&cluster, &words("member demote n5")).await;
+    await_keyspace(&cluster, 0, "orders", "n5 is a learner", |status| voters(status) == 4).await;
+    run_ok(&cluster, &words("member promote n5")).await;
+    await_keyspace(&cluster, 0, "orders", "n5 votes", |status| {
+        voters(status) == 5 && in_eu(status)
+    })
+    .await;
+    let channel = Channel::from_shared(cluster.members[0].endpoint()).expect("a URL");
+    let mut etcd = ClusterClient::new(channel.connect_lazy());
+    let removed = etcd.member_remove(MemberRemoveRequest { id: 4 }).await;
+    removed.expect("the other members meet the goal");
+    await_keyspace(&cluster, 0, "orders", "n4 has left", |status| voters(status) == 4).await;
+    let status = await_keyspace(&cluster, 0, "default", "n4 has left", |status| voters(status) == 4).await;
+    assert!(at_home(&status), "{}", status.quorum_system);
+    cluster.members[3].kill();
+
+    // A client that does not know goals cannot end one by accident.
+    let mut proposal = newest(&status).proposal().clone();
+    (proposal.epoch.0, proposal.system) = (proposal.epoch.0 + 1, quorum::SystemSpec::Majority);
+    let request = json!({ "configuration": proposal }).to_string();
+    let answer = cluster.members[0]
+        .post("/v1/reconfigure", &request)
+        .await
+        .expect("it answers");
+    assert!(answer.contains("End the goal first"), "{answer}");
+    let applied = run_ok(&cluster, &words("quorum apply --system majority")).await;
+    assert!(
+        applied.contains("the survival goal (survive a zone) has ended"),
+        "{applied}"
+    );
+    let has_ended = |status: &NodeStatus| status.goal.is_none() && status.quorum_system == "majority";
+    await_keyspace(&cluster, 0, "default", "the goal has ended", has_ended).await;
+    let list = run_ok(&cluster, &words("keyspace list")).await;
+    assert_eq!(list.matches("goal: survive a zone").count(), 1, "{list}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn with_adapting_writes_survive_the_loss_of_a_region_and_then_of_the_leader() {
+    let mut cluster = Cluster::prepare_in_regions(&REGIONS, "majority");
+    start_all(&mut cluster).await;
+    let goal = "keyspace goal default --survive zone --home us --adapt --accept-risk one-region";
+    run_ok(&cluster, &words(goal)).await;
+    let writers = Writers::start(&cluster, 1, 0);
+    writers.wait_for(&cluster, 5).await;
+    cluster.members[2].kill();
+    cluster.members[3].kill();
+    let is_adapted = |status: &NodeStatus| {
+        let goal = status.goal.as_ref();
+        let change = goal
+            .filter(|goal| goal.lost == [3, 4])
+            .and_then(|goal| goal.last_change.as_ref());
+        change.is_some_and(|change| change.reason == "nodes_lost" && change.epoch == status.epoch)
+    };
+    await_keyspace(&cluster, 4, "default", "the weights are adapted", is_adapted).await;
+    let shown = run_ok(&cluster, &["status"]).await;
+    assert!(
+        shown.contains("goal: survive a zone, adapting; LOST: n3, n4; epoch"),
+        "{shown}"
+    );
+    assert_eq!(cluster.members[4].metric_sum("synod_goal_lost_nodes").await, 2.0);
+
+    // Two of five nodes remain, which no static system survives after both of these losses.
+    let leader = cluster.leader().await;
+    cluster.members[leader].kill();
+    let successor = cluster.leader().await;
+    writers.wait_for(&cluster, 20).await;
+    let acknowledged = writers.stop().await;
+    // A linearizable read makes the node apply every acknowledged write.
+    let mut client = cluster.members[successor].client().await.expect("it listens");
+    crate::support::read_prefix(&mut client, "w/").await;
+    let content = cluster.members[successor].content().await.expect("it serves");
+    assert_all_present(&acknowledged, &content, &cluster.logs());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_goal_is_set_once_every_node_knows_goals_and_outlasts_restarts() {
+    let mut cluster = Cluster::prepare(3, "majority");
+    cluster.members[2].arguments = vec!["--wire-versions".to_owned(), format!("5-{}", GOALS_SINCE - 1)];
+    start_all(&mut cluster).await;
+    let goal = words("keyspace goal default --survive region --adapt");
+    run_until(&cluster, &goal, "n3 speaks wire version 10").await;
+    run_ok(&cluster, &words("keyspace goal default --none")).await;
+
+    cluster.members[2].stop();
+    cluster.members[2].arguments.clear();
+    cluster.members[2].start(false);
+    run_until(&cluster, &goal, "goal of default: survive a region, adapting").await;
+    let refusal = run_failing(&cluster, &words("member remove n3 --accept-risk one-disk")).await;
+    assert!(
+        refusal.contains("could not meet the goal to survive a region"),
+        "{refusal}"
+    );
+
+    cluster.members.iter_mut().for_each(|member| member.kill());
+    cluster.members.iter_mut().for_each(|member| member.start(false));
+    let has_goal = |status: &NodeStatus| status.goal.as_ref().is_some_and(|goal| goal.adapt);
+    let leader = cluster.leader().await;
+    cluster.await_status(leader, "the goal is back", has_goal).await;
+    let ended = run_ok(&cluster, &words("keyspace goal default --none")).await;
+    assert!(ended.contains("has ended"), "{ended}");
+    cluster
+        .await_status(leader, "the goal has ended", |status| status.goal.is_none())
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn weights_that_name_nodes_follow_the_members_without_a_goal() {
+    let mut cluster = Cluster::prepare_in_regions(&REGIONS, "weighted 4/4 of (1=2, 2=2, 3, 4, 5)");
+    start_all(&mut cluster).await;
+    // With both nodes of `us` in one zone, the weights meet no goal at all.
+    run_ok(
+        &cluster,
+        &words("member update n2 --zone zone-1 --accept-risk one-zone"),
+    )
+    .await;
+    let system = "weighted 4/4 of (1, 2, 3=2, 4=2, 5)";
+    run_ok(
+        &cluster,
+        &["keyspace", "create", "orders", "--home", "eu", "--system", system],
+    )
+    .await;
+    run_ok(&cluster, &words("member remove n5 --accept-risk one-region")).await;
+    for (name, home) in [("default", "us"), ("orders", "eu")] {
+        let status = await_keyspace(&cluster, 0, name, "n5 has left", |status| voters(status) == 4).await;
+        assert!(
+            deciding_regions(&status).contains(&home.to_owned()),
+            "{}",
+            status.quorum_system
+        );
+        assert_eq!(status.goal, None);
+    }
+}
