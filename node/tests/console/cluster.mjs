@@ -61,8 +61,12 @@ export class Demo {
 
   /** Creates a keyspace with this home region. */
   create(keyspace, home) {
-    const line = ["keyspace", "create", keyspace, "--home", home, "--endpoint", `127.0.0.1:${this.nodes[0].http}`];
-    execFileSync(process.env.SYNOD, line, { timeout: TIMEOUT });
+    this.run(`synod keyspace create ${keyspace} --home ${home}`);
+  }
+
+  /** Runs a command line of `synod` against the first node. */
+  run(line) {
+    execFileSync(process.env.SYNOD, [...line.split(" ").slice(1), "--endpoint", `127.0.0.1:${this.nodes[0].http}`], { timeout: TIMEOUT });
   }
 
   /** Kills one node, as a machine that fails. */
@@ -133,6 +137,11 @@ address = "127.0.0.1:${peers}"
     createOrders() {
       const line = ["keyspace", "create", "orders", "--home", "us-east-1", "--endpoint", `127.0.0.1:${http}`, "--token-file", join(folder, "token")];
       execFileSync(process.env.SYNOD, line, { timeout: TIMEOUT });
+    },
+    /** Starts it again, with an archive that cannot be written because a file is in its way. */
+    async breakBackup() {
+      await stop();
+      child = start("--set", `backup.url=file://${join(folder, "token", "archive")}`);
     },
     /** Starts it again, with the largest reserve; whether that fills its disk. */
     async fill() {

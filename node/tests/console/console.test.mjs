@@ -224,6 +224,27 @@ test("each keyspace shows its own keys to its own users, and a full disk is name
   }
 });
 
+test("a backup shows what can be restored, and a failing one is named at the top", async () => {
+  const { header } = await put(demo.nodes[0].clients, "archived", "x");
+  const working = await open(demo.page(2));
+  const row = working.locator("#backup tbody tr", { hasText: "default" });
+  await row.getByText("archiving works").waitFor();
+  await row.getByText(`revision ${header.revision}`, { exact: true }).waitFor();
+  await working.context().close();
+
+  const node = await guarded(demo, "the-word-of-the-day");
+  try {
+    const page = await open(node.page);
+    await says(page, "Continuous backup is off.");
+    await node.breakBackup();
+    await page.locator("#verdict").getByText("Archiving of default fails: ").waitFor();
+    await page.locator("#backup td.bad").getByText("archiving fails: ").waitFor();
+    await page.context().close();
+  } finally {
+    await node.stop();
+  }
+});
+
 test("keyspaces are listed with their leaders, once there are others than default", async () => {
   const page = await open(demo.page(0));
   await says(page, "The cluster is healthy.");
@@ -241,12 +262,27 @@ test("keyspaces are listed with their leaders, once there are others than defaul
   await page.context().close();
 });
 
+test("the suggested command sets a goal, which is then shown", async () => {
+  const page = await open(demo.page(0), { viewport: { width: 360, height: 740 } });
+  await says(page, "No keyspace has a goal.");
+  await page.getByText("Commands for goals").click();
+  const line = await page.locator("#goals .command code", { hasText: "--adapt" }).textContent();
+  demo.run(line.replace(" --dry-run", ""));
+  const row = page.locator("#goals tbody tr", { hasText: "default" });
+  await row.getByText("in force", { exact: true }).waitFor();
+  assert.deepEqual((await row.locator("td").allTextContents()).slice(0, 2), ["any region", "yes"]);
+  await says(page, "Without a goal: orders.");
+  assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), "the page scrolls horizontally");
+  await page.context().close();
+});
+
 test("dead nodes are named, and a node that is alone says so", async () => {
   const page = await open(demo.page(0));
   await says(page, "The cluster is healthy.");
   demo.kill(4);
   await says(page, "Writes work without ap-northeast-1.");
   await page.getByRole("button", { name: /^ap-northeast-1, does not respond/ }).waitFor();
+  await says(page, "Survival goal of default: ap-northeast-1 counts as lost.");
   await picture(page, "down");
   demo.kill(2);
   demo.kill(3);

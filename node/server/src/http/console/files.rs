@@ -12,7 +12,7 @@ const SCRIPT: &str = "text/javascript; charset=utf-8";
 const PICTURE: &str = "image/svg+xml";
 
 /// The name, content type and content of each file.
-const FILES: [(&str, &str, &str); 22] = [
+const FILES: [(&str, &str, &str); 24] = [
     ("", HTML, include_str!("page/index.html")),
     ("base.css", STYLE, include_str!("page/base.css")),
     ("parts.css", STYLE, include_str!("page/parts.css")),
@@ -20,8 +20,10 @@ const FILES: [(&str, &str, &str); 22] = [
     ("icon.svg", PICTURE, include_str!("page/icon.svg")),
     ("main.js", SCRIPT, include_str!("page/main.js")),
     ("ask.js", SCRIPT, include_str!("page/ask.js")),
+    ("backup.js", SCRIPT, include_str!("page/backup.js")),
     ("bytes.js", SCRIPT, include_str!("page/bytes.js")),
     ("dom.js", SCRIPT, include_str!("page/dom.js")),
+    ("goals.js", SCRIPT, include_str!("page/goals.js")),
     ("keys.js", SCRIPT, include_str!("page/keys.js")),
     ("keyspaces.js", SCRIPT, include_str!("page/keyspaces.js")),
     ("login.js", SCRIPT, include_str!("page/login.js")),

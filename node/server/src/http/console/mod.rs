@@ -6,7 +6,7 @@
 //! | path | content | |
 //! |---|---|---|
 //! | `/console/` | the page | [`files`] |
-//! | `GET /v1/cluster` | the state of the cluster, from the status of its nodes | [`view`], [`peers`], [`keyspaces`] |
+//! | `GET /v1/cluster` | the state of the cluster, from the status of its nodes | [`view`], [`peers`], [`keyspaces`], [`protection`] |
 //! | `POST /v1/what-if` | the effect of losing nodes, or of another quorum system | [`what_if`], [`compute`] |
 //! | `POST /console/v3/kv/range`, `/console/v3/auth/authenticate` | the keys of any keyspace, for administrators | [`keys`] |
 
@@ -15,6 +15,7 @@ mod files;
 mod keys;
 mod keyspaces;
 mod peers;
+mod protection;
 mod reads;
 mod view;
 mod what_if;

@@ -17,6 +17,7 @@ use status::{DiskStatus, LatencyQuantiles, NodeStatus, Role, SnapshotTransferSta
 
 use super::keyspaces::{self, KeyspaceRow};
 use super::peers::PeerStatus;
+use super::protection::{self, Protection};
 use super::reads::{self, ReadLatencies};
 use crate::http::AdminState;
 
@@ -50,6 +51,8 @@ struct ClusterResponse {
     keyspaces: Vec<KeyspaceRow>,
     /// The read latencies of all keyspaces.
     reads: Vec<ReadLatencies>,
+    /// The survival goals and backups of all keyspaces.
+    protection: Vec<Protection>,
 }
 
 /// A member, described by the configuration and by its own status.
@@ -83,6 +86,8 @@ struct MemberSelfReport {
     store_bytes: u64,
     requests_per_second: f64,
     commit_ms: Option<LatencyQuantiles>,
+    /// The setting `backup.url`.
+    backup_url: Option<String>,
 }
 
 /// The statuses of all reachable nodes. The responding node comes first.
@@ -209,6 +214,7 @@ impl ClusterSurvey {
             now: now.json(),
             keyspaces: keyspaces::list(pages),
             reads: reads::list(pages, &self.live.round_trips()),
+            protection: protection::list(pages),
         }
     }
 }
@@ -228,6 +234,7 @@ fn own_status(page: &PeerStatus) -> MemberSelfReport {
         store_bytes: status.store_bytes,
         requests_per_second: page.recent.throughput_rps,
         commit_ms: page.recent.consensus_latency_ms,
+        backup_url: status.backup.as_ref().map(|backup| backup.url.clone()),
     }
 }
 

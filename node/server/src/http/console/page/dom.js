@@ -36,6 +36,12 @@ export function draw(root, from, make) {
   if (stay) [...root.querySelectorAll("[data-stay]")].find((element) => element.dataset.stay === stay)?.focus({ preventScroll: true });
 }
 
+/** Creates a table with one row of column headings. It scrolls by itself if it is wider than the window. */
+export function table(label, heads, rows) {
+  const head = html("thead", null, html("tr", null, ...heads.map((text) => html("th", { scope: "col" }, text))));
+  return html("div", { class: "wide", tabindex: 0, role: "region", "aria-label": label }, html("table", null, head, html("tbody", null, rows)));
+}
+
 /** Shows a shell command. A click copies it to the clipboard, if the browser allows that. */
 export function command(line) {
   const copy = async (event) => {

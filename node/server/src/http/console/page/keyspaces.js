@@ -1,6 +1,6 @@
 // The table of keyspaces: the leader of each, whether writes work, and its fault tolerance.
 
-import { draw, html } from "./dom.js";
+import { draw, html, table } from "./dom.js";
 import { capital, rate, size, spare } from "./words.js";
 
 /** Returns how many more nodes and regions can fail without either phase losing its quorum. */
@@ -49,10 +49,5 @@ const HEADS = ["keyspace", "state", "home", "leader region", "leader", "writes",
 export function showKeyspaces(section, root, { keyspaces }) {
   section.hidden = !keyspaces.length;
   const rows = keyspaces.map(row);
-  draw(root, rows.map((line) => line.textContent), () =>
-    html(
-      "div", { class: "wide", tabindex: 0, role: "region", "aria-label": "Keyspaces" },
-      html("table", null, html("thead", null, html("tr", null, ...HEADS.map((head) => html("th", { scope: "col" }, head)))), html("tbody", null, rows)),
-    ),
-  );
+  draw(root, rows.map((line) => line.textContent), () => table("Keyspaces", HEADS, rows));
 }

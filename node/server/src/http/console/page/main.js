@@ -1,7 +1,9 @@
 // The page: its state, and the parts that show it.
 
 import { get, post } from "./ask.js";
+import { showBackup } from "./backup.js";
 import { draw, html } from "./dom.js";
+import { showGoals } from "./goals.js";
 import { offerKeyspaces } from "./keys.js";
 import { showKeyspaces } from "./keyspaces.js";
 import { showMap } from "./map.js";
@@ -40,6 +42,8 @@ function show() {
   showWaits(element("waits"), scene);
   showSystems(element("systems"), scene);
   showKeyspaces(element("keyspaces"), element("keyspace-list"), view);
+  showGoals(element("goal-list"), view);
+  showBackup(element("backup-list"), view);
   showReads(element("reads"), element("read-list"), view);
   showNodes(element("nodes"), view);
   offerKeyspaces(view);

@@ -12,6 +12,7 @@ function notes(member) {
   if (page.catching_up) return ["warn", `catching up, ${page.catching_up.percent} %`];
   if (page.draining) return ["warn", "draining"];
   if (page.handing_over) return ["warn", "transferring leadership"];
+  if (page.slow) return ["warn", "slow: avoids leadership"];
   if (page.lag > 1000) return ["warn", `${count(page.lag, "slot")} behind`];
   return ["good", "up"];
 }

@@ -30,13 +30,15 @@ function lines(view, gone, told, before) {
 }
 
 export function showOutage(root, { view, gone, told, before }, back) {
-  draw(root, [[...gone], told, view.leader], () => {
+  const adapts = view.protection[0].goal?.adapt;
+  draw(root, [[...gone], told, view.leader, adapts], () => {
     if (!gone.size || !told) return [];
     const said = lines(view, gone, told, before).filter(([, text]) => text);
     return html(
       "div", { class: "card outage" },
       html("h2", null, `Without ${names(view, gone)}`),
       ...said.map(([kind, text]) => html("p", { class: kind || null }, text)),
+      adapts ? html("p", { class: "quiet" }, "This assumes that they fail at the same time. While writes continue, the quorum system adapts within seconds, and may then tolerate more.") : null,
       html("button", { type: "button", click: back, "data-stay": "back" }, "Reset simulation"),
     );
   });

@@ -1,6 +1,6 @@
 // The trade-off of local reads in each region: faster reads against slower writes.
 
-import { draw, html } from "./dom.js";
+import { draw, html, table } from "./dom.js";
 import { micros, rate } from "./words.js";
 
 /** The current latencies, and in small print those of the other read mode. */
@@ -24,11 +24,5 @@ function row({ keyspace, everywhere, writes_per_second, regions: trades }, regio
 export function showReads(section, root, { reads, regions }) {
   section.hidden = regions.length < 2 && !reads.some((keyspace) => keyspace.everywhere);
   const rows = reads.map((keyspace) => row(keyspace, regions));
-  const heads = ["keyspace", "read", ...regions].map((head) => html("th", { scope: "col" }, head));
-  draw(root, rows.map((line) => line.textContent), () =>
-    html(
-      "div", { class: "wide", tabindex: 0, role: "region", "aria-label": "Reads" },
-      html("table", null, html("thead", null, html("tr", null, ...heads)), html("tbody", null, rows)),
-    ),
-  );
+  draw(root, rows.map((line) => line.textContent), () => table("Reads", ["keyspace", "read", ...regions], rows));
 }

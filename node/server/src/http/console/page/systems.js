@@ -38,6 +38,7 @@ function details(view, row) {
   const lines = [command(`synod quorum apply --system ${quoted(row.system)} --dry-run`)];
   if (row.best_leader && row.best_leader !== view.leader) lines.push(command(`synod move-leader --to ${row.best_leader}`));
   const risks = row.told.hazards.map((hazard) => html("p", { class: "warn" }, hazard));
+  if (view.protection[0].goal) risks.push(html("p", { class: "warn" }, "Applying a quorum system ends the survival goal of default."));
   return html(
     "details", null,
     html("summary", null, `How to use ${row.system}`),
@@ -59,7 +60,7 @@ function head(first, regions) {
 
 export function showSystems(root, { view, gone, answer }) {
   if (!answer) return;
-  draw(root, [answer, [...gone], view.leader, view.members.map((member) => member.up)], () => {
+  draw(root, [answer, [...gone], view.leader, !view.protection[0].goal, view.members.map((member) => member.up)], () => {
     const regions = view.regions.filter((region) => view.members.some((member) => member.region === region && member.up && !gone.has(member.node)));
     const heads = [...regions, ...COLUMNS];
     const rows = answer.systems.map((row, index) => (row.fault ? faulty(row, heads.length) : healthy(view, regions, row, index === 0)));

@@ -1,6 +1,8 @@
 // The health summary: whether the cluster works and how many more failures it tolerates, with the reasons.
 
+import { backupWarnings } from "./backup.js";
 import { draw, html } from "./dom.js";
+import { goalWarnings } from "./goals.js";
 import { least } from "./keyspaces.js";
 import { absence, capital, count, list, span, spare, votes } from "./words.js";
 
@@ -94,10 +96,14 @@ function change(view) {
 }
 
 export function showVerdict(root, view) {
-  const { level, title, text } = assessHealth(view);
+  const health = assessHealth(view);
+  const warnings = [...backupWarnings(view), ...goalWarnings(view)];
+  // A problem with writes or votes is more urgent, and keeps the headline.
+  const { level, title, text } = health.level === "good" && warnings.length ? { ...health, level: "warn", title: warnings[0].title } : health;
+  const notes = warnings.map((warning) => html("p", { class: "warn" }, warning.text));
   document.title = `${level === "good" ? "" : "● "}${view.cluster} – Synod`;
-  draw(root, [level, title, text, view.now.may_still_be_lost, view.next_system], () => [
-    html("div", { class: `say ${level}` }, html("h1", null, title), html("p", null, text), change(view), level === "bad" && elsewhere(view)),
+  draw(root, [level, title, text, warnings, view.now.may_still_be_lost, view.next_system], () => [
+    html("div", { class: `say ${level}` }, html("h1", null, title), html("p", null, text), notes, change(view), level === "bad" && elsewhere(view)),
     table(view.now.may_still_be_lost),
   ]);
 }

@@ -1,4 +1,4 @@
-// The latency of a write: the round trip to the leader, plus the round trip from the leader to a quorum.
+// The latency of a write: what the distance to the leader adds, plus the round trip from the leader to a quorum.
 
 import { draw, html } from "./dom.js";
 import { micros, millis } from "./words.js";
@@ -40,7 +40,7 @@ export function showWaits(root, { view, gone, told }) {
       html("h2", null, gone.size ? "Write latency without these nodes" : "Write latency"),
       html("p", null, reason(view, gone, told)),
       rows.length ? html("dl", { class: "waits" }, ...rows.flatMap(bar)) : null,
-      rows.length ? html("p", { class: "quiet" }, html("span", { class: "key way" }, view.reads[0].everywhere ? "to the leader and back, and read leases" : "to the leader and back"), html("span", { class: "key quorum" }, "replication to a quorum")) : null,
+      rows.length ? html("p", { class: "quiet" }, html("span", { class: "key way" }, view.reads[0].everywhere ? "distance to the leader, and read leases" : "distance to the leader"), html("span", { class: "key quorum" }, "replication to a quorum")) : null,
     );
   });
 }

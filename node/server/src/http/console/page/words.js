@@ -12,8 +12,9 @@ export const micros = (value) => millis(value === null || value === undefined ? 
 /** Formats a count, as in "1 node" or "2 nodes". */
 export const count = (number, thing) => `${number} ${thing}${number === 1 ? "" : "s"}`;
 
-/** Formats a list, as in "a, b and c". */
-export function list(names) {
+/** Formats a list, as in "a, b and c". A list of more than `most` names ends as in "a, b and 7 more". */
+export function list(names, most = Infinity) {
+  if (names.length > most) return `${names.slice(0, most - 1).join(", ")} and ${names.length - most + 1} more`;
   return names.length < 2 ? names.join("") : `${names.slice(0, -1).join(", ")} and ${names.at(-1)}`;
 }
 
@@ -24,6 +25,9 @@ export function span(seconds) {
   }
   return count(Math.floor(seconds), "second");
 }
+
+/** Formats a Unix time in UTC, as in "2026-12-26 10:15:00Z", which `synod backup restore --at` accepts. */
+export const moment = (seconds) => new Date(seconds * 1000).toISOString().replace("T", " ").replace(/\.\d+/, "");
 
 /** Formats a size, as in "12.0 GB". */
 export function size(bytes) {

@@ -1,0 +1,78 @@
+// The continuous backup of each keyspace: what can be restored, the lag, and why archiving fails.
+
+import { command, draw, html, table } from "./dom.js";
+import { list, moment, span } from "./words.js";
+
+/** The lag above which the page warns, in seconds. It is the threshold of the alert SynodContinuousBackupLagging. */
+const MAX_LAG = 300;
+const HEADS = ["keyspace", "state", "lag", "restorable from", "restorable to"];
+const COMMANDS = [
+  ["To list everything that can be restored, and the gaps", "synod backup list"],
+  ["To restore an earlier state into a new keyspace", "synod backup restore default --at '10 minutes ago' --keyspace default-before"],
+  ["To check the archive", "synod backup verify"],
+];
+
+const archived = (view) => view.protection.filter(({ backup }) => backup);
+
+/** Returns the severity and the state of a backup in a few words. */
+function state({ error, lag_seconds, window_start, retention_error }) {
+  if (error) return ["bad", `archiving fails: ${error}`];
+  if (lag_seconds > MAX_LAG) return ["bad", "archiving is behind"];
+  if (window_start === null) return ["warn", "nothing can be restored yet"];
+  if (retention_error) return ["warn", `expired objects are not deleted: ${retention_error}`];
+  return ["good", "archiving works"];
+}
+
+/** Returns the URL of the archive, preferably this node's, and the names of the reachable nodes that have another one or none. */
+function destination(view) {
+  const reached = view.members.filter((member) => member.page);
+  const url = archived(view)[0]?.backup.url ?? reached.find((member) => member.page.backup_url)?.page.backup_url ?? null;
+  return { url, differing: reached.filter((member) => member.page.backup_url !== url).map((member) => member.name) };
+}
+
+/** Returns the warnings about the backup for the health summary. */
+export function backupWarnings(view) {
+  const named = (keyspaces) => list(keyspaces.map(({ keyspace }) => keyspace), 3);
+  const failing = archived(view).filter(({ backup }) => backup.error);
+  const behind = archived(view).filter(({ backup }) => !backup.error && backup.lag_seconds > MAX_LAG);
+  return [
+    failing.length > 0 && { title: "Writes work, but the backup fails.", text: `Archiving of ${named(failing)} fails: ${failing[0].backup.error}` },
+    behind.length > 0 && { title: "Writes work, but the backup is behind.", text: `The backup of ${named(behind)} is more than ${span(MAX_LAG)} behind.` },
+  ].filter(Boolean);
+}
+
+function row({ keyspace, backup }) {
+  const cell = (label, value, kind) => html("td", { "data-name": label, class: kind }, value);
+  const [kind, text] = state(backup);
+  const end = backup.window_end === null ? "–" : html("div", null, moment(backup.window_end), html("small", null, `revision ${backup.archived_revision}`));
+  return html(
+    "tr", null,
+    html("th", { scope: "row" }, keyspace),
+    cell("state", text, kind === "good" ? kind : `${kind} long`),
+    cell("lag", backup.lag_seconds < 1 ? "none" : span(backup.lag_seconds)),
+    cell("restorable from", backup.window_start === null ? "–" : moment(backup.window_start)),
+    cell("restorable to", end),
+  );
+}
+
+function summary({ url, differing }) {
+  if (!url) return html("p", { class: "quiet" }, "Continuous backup is off. To be able to restore any second, set ", html("code", null, "backup.url"), " on every node.");
+  return [
+    html("p", { class: "quiet" }, "The nodes archive to ", html("code", null, url), ". The window of a keyspace without writes does not advance."),
+    differing.length > 0 && html("p", { class: "remark warn" }, `backup.url is missing or different on ${list(differing)}.`),
+  ];
+}
+
+export function showBackup(root, view) {
+  if (!root.hasChildNodes()) {
+    // Draw the commands only once, so that a text selection survives updates of the table.
+    const commands = COMMANDS.flatMap(([purpose, line]) => [html("p", { class: "quiet" }, purpose), command(line)]);
+    root.append(html("div"), html("div"), html("details", null, html("summary", null, "Commands for backups"), ...commands));
+  }
+  const [top, middle, bottom] = root.children;
+  const target = destination(view);
+  const rows = archived(view).map(row);
+  draw(top, target, () => summary(target));
+  draw(middle, rows.map((line) => line.textContent), () => rows.length > 0 && table("Backups", HEADS, rows));
+  bottom.hidden = !target.url;
+}
