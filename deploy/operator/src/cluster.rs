@@ -137,11 +137,15 @@ async fn execute(
             info!(pod = index, "deleting an outdated pod");
             workload.delete(snapshot, index, false).await.map_err(retry)
         }
-        Step::Reconfigure(goal) => {
+        Step::Reconfigure(target) => {
             let nodes = &view?.nodes;
             CliRunner { node_client, nodes }
-                .reconfigure(&goal, &spec.quorums.accept_risks)
+                .reconfigure(&target, &spec.quorums)
                 .await
+        }
+        Step::SetGoal(goal) => {
+            let (nodes, risks) = (&view?.nodes, &spec.quorums.accept_risks);
+            CliRunner { node_client, nodes }.set_goal("default", &goal, risks).await
         }
         Step::Record(shared_state) => match &mut view?.stored {
             Ok(stored) => node_client.replace(stored, shared_state).await.map_err(retry),
@@ -170,14 +174,14 @@ async fn cluster_status(
     };
     let mut conditions = vec![health::ready(&synod.default)];
     conditions.extend(health::resilience(synod).into_iter().chain(backed_up));
+    conditions.extend(health::continuous_backup(synod));
     if let Some(expiry) = first_expiry(nodes).await {
         conditions.push(health::certificates_valid(
             expiry - now,
             &Timestamp::from_second(expiry)?.to_string(),
         ));
     }
-    Ok((
-        json!({ "spare": health::spare(synod), "leader": synod.default.leader_name() }),
-        conditions,
-    ))
+    let (leader, goal) = (synod.default.leader_name(), synod.default.describe_goal());
+    let status = json!({ "spare": health::spare(synod), "leader": leader, "goal": goal });
+    Ok((status, conditions))
 }

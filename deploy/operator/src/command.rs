@@ -5,8 +5,9 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use plan::{Reason, StatusNote};
+use plan::{Quorums, Reason, StatusNote, goal_options};
 use quorum::Configuration;
+use quorum::goal::SurvivalGoal;
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::io::AsyncWriteExt;
@@ -15,7 +16,7 @@ use tokio::process::Command;
 use crate::nodes::{Node, NodeClient};
 
 /// How long the CLI waits for a quorum change. A slower change continues in the next reconciliation.
-const WAIT_OPTION: &str = "--patience=20s";
+const WAIT_OPTION: &str = "--wait=20s";
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs the `synod` CLI against the nodes of this region.
@@ -34,13 +35,17 @@ struct CliFailure {
 }
 
 impl CliRunner<'_> {
-    pub(crate) async fn reconfigure(&self, goal: &Configuration, risks: &[String]) -> Result<(), StatusNote> {
-        self.run(
-            &["quorum", "apply", "/dev/stdin", WAIT_OPTION],
-            risks,
-            &render_configuration(goal),
-        )
-        .await
+    pub(crate) async fn reconfigure(&self, target: &Configuration, quorums: &Quorums) -> Result<(), StatusNote> {
+        let args = ["quorum", "apply", "/dev/stdin", WAIT_OPTION];
+        self.run(&args, &quorums.accept_risks, &render_configuration(target, quorums))
+            .await
+    }
+
+    pub(crate) async fn set_goal(&self, name: &str, goal: &SurvivalGoal, risks: &[String]) -> Result<(), StatusNote> {
+        let options = goal_options(goal);
+        let mut args = vec!["keyspace", "goal", name];
+        args.extend(options.iter().map(String::as_str));
+        self.run(&args, risks, "").await
     }
 
     pub(crate) async fn create_keyspace(&self, name: &str, spec: &plan::keyspace::Spec) -> Result<(), StatusNote> {
@@ -50,6 +55,8 @@ impl CliRunner<'_> {
         );
         let mut args = vec!["keyspace", "create", name, &home];
         args.extend(system.as_deref());
+        let goal = spec.goal().as_ref().map(goal_options).unwrap_or_default();
+        args.extend(goal.iter().map(String::as_str));
         self.run(&args, &spec.accept_risks, "").await
     }
 
@@ -96,7 +103,7 @@ impl CliRunner<'_> {
             self.node_client
                 .token_file
                 .iter()
-                .map(|render_configuration| ("SYNOD_OPERATORS_TOKEN_FILE", render_configuration)),
+                .map(|path| ("SYNOD_OPERATORS_TOKEN_FILE", path)),
         );
         command
             .stdin(Stdio::piped())
@@ -137,16 +144,20 @@ impl CliFailure {
             );
         }
         let risks = self.risks.join(", ");
-        let message = format!("the change adds a risk. Choose another quorum system, or add to acceptRisks: {risks}");
+        let message =
+            format!("the change adds a risk. Choose another quorum system or goal, or add to acceptRisks: {risks}");
         StatusNote::new(Reason::NeedsDecision, message)
     }
 }
 
 /// Renders the input file of `synod quorum apply`. Incarnations are omitted, because a node may have been given a new
-/// one since it was observed.
-fn render_configuration(goal: &Configuration) -> String {
-    let mut text = format!("system = {}\n", Value::from(goal.spec().to_string()));
-    for member in goal.members() {
+/// one since it was observed. So is the quorum system unless the resource has one, because it would end a survival goal.
+fn render_configuration(target: &Configuration, quorums: &Quorums) -> String {
+    let mut text = String::new();
+    if quorums.system.is_some() {
+        let _ = writeln!(text, "system = {}", Value::from(target.spec().to_string()));
+    }
+    for member in target.members() {
         let _ = writeln!(text, "[[member]]\nnode = {}\nrole = \"{}\"", member.node.0, member.role);
         for (key, value) in [
             ("name", &member.name),
@@ -163,6 +174,16 @@ fn render_configuration(goal: &Configuration) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_system_from_the_resource_is_applied() {
+        let member = serde_json::json!({ "node": 1, "name": "eu-0", "region": "eu", "address": "eu-0:7400" });
+        let proposal = serde_json::from_value(serde_json::json!({ "member": [member] })).expect("a proposal");
+        let (target, mut quorums) = (Configuration::new(proposal).expect("it fits"), Quorums::default());
+        assert!(render_configuration(&target, &quorums).starts_with("[[member]]"));
+        quorums.system = Some("majority".to_owned());
+        assert!(render_configuration(&target, &quorums).starts_with("system = \"majority\"\n[[member]]"));
+    }
 
     #[test]
     fn only_a_rejection_with_risks_needs_a_decision() {

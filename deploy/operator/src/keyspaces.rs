@@ -181,6 +181,10 @@ impl<'a> KeyspaceReconciler<'a> {
                 "changing the quorum system",
                 commands.reconfigure_keyspace(name, spec).await,
             ),
+            Step::SetGoal(goal) => (
+                "setting the survival goal",
+                commands.set_goal(name, &goal, &spec.accept_risks).await,
+            ),
             Step::Delete => ("deleting the keyspace", commands.delete_keyspace(name).await),
         };
         done.err().unwrap_or_else(|| StatusNote::new(Reason::Changing, doing))
@@ -204,6 +208,7 @@ impl<'a> KeyspaceReconciler<'a> {
         let status = json!({
             "url": log.and_then(|_| self.nodes.iter().find_map(url)),
             "system": log.map(|log| log.newest.spec().to_string()),
+            "goal": log.and_then(|log| log.describe_goal()),
             "leader": log.and_then(|log| log.leader_name()),
         });
         let absent = || {

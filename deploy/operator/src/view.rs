@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context, Result};
 use http::StatusCode;
 use plan::keyspace::KeyspaceListing;
-use plan::{ClusterState, KeyspaceState};
+use plan::{BackupState, ClusterState, GoalState, KeyspaceState};
 use quorum::{Configuration, NodeId, Proposal};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -40,6 +40,12 @@ struct Status {
     epoch: u64,
     configurations: Vec<ConfigurationEntry>,
     members: Vec<Peer>,
+    #[serde(default)]
+    home: String,
+    #[serde(default)]
+    goal: Option<GoalState>,
+    #[serde(default)]
+    backup: Option<BackupState>,
 }
 
 #[derive(Deserialize)]
@@ -180,6 +186,9 @@ impl Status {
             leader: self.leader.map(NodeId),
             commits,
             disk_full: self.abstaining.values().any(|reason| reason == "disk_full"),
+            home: self.home,
+            goal: self.goal,
+            backup: self.backup,
         })
     }
 }

@@ -22,7 +22,7 @@ OPERATOR = "system:serviceaccount:synod:synod-operator"
 
 NODES = [{"name": "local", "nodes": 3}]
 CLUSTER: Object = {"regions": NODES, "storage": "1Ti", "image": f"registry.acme.test:5000/synod@sha256:{'0' * 64}"}
-KEYSPACE: Object = {"cluster": "synod/main", "home": "local"}
+KEYSPACE: Object = {"cluster": "synod/main", "home": "local", "survive": "zone", "adapt": True}
 # Invalid changes to valid resources, each with a fragment of the expected error.
 REJECTIONS: list[tuple[str, Object, str]] = [
     ("synodclusters", {"storage": "999Gi"}, "disks can only grow"),
@@ -34,6 +34,12 @@ REJECTIONS: list[tuple[str, Object, str]] = [
     ("synodclusters", {"regions": [{"name": "local", "nodes": 0}]}, "greater than or equal to 1"),
     ("synodclusters", {"regions": [*NODES, {"name": "far", "nodes": 62}]}, "at most 64 nodes"),
     ("synodclusters", {"quorums": {"acceptRisks": ["all"]}}, "one-region"),
+    ("synodclusters", {"quorums": {"survive": "region", "system": "majority"}}, "not both"),
+    ("synodclusters", {"quorums": {"survive": "rack"}}, '"zone", "region"'),
+    ("synodclusters", {"quorums": {"adapt": True}}, "adapt needs survive"),
+    ("synodclusters", {"quorums": {"home": "local"}}, "home needs survive"),
+    ("synodkeyspaces", {"system": "majority"}, "not both"),
+    ("synodkeyspaces", {"survive": None}, "adapt needs survive"),
     ("synodkeyspaces", {"cluster": "synod/other"}, "cannot move to another cluster"),
     ("synodkeyspaces", {"home": None}, "Required"),
     ("synodkeyspaces", {"whenDeleted": "Purge"}, "Keep"),

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 import writers
+from goal_steps import keep_manual_goal, report_failing_backup, set_goals, shrink_under_goal
 from kubernetes import wait_for
 from pods import PODS
 from world import ADOPTED, CLUSTER, NEW, REGIONS, RESOURCES, ROOT, World, block
@@ -278,4 +279,5 @@ SCENARIOS = {
         remove_lost_region,
     ],
     "adoption": [adopt, upgrade, modernise, drain],
+    "goals": [install, set_goals, keep_manual_goal, shrink_under_goal, report_failing_backup],
 }

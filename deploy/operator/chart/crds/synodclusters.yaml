@@ -16,6 +16,7 @@ spec:
         - {name: Writes, type: string, jsonPath: '.status.conditions[?(@.type=="Ready")].reason'}
         - {name: Spare, type: integer, jsonPath: .status.spare}
         - {name: Leader, type: string, jsonPath: .status.leader}
+        - {name: Goal, type: string, jsonPath: .status.goal, priority: 1}
         - {name: Doing, type: string, jsonPath: .status.doing}
       schema:
         openAPIV3Schema:
@@ -48,12 +49,31 @@ spec:
                 quorums:
                   description: The quorums of the keyspace default.
                   type: object
+                  x-kubernetes-validations:
+                    - rule: "!(has(self.survive) && has(self.system))"
+                      message: set survive or system, not both, because a survival goal derives the quorum system
+                    - rule: has(self.survive) || !has(self.adapt) || !self.adapt
+                      message: adapt needs survive
+                    - rule: has(self.survive) || !has(self.home)
+                      message: home needs survive
                   properties:
                     system:
                       description: The quorum system, as for synod quorum apply --system. If unset, the current one is kept.
                       type: string
                       minLength: 1
                       maxLength: 2000
+                    survive:
+                      description: The survival goal, from which Synod derives the quorum system. If unset, the current goal is kept.
+                      type: string
+                      enum: [zone, region]
+                    home:
+                      description: The region whose writes the goal prefers, and where the leader runs. If unset, the current one is kept.
+                      type: string
+                      minLength: 1
+                      maxLength: 63
+                    adapt:
+                      description: Whether the leader changes the weights when nodes are lost, so that the next loss is survived too.
+                      type: boolean
                     acceptRisks:
                       description: The risks that a change may introduce, as values of the flag --accept-risk.
                       type: array
@@ -99,5 +119,6 @@ spec:
                       message: {type: string}
                       observedGeneration: {type: integer, format: int64}
                       lastTransitionTime: {type: string, format: date-time}
+                goal: {type: string, description: 'The current survival goal, and the nodes that count as lost.'}
                 spare: {type: integer, description: How many more nodes every keyspace can lose.}
                 image: {type: string, description: The last image with which all pods of this region were ready.}

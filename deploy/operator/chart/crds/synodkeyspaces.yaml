@@ -15,6 +15,7 @@ spec:
         - {name: Ready, type: string, jsonPath: '.status.conditions[?(@.type=="Ready")].status'}
         - {name: Home, type: string, jsonPath: .spec.home}
         - {name: URL, type: string, jsonPath: .status.url}
+        - {name: Goal, type: string, jsonPath: .status.goal, priority: 1}
         - {name: Doing, type: string, jsonPath: .status.doing}
       schema:
         openAPIV3Schema:
@@ -28,6 +29,11 @@ spec:
             spec:
               type: object
               required: [cluster, home]
+              x-kubernetes-validations:
+                - rule: "!(has(self.survive) && has(self.system))"
+                  message: set survive or system, not both, because a survival goal derives the quorum system
+                - rule: has(self.survive) || !has(self.adapt) || !self.adapt
+                  message: adapt needs survive
               properties:
                 cluster:
                   description: NAMESPACE/NAME of the SynodCluster.
@@ -47,6 +53,13 @@ spec:
                   type: string
                   minLength: 1
                   maxLength: 2000
+                survive:
+                  description: The survival goal, from which Synod derives the quorum system. If unset, the current goal is kept.
+                  type: string
+                  enum: [zone, region]
+                adapt:
+                  description: Whether the leader changes the weights when nodes are lost, so that the next loss is survived too.
+                  type: boolean
                 acceptRisks:
                   description: The risks that a change may introduce, as values of the flag --accept-risk.
                   type: array
@@ -81,5 +94,6 @@ spec:
                       message: {type: string}
                       observedGeneration: {type: integer, format: int64}
                       lastTransitionTime: {type: string, format: date-time}
+                goal: {type: string, description: 'The current survival goal, and the nodes that count as lost.'}
                 url: {type: string, description: 'The URL for clients, if the nodes set listen.domain.'}
                 system: {type: string, description: The current quorum system.}

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 use quorum::{Configuration, Member, NodeId, NodeSet, Phase, QuorumSystem};
+use serde::Deserialize;
 
-use crate::DisruptionError;
+use crate::{DisruptionError, GoalState};
 
 /// The state of a Synod cluster. It must be read after the [`SharedState`](crate::SharedState) and from the same node,
 /// so that it is at least as recent.
@@ -37,6 +38,24 @@ pub struct KeyspaceState {
     pub commits: bool,
     /// Whether a member abstains because its disk is full.
     pub disk_full: bool,
+    /// The home region; empty if the keyspace has none.
+    pub home: String,
+    /// The survival goal, if any.
+    pub goal: Option<GoalState>,
+    /// The continuous backup, if it is enabled.
+    pub backup: Option<BackupState>,
+}
+
+/// The state of a keyspace's continuous backup.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct BackupState {
+    /// The age of the oldest change that cannot be restored yet.
+    pub lag_seconds: f64,
+    /// The Unix time of the oldest restorable point, if there is one.
+    pub window_start: Option<u64>,
+    /// The reason why archiving fails, if it does.
+    pub error: Option<String>,
 }
 
 impl ClusterState {

@@ -9,6 +9,8 @@ use crate::{ClusterState, KeyspaceState, Reason, StatusNote};
 const HOUR: i64 = 3600;
 /// The same threshold as in the alert `SynodBackupStale`, in seconds.
 const MAX_BACKUP_AGE: i64 = 26 * HOUR;
+/// The same threshold as in the alert `SynodContinuousBackupLagging`, in seconds.
+const MAX_BACKUP_LAG: f64 = 300.0;
 /// The same threshold as in the certificate expiry alert, in seconds. cert-manager renews a month ahead, so a shorter
 /// validity means that renewal is not working.
 const MIN_CERTIFICATE_VALIDITY: i64 = 21 * 24 * HOUR;
@@ -130,6 +132,25 @@ pub fn backed_up(age: Option<i64>) -> Condition {
         ),
         None => Condition::new("BackedUp", false, "Never", "no backup has succeeded yet"),
     }
+}
+
+/// Returns the condition `ContinuousBackup`, which must hold for every keyspace, or `None` if that backup is disabled.
+#[must_use]
+pub fn continuous_backup(synod: &ClusterState) -> Option<Condition> {
+    const KIND: &str = "ContinuousBackup";
+    synod.default.backup.as_ref()?;
+    let faulty = synod.keyspaces().find_map(|log| {
+        let backup = log.backup.as_ref()?;
+        let (reason, fault) = match &backup.error {
+            Some(error) => ("Failing", format!("fails: {error}")),
+            None if backup.lag_seconds > MAX_BACKUP_LAG => ("Lagging", format!("is over {MAX_BACKUP_LAG} s behind")),
+            None if backup.window_start.is_none() => ("Starting", "has no restorable point yet".to_owned()),
+            None => return None,
+        };
+        let message = format!("the backup of {} {fault}", log.name);
+        Some(Condition::new(KIND, false, reason, message))
+    });
+    Some(faulty.unwrap_or_else(|| Condition::new(KIND, true, "AllKeyspaces", "")))
 }
 
 /// Returns the condition `CertificatesValid`, given the seconds until the first certificate expires.

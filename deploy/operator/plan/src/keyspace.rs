@@ -7,10 +7,11 @@
 
 use std::collections::BTreeMap;
 
+use quorum::goal::{SurvivalGoal, Survive};
 use quorum::{Proposal, SystemSpec};
 use serde::{Deserialize, Serialize};
 
-use crate::{ClusterState, Reason, StatusNote};
+use crate::{ClusterState, KeyspaceState, Reason, StatusNote, goal};
 
 /// The desired state of a keyspace.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -22,10 +23,23 @@ pub struct Spec {
     pub home: String,
     /// The quorum system. If unset, Synod chooses one when it creates the keyspace.
     pub system: Option<String>,
+    /// The survival goal, which excludes `system`. If unset, the current one is kept.
+    pub survive: Option<Survive>,
+    /// Whether the goal adapts to lost nodes.
+    pub adapt: bool,
     /// Values for `synod keyspace create --accept-risk`.
     pub accept_risks: Vec<String>,
     /// What happens to the data when the resource is deleted.
     pub when_deleted: WhenDeleted,
+}
+
+impl Spec {
+    /// Returns the survival goal. It has no home region, because the keyspace's own applies.
+    #[must_use]
+    pub fn goal(&self) -> Option<SurvivalGoal> {
+        let (home, adapt) = (None, self.adapt);
+        self.survive.map(|survive| SurvivalGoal { survive, home, adapt })
+    }
 }
 
 /// What happens to a keyspace when its last resource is deleted.
@@ -84,6 +98,20 @@ pub struct Owner {
     /// The requested home and quorum system, for each region that has a resource.
     #[serde(rename = "wishes")]
     requests: BTreeMap<String, (String, Option<String>)>,
+    /// The requested survival goal, for each region whose resource has one.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    goals: BTreeMap<String, SurvivalGoal>,
+    /// The goal that all regions request, once the keyspace has had it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    applied_goal: Option<SurvivalGoal>,
+}
+
+impl Owner {
+    /// Returns a region whose request differs from that of `here`.
+    fn differing_region(&self, here: &str) -> Option<&String> {
+        let request = |region: &str| (self.requests.get(region), self.goals.get(region));
+        self.requests.keys().find(|region| request(region) != request(here))
+    }
 }
 
 /// An action of the operator on a keyspace.
@@ -99,6 +127,8 @@ pub enum Step {
     Move,
     /// Applies the resource's quorum system.
     Reconfigure,
+    /// Sets the survival goal.
+    SetGoal(SurvivalGoal),
     /// Deletes the keyspace.
     Delete,
 }
@@ -130,7 +160,9 @@ pub fn plan(resource: &Resource, store: KeyspaceContext<'_>) -> Result<Option<St
         store.keep(resource)?
     };
     match step {
-        Some(Step::Create | Step::Move | Step::Reconfigure | Step::Delete) if !store.synod.has_admin_token => {
+        Some(Step::Create | Step::Move | Step::Reconfigure | Step::SetGoal(_) | Step::Delete)
+            if !store.synod.has_admin_token =>
+        {
             Err(StatusNote::without_token())
         }
         step => Ok(step),
@@ -158,17 +190,13 @@ impl KeyspaceContext<'_> {
     #[must_use]
     pub fn pruned_owners(&self, resources: &[Resource]) -> Owners {
         let mut owners = self.owners.clone();
-        for (
-            name,
-            Owner {
-                namespace, requests, ..
-            },
-        ) in &mut owners
-        {
+        for (name, owner) in &mut owners {
+            let (namespace, requests) = (&owner.namespace, &mut owner.requests);
             let is_here = resources
                 .iter()
                 .any(|here| here.name == *name && here.namespace == *namespace);
             requests.retain(|region, _| self.has_region(region) && (region != self.region || is_here));
+            owner.goals.retain(|region, _| requests.contains_key(region));
         }
         owners.retain(|name, owner| !owner.requests.is_empty() || self.find(name).is_some());
         owners
@@ -176,6 +204,10 @@ impl KeyspaceContext<'_> {
 
     fn find(&self, name: &str) -> Option<&KeyspaceListing> {
         self.listed.iter().find(|listed| listed.name == name)
+    }
+
+    fn log(&self, name: &str) -> Option<&KeyspaceState> {
+        self.synod.others.iter().find(|log| log.name == name)
     }
 
     fn has_region(&self, region: &str) -> bool {
@@ -219,12 +251,9 @@ impl KeyspaceContext<'_> {
         if self.owners.get(name) != Some(&owner) {
             return Ok(Some(self.record(name, owner)));
         }
-        if let Some((region, _)) = owner
-            .requests
-            .iter()
-            .find(|(_, request)| **request != owner.requests[self.region])
-        {
-            let message = format!("the resource in {region} has another home or system: apply the same one everywhere");
+        if let Some(region) = owner.differing_region(self.region) {
+            let message =
+                format!("the resource in {region} has another home, system or goal: apply the same one everywhere");
             return Err(StatusNote::new(Reason::WaitsForRegion, message));
         }
         if !self.has_region(&spec.home) {
@@ -241,6 +270,7 @@ impl KeyspaceContext<'_> {
                 ));
             }
             self.system(spec)?;
+            self.check_goal(spec)?;
             return Ok(Some(Step::Create));
         };
         if listed.deleted.is_some() {
@@ -248,15 +278,35 @@ impl KeyspaceContext<'_> {
                 "the keyspace was deleted. To restore it: synod keyspace undelete {name}"
             )));
         }
-        let log = self
-            .synod
-            .others
-            .iter()
-            .find(|log| log.name == *name && !listed.restoring);
+        let log = self.log(name).filter(|_| !listed.restoring);
         let log =
             log.ok_or_else(|| StatusNote::new(Reason::WaitsForSynod, "the keyspace is being opened or restored"))?;
+        self.change(spec, &owner, listed, log)
+    }
+
+    /// Returns the next step for a keyspace that exists, and on whose resource all regions agree.
+    fn change(
+        &self,
+        spec: &Spec,
+        owner: &Owner,
+        listed: &KeyspaceListing,
+        log: &KeyspaceState,
+    ) -> Result<Option<Step>, StatusNote> {
         if listed.home != spec.home {
             return Ok(Some(Step::Move));
+        }
+        if spec.system.is_some() {
+            log.check_no_goal("system")?;
+        }
+        if let Some(goal) = spec.goal() {
+            if !log.has_goal(&goal) {
+                if owner.applied_goal.is_some() {
+                    return Err(log.goal_overridden(&goal));
+                }
+                self.check_goal(spec)?;
+                return Ok(Some(Step::SetGoal(goal)));
+            }
+            log.check_goal_in_force()?;
         }
         match (self.system(spec)?, &listed.following) {
             (Some(system), following) if system != *log.newest.spec() && (following.is_none() || listed.blocked) => {
@@ -282,8 +332,25 @@ impl KeyspaceContext<'_> {
         owner.namespace.clone_from(&resource.namespace);
         owner.existed = exists || owner.existed && !owner.requests.is_empty();
         let request = (resource.spec.home.clone(), resource.spec.system.clone());
+        let goal = resource.spec.goal();
+        let was_applied = !owner.requests.is_empty() && owner.applied_goal == goal;
         owner.requests.insert(self.region.to_owned(), request);
+        owner.goals.remove(self.region);
+        owner
+            .goals
+            .extend(goal.clone().map(|goal| (self.region.to_owned(), goal)));
+        // Regions that disagree would overwrite each other's record.
+        if let (None, Some(log)) = (owner.differing_region(self.region), self.log(&resource.name)) {
+            owner.applied_goal = log.applied_goal(goal, was_applied);
+        }
         Ok(owner)
+    }
+
+    /// Checks that the cluster's members can meet the resource's survival goal, if it has one.
+    fn check_goal(&self, spec: &Spec) -> Result<(), StatusNote> {
+        let Some(mut goal) = spec.goal() else { return Ok(()) };
+        goal.home = Some(spec.home.clone());
+        goal::check_members(&goal, self.synod.default.newest.members())
     }
 
     /// Parses the resource's quorum system, and validates it against the cluster's members.

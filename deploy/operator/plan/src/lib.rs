@@ -14,6 +14,7 @@
 mod cluster;
 mod disks;
 mod eviction;
+mod goal;
 pub mod health;
 pub mod keyspace;
 mod members;
@@ -23,8 +24,9 @@ mod shared_state;
 mod spec;
 mod workload;
 
-pub use cluster::{ClusterState, KeyspaceState};
+pub use cluster::{BackupState, ClusterState, KeyspaceState};
 pub use eviction::{DisruptionError, may_evict};
+pub use goal::{GoalState, goal_options};
 pub use planner::{Plan, Reason, StatusNote, Step, plan};
 pub use shared_state::{DisruptionLock, RegionEntry, SharedState};
 pub use spec::{ByteSize, MembershipSpec, ParseSizeError, Quorums, Region, Spec};

@@ -1,19 +1,57 @@
-//! Plans changes of the replica count, the membership and the quorum system.
+//! Plans changes of the replica count, the membership, the quorum system and the survival goal.
 //!
 //! A new pod joins by itself. The operator promotes it to voter if that needs another quorum system, and removes
 //! members before it removes their pods.
 
+use quorum::goal::SurvivalGoal;
+use quorum::latency::RoundTrips;
 use quorum::{Configuration, Incarnation, Member, NodeId, Proposal, Role, SystemSpec};
 
 use crate::cluster::missing_quorum;
 use crate::planner::Planner;
-use crate::{Reason, Spec, StatusNote, Step};
+use crate::{GoalState, KeyspaceState, Reason, Spec, StatusNote, Step, goal};
 
 pub(crate) fn plan(planner: &mut Planner<'_>) {
     scale_to_members(planner);
-    if let Err(note) = change(planner) {
+    if let Err(note) = set_goal(planner).and_then(|()| change(planner)) {
         planner.plan.notes.push(note);
     }
+}
+
+/// Plans the survival goal. An error means that the members must not change yet.
+///
+/// The goal comes first, because the current quorum system may not fit the new members. Setting it takes no lock: the
+/// leader postpones its change while it needs a node that is in maintenance, and nodes that are too old for goals must
+/// not hold back their own upgrade.
+fn set_goal(planner: &mut Planner<'_>) -> Result<(), StatusNote> {
+    let (spec, log) = (planner.spec, &planner.synod.default);
+    let Some(wanted) = spec.quorums.goal() else {
+        return (spec.quorums.system.as_ref()).map_or(Ok(()), |_| log.check_no_goal("quorums.system"));
+    };
+    if log.has_goal(&wanted) {
+        planner.plan.notes.extend(log.check_goal_in_force().err());
+        return Ok(());
+    }
+    if planner.shared_state.was_applied(Some(&wanted)) {
+        planner.plan.notes.push(log.goal_overridden(&wanted));
+        return Ok(());
+    }
+    let members = wanted_members(spec, &log.newest)?;
+    goal::check_members(&wanted, &with_assumed_zones(members, &log.newest))?;
+    if wanted.check(log.newest.members()).is_err() {
+        // Only the new members can meet the goal.
+        return Ok(());
+    }
+    check_regions_agree(planner)?;
+    if !planner.synod.has_admin_token {
+        return Err(StatusNote::without_token());
+    }
+    if let Some(lock) = planner.shared_state.lock.as_ref().filter(|lock| lock.pod.is_some()) {
+        return Err(StatusNote::new(Reason::Reconfiguring, lock.to_string()));
+    }
+    let message = format!("setting the goal to survive a {}", wanted.survive);
+    planner.plan.steps.push(Step::SetGoal(wanted));
+    Err(StatusNote::new(Reason::Reconfiguring, message))
 }
 
 /// Scales up until every desired member has a pod, and scales down once the last pod is neither desired nor a member of
@@ -48,8 +86,8 @@ fn scale_to_members(planner: &mut Planner<'_>) {
 /// Plans the next membership change. An error explains why there is no further progress now.
 fn change(planner: &mut Planner<'_>) -> Result<(), StatusNote> {
     let (synod, now) = (planner.synod, &planner.synod.default.newest);
-    let goal = goal(planner.spec, now)?;
-    if goal.is_same(now) {
+    let target = target(planner.spec, &synod.default)?;
+    if target.is_same(now) {
         if synod.default.earlier.is_empty() {
             return Ok(());
         }
@@ -59,7 +97,7 @@ fn change(planner: &mut Planner<'_>) -> Result<(), StatusNote> {
         ));
     }
     check_regions_agree(planner)?;
-    let mut missing = goal
+    let mut missing = target
         .members()
         .iter()
         .filter(|member| now.member(member.node).is_none())
@@ -79,24 +117,23 @@ fn change(planner: &mut Planner<'_>) -> Result<(), StatusNote> {
         return Err(StatusNote::without_token());
     }
     let stays = |member: &Member| synod.default.present.contains(&member.node) && !synod.permits.contains(&member.name);
-    if let Some(member) = goal.new_voters(now).into_iter().find(|member| !stays(member)) {
+    if let Some(member) = target.new_voters(now).into_iter().find(|member| !stays(member)) {
         return Err(StatusNote::new(
             Reason::Growing,
             format!("the new voter {} is unavailable", member.name),
         ));
     }
-    if let Some(lacking) = missing_quorum(&goal, stays) {
+    if let Some(lacking) = missing_quorum(&target, stays) {
         let message = format!("without the unavailable nodes, the new configuration would have no {lacking}");
         return Err(StatusNote::new(Reason::WaitsForLeave, message));
     }
-    let message = format!(
-        "reconfiguring to {} members with the quorum system {}",
-        goal.members().len(),
-        goal.spec()
-    );
+    let mut message = format!("reconfiguring to {} members", target.members().len());
+    if synod.default.goal.is_none() {
+        message += &format!(" with the quorum system {}", target.spec());
+    }
     planner.plan.note(Reason::Reconfiguring, message);
     if planner.take_lock(None) {
-        planner.plan.steps.push(Step::Reconfigure(goal));
+        planner.plan.steps.push(Step::Reconfigure(target));
     }
     Ok(())
 }
@@ -138,9 +175,9 @@ fn check_regions_agree(planner: &Planner<'_>) -> Result<(), StatusNote> {
     Ok(())
 }
 
-/// Returns the configuration that the resource requests, with placeholders for nodes that have not joined yet. Members
-/// that are not pods are kept.
-fn goal(spec: &Spec, now: &Configuration) -> Result<Configuration, StatusNote> {
+/// Returns the members that the resource requests, with placeholders for nodes that have not joined yet. Members that
+/// are not pods are kept.
+fn wanted_members(spec: &Spec, now: &Configuration) -> Result<Vec<Member>, StatusNote> {
     let mut members: Vec<Member> = now.members().to_vec();
     members.retain(|member| pod_of(member).is_none_or(|index| index < spec.nodes(&member.region).unwrap_or(0)));
     for member in &mut members {
@@ -163,15 +200,51 @@ fn goal(spec: &Spec, now: &Configuration) -> Result<Configuration, StatusNote> {
             }
         }
     }
+    Ok(members)
+}
+
+/// Gives each placeholder a zone of its own, because the real one is unknown until its pod runs.
+fn with_assumed_zones(mut members: Vec<Member>, now: &Configuration) -> Vec<Member> {
+    for member in members.iter_mut().filter(|member| now.member(member.node).is_none()) {
+        member.zone.clone_from(&member.name);
+    }
+    members
+}
+
+/// Predicts the quorum system that Synod derives for these members. Synod also knows the round trips, so it may prefer
+/// other weights.
+fn derived_system(log: &KeyspaceState, state: &GoalState, members: &[Member]) -> Result<SystemSpec, StatusNote> {
+    if members == log.newest.members() {
+        return Ok(log.newest.spec().clone());
+    }
+    let can_lead = |member: &Member| member.role.leads() && member.region == log.home;
+    let goal = SurvivalGoal {
+        survive: state.survive,
+        home: members.iter().any(can_lead).then(|| log.home.clone()),
+        adapt: state.adapt,
+    };
+    let derive = |lost| goal.derive(members, lost, Some(log.newest.spec()), &RoundTrips::default());
+    let derived = derive(&state.lost).or_else(|_| derive(&[]));
+    derived.map_err(|error| goal::cannot_be_met(&error))
+}
+
+/// Returns the configuration that the resource requests.
+fn target(spec: &Spec, log: &KeyspaceState) -> Result<Configuration, StatusNote> {
+    let now = &log.newest;
+    let mut members = wanted_members(spec, now)?;
+    if log.goal.is_some() {
+        members = with_assumed_zones(members, now);
+    }
     let misfit = |reason: String| {
         StatusNote::needs_decision(format!(
-            "{reason}. Choose a quorums.system that fits these {} members",
+            "{reason}. Choose a quorums.system that fits these {} members, or set quorums.survive",
             members.len()
         ))
     };
-    let system = match &spec.quorums.system {
-        Some(text) => SystemSpec::read(text, &members).map_err(|fault| misfit(fault.to_string()))?,
-        None => now.spec().clone(),
+    let system = match (&log.goal, &spec.quorums.system) {
+        (Some(goal), _) => derived_system(log, goal, &members)?,
+        (None, Some(text)) => SystemSpec::read(text, &members).map_err(|fault| misfit(fault.to_string()))?,
+        (None, None) => now.spec().clone(),
     };
     let proposal = Proposal {
         system,

@@ -3,6 +3,7 @@
 use std::error::Error;
 
 use quorum::Configuration;
+use quorum::goal::SurvivalGoal;
 
 use crate::{
     ByteSize, ClusterState, DisruptionLock, RegionEntry, SharedState, Spec, WorkloadState, disks, members, restarts,
@@ -33,8 +34,11 @@ pub enum Step {
     Restart(u32),
     /// Deletes this pod, whose node is not running, unless the pod has changed since it was observed.
     DeleteDeadPod(u32),
-    /// Applies this membership and quorum system.
+    /// Applies this membership. The quorum system is applied only if the resource has one. Otherwise it is a
+    /// prediction, and Synod keeps or derives the system.
     Reconfigure(Configuration),
+    /// Sets the survival goal of `default`.
+    SetGoal(SurvivalGoal),
     /// Compares and swaps the shared state.
     Record(SharedState),
 }
@@ -64,7 +68,7 @@ pub enum Reason {
     Upgrading,
     /// New nodes are joining.
     Growing,
-    /// The membership or the quorum system is changing.
+    /// The membership, the quorum system or the survival goal is changing.
     Reconfiguring,
     /// A keyspace is being created, moved or deleted.
     Changing,
@@ -160,10 +164,14 @@ impl Plan {
 impl Planner<'_> {
     fn plan_with_quorum(mut self, gets_image: bool) {
         let (spec, synod, here) = (self.spec, self.synod, &self.seen.region);
-        let (shape, ready_image) = (spec.shape(), self.seen.ready_image().map(str::to_owned));
-        self.next
-            .regions
-            .insert(here.clone(), RegionEntry { shape, ready_image });
+        let goal = spec.quorums.goal();
+        let was_applied = self.shared_state.was_applied(goal.as_ref());
+        let entry = RegionEntry {
+            shape: spec.shape(),
+            ready_image: self.seen.ready_image().map(str::to_owned),
+            applied_goal: synod.default.applied_goal(goal, was_applied),
+        };
+        self.next.regions.insert(here.clone(), entry);
         // A region that is both unlisted and unreachable cannot clear its own entries, so the others do. This
         // operator's own lock is released unless a step below takes it again.
         let is_gone = |region: &String| region != here && spec.nodes(region).is_none() && !synod.reaches_region(region);

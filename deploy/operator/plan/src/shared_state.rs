@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use quorum::goal::SurvivalGoal;
 use serde::{Deserialize, Serialize};
 
 use crate::MembershipSpec;
@@ -26,6 +27,16 @@ pub struct RegionEntry {
     /// The region's [`WorkloadState::ready_image`](crate::WorkloadState::ready_image).
     #[serde(rename = "runs")]
     pub ready_image: Option<String>,
+    /// The survival goal of the region's resource, once `default` has had it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub applied_goal: Option<SurvivalGoal>,
+}
+
+impl SharedState {
+    /// Returns whether any region has seen `default` with this goal since its resource has requested it.
+    pub(crate) fn was_applied(&self, goal: Option<&SurvivalGoal>) -> bool {
+        goal.is_some() && self.regions.values().any(|entry| entry.applied_goal.as_ref() == goal)
+    }
 }
 
 /// Limits all operators to one disruption at a time. The lock has no timeout, so a pod that does not come back halts

@@ -1,5 +1,6 @@
 //! The `spec` of a `SynodCluster`.
 
+use quorum::goal::{SurvivalGoal, Survive};
 use serde::{Deserialize, Serialize};
 
 /// The desired state of a cluster, which is the same in all regions.
@@ -18,14 +19,27 @@ pub struct Spec {
     pub regions: Vec<Region>,
 }
 
-/// A quorum system, and the risks that a change may introduce.
+/// A quorum system or a survival goal, and the risks that a change may introduce.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Quorums {
     /// The quorum system. If unset, the current one is kept.
     pub system: Option<String>,
-    /// Values for `synod quorum apply --accept-risk`.
+    /// The survival goal, which excludes `system`. If unset, the current one is kept.
+    pub survive: Option<Survive>,
+    /// The home region of the goal. If unset, the current one is kept.
+    pub home: Option<String>,
+    /// Whether the goal adapts to lost nodes.
+    pub adapt: bool,
+    /// Values for `--accept-risk`.
     pub accept_risks: Vec<String>,
+}
+
+impl Quorums {
+    pub(crate) fn goal(&self) -> Option<SurvivalGoal> {
+        let (home, adapt) = (self.home.clone(), self.adapt);
+        self.survive.map(|survive| SurvivalGoal { survive, home, adapt })
+    }
 }
 
 /// A Kubernetes cluster, whose pod `synod-N` is the member `NAME-N`.
@@ -42,6 +56,8 @@ pub struct Region {
 pub struct MembershipSpec {
     regions: Vec<Region>,
     system: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    goal: Option<SurvivalGoal>,
 }
 
 impl Spec {
@@ -49,6 +65,7 @@ impl Spec {
         MembershipSpec {
             regions: self.regions.clone(),
             system: self.quorums.system.clone(),
+            goal: self.quorums.goal(),
         }
     }
 

@@ -2,23 +2,23 @@
 
 use plan::health::{self, Condition};
 use plan::{
-    ByteSize, ClaimState, ClusterState, DisruptionLock, Plan, Pod, PodState, Reason, SharedState, Spec, Step,
-    WorkloadState, may_evict, plan,
+    BackupState, ByteSize, ClaimState, ClusterState, DisruptionLock, Plan, Pod, PodState, Reason, SharedState, Spec,
+    Step, WorkloadState, may_evict, plan,
 };
 use quorum::{NodeId, Role};
 
 use crate::{REGIONS, configuration, log, member, spec, synod};
 
-struct Case {
-    spec: Spec,
-    seen: WorkloadState,
-    synod: ClusterState,
-    shared_state: SharedState,
+pub(crate) struct Case {
+    pub(crate) spec: Spec,
+    pub(crate) seen: WorkloadState,
+    pub(crate) synod: ClusterState,
+    pub(crate) shared_state: SharedState,
 }
 
 impl Case {
     /// Nine nodes that match their resource.
-    fn new() -> Case {
+    pub(crate) fn new() -> Case {
         let ready = Pod {
             outdated: false,
             state: PodState::Ready,
@@ -43,7 +43,7 @@ impl Case {
     }
 
     /// Makes all regions record the current resource.
-    fn record_in_all_regions(&mut self) {
+    pub(crate) fn record_in_all_regions(&mut self) {
         if let Some(Step::Record(shared_state)) = self.plan().steps.pop() {
             self.shared_state.regions = REGIONS
                 .map(|region| (region.to_owned(), shared_state.regions["eu"].clone()))
@@ -51,12 +51,12 @@ impl Case {
         }
     }
 
-    fn request(&mut self, nodes: [u32; 3], system: &str) {
+    pub(crate) fn request(&mut self, nodes: [u32; 3], system: &str) {
         self.spec = spec(nodes);
         self.spec.quorums.system = Some(system.to_owned());
     }
 
-    fn outdate(&mut self) {
+    pub(crate) fn outdate(&mut self) {
         self.seen.pods.values_mut().for_each(|pod| pod.outdated = true);
     }
 
@@ -64,7 +64,7 @@ impl Case {
         self.synod.default.present.retain(|node| !nodes.contains(&node.0));
     }
 
-    fn plan(&self) -> Plan {
+    pub(crate) fn plan(&self) -> Plan {
         plan(&self.spec, &self.seen, Ok((&self.synod, &self.shared_state)))
     }
 }
@@ -267,4 +267,24 @@ fn shared_keys_keep_the_field_names_of_the_first_release() {
     let owner = serde_json::json!({ "namespace": "shop", "existed": true, "wishes": { "eu": ["us", null] } });
     let parsed: plan::keyspace::Owner = serde_json::from_value(owner.clone()).unwrap();
     assert_eq!(serde_json::to_value(parsed).unwrap(), owner);
+}
+
+#[test]
+fn the_continuous_backup_is_reported_for_the_first_keyspace_with_a_fault() {
+    let mut synod = synod([1, 1, 1], "majority");
+    assert_eq!(health::continuous_backup(&synod), None);
+    let parse = |text: &str| serde_json::from_str::<BackupState>(text).ok();
+    synod.default.backup = parse(r#"{"window_start": 1, "lag_seconds": 3}"#);
+    synod.others.push(log("orders", configuration([1, 1, 1], "majority")));
+    for (backup, reason) in [
+        (r#"{"window_start": 1}"#, "AllKeyspaces"),
+        (r#"{"window_start": null}"#, "Starting"),
+        (r#"{"window_start": 1, "lag_seconds": 301}"#, "Lagging"),
+        (r#"{"window_start": 1, "error": "Access is denied"}"#, "Failing"),
+    ] {
+        synod.others[0].backup = parse(backup);
+        let condition = health::continuous_backup(&synod).expect("it is enabled");
+        assert_eq!(condition.reason, reason);
+        assert_eq!(condition.holds, !condition.message.contains("orders"));
+    }
 }

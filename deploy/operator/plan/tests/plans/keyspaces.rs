@@ -2,8 +2,9 @@
 
 use plan::keyspace::{KeyspaceContext, KeyspaceListing, Owners, Resource, Spec, Step, WhenDeleted, plan};
 use plan::{ClusterState, Reason, StatusNote};
+use quorum::goal::Survive;
 
-use crate::{configuration, log, synod};
+use crate::{configuration, log, set_goal, synod};
 
 struct Cluster {
     synod: ClusterState,
@@ -65,6 +66,7 @@ impl Cluster {
             Some(Step::Reconfigure) => {
                 self.synod.others[0].newest = configuration([2, 2, 2], resource.spec.system.as_ref().expect("one"))
             }
+            Some(Step::SetGoal(goal)) => set_goal(&mut self.synod.others[0], &goal),
             Some(Step::Delete) => self.listed[0].deleted = Some(1),
         }
         Ok(true)
@@ -183,4 +185,53 @@ fn a_home_or_a_system_that_does_not_fit_creates_nothing() {
             "{words}"
         );
     }
+}
+
+#[test]
+fn a_goal_is_set_when_the_regions_agree_and_a_manual_change_is_not_undone() {
+    let (mut cluster, mut here) = (Cluster::new(), resource("shop", WhenDeleted::Keep));
+    let mut there = here.clone();
+    cluster.settle("us", &mut there).unwrap();
+    (here.spec.survive, here.spec.adapt) = (Some(Survive::Region), true);
+    assert!(cluster.rejection("eu", &mut here).contains("the resource in us"));
+    assert_eq!(cluster.synod.others[0].goal, None);
+    cluster.settle("us", &mut here).unwrap();
+    let described = |cluster: &Cluster| cluster.synod.others[0].describe_goal().expect("a goal");
+    assert_eq!(described(&cluster), "survive a region, adapting");
+
+    cluster.synod.others[0].goal.as_mut().expect("a goal").adapt = false;
+    for region in ["eu", "us"] {
+        let remedy = "synod keyspace goal orders --survive=region --adapt";
+        assert!(cluster.rejection(region, &mut here).ends_with(remedy));
+    }
+    assert_eq!(described(&cluster), "survive a region");
+
+    // The resource follows the manual change, and then reverts it.
+    for adapt in [false, true] {
+        here.spec.adapt = adapt;
+        cluster.rejection("eu", &mut here);
+        cluster.settle("us", &mut here).unwrap();
+    }
+    assert_eq!(described(&cluster), "survive a region, adapting");
+}
+
+#[test]
+fn a_goal_outlives_its_field_and_is_not_ended_by_a_system() {
+    let (mut cluster, mut resource) = (Cluster::new(), resource("shop", WhenDeleted::Keep));
+    resource.spec.survive = Some(Survive::Zone);
+    assert!(cluster.rejection("eu", &mut resource).contains("--zone ZONE") && cluster.listed.is_empty());
+    resource.spec.survive = Some(Survive::Region);
+    cluster.settle("eu", &mut resource).unwrap();
+    resource.spec.survive = None;
+    cluster.settle("eu", &mut resource).unwrap();
+    resource.spec.system = Some("counts 5/2".to_owned());
+    assert!(
+        cluster
+            .rejection("eu", &mut resource)
+            .ends_with("synod keyspace goal orders --none")
+    );
+    assert_eq!(cluster.synod.others[0].newest.spec().to_string(), "majority");
+    cluster.synod.others[0].goal = None;
+    cluster.settle("eu", &mut resource).unwrap();
+    assert_eq!(cluster.synod.others[0].newest.spec().to_string(), "counts 5/2");
 }

@@ -1,13 +1,15 @@
 //! Tests of the operator's decisions: randomized simulations, and specific cases.
 
 mod cases;
+mod goals;
 mod keyspaces;
 mod world;
 mod worlds;
 
 use std::collections::BTreeSet;
 
-use plan::{ClusterState, KeyspaceState, Region, Spec};
+use plan::{ClusterState, GoalState, KeyspaceState, Region, Spec};
+use quorum::goal::SurvivalGoal;
 use quorum::{Configuration, Epoch, Incarnation, Member, NodeId, Proposal, Role, SystemSpec};
 
 const REGIONS: [&str; 3] = ["ap", "eu", "us"];
@@ -68,9 +70,26 @@ fn log(name: &str, newest: Configuration) -> KeyspaceState {
         leader: present.first().copied(),
         commits: true,
         disk_full: false,
+        home: String::new(),
+        goal: None,
+        backup: None,
         present,
         newest,
     }
+}
+
+/// Gives a keyspace a goal that is in force.
+fn set_goal(log: &mut KeyspaceState, goal: &SurvivalGoal) {
+    if let Some(home) = &goal.home {
+        log.home.clone_from(home);
+    }
+    log.goal = Some(GoalState {
+        survive: goal.survive,
+        adapt: goal.adapt,
+        in_force: true,
+        lost: Vec::new(),
+        problem: None,
+    });
 }
 
 fn synod(nodes: [u32; 3], system: &str) -> ClusterState {

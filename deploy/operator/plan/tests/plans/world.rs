@@ -299,6 +299,7 @@ impl World {
             }
             Step::Restart(index) if is_same(self, index) => self.stop_with_permit(region, index),
             Step::Reconfigure(goal) => self.reconfigure(region, &goal),
+            Step::SetGoal(goal) => self.violations.push(format!("no resource requests {goal:?}")),
             Step::Record(shared_state) if revision == self.revision && self.synod(region).is_some() => {
                 (self.shared_state, self.revision) = (shared_state, revision + 1)
             }

@@ -42,6 +42,15 @@ enum HiddenState {
     EarlierConfigurations,
 }
 
+/// The reason why a simulation fails.
+#[derive(Debug, thiserror::Error)]
+enum SimulationError {
+    #[error("tick {tick}: {violation}")]
+    Violation { tick: u64, violation: String },
+    #[error("the cluster does not converge to {goal:?}: {state}")]
+    NotConverged { goal: Topology, state: String },
+}
+
 /// Steps that are not executed yet, with the state from which they were planned.
 struct PendingSteps {
     steps: Vec<Step>,
@@ -103,7 +112,7 @@ impl Simulation {
     }
 
     /// Returns an error for the first violation, or if the cluster does not converge to its resources.
-    fn run(mut self) -> Result<(), String> {
+    fn run(mut self) -> Result<(), SimulationError> {
         while self.world.now < MAX_TICKS {
             self.world.tick();
             for (_, region, spec) in self.edits.iter().filter(|(when, ..)| *when == self.world.now) {
@@ -115,18 +124,17 @@ impl Simulation {
                 self.world.sets[lost].partitioned_until = u64::MAX;
             }
             (0..3).for_each(|region| self.operate(region));
-            if let Some(violations) = self.world.violations.first() {
-                return Err(format!("tick {}: {violations}", self.world.now));
+            if let Some(violation) = self.world.violations.first().cloned() {
+                let tick = self.world.now;
+                return Err(SimulationError::Violation { tick, violation });
             }
             if self.world.now > FAULT_TICKS + 50 && self.is_done() {
                 return Ok(());
             }
         }
         let notes = [0, 1, 2].map(|region| self.plan(region).notes);
-        Err(format!(
-            "the cluster does not converge to {:?}: {notes:?} {:?}",
-            self.goal, self.world.shared_state
-        ))
+        let (goal, state) = (self.goal, format!("{notes:?} {:?}", self.world.shared_state));
+        Err(SimulationError::NotConverged { goal, state })
     }
 
     fn inject_fault(&mut self) {
@@ -287,7 +295,7 @@ fn simulations_detect_an_operator_that_ignores_state() {
         let finds_violation = |seed| {
             Simulation::new(seed, Some(hidden))
                 .run()
-                .is_err_and(|fault| fault.starts_with("tick"))
+                .is_err_and(|fault| matches!(fault, SimulationError::Violation { .. }))
         };
         assert!((0..300).any(finds_violation), "{hidden:?} causes no violation");
     }
