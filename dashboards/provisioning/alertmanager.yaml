@@ -48,6 +48,9 @@ inhibit_rules:
   - source_matchers: ['alertname="SynodCertificateExpiringSoon"']
     target_matchers: ['alertname="SynodCertificateExpiring"']
     equal: [cluster, node, cert]
+  - source_matchers: ['alertname="SynodContinuousBackupFailing"']
+    target_matchers: ['alertname="SynodContinuousBackupLagging"']
+    equal: [cluster, keyspace]
 receivers:
   - name: pager
     webhook_configs:

@@ -224,6 +224,10 @@ def judge_rules(stage):
 
 def run(stage, write):
     stage.start()
+    # Only a keyspace with a survival goal has the metrics of one.
+    home = stage.nodes[2]
+    goal = [stage.synod, "keyspace", "goal", home["region"], "--survive", "region", "--adapt", "--endpoint", f"127.0.0.1:{home['http']}"]
+    subprocess.run(goal, check=True, capture_output=True, timeout=120)
     # Rates over five minutes need two scrapes; histograms and shares need traffic in between.
     wait_for("Prometheus has data", lambda: stage.query("availability_pct") and stage.query("consensus_latency_ms"), 120)
     wait_for("every node is scraped", lambda: len(stage.query('up{job="synod"} == 1')) == 5, 60)

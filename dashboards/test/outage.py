@@ -137,6 +137,7 @@ def expectations(displays: dict[tuple[str, str], Json], nodes: list[str]) -> Ite
     number, no_data, no_quorum = r"[\d.]+[^(]*", r"no data \(orange\)", r"no quorum \(red\)"
     working, no_leader, no_commits = r"working \(green\)", r"no active leader \(red\)", r"no commits \(orange\)"
     some, served, none = rf"{number} \(.+\)", rf"(?!0 ){number} \(.+\)", r"0 \(green\)"
+    some_state = rf"{working}|failing \(red\)"
     stats = {
         # In the phases healthy, failover, no quorum, all down, recovered.
         "Writes": (working, working, r"stopped \(red\)", no_data, working),
@@ -148,6 +149,8 @@ def expectations(displays: dict[tuple[str, str], Json], nodes: list[str]) -> Ite
         "Refused proposals": (some, some, rf"{number} \(red\)", no_data, some),
         "Node failures that commits survive": (r"2 \(green\)", r"0 \(orange\)", no_quorum, no_data, r"2 \(green\)"),
         "Region failures survived": (r"1 \(green\)", r"0 \(orange\)", no_quorum, no_data, r"1 \(green\)"),
+        "Nodes counted as lost": (*[r"not adapting \(.+\)"] * 3, no_data, r"not adapting \(.+\)"),
+        "Continuous backup": (working, working, some_state, no_data, working),
         "Configuration": (*[r"\d+: majority \(green\)"] * 3, no_data, r"\d+: majority \(green\)"),
     }
     for title, patterns in stats.items():

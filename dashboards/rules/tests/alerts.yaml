@@ -862,6 +862,172 @@ tests:
         exp_samples:
           - value: 1
             labels: '{}'
+  - name: SynodGoalNodesLost fires
+    interval: 1m
+    input_series:
+      - series: "synod_goal_lost_nodes{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",survive=\"zone\"}"
+        values: "2x30"
+      - series: "synod_leader_known{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "1x30"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodGoalNodesLost",alertstate="firing"}) > bool 0 or vector(0)'
+        eval_time: 18m
+        exp_samples:
+          - value: 1
+            labels: '{}'
+  - name: SynodGoalNodesLost silent
+    interval: 1m
+    input_series:
+      - series: "synod_goal_lost_nodes{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",survive=\"zone\"}"
+        values: "0x16 1 1 0x12"
+      - series: "synod_leader_known{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "1x30"
+      - series: "synod_goal_lost_nodes{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n2\",survive=\"zone\"}"
+        values: "1x30"
+      - series: "synod_leader_known{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n2\"}"
+        values: "0x30"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodGoalNodesLost",alertstate="firing"}) > bool 0 or vector(0)'
+        eval_time: 18m
+        exp_samples:
+          - value: 0
+            labels: '{}'
+  - name: SynodGoalNodesLost fires beside a keyspace that is well
+    interval: 1m
+    input_series:
+      - series: "synod_goal_lost_nodes{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",survive=\"zone\"}"
+        values: "2x30"
+      - series: "synod_leader_known{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "1x30"
+      - series: "synod_goal_lost_nodes{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",survive=\"zone\",keyspace=\"orders\"}"
+        values: "0x16 1 1 0x12"
+      - series: "synod_leader_known{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",keyspace=\"orders\"}"
+        values: "1x30"
+      - series: "synod_goal_lost_nodes{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n2\",survive=\"zone\",keyspace=\"orders\"}"
+        values: "1x30"
+      - series: "synod_leader_known{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n2\",keyspace=\"orders\"}"
+        values: "0x30"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodGoalNodesLost",alertstate="firing",keyspace=""}) > bool 0 unless on () ALERTS{alertname="SynodGoalNodesLost",alertstate="firing",keyspace="orders"} or vector(0)'
+        eval_time: 18m
+        exp_samples:
+          - value: 1
+            labels: '{}'
+  - name: SynodGoalNodesLost fires for a keyspace alone
+    interval: 1m
+    input_series:
+      - series: "synod_goal_lost_nodes{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",survive=\"zone\"}"
+        values: "0x16 1 1 0x12"
+      - series: "synod_leader_known{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "1x30"
+      - series: "synod_goal_lost_nodes{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n2\",survive=\"zone\"}"
+        values: "1x30"
+      - series: "synod_leader_known{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n2\"}"
+        values: "0x30"
+      - series: "synod_goal_lost_nodes{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",survive=\"zone\",keyspace=\"orders\"}"
+        values: "2x30"
+      - series: "synod_leader_known{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",keyspace=\"orders\"}"
+        values: "1x30"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodGoalNodesLost",alertstate="firing",keyspace="orders"}) > bool 0 unless on () ALERTS{alertname="SynodGoalNodesLost",alertstate="firing",keyspace=""} or vector(0)'
+        eval_time: 18m
+        exp_samples:
+          - value: 1
+            labels: '{}'
+  - name: SynodGoalNotInForce fires
+    interval: 1m
+    input_series:
+      - series: "synod_goal_in_force{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",survive=\"region\",adapt=\"false\"}"
+        values: "0x60"
+      - series: "synod_goal_in_force{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n2\",survive=\"zone\",adapt=\"false\"}"
+        values: "1x60"
+      - series: "synod_leader_known{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "1x60"
+      - series: "synod_leader_known{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n2\"}"
+        values: "0x60"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodGoalNotInForce",alertstate="firing"}) > bool 0 or vector(0)'
+        eval_time: 31m
+        exp_samples:
+          - value: 1
+            labels: '{}'
+  - name: SynodGoalNotInForce silent
+    interval: 1m
+    input_series:
+      - series: "synod_goal_in_force{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",survive=\"region\",adapt=\"false\"}"
+        values: "1x20 0x12 1x28"
+      - series: "synod_leader_known{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "1x60"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodGoalNotInForce",alertstate="firing"}) > bool 0 or vector(0)'
+        eval_time: 31m
+        exp_samples:
+          - value: 0
+            labels: '{}'
+  - name: SynodGoalNotInForce fires beside a keyspace that is well
+    interval: 1m
+    input_series:
+      - series: "synod_goal_in_force{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",survive=\"region\",adapt=\"false\"}"
+        values: "0x60"
+      - series: "synod_goal_in_force{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n2\",survive=\"zone\",adapt=\"false\"}"
+        values: "1x60"
+      - series: "synod_leader_known{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "1x60"
+      - series: "synod_leader_known{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n2\"}"
+        values: "0x60"
+      - series: "synod_goal_in_force{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",survive=\"region\",adapt=\"false\",keyspace=\"orders\"}"
+        values: "1x20 0x12 1x28"
+      - series: "synod_leader_known{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",keyspace=\"orders\"}"
+        values: "1x60"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodGoalNotInForce",alertstate="firing",keyspace=""}) > bool 0 unless on () ALERTS{alertname="SynodGoalNotInForce",alertstate="firing",keyspace="orders"} or vector(0)'
+        eval_time: 31m
+        exp_samples:
+          - value: 1
+            labels: '{}'
+  - name: SynodGoalNotInForce fires for a keyspace alone
+    interval: 1m
+    input_series:
+      - series: "synod_goal_in_force{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",survive=\"region\",adapt=\"false\"}"
+        values: "1x20 0x12 1x28"
+      - series: "synod_leader_known{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "1x60"
+      - series: "synod_goal_in_force{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",survive=\"region\",adapt=\"false\",keyspace=\"orders\"}"
+        values: "0x60"
+      - series: "synod_goal_in_force{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n2\",survive=\"zone\",adapt=\"false\",keyspace=\"orders\"}"
+        values: "1x60"
+      - series: "synod_leader_known{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",keyspace=\"orders\"}"
+        values: "1x60"
+      - series: "synod_leader_known{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n2\",keyspace=\"orders\"}"
+        values: "0x60"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodGoalNotInForce",alertstate="firing",keyspace="orders"}) > bool 0 unless on () ALERTS{alertname="SynodGoalNotInForce",alertstate="firing",keyspace=""} or vector(0)'
+        eval_time: 31m
+        exp_samples:
+          - value: 1
+            labels: '{}'
+  - name: SynodNodeSlow fires
+    interval: 1m
+    input_series:
+      - series: "synod_node_slow{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "1x60"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodNodeSlow",alertstate="firing"}) > bool 0 or vector(0)'
+        eval_time: 31m
+        exp_samples:
+          - value: 1
+            labels: '{}'
+  - name: SynodNodeSlow silent
+    interval: 1m
+    input_series:
+      - series: "synod_node_slow{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "0x20 1x12 0x28"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodNodeSlow",alertstate="firing"}) > bool 0 or vector(0)'
+        eval_time: 31m
+        exp_samples:
+          - value: 0
+            labels: '{}'
   - name: SynodLeaveRefused fires
     interval: 1m
     input_series:
@@ -2219,4 +2385,172 @@ tests:
         eval_time: 256m
         exp_samples:
           - value: 0
+            labels: '{}'
+  - name: SynodContinuousBackupLagging fires
+    interval: 1m
+    input_series:
+      - series: "synod_backup_lag_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "0+60x60"
+      - series: "synod_backup_lag_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n2\"}"
+        values: "0x60"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodContinuousBackupLagging",alertstate="firing"}) > bool 0 or vector(0)'
+        eval_time: 21m
+        exp_samples:
+          - value: 1
+            labels: '{}'
+  - name: SynodContinuousBackupLagging silent
+    interval: 1m
+    input_series:
+      - series: "synod_backup_lag_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "3x12 60+60x7 3x40"
+      - series: "synod_backup_window_end_timestamp_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "1x60"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodContinuousBackupLagging",alertstate="firing"}) > bool 0 or vector(0)'
+        eval_time: 21m
+        exp_samples:
+          - value: 0
+            labels: '{}'
+  - name: SynodContinuousBackupLagging fires beside a keyspace that is well
+    interval: 1m
+    input_series:
+      - series: "synod_backup_lag_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "0+60x60"
+      - series: "synod_backup_lag_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n2\"}"
+        values: "0x60"
+      - series: "synod_backup_lag_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",keyspace=\"orders\"}"
+        values: "3x12 60+60x7 3x40"
+      - series: "synod_backup_window_end_timestamp_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",keyspace=\"orders\"}"
+        values: "1x60"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodContinuousBackupLagging",alertstate="firing",keyspace=""}) > bool 0 unless on () ALERTS{alertname="SynodContinuousBackupLagging",alertstate="firing",keyspace="orders"} or vector(0)'
+        eval_time: 21m
+        exp_samples:
+          - value: 1
+            labels: '{}'
+  - name: SynodContinuousBackupLagging fires for a keyspace alone
+    interval: 1m
+    input_series:
+      - series: "synod_backup_lag_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "3x12 60+60x7 3x40"
+      - series: "synod_backup_window_end_timestamp_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "1x60"
+      - series: "synod_backup_lag_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",keyspace=\"orders\"}"
+        values: "0+60x60"
+      - series: "synod_backup_lag_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n2\",keyspace=\"orders\"}"
+        values: "0x60"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodContinuousBackupLagging",alertstate="firing",keyspace="orders"}) > bool 0 unless on () ALERTS{alertname="SynodContinuousBackupLagging",alertstate="firing",keyspace=""} or vector(0)'
+        eval_time: 21m
+        exp_samples:
+          - value: 1
+            labels: '{}'
+  - name: SynodContinuousBackupFailing fires
+    interval: 1m
+    input_series:
+      - series: "synod_backup_failing{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "0x60"
+      - series: "synod_backup_failing{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n2\"}"
+        values: "1x60"
+      - series: "synod_backup_lag_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "0x60"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodContinuousBackupFailing",alertstate="firing"}) > bool 0 or vector(0)'
+        eval_time: 26m
+        exp_samples:
+          - value: 1
+            labels: '{}'
+  - name: SynodContinuousBackupFailing silent
+    interval: 1m
+    input_series:
+      - series: "synod_backup_failing{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "0x20 1x7 0x33"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodContinuousBackupFailing",alertstate="firing"}) > bool 0 or vector(0)'
+        eval_time: 26m
+        exp_samples:
+          - value: 0
+            labels: '{}'
+  - name: SynodContinuousBackupFailing fires beside a keyspace that is well
+    interval: 1m
+    input_series:
+      - series: "synod_backup_failing{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "0x60"
+      - series: "synod_backup_failing{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n2\"}"
+        values: "1x60"
+      - series: "synod_backup_lag_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "0x60"
+      - series: "synod_backup_failing{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",keyspace=\"orders\"}"
+        values: "0x20 1x7 0x33"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodContinuousBackupFailing",alertstate="firing",keyspace=""}) > bool 0 unless on () ALERTS{alertname="SynodContinuousBackupFailing",alertstate="firing",keyspace="orders"} or vector(0)'
+        eval_time: 26m
+        exp_samples:
+          - value: 1
+            labels: '{}'
+  - name: SynodContinuousBackupFailing fires for a keyspace alone
+    interval: 1m
+    input_series:
+      - series: "synod_backup_failing{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "0x20 1x7 0x33"
+      - series: "synod_backup_failing{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",keyspace=\"orders\"}"
+        values: "0x60"
+      - series: "synod_backup_failing{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n2\",keyspace=\"orders\"}"
+        values: "1x60"
+      - series: "synod_backup_lag_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",keyspace=\"orders\"}"
+        values: "0x60"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodContinuousBackupFailing",alertstate="firing",keyspace="orders"}) > bool 0 unless on () ALERTS{alertname="SynodContinuousBackupFailing",alertstate="firing",keyspace=""} or vector(0)'
+        eval_time: 26m
+        exp_samples:
+          - value: 1
+            labels: '{}'
+  - name: SynodContinuousBackupGap fires
+    interval: 1m
+    input_series:
+      - series: "synod_backup_gaps_total{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "0x10 1x50"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodContinuousBackupGap",alertstate="firing"}) > bool 0 or vector(0)'
+        eval_time: 17m
+        exp_samples:
+          - value: 1
+            labels: '{}'
+  - name: SynodContinuousBackupGap silent
+    interval: 1m
+    input_series:
+      - series: "synod_backup_gaps_total{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "1x60"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodContinuousBackupGap",alertstate="firing"}) > bool 0 or vector(0)'
+        eval_time: 17m
+        exp_samples:
+          - value: 0
+            labels: '{}'
+  - name: SynodContinuousBackupGap fires beside a keyspace that is well
+    interval: 1m
+    input_series:
+      - series: "synod_backup_gaps_total{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "0x10 1x50"
+      - series: "synod_backup_gaps_total{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",keyspace=\"orders\"}"
+        values: "1x60"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodContinuousBackupGap",alertstate="firing",keyspace=""}) > bool 0 unless on () ALERTS{alertname="SynodContinuousBackupGap",alertstate="firing",keyspace="orders"} or vector(0)'
+        eval_time: 17m
+        exp_samples:
+          - value: 1
+            labels: '{}'
+  - name: SynodContinuousBackupGap fires for a keyspace alone
+    interval: 1m
+    input_series:
+      - series: "synod_backup_gaps_total{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "1x60"
+      - series: "synod_backup_gaps_total{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",keyspace=\"orders\"}"
+        values: "0x10 1x50"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodContinuousBackupGap",alertstate="firing",keyspace="orders"}) > bool 0 unless on () ALERTS{alertname="SynodContinuousBackupGap",alertstate="firing",keyspace=""} or vector(0)'
+        eval_time: 17m
+        exp_samples:
+          - value: 1
             labels: '{}'
