@@ -60,6 +60,7 @@ storage:
 # cert-manager: cert-manager issues and renews them. In one-cluster it also creates the CA.
 certificates: ""
 
+# Periodic snapshots on a volume.
 backup:
   # The CronJob's schedule, in UTC. Setting it enables backups.
   schedule: ""
@@ -72,6 +73,25 @@ backup:
   size: ""
   # The StorageClass. By default that of the nodes, unless their disks are local.
   class: ""
+
+# Archives every keyspace to object storage, so that any second can be restored. Use the same values in all regions.
+continuousBackup:
+  # Setting it enables the backup: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX.
+  url: ""
+  # For a server other than the provider's, such as https://minio.example.com:9000.
+  endpoint: ""
+  # The region of an S3 bucket.
+  region: ""
+  # How long a point in time stays restorable; 7d by default.
+  keep: ""
+  # The name of a Secret with credentials. Its keys become environment variables, such as AWS_ACCESS_KEY_ID, and files in
+  # /etc/synod/bucket.
+  secret: ""
+  # For workload identity, such as {eks.amazonaws.com/role-arn: arn:aws:iam::123456789012:role/synod}.
+  serviceAccountAnnotations: {}
+  # NetworkPolicy egress rules for the bucket and the identity service. By default, nodes may connect to any address on the
+  # endpoint's port, or on 443 without an endpoint.
+  egress: []
 
 # Runs a Job that restores keyspaces from the backup volume, and suspends the CronJob until all entries are empty again. Maps each
 # keyspace to a file on that volume, or to a directory whose newest file is used:

@@ -13,7 +13,7 @@ Computes .config once: the defaults of the topology (or of `manifests`), overrid
     {{- $config := include "synod.defaults" . | fromYaml }}
     {{- include (ternary "synod.config.topology" "synod.config.manifests" (empty .Values.manifests)) (list . $config) }}
     {{- $_ := set . "defaults" (deepCopy $config) }}
-    {{- range list "pods" "settings" "storage" "certificates" "backup" "monitoring" "running" }}
+    {{- range list "pods" "settings" "storage" "certificates" "backup" "bucket" "monitoring" "running" }}
       {{- include (print "synod.config." .) (list $ $config) }}
     {{- end }}
     {{- $_ := set .defaults "Files" .Files }}
@@ -39,6 +39,7 @@ podRelease: ""
 storage: {size: 50Gi, preset: "", class: "", accessMode: ReadWriteOncePod}
 certificates: {source: secret}
 backup: {schedule: 23 */6 * * *, keep: 28, size: 100Gi, class: "", accessMode: ReadWriteOncePod}
+bucket: {}
 monitoring: {labels: {}, namespace: monitoring}
 {{- end }}
 
@@ -221,6 +222,42 @@ monitoring: {labels: {}, namespace: monitoring}
     {{- if $path }}{{ $_ := set $config "restore" (set ($config.restore | default dict) $keyspace $path) }}{{ end }}
   {{- end }}
   {{- $_ := set $config "token" (or $config.operator $backup.allKeyspaces $config.restore) }}
+{{- end }}
+
+{{- /* Continuous backup. It is also enabled by the setting backup.url, which then gets the same NetworkPolicy. */ -}}
+{{- define "synod.config.bucket" }}
+  {{- $values := (first .).Values }}
+  {{- $config := last . }}
+  {{- /* After an upgrade with --reuse-values, the defaults of newer values are missing. */}}
+  {{- $given := $values.continuousBackup | default dict }}
+  {{- range $key, $value := pick $given "url" "endpoint" "region" "keep" }}
+    {{- if $value }}
+      {{- $setting := print "backup." $key }}
+      {{- if ne (get $config.settings $setting | default $value) $value }}
+        {{- fail (printf "continuousBackup.%s differs from settings.%s; remove one of them" $key $setting) }}
+      {{- end }}
+      {{- $_ := set $config.settings $setting $value }}
+    {{- end }}
+  {{- end }}
+  {{- $url := get $config.settings "backup.url" }}
+  {{- $endpoint := get $config.settings "backup.endpoint" }}
+  {{- if not $url }}
+    {{- /* An empty URL turns the backup off, even if the other values remain. */}}
+    {{- range keys $config.settings }}{{ if hasPrefix "backup." . }}{{ $_ := unset $config.settings . }}{{ end }}{{ end }}
+  {{- else if hasPrefix "file:///" $url }}
+    {{- if not (or $values.manifests (hasKey ($values.patches | default dict) "StatefulSet/synod")) }}
+      {{- fail "continuousBackup.url: file:// needs a volume that the nodes of all regions share. Mount it with patches, or use a bucket" }}
+    {{- end }}
+  {{- else if not (regexMatch "^(s3|gs|az)://[^/@:?#\\s]+(/[^?#]*)?$" $url) }}
+    {{- fail "continuousBackup.url: give s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX, without credentials" }}
+  {{- else if and $endpoint (not (regexMatch "^https?://[-\\w.:\\[\\]]+(/[-\\w.~/]*)?$" $endpoint)) }}
+    {{- fail "continuousBackup.endpoint: give a URL such as https://minio.example.com:9000, without credentials" }}
+  {{- else }}
+    {{- $port := ternary 80 443 (hasPrefix "http://" $endpoint) }}
+    {{- with regexFind ":\\d+$" (urlParse $endpoint).host }}{{ $port = trimPrefix ":" . | atoi }}{{ end }}
+    {{- $egress := $given.egress | default (list (dict "ports" (list (dict "port" $port "protocol" "TCP")))) }}
+    {{- $_ := set $config "bucket" (merge (dict "egress" $egress) (pick $given "secret" "serviceAccountAnnotations")) }}
+  {{- end }}
 {{- end }}
 
 {{- define "synod.config.monitoring" }}

@@ -51,6 +51,21 @@ spec:
     - ports:
         - {port: 53, protocol: UDP}
         - {port: 53, protocol: TCP}
+{{- with .bucket.egress }}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: synod-bucket
+  namespace: {{ quote $.namespace }}
+spec:
+  podSelector:
+    matchLabels:
+      app.kubernetes.io/name: synod
+  policyTypes: [Egress]
+  egress:
+    {{- toYaml . | nindent 4 }}
+{{- end }}
 {{- if or .backup.allKeyspaces .restore }}
 ---
 apiVersion: networking.k8s.io/v1

@@ -7,6 +7,10 @@ metadata:
   namespace: {{ quote .namespace }}
   labels:
     {{- include "synod.labels" . | nindent 4 }}
+  {{- with .bucket.serviceAccountAnnotations }}
+  annotations:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
 automountServiceAccountToken: false
 {{- end }}
 {{- include "synod.output" (list . "synod.serviceaccount") }}

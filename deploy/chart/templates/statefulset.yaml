@@ -1,5 +1,5 @@
 {{- define "synod.statefulset" }}
-{{- /* deploy/base/statefulset.yaml gives the reasons for these fields. */}}
+{{- /* deploy/base/statefulset.yaml and the components give the reasons for these fields. */}}
 {{- $requestsPermit := ne .podRelease "0.1.0" }}
 {{- $gracePeriod := int .terminationGracePeriodSeconds }}
 {{- /* After the wait for a maintenance permit, at least 45 s remain to drain and stop. */}}
@@ -136,6 +136,14 @@ spec:
             - name: SYNOD_OPERATORS_TOKEN_FILE
               value: {{ $tokenFile }}
             {{- end }}
+            {{- if hasKey $settings "backup.url" }}
+            - name: TMPDIR
+              value: /var/lib/synod
+            {{- end }}
+          {{- with .bucket.secret }}
+          envFrom:
+            - secretRef: {name: {{ quote . }}}
+          {{- end }}
           ports:
             - {name: peers, containerPort: 7400, protocol: UDP}
             - {name: clients, containerPort: 2379, protocol: TCP}
@@ -189,6 +197,9 @@ spec:
             {{- if .token }}
             - {name: operators, mountPath: /etc/synod/operators, readOnly: true}
             {{- end }}
+            {{- if .bucket.secret }}
+            - {name: bucket, mountPath: /etc/synod/bucket, readOnly: true}
+            {{- end }}
       volumes:
         - name: certificates
           {{- if eq .certificates.source "secret" }}
@@ -225,6 +236,10 @@ spec:
         {{- if .token }}
         - name: operators
           secret: {secretName: synod-operators, defaultMode: 0440}
+        {{- end }}
+        {{- with .bucket.secret }}
+        - name: bucket
+          secret: {secretName: {{ quote . }}, defaultMode: 0440}
         {{- end }}
   volumeClaimTemplates:
     - metadata:
