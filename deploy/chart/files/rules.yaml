@@ -154,6 +154,30 @@ groups:
         annotations:
           summary: "A reconfiguration of {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} has not finished."
           runbook_url: https://synod.example.com/runbooks/SynodReconfigurationStuck.md
+      - alert: SynodGoalNodesLost
+        expr: "max by (cluster, keyspace) (synod_goal_lost_nodes and on (cluster, region, node, keyspace) synod_leader_known == 1) > 0"
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The survival goal of {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} counts {{ $value }} of its voters as lost. Once the quorum system has adapted, it depends on the remaining nodes."
+          runbook_url: https://synod.example.com/runbooks/SynodGoalNodesLost.md
+      - alert: SynodGoalNotInForce
+        expr: "max by (cluster, keyspace) (synod_goal_in_force and on (cluster, region, node, keyspace) synod_leader_known == 1) == 0"
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The quorum system of {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} was not derived from its survival goal, and may survive less."
+          runbook_url: https://synod.example.com/runbooks/SynodGoalNotInForce.md
+      - alert: SynodNodeSlow
+        expr: "synod_node_slow == 1"
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.node }} of {{ $labels.cluster }} avoids leadership, because its disk or CPU is much slower than a peer's."
+          runbook_url: https://synod.example.com/runbooks/SynodNodeSlow.md
       - alert: SynodLeaveRefused
         expr: "synod_leave_wait_seconds > 600"
         for: 10m
@@ -434,3 +458,27 @@ groups:
         annotations:
           summary: "{{ $labels.cluster }} has run {{ $value }} versions for hours: an upgrade was not finished."
           runbook_url: https://synod.example.com/runbooks/SynodVersionSkew.md
+      - alert: SynodContinuousBackupLagging
+        expr: "max by (cluster, keyspace) (synod_backup_lag_seconds) > 300"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The changes of the last {{ $value | humanizeDuration }} in {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} are not in the continuous backup."
+          runbook_url: https://synod.example.com/runbooks/SynodContinuousBackupLagging.md
+      - alert: SynodContinuousBackupFailing
+        expr: "max by (cluster, keyspace) (synod_backup_failing) == 1"
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A node cannot archive {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }}; synod status shows the error."
+          runbook_url: https://synod.example.com/runbooks/SynodContinuousBackupFailing.md
+      - alert: SynodContinuousBackupGap
+        expr: "sum by (cluster, keyspace) (increase(synod_backup_gaps_total[1h])) > 0"
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The continuous backup of {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} has a new gap: a period cannot be restored."
+          runbook_url: https://synod.example.com/runbooks/SynodContinuousBackupGap.md

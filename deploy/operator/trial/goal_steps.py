@@ -2,8 +2,8 @@
 
 import json
 
-from kubernetes import wait_for
-from world import CLUSTER, REGIONS, RESOURCES, Object, World, block
+from kubernetes import Object, wait_for
+from world import CLUSTER, REGIONS, RESOURCES, World, block
 
 KEYSPACES = f"{RESOURCES}/default/synodkeyspaces"
 GOAL = {"survive": "region", "home": "us-east-1", "adapt": True}

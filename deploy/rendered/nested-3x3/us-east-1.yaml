@@ -770,6 +770,37 @@ spec:
       for: 15m
       labels:
         severity: warning
+    - alert: SynodGoalNodesLost
+      annotations:
+        runbook_url: https://synod.example.com/runbooks/SynodGoalNodesLost.md
+        summary: The survival goal of {{ with $labels.keyspace }}keyspace {{ . }}
+          of {{ end }}{{ $labels.cluster }} counts {{ $value }} of its voters as lost.
+          Once the quorum system has adapted, it depends on the remaining nodes.
+      expr: max by (cluster, keyspace) (synod_goal_lost_nodes and on (cluster, region,
+        node, keyspace) synod_leader_known == 1) > 0
+      for: 2m
+      labels:
+        severity: warning
+    - alert: SynodGoalNotInForce
+      annotations:
+        runbook_url: https://synod.example.com/runbooks/SynodGoalNotInForce.md
+        summary: The quorum system of {{ with $labels.keyspace }}keyspace {{ . }}
+          of {{ end }}{{ $labels.cluster }} was not derived from its survival goal,
+          and may survive less.
+      expr: max by (cluster, keyspace) (synod_goal_in_force and on (cluster, region,
+        node, keyspace) synod_leader_known == 1) == 0
+      for: 15m
+      labels:
+        severity: warning
+    - alert: SynodNodeSlow
+      annotations:
+        runbook_url: https://synod.example.com/runbooks/SynodNodeSlow.md
+        summary: '{{ $labels.node }} of {{ $labels.cluster }} avoids leadership, because
+          its disk or CPU is much slower than a peer''s.'
+      expr: synod_node_slow == 1
+      for: 15m
+      labels:
+        severity: warning
     - alert: SynodLeaveRefused
       annotations:
         runbook_url: https://synod.example.com/runbooks/SynodLeaveRefused.md
@@ -1111,6 +1142,35 @@ spec:
       expr: count by (cluster) (count by (cluster, version) (synod_build_info)) >
         1
       for: 4h
+      labels:
+        severity: warning
+    - alert: SynodContinuousBackupLagging
+      annotations:
+        runbook_url: https://synod.example.com/runbooks/SynodContinuousBackupLagging.md
+        summary: The changes of the last {{ $value | humanizeDuration }} in {{ with
+          $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} are
+          not in the continuous backup.
+      expr: max by (cluster, keyspace) (synod_backup_lag_seconds) > 300
+      for: 5m
+      labels:
+        severity: warning
+    - alert: SynodContinuousBackupFailing
+      annotations:
+        runbook_url: https://synod.example.com/runbooks/SynodContinuousBackupFailing.md
+        summary: A node cannot archive {{ with $labels.keyspace }}keyspace {{ . }}
+          of {{ end }}{{ $labels.cluster }}; synod status shows the error.
+      expr: max by (cluster, keyspace) (synod_backup_failing) == 1
+      for: 10m
+      labels:
+        severity: warning
+    - alert: SynodContinuousBackupGap
+      annotations:
+        runbook_url: https://synod.example.com/runbooks/SynodContinuousBackupGap.md
+        summary: 'The continuous backup of {{ with $labels.keyspace }}keyspace {{
+          . }} of {{ end }}{{ $labels.cluster }} has a new gap: a period cannot be
+          restored.'
+      expr: sum by (cluster, keyspace) (increase(synod_backup_gaps_total[1h])) > 0
+      for: 1m
       labels:
         severity: warning
 ---
