@@ -22,6 +22,7 @@ from typing import Any
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "policy"))
 
 import bootstrap
+import chart_bucket
 import check
 import manifests
 import schemas
@@ -33,6 +34,7 @@ from manifests import Region
 IMAGE = "registry.acme.test/synod:1.2.3"
 NAMES = {"cluster": "orders", "regions": ["eu-west-1", "us-central1", "us-east-1"], "image": IMAGE}
 BACKUP = {"backup": {"schedule": "0 */6 * * *", "keep": 7, "size": "20Gi"}}
+CONTINUOUS = {"continuousBackup": chart_bucket.BUCKET}
 MONITORING = {"monitoring": {"enabled": True, "labels": {"release": "watch"}, "namespace": "watch"}}
 RANGES = {"peerRanges": ["10.8.0.0/16", "10.9.0.0/16"]}
 
@@ -40,7 +42,7 @@ RANGES = {"peerRanges": ["10.8.0.0/16", "10.9.0.0/16"]}
 CLUSTERS: list[tuple[str, Object]] = [
     ("one-cluster", {"bootstrapUntil": from_now(timedelta(minutes=15))}),
     ("one-cluster", NAMES | BACKUP | MONITORING | {"regions": ["no"], "certificates": "cert-manager", "storage": {"preset": "gcp"}}),
-    ("one-cluster", BACKUP | {"storage": {"preset": "local", "size": "1Ti"}, "resources": {"cpu": 2, "memory": "8Gi"}}),
+    ("one-cluster", BACKUP | CONTINUOUS | {"storage": {"preset": "local", "size": "1Ti"}, "resources": {"cpu": 2, "memory": "8Gi"}}),
     ("nested-3x3", NAMES | RANGES | {"backup": {"enabled": True, "keyspaces": "all"}}),
     ("nested-3x3", {"certificates": "secret", "storage": {"preset": "aws"}, "monitoring": {"enabled": False}}),
     ("grid-3x3", NAMES | RANGES | BACKUP | MONITORING | {"domain": "db.acme.test", "certificates": "cert-manager"}),
@@ -109,6 +111,7 @@ EFFECTS: list[tuple[Object, list[str], Object]] = [
         "ConfigMap/synod-region data reluctance": "2", "CronJob/synod-backup": None, "PersistentVolumeClaim/synod-backups": None,
         "Certificate/synod-0 spec uris": ["spiffe://orders/region/us-east-1/node/7"],
     }),
+    *chart_bucket.EFFECTS,
 ]
 
 # Bad values, each with a fragment of the expected error.
@@ -139,6 +142,7 @@ REJECTIONS: list[tuple[Object, str]] = [
     ({"patches": {"Deployment/synod": {}}}, "there is no Deployment/synod"),
     ({"manifests": "mine.yaml"}, "--set-file"),
     ({"manifests": "mine.yaml", "cluster": "orders"}, "omit"),
+    *chart_bucket.REJECTIONS,
 ]
 
 
@@ -291,6 +295,7 @@ def faults(synod: str, versions: list[str]) -> Iterator[str]:
     made: list[Object] = []
     yield from policy_holds(synod, made)
     yield from component_holds(synod)
+    yield from chart_bucket.component_matches()
     yield from values_take_effect(made)
     yield from schemas.faults(schemas.distinct(made), versions)
     for values, words in REJECTIONS:

@@ -84,5 +84,6 @@
 - timing.election_timeout
 - timing.heartbeat_interval
 - timing.request_timeout
+- timing.slow_node_threshold
 - timing.token_life
 - timing.watch_progress
