@@ -81,6 +81,8 @@ struct MemberSelfReport {
     lag: u64,
     catching_up: Option<SnapshotTransferStatus>,
     draining: bool,
+    /// Whether the node avoids leadership because it is much slower than a peer.
+    slow: bool,
     handing_over: Option<u64>,
     disk: DiskStatus,
     store_bytes: u64,
@@ -229,6 +231,7 @@ fn own_status(page: &PeerStatus) -> MemberSelfReport {
         lag: status.lag(),
         catching_up: status.catching_up.clone(),
         draining: status.draining,
+        slow: status.member(status.node).is_some_and(|member| member.slow),
         handing_over: status.handing_over,
         disk: status.disk,
         store_bytes: status.store_bytes,
