@@ -110,7 +110,7 @@ impl Arguments {
             let mut plan = RoundPlan::from_seed(first.wrapping_add(run_round));
             plan.read_everywhere |= self.read_everywhere;
             eprintln!(
-                "round {}, seed {}: {} nodes, {}, leases {}, {} clients{}",
+                "round {}, seed {}: {} nodes, {}, leases {}, {} clients{}{}",
                 run_round + 1,
                 plan.seed,
                 plan.initial_members,
@@ -118,7 +118,8 @@ impl Arguments {
                 plan.lease
                     .map_or("off".to_owned(), |lease| format!("{} ms", lease.as_millis())),
                 plan.clients,
-                if plan.read_everywhere { ", local reads" } else { "" }
+                if plan.read_everywhere { ", local reads" } else { "" },
+                plan.goal.map_or(String::new(), |survive| format!(", goal {survive}"))
             );
             self.run_round(&mut report, plan, fault_duration, &synod, interrupted.clone())
                 .await?;

@@ -185,15 +185,23 @@ impl Cluster {
         Ok(())
     }
 
-    /// Enables local reads for the clients' keyspace, if the plan uses them. The command is retried, because it is
-    /// rejected until the receiving node has connected to all other nodes.
-    pub(crate) async fn enable_local_reads(&self) -> anyhow::Result<()> {
+    /// Gives the clients' keyspace local reads and a survival goal, if the plan has them.
+    pub(crate) async fn enable_features(&self) -> anyhow::Result<()> {
+        if self.plan.read_everywhere {
+            self.synod_at_startup(&self.plan.reads_command(&["--local"])).await?;
+        }
+        if let Some(survive) = self.plan.goal {
+            let mut arguments = self.plan.goal_command(survive, RoundPlan::region(NodeId(1)));
+            arguments.push("--adapt".to_owned());
+            self.synod_at_startup(&arguments).await?;
+        }
+        Ok(())
+    }
+
+    /// Repeats a command that is rejected until the receiving node has connected to all other nodes.
+    async fn synod_at_startup(&self, arguments: &[String]) -> anyhow::Result<()> {
         let begun = Instant::now();
-        while self.plan.read_everywhere
-            && let Err(reason) = self
-                .synod(&self.plan.reads_command(&["--local"]), STARTUP_TIMEOUT)
-                .await
-        {
+        while let Err(reason) = self.synod(arguments, STARTUP_TIMEOUT).await {
             if begun.elapsed() > STARTUP_TIMEOUT {
                 return Err(reason);
             }
@@ -379,11 +387,12 @@ fn settings(
         for member in processes.iter().take(plan.initial_members as usize) {
             write!(
                 text,
-                "\n[[member]]\nnode = {}\nname = \"{}\"\nregion = \"{}\"\naddress = \"127.0.0.1:{}\"\n\
+                "\n[[member]]\nnode = {}\nname = \"{}\"\nregion = \"{}\"\nzone = \"{}\"\naddress = \"127.0.0.1:{}\"\n\
                  client_url = \"http://127.0.0.1:{}\"\n",
                 member.node,
                 member.name(),
                 RoundPlan::region(member.node),
+                plan.zone(member.node),
                 member.ports.peers,
                 member.ports.clients,
             )

@@ -1,11 +1,12 @@
 //! The plan of a round, which is derived from its seed: the nodes' regions, settings and round-trip times.
 //!
 //! Round trips are 4 to 50 ms, and clocks may drift by 0.1, 2 or 10 %. Six of ten rounds have leader leases of 300 to
-//! 900 ms, and half of the rounds have local reads.
+//! 900 ms, and half of the rounds have local reads. Every third round has a survival goal that adapts.
 
 use std::time::Duration;
 
 use quorum::NodeId;
+use quorum::goal::Survive;
 use simulator::random::{Random, RandomStream};
 
 /// The clients' keyspace, in rounds where they do not use `default`.
@@ -42,6 +43,8 @@ pub(crate) struct RoundPlan {
     pub(crate) in_keyspace: bool,
     /// Whether the clients' keyspace has local reads most of the time.
     pub(crate) read_everywhere: bool,
+    /// The first survival goal of the clients' keyspace, which adapts. Each node then has a zone of its own.
+    pub(crate) goal: Option<Survive>,
     round_trips: [[Duration; REGIONS.len()]; REGIONS.len()],
     reluctance: [u32; REGIONS.len()],
 }
@@ -68,6 +71,11 @@ impl RoundPlan {
             clients: random.between(6, 12),
             in_keyspace: !seed.is_multiple_of(2),
             read_everywhere: matches!(seed % 4, 0 | 3),
+            goal: seed.is_multiple_of(3).then_some(if seed.is_multiple_of(9) {
+                Survive::Region
+            } else {
+                Survive::Zone
+            }),
             round_trips,
             reluctance: [0, 1, 2].map(|region| if random.chance(500) { region } else { 0 }),
         }
@@ -75,8 +83,26 @@ impl RoundPlan {
 
     /// Returns the arguments of `synod keyspace reads` that set the read mode of the clients' keyspace.
     pub(crate) fn reads_command(&self, how: &[&str]) -> Vec<String> {
-        let command = ["keyspace", "reads", if self.in_keyspace { KEYSPACE } else { "default" }];
+        let command = ["keyspace", "reads", self.client_keyspace()];
         command.iter().chain(how).map(|word| (*word).to_owned()).collect()
+    }
+
+    /// Returns the arguments of `synod keyspace goal` that give the clients' keyspace this goal.
+    pub(crate) fn goal_command(&self, survive: Survive, home: &str) -> Vec<String> {
+        let name = self.client_keyspace();
+        let command = format!("keyspace goal {name} --survive {survive} --home {home} --accept-risk one-zone");
+        command.split(' ').map(str::to_owned).collect()
+    }
+
+    /// Returns the name of the clients' keyspace.
+    pub(crate) fn client_keyspace(&self) -> &'static str {
+        if self.in_keyspace { KEYSPACE } else { "default" }
+    }
+
+    /// Returns a node's zone: one of its own in rounds with a goal, and otherwise its region.
+    pub(crate) fn zone(&self, node: NodeId) -> String {
+        let own = self.goal.map(|_| format!("zone-{node}"));
+        own.unwrap_or_else(|| RoundPlan::region(node).to_owned())
     }
 
     /// Returns all nodes, including the spare ones.

@@ -50,7 +50,7 @@ pub(crate) async fn run_round(config: RoundConfig<'_>) -> anyhow::Result<RoundRe
     let cluster = Arc::new(Cluster::start(config.plan.clone(), config.directory, config.synod)?);
     cluster.await_first_leader().await?;
     cluster.create_keyspaces().await?;
-    cluster.enable_local_reads().await?;
+    cluster.enable_features().await?;
     let score = Arc::new(FaultCounters::default());
     let (storm_over, over) = watch::channel(false);
     let (round_over, ended) = watch::channel(false);

@@ -15,7 +15,7 @@ use status::NodeStatus;
 use super::FaultContext;
 use crate::cluster::leader;
 use crate::node_process::NodeState;
-use crate::plan::{KEYSPACE, REGIONS, RoundPlan, systems};
+use crate::plan::{REGIONS, RoundPlan, systems};
 
 /// The time that a command waits for its change to complete.
 const CHANGE_TIMEOUT: &str = "20s";
@@ -114,21 +114,26 @@ impl Administrator {
         }
         let voters = newest.members.iter().filter(|member| member.role.votes()).count() as u64;
         let learner = newest.members.iter().find(|member| member.role == Role::Learner);
-        // Count and grid systems rarely fit one more voter, so a learner is promoted only under a majority system.
-        let is_majority = newest.system.to_string() == "majority";
+        // Count and grid systems rarely fit one more voter, so a learner is promoted only under a majority system,
+        // or one that is derived from a goal.
+        let is_flexible = newest.system.to_string() == "majority" || self.context.has_goal_in_default().await;
         if self.context.cluster.plan.in_keyspace && self.random.chance(400) {
             return self.inject_keyspace_fault(&newest).await;
         }
+        let has_goals = self.context.cluster.plan.goal.is_some();
         match self.random.below(100) {
             0..20 => self.move_leader().await,
             20..30 => self.change_role(&newest).await,
+            // The remaining share of changes to another system ends a goal of `default`, until the next one is set.
+            30..45 if has_goals => self.context.change_goal(&mut self.random).await,
+            45..52 if has_goals => self.move_home().await,
             30..55 => {
                 let systems = systems(voters);
                 let system = self.random.pick(&systems).clone();
                 let arguments = ["quorum", "apply", "--system", &system].map(str::to_owned);
                 self.reconfigure("another quorum system", arguments.to_vec()).await;
             }
-            _ if is_majority && learner.is_some() => {
+            _ if is_flexible && learner.is_some() => {
                 let name = learner.map_or(String::new(), |member| member.name.clone());
                 let arguments = ["member", "promote", &name].map(str::to_owned);
                 self.reconfigure("a learner promoted", arguments.to_vec()).await;
@@ -136,11 +141,11 @@ impl Administrator {
             55..75 if learner.is_none() => self.add().await?,
             75..87 if voters > 3 => {
                 let node = self.random.pick(&newest.members).node;
-                if leaders_without(&newest, node) > 1 {
+                if leaders_without(&newest, node) > 1 && self.context.goals_can_spare(&newest, node) {
                     self.remove(node, newest.epoch.0).await;
                 }
             }
-            _ if is_majority => {
+            _ if is_flexible => {
                 let node = self.random.pick(&newest.members).node;
                 if !self.may_lose(&newest, node).await {
                     return Ok(());
@@ -213,7 +218,7 @@ impl Administrator {
     async fn reconcile(&mut self, newest: &Proposal) -> anyhow::Result<bool> {
         let is_member = |node: NodeId| newest.members.iter().any(|member| member.node == node);
         if let Some((node, epoch)) = self.leaving {
-            if newest.epoch.0 > epoch && !is_member(node) {
+            if !is_member(node) {
                 if self.context.have_keyspaces_followed(newest).await {
                     self.decommission(node);
                 }
@@ -255,6 +260,8 @@ impl Administrator {
             &node.to_string(),
             "--region",
             RoundPlan::region(node),
+            "--zone",
+            &self.context.cluster.plan.zone(node),
             "--address",
             &format!("127.0.0.1:{}", ports.peers),
             "--client-url",
@@ -284,8 +291,14 @@ impl Administrator {
         self.leaving = Some((node, epoch));
         let arguments = ["member", "remove", &format!("n{node}")].map(str::to_owned);
         if self.reconfigure("a member removed", arguments.to_vec()).await {
-            self.decommission(node);
+            return self.decommission(node);
         }
+        // The command repeats its request after each change of the weights, so the last one may be for a later epoch.
+        let statuses = self.context.cluster.statuses().await;
+        let known = statuses
+            .iter()
+            .filter_map(|status| Some(status.newest()?.configuration.epoch.0));
+        self.leaving = Some((node, known.fold(epoch, u64::max)));
     }
 
     /// Stops and wipes a node that is no longer a member.
@@ -310,8 +323,8 @@ impl Administrator {
 
     /// Moves the clients' keyspace to a random home region.
     async fn move_home(&mut self) {
-        let home = *self.random.pick(&REGIONS);
-        let arguments = ["keyspace", "move", KEYSPACE, "--home", home].map(str::to_owned);
+        let (name, home) = (self.context.cluster.plan.client_keyspace(), *self.random.pick(&REGIONS));
+        let arguments = ["keyspace", "move", name, "--home", home].map(str::to_owned);
         self.context.command("another home", &arguments, COMMAND_TIMEOUT).await;
     }
 

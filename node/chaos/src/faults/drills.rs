@@ -1,10 +1,13 @@
 //! Drills are scripted scenarios that test the cluster's automatic actions under the worst conditions. One kills a
-//! self-joining node at each step of the join. The other requests maintenance permits while a member is fetching a
-//! snapshot.
+//! self-joining node at each step of the join. Another requests maintenance permits while a member is fetching a
+//! snapshot. In rounds with a survival goal, both cross the leader's adapting, and a third drill tests that alone.
 //!
 //! Drills run before the other faults, while the clients are active. So if writes stop, the automatic action is the
 //! only possible cause.
 
+mod adapting;
+
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use quorum::NodeId;
@@ -36,7 +39,7 @@ const SETTLING_TIME: Duration = Duration::from_millis(1500);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The maximum number of new incarnations that self-join grants to one node within a day.
-const MAX_IDENTITIES_PER_DAY: u64 = 3;
+const MAX_IDENTITIES_PER_DAY: usize = 3;
 
 /// A bandwidth at which heartbeats get through, but a snapshot takes a long time.
 const THROTTLED_BANDWIDTH: Bandwidth = Bandwidth {
@@ -101,7 +104,11 @@ impl Drills {
             }
             // Use another node, because each node gets only three identities per day.
             nodes.reverse();
-            self.maintenance_during_snapshot(&nodes).await
+            self.maintenance_during_snapshot(&nodes).await?;
+            if self.sabotage.is_none() && self.context.cluster.plan.goal.is_some() {
+                self.successive_losses(&nodes).await?;
+            }
+            Ok(())
         };
         match drills.await {
             Ok(()) => {}
@@ -117,7 +124,7 @@ impl Drills {
         let (joiner, dead) = (nodes[0], nodes[1]);
         self.await_votes().await?;
 
-        let first_epoch = self.epoch().await;
+        let mut identities = BTreeSet::from([self.incarnation(joiner).await]);
 
         // Make the first join attempt while another node is down, under a leader that was elected without that node's
         // promise.
@@ -143,7 +150,8 @@ impl Drills {
         for step in [JoinStep::Asking, JoinStep::Admitted, JoinStep::CreatingDirectory] {
             // Each attempt may use up one of the node's incarnations for the day. Keep the last one for the final,
             // successful start.
-            let has_spare_identity = self.epoch().await + 1 < first_epoch + MAX_IDENTITIES_PER_DAY;
+            identities.insert(self.incarnation(joiner).await);
+            let has_spare_identity = identities.len() < MAX_IDENTITIES_PER_DAY;
             if has_spare_identity && (step != JoinStep::Admitted || !is_admitted) {
                 self.kill_joiner_at(joiner, step).await?;
             }
@@ -156,12 +164,7 @@ impl Drills {
     /// Starts a node that has lost its disk, and kills it at this step. Returns whether it reached the step.
     async fn kill_joiner_at(&mut self, node: NodeId, step: JoinStep) -> Result<bool, DrillError> {
         let cluster = self.context.cluster.clone();
-        let incarnation = async || {
-            let statuses = cluster.statuses().await;
-            let known = statuses.iter().filter_map(|status| status.member(node.0));
-            known.map(|member| member.incarnation).max()
-        };
-        let before = incarnation().await;
+        let before = self.incarnation(node).await;
         let asking = self.random.duration_between(Duration::ZERO, Duration::from_millis(60));
         {
             let mut process = cluster.process(node);
@@ -178,7 +181,7 @@ impl Drills {
         let is_reached = loop {
             let is_reached = match step {
                 JoinStep::Asking => begun.elapsed() > asking,
-                JoinStep::Admitted => incarnation().await > before,
+                JoinStep::Admitted => self.incarnation(node).await > before,
                 JoinStep::CreatingDirectory => cluster.process(node).has_data_directory(),
                 JoinStep::Serving => cluster.keyspaces_at(node).await.is_some(),
             };
@@ -306,10 +309,11 @@ impl Drills {
         true
     }
 
-    /// Returns the newest epoch of `default` that any node knows. Each admission increments it.
-    async fn epoch(&self) -> u64 {
+    /// Returns the newest incarnation of a node that any node knows. Each admission raises it.
+    async fn incarnation(&self, node: NodeId) -> Option<u64> {
         let statuses = self.context.cluster.statuses().await;
-        statuses.iter().map(|status| status.epoch).max().unwrap_or_default()
+        let known = statuses.iter().filter_map(|status| status.member(node.0));
+        known.map(|member| member.incarnation).max()
     }
 
     fn throttle(&self, node: NodeId, bandwidth: Option<Bandwidth>) {

@@ -6,6 +6,7 @@
 mod admin;
 mod directories;
 mod drills;
+mod goals;
 mod migration;
 mod network;
 mod processes;
