@@ -24,27 +24,21 @@ struct Rebuilt {
 
 pub(super) fn restore(args: &RestoreArgs, reader: &ArchiveReader, output: PrintFormat) -> Result<()> {
     let histories = select_cluster(args, reader)?;
-    let dir = match &args.to {
-        Some(dir) => {
-            std::fs::create_dir_all(dir).with_context(|| dir.display().to_string())?;
-            let rebuilt = rebuild_all(args, reader, &histories, dir, output)?;
-            rebuilt
-                .iter()
-                .for_each(|one| print_restored(one, &one.file.display().to_string(), output));
-            return Ok(());
-        }
-        None => work_directory(args.work_dir.as_deref())?,
-    };
-    let check = |name: &str| args.placement.check_keyspace(&args.admin, name);
+    if let Some(dir) = &args.to {
+        return write_files(args, reader, &histories, dir, output);
+    }
+    let dir = work_directory(args.work_dir.as_deref())?;
     if !args.skip.iter().any(|name| name == DEFAULT) {
-        check(DEFAULT).context("--all needs a new cluster, or --skip default")?;
+        args.placement
+            .check_keyspace(&args.admin, DEFAULT, None)
+            .context("--all needs a new cluster, or --skip default")?;
     }
     // Every file is rebuilt and checked before anything changes.
     let rebuilt = rebuild_all(args, reader, &histories, dir.path(), output)?;
     let mut checked = Vec::new();
     for one in rebuilt {
-        let is_new = check(&one.name)?;
         let steps = check_restore(&args.admin, &one.name, &one.file, args.bump.amount()?)?;
+        let is_new = args.placement.check_keyspace(&args.admin, &one.name, Some(&steps))?;
         checked.push((one, is_new, steps));
     }
     for (mut one, is_new, steps) in checked {
@@ -59,6 +53,31 @@ pub(super) fn restore(args: &RestoreArgs, reader: &ArchiveReader, output: PrintF
         print_restored(&one, "the cluster", output);
     }
     Ok(())
+}
+
+/// Writes `dir/NAME.snap` for each keyspace, or none of these files.
+fn write_files(
+    args: &RestoreArgs,
+    reader: &ArchiveReader,
+    histories: &[History],
+    dir: &Path,
+    output: PrintFormat,
+) -> Result<()> {
+    let place = |name: &str| dir.join(format!("{name}.snap"));
+    let mut places = histories.iter().map(|history| place(&history.id().keyspace));
+    if let Some(taken) = places.find(|file| file.exists()) {
+        bail!("{} already exists: choose another directory", taken.display());
+    }
+    let named = || dir.display().to_string();
+    std::fs::create_dir_all(dir).with_context(named)?;
+    let work = work_directory(Some(dir))?;
+    for one in rebuild_all(args, reader, histories, work.path(), output)? {
+        std::fs::rename(&one.file, place(&one.name)).with_context(named)?;
+        print_restored(&one, &place(&one.name).display().to_string(), output);
+    }
+    std::fs::File::open(dir)
+        .and_then(|dir| dir.sync_all())
+        .with_context(named)
 }
 
 /// Returns the histories of the one cluster that the options select.
@@ -116,11 +135,7 @@ fn rebuild_all(
         let history = history.context("it is not in the archive").with_context(advice)?;
         all.push(rebuild_one(history).with_context(advice)?);
     }
-    if args.skip.contains(&default.name) {
-        std::fs::remove_file(&default.file).with_context(|| default.file.display().to_string())?;
-    } else {
-        all.push(default);
-    }
+    all.extend((!args.skip.contains(&default.name)).then_some(default));
     Ok(all)
 }
 

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail};
+use archive::RestoreSteps;
 use backup::ArchivedSettings;
 use clap::{Args, ValueEnum};
 use client::survey::availability::Availability;
@@ -13,6 +14,7 @@ use client::survey::cluster_status::ClusterStatus;
 use quorum::{Configuration, Proposal};
 use server::http::keyspaces::KeyspaceRequest;
 use settings::keyspace::{DEFAULT, check_name};
+use storage::machine::CopyProgress;
 
 use crate::PrintFormat;
 use crate::copy::{ImportStepSender, fetch_terms};
@@ -40,8 +42,9 @@ pub(super) struct RestorePlacement {
 }
 
 impl RestorePlacement {
-    /// Fails if the keyspace `name` cannot be restored into. Returns whether it still needs its settings.
-    pub(super) fn check_keyspace(&self, admin: &AdminTarget, name: &str) -> Result<bool> {
+    /// Fails if the keyspace `name` cannot be restored into, with these steps if they are known already. Returns whether
+    /// it still needs its settings.
+    pub(super) fn check_keyspace(&self, admin: &AdminTarget, name: &str, steps: Option<&RestoreSteps>) -> Result<bool> {
         if name != DEFAULT {
             check_name(name)?;
         }
@@ -59,8 +62,15 @@ impl RestorePlacement {
         // A keyspace with imported data may be the result of an earlier run, which only its log can tell.
         let endpoints = ImportStepSender::new(name, admin)?.endpoints;
         let imported = fetch_terms(&endpoints, admin.nodes.timeout)?.copied;
-        if present.revision > imported.map_or(1, |imported| imported.revision) {
-            bail!("{name} is not empty, and a restore never overwrites data: restore into a new keyspace");
+        let is_other =
+            |import: &CopyProgress| import.mirror.is_some() || steps.is_some_and(|steps| steps.source != import.source);
+        let is_written = present.revision > imported.as_ref().map_or(1, |import| import.revision);
+        match imported.filter(is_other) {
+            Some(import) if !import.open => bail!(
+                "another restore or a migration into {name} is unfinished: resume that one, or restore into a new keyspace"
+            ),
+            None if !is_written => {}
+            _ => bail!("{name} is not empty, and a restore never overwrites data: restore into a new keyspace"),
         }
         Ok(present.restoring && name != DEFAULT)
     }

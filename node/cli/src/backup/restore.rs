@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::placement::RestorePlacement;
 use super::progress::ProgressDisplay;
-use super::source::{SourceArgs, choices};
+use super::source::{SourceArgs, choices, hex};
 use super::work_directory;
 use crate::PrintFormat;
 use crate::keyspace::AdminTarget;
@@ -118,14 +118,15 @@ impl RestoreArgs {
 
     /// Rebuilds the state in a temporary file, and restores that file into the keyspace `name`.
     fn restore_into(&self, name: &str, bump: u64, rebuild: impl Fn(&Path) -> Result<Restored>) -> Result<Restored> {
-        let is_new = self.placement.check_keyspace(&self.admin, name)?;
+        self.placement.check_keyspace(&self.admin, name, None)?;
         let dir = work_directory(self.work_dir.as_deref())?;
         let file = dir.path().join("restored.snap");
         let restored = rebuild(&file)?;
         let steps = check_restore(&self.admin, name, &file, bump)?;
-        if self.revision.or(self.slot.map(u64::cast_signed)).is_none() {
-            let slot = restored.summary.slot;
-            eprintln!("restoring slot {slot}; to resume after an interruption, give --slot {slot} as the point");
+        let is_new = self.placement.check_keyspace(&self.admin, name, Some(&steps))?;
+        if matches!(self.target(), Target::Latest | Target::Time(_)) {
+            let (slot, id) = (restored.summary.slot, hex(restored.summary.cluster_id));
+            eprintln!("if this is interrupted, resume it with --slot {slot} --id {id} in place of --at or --latest");
         }
         if is_new {
             self.placement.create(&self.admin, name, &restored.settings)?;
