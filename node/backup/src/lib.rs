@@ -17,6 +17,8 @@ mod bucket;
 mod format;
 mod history;
 mod restore;
+#[cfg(test)]
+mod tests;
 mod timeline;
 mod timestamp;
 
