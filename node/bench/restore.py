@@ -66,6 +66,10 @@ class Nodes(Synod):
 
     def keyspace_settings(self) -> dict[str, list[Any]]:
         keyspaces = json.loads(self.synod("keyspace", "list", "-o", "json"))
+        for keyspace in keyspaces:
+            if goal := keyspace.get("goal"):
+                # The leader derives the system again, from other round-trip times.
+                keyspace["quorum_system"] = f"survive {goal['survive']}, adapt {goal['adapt']}"
         return {keyspace["name"]: [keyspace[field] for field in SETTINGS] for keyspace in keyspaces}
 
     def await_archived(self) -> None:
@@ -139,7 +143,9 @@ def restored_hash(checker: Nodes, cluster_id: str, sample: Sample) -> int:
 
 def faults(arguments: argparse.Namespace, server: SeaweedFS) -> bool:
     with Nodes(arguments, server) as old:
-        old.synod("keyspace", "create", "orders", "--home", "r2", "--system", "counts 3/2", "--local-reads")
+        old.synod("keyspace", "create", "orders", "--home", "r2", "--system", "counts 3/2", "--accept-risk", "one-node-stops", "--local-reads")
+        old.synod("keyspace", "create", "bills", "--home", "r3", "--survive", "region", "--adapt")
+        old.synod("quorum", "apply", "--system", "counts 2/2")
         old.synod("keyspace", "limit", "orders", "--writes", "500")
         call(old.clients[1], "kv/put", {"key": encode("order"), "value": encode("paid")}, f"orders.{DOMAIN}", 60)
         old.await_archived()

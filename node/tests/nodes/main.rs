@@ -35,6 +35,7 @@ mod maintenance;
 mod node_restarts;
 mod outdated_disk;
 mod output;
+mod point_in_time;
 mod quota;
 mod reconfiguration;
 mod recover;

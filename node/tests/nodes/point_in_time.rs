@@ -19,14 +19,21 @@ struct Node {
 impl Node {
     /// Starts a new cluster that archives to `archive`. All these clusters have the same name.
     async fn start(archive: &Path) -> Node {
-        let settings = format!("[backup]\nurl = \"file://{}\"\ninterval = \"100ms\"\n", archive.display());
+        let settings = format!(
+            "[backup]\nurl = \"file://{}\"\ninterval = \"100ms\"\n",
+            archive.display()
+        );
         let mut cluster = Cluster::prepare_with(1, "majority", &[], &settings);
         let (orders, before) = (free_port(), free_port());
         let ports = format!("listen.keyspaces=orders=127.0.0.1:{orders},before=127.0.0.1:{before}");
         cluster.members[0].arguments.extend(["--set".to_owned(), ports]);
         cluster.members[0].start(true);
         cluster.leader().await;
-        let node = Node { cluster, orders, before };
+        let node = Node {
+            cluster,
+            orders,
+            before,
+        };
         node.await_archived("default", 1).await;
         node
     }
@@ -47,7 +54,11 @@ impl Node {
 
     /// Waits until this node has archived `revision` of a keyspace and all its other changes.
     async fn await_archived(&self, name: &str, revision: i64) {
-        let prefix = if name == "default" { String::new() } else { format!("/keyspaces/{name}") };
+        let prefix = if name == "default" {
+            String::new()
+        } else {
+            format!("/keyspaces/{name}")
+        };
         let is_archived = async || {
             let text = self.cluster.members[0].get(&format!("{prefix}/v1/status")).await?;
             let backup = &serde_json::from_str::<Value>(&text).ok()?["backup"];
@@ -66,10 +77,22 @@ impl Node {
 /// Runs `etcdctl` with the words of `line`, and returns its output or its error.
 fn try_etcdctl(port: u16, line: &str) -> Result<String, String> {
     let mut command = Command::new("etcdctl");
-    command.args(["--endpoints", &format!("127.0.0.1:{port}"), "--command-timeout=60s", "--dial-timeout=60s"]);
-    let output = command.args(line.split(' ')).output().expect("`./dev test` installs etcdctl");
+    command.args([
+        "--endpoints",
+        &format!("127.0.0.1:{port}"),
+        "--command-timeout=60s",
+        "--dial-timeout=60s",
+    ]);
+    let output = command
+        .args(line.split(' '))
+        .output()
+        .expect("`./dev test` installs etcdctl");
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
-    output.status.success().then(|| text(&output.stdout)).ok_or_else(|| text(&output.stderr))
+    output
+        .status
+        .success()
+        .then(|| text(&output.stdout))
+        .ok_or_else(|| text(&output.stderr))
 }
 
 fn etcdctl(port: u16, line: &str) -> String {
@@ -93,21 +116,49 @@ async fn a_deletion_is_undone_with_revisions_leases_and_users() {
     as_root(node.orders, "del order --prefix");
     node.await_archived("orders", 4).await;
 
-    node.assert_refused("backup restore orders --keyspace orders", "orders is not empty").await;
-    node.assert_refused("backup restore orders --revision 5 --keyspace before", "after the archive").await;
-    node.assert_refused("backup restore orders --at 2020-01-01T00:00Z --keyspace before", "before the archive").await;
-    node.assert_refused("backup restore order --keyspace before", "orders of test").await;
-    let zoneless = synod(&node.cluster, &["backup", "restore", "orders", "--at", "2026-12-26 10:15", "--to", "f"]).await;
+    node.assert_refused("backup restore orders --keyspace orders", "orders is not empty")
+        .await;
+    node.assert_refused(
+        "backup restore orders --revision 5 --keyspace before",
+        "after the archive",
+    )
+    .await;
+    node.assert_refused(
+        "backup restore orders --at 2020-01-01T00:00Z --keyspace before",
+        "before the archive",
+    )
+    .await;
+    node.assert_refused("backup restore order --keyspace before", "orders of test")
+        .await;
+    let zoneless = synod(
+        &node.cluster,
+        &["backup", "restore", "orders", "--at", "2026-12-26 10:15", "--to", "f"],
+    )
+    .await;
     assert!(zoneless.status.code() == Some(2) && String::from_utf8_lossy(&zoneless.stderr).contains("ambiguous"));
-    assert_eq!(node.json("keyspace list").await.as_array().map(Vec::len), Some(2), "nothing has changed");
+    assert_eq!(
+        node.json("keyspace list").await.as_array().map(Vec::len),
+        Some(2),
+        "nothing has changed"
+    );
 
-    let restored = node.json(&format!("backup restore orders --at {time} --keyspace before")).await;
+    let restored = node
+        .json(&format!("backup restore orders --at {time} --keyspace before"))
+        .await;
     assert_eq!((&restored["revision"], &restored["keys"]), (&json!(3), &json!(1)));
     assert_eq!(as_root(node.before, "get order/1"), "order/1\npaid");
     assert_eq!(as_root(node.before, "get order/1 --rev 2"), "order/1\nopen");
     assert!(as_root(node.before, &format!("lease timetolive {lease} --keys")).contains("[order/1]"));
-    assert!(try_etcdctl(node.before, "get order/1").is_err(), "authentication is enabled");
-    let again = node.json(&format!("backup restore orders --slot {} --keyspace before", restored["slot"])).await;
+    assert!(
+        try_etcdctl(node.before, "get order/1").is_err(),
+        "authentication is enabled"
+    );
+    let again = node
+        .json(&format!(
+            "backup restore orders --slot {} --keyspace before",
+            restored["slot"]
+        ))
+        .await;
     assert_eq!(again["checksum"], restored["checksum"]);
 
     let listed = &node.json("backup list orders").await[0];
@@ -132,16 +183,25 @@ async fn a_lost_cluster_is_restored_from_its_archive_alone() {
     old.await_archived("default", 2).await;
     old.cluster.members[0].kill();
     old.assert_refused("backup list", "--url").await;
-    old.assert_refused("backup restore orders --to f --settings n1.toml", "several keyspaces named orders").await;
+    old.assert_refused(
+        "backup restore orders --to f --settings n1.toml",
+        "several keyspaces named orders",
+    )
+    .await;
     old.run("backup restore --all --to files --settings n1.toml").await;
     assert_eq!(old.json("snapshot status files/orders.snap").await["keys"], 1);
     drop(old);
 
     let new = Node::start(archive.path()).await;
-    new.assert_refused("backup restore default --to f", "several keyspaces named default").await;
-    new.run("backup restore --all --bump-revision 1000 --mark-compacted").await;
+    new.assert_refused("backup restore default --to f", "several keyspaces named default")
+        .await;
+    new.run("backup restore --all --bump-revision 1000 --mark-compacted")
+        .await;
     assert_eq!(etcdctl(new.orders, "get order/1"), "order/1\npaid");
-    assert_eq!(etcdctl(new.cluster.members[0].clients, "get greeting"), "greeting\nhello");
+    assert_eq!(
+        etcdctl(new.cluster.members[0].clients, "get greeting"),
+        "greeting\nhello"
+    );
     let orders = &new.json("keyspace list").await[1];
     let found = ["name", "home", "write_limit", "read_everywhere", "revision"].map(|field| &orders[field]);
     assert_eq!(json!(found), json!(["orders", "region-1", 500, true, 1002]));
@@ -154,18 +214,27 @@ async fn a_lost_cluster_is_restored_from_its_archive_alone() {
 async fn snapshots_are_saved_to_and_restored_from_urls() {
     let archive = tempfile::tempdir().expect("a directory");
     let node = Node::start(archive.path()).await;
-    let (url, port) = (format!("file://{}/saved", archive.path().display()), node.cluster.members[0].clients);
+    let (url, port) = (
+        format!("file://{}/saved", archive.path().display()),
+        node.cluster.members[0].clients,
+    );
     let save = format!("snapshot save {url}/monday.snap --endpoints 127.0.0.1:{port}");
     node.run(&save).await;
     node.assert_refused(&save, "already exists").await;
     for value in ["first", "second"] {
         etcdctl(port, &format!("put key {value}"));
-        node.run(&format!("snapshot save --all-keyspaces --into {url} --keep 1")).await;
+        node.run(&format!("snapshot save --all-keyspaces --into {url} --keep 1"))
+            .await;
     }
     let kept = std::fs::read_dir(archive.path().join("saved/default")).expect("a directory");
     assert_eq!(kept.count(), 1);
-    assert_eq!(node.json(&format!("snapshot status {url}/monday.snap")).await["revision"], 1);
-    node.assert_refused(&format!("snapshot status {url}/friday.snap"), "neither a backup nor").await;
-    node.run(&format!("snapshot restore {url}/default --keyspace before")).await;
+    assert_eq!(
+        node.json(&format!("snapshot status {url}/monday.snap")).await["revision"],
+        1
+    );
+    node.assert_refused(&format!("snapshot status {url}/friday.snap"), "neither a backup nor")
+        .await;
+    node.run(&format!("snapshot restore {url}/default --keyspace before"))
+        .await;
     assert_eq!(etcdctl(node.before, "get key"), "key\nsecond");
 }

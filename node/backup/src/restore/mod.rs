@@ -18,7 +18,7 @@ use archive::BackupSummary;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use paxos::Slot;
 use quorum::Configuration;
-use storage::machine::{Keyspaces, Revision};
+use storage::machine::{GoalRecord, Keyspaces, Revision};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
@@ -83,6 +83,8 @@ pub struct ArchivedSettings {
     pub home: String,
     /// The members and the quorum system.
     pub configuration: Configuration,
+    /// The survival goal from which the quorum system was derived, if there was one.
+    pub goal: Option<Arc<GoalRecord>>,
     /// The write limit and the read mode; for `default`, also the catalogue of all other keyspaces.
     pub keyspaces: Arc<Keyspaces>,
 }
@@ -274,6 +276,7 @@ impl Replayed {
         ArchivedSettings {
             home: home.clone(),
             configuration: changed.unwrap_or(&descriptor.genesis).clone(),
+            goal: machine.reader().goal(),
             keyspaces,
         }
     }

@@ -85,7 +85,7 @@ fn select_cluster(args: &RestoreArgs, reader: &ArchiveReader) -> Result<Vec<Hist
     let mut histories = args.source.select(reader, None)?;
     if args.to.is_none() {
         // The new cluster may already archive to the same URL.
-        let (new, _) = NodeBackup::fetch(&args.admin.nodes, DEFAULT).context("no node of the new cluster responded")?;
+        let new = NodeBackup::fetch_with_id(&args.admin.nodes).context("no node of the new cluster responded")?;
         histories.retain(|history| !new.owns(history.id()));
     }
     let Some(first) = histories.first().map(|history| history.id().cluster_id) else {

@@ -48,7 +48,7 @@ impl RestorePlacement {
         if name != DEFAULT {
             check_name(name)?;
         }
-        let nodes = admin.client();
+        let nodes = admin.nodes();
         let live = ClusterStatus::fetch(&nodes.admin)?;
         if let Some(home) = self.home.as_deref().filter(|home| !can_lead(live.newest(), home)) {
             bail!("no member in the region {home} can lead: `synod member list` shows the regions");
@@ -77,11 +77,13 @@ impl RestorePlacement {
 
     /// Creates the keyspace `name` for a restore unless it exists, and applies the archived settings.
     pub(super) fn create(&self, admin: &AdminTarget, name: &str, archived: &ArchivedSettings) -> Result<()> {
-        let live = ClusterStatus::fetch_all(&admin.client().admin)?;
-        if admin.client().find(name).is_none() {
+        let live = ClusterStatus::fetch_all(&admin.nodes().admin)?;
+        if admin.nodes().find(name).is_none() {
             let home = self.home(&live, name, archived);
             let is_moved = home.unwrap_or_default() != archived.home;
-            let kept = (self.system.is_none() && !is_moved).then(|| self.archived_system(&live, name, archived));
+            // A goal derives the system again: the archived one may be adapted to nodes that were lost.
+            let is_kept = self.system.is_none() && archived.goal.is_none() && !is_moved;
+            let kept = is_kept.then(|| self.archived_system(&live, name, archived));
             let kept = kept.flatten().map(|configuration| configuration.spec().to_string());
             let wanted = KeyspaceSpec {
                 name,
@@ -100,7 +102,7 @@ impl RestorePlacement {
             };
             wanted.create(admin)?;
         }
-        apply_limit_and_reads(admin, name, archived);
+        self.apply_goal_limit_and_reads(admin, name, archived);
         Ok(())
     }
 
@@ -111,10 +113,11 @@ impl RestorePlacement {
         archived: &ArchivedSettings,
         output: PrintFormat,
     ) -> Result<()> {
-        let nodes = admin.client();
+        let nodes = admin.nodes();
         let live = ClusterStatus::fetch_all(&nodes.admin)?;
         let before = live.newest();
-        if before.spec() != archived.configuration.spec()
+        if archived.goal.is_none()
+            && before.spec() != archived.configuration.spec()
             && let Some(after) = self.archived_system(&live, DEFAULT, archived)
         {
             let change = Reconfiguration {
@@ -124,6 +127,7 @@ impl RestorePlacement {
                 accept: RiskKind::value_variants(),
                 ends_goal: live.most_current().goal.is_some(),
                 timeout: RECONFIGURE_TIMEOUT,
+                ends_goal: live.most_current().goal.is_some(),
                 output,
             };
             let changed = change.run(before, live.previous().as_ref().unwrap_or(before), &after);
@@ -140,8 +144,36 @@ impl RestorePlacement {
                 nodes.send(&KeyspaceRequest::Move { name, home }),
             );
         }
-        apply_limit_and_reads(admin, DEFAULT, archived);
+        self.apply_goal_limit_and_reads(admin, DEFAULT, archived);
         Ok(())
+    }
+
+    fn apply_goal_limit_and_reads(&self, admin: &AdminTarget, name: &str, archived: &ArchivedSettings) {
+        let nodes = admin.nodes();
+        if let Some(goal) = archived.goal.as_ref().filter(|_| self.system.is_none()) {
+            let request = KeyspaceRequest::Goal {
+                name: name.to_owned(),
+                survive: Some(goal.survive),
+                home: None,
+                adapt: goal.adapt,
+                dry_run: false,
+            };
+            warn_unless_applied(name, "survival goal", nodes.send(&request));
+        }
+        if let writes @ Some(_) = archived.keyspaces.write_limit {
+            let request = KeyspaceRequest::Limit {
+                name: name.to_owned(),
+                writes,
+            };
+            warn_unless_applied(name, "write limit", nodes.send(&request));
+        }
+        if let write_within @ Some(_) = archived.keyspaces.reads.write_within() {
+            warn_unless_applied(
+                name,
+                "local reads",
+                nodes.send(&reads::request(name, write_within, false)),
+            );
+        }
     }
 
     /// Returns the home region from the options or the archive, if the cluster can lead from there.
@@ -199,24 +231,6 @@ fn has_same_placement(first: &Configuration, second: &Configuration) -> bool {
         places.collect::<Vec<_>>()
     };
     placement(first) == placement(second)
-}
-
-fn apply_limit_and_reads(admin: &AdminTarget, name: &str, archived: &ArchivedSettings) {
-    let nodes = admin.client();
-    if let writes @ Some(_) = archived.keyspaces.write_limit {
-        let request = KeyspaceRequest::Limit {
-            name: name.to_owned(),
-            writes,
-        };
-        warn_unless_applied(name, "write limit", nodes.send(&request));
-    }
-    if let write_within @ Some(_) = archived.keyspaces.reads.write_within() {
-        warn_unless_applied(
-            name,
-            "local reads",
-            nodes.send(&reads::request(name, write_within, false)),
-        );
-    }
 }
 
 fn warn_unless_applied<T>(name: &str, setting: &str, result: Result<T>) -> Option<T> {

@@ -167,6 +167,8 @@ pub(super) fn restored_json(name: &str, restored: &Restored) -> Value {
     fields["undated_until"] = json!(restored.undated_until);
     fields["home"] = json!(settings.home);
     fields["quorum_system"] = json!(settings.configuration.spec().to_string());
+    let goal = settings.goal.as_ref();
+    fields["goal"] = json!(goal.map(|goal| json!({ "survive": goal.survive, "adapt": goal.adapt })));
     fields["write_limit"] = json!(settings.keyspaces.write_limit);
     fields["local_reads"] = json!(write_within.is_some());
     fields["max_write_delay_ms"] = json!(write_within.map(|delay| delay.as_millis()));

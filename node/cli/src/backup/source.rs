@@ -1,6 +1,7 @@
 //! Finds the archive, and the histories in it that a command is about.
 
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail};
 use backup::{ArchiveReader, Bucket, BucketOptions, BucketUrl, History, HistoryId};
@@ -9,6 +10,10 @@ use client::survey::admin::{get, in_keyspace, split_keyspace};
 use client::survey::cluster_status::Endpoints;
 use serde::Deserialize;
 use settings::keyspace::DEFAULT;
+
+/// How long a new cluster may take to report the ID under which it archives.
+const ID_TIMEOUT: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How to reach a bucket.
 #[derive(Clone, Debug, Args)]
@@ -91,6 +96,19 @@ impl NodeBackup {
             }
         }
         Err(anyhow!(reasons.join("; ")))
+    }
+
+    /// Returns the backup status of `default`. If the cluster archives, waits until the status has the cluster's ID,
+    /// which a follower learns some seconds after the first upload.
+    pub(super) fn fetch_with_id(nodes: &Endpoints) -> Result<NodeBackup> {
+        let deadline = Instant::now() + ID_TIMEOUT;
+        loop {
+            let (status, _) = NodeBackup::fetch(nodes, DEFAULT)?;
+            if status.url.is_none() || status.history.is_some() || Instant::now() > deadline {
+                return Ok(status);
+            }
+            std::thread::sleep(POLL_INTERVAL);
+        }
     }
 
     fn read(path: &Path) -> Result<NodeBackup> {

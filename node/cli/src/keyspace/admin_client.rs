@@ -24,12 +24,6 @@ pub(crate) struct KeyspaceClient<'a> {
     operator: &'a AdminCredentials,
 }
 
-impl super::AdminTarget {
-    pub(crate) fn client(&self) -> KeyspaceClient<'_> {
-        self.nodes()
-    }
-}
-
 impl<'a> KeyspaceClient<'a> {
     pub(super) fn new(named: &Endpoints, operator: &'a AdminCredentials) -> KeyspaceClient<'a> {
         let mut admin = named.clone();

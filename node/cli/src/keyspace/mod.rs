@@ -158,7 +158,7 @@ impl AdminTarget {
         self.nodes().send(&KeyspaceRequest::Purge { name }).map(drop)
     }
 
-    fn nodes(&self) -> KeyspaceClient<'_> {
+    pub(super) fn nodes(&self) -> KeyspaceClient<'_> {
         KeyspaceClient::new(&self.nodes, &self.operator)
     }
 }
