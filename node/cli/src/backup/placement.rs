@@ -127,7 +127,6 @@ impl RestorePlacement {
                 accept: RiskKind::value_variants(),
                 ends_goal: live.most_current().goal.is_some(),
                 timeout: RECONFIGURE_TIMEOUT,
-                ends_goal: live.most_current().goal.is_some(),
                 output,
             };
             let changed = change.run(before, live.previous().as_ref().unwrap_or(before), &after);
