@@ -149,7 +149,7 @@ pub(super) fn path_as_str(path: &Path) -> Result<&str> {
 
 /// Sets up logging to standard error; standard output is reserved for results.
 fn start_logging(log: &LogSettings) {
-    let (filter, handle) = reload::Layer::new(EnvFilter::new(&log.level));
+    let (filter, handle) = reload::Layer::new(log_filter(&log.level));
     let lines = tracing_subscriber::fmt::layer()
         .with_writer(std::io::stderr)
         // The library would report a failed write on standard error as well, and panic when that fails too. Drop the
@@ -162,8 +162,14 @@ fn start_logging(log: &LogSettings) {
         LogFormat::Json => filtered.with(lines.json().flatten_event(true)).init(),
     }
     // Reloading fails only after the subscriber has been dropped, which the global one never is.
-    let reload = move |directives: &str| drop(handle.reload(EnvFilter::new(directives)));
+    let reload = move |directives: &str| drop(handle.reload(log_filter(directives)));
     base::log_filter::register(&log.level, Box::new(reload));
+}
+
+/// Returns the filter for `directives`. Unless they name it, the bucket's client is silent: it would log every retry
+/// with an error text that may contain a secret, and the archiver reports failures itself.
+fn log_filter(directives: &str) -> EnvFilter {
+    EnvFilter::new(format!("object_store=off,{directives}"))
 }
 
 /// Makes any panic abort the process. A panic means a violated invariant, and no thread may continue with corrupt

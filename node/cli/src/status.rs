@@ -1,5 +1,7 @@
 //! `synod status`: the state of the cluster and of each node.
 
+mod continuous_backup;
+
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -126,6 +128,7 @@ fn overview(
                     + &keyspace_warnings(&keyspaces)
                     + &goals(&live, &keyspaces)
                     + &reads(&live, &keyspaces)
+                    + &continuous_backup::summary(&live, &keyspaces)
                     + &advice(&live, &now),
                 keyspaces,
             )

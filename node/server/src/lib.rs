@@ -8,6 +8,7 @@
 //! This module has the parts that exist once per node. Each log has a [`Group`], which also installs snapshots (C3). A
 //! [`KeyspaceSupervisor`] runs the keyspaces other than `default`.
 
+mod archiver;
 mod call_server;
 mod calls;
 pub mod group;
@@ -44,6 +45,7 @@ use crate::keyspaces::{KeyspaceRoster, KeyspaceSupervisor};
 use crate::maintenance::{ClusterLogs, MaintenanceManager};
 use listeners::ServiceBuilder;
 
+pub use archiver::ArchiverRuntime;
 pub use base::failure::FatalError;
 
 /// How long a stopping node waits for its clients after the leadership transfer, and then for the tasks of its runtime.
@@ -120,6 +122,7 @@ async fn serve(settings: Arc<Settings>, start: StartOptions, stop_signal: stop::
         peers: NodePeers::default(),
         peer_versions: PeerVersions::load(&settings.data_dir),
         frame_router: switch,
+        archivers: ArchiverRuntime::start(&settings)?,
         draining: signs.begun.clone(),
         in_maintenance: on_leave.subscribe(),
         goal_changes: Arc::new(Semaphore::new(MAX_CONCURRENT_GOAL_CHANGES)),

@@ -13,6 +13,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
+use backup::BucketUrl;
 use client::survey::admin::get;
 use quorum::NodeId;
 use relay::Relay;
@@ -61,8 +62,9 @@ impl DemoCluster {
             processes: Vec::new(),
             _relay: None,
         };
+        let backup = backup_settings(&directory);
         for node in &plan.nodes {
-            let settings = settings(plan, system, node, relay.as_ref(), &dir.join("certs"))?;
+            let settings = settings(plan, system, node, relay.as_ref(), &dir.join("certs"))? + &backup;
             let path = directory.join(format!("node-{}.toml", node.node));
             fs::write(&path, settings).with_context(|| format!("cannot write {}", path.display()))?;
             let process = NodeProcess::start(node, &path)
@@ -210,6 +212,17 @@ fn directory_name(system: &PlannedSystem) -> String {
         NodeId(1) => name,
         other => format!("{name}-led-by-{other}"),
     }
+}
+
+/// Returns the settings that archive the cluster to a subdirectory of `directory`, or nothing if its path cannot be
+/// part of a URL. Writes do not wait for the archive, so it does not change the measured latencies.
+fn backup_settings(directory: &Path) -> String {
+    let path = directory.canonicalize().map(|path| path.join("archive"));
+    let url = path.ok().and_then(|path| Some(format!("file://{}", path.to_str()?)));
+    let url = url.filter(|url| !url.contains(['?', '#', '%']) && url.parse::<BucketUrl>().is_ok());
+    url.map_or(String::new(), |url| {
+        format!("\n[backup]\nurl = {}\n", toml::Value::from(url))
+    })
 }
 
 /// Returns the settings file of one node, which connects to every other node through the relay.

@@ -11,6 +11,7 @@ use tokio::sync::{Semaphore, watch};
 use transport::Transport;
 
 use super::FrameRouter;
+use crate::archiver::ArchiverRuntime;
 
 /// The parts that exist once per node and are shared by all its logs. Cheap to clone.
 #[derive(Clone)]
@@ -25,6 +26,8 @@ pub struct NodeParts {
     pub peer_versions: PeerVersions,
     /// Routes frames from peers to their logs.
     pub frame_router: FrameRouter,
+    /// Runs the continuous backup of each log; `None` if it is disabled.
+    pub archivers: Option<Arc<ArchiverRuntime>>,
     /// Whether the node is being drained.
     pub draining: watch::Receiver<bool>,
     /// The nodes in maintenance.

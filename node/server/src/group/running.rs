@@ -23,6 +23,7 @@ use super::log::{LogMetrics, OpenLog};
 use super::run::GroupRun;
 use super::space::{self, SpaceMonitor};
 use super::{FrameRouter, GroupHandles, NodeParts, disk};
+use crate::archiver::ArchiverHandle;
 
 /// How long a stopping group may take to flush its state. Whatever is not flushed is replayed at the next start.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -38,6 +39,7 @@ pub struct Group {
     failures: mpsc::Receiver<String>,
     /// The threads that check the disk. They are stopped after the last run.
     disk_checkers: (ScrubHandle, SpaceMonitor),
+    archiver: Option<ArchiverHandle>,
 }
 
 impl Group {
@@ -92,6 +94,8 @@ impl Group {
         let id = settings.cluster_id();
         let frames = node.frame_router.connect(id);
         let run = GroupRun::start(&log, store.machine, store.recovered, frames, OpenWatches::default())?;
+        let archivers = node.archivers.as_ref();
+        let archiver = archivers.and_then(|runtime| runtime.start_archiver(&settings, &handles, &journal, registry));
         let scrub_metrics = ScrubMetrics::new(registry);
         let faults = scrub_metrics.faults.with_label_values(&["state"]);
         faults.inc_by(u64::from(was_damaged));
@@ -113,6 +117,7 @@ impl Group {
             halt,
             failures,
             disk_checkers: (scrub, space_monitor),
+            archiver,
         })
     }
 
@@ -145,6 +150,10 @@ impl Group {
             }
         }
         self.switch.disconnect(self.log);
+        // The archiver reads the journal, which stays open until the scrub stops.
+        if let Some(archiver) = self.archiver.filter(|_| !failed) {
+            archiver.finish().await;
+        }
         block_in_place(|| drop(self.disk_checkers));
     }
 }

@@ -1,0 +1,65 @@
+//! The lines about continuous backup in `synod status`.
+
+use backup::Timestamp;
+use client::survey::cluster_status::ClusterStatus;
+use client::survey::keyspaces::KeyspaceSummary;
+use status::BackupStatus;
+
+/// Returns the extra lines about continuous backup, or nothing if no node has it enabled. Only keyspaces that need
+/// attention get a line of their own.
+pub(super) fn summary(live: &ClusterStatus, keyspaces: &[KeyspaceSummary]) -> String {
+    let nodes = || live.nodes.iter().map(|(_, status)| status);
+    let preferred = live.leader().into_iter().chain(nodes());
+    let Some(backup) = preferred.filter_map(|status| status.backup.as_ref()).next() else {
+        return String::new();
+    };
+    let mut text = format!("\nbackup to {}: {}", backup.url, describe(backup));
+    let others = keyspaces.iter().skip(1);
+    let others: Vec<_> = others
+        .filter_map(|line| Some((&line.name, line.backup.as_ref()?)))
+        .collect();
+    let (healthy, unhealthy): (Vec<_>, Vec<_>) = others.into_iter().partition(|(_, backup)| is_healthy(backup));
+    if let Some(lag) = healthy.iter().map(|(_, backup)| backup.lag_seconds).reduce(f64::max) {
+        text += &format!(
+            "\nbackup of other keyspaces: {} restorable, lag at most {lag:.0} s",
+            healthy.len()
+        );
+    }
+    for (name, backup) in unhealthy {
+        text += &format!("\nbackup of {name}: {}", describe(backup));
+    }
+    let differing = nodes().filter(|status| status.backup.as_ref().is_none_or(|own| own.url != backup.url));
+    let differing: Vec<&str> = differing.map(|status| status.name.as_str()).collect();
+    if !differing.is_empty() {
+        text += &format!("\nbackup.url IS MISSING OR DIFFERENT ON: {}", differing.join(", "));
+    }
+    text
+}
+
+fn is_healthy(backup: &BackupStatus) -> bool {
+    backup.window_start.is_some() && backup.error.is_none() && backup.retention_error.is_none()
+}
+
+fn describe(backup: &BackupStatus) -> String {
+    let time = |seconds: u64| {
+        let text = Timestamp(seconds.cast_signed().saturating_mul(1000)).to_string();
+        text.replace(".000Z", "Z")
+    };
+    let mut text = match (backup.window_start, backup.window_end) {
+        (Some(start), Some(end)) => format!(
+            "restorable from {} to {} (revision {})",
+            time(start),
+            time(end),
+            backup.archived_revision
+        ),
+        _ => "no restorable point is known yet".to_owned(),
+    };
+    text += &format!(", lag {:.0} s", backup.lag_seconds);
+    if let Some(error) = &backup.error {
+        text += &format!("; ARCHIVING FAILS: {error}");
+    }
+    if let Some(error) = &backup.retention_error {
+        text += &format!("; expired objects are not deleted: {error}");
+    }
+    text
+}

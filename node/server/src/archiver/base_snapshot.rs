@@ -1,0 +1,140 @@
+//! Streams a base snapshot from the state to the bucket.
+
+use std::time::Duration;
+
+use archive::{Encoder, seal};
+use backup::{Descriptor, History, Mark, Point, Stored, Timestamp, Upload};
+use base::worker::lower_thread_priority;
+use bytes::Bytes;
+use storage::snapshot::{CHUNK_BYTES, SnapshotOrigin, SnapshotSource};
+use tokio::sync::mpsc::error::TrySendError;
+use tokio::sync::{mpsc, watch};
+
+use super::destination::{Destination, with_timeout};
+use super::error::ArchiverError;
+use super::source::LogSource;
+
+/// The most that one call of an [`Upload`] sends.
+const MAX_PART_BYTES: usize = 16 << 20;
+
+/// How long aborting an upload may take.
+const ABORT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How often the reading thread checks whether the upload takes the next chunk.
+const SEND_RETRY_INTERVAL: Duration = Duration::from_millis(5);
+
+/// A message from the reading thread to the upload.
+enum Piece {
+    Begin(Point),
+    Data(Bytes),
+    /// Only this message completes an upload, so a reader that stops early leaves no truncated object.
+    End,
+    Failed(ArchiverError),
+}
+
+/// Uploads the descriptor and a base of the current state. Gives up when `stopping` becomes true.
+pub(super) async fn upload(
+    source: &LogSource,
+    destination: &Destination,
+    history: &History,
+    descriptor: &Descriptor,
+    mut stopping: watch::Receiver<bool>,
+) -> Result<Stored<Point>, ArchiverError> {
+    let mut upload = None;
+    let work = async {
+        let _permit = destination.bases.acquire().await;
+        with_timeout(0, history.put_descriptor(descriptor)).await?;
+        send(destination, history, start_reader(source)?, &mut upload).await
+    };
+    let stopped = async { drop(stopping.wait_for(|stop| *stop).await) };
+    let result = tokio::select! {
+        result = work => result,
+        () = stopped => Err(ArchiverError::Interrupted),
+    };
+    if let Some(incomplete) = upload {
+        // If this fails too, the bucket's lifecycle rule removes the parts.
+        let _ = tokio::time::timeout(ABORT_TIMEOUT, incomplete.abort()).await;
+    }
+    result.inspect(|base| source.count_upload("base", base.bytes))
+}
+
+/// Uploads the pieces. After an error, `upload` holds the upload that must be aborted.
+async fn send(
+    destination: &Destination,
+    history: &History,
+    mut pieces: mpsc::Receiver<Piece>,
+    upload: &mut Option<Upload>,
+) -> Result<Stored<Point>, ArchiverError> {
+    let name = match pieces.recv().await {
+        Some(Piece::Begin(point)) => point,
+        Some(Piece::Failed(error)) => return Err(error),
+        _ => return Err(ArchiverError::Interrupted),
+    };
+    let open = upload.insert(history.upload_base(name));
+    let mut bytes = 0;
+    loop {
+        match pieces.recv().await {
+            Some(Piece::Data(data)) => {
+                bytes += data.len();
+                destination.throttle(data.len()).await;
+                with_timeout(bytes.min(MAX_PART_BYTES), open.write(data)).await?;
+            }
+            Some(Piece::End) => break,
+            Some(Piece::Failed(error)) => return Err(error),
+            Some(Piece::Begin(_)) | None => return Err(ArchiverError::Interrupted),
+        }
+    }
+    let complete = upload.take().ok_or(ArchiverError::Interrupted)?;
+    with_timeout(bytes.min(MAX_PART_BYTES), complete.finish()).await?;
+    let bytes = bytes as u64;
+    Ok(Stored { name, bytes })
+}
+
+/// Starts the thread that reads the state. It exits when the receiver is dropped.
+fn start_reader(source: &LogSource) -> Result<mpsc::Receiver<Piece>, ArchiverError> {
+    let (sender, pieces) = mpsc::channel(2);
+    let source = source.clone();
+    let work = move || {
+        lower_thread_priority();
+        let last = read(&source, &sender).map_or_else(Piece::Failed, |()| Piece::End);
+        // An error means that the upload has ended.
+        let _ = sender.blocking_send(last);
+    };
+    let thread = std::thread::Builder::new().name("backup".to_owned()).spawn(work);
+    thread.map_err(ArchiverError::Thread)?;
+    Ok(pieces)
+}
+
+/// Encodes the state as a backup file, which has no token signing secret.
+fn read(source: &LogSource, pieces: &mpsc::Sender<Piece>) -> Result<(), ArchiverError> {
+    let settings = &source.settings;
+    let origin = SnapshotOrigin {
+        cluster: settings.cluster.clone(),
+        cluster_id: settings.cluster_id(),
+        epoch: settings.genesis.epoch(),
+    };
+    let reader = source.state.reader(&|| false).map_err(|_| ArchiverError::Interrupted)?;
+    let mut snapshot = SnapshotSource::new(reader.freeze(), origin, reader.rows(), CHUNK_BYTES)?.for_backup(seal);
+    let point = Mark::new(snapshot.header().progress, Timestamp::now()).point;
+    offer(source, pieces, Piece::Begin(point))?;
+    let (mut encoder, mut number) = (Encoder::default(), 0);
+    while let Some(chunk) = snapshot.chunk(number)? {
+        offer(source, pieces, Piece::Data(encoder.chunk(&chunk.payload)))?;
+        number += 1;
+    }
+    offer(source, pieces, Piece::Data(encoder.finish()))
+}
+
+/// Waits until the upload takes a piece. Gives up at once if the state must be closed, so that a slow bucket delays
+/// neither the installation of a snapshot nor a shutdown.
+fn offer(source: &LogSource, pieces: &mpsc::Sender<Piece>, mut piece: Piece) -> Result<(), ArchiverError> {
+    while !source.state.is_unavailable() {
+        match pieces.try_send(piece) {
+            Ok(()) => return Ok(()),
+            Err(TrySendError::Full(again)) => piece = again,
+            Err(TrySendError::Closed(_)) => break,
+        }
+        std::thread::sleep(SEND_RETRY_INTERVAL);
+    }
+    Err(ArchiverError::Interrupted)
+}

@@ -1,0 +1,38 @@
+//! The reasons why archiving fails. Their texts appear in the status.
+
+use std::time::Duration;
+
+use backup::BucketError;
+use engine::peer_versions::VersionError;
+use engine::requests::RequestError;
+use paxos::Slot;
+use storage::journal::LoadError;
+use storage::tables::TablesError;
+
+/// An attempt to archive has failed. The archiver tries again later.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ArchiverError {
+    #[error(transparent)]
+    Bucket(#[from] BucketError),
+    #[error("the bucket did not respond within {} s: check backup.endpoint and the network", .0.as_secs())]
+    Timeout(Duration),
+    #[error("cannot read the journal: {0}")]
+    Journal(#[from] LoadError),
+    #[error("cannot read the state: {0}")]
+    State(#[from] TablesError),
+    #[error("the log is not available: {0}")]
+    Request(#[from] RequestError),
+    #[error(transparent)]
+    Version(#[from] VersionError),
+    #[error("cannot start a thread: {0}")]
+    Thread(std::io::Error),
+    #[error("the keyspace is stopping, or its state is being replaced")]
+    Interrupted,
+    #[error(
+        "the archive has another history at slot {0}: the disks of this cluster were copied or rolled back. Set \
+         backup.url to a new location"
+    )]
+    Diverged(Slot),
+    #[error("the leader does not archive to this URL: give all nodes the same version and the same backup.url")]
+    LeaderDoesNotArchive,
+}

@@ -1,0 +1,123 @@
+//! Removes the archives of purged keyspaces, `backup.keep` after the purge.
+//!
+//! A purged keyspace has no leader, so the leader of `default` does this. The catalogue forgets a purged keyspace, so
+//! the time of the purge is recorded in the keyspace's archive. Other clusters have other directories, even if they
+//! have the same name, and are never touched.
+
+use std::time::Duration;
+
+use backup::{BucketErrorKind, History, Timestamp};
+use serde::{Deserialize, Serialize};
+use settings::keyspace::DEFAULT;
+use storage::machine::Keyspaces;
+use tracing::info;
+
+use super::{RetentionOutcome, delete, list};
+use crate::archiver::destination::{Destination, with_timeout};
+use crate::archiver::error::ArchiverError;
+use crate::archiver::position::expiry;
+use crate::archiver::source::LogSource;
+
+/// The content of `purged.json`.
+#[derive(Serialize, Deserialize)]
+struct PurgeRecord {
+    /// When the leader of `default` noticed the purge.
+    unix_millis: i64,
+}
+
+/// Returns how many keyspaces this cluster has ever purged.
+pub(in crate::archiver) fn count(keyspaces: &Keyspaces) -> u64 {
+    keyspaces.issued.saturating_sub(keyspaces.catalogue.len() as u64)
+}
+
+/// Records new purges, and removes the archives whose time is up. `default` is the history of that keyspace.
+pub(in crate::archiver) async fn apply(
+    source: &LogSource,
+    destination: &Destination,
+    default: &History,
+) -> RetentionOutcome {
+    let _permit = destination.retentions.acquire().await;
+    let keep = destination.settings.keep;
+    let absent = match list_absent(source, default).await {
+        Ok(absent) => absent,
+        Err(error) => return RetentionOutcome::failed(error, keep),
+    };
+    let mut outcome = RetentionOutcome::default();
+    for history in absent {
+        let next = match remove_if_expired(&history, keep).await {
+            Ok(due) => RetentionOutcome {
+                due,
+                ..RetentionOutcome::default()
+            },
+            Err(error) => RetentionOutcome::failed(error, keep),
+        };
+        outcome.due = outcome.due.into_iter().chain(next.due).min();
+        outcome.error = outcome.error.or(next.error);
+    }
+    outcome
+}
+
+/// Returns this cluster's histories whose keyspaces are not in the catalogue.
+async fn list_absent(source: &LogSource, default: &History) -> Result<Vec<History>, ArchiverError> {
+    let own = default.id();
+    let mut histories = with_timeout(0, History::list_cluster(default.bucket(), &own.cluster, own.cluster_id)).await?;
+    // The catalogue must be newer than the listing, or a new keyspace would look like a purged one.
+    source.catch_up().await?;
+    let keyspaces = source.state.keyspaces().ok_or(ArchiverError::Interrupted)?;
+    histories.retain(|history| {
+        let id = history.id();
+        id.keyspace != DEFAULT
+            && keyspaces
+                .catalogue
+                .get(&id.keyspace)
+                .is_none_or(|live| live.id != id.id)
+    });
+    Ok(histories)
+}
+
+/// Returns when the archive expires, or `None` if it is removed.
+async fn remove_if_expired(history: &History, keep: Duration) -> Result<Option<Timestamp>, ArchiverError> {
+    let Some(purged) = time_of_purge(history).await? else {
+        return Ok(None);
+    };
+    let due = expiry(purged, keep);
+    if Timestamp::now() < due {
+        return Ok(Some(due));
+    }
+    let timeline = list(history).await?;
+    let bases: Vec<_> = timeline.bases.iter().map(|base| base.name).collect();
+    let segments: Vec<_> = timeline.segments.iter().map(|segment| segment.name).collect();
+    delete(history, &bases, &segments).await?;
+    // The record is deleted last, so that an interrupted removal is continued.
+    for key in [history.descriptor_key(), record_key(history)] {
+        with_timeout(0, history.bucket().delete(&key)).await?;
+    }
+    info!(keyspace = %history.id().keyspace, "removed the archive of a purged keyspace");
+    Ok(None)
+}
+
+/// Returns the recorded time of the purge, or records the current time. Returns `None` if the archive was removed,
+/// which leaves empty directories in a file system.
+async fn time_of_purge(history: &History) -> Result<Option<Timestamp>, ArchiverError> {
+    let (bucket, key) = (history.bucket(), record_key(history));
+    let stored = match with_timeout(0, bucket.get(&key)).await {
+        Err(ArchiverError::Bucket(error)) if error.kind == BucketErrorKind::NotFound => None,
+        stored => Some(stored?),
+    };
+    if let Some(record) = stored.and_then(|json| serde_json::from_slice::<PurgeRecord>(&json).ok()) {
+        return Ok(Some(Timestamp(record.unix_millis)));
+    }
+    if with_timeout(0, bucket.size(&history.descriptor_key())).await?.is_none() {
+        return Ok(None);
+    }
+    let now = Timestamp::now();
+    let record = PurgeRecord { unix_millis: now.0 };
+    let json = serde_json::to_vec(&record).expect("numbers always serialize");
+    with_timeout(0, bucket.put(&key, json.into())).await?;
+    Ok(Some(now))
+}
+
+/// Returns the key of the record, which is next to the descriptor.
+fn record_key(history: &History) -> String {
+    format!("{}/purged.json", history.id())
+}

@@ -1,0 +1,268 @@
+//! The archiver's loop. In each round it uploads if this node leads, and otherwise asks the leader for its report.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use backup::{Point, Stored};
+use engine::backup::{BackupProgress, REPORT_QUERY};
+use paxos::Slot;
+use serde::{Deserialize, Serialize};
+use status::{BackupStatus, NodeStatus, Role};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::sleep_until;
+use tracing::{info, warn};
+
+use super::destination::{Destination, with_timeout};
+use super::error::ArchiverError;
+use super::position::{KnownPoint, Position};
+use super::retention::RetentionOutcome;
+use super::source::{LogSource, instant_before};
+use super::upload::UploaderState;
+
+/// The timeout of a query to the leader.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
+/// A follower uploads its own entries if it has had no report for this long.
+const TAKEOVER_DELAY: Duration = Duration::from_secs(3);
+/// How often a follower asks for a report although nothing has changed.
+const IDLE_QUERY_INTERVAL: Duration = Duration::from_secs(30);
+/// The longest delay between two rounds that fail, unless `backup.interval` is longer.
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(10);
+
+/// What the leader tells its followers. Nodes of different builds exchange it as JSON.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Report {
+    /// The setting `backup.url`.
+    url: String,
+    /// The end of the archive; `None` until the bucket was listed.
+    pub(super) position: Option<Position>,
+    /// No slot between the end of the archive and this one has changed anything.
+    pub(super) idle_until: u64,
+    error: Option<String>,
+    pub(super) retention_error: Option<String>,
+}
+
+/// The result of work that runs beside the rounds.
+pub(super) enum JobResult {
+    /// A base for this history ID.
+    Base(u64, Result<Stored<Point>, ArchiverError>),
+    /// A run that began when this base was the newest.
+    Retention(Option<KnownPoint>, RetentionOutcome),
+    PurgedRetention(RetentionOutcome),
+}
+
+/// How this node took part in the last round.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub(super) enum Duty {
+    /// It uploads segments and bases, and applies retention.
+    Leader,
+    /// It repeats the leader's report.
+    Follower,
+    /// No leader reports, so it uploads segments that continue the archive.
+    Substitute,
+    /// No leader reports, and it cannot continue the archive.
+    Waiting,
+}
+
+/// The archiver of one log on one node.
+pub(super) struct Archiver {
+    pub(super) source: LogSource,
+    pub(super) destination: Arc<Destination>,
+    pub(super) stopping: watch::Receiver<bool>,
+    pub(super) duty: Duty,
+    /// This node's knowledge, or the leader's last report.
+    pub(super) report: Report,
+    pub(super) uploader: UploaderState,
+    /// When the oldest change that cannot be restored was made.
+    pub(super) lagging_since: Option<Instant>,
+    pub(super) jobs: JoinSet<JobResult>,
+    /// When the last report arrived, and the leader's ballot at that time.
+    reported: Option<(Instant, String)>,
+    unanswered_since: Option<Instant>,
+    /// Whether this follower has been able to list the bucket.
+    has_access: bool,
+    /// The error of the last round.
+    pub(super) error: Option<String>,
+}
+
+impl Archiver {
+    pub(super) fn new(source: LogSource, destination: Arc<Destination>, stopping: watch::Receiver<bool>) -> Archiver {
+        Archiver {
+            report: Report::default(),
+            // All logs use the same credentials, so one of them checks them.
+            has_access: !source.is_default(),
+            source,
+            destination,
+            stopping,
+            duty: Duty::Follower,
+            uploader: UploaderState::default(),
+            lagging_since: Some(Instant::now()),
+            jobs: JoinSet::new(),
+            reported: None,
+            unanswered_since: None,
+            error: None,
+        }
+    }
+
+    /// Runs until the log stops.
+    pub(super) async fn run(mut self) {
+        let mut stopping = self.stopping.clone();
+        let stopped = async { drop(stopping.wait_for(|stop| *stop).await) };
+        tokio::select! {
+            () = stopped => {}
+            () = self.run_rounds() => {}
+        }
+        let was_uploading = matches!(self.duty, Duty::Leader | Duty::Substitute);
+        if (was_uploading || self.source.requests.status().role == Role::Leader) && self.error.is_none() {
+            self.duty = Duty::Substitute;
+            if let Err(error) = self.upload().await {
+                warn!(%error, "failed to archive the last log entries");
+            }
+        }
+        // A base in progress aborts its upload when it sees the stop signal.
+        while self.uploader.is_base_running()
+            && let Some(Ok(result)) = self.jobs.join_next().await
+        {
+            self.finish_job(result);
+        }
+    }
+
+    async fn run_rounds(&mut self) {
+        let interval = self.destination.settings.interval;
+        let mut delay = interval;
+        self.publish();
+        self.source.requests.wait_for_status(|status| status.recovered).await;
+        loop {
+            let begun = Instant::now();
+            let error = self.run_round().await.err().map(|error| error.to_string());
+            delay = match &error {
+                Some(_) => (delay * 2).min(MAX_RETRY_DELAY).max(interval),
+                None => interval,
+            };
+            match (&self.error, &error) {
+                (None, Some(error)) => warn!(%error, "continuous backup failed, will retry"),
+                (Some(_), None) => info!("continuous backup has resumed"),
+                _ => {}
+            }
+            self.error = error;
+            loop {
+                self.publish();
+                tokio::select! {
+                    biased;
+                    Some(Ok(result)) = self.jobs.join_next() => self.finish_job(result),
+                    () = sleep_until((begun + delay).into()) => break,
+                }
+            }
+        }
+    }
+
+    async fn run_round(&mut self) -> Result<(), ArchiverError> {
+        let status = self.source.requests.status();
+        // This also tells the other keyspaces the cluster's history ID.
+        let history = self.source.history_id();
+        if status.role == Role::Leader {
+            (self.duty, self.unanswered_since) = (Duty::Leader, None);
+            if history.is_none() && self.source.is_default() {
+                self.source.create_history_id().await?;
+            }
+            return self.upload().await;
+        }
+        if self.duty == Duty::Leader {
+            (self.duty, self.reported) = (Duty::Follower, None);
+        }
+        if status.may_stop.is_some() || self.is_report_current(&status) || self.fetch_report(&status).await {
+            return self.check_access().await;
+        }
+        if self.unanswered_since.get_or_insert_with(Instant::now).elapsed() < TAKEOVER_DELAY {
+            return Ok(());
+        }
+        if self.duty == Duty::Follower {
+            self.duty = Duty::Substitute;
+        }
+        if self.duty == Duty::Substitute {
+            self.upload().await?;
+        }
+        let now = self.source.requests.status();
+        if now.has_healthy_leader() && now.ballot == status.ballot {
+            return Err(ArchiverError::LeaderDoesNotArchive);
+        }
+        Ok(())
+    }
+
+    /// Returns whether the last report covers everything that this node has applied, and has nothing pending.
+    fn is_report_current(&self, status: &NodeStatus) -> bool {
+        let is_recent =
+            |(at, ballot): &(Instant, String)| at.elapsed() < IDLE_QUERY_INTERVAL && *ballot == status.ballot;
+        self.reported.as_ref().is_some_and(is_recent)
+            && self.lagging_since.is_none()
+            && self.report.error.is_none()
+            && self.source.newest_slot() <= Some(Slot(self.report.idle_until))
+    }
+
+    /// Asks the leader for its report. Returns whether the leader archives to the same URL as this node.
+    async fn fetch_report(&mut self, status: &NodeStatus) -> bool {
+        let asked = Instant::now();
+        let answer = self.source.requests.query_leader(REPORT_QUERY, QUERY_TIMEOUT).await;
+        let parsed = answer.as_deref().ok().and_then(BackupProgress::parse_answer);
+        let parsed = parsed.and_then(|(lag, json)| Some((lag, serde_json::from_slice::<Report>(json).ok()?)));
+        let Some((lag, report)) = parsed.filter(|(_, report)| report.url == self.destination.settings.url) else {
+            self.reported = None;
+            self.unanswered_since.get_or_insert(asked);
+            return false;
+        };
+        // A leader that has not listed the bucket yet knows less than an earlier report.
+        let position = report.position.or(self.report.position.take());
+        self.report = Report { position, ..report };
+        self.lagging_since = (!lag.is_zero()).then(|| instant_before(lag));
+        (self.reported, self.unanswered_since) = (Some((asked, status.ballot.clone())), None);
+        self.duty = Duty::Follower;
+        self.uploader.resign();
+        true
+    }
+
+    /// Lists the bucket once, so that wrong credentials show before this node becomes the leader.
+    async fn check_access(&mut self) -> Result<(), ArchiverError> {
+        if !self.has_access {
+            self.publish();
+            let bucket = self.destination.bucket().await?;
+            let listed = with_timeout(0, bucket.list_directories("")).await;
+            listed.inspect_err(|_| self.source.count_error("list"))?;
+            self.has_access = true;
+        }
+        Ok(())
+    }
+
+    /// Publishes the status and the report, and releases the archived part of the journal.
+    pub(super) fn publish(&mut self) {
+        let (settings, progress) = (&self.destination.settings, &self.source.progress);
+        if self.duty != Duty::Follower {
+            self.report.error = self.error.clone().or_else(|| self.uploader.base_error.clone());
+        }
+        self.report.url.clone_from(&settings.url);
+        let position = self.report.position.as_ref();
+        let archived = position.map_or(Slot::ZERO, Position::archived);
+        progress.retain_after((self.duty != Duty::Waiting).then_some(archived));
+        progress.drop_samples_up_to(archived);
+        let window = position.and_then(|position| position.window);
+        let status = BackupStatus {
+            url: settings.url.clone(),
+            endpoint: settings.endpoint.clone(),
+            region: settings.region.clone(),
+            history: self
+                .source
+                .history_id()
+                .map(|history| format!("{:016x}", history.cluster_id)),
+            archived_slot: archived.0,
+            archived_revision: window.map_or(0, |window| window.end.revision),
+            lag_seconds: 0.0,
+            window_start: window.map(|window| window.unix_seconds().0),
+            window_end: window.map(|window| window.unix_seconds().1),
+            last_base: window.map(|window| window.base.unix_seconds()),
+            error: self.error.clone().or_else(|| self.report.error.clone()),
+            retention_error: self.report.retention_error.clone(),
+        };
+        let report = serde_json::to_vec(&self.report).expect("a report always serializes");
+        progress.publish(status, self.lagging_since, report.into());
+    }
+}
