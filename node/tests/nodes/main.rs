@@ -10,6 +10,7 @@ mod support;
 
 mod admin_token;
 mod archive;
+mod archiver;
 mod backup;
 mod bench;
 mod catch_up;

@@ -35,6 +35,8 @@ pub(crate) struct Member {
     pub(crate) peers: u16,
     /// Arguments of `synod start`.
     pub(crate) arguments: Vec<String>,
+    /// Additional environment variables of the process.
+    pub(crate) environment: Vec<(String, String)>,
     /// The binary to run: the current build of `synod`, unless a test sets another one.
     pub(crate) binary: PathBuf,
     /// Arguments of the shell's `ulimit` for the process.
@@ -122,6 +124,7 @@ impl Cluster {
                 http,
                 peers,
                 arguments: Vec::new(),
+                environment: Vec::new(),
                 binary: env!("CARGO_BIN_EXE_synod").into(),
                 ulimit: None,
                 settings,
@@ -162,6 +165,7 @@ impl Cluster {
             http,
             peers,
             arguments: Vec::new(),
+            environment: Vec::new(),
             binary: env!("CARGO_BIN_EXE_synod").into(),
             ulimit: None,
             settings,
@@ -300,7 +304,8 @@ impl Member {
             .arg("--settings")
             .arg(&self.settings)
             .arg("--exit-with-stdin")
-            .args(&self.arguments);
+            .args(&self.arguments)
+            .envs(self.environment.clone());
         if bootstrap {
             command.arg("--bootstrap");
         }
