@@ -1,0 +1,131 @@
+#!/usr/bin/env python3
+"""Measures what continuous backup costs: the put throughput of three nodes on loopback, and their CPU time per put.
+
+  off       no backup.url
+  file      an archive in a directory on the nodes' disk
+  s3        an archive in SeaweedFS, which runs on the same CPUs and disk
+  dead      an S3 endpoint that refuses connections
+  hanging   an S3 endpoint that accepts connections and never responds
+
+Each mode has its own cluster. The clusters take turns under load, so that a noisy machine affects all modes alike. The
+CPU time includes the background work that follows each turn.
+
+Example:
+  node/bench/archiving.py --synod target/release/synod --weed "$(which weed)"
+
+Exit codes: 0 measured; 1 a cluster did not start, the generator failed or a working archive fell behind; 2 wrong arguments.
+"""
+
+import argparse
+import os
+import socket
+import statistics
+import time
+from contextlib import ExitStack
+from typing import Any
+
+import generator
+from clusters import Failed, Synod, fetch, run_script
+from seaweedfs import CREDENTIALS, SeaweedFS
+
+MODES = ["off", "file", "s3", "dead", "hanging"]
+CATCH_UP_SECONDS = 120
+
+
+class Archiving(Synod):
+    """Nodes that archive in one mode, and their measurements."""
+
+    def __init__(self, arguments: argparse.Namespace, mode: str, endpoints: dict[str, str]) -> None:
+        super().__init__(arguments)
+        self.mode = mode
+        self.rates: list[float] = []
+        self.cpu_per_put: list[float] = []
+        self.settings = [f"backup.url=file://{self.folder}/archive"] if mode == "file" else []
+        if mode in endpoints:
+            self.settings = ["backup.url=s3://backups/bench", f"backup.endpoint={endpoints[mode]}"]
+
+    def more(self, index: int) -> list[str]:
+        return [part for setting in self.settings for part in ("--set", setting)]
+
+    def leader_status(self) -> Any:
+        return fetch(f"http://127.0.0.1:{self.pages[self.leader()]}/v1/status")
+
+    def measure(self) -> None:
+        """Runs the load once, and waits for the work that it has caused."""
+        cpu, revision = self.cpu_seconds(), self.leader_status()["revision"]
+        words = ["put", "--clients", str(self.arguments.clients), "--value-size", str(self.arguments.value_size)]
+        run = generator.report(self, generator.begin(self.arguments.synod, self, words, self.arguments.duration))
+        self.await_archive()
+        self.settle()
+        self.rates.append(run["throughput_rps"])
+        self.cpu_per_put.append(1e6 * (self.cpu_seconds() - cpu) / (self.leader_status()["revision"] - revision))
+
+    def await_archive(self) -> None:
+        """Checks that a working archive gets every write, because the comparison would be worthless otherwise."""
+        deadline = time.monotonic() + CATCH_UP_SECONDS
+        while self.mode in ("file", "s3"):
+            status = self.leader_status()
+            if status["backup"]["archived_revision"] == status["revision"]:
+                return
+            if time.monotonic() > deadline:
+                raise Failed(f"{self.mode}: the archive does not catch up: {status['backup']}")
+            time.sleep(0.2)
+
+
+def print_table(clusters: list[Archiving]) -> None:
+    """Prints medians. Each ratio is the median of the ratios to `off` in the same round."""
+
+    def ratio(own: list[float], off: list[float]) -> float:
+        return statistics.median(one / other for one, other in zip(own, off, strict=True))
+
+    off = clusters[0]
+    print("mode      puts/s  of off   CPU µs/put  of off   MiB   puts/s in each round")
+    for cluster in clusters:
+        print(
+            f"{cluster.mode:8} {statistics.median(cluster.rates):7,.0f}  {ratio(cluster.rates, off.rates):6.2f}"
+            f"   {statistics.median(cluster.cpu_per_put):10.1f}  {ratio(cluster.cpu_per_put, off.cpu_per_put):6.2f}"
+            f"  {cluster.resident_mib():4.0f}   {' '.join(f'{rate:.0f}' for rate in cluster.rates)}"
+        )
+
+
+def parse() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--synod", default="target/release/synod", help="the binary; also the generator")
+    parser.add_argument("--weed", help="SeaweedFS's binary; without it, the mode s3 is skipped")
+    parser.add_argument("--rounds", type=int, default=5, help="turns of each cluster")
+    parser.add_argument("--duration", type=int, default=10, help="seconds of each turn")
+    parser.add_argument("--clients", type=int, default=64, help="concurrent clients")
+    parser.add_argument("--value-size", type=int, default=256, help="bytes of each value")
+    parser.add_argument("--system", default="majority", help="the quorum system")
+    parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", help="a setting of the nodes")
+    parser.add_argument("--dir", default=".", help="where data directories are created: choose the disk to measure")
+    parser.add_argument("--keep", action="store_true", help="keep data and logs")
+    arguments = parser.parse_args()
+    arguments.synod = os.path.abspath(arguments.synod)
+    return arguments
+
+
+def main() -> int:
+    arguments = parse()
+    os.environ.update(CREDENTIALS)
+    with ExitStack() as running:
+        # The kernel accepts connections to this socket, and nobody reads from them.
+        silent = running.enter_context(socket.create_server(("127.0.0.1", 0), backlog=1024))
+        # This socket does not listen, so the kernel refuses connections.
+        closed = running.enter_context(socket.socket())
+        closed.bind(("127.0.0.1", 0))
+        endpoints = {"dead": f"http://127.0.0.1:{closed.getsockname()[1]}", "hanging": f"http://127.0.0.1:{silent.getsockname()[1]}"}
+        if arguments.weed:
+            endpoints["s3"] = running.enter_context(SeaweedFS(arguments.weed, arguments.dir)).endpoint
+        modes = [mode for mode in MODES if mode != "s3" or arguments.weed]
+        clusters = [running.enter_context(Archiving(arguments, mode, endpoints)) for mode in modes]
+        for number in range(arguments.rounds):
+            first = number % len(clusters)
+            for cluster in clusters[first:] + clusters[:first]:
+                cluster.measure()
+        print_table(clusters)
+    return 0
+
+
+if __name__ == "__main__":
+    run_script(main)
