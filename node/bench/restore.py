@@ -31,6 +31,7 @@ URL = "s3://backups/synod"
 DOMAIN = "trial.test"
 TIMEOUT_SECONDS = 900
 MAX_MISSING_SECONDS = 10
+BUMP = 1_000_000_000
 SETTINGS = ["home", "quorum_system", "write_limit", "read_everywhere"]
 
 
@@ -157,8 +158,8 @@ def faults(arguments: argparse.Namespace, server: SeaweedFS) -> bool:
     held = [require(len(listed["windows"]) == 1, "the archive has no gap")]
     with Nodes(arguments, server) as new:
         new.await_archived()
-        print(new.synod("backup", "restore", "--all"), end="")
-        revision = int(call(new.clients[0], "kv/range", {"key": encode("any")}, timeout=60)["header"]["revision"])
+        print(new.synod("backup", "restore", "--all", "--bump-revision", str(BUMP), "--mark-compacted"), end="")
+        revision = int(call(new.clients[0], "kv/range", {"key": encode("any")}, timeout=60)["header"]["revision"]) - BUMP
         missing = killed_at - min((at for at, written in writers.acknowledged if written > revision), default=killed_at)
         held.append(require(missing <= MAX_MISSING_SECONDS, f"the new cluster lacks the last {missing:.1f} s of writes"))
         order = call(new.clients[0], "kv/range", {"key": encode("order")}, f"orders.{DOMAIN}", 60)["kvs"][0]["value"]
