@@ -46,11 +46,17 @@ impl std::fmt::Debug for BucketOptions {
 /// Creates the client. It sends no request.
 pub(super) fn create(url: &BucketUrl, options: &BucketOptions) -> Result<Arc<dyn ObjectStore>, BucketError> {
     let misconfigured = |cause| BucketError::new(BucketErrorKind::Misconfigured, url.to_string(), cause);
-    if let Some(endpoint) = &options.endpoint
-        && !is_endpoint(endpoint)
-    {
+    let variables = Variables::new(options);
+    let endpoint = options.endpoint.as_deref();
+    let endpoint = endpoint.or_else(|| variables.endpoint().filter(|_| url.provider == Provider::S3));
+    if !endpoint.is_none_or(is_endpoint) {
         let cause = "the endpoint must be a URL such as https://storage.example.com, without credentials";
         return Err(misconfigured(cause.to_owned()));
+    }
+    if let Some(name) = variables.invalid_header().filter(|_| url.provider == Provider::S3) {
+        return Err(misconfigured(format!(
+            "{name} contains a line break or another control character"
+        )));
     }
     #[expect(
         deprecated,
@@ -59,9 +65,6 @@ pub(super) fn create(url: &BucketUrl, options: &BucketOptions) -> Result<Arc<dyn
     let provider = rustls::crypto::ring::default_provider();
     // An error means that a provider is installed already.
     let _ = provider.install_default();
-    let variables = Variables::new(options);
-    let endpoint = options.endpoint.as_deref();
-    let endpoint = endpoint.or_else(|| variables.endpoint().filter(|_| url.provider == Provider::S3));
     let plain = endpoint.is_some_and(|endpoint| endpoint.starts_with("http://"));
     let client = ClientOptions::new()
         .with_timeout(REQUEST_TIMEOUT)
@@ -170,6 +173,19 @@ impl Variables {
     fn endpoint(&self) -> Option<&str> {
         let names = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"];
         names.into_iter().find_map(|name| self.get(name))
+    }
+
+    /// Returns the name of a variable that cannot be sent in a header, on which the library would panic.
+    fn invalid_header(&self) -> Option<&'static str> {
+        let names = [
+            "AWS_ACCESS_KEY_ID",
+            "AWS_SESSION_TOKEN",
+            "AWS_REGION",
+            "AWS_DEFAULT_REGION",
+        ];
+        names
+            .into_iter()
+            .find(|name| self.get(name).is_some_and(|value| value.contains(char::is_control)))
     }
 
     /// Returns the variables with this prefix that the provider's client knows.

@@ -307,3 +307,30 @@ fn a_large_object_appears_only_when_it_is_complete(port: u16) {
         assert!(ranges.concat() == piece.repeat(3));
     });
 }
+
+#[test]
+fn invalid_variables_are_refused_before_any_request() {
+    for (name, value) in [("AWS_ENDPOINT_URL", "127.0.0.1:1"), ("AWS_ACCESS_KEY_ID", "two\nlines")] {
+        let variables = [
+            (name, value),
+            ("AWS_ENDPOINT_URL", "http://127.0.0.1:1"),
+            ("AWS_ACCESS_KEY_ID", ACCESS_KEY),
+            ("AWS_SECRET_ACCESS_KEY", SECRET_KEY),
+        ];
+        let options = BucketOptions {
+            variables: Some(
+                variables
+                    .map(|(name, value)| (name.to_owned(), value.to_owned()))
+                    .into(),
+            ),
+            ..BucketOptions::default()
+        };
+        let error = Bucket::open(&"s3://backups".parse().unwrap(), &options)
+            .map(drop)
+            .unwrap_err();
+        assert!(
+            error.kind == BucketErrorKind::Misconfigured && !error.to_string().contains(value),
+            "{error}"
+        );
+    }
+}
