@@ -78,8 +78,7 @@ found() {
     mkdir acknowledged earlier
     ln -s "$(realpath "$earlier")" earlier/synod
     local PATH=$PWD/earlier:$PATH
-    sed -i -e 's/^system = .*/system = "majority"/' -e "/^\[listen\]/a keyspaces = \"$(IFS=,; echo "${ports[*]}")\"" \
-        -e '/^name = "apne1-a"/a zone = "ap-northeast-1a"' deploy/synod.toml
+    sed -i -e 's/^system = .*/system = "majority"/' -e "/^\[listen\]/a keyspaces = \"$(IFS=,; echo "${ports[*]}")\"" deploy/synod.toml
     printf '%s\n' '[[member]]' 'node = 6' 'name = "apne1-b"' 'region = "ap-northeast-1"' 'zone = "ap-northeast-1b"' \
         'address = "10.3.0.2:7400"' 'client_url = "http://10.3.0.2:2379"' >>deploy/synod.toml
     follow deploy/README.md 'synod quorum check'

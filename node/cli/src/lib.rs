@@ -53,7 +53,7 @@ Examples:
   synod start --settings /etc/synod/synod.toml
   synod status --endpoints 127.0.0.1:7480,127.0.0.1:7481
   synod quorum check cluster.toml
-  synod quorum apply --system 'counts 4/2' --dry-run
+  synod quorum apply --system 'weighted 4/4 of (1=2, 2=2, 3, 4, 5)' --dry-run
   synod member list
   synod keyspace create orders --home eu-west-1
   synod migrate 10.9.0.1:2379 --keyspace orders

@@ -380,6 +380,8 @@ mod tests {
         assert_eq!((wish.electing.regions, wish.electing.nodes), (1, 1));
         let text = table(&ground, &wish, &plan);
         assert!(text.contains("a commit waits for eu-west-1-1, 70.5 ms"), "{text}");
+        assert!(text.contains("70.6 ms / 141.0 ms"), "a far read takes longer:\n{text}");
+        assert!(text.lines().all(|line| line.chars().count() < 200), "{text}");
         let lines = commands(&ground, &wish, &plan);
         assert!(
             lines.iter().any(|line| line.starts_with("synod quorum apply --system")),

@@ -17,6 +17,9 @@ use crate::keyspace::reads;
 /// The failure domains, in the order in which they are printed.
 const DOMAIN_ORDER: [FailureDomain; 3] = [FailureDomain::Region, FailureDomain::Zone, FailureDomain::Node];
 
+/// The width at which a quorum system in the table is wrapped.
+const MAX_SYSTEM_WIDTH: usize = 56;
+
 /// Formats the plan as text and tables.
 pub(super) fn table(ground: &PlanInput, wish: &PlanRequest, plan: &Plan) -> String {
     let mut text = String::new();
@@ -50,7 +53,7 @@ fn write(ground: &PlanInput, wish: &PlanRequest, plan: &Plan, out: &mut String) 
     for (number, choice) in (1..).zip(&plan.choices) {
         writeln!(out, "{number}: {}: {}", reason(ground, choice), choice.why)?;
     }
-    let what = if has_separate_read_latency(wish) {
+    let what = if has_separate_read_latency(wish, plan) {
         "a write / a read"
     } else {
         "a write, or a linearizable read"
@@ -86,8 +89,21 @@ fn write(ground: &PlanInput, wish: &PlanRequest, plan: &Plan, out: &mut String) 
     Ok(())
 }
 
-fn has_separate_read_latency(wish: &PlanRequest) -> bool {
-    wish.leases || wish.everywhere.is_some()
+fn has_separate_read_latency(wish: &PlanRequest, plan: &Plan) -> bool {
+    let mut waits = plan.choices.iter().flat_map(|choice| &choice.clients);
+    wish.leases || wish.everywhere.is_some() || waits.any(|wait| wait.write != wait.read)
+}
+
+/// Breaks a long quorum system into lines, after commas.
+fn wrap_system(system: &str) -> String {
+    let mut lines: Vec<String> = Vec::new();
+    for part in system.split_inclusive(", ") {
+        match lines.last_mut() {
+            Some(line) if line.len() + part.len() <= MAX_SYSTEM_WIDTH => line.push_str(part),
+            _ => lines.push(part.to_owned()),
+        }
+    }
+    lines.join("\n")
 }
 
 /// Formats the voters per region, such as `nodes: 2 in us-east-1, 1 in eu-west-1`.
@@ -126,7 +142,7 @@ fn costs(plan: &Plan) -> String {
         let after = |cost: Option<u64>| cost.map_or_else(|| "may stop".to_owned(), format_millis);
         table.push_record([
             number.to_string(),
-            choice.system.to_string(),
+            wrap_system(&choice.system.to_string()),
             choice.region.clone(),
             format_millis(choice.commit),
             after(choice.commit_without_node),
@@ -155,7 +171,7 @@ fn waits(wish: &PlanRequest, plan: &Plan) -> String {
     for (number, choice) in (1..).zip(&plan.choices) {
         let waits = choice.clients.iter().map(|wait| {
             let write = format_millis(wait.write);
-            if has_separate_read_latency(wish) {
+            if has_separate_read_latency(wish, plan) {
                 format!("{write} / {}", format_millis(wait.read))
             } else {
                 write
