@@ -54,6 +54,7 @@ class Nodes(Synod):
         done = subprocess.run(self.command(*words), capture_output=True, text=True, timeout=TIMEOUT_SECONDS)
         if done.returncode != 0:
             raise Failed(f"synod {' '.join(words)} failed: {done.stdout}{done.stderr}\n{self.logs()}")
+        print(*(line for line in done.stderr.splitlines(keepends=True) if line.startswith("warning:")), sep="", end="")
         return done.stdout
 
     def bench(self, *words: str) -> list[str]:
@@ -164,7 +165,7 @@ def faults(arguments: argparse.Namespace, server: SeaweedFS) -> bool:
         held.append(require(missing <= MAX_MISSING_SECONDS, f"the new cluster lacks the last {missing:.1f} s of writes"))
         order = call(new.clients[0], "kv/range", {"key": encode("order")}, f"orders.{DOMAIN}", 60)["kvs"][0]["value"]
         found = new.keyspace_settings()
-        held.append(require(found == settings and order == encode("paid"), f"its keyspaces are as they were: {found}"))
+        held.append(require(found == settings and order == encode("paid"), f"its keyspaces {found} are as they were {'' if found == settings else settings}"))
     candidates = list({sample.revision: sample for sample in writers.samples if sample.revision <= revision}.values())
     if len(candidates) < arguments.revisions:
         raise Failed(f"only {len(candidates)} revisions were sampled")
