@@ -164,7 +164,10 @@ def faults(arguments: argparse.Namespace, server: SeaweedFS) -> bool:
         missing = killed_at - min((at for at, written in writers.acknowledged if written > revision), default=killed_at)
         held.append(require(missing <= MAX_MISSING_SECONDS, f"the new cluster lacks the last {missing:.1f} s of writes"))
         order = call(new.clients[0], "kv/range", {"key": encode("order")}, f"orders.{DOMAIN}", 60)["kvs"][0]["value"]
-        found = new.keyspace_settings()
+        # The status shows local reads a moment after they are set.
+        deadline = time.monotonic() + 30
+        while (found := new.keyspace_settings()) != settings and time.monotonic() < deadline:
+            time.sleep(1)
         held.append(require(found == settings and order == encode("paid"), f"its keyspaces {found} are as they were {'' if found == settings else settings}"))
     candidates = list({sample.revision: sample for sample in writers.samples if sample.revision <= revision}.values())
     if len(candidates) < arguments.revisions:

@@ -6,7 +6,7 @@ use std::process::Command;
 use backup::Timestamp;
 use serde_json::{Value, json};
 
-use crate::support::admin::{run_failing, run_ok, synod};
+use crate::support::admin::{run_failing, run_ok, run_until, synod};
 use crate::support::{Cluster, free_port};
 
 /// A cluster of one node, and the client ports of the keyspaces `orders` and `before`.
@@ -202,6 +202,7 @@ async fn a_lost_cluster_is_restored_from_its_archive_alone() {
         etcdctl(new.cluster.members[0].clients, "get greeting"),
         "greeting\nhello"
     );
+    run_until(&new.cluster, &["keyspace", "list"], "local reads").await;
     let orders = &new.json("keyspace list").await[1];
     let found = ["name", "home", "write_limit", "read_everywhere", "revision"].map(|field| &orders[field]);
     assert_eq!(json!(found), json!(["orders", "region-1", 500, true, 1002]));

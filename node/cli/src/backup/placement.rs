@@ -77,33 +77,44 @@ impl RestorePlacement {
 
     /// Creates the keyspace `name` for a restore unless it exists, and applies the archived settings.
     pub(super) fn create(&self, admin: &AdminTarget, name: &str, archived: &ArchivedSettings) -> Result<()> {
-        let live = ClusterStatus::fetch_all(&admin.nodes().admin)?;
         if admin.nodes().find(name).is_none() {
-            let home = self.home(&live, name, archived);
-            let is_moved = home.unwrap_or_default() != archived.home;
-            // A goal derives the system again: the archived one may be adapted to nodes that were lost.
-            let is_kept = self.system.is_none() && archived.goal.is_none() && !is_moved;
-            let kept = is_kept.then(|| self.archived_system(&live, name, archived));
-            let kept = kept.flatten().map(|configuration| configuration.spec().to_string());
-            let wanted = KeyspaceSpec {
-                name,
-                home,
-                system: self.system.as_deref().or(kept.as_deref()),
-                accept: if kept.is_some() {
-                    RiskKind::value_variants()
-                } else {
-                    &self.accept
-                },
-                for_restore: true,
-                dry_run: false,
-                validate_on_nodes: false,
-                everywhere: None,
-                output: PrintFormat::Table,
-            };
-            wanted.create(admin)?;
+            self.create_missing(admin, name, archived)?;
         }
         self.apply_goal_limit_and_reads(admin, name, archived);
         Ok(())
+    }
+
+    fn create_missing(&self, admin: &AdminTarget, name: &str, archived: &ArchivedSettings) -> Result<()> {
+        let nodes = admin.nodes();
+        let live = ClusterStatus::fetch_all(&nodes.admin)?;
+        let home = self.home(&live, name, archived);
+        // A goal derives the system again: the archived one may be adapted to nodes that were lost.
+        if self.system.is_none()
+            && archived.goal.is_none()
+            && let Some(home) = home.filter(|home| *home == archived.home)
+            && let Some(configuration) = self.archived_system(&live, name, archived)
+        {
+            nodes.send_with_retries(&KeyspaceRequest::Create {
+                name: name.to_owned(),
+                home: home.to_owned(),
+                configuration: configuration.proposal().clone(),
+                for_restore: true,
+            })?;
+            eprintln!("{}", nodes.wait_for_leader(name, None)?);
+            return Ok(());
+        }
+        let wanted = KeyspaceSpec {
+            name,
+            home,
+            system: self.system.as_deref(),
+            accept: &self.accept,
+            for_restore: true,
+            dry_run: false,
+            validate_on_nodes: false,
+            everywhere: None,
+            output: PrintFormat::Table,
+        };
+        wanted.create(admin)
     }
 
     /// Applies the archived settings to `default`, which every cluster has.
@@ -140,7 +151,7 @@ impl RestorePlacement {
             warn_unless_applied(
                 DEFAULT,
                 "home region",
-                nodes.send(&KeyspaceRequest::Move { name, home }),
+                nodes.send_with_retries(&KeyspaceRequest::Move { name, home }),
             );
         }
         self.apply_goal_limit_and_reads(admin, DEFAULT, archived);
@@ -157,20 +168,20 @@ impl RestorePlacement {
                 adapt: goal.adapt,
                 dry_run: false,
             };
-            warn_unless_applied(name, "survival goal", nodes.send(&request));
+            warn_unless_applied(name, "survival goal", nodes.send_with_retries(&request));
         }
         if let writes @ Some(_) = archived.keyspaces.write_limit {
             let request = KeyspaceRequest::Limit {
                 name: name.to_owned(),
                 writes,
             };
-            warn_unless_applied(name, "write limit", nodes.send(&request));
+            warn_unless_applied(name, "write limit", nodes.send_with_retries(&request));
         }
         if let write_within @ Some(_) = archived.keyspaces.reads.write_within() {
             warn_unless_applied(
                 name,
                 "local reads",
-                nodes.send(&reads::request(name, write_within, false)),
+                nodes.send_with_retries(&reads::request(name, write_within, false)),
             );
         }
     }

@@ -9,6 +9,8 @@ use serde_json::Value;
 use server::http::keyspaces::{KeyspaceRequest, no_quorum_advice};
 use status::KeyspaceStatus;
 
+use crate::copy::{CopyError, retry_until};
+
 /// Timeout for the response to a change. It is longer than the node's own timeout.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -37,8 +39,19 @@ impl<'a> KeyspaceClient<'a> {
     /// Sends the request to each node in turn, until one accepts it or rejects it permanently. Returns the
     /// informational message in the response, if there is one.
     pub(crate) fn send(&self, request: &KeyspaceRequest) -> Result<Option<String>> {
+        Ok(self.send_once(request)?)
+    }
+
+    /// Like [`KeyspaceClient::send`], but repeats an idempotent request for a while after temporary failures.
+    pub(crate) fn send_with_retries(&self, request: &KeyspaceRequest) -> Result<Option<String>> {
+        Ok(retry_until(Instant::now() + REQUEST_TIMEOUT, || {
+            self.send_once(request)
+        })?)
+    }
+
+    fn send_once(&self, request: &KeyspaceRequest) -> Result<Option<String>, CopyError> {
         self.admin.trust.install();
-        let json = serde_json::to_string(request)?;
+        let json = serde_json::to_string(request).map_err(CopyError::fatal)?;
         let mut reasons = Vec::new();
         for endpoint in &self.admin.endpoints {
             let reason = match post(endpoint, "/v1/keyspaces", &json, self.operator, REQUEST_TIMEOUT) {
@@ -52,7 +65,7 @@ impl<'a> KeyspaceClient<'a> {
                     }
                     let reason = text("reason").unwrap_or_else(|| format!("{endpoint}: {}", body.trim()));
                     if response["again"] != true {
-                        bail!(reason);
+                        return Err(CopyError::Fatal(reason));
                     }
                     reason
                 }
@@ -61,7 +74,7 @@ impl<'a> KeyspaceClient<'a> {
                 reasons.push(reason);
             }
         }
-        Err(anyhow!(reasons.join("\n")))
+        Err(CopyError::Transient(reasons.join("\n")))
     }
 
     /// Returns the keyspace's status at every member that can be reached.
@@ -89,7 +102,7 @@ impl<'a> KeyspaceClient<'a> {
 
     /// Waits for a leader in `home` (by default the current home region), and returns a message that names the leader
     /// and its region. The leader is in another region if no node in the home region can lead.
-    pub(super) fn wait_for_leader(&self, name: &str, home: Option<&str>) -> Result<String> {
+    pub(crate) fn wait_for_leader(&self, name: &str, home: Option<&str>) -> Result<String> {
         let started_at = Instant::now();
         let is_at_home = |shown: &KeyspaceStatus| shown.led_from.as_deref() == Some(home.unwrap_or(&shown.home));
         let led = loop {
