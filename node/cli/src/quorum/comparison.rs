@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use quorum::latency::{LatencyPrediction, RoundTrips};
 use quorum::resilience::FailureDomain;
-use quorum::{ChangeObstacle, Configuration, NodeId, Phase, QuorumSystem};
+use quorum::{ChangeObstacle, Configuration, NodeId, NodeSet, Phase, QuorumSystem};
 use serde_json::{Value, json};
 use tabled::builder::Builder;
 use tabled::settings::Style;
@@ -72,6 +72,13 @@ impl ConfigComparison<'_> {
                 });
             }
         }
+        row("regions whose loss is survived".to_owned(), &|it| {
+            let regions = it.units(FailureDomain::Region);
+            count_survived(it, regions.iter().map(|region| region.members).collect())
+        });
+        row("pairs of nodes whose loss is survived".to_owned(), &|it| {
+            count_survived(it, voter_pairs(it))
+        });
         for (name, time) in [
             (
                 "commit, leader in",
@@ -211,6 +218,28 @@ pub(super) fn predictions_json(predictions: &[LatencyPrediction]) -> Value {
     Value::Array(entries.collect())
 }
 
+/// Returns how many of these losses leave a quorum of both phases and a possible leader, as in `9 of 10`.
+fn count_survived(configuration: &Configuration, losses: Vec<NodeSet>) -> String {
+    let mut survived = 0;
+    for lost in &losses {
+        let left = configuration.universe().minus(*lost);
+        let has_quorums = configuration.is_phase1_quorum(left) && configuration.is_phase2_quorum(left);
+        survived += usize::from(has_quorums && !left.is_disjoint(configuration.leaders()));
+    }
+    format!("{survived} of {}", losses.len())
+}
+
+fn voter_pairs(configuration: &Configuration) -> Vec<NodeSet> {
+    let voters = configuration.universe();
+    let mut pairs = Vec::new();
+    for one in voters {
+        for other in voters.iter().filter(|other| *other > one) {
+            pairs.push(NodeSet::single(one) | NodeSet::single(other));
+        }
+    }
+    pairs
+}
+
 #[cfg(test)]
 mod tests {
     use quorum::{Epoch, Proposal};
@@ -250,6 +279,8 @@ mod tests {
             "phase 1 (electing): smallest quorum 3 of 5 4 of 5",
             "phase 2 (committing): smallest quorum 3 of 5 2 of 5",
             "any nodes that may be lost 2 3",
+            "regions whose loss is survived 3 of 3 1 of 3",
+            "pairs of nodes whose loss is survived 10 of 10 0 of 10",
             "commit, leader in us 80.0 ms 0.9 ms",
             "RISK: phase 2 quorum {us-1, us-2} lies within one zone",
             "--accept-risk one-zone",
