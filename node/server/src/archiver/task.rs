@@ -24,6 +24,8 @@ use super::upload::UploaderState;
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 /// A follower uploads its own entries if it has had no report for this long.
 const TAKEOVER_DELAY: Duration = Duration::from_secs(3);
+/// It reports an error after this long, which a leader that is only slow or stopping does not reach.
+const UNANSWERED_ERROR_DELAY: Duration = Duration::from_secs(15);
 /// How often a follower asks for a report although nothing has changed.
 const IDLE_QUERY_INTERVAL: Duration = Duration::from_secs(30);
 /// The longest delay between two rounds that fail, unless `backup.interval` is longer.
@@ -174,7 +176,8 @@ impl Archiver {
         if status.may_stop.is_some() || self.is_report_current(&status) || self.fetch_report(&status).await {
             return self.check_access().await;
         }
-        if self.unanswered_since.get_or_insert_with(Instant::now).elapsed() < TAKEOVER_DELAY {
+        let unanswered = self.unanswered_since.get_or_insert_with(Instant::now).elapsed();
+        if unanswered < TAKEOVER_DELAY {
             return Ok(());
         }
         if self.duty == Duty::Follower {
@@ -184,7 +187,7 @@ impl Archiver {
             self.upload().await?;
         }
         let now = self.source.requests.status();
-        if now.has_healthy_leader() && now.ballot == status.ballot {
+        if unanswered >= UNANSWERED_ERROR_DELAY && now.has_healthy_leader() && now.ballot == status.ballot {
             return Err(ArchiverError::LeaderDoesNotArchive);
         }
         Ok(())
