@@ -22,6 +22,8 @@ pub(crate) enum FaultFocus {
     /// some runs the isolations follow each other closely under a low load, so that few slots are used between two of
     /// them.
     UnknownOutcomes,
+    /// Leaders are paused for longer than their leases, and are often isolated meanwhile.
+    Pauses,
     /// Processes restart repeatedly.
     Restarts,
     /// Configuration changes follow each other, while leaders are isolated and restarted.
@@ -48,7 +50,7 @@ impl FaultFocus {
     /// of an earlier one.
     pub(crate) fn for_mutant(mutant: Mutant) -> &'static [FaultFocus] {
         use FaultFocus::{
-            Authentication, Changes, ClientLeases, LateTransfers, Leases, LocalReads, LongReadLeases, OldDisks,
+            Authentication, Changes, ClientLeases, LateTransfers, Leases, LocalReads, LongReadLeases, OldDisks, Pauses,
             Restarts, Stragglers, UnknownOutcomes,
         };
         match mutant {
@@ -76,6 +78,7 @@ impl FaultFocus {
                 | CoreMutant::HandedOverLending
                 | CoreMutant::OwnVotesHeard,
             ) => &[Leases, LocalReads, LongReadLeases],
+            Mutant::ClockReadEarly => &[Leases, Pauses],
             Mutant::Core(CoreMutant::CanvassUntold) => &[Changes],
             Mutant::Core(CoreMutant::MemoryIgnored | CoreMutant::UntoldVotes | CoreMutant::JudgedLate) => &[OldDisks],
             Mutant::Core(CoreMutant::ReleaseForEver) => &[Leases, LateTransfers],
@@ -106,6 +109,12 @@ impl FaultFocus {
             FaultFocus::Restarts => {
                 let timeout = plan.tuning.election_timeout;
                 plan.faults.every.insert(FaultKind::Crash, timeout * 2);
+            }
+            FaultFocus::Pauses => {
+                let timeout = plan.tuning.election_timeout;
+                plan.faults.every = [(FaultKind::Pause, timeout * 4), (FaultKind::Isolate, timeout * 4)].into();
+                (plan.faults.pause, plan.faults.aim_at_leader) = (timeout * 8, 900);
+                plan.load.timeout = plan.load.timeout.max(timeout * 8);
             }
             FaultFocus::Changes => changes(plan),
             FaultFocus::LateTransfers => late_transfers(plan),
