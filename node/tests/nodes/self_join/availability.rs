@@ -98,14 +98,17 @@ async fn nothing_counts_on_a_member_that_fetches_a_snapshot_or_has_just_died() {
         one.await.trimmed.min(two.await.trimmed) > gone_at + 16
     })
     .await;
-    // At this bandwidth, no snapshot transfer completes during the test.
-    let bandwidth = Bandwidth {
-        bytes_per_second: 50_000,
-        queue: 8_000,
+    let limit_bandwidth = |bytes_per_second| {
+        let bandwidth = Bandwidth {
+            bytes_per_second,
+            queue: 8_000,
+        };
+        for from in [1, 2] {
+            relay.set_bandwidth(NodeId(from), NodeId(3), Some(bandwidth));
+        }
     };
-    for from in [1, 2] {
-        relay.set_bandwidth(NodeId(from), NodeId(3), Some(bandwidth));
-    }
+    // The first chunk must arrive well before the transfer times out.
+    limit_bandwidth(200_000);
     cluster.members[2].start(false);
     let is_catching_up = |status: NodeStatus| status.abstention(3) == Some(Abstention::CatchingUp);
     eventually(&cluster, "a member that catches up", async || {
@@ -113,6 +116,8 @@ async fn nothing_counts_on_a_member_that_fetches_a_snapshot_or_has_just_died() {
         has_begun && is_catching_up(status_in(&cluster.members[0], "").await)
     })
     .await;
+    // At this bandwidth, no snapshot transfer completes during the test.
+    limit_bandwidth(50_000);
 
     let said = run_failing(&cluster, &["maintenance", "request", "n2"]).await;
     assert!(said.contains("without it while n3 is away"), "{said}");
