@@ -233,7 +233,9 @@ impl GoalTask {
         );
         self.requests.propose(command.encode(), timeout).await?;
         let only_in = |these: &[NodeId], others: &[NodeId]| {
-            let nodes = these.iter().filter(|node| !others.contains(node));
+            // A lost node that was removed is not back.
+            let is_member = |node: &NodeId| status.member(node.0).is_some();
+            let nodes = these.iter().filter(|node| is_member(node) && !others.contains(node));
             Some(status.names_of(&nodes.map(|node| node.0).collect::<Vec<_>>())).filter(|names| !names.is_empty())
         };
         if let Some(nodes) = only_in(&report.lost, &known.lost) {
