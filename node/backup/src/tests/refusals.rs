@@ -143,7 +143,7 @@ fn objects_of_another_history_are_refused() {
     // This base has the right name, slot and revision. Only the digest can expose it.
     keyspace.archive(1, 2);
     fs::copy(&other_base, first_base.with_file_name(other_base.file_name().unwrap())).unwrap();
-    assert_names(&keyspace.refusal(Target::Latest), &segment, "differs at slot 2");
+    assert_names(&keyspace.refusal(Target::Latest), &segment, "differs at slot 1");
 
     fs::copy(&other_base, &first_base).unwrap();
     assert_names(
