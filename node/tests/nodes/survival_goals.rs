@@ -147,6 +147,15 @@ async fn with_adapting_writes_survive_the_loss_of_a_region_and_then_of_the_leade
     cluster.members[leader].kill();
     let successor = cluster.leader().await;
     writers.wait_for(&cluster, 20).await;
+    let is_lost_too = |status: &NodeStatus| status.goal.as_ref().is_some_and(|goal| goal.lost.len() == 3);
+    cluster
+        .await_status(successor, "the old leader counts as lost", is_lost_too)
+        .await;
+    let log = cluster.members[successor].read_log();
+    assert!(
+        !log.contains("no longer count as lost"),
+        "the successor forgot a loss: {log}"
+    );
     let acknowledged = writers.stop().await;
     // A linearizable read makes the node apply every acknowledged write.
     let mut client = cluster.members[successor].client().await.expect("it listens");

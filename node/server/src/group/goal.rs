@@ -12,6 +12,7 @@ use engine::metrics::GoalMetrics;
 use engine::requests::{RequestError, RequestHandle};
 use paxos::RiskWaivers;
 use quorum::goal::{AdaptTimings, ChangeReason, GoalChange, GoalController, Presence, SurvivalGoal};
+use quorum::latency::RoundTrips;
 use quorum::{Configuration, NodeId, Voters};
 use settings::Settings;
 use status::{NodeStatus, Role};
@@ -63,6 +64,8 @@ pub(super) struct GoalTask {
 /// What the task remembers from one check to the next.
 struct GoalMemory {
     controller: GoalController,
+    /// Whether the controller has observed the members since this node last became a leader with a quorum.
+    is_observing: bool,
     started: Instant,
     home: String,
     /// No change is proposed before this time.
@@ -77,6 +80,7 @@ impl GoalTask {
     pub(super) async fn run(self) {
         let mut memory = GoalMemory {
             controller: new_controller(),
+            is_observing: false,
             started: Instant::now(),
             home: self.requests.status().home.clone(),
             paused_until: Instant::now(),
@@ -99,6 +103,7 @@ impl GoalTask {
                 self.check(&status, &mut memory).await;
             } else {
                 memory.controller.step_down();
+                memory.is_observing = false;
                 if status.role != Role::Leader {
                     memory.paused_until = Instant::now();
                 }
@@ -111,16 +116,23 @@ impl GoalTask {
         let (Some(stated), Some(present)) = (&status.goal, status.active_configurations().pop()) else {
             return;
         };
+        let Some(record) = self.reader.goal() else { return };
+        let known = &record.report;
         let goal = stated.with_home(&status.home, present.members());
         let presence = |node| presence_of(status, node, self.settings.timing.election_timeout);
-        let (now, round_trips) = (memory.started.elapsed(), status.round_trips());
+        // The clock starts at `LOST_AFTER`, so that `inherit_losses` can look back that far.
+        let (now, round_trips) = (LOST_AFTER + memory.started.elapsed(), status.round_trips());
+        if !std::mem::replace(&mut memory.is_observing, true) && !known.lost.is_empty() {
+            inherit_losses(&mut memory.controller, now, &goal, &present, &known.lost, &round_trips);
+        }
         let step = memory.controller.step(now, &goal, &present, presence, &round_trips);
         let lost = memory.controller.lost();
         let problem = step.as_ref().err().map(ToString::to_string);
         let mut is_in_force = false;
         match step {
             _ if status.is_changing() => {}
-            Ok(Some(change)) if Instant::now() >= memory.paused_until => {
+            // The log gets the lost nodes before the change, because member changes and the next leader rely on them.
+            Ok(Some(change)) if lost == known.lost && Instant::now() >= memory.paused_until => {
                 self.make_change(status, &present, &change, memory).await;
             }
             Ok(None) if !stated.in_force && goal.is_met_by(&present) => {
@@ -131,8 +143,6 @@ impl GoalTask {
             }
             _ => {}
         }
-        let Some(record) = self.reader.goal() else { return };
-        let known = &record.report;
         let derived_for = is_in_force.then(|| (goal.survive, status.home.clone()));
         let report = GoalReport {
             derived_for: derived_for.or_else(|| known.derived_for.clone().filter(|_| stated.in_force)),
@@ -256,6 +266,29 @@ fn new_controller() -> GoalController {
         lost_after: LOST_AFTER,
         ..AdaptTimings::default()
     })
+}
+
+/// Tells a new leader's controller what its predecessor observed: that the `lost` nodes have been silent for long enough.
+/// The controller would otherwise guess them from the weights, which fails if this node measures other round trips.
+fn inherit_losses(
+    controller: &mut GoalController,
+    now: Duration,
+    goal: &SurvivalGoal,
+    present: &Configuration,
+    lost: &[NodeId],
+    round_trips: &RoundTrips,
+) {
+    let presence = |node: NodeId| {
+        if lost.contains(&node) {
+            Presence::Silent
+        } else {
+            Presence::Voting
+        }
+    };
+    for at in [now.saturating_sub(LOST_AFTER), now] {
+        // Only a step with the members' real presence may lead to a change.
+        let _ = controller.step(at, goal, present, presence, round_trips);
+    }
 }
 
 /// Returns whether a member votes, as the leader with this status sees it.
