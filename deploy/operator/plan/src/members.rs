@@ -38,8 +38,9 @@ fn set_goal(planner: &mut Planner<'_>) -> Result<(), StatusNote> {
     }
     let members = wanted_members(spec, &log.newest)?;
     goal::check_members(&wanted, &with_assumed_zones(members, &log.newest))?;
-    if wanted.check(log.newest.members()).is_err() {
-        // Only the new members can meet the goal.
+    if let Err(error) = wanted.check(log.newest.members()) {
+        let message = format!("the survival goal waits for the new members, because with the current ones {error}");
+        planner.plan.note(Reason::Reconfiguring, message);
         return Ok(());
     }
     check_regions_agree(planner)?;

@@ -153,6 +153,7 @@ fn the_goal_comes_before_the_members_unless_it_needs_them() {
     case.change_members(|members| members.push(member(0, 0, Role::Learner)));
     case.request_goal([1, 3, 3], Some(&ADAPTING));
     assert!(matches!(case.changes()[..], [Step::Reconfigure(_)]));
+    case.assert_note(Reason::Reconfiguring, "waits for the new members");
 }
 
 #[test]
