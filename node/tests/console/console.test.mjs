@@ -127,7 +127,10 @@ test("keys stay text whatever is in them, and their versions are shown side by s
   await region(page, "eu-west-1").click({ position: { x: 40, y: 8 } });
   await says(page, "Writes continue.");
   await page.getByRole("button", { name: "Find the best" }).click();
+  await page.getByLabel("Compare with").fill("counts 4/2");
+  await page.keyboard.press("Enter");
   await page.locator(".systems tbody tr", { hasText: "counts 4/2" }).getByText("impossible").waitFor();
+  await page.locator(".systems tbody tr", { hasText: "weighted" }).first().waitFor();
   await picture(page, "dark", { fullPage: true });
   await page.context().close();
 });

@@ -45,14 +45,22 @@ function row(view, { keyspace, home, goal }) {
   );
 }
 
+/** Returns the names of the voting members that share their region, and whose zone is unknown. */
+function withoutZone({ members }) {
+  const voters = members.filter((member) => member.part !== "learner");
+  const sharesRegion = (member) => voters.some((other) => other !== member && other.region === member.region);
+  return voters.filter((member) => member.zone === member.region && sharesRegion(member)).map((member) => member.name);
+}
+
 /** The commands for the first keyspace without a goal, or else for `default`. */
-function commands({ keyspace, home }, leaderRegion) {
+function commands({ keyspace, home }, leaderRegion, zoneless) {
   const start = `synod keyspace goal ${keyspace}`;
   const lines = [
+    zoneless.length > 0 && [`To survive a zone, first record the zones of ${list(zoneless, 5)}`, `synod member update ${quoted(zoneless[0])} --zone ZONE`],
     ["To commit in the home region, and survive the loss of any zone", `${start} --survive zone --home ${quoted(home || leaderRegion)} --accept-risk one-region --dry-run`],
     ["To commit in two regions, survive the loss of any region, and adapt to lost nodes", `${start} --survive region --adapt --dry-run`],
     ["To end a goal, and keep the quorum system", `${start} --none`],
-  ];
+  ].filter(Boolean);
   return html(
     "details", null,
     html("summary", null, "Commands for goals"),
@@ -67,9 +75,10 @@ export function showGoals(root, view) {
   const others = rows.length ? `Without a goal: ${list(without.map(({ keyspace }) => keyspace), 10)}.` : "No keyspace has a goal.";
   const example = without[0] ?? view.protection[0];
   const leaderRegion = view.members.find((member) => member.node === view.leader)?.region ?? view.regions[0];
-  draw(root, [rows.map((line) => line.textContent), others, example.keyspace, example.home || leaderRegion], () => [
+  const zoneless = withoutZone(view);
+  draw(root, [rows.map((line) => line.textContent), others, zoneless, example.keyspace, example.home || leaderRegion], () => [
     rows.length > 0 && table("Survival goals", HEADS, rows),
     without.length > 0 && html("p", { class: "remark" }, others),
-    commands(example, leaderRegion),
+    commands(example, leaderRegion, zoneless),
   ]);
 }
