@@ -40,8 +40,8 @@ function row(view, { keyspace, home, goal }) {
     html("th", { scope: "row" }, keyspace, home ? html("small", null, `home: ${home}`) : null),
     cell("survives losing", `any ${goal.survive}`),
     cell("adapts", goal.adapt ? "yes" : "no"),
-    cell("state", text, kind),
-    cell("last change", lastChange(goal.last_change), "long"),
+    cell("state", text, kind === "good" ? kind : `${kind} long`),
+    cell("last change", lastChange(goal.last_change), goal.last_change && "long"),
   );
 }
 

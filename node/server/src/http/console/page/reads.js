@@ -8,7 +8,7 @@ function waits(region, everywhere, trade) {
   const ways = [trade?.at_leader, trade?.everywhere];
   const [now, other] = everywhere ? ways.reverse() : ways;
   const told = (way) => `read ${micros(way?.read)}, write ${micros(way?.write)}`;
-  return html("td", { "data-name": region }, told(now), html("small", null, everywhere ? "at the leader:" : "with local reads:"), html("small", null, told(other)));
+  return html("td", { "data-name": region }, html("div", null, told(now), html("small", null, everywhere ? "at the leader:" : "with local reads:"), html("small", null, told(other))));
 }
 
 function row({ keyspace, everywhere, writes_per_second, regions: trades }, regions) {
