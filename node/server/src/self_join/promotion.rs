@@ -48,7 +48,10 @@ enum PromotionError {
 #[derive(Debug, thiserror::Error)]
 enum UnsafePromotionError {
     #[error("the quorum system {system} has no place for it: {faults}")]
-    NoPlace { system: String, faults: MemberFitError },
+    NoPlace {
+        system: String,
+        faults: Box<MemberFitError>,
+    },
     #[error("with its vote, {0} would survive the loss of fewer {1}s")]
     LessSlack(Phase, FailureDomain),
     #[error("{0}")]
@@ -157,7 +160,7 @@ fn promoted(
     let next = chooser.with_members(present, proposal.members);
     let next = next.map_err(|faults| UnsafePromotionError::NoPlace {
         system: present.spec().to_string(),
-        faults,
+        faults: Box::new(faults),
     })?;
     if chooser.goal.is_some() {
         return Ok(next);
