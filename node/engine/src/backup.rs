@@ -17,6 +17,10 @@ use storage::machine::ApplyProgress;
 /// without continuous backup, does not respond.
 pub const REPORT_QUERY: Bytes = Bytes::from_static(b"b");
 
+/// Like [`REPORT_QUERY`], from a follower whose journal lacks unarchived slots, because it has installed a snapshot.
+/// The leader then uploads even slots that change nothing. Otherwise that follower would leave a gap when it leads.
+pub const FLUSH_QUERY: Bytes = Bytes::from_static(b"bf");
+
 /// The maximum number of samples. Beyond it, every second sample of the older half is dropped.
 const MAX_SAMPLES: usize = 4096;
 
@@ -41,6 +45,7 @@ struct Shared {
     status: BackupStatus,
     lagging_since: Option<Instant>,
     report: Bytes,
+    is_flush_requested: bool,
 }
 
 impl BackupProgress {
@@ -53,6 +58,7 @@ impl BackupProgress {
             status,
             lagging_since: None,
             report: Bytes::new(),
+            is_flush_requested: false,
         }))
     }
 
@@ -132,11 +138,18 @@ impl BackupProgress {
     /// milliseconds as a little-endian `u64`, followed by the archiver's report.
     #[must_use]
     pub fn answer(&self, query: &Bytes) -> Option<Bytes> {
-        (*query == REPORT_QUERY).then(|| {
-            let shared = self.lock();
+        (*query == REPORT_QUERY || *query == FLUSH_QUERY).then(|| {
+            let mut shared = self.lock();
+            shared.is_flush_requested |= *query == FLUSH_QUERY;
             let lag = u64::try_from(shared.lag().as_millis()).unwrap_or(u64::MAX);
             [&lag.to_le_bytes()[..], &shared.report].concat().into()
         })
+    }
+
+    /// Returns whether a [`FLUSH_QUERY`] has arrived since the last call.
+    #[must_use]
+    pub fn take_flush_request(&self) -> bool {
+        std::mem::take(&mut self.lock().is_flush_requested)
     }
 
     /// Splits a response into the lag and the report.

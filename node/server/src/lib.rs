@@ -8,7 +8,6 @@
 //! This module has the parts that exist once per node. Each log has a [`Group`], which also installs snapshots (C3). A
 //! [`KeyspaceSupervisor`] runs the keyspaces other than `default`.
 
-mod archiver;
 mod call_server;
 mod calls;
 pub mod group;
@@ -39,13 +38,12 @@ use tracing::{info, warn};
 use transport::wire::VersionRange;
 
 use crate::calls::CallClient;
-use crate::group::{FrameRouter, Group, MAX_CONCURRENT_GOAL_CHANGES, NodeParts, disk};
+use crate::group::{ArchiverRuntime, FrameRouter, Group, MAX_CONCURRENT_GOAL_CHANGES, NodeParts, disk};
 use crate::http::KeyspaceDirectory;
 use crate::keyspaces::{KeyspaceRoster, KeyspaceSupervisor};
 use crate::maintenance::{ClusterLogs, MaintenanceManager};
 use listeners::ServiceBuilder;
 
-pub use archiver::ArchiverRuntime;
 pub use base::failure::FatalError;
 
 /// How long a stopping node waits for its clients after the leadership transfer, and then for the tasks of its runtime.

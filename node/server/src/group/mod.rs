@@ -14,6 +14,7 @@
 //! starts another run, as after a crash. The handles stay valid. Requests that arrive meanwhile wait, unfinished reads
 //! are repeated, and watches continue from the new state.
 
+mod archiver;
 mod auto_compaction;
 mod canary;
 mod clock_difference;
@@ -36,6 +37,7 @@ mod space;
 mod state;
 mod state_flusher;
 
+pub use archiver::ArchiverRuntime;
 pub use frame_router::FrameRouter;
 pub use goal::MAX_CONCURRENT_GOAL_CHANGES;
 pub use handles::GroupHandles;

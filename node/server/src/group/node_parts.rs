@@ -11,7 +11,7 @@ use tokio::sync::{Semaphore, watch};
 use transport::Transport;
 
 use super::FrameRouter;
-use crate::archiver::ArchiverRuntime;
+use super::archiver::ArchiverRuntime;
 
 /// The parts that exist once per node and are shared by all its logs. Cheap to clone.
 #[derive(Clone)]

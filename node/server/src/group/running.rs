@@ -19,11 +19,11 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinHandle, block_in_place};
 use tracing::{Instrument, warn};
 
+use super::archiver::ArchiverHandle;
 use super::log::{LogMetrics, OpenLog};
 use super::run::GroupRun;
 use super::space::{self, SpaceMonitor};
 use super::{FrameRouter, GroupHandles, NodeParts, disk};
-use crate::archiver::ArchiverHandle;
 
 /// How long a stopping group may take to flush its state. Whatever is not flushed is replayed at the next start.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);

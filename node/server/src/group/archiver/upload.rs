@@ -30,6 +30,8 @@ pub(super) struct UploaderState {
     /// Whether this node has listed the archive. A position from another node's report is not enough to continue
     /// from: it may be outdated, and a `file://` URL may name another directory here.
     has_listed: bool,
+    /// Whether a follower needs the idle slots to be uploaded.
+    is_flush_wanted: bool,
     is_base_wanted: bool,
     is_base_running: bool,
     /// The earliest time for the next base after a failure, and the delay that led to it.
@@ -70,6 +72,7 @@ impl Archiver {
             self.uploader.resign();
         }
         let history = History::new(self.destination.bucket().await?, id);
+        self.uploader.is_flush_wanted = self.source.progress.take_flush_request();
         let needs_base = self.report.position.as_ref().is_none_or(Position::lacks_base);
         if !self.uploader.has_listed && (needs_base || self.has_backlog(newest).await?) {
             self.lagging_since.get_or_insert_with(Instant::now);
@@ -108,7 +111,8 @@ impl Archiver {
 
     /// Returns whether the slots up to `newest` must be uploaded.
     async fn has_backlog(&mut self, newest: Slot) -> Result<bool, ArchiverError> {
-        if self.report.position.as_ref().is_some_and(Position::is_behind_base) && self.archived() < newest {
+        let is_behind_base = self.report.position.as_ref().is_some_and(Position::is_behind_base);
+        if (is_behind_base || self.uploader.is_flush_wanted) && self.archived() < newest {
             return Ok(true);
         }
         let checked = self.archived().max(Slot(self.report.idle_until));

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use backup::{Point, Stored};
-use engine::backup::{BackupProgress, REPORT_QUERY};
+use engine::backup::{BackupProgress, FLUSH_QUERY, REPORT_QUERY};
 use paxos::Slot;
 use serde::{Deserialize, Serialize};
 use status::{BackupStatus, NodeStatus, Role};
@@ -200,13 +200,25 @@ impl Archiver {
         self.reported.as_ref().is_some_and(is_recent)
             && self.lagging_since.is_none()
             && self.report.error.is_none()
+            && !self.lacks_unarchived_slots(status)
             && self.source.newest_slot() <= Some(Slot(self.report.idle_until))
+    }
+
+    /// Returns whether this node could not continue the archive from its journal.
+    fn lacks_unarchived_slots(&self, status: &NodeStatus) -> bool {
+        let position = self.report.position.as_ref();
+        position.is_some_and(|position| position.archived().0 < status.trimmed)
     }
 
     /// Asks the leader for its report. Returns whether the leader archives to the same URL as this node.
     async fn fetch_report(&mut self, status: &NodeStatus) -> bool {
         let asked = Instant::now();
-        let answer = self.source.requests.query_leader(REPORT_QUERY, QUERY_TIMEOUT).await;
+        let query = if self.lacks_unarchived_slots(status) {
+            FLUSH_QUERY
+        } else {
+            REPORT_QUERY
+        };
+        let answer = self.source.requests.query_leader(query, QUERY_TIMEOUT).await;
         let parsed = answer.as_deref().ok().and_then(BackupProgress::parse_answer);
         let parsed = parsed.and_then(|(lag, json)| Some((lag, serde_json::from_slice::<Report>(json).ok()?)));
         let Some((lag, report)) = parsed.filter(|(_, report)| report.url == self.destination.settings.url) else {

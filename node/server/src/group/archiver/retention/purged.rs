@@ -13,10 +13,10 @@ use storage::machine::Keyspaces;
 use tracing::info;
 
 use super::{RetentionOutcome, delete, list};
-use crate::archiver::destination::{Destination, with_timeout};
-use crate::archiver::error::ArchiverError;
-use crate::archiver::position::expiry;
-use crate::archiver::source::LogSource;
+use crate::group::archiver::destination::{Destination, with_timeout};
+use crate::group::archiver::error::ArchiverError;
+use crate::group::archiver::position::expiry;
+use crate::group::archiver::source::LogSource;
 
 /// The content of `purged.json`.
 #[derive(Serialize, Deserialize)]
@@ -26,12 +26,12 @@ struct PurgeRecord {
 }
 
 /// Returns how many keyspaces this cluster has ever purged.
-pub(in crate::archiver) fn count(keyspaces: &Keyspaces) -> u64 {
+pub(in crate::group::archiver) fn count(keyspaces: &Keyspaces) -> u64 {
     keyspaces.issued.saturating_sub(keyspaces.catalogue.len() as u64)
 }
 
 /// Records new purges, and removes the archives whose time is up. `default` is the history of that keyspace.
-pub(in crate::archiver) async fn apply(
+pub(in crate::group::archiver) async fn apply(
     source: &LogSource,
     destination: &Destination,
     default: &History,
