@@ -287,6 +287,42 @@ async fn a_failing_bucket_shows_in_the_status_and_a_long_failure_leaves_a_gap() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_installed_a_snapshot_of_an_idle_keyspace_leads_without_a_gap() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let (url, bucket) = local_archive(directory.path());
+    let settings = url + "[canary]\ninterval = \"200ms\"\n[limits]\nmax_log_bytes = \"4MiB\"";
+    let mut cluster = prepare(3, &settings);
+    let leader = start(&mut cluster, true).await;
+    let (absent, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    await_archived(&cluster, leader, 1).await;
+    cluster.members[absent].stop();
+    let left_at = cluster.await_status(leader, "it responds", |_| true).await.applied;
+    for _ in 0..18 {
+        let revision = write(&cluster, leader, 1, 1 << 20).await;
+        await_archived(&cluster, leader, revision).await;
+    }
+    let archived = await_archived(&cluster, leader, 1).await.archived_slot;
+    for index in [leader, other] {
+        let is_ready = |status: &NodeStatus| status.trimmed > left_at && status.applied > archived + 5;
+        cluster
+            .await_status(index, "it has trimmed its journal, and has idle slots", is_ready)
+            .await;
+    }
+    cluster.members[absent].start(false);
+    let can_continue = |status: &NodeStatus| {
+        let backup = status.backup.as_ref();
+        status.trimmed > archived && backup.is_some_and(|backup| backup.archived_slot >= status.trimmed)
+    };
+    cluster
+        .await_status(absent, "the archive reaches its snapshot", can_continue)
+        .await;
+    move_leader(&cluster, cluster.members[absent].node).await;
+    let revision = write(&cluster, absent, 1, 1).await;
+    await_archived(&cluster, absent, revision).await;
+    assert_eq!(window_ends(&bucket).await, [revision]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_follower_archives_if_the_leader_does_not() {
     let directory = tempfile::tempdir().expect("a directory");
     let (url, bucket) = local_archive(directory.path());
