@@ -63,16 +63,16 @@ spec:
                       minLength: 1
                       maxLength: 2000
                     survive:
-                      description: The survival goal, from which Synod derives the quorum system. If unset, the current goal is kept.
+                      description: The survival goal, from which the quorum system is derived. If unset, the current one is kept.
                       type: string
                       enum: [zone, region]
                     home:
-                      description: The region whose writes the goal prefers, and where the leader runs. If unset, the current one is kept.
+                      description: The home region of the goal, where the leader runs. If unset, the current one is kept.
                       type: string
                       minLength: 1
                       maxLength: 63
                     adapt:
-                      description: Whether the leader changes the weights when nodes are lost, so that the next loss is survived too.
+                      description: Whether the weights change when nodes are lost, so that the next loss is survived too.
                       type: boolean
                     acceptRisks:
                       description: The risks that a change may introduce, as values of the flag --accept-risk.

@@ -54,11 +54,11 @@ spec:
                   minLength: 1
                   maxLength: 2000
                 survive:
-                  description: The survival goal, from which Synod derives the quorum system. If unset, the current goal is kept.
+                  description: The survival goal, from which the quorum system is derived. If unset, the current one is kept.
                   type: string
                   enum: [zone, region]
                 adapt:
-                  description: Whether the leader changes the weights when nodes are lost, so that the next loss is survived too.
+                  description: Whether the weights change when nodes are lost, so that the next loss is survived too.
                   type: boolean
                 acceptRisks:
                   description: The risks that a change may introduce, as values of the flag --accept-risk.
