@@ -18,7 +18,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How to reach a bucket.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct BucketFlags {
-    /// The address of the object storage, if it is not the provider's, such as https://minio.example.com:9000
+    /// The URL of the object storage, if it is not the provider's own, such as that of a MinIO server
     #[arg(long, value_name = "URL", env = "SYNOD_BACKUP_ENDPOINT", hide_env_values = true)]
     bucket_endpoint: Option<String>,
     /// The region of an S3 bucket [default: AWS_REGION]
