@@ -207,16 +207,17 @@ impl DemoPlan {
         }
     }
 
-    /// Returns the `[[member]]` tables for the nodes' settings files.
+    /// Returns the `[[member]]` tables for the nodes' settings files. Each node has its own zone, so that users can try
+    /// the goal to survive one.
     pub(super) fn members(&self) -> String {
         let mut text = String::new();
         for node in &self.nodes {
             let (name, region) = (toml::Value::from(&*node.name), toml::Value::from(&*node.region));
             write!(
                 text,
-                "\n[[member]]\nnode = {}\nname = {name}\nregion = {region}\naddress = \"127.0.0.1:{}\"\n\
-                 client_url = \"http://127.0.0.1:{}\"\n",
-                node.node, node.peers, node.clients,
+                "\n[[member]]\nnode = {}\nname = {name}\nregion = {region}\nzone = \"zone-{}\"\n\
+                 address = \"127.0.0.1:{}\"\nclient_url = \"http://127.0.0.1:{}\"\n",
+                node.node, node.node, node.peers, node.clients,
             )
             .expect("writing to a String cannot fail");
         }
