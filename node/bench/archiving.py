@@ -8,7 +8,8 @@
   hanging   an S3 endpoint that accepts connections and never responds
 
 Each mode has its own cluster. The clusters take turns under load, so that a noisy machine affects all modes alike. The
-CPU time includes the background work that follows each turn.
+CPU time includes the background work that follows each turn. The archiver's share of that time is measured per
+thread, so noise affects it least; it omits the threads that read base snapshots.
 
 Example:
   node/bench/archiving.py --synod target/release/synod --weed "$(which weed)"
@@ -17,15 +18,16 @@ Exit codes: 0 measured; 1 a cluster did not start, the generator failed or a wor
 """
 
 import argparse
+import glob
 import os
 import socket
 import statistics
 import time
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from typing import Any
 
 import generator
-from clusters import Failed, Synod, fetch, run_script
+from clusters import TICKS, Failed, Synod, fetch, run_script
 from seaweedfs import CREDENTIALS, SeaweedFS
 
 MODES = ["off", "file", "s3", "dead", "hanging"]
@@ -40,6 +42,8 @@ class Archiving(Synod):
         self.mode = mode
         self.rates: list[float] = []
         self.cpu_per_put: list[float] = []
+        # The CPU seconds of each thread of the archivers, which exit after ten idle seconds.
+        self.archiver_threads: dict[str, float] = {}
         self.settings = [f"backup.url=file://{self.folder}/archive"] if mode == "file" else []
         if mode in endpoints:
             self.settings = ["backup.url=s3://backups/bench", f"backup.endpoint={endpoints[mode]}"]
@@ -56,9 +60,18 @@ class Archiving(Synod):
         words = ["put", "--clients", str(self.arguments.clients), "--value-size", str(self.arguments.value_size)]
         run = generator.report(self, generator.begin(self.arguments.synod, self, words, self.arguments.duration))
         self.await_archive()
+        self.sample_archiver_threads()
         self.settle()
         self.rates.append(run["throughput_rps"])
         self.cpu_per_put.append(1e6 * (self.cpu_seconds() - cpu) / (self.leader_status()["revision"] - revision))
+
+    def sample_archiver_threads(self) -> None:
+        for process in self.processes:
+            for path in glob.glob(f"/proc/{process.pid}/task/*/stat"):
+                with suppress(OSError), open(path) as stat:
+                    name, _, rest = stat.read().rpartition(")")
+                    if name.endswith("(archiver"):
+                        self.archiver_threads[path] = sum(map(int, rest.split()[11:13])) / TICKS
 
     def await_archive(self) -> None:
         """Checks that a working archive gets every write, because the comparison would be worthless otherwise."""
@@ -79,11 +92,12 @@ def print_table(clusters: list[Archiving]) -> None:
         return statistics.median(one / other for one, other in zip(own, off, strict=True))
 
     off = clusters[0]
-    print("mode      puts/s  of off   CPU µs/put  of off   MiB   puts/s in each round")
+    print("mode      puts/s  of off   CPU µs/put  of off  archiver   MiB   puts/s in each round")
     for cluster in clusters:
         print(
             f"{cluster.mode:8} {statistics.median(cluster.rates):7,.0f}  {ratio(cluster.rates, off.rates):6.2f}"
             f"   {statistics.median(cluster.cpu_per_put):10.1f}  {ratio(cluster.cpu_per_put, off.cpu_per_put):6.2f}"
+            f"  {sum(cluster.archiver_threads.values()) / cluster.cpu_seconds():8.1%}"
             f"  {cluster.resident_mib():4.0f}   {' '.join(f'{rate:.0f}' for rate in cluster.rates)}"
         )
 
