@@ -51,7 +51,7 @@ from wan import among
 
 SYSTEMS = ("weights", "majority", "etcd")
 MEDIAN, LONGEST, WINS = "median pause, s", "longest pause, s", "won by the client's node"
-# Two runs of one build differ by about this much.
+# The share by which throughput may be below the baseline's, to allow for noise.
 THROUGHPUT_TOLERANCE = 0.05
 
 
