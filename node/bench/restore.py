@@ -192,7 +192,7 @@ def measure(command: list[str]) -> tuple[float, float]:
 
 def large(arguments: argparse.Namespace, server: SeaweedFS) -> bool:
     keys = ["--key-space", str(arguments.puts)]
-    with Nodes(arguments, server, archives=False) as old:
+    with Nodes(arguments, server, archives=False, members=arguments.members) as old:
         filling, _ = measure(old.bench(*keys, "--value-size", "1000", "--prefill", "--total", "1"))
         # The archive begins now, so that its first base has all this data.
         old.archives = True
@@ -216,9 +216,9 @@ def large(arguments: argparse.Namespace, server: SeaweedFS) -> bool:
     with tempfile.TemporaryDirectory(dir=arguments.dir) as folder:
         seconds, memory = measure(old.command("backup", "restore", "default", "--to", os.path.join(folder, "default.snap")))
     held = [require(seconds <= writing / 3, f"the restore to a file took {seconds:.0f} s, {seconds / writing:.2f} of that")]
-    with Nodes(arguments, server, archives=False) as new:
+    with Nodes(arguments, server, archives=False, members=arguments.members) as new:
         seconds, more = measure(new.command("backup", "restore", "--all", "--work-dir", arguments.dir))
-        print(f"{'':7}the restore into three nodes took {seconds:.0f} s, {seconds / writing:.2f} of that")
+        print(f"{'':7}the restore into a cluster took {seconds:.0f} s, {seconds / writing:.2f} of that")
         restored = call(new.clients[new.leader()], "maintenance/hashkv", {}, timeout=TIMEOUT_SECONDS)["hash"]
     held.append(require(max(memory, more) < 1024, f"they used {memory:.0f} MiB and {more:.0f} MiB of memory"))
     held.append(require(restored == live, "the restored cluster has the live store's hash"))
@@ -237,6 +237,7 @@ def main() -> int:
     parser.add_argument("--outage", type=float, default=60, help="faults: the seconds for which the S3 server is stopped")
     parser.add_argument("--revisions", type=int, default=50, help="faults: how many revisions are restored")
     parser.add_argument("--puts", type=int, default=1_000_000, help="large: the number of logged puts, and of kilobytes in the base")
+    parser.add_argument("--members", type=int, default=3, help="large: the number of nodes; one node writes faster, and needs less CPU")
     parser.set_defaults(system="majority")
     arguments = parser.parse_args()
     print(f"seed {arguments.seed}", flush=True)
