@@ -59,12 +59,12 @@ impl ArchiveReader {
         let (mut ranges, mut decoder) = (Box::pin(self.bucket.download(&key, base.bytes)), Decoder::default());
         while let Some(range) = self.block_on(ranges.next()) {
             let range = range.map_err(unreadable(&url))?;
-            decoder
-                .feed(&range, &mut chunk, &mut |_, _| Ok(()))
-                .map_err(undecodable)?;
+            let fed = decoder.feed(&range, &mut chunk, &mut |_, _| Ok(()));
+            // A foreign header comes first, because it may be the reason why `take` has stopped.
             if let Some(header) = decoder.header() {
                 check_header(history, base.name, header).map_err(invalid(&url))?;
             }
+            fed.map_err(undecodable)?;
         }
         Ok(decoder.finish().map_err(undecodable)?.header)
     }

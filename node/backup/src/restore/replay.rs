@@ -14,7 +14,7 @@ use storage::tables::{RocksTables, StateSettings, Tables, TablesError};
 
 use super::plan::Plan;
 use super::{ArchiveReader, RestoreError};
-use crate::{Descriptor, History, Mark, Point, Segment, Stored};
+use crate::{Descriptor, FormatError, History, Mark, Point, Segment, Stored};
 
 /// The number of chunks between the thread that reads them and the thread that writes them.
 const QUEUED_CHUNKS: usize = 4;
@@ -65,7 +65,11 @@ impl Replay {
             )
         });
         // A failed download ends the chunks without an error, but a failed stager also makes the download fail.
-        staged?;
+        // Both reject a foreign base, and only the download's error names the object.
+        let is_foreign = matches!(&header, Err(RestoreError::InvalidObject { cause, .. }) if matches!(cause, FormatError::Foreign(_)));
+        if !is_foreign {
+            staged?;
+        }
         let header = header?;
         stager.finish().map_err(RestoreError::local(dir))?;
         let tables = RocksTables::open(&dir.join("incoming/state"), false, settings);
