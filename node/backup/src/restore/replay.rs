@@ -66,11 +66,13 @@ impl Replay {
         });
         // A failed download ends the chunks without an error, but a failed stager also makes the download fail.
         // Both reject a foreign base, and only the download's error names the object.
-        let is_foreign = matches!(&header, Err(RestoreError::InvalidObject { cause, .. }) if matches!(cause, FormatError::Foreign(_)));
-        if !is_foreign {
-            staged?;
-        }
-        let header = header?;
+        let header = match header {
+            Err(RestoreError::InvalidObject {
+                cause: FormatError::Foreign(_),
+                ..
+            }) => header,
+            _ => staged.and(header),
+        }?;
         stager.finish().map_err(RestoreError::local(dir))?;
         let tables = RocksTables::open(&dir.join("incoming/state"), false, settings);
         let machine = tables.and_then(|tables| StateMachine::open(tables, HEAD_CACHE_BYTES));
