@@ -63,20 +63,23 @@ async fn version_rejections(member: &Member) -> f64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_of_two_builds_work_together_while_a_cluster_is_upgraded_under_load() {
-    let old = VERSIONS.newest;
-    let new = old + 1;
     let mut cluster = Cluster::prepare(NODES as u64, "majority");
     let older_binary = std::env::var_os("UPGRADE_FROM");
     for member in &mut cluster.members {
         match &older_binary {
             Some(binary) => member.binary = binary.into(),
-            None => member.arguments = version_arguments(VERSIONS.oldest, old),
+            None => member.arguments = version_arguments(VERSIONS.oldest, VERSIONS.newest),
         }
         member.start(true);
     }
-    cluster.leader().await;
+    let leader = cluster.leader().await;
     let writers = Writers::start(&cluster, 3, 20);
     writers.wait_for(&cluster, 100).await;
+    // A real older binary may have an older wire version than this build.
+    let status = cluster.members[leader].status().await.expect("the node runs");
+    let versions = status.members.iter().filter_map(|member| member.wire_version);
+    let old = versions.min().expect("the node has a peer");
+    let new = old + 1;
 
     // Each node is upgraded to the newer build with both versions; the others still use the older one.
     for index in 0..NODES {
