@@ -208,7 +208,7 @@ async fn a_lost_cluster_is_restored_from_its_archive_alone() {
     assert_eq!(json!(found), json!(["orders", "region-1", 500, true, 1002]));
 
     etcdctl(new.cluster.members[0].clients, "put greeting again");
-    new.assert_refused("backup restore --all", "is not empty").await;
+    new.assert_refused("backup restore --all", "orders is not empty").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
