@@ -213,8 +213,8 @@ def large(arguments: argparse.Namespace, server: SeaweedFS) -> bool:
         server.request("DELETE", f"{bases}/{name}")
     print(old.synod("backup", "list") + f"writing took {filling:.0f} s for the base, and {putting:.0f} s for the puts", flush=True)
     writing = filling + putting
-    with tempfile.TemporaryDirectory(dir=arguments.dir) as folder:
-        seconds, memory = measure(old.command("backup", "restore", "default", "--to", os.path.join(folder, "default.snap")))
+    with tempfile.TemporaryDirectory(dir=arguments.dir) as directory:
+        seconds, memory = measure(old.command("backup", "restore", "default", "--to", os.path.join(directory, "default.snap")))
     held = [require(seconds <= writing / 3, f"the restore to a file took {seconds:.0f} s, {seconds / writing:.2f} of that")]
     with Nodes(arguments, server, archives=False, members=arguments.members) as new:
         seconds, more = measure(new.command("backup", "restore", "--all", "--work-dir", arguments.dir))
@@ -231,7 +231,7 @@ def main() -> int:
     parser.add_argument("--synod", required=True, type=os.path.abspath, help="the binary")
     parser.add_argument("--weed", default="weed", help="the binary of SeaweedFS")
     parser.add_argument("--dir", default=tempfile.gettempdir(), help="where the data goes; `large` needs 15 GB")
-    parser.add_argument("--keep", action="store_true", help="keep the nodes' folders")
+    parser.add_argument("--keep", action="store_true", help="keep the nodes' directories")
     parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", help="a setting of the nodes")
     parser.add_argument("--seed", type=int, default=random.randrange(1 << 32), help="the seed of the clients' choices")
     parser.add_argument("--outage", type=float, default=60, help="faults: the seconds for which the S3 server is stopped")

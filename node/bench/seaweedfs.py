@@ -20,18 +20,18 @@ CREDENTIALS = {"AWS_ACCESS_KEY_ID": "trial-access-key", "AWS_SECRET_ACCESS_KEY":
 
 
 class SeaweedFS:
-    """The server and its folder; leaving the `with` block stops and removes them."""
+    """The server and its directory; leaving the `with` block stops and removes them."""
 
     def __init__(self, weed: str, parent: str) -> None:
         self.weed = weed
-        self.folder = tempfile.mkdtemp(prefix="seaweedfs-", dir=os.path.abspath(parent))
+        self.directory = tempfile.mkdtemp(prefix="seaweedfs-", dir=os.path.abspath(parent))
         self.ports = {f"{service}.port{kind}": free_port(socket.SOCK_STREAM) for service in SERVICES for kind in ("", ".grpc")}
         self.endpoint = f"http://127.0.0.1:{self.ports['s3.port']}"
         self.process: subprocess.Popen[bytes] | None = None
 
     def __enter__(self) -> Self:
         keys = {"accessKey": CREDENTIALS["AWS_ACCESS_KEY_ID"], "secretKey": CREDENTIALS["AWS_SECRET_ACCESS_KEY"]}
-        with open(os.path.join(self.folder, "s3.json"), "w") as config:
+        with open(os.path.join(self.directory, "s3.json"), "w") as config:
             json.dump({"identities": [{"name": "synod", "credentials": [keys], "actions": ["Read", "Write", "List"]}]}, config)
         try:
             self.start()
@@ -43,7 +43,7 @@ class SeaweedFS:
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
         self.stop()
-        shutil.rmtree(self.folder, ignore_errors=True)
+        shutil.rmtree(self.directory, ignore_errors=True)
 
     def start(self) -> None:
         command = [
@@ -52,14 +52,14 @@ class SeaweedFS:
             "-filer", "-filer.localSocket=filer.sock", "-s3", "-s3.localSocket=s3.sock", "-s3.config=s3.json", "-s3.port.iceberg=0",
             *(f"-{option}={port}" for option, port in self.ports.items()),
         ]
-        with open(os.path.join(self.folder, "log"), "ab") as log:
-            self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=self.folder)
+        with open(os.path.join(self.directory, "log"), "ab") as log:
+            self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=self.directory)
         deadline = time.monotonic() + START_SECONDS
         while self.process.poll() is None and time.monotonic() < deadline:
             with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", self.ports["s3.port"])):
                 return
             time.sleep(0.2)
-        with open(os.path.join(self.folder, "log"), errors="replace") as text:
+        with open(os.path.join(self.directory, "log"), errors="replace") as text:
             raise Failed("SeaweedFS did not start\n" + "".join(text.readlines()[-10:]))
 
     def stop(self) -> None:

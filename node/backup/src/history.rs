@@ -4,7 +4,7 @@ use bytes::Bytes;
 use paxos::Slot;
 
 use crate::{
-    Bucket, BucketError, BucketErrorKind, Descriptor, HistoryId, Point, SegmentName, Stored, Timeline, Upload,
+    Bucket, BucketError, BucketErrorKind, Descriptor, HistoryId, Point, SegmentName, StoredObject, Timeline, Upload,
 };
 
 /// The directory of one keyspace in an archive.
@@ -99,7 +99,7 @@ impl History {
     }
 
     /// Lists the bases, oldest first.
-    pub async fn bases(&self) -> Result<Vec<Stored<Point>>, BucketError> {
+    pub async fn bases(&self) -> Result<Vec<StoredObject<Point>>, BucketError> {
         let directory = format!("{}/bases", self.id);
         let mut bases = self.bucket.list(&directory, "", Point::parse_base_name).await?;
         bases.sort_by_key(|base| base.name);
@@ -107,7 +107,7 @@ impl History {
     }
 
     /// Lists the segments that end after `slot`, ordered by their first slots.
-    pub async fn segments_after(&self, slot: Slot) -> Result<Vec<Stored<SegmentName>>, BucketError> {
+    pub async fn segments_after(&self, slot: Slot) -> Result<Vec<StoredObject<SegmentName>>, BucketError> {
         let (directory, offset) = (format!("{}/log", self.id), SegmentName::listing_offset(slot));
         let mut segments = self.bucket.list(&directory, &offset, SegmentName::parse).await?;
         segments.sort_by_key(|segment| segment.name);

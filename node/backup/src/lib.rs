@@ -26,7 +26,7 @@ pub use bucket::{Bucket, BucketError, BucketErrorKind, BucketOptions, BucketUrl,
 pub use format::{Descriptor, FORMAT, FormatError, HistoryId, Mark, Point, Segment, SegmentBuilder, SegmentName};
 pub use history::History;
 pub use restore::{
-    ArchiveReader, ArchivedSettings, Progress, RestoreError, Restored, Target, Verification, private_directory,
+    ArchiveReader, ArchivedSettings, Progress, RestoreError, RestoredKeyspace, Target, Verification, private_directory,
 };
-pub use timeline::{Stored, Timeline, Window};
+pub use timeline::{StoredObject, Timeline, Window};
 pub use timestamp::{TimeError, Timestamp};

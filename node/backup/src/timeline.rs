@@ -6,7 +6,7 @@ use crate::{Point, SegmentName};
 
 /// An object in a listing.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
-pub struct Stored<N> {
+pub struct StoredObject<N> {
     /// The parsed name.
     pub name: N,
     /// The size.
@@ -17,9 +17,9 @@ pub struct Stored<N> {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Timeline {
     /// The bases, ordered by slot.
-    pub bases: Vec<Stored<Point>>,
+    pub bases: Vec<StoredObject<Point>>,
     /// The segments, ordered by their first slots. Those of different uploaders may overlap.
-    pub segments: Vec<Stored<SegmentName>>,
+    pub segments: Vec<StoredObject<SegmentName>>,
 }
 
 /// A part of a history in which every state can be restored.
@@ -36,7 +36,7 @@ pub struct Window {
 impl Timeline {
     /// Sorts the objects of a listing.
     #[must_use]
-    pub fn new(mut bases: Vec<Stored<Point>>, mut segments: Vec<Stored<SegmentName>>) -> Timeline {
+    pub fn new(mut bases: Vec<StoredObject<Point>>, mut segments: Vec<StoredObject<SegmentName>>) -> Timeline {
         bases.sort_by_key(|base| base.name);
         segments.sort_by_key(|segment| segment.name);
         Timeline { bases, segments }
@@ -74,7 +74,7 @@ impl Timeline {
 
     /// Returns segments that continue the log after `slot` as far as it has no gap. Each ends after the previous one.
     #[must_use]
-    pub fn chain_after(&self, slot: Slot) -> Vec<Stored<SegmentName>> {
+    pub fn chain_after(&self, slot: Slot) -> Vec<StoredObject<SegmentName>> {
         let (mut chain, mut reached) = (Vec::new(), slot);
         let mut segments = self.segments.iter().peekable();
         loop {

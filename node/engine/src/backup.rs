@@ -36,9 +36,9 @@ pub struct ProgressSample {
 }
 
 /// The progress of one log's continuous backup.
-pub struct BackupProgress(Mutex<Shared>);
+pub struct BackupProgress(Mutex<ProgressState>);
 
-struct Shared {
+struct ProgressState {
     /// The last sample of each second, for the slots that are not archived yet.
     samples: VecDeque<ProgressSample>,
     retained_after: Option<Slot>,
@@ -52,7 +52,7 @@ impl BackupProgress {
     /// Creates the progress of an archiver that does not know the archive yet, and so needs the whole journal.
     #[must_use]
     pub fn new(status: BackupStatus) -> BackupProgress {
-        BackupProgress(Mutex::new(Shared {
+        BackupProgress(Mutex::new(ProgressState {
             samples: VecDeque::new(),
             retained_after: Some(Slot::ZERO),
             status,
@@ -120,17 +120,17 @@ impl BackupProgress {
     /// Sets the status, and the response to [`REPORT_QUERY`]. The lag keeps growing from `lagging_since`, also while
     /// the archiver waits for the bucket.
     pub fn publish(&self, status: BackupStatus, lagging_since: Option<Instant>, report: Bytes) {
-        let mut shared = self.lock();
-        (shared.status, shared.lagging_since, shared.report) = (status, lagging_since, report);
+        let mut state = self.lock();
+        (state.status, state.lagging_since, state.report) = (status, lagging_since, report);
     }
 
     /// Returns the current status.
     #[must_use]
     pub fn status(&self) -> BackupStatus {
-        let shared = self.lock();
+        let state = self.lock();
         BackupStatus {
-            lag_seconds: shared.lag().as_millis() as f64 / 1000.0,
-            ..shared.status.clone()
+            lag_seconds: state.lag().as_millis() as f64 / 1000.0,
+            ..state.status.clone()
         }
     }
 
@@ -139,10 +139,10 @@ impl BackupProgress {
     #[must_use]
     pub fn answer(&self, query: &Bytes) -> Option<Bytes> {
         (*query == REPORT_QUERY || *query == FLUSH_QUERY).then(|| {
-            let mut shared = self.lock();
-            shared.is_flush_requested |= *query == FLUSH_QUERY;
-            let lag = u64::try_from(shared.lag().as_millis()).unwrap_or(u64::MAX);
-            [&lag.to_le_bytes()[..], &shared.report].concat().into()
+            let mut state = self.lock();
+            state.is_flush_requested |= *query == FLUSH_QUERY;
+            let lag = u64::try_from(state.lag().as_millis()).unwrap_or(u64::MAX);
+            [&lag.to_le_bytes()[..], &state.report].concat().into()
         })
     }
 
@@ -159,13 +159,13 @@ impl BackupProgress {
         Some((Duration::from_millis(u64::from_le_bytes(*lag)), report))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Shared> {
+    fn lock(&self) -> MutexGuard<'_, ProgressState> {
         // No code under this lock can leave the data inconsistent.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Shared {
+impl ProgressState {
     fn lag(&self) -> Duration {
         self.lagging_since.map_or(Duration::ZERO, |since| since.elapsed())
     }

@@ -122,7 +122,7 @@ pub(super) struct PortProbe {
     socket: UdpSocket,
     /// Notified when a send has returned the refusal of an earlier probe.
     refused: Notify,
-    silence: Mutex<Silence>,
+    unanswered: Mutex<UnansweredWrites>,
 }
 
 impl PortProbe {
@@ -132,15 +132,15 @@ impl PortProbe {
         Some(PortProbe {
             socket: socket.ok()?,
             refused: Notify::new(),
-            silence: Mutex::default(),
+            unanswered: Mutex::default(),
         })
     }
 
     /// Sends a probe if the peer has stopped responding. `received` is the number of bytes received from it so far.
     pub(super) fn before_write(&self, received: u64, round_trip: impl FnOnce() -> Duration) {
-        let mut silence = self.silence.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_silent = silence.record_write(Instant::now(), received, round_trip);
-        drop(silence);
+        let mut unanswered = self.unanswered.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_silent = unanswered.record_write(Instant::now(), received, round_trip);
+        drop(unanswered);
         if is_silent {
             self.send();
         }
@@ -209,7 +209,7 @@ fn connect(local: IpAddr, peer: SocketAddr) -> io::Result<UdpSocket> {
 
 /// Tracks the writes to a peer since anything was last received from it.
 #[derive(Debug, Default)]
-struct Silence {
+struct UnansweredWrites {
     /// The number of bytes that had been received at the last write.
     received: u64,
     /// The time of the first unanswered write.
@@ -217,13 +217,13 @@ struct Silence {
     writes: u32,
 }
 
-impl Silence {
+impl UnansweredWrites {
     /// Records a write, and returns whether a probe should precede it.
     fn record_write(&mut self, now: Instant, received: u64, round_trip: impl FnOnce() -> Duration) -> bool {
         if received != self.received {
-            *self = Silence {
+            *self = UnansweredWrites {
                 received,
-                ..Silence::default()
+                ..UnansweredWrites::default()
             };
         }
         let silence = now.saturating_duration_since(*self.since.get_or_insert(now));
@@ -238,7 +238,7 @@ mod tests {
 
     #[test]
     fn only_writes_to_a_peer_whose_responses_are_overdue_are_preceded_by_a_probe() {
-        let (mut silence, begun, millis) = (Silence::default(), Instant::now(), Duration::from_millis);
+        let (mut unanswered, begun, millis) = (UnansweredWrites::default(), Instant::now(), Duration::from_millis);
         for (at, received, expected) in [
             (0, 1, false),
             (20, 1, false),
@@ -250,7 +250,7 @@ mod tests {
             (60, 2, true),
             (1100, 2, false),
         ] {
-            let probes = silence.record_write(begun + millis(at), received, || millis(10));
+            let probes = unanswered.record_write(begun + millis(at), received, || millis(10));
             assert_eq!(probes, expected, "at {at} ms");
         }
     }

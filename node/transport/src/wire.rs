@@ -30,7 +30,7 @@ pub const MAGIC: [u8; 4] = *b"SYND";
 /// | 8 | packed frames |
 /// | 9 | keyspaces |
 /// | 10 | vote status, and restores into a keyspace |
-/// | 11 | survival goals |
+/// | 11 | survival goals, and the delay reports that detect slow nodes |
 pub const VERSIONS: VersionRange = VersionRange { oldest: 5, newest: 11 };
 /// The first version with relayed messages.
 pub const RELAYS_SINCE: u16 = 7;

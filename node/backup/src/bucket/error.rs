@@ -38,20 +38,6 @@ pub enum BucketErrorKind {
 }
 
 impl BucketErrorKind {
-    /// Returns the name of this kind, for metrics.
-    #[must_use]
-    pub fn label(self) -> &'static str {
-        match self {
-            BucketErrorKind::Denied => "denied",
-            BucketErrorKind::NoSuchBucket => "no_such_bucket",
-            BucketErrorKind::NotFound => "not_found",
-            BucketErrorKind::Throttled => "throttled",
-            BucketErrorKind::Unreachable => "unreachable",
-            BucketErrorKind::Misconfigured => "misconfigured",
-            BucketErrorKind::Other => "other",
-        }
-    }
-
     fn advice(self) -> &'static str {
         match self {
             BucketErrorKind::Denied => ". Access is denied: check the credentials and their permissions",

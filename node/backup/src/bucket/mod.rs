@@ -17,7 +17,7 @@ pub use error::{BucketError, BucketErrorKind};
 pub use upload::Upload;
 pub use url::{BucketUrl, UrlError};
 
-use crate::Stored;
+use crate::StoredObject;
 
 /// A large object is read in ranges of this size, so that the timeout and the retries apply to each range.
 const RANGE_BYTES: u64 = 4 << 20;
@@ -113,7 +113,7 @@ impl Bucket {
         directory: &str,
         after: &str,
         parse: fn(&str) -> Option<N>,
-    ) -> Result<Vec<Stored<N>>, BucketError> {
+    ) -> Result<Vec<StoredObject<N>>, BucketError> {
         let prefix = self.path(directory)?;
         let mut objects = match after {
             "" => self.store.list(Some(&prefix)),
@@ -124,7 +124,7 @@ impl Bucket {
             let is_child = object.location.parts_count() == prefix.parts_count() + 1;
             let name = object.location.filename().filter(|_| is_child).and_then(parse);
             let bytes = object.size;
-            found.extend(name.map(|name| Stored { name, bytes }));
+            found.extend(name.map(|name| StoredObject { name, bytes }));
         }
         Ok(found)
     }

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use paxos::{Batch, Value};
-use storage::machine::auth::AuthChange;
+use storage::machine::auth::{AuthChange, seal_secret};
 use storage::machine::{Command, GuardedCommand};
 
 /// Returns `value` with its signing keys sealed, or `None` if it contains none.
@@ -40,7 +40,6 @@ fn seal_command(command: Command) -> Option<Command> {
     let Command::Auth(AuthChange::Enable { secret }) = command else {
         return None;
     };
-    // A zero byte and a hash are the sealed form of `storage::machine::auth`, which cannot sign tokens.
-    let secret = [&[0][..], &archive::seal(&secret)].concat().into();
+    let secret = seal_secret(&secret, archive::seal).into();
     Some(Command::Auth(AuthChange::Enable { secret }))
 }

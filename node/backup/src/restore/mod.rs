@@ -64,7 +64,7 @@ pub enum Progress<'p> {
 
 /// A keyspace that was restored to a file.
 #[derive(Clone, Debug)]
-pub struct Restored {
+pub struct RestoredKeyspace {
     /// The summary of the file.
     pub summary: BackupSummary,
     /// A time at which a node had this state or, for a state between two marks, the time of the earlier mark.
@@ -90,7 +90,7 @@ pub struct ArchivedSettings {
 }
 
 /// A state at its target.
-struct Replayed {
+struct ReplayedState {
     replay: Replay,
     descriptor: Descriptor,
     undated_until: Option<Timestamp>,
@@ -137,7 +137,7 @@ impl ArchiveReader {
         target: Target,
         to: &Path,
         report: &mut dyn FnMut(Progress<'_>),
-    ) -> Result<Restored, RestoreError> {
+    ) -> Result<RestoredKeyspace, RestoreError> {
         let work_dir = to.parent().filter(|dir| *dir != Path::new(""));
         let mut found = None;
         let summary = archive::save_from(to, |write| {
@@ -156,7 +156,7 @@ impl ArchiveReader {
             Ok(())
         })?;
         let (time, undated_until, settings) = found.expect("the file was written");
-        Ok(Restored {
+        Ok(RestoredKeyspace {
             summary,
             time,
             undated_until,
@@ -171,7 +171,7 @@ impl ArchiveReader {
         mut target: Target,
         work_dir: &Path,
         report: &mut dyn FnMut(Progress<'_>),
-    ) -> Result<Replayed, RestoreError> {
+    ) -> Result<ReplayedState, RestoreError> {
         let bases = self.block_on(history.bases())?;
         let after = target.base(&bases).or(bases.first().copied());
         let segments = self.block_on(history.segments_after(after.map_or(Slot::ZERO, |base| base.name.slot)))?;
@@ -209,7 +209,7 @@ impl ArchiveReader {
         target: Target,
         work_dir: &Path,
         report: &mut dyn FnMut(Progress<'_>),
-    ) -> Result<Replayed, RestoreError> {
+    ) -> Result<ReplayedState, RestoreError> {
         let descriptor = self.read_descriptor(history)?;
         let (last, undated_until) = match target {
             Target::Latest | Target::Revision(_) => (plan.last_slot(), None),
@@ -234,7 +234,7 @@ impl ArchiveReader {
             (Target::Revision(wanted), reached) if reached < wanted => {
                 Err(plan::refusal(&self.block_on(history.timeline())?, target))
             }
-            _ => Ok(Replayed {
+            _ => Ok(ReplayedState {
                 replay,
                 descriptor,
                 undated_until,
@@ -263,7 +263,7 @@ impl ArchiveReader {
     }
 }
 
-impl Replayed {
+impl ReplayedState {
     fn settings(&self) -> ArchivedSettings {
         let (machine, descriptor) = (&self.replay.machine, &self.descriptor);
         let keyspaces = machine.reader().keyspaces();

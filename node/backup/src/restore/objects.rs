@@ -7,7 +7,9 @@ use storage::tables::TablesError;
 
 use super::{ArchiveReader, RestoreError};
 use crate::bucket::in_background;
-use crate::{BucketError, BucketErrorKind, Descriptor, FormatError, History, Point, Segment, SegmentName, Stored};
+use crate::{
+    BucketError, BucketErrorKind, Descriptor, FormatError, History, Point, Segment, SegmentName, StoredObject,
+};
 
 /// The number of segments that are downloaded ahead of the replay.
 const PARALLEL_SEGMENTS: usize = 16;
@@ -25,7 +27,7 @@ impl ArchiveReader {
     pub(super) fn read_segments(
         &self,
         history: &History,
-        segments: &[Stored<SegmentName>],
+        segments: &[StoredObject<SegmentName>],
     ) -> impl Iterator<Item = Result<Segment, RestoreError>> {
         let requests = segments
             .iter()
@@ -39,7 +41,7 @@ impl ArchiveReader {
     pub(super) fn read_base(
         &self,
         history: &History,
-        base: Stored<Point>,
+        base: StoredObject<Point>,
         take: &mut dyn FnMut(&[u8]) -> bool,
     ) -> Result<SnapshotHeader, RestoreError> {
         let key = history.base_key(base.name);

@@ -5,7 +5,7 @@ use std::fmt;
 use paxos::Slot;
 
 use super::RestoreError;
-use crate::{Point, SegmentName, Stored, Timeline, Timestamp};
+use crate::{Point, SegmentName, StoredObject, Timeline, Timestamp};
 
 /// The state to restore.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
@@ -33,7 +33,7 @@ impl Target {
     }
 
     /// Returns the newest base before this target.
-    pub(super) fn base(self, bases: &[Stored<Point>]) -> Option<Stored<Point>> {
+    pub(super) fn base(self, bases: &[StoredObject<Point>]) -> Option<StoredObject<Point>> {
         bases.iter().copied().rfind(|base| self.is_after(base.name))
     }
 }
@@ -52,8 +52,8 @@ impl fmt::Display for Target {
 /// A base, and the segments to apply to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Plan {
-    pub(super) base: Stored<Point>,
-    pub(super) segments: Vec<Stored<SegmentName>>,
+    pub(super) base: StoredObject<Point>,
+    pub(super) segments: Vec<StoredObject<SegmentName>>,
 }
 
 impl Plan {
@@ -73,7 +73,7 @@ impl Plan {
         };
         let segments = timeline.chain_after(base.name.slot);
         let mut plan = Plan { base, segments };
-        let is_enough = |segment: &Stored<SegmentName>| match (target, segment.name.point) {
+        let is_enough = |segment: &StoredObject<SegmentName>| match (target, segment.name.point) {
             (Target::Slot(slot), _) => segment.name.last >= slot,
             (_, point) => point.is_some_and(|point| point.slot > base.name.slot && !target.is_after(point)),
         };

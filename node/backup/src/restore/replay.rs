@@ -14,7 +14,7 @@ use storage::tables::{RocksTables, StateSettings, Tables, TablesError};
 
 use super::plan::Plan;
 use super::{ArchiveReader, RestoreError};
-use crate::{Descriptor, FormatError, History, Mark, Point, Segment, Stored};
+use crate::{Descriptor, FormatError, History, Mark, Point, Segment, StoredObject};
 
 /// The number of chunks between the thread that reads them and the thread that writes them.
 const QUEUED_CHUNKS: usize = 4;
@@ -35,7 +35,7 @@ impl Replay {
         reader: &ArchiveReader,
         history: &History,
         descriptor: &Descriptor,
-        base: Stored<Point>,
+        base: StoredObject<Point>,
         dir: &Path,
         advance: &mut dyn FnMut(u64),
     ) -> Result<Replay, RestoreError> {

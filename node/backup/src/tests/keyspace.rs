@@ -60,7 +60,7 @@ pub(super) fn local_reader(dir: &Path) -> ArchiveReader {
 pub(super) fn restore(
     reader: &ArchiveReader,
     target: Target,
-) -> Result<(Restored, Reader<MemoryTables>), RestoreError> {
+) -> Result<(RestoredKeyspace, Reader<MemoryTables>), RestoreError> {
     let (dir, history) = (
         tempfile::tempdir().unwrap(),
         History::new(reader.bucket().clone(), history_id()),

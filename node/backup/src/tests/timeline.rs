@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
 use super::keyspace::time_of;
-use crate::{Point, SegmentName, Stored, Timeline};
+use crate::{Point, SegmentName, StoredObject, Timeline};
 
 fn point(slot: u64) -> Point {
     Point {
@@ -41,8 +41,8 @@ proptest! {
             point: Some(point(first + more)),
         });
         let timeline = Timeline::new(
-            bases.iter().map(|base| Stored { name: point(*base), bytes: 1 }).collect(),
-            names.map(|name| Stored { name, bytes: 1 }).collect(),
+            bases.iter().map(|base| StoredObject { name: point(*base), bytes: 1 }).collect(),
+            names.map(|name| StoredObject { name, bytes: 1 }).collect(),
         );
         let windows = timeline.windows();
         prop_assert!(windows.iter().flat_map(|window| window.from.slot.0..=window.to.slot.0).eq(restorable.clone()));

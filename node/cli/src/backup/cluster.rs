@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
-use backup::{ArchiveReader, History, RestoreError, Restored, Target};
+use backup::{ArchiveReader, History, RestoreError, RestoredKeyspace, Target};
 use serde_json::json;
 use settings::keyspace::DEFAULT;
 use storage::machine::Keyspaces;
@@ -16,10 +16,10 @@ use crate::output::print_step;
 use crate::snapshot::{check_restore, send_restore};
 
 /// A keyspace whose state is in a file.
-struct Rebuilt {
+struct RebuiltKeyspace {
     name: String,
     file: PathBuf,
-    restored: Restored,
+    restored: RestoredKeyspace,
 }
 
 pub(super) fn restore(args: &RestoreArgs, reader: &ArchiveReader, output: PrintFormat) -> Result<()> {
@@ -109,7 +109,7 @@ fn rebuild_all(
     histories: &[History],
     dir: &Path,
     output: PrintFormat,
-) -> Result<Vec<Rebuilt>> {
+) -> Result<Vec<RebuiltKeyspace>> {
     let target = args.target();
     check_time(reader, histories, target)?;
     let rebuild_one = |history: &History| {
@@ -120,7 +120,7 @@ fn rebuild_all(
             Err(RestoreError::AfterEnd { .. }) => rebuild(reader, history, Target::Latest, &file),
             restored => restored,
         };
-        restored.map(|restored| Rebuilt { name, file, restored })
+        restored.map(|restored| RebuiltKeyspace { name, file, restored })
     };
     let default = histories.iter().find(|history| history.id().keyspace == DEFAULT);
     let advice = "the list of keyspaces is in default, which cannot be restored; restore the others by name";
@@ -167,7 +167,7 @@ fn print_omitted(histories: &[History], catalogue: &Keyspaces, output: PrintForm
     }
 }
 
-fn print_restored(one: &Rebuilt, place: &str, output: PrintFormat) {
+fn print_restored(one: &RebuiltKeyspace, place: &str, output: PrintFormat) {
     let (name, summary, time) = (&one.name, &one.restored.summary, one.restored.time);
     let (revision, keys) = (summary.revision, summary.keys);
     let text = format!("{name}: the state of {time} is in {place}, with revision {revision} and {keys} keys");

@@ -24,7 +24,7 @@ pub(super) struct ListArgs {
 }
 
 /// One history, with its status in the running cluster if it has one.
-struct Listed<'l> {
+struct ListedHistory<'l> {
     id: &'l HistoryId,
     timeline: &'l Timeline,
     live: Option<NodeBackup>,
@@ -42,14 +42,17 @@ impl ListArgs {
             let (status, log) = fetched?.ok()?;
             (log == id.id).then_some(status)
         };
-        let listed = histories.iter().zip(&timelines).map(|(history, timeline)| Listed {
-            id: history.id(),
-            timeline,
-            live: live(history.id()),
-        });
-        let listed: Vec<Listed<'_>> = listed.collect();
+        let listed = histories
+            .iter()
+            .zip(&timelines)
+            .map(|(history, timeline)| ListedHistory {
+                id: history.id(),
+                timeline,
+                live: live(history.id()),
+            });
+        let listed: Vec<ListedHistory<'_>> = listed.collect();
         match output {
-            PrintFormat::Json => println!("{:#}", listed.iter().map(Listed::json).collect::<Value>()),
+            PrintFormat::Json => println!("{:#}", listed.iter().map(ListedHistory::json).collect::<Value>()),
             PrintFormat::Table => listed
                 .chunk_by(|a, b| a.id.cluster_id == b.id.cluster_id)
                 .for_each(print_cluster),
@@ -63,7 +66,7 @@ pub(super) fn identity_json(id: &HistoryId) -> Value {
     json!({ "cluster": id.cluster, "cluster_id": hex(id.cluster_id), "keyspace": id.keyspace, "id": hex(id.id) })
 }
 
-impl Listed<'_> {
+impl ListedHistory<'_> {
     fn json(&self) -> Value {
         let point = |point: Point| json!({ "time": point.time, "revision": point.revision, "slot": point.slot.0 });
         let window = |window: &Window| json!({ "from": point(window.from), "to": point(window.to) });
@@ -96,7 +99,7 @@ impl Listed<'_> {
     }
 }
 
-fn print_cluster(keyspaces: &[Listed<'_>]) {
+fn print_cluster(keyspaces: &[ListedHistory<'_>]) {
     let mut table = Builder::default();
     table.push_record(["keyspace", "id", "restorable from", "to", "revisions", "size", "lag"]);
     for listed in keyspaces {

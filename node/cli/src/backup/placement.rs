@@ -103,18 +103,7 @@ impl RestorePlacement {
             eprintln!("{}", nodes.wait_for_leader(name, None)?);
             return Ok(());
         }
-        let wanted = KeyspaceSpec {
-            name,
-            home,
-            system: self.system.as_deref(),
-            accept: &self.accept,
-            for_restore: true,
-            dry_run: false,
-            validate_on_nodes: false,
-            everywhere: None,
-            output: PrintFormat::Table,
-        };
-        wanted.create(admin)
+        KeyspaceSpec::restore_target(name, home, self.system.as_deref(), &self.accept).create(admin)
     }
 
     /// Applies the archived settings to `default`, which every cluster has.

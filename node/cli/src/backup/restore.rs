@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
-use backup::{ArchiveReader, History, RestoreError, Restored, Target, TimeError, Timestamp};
+use backup::{ArchiveReader, History, RestoreError, RestoredKeyspace, Target, TimeError, Timestamp};
 use clap::{ArgGroup, Args};
 use paxos::Slot;
 use serde_json::{Value, json};
@@ -117,7 +117,12 @@ impl RestoreArgs {
     }
 
     /// Rebuilds the state in a temporary file, and restores that file into the keyspace `name`.
-    fn restore_into(&self, name: &str, bump: u64, rebuild: impl Fn(&Path) -> Result<Restored>) -> Result<Restored> {
+    fn restore_into(
+        &self,
+        name: &str,
+        bump: u64,
+        rebuild: impl Fn(&Path) -> Result<RestoredKeyspace>,
+    ) -> Result<RestoredKeyspace> {
         self.placement.check_keyspace(&self.admin, name, None)?;
         let dir = work_directory(self.work_dir.as_deref())?;
         let file = dir.path().join("restored.snap");
@@ -133,7 +138,7 @@ impl RestoreArgs {
         }
         send_restore(&self.admin, name, &steps)?;
         let summary = steps.into_summary();
-        Ok(Restored { summary, ..restored })
+        Ok(RestoredKeyspace { summary, ..restored })
     }
 }
 
@@ -143,7 +148,7 @@ pub(super) fn rebuild(
     history: &History,
     target: Target,
     file: &Path,
-) -> Result<Restored, RestoreError> {
+) -> Result<RestoredKeyspace, RestoreError> {
     let name = &history.id().keyspace;
     let mut display = ProgressDisplay::new(name);
     let restored = reader.restore(history, target, file, &mut |progress| display.show(progress))?;
@@ -159,7 +164,7 @@ pub(super) fn rebuild(
 }
 
 /// Returns the summary of the restored state, with its time and settings.
-pub(super) fn restored_json(name: &str, restored: &Restored) -> Value {
+pub(super) fn restored_json(name: &str, restored: &RestoredKeyspace) -> Value {
     let (mut fields, settings) = (json!(restored.summary), &restored.settings);
     let write_within = settings.keyspaces.reads.write_within();
     fields["keyspace"] = json!(name);

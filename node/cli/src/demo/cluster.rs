@@ -215,7 +215,7 @@ fn directory_name(system: &PlannedSystem) -> String {
 }
 
 /// Returns the settings that archive the cluster to a subdirectory of `directory`, or nothing if its path cannot be
-/// part of a URL. Writes do not wait for the archive, so it does not change the measured latencies.
+/// part of a URL. Writes do not wait for the archive.
 fn backup_settings(directory: &Path) -> String {
     let path = directory.canonicalize().map(|path| path.join("archive"));
     let url = path.ok().and_then(|path| Some(format!("file://{}", path.to_str()?)));

@@ -146,7 +146,27 @@ pub(crate) struct KeyspaceSpec<'a> {
     pub(crate) output: PrintFormat,
 }
 
-impl KeyspaceSpec<'_> {
+impl<'a> KeyspaceSpec<'a> {
+    /// Returns the specification of a keyspace that a backup will be restored into.
+    pub(crate) fn restore_target(
+        name: &'a str,
+        home: Option<&'a str>,
+        system: Option<&'a str>,
+        accept: &'a [RiskKind],
+    ) -> Self {
+        KeyspaceSpec {
+            name,
+            home,
+            system,
+            accept,
+            dry_run: false,
+            for_restore: true,
+            validate_on_nodes: false,
+            everywhere: None,
+            output: PrintFormat::Table,
+        }
+    }
+
     /// Creates the keyspace unless it exists, waits until it has a leader, and prints the progress.
     pub(crate) fn create(&self, admin: &AdminTarget) -> Result<()> {
         let (name, nodes) = (self.name, admin.nodes());

@@ -13,7 +13,6 @@ use settings::keyspace::{DEFAULT, check_name};
 use storage::machine::{CopyProgress, CopyStep};
 
 use super::progress_bar;
-use crate::PrintFormat;
 use crate::copy::{CopyError, ImportStepSender, STEP_RETRY_TIMEOUT, STEP_TIMEOUT, fetch_terms, retry_until};
 use crate::keyspace::{AdminTarget, KeyspaceSpec};
 use crate::quorum::risk::RiskKind;
@@ -41,17 +40,7 @@ impl RestoreTarget {
     /// Restores `file` into the keyspace `name`, with its revision raised by `bump`.
     pub(super) fn restore(&self, name: &str, file: &Path, bump: u64) -> Result<BackupSummary> {
         let steps = check_restore(&self.admin, name, file, bump)?;
-        let wanted = KeyspaceSpec {
-            name,
-            home: self.home.as_deref(),
-            system: self.system.as_deref(),
-            accept: &self.accept,
-            for_restore: true,
-            dry_run: false,
-            validate_on_nodes: false,
-            everywhere: None,
-            output: PrintFormat::Table,
-        };
+        let wanted = KeyspaceSpec::restore_target(name, self.home.as_deref(), self.system.as_deref(), &self.accept);
         if name != DEFAULT {
             wanted.create(&self.admin)?;
         }

@@ -35,7 +35,7 @@ const LOST_AFTER: Duration = Duration::from_secs(4);
 
 /// After a move, how long a leader outside the new home region leaves the change to its successor there, which knows
 /// the round trips from that region.
-const HAND_OVER_WAIT: Duration = Duration::from_secs(3);
+const TRANSFER_WAIT: Duration = Duration::from_secs(3);
 
 /// The pause after a change has failed. With local reads, every attempt makes reads wait (D13).
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -95,7 +95,7 @@ impl GoalTask {
             if status.home != memory.home {
                 memory.home.clone_from(&status.home);
                 if status.member(status.node).is_some_and(|me| me.region != status.home) {
-                    memory.paused_until = Instant::now() + HAND_OVER_WAIT;
+                    memory.paused_until = Instant::now() + TRANSFER_WAIT;
                 }
             }
             // A leader without a quorum may be the one that is cut off, so it counts nobody as lost.

@@ -20,8 +20,8 @@ use serde::{Deserialize, Serialize};
 
 pub use change::AuthChange;
 pub use permission::{Access, KeyRange};
-pub use seal::SecretHasher;
 pub(crate) use seal::seal_row;
+pub use seal::{SecretHasher, seal_secret};
 
 pub use crate::deprecated::auth::*;
 

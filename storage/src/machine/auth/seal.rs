@@ -45,6 +45,12 @@ impl AuthState {
     }
 }
 
+/// Returns the sealed form of a signing secret, which cannot sign tokens.
+#[must_use]
+pub fn seal_secret(secret: &[u8], hash: SecretHasher) -> Vec<u8> {
+    [&[SEALED_PREFIX][..], &hash(secret)].concat()
+}
+
 /// Returns the value of a row as it is written to a backup, with the signing secret sealed.
 pub(crate) fn seal_row<'v>(table_key: &[u8], value: &'v [u8], seal: SecretHasher) -> Cow<'v, [u8]> {
     if table_key != keys::AUTH {
@@ -55,7 +61,7 @@ pub(crate) fn seal_row<'v>(table_key: &[u8], value: &'v [u8], seal: SecretHasher
     if decode_row(&mut auth, table_key, value).is_none() || auth.signing_key().is_none() {
         return Cow::Borrowed(value);
     }
-    auth.secret = [&[SEALED_PREFIX][..], &seal(&auth.secret)].concat().into();
+    auth.secret = seal_secret(&auth.secret, seal).into();
     encode_row(&auth, table_key).map_or(Cow::Borrowed(value), Cow::Owned)
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use archive::{Encoder, seal};
-use backup::{Descriptor, History, Mark, Point, Stored, Timestamp, Upload};
+use backup::{Descriptor, History, Mark, Point, StoredObject, Timestamp, Upload};
 use base::worker::lower_thread_priority;
 use bytes::Bytes;
 use storage::snapshot::{CHUNK_BYTES, SnapshotOrigin, SnapshotSource};
@@ -24,7 +24,7 @@ const ABORT_TIMEOUT: Duration = Duration::from_secs(2);
 const SEND_RETRY_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A message from the reading thread to the upload.
-enum Piece {
+enum ReaderMessage {
     Begin(Point),
     Data(Bytes),
     /// Only this message completes an upload, so a reader that stops early leaves no truncated object.
@@ -39,7 +39,7 @@ pub(super) async fn upload(
     history: &History,
     descriptor: &Descriptor,
     mut stopping: watch::Receiver<bool>,
-) -> Result<Stored<Point>, ArchiverError> {
+) -> Result<StoredObject<Point>, ArchiverError> {
     let mut upload = None;
     let work = async {
         let _permit = destination.bases.acquire().await;
@@ -58,55 +58,55 @@ pub(super) async fn upload(
     result.inspect(|base| source.count_upload("base", base.bytes))
 }
 
-/// Uploads the pieces. After an error, `upload` holds the upload that must be aborted.
+/// Uploads what the reader sends. After an error, `upload` holds the upload that must be aborted.
 async fn send(
     destination: &Destination,
     history: &History,
-    mut pieces: mpsc::Receiver<Piece>,
+    mut messages: mpsc::Receiver<ReaderMessage>,
     upload: &mut Option<Upload>,
-) -> Result<Stored<Point>, ArchiverError> {
-    let name = match pieces.recv().await {
-        Some(Piece::Begin(point)) => point,
-        Some(Piece::Failed(error)) => return Err(error),
+) -> Result<StoredObject<Point>, ArchiverError> {
+    let name = match messages.recv().await {
+        Some(ReaderMessage::Begin(point)) => point,
+        Some(ReaderMessage::Failed(error)) => return Err(error),
         _ => return Err(ArchiverError::Interrupted),
     };
     let open = upload.insert(history.upload_base(name));
     let mut bytes = 0;
     loop {
-        match pieces.recv().await {
-            Some(Piece::Data(data)) => {
+        match messages.recv().await {
+            Some(ReaderMessage::Data(data)) => {
                 bytes += data.len();
                 destination.throttle(data.len()).await;
                 with_timeout(bytes.min(MAX_PART_BYTES), open.write(data)).await?;
             }
-            Some(Piece::End) => break,
-            Some(Piece::Failed(error)) => return Err(error),
-            Some(Piece::Begin(_)) | None => return Err(ArchiverError::Interrupted),
+            Some(ReaderMessage::End) => break,
+            Some(ReaderMessage::Failed(error)) => return Err(error),
+            Some(ReaderMessage::Begin(_)) | None => return Err(ArchiverError::Interrupted),
         }
     }
     let complete = upload.take().ok_or(ArchiverError::Interrupted)?;
     with_timeout(bytes.min(MAX_PART_BYTES), complete.finish()).await?;
     let bytes = bytes as u64;
-    Ok(Stored { name, bytes })
+    Ok(StoredObject { name, bytes })
 }
 
 /// Starts the thread that reads the state. It exits when the receiver is dropped.
-fn start_reader(source: &LogSource) -> Result<mpsc::Receiver<Piece>, ArchiverError> {
-    let (sender, pieces) = mpsc::channel(2);
+fn start_reader(source: &LogSource) -> Result<mpsc::Receiver<ReaderMessage>, ArchiverError> {
+    let (sender, messages) = mpsc::channel(2);
     let source = source.clone();
     let work = move || {
         lower_thread_priority();
-        let last = read(&source, &sender).map_or_else(Piece::Failed, |()| Piece::End);
+        let last = read(&source, &sender).map_or_else(ReaderMessage::Failed, |()| ReaderMessage::End);
         // An error means that the upload has ended.
         let _ = sender.blocking_send(last);
     };
     let thread = std::thread::Builder::new().name("backup".to_owned()).spawn(work);
     thread.map_err(ArchiverError::Thread)?;
-    Ok(pieces)
+    Ok(messages)
 }
 
 /// Encodes the state as a backup file, which has no token signing secret.
-fn read(source: &LogSource, pieces: &mpsc::Sender<Piece>) -> Result<(), ArchiverError> {
+fn read(source: &LogSource, messages: &mpsc::Sender<ReaderMessage>) -> Result<(), ArchiverError> {
     let settings = &source.settings;
     let origin = SnapshotOrigin {
         cluster: settings.cluster.clone(),
@@ -116,22 +116,26 @@ fn read(source: &LogSource, pieces: &mpsc::Sender<Piece>) -> Result<(), Archiver
     let reader = source.state.reader(&|| false).map_err(|_| ArchiverError::Interrupted)?;
     let mut snapshot = SnapshotSource::new(reader.freeze(), origin, reader.rows(), CHUNK_BYTES)?.for_backup(seal);
     let point = Mark::new(snapshot.header().progress, Timestamp::now()).point;
-    offer(source, pieces, Piece::Begin(point))?;
+    offer(source, messages, ReaderMessage::Begin(point))?;
     let (mut encoder, mut number) = (Encoder::default(), 0);
     while let Some(chunk) = snapshot.chunk(number)? {
-        offer(source, pieces, Piece::Data(encoder.chunk(&chunk.payload)))?;
+        offer(source, messages, ReaderMessage::Data(encoder.chunk(&chunk.payload)))?;
         number += 1;
     }
-    offer(source, pieces, Piece::Data(encoder.finish()))
+    offer(source, messages, ReaderMessage::Data(encoder.finish()))
 }
 
-/// Waits until the upload takes a piece. Gives up at once if the state must be closed, so that a slow bucket delays
+/// Waits until the upload takes a message. Gives up at once if the state must be closed, so that a slow bucket delays
 /// neither the installation of a snapshot nor a shutdown.
-fn offer(source: &LogSource, pieces: &mpsc::Sender<Piece>, mut piece: Piece) -> Result<(), ArchiverError> {
+fn offer(
+    source: &LogSource,
+    messages: &mpsc::Sender<ReaderMessage>,
+    mut message: ReaderMessage,
+) -> Result<(), ArchiverError> {
     while !source.state.is_unavailable() {
-        match pieces.try_send(piece) {
+        match messages.try_send(message) {
             Ok(()) => return Ok(()),
-            Err(TrySendError::Full(again)) => piece = again,
+            Err(TrySendError::Full(again)) => message = again,
             Err(TrySendError::Closed(_)) => break,
         }
         std::thread::sleep(SEND_RETRY_INTERVAL);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use backup::{Point, Stored, Timeline, Timestamp, Window};
+use backup::{Point, StoredObject, Timeline, Timestamp, Window};
 use paxos::Slot;
 use serde::{Deserialize, Serialize};
 
@@ -147,7 +147,7 @@ impl Position {
     }
 
     /// Records a new base.
-    pub(super) fn add_base(&mut self, stored: &Stored<Point>, keep: Duration) {
+    pub(super) fn add_base(&mut self, stored: &StoredObject<Point>, keep: Duration) {
         let (base, base_bytes) = (KnownPoint::from(stored.name), stored.bytes);
         // A base that was begun before a gap does not close it.
         if self.needs_base_at.is_some_and(|needed| base.slot < needed) {
@@ -239,7 +239,7 @@ mod tests {
 
     fn add_base(position: &mut Position, slot: u64, bytes: u64) {
         let name = point(slot);
-        position.add_base(&Stored { name, bytes }, KEEP);
+        position.add_base(&StoredObject { name, bytes }, KEEP);
     }
 
     fn add_segment(position: &mut Position, last: u64, bytes: u64) {

@@ -1,6 +1,6 @@
 //! Finds the place at which a new uploader continues an archive.
 
-use backup::{History, Segment, SegmentName, Stored, Timeline};
+use backup::{History, Segment, SegmentName, StoredObject, Timeline};
 use paxos::{CommandId, Slot, Value};
 use tracing::warn;
 
@@ -85,7 +85,7 @@ async fn check_last_segment(
     source: &LogSource,
     destination: &Destination,
     history: &History,
-    last: &Stored<SegmentName>,
+    last: &StoredObject<SegmentName>,
 ) -> Result<bool, ArchiverError> {
     let _permit = destination.segments.acquire().await;
     let Some(own) = source.load_one(last.name.last).await? else {

@@ -121,9 +121,8 @@ impl LogSource {
     /// Reads some applied slots from `from` on, but none after `to`. Blocks.
     pub(super) fn load(&self, from: Slot, to: Slot) -> Result<Vec<Value>, ArchiverError> {
         let journal = self.journal.upgrade().ok_or(ArchiverError::Interrupted)?;
-        // Slots that an installed snapshot covers may have values that were never chosen. The journal is trimmed before
-        // they count as applied, so they cannot be loaded.
-        // The journal trims with a delay. Until then, it may have values that a snapshot has replaced (C3).
+        // The journal trims with a delay. Until then, the slots that an installed snapshot covers may still have values
+        // that were never chosen (C3).
         if from.0 <= self.requests.status().trimmed {
             return Err(LoadError::Missing { slot: from }.into());
         }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use backup::{Point, Stored};
+use backup::{Point, StoredObject};
 use engine::backup::{BackupProgress, FLUSH_QUERY, REPORT_QUERY};
 use paxos::Slot;
 use serde::{Deserialize, Serialize};
@@ -48,7 +48,7 @@ pub(super) struct Report {
 /// The result of work that runs beside the rounds.
 pub(super) enum JobResult {
     /// A base for this history ID.
-    Base(u64, Result<Stored<Point>, ArchiverError>),
+    Base(u64, Result<StoredObject<Point>, ArchiverError>),
     /// A run that began when this base was the newest.
     Retention(Option<KnownPoint>, RetentionOutcome),
     PurgedRetention(RetentionOutcome),
@@ -56,7 +56,7 @@ pub(super) enum JobResult {
 
 /// How this node took part in the last round.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
-pub(super) enum Duty {
+pub(super) enum ArchiverRole {
     /// It uploads segments and bases, and applies retention.
     Leader,
     /// It repeats the leader's report.
@@ -72,7 +72,7 @@ pub(super) struct Archiver {
     pub(super) source: LogSource,
     pub(super) destination: Arc<Destination>,
     pub(super) stopping: watch::Receiver<bool>,
-    pub(super) duty: Duty,
+    pub(super) role: ArchiverRole,
     /// This node's knowledge, or the leader's last report.
     pub(super) report: Report,
     pub(super) uploader: UploaderState,
@@ -97,7 +97,7 @@ impl Archiver {
             source,
             destination,
             stopping,
-            duty: Duty::Follower,
+            role: ArchiverRole::Follower,
             uploader: UploaderState::default(),
             lagging_since: Some(Instant::now()),
             jobs: JoinSet::new(),
@@ -115,9 +115,9 @@ impl Archiver {
             () = stopped => {}
             () = self.run_rounds() => {}
         }
-        let was_uploading = matches!(self.duty, Duty::Leader | Duty::Substitute);
+        let was_uploading = matches!(self.role, ArchiverRole::Leader | ArchiverRole::Substitute);
         if (was_uploading || self.source.requests.status().role == Role::Leader) && self.error.is_none() {
-            self.duty = Duty::Substitute;
+            self.role = ArchiverRole::Substitute;
             if let Err(error) = self.upload().await {
                 warn!(%error, "failed to archive the last log entries");
             }
@@ -164,14 +164,14 @@ impl Archiver {
         // This also tells the other keyspaces the cluster's history ID.
         let history = self.source.history_id();
         if status.role == Role::Leader {
-            (self.duty, self.unanswered_since) = (Duty::Leader, None);
+            (self.role, self.unanswered_since) = (ArchiverRole::Leader, None);
             if history.is_none() && self.source.is_default() {
                 self.source.create_history_id().await?;
             }
             return self.upload().await;
         }
-        if self.duty == Duty::Leader {
-            (self.duty, self.reported) = (Duty::Follower, None);
+        if self.role == ArchiverRole::Leader {
+            (self.role, self.reported) = (ArchiverRole::Follower, None);
         }
         if status.may_stop.is_some() || self.is_report_current(&status) || self.fetch_report(&status).await {
             return self.check_access().await;
@@ -180,10 +180,10 @@ impl Archiver {
         if unanswered < TAKEOVER_DELAY {
             return Ok(());
         }
-        if self.duty == Duty::Follower {
-            self.duty = Duty::Substitute;
+        if self.role == ArchiverRole::Follower {
+            self.role = ArchiverRole::Substitute;
         }
-        if self.duty == Duty::Substitute {
+        if self.role == ArchiverRole::Substitute {
             self.upload().await?;
         }
         let now = self.source.requests.status();
@@ -231,7 +231,7 @@ impl Archiver {
         self.report = Report { position, ..report };
         self.lagging_since = (!lag.is_zero()).then(|| instant_before(lag));
         (self.reported, self.unanswered_since) = (Some((asked, status.ballot.clone())), None);
-        self.duty = Duty::Follower;
+        self.role = ArchiverRole::Follower;
         self.uploader.resign();
         true
     }
@@ -251,13 +251,13 @@ impl Archiver {
     /// Publishes the status and the report, and releases the archived part of the journal.
     pub(super) fn publish(&mut self) {
         let (settings, progress) = (&self.destination.settings, &self.source.progress);
-        if self.duty != Duty::Follower {
+        if self.role != ArchiverRole::Follower {
             self.report.error = self.error.clone().or_else(|| self.uploader.base_error.clone());
         }
         self.report.url.clone_from(&settings.url);
         let position = self.report.position.as_ref();
         let archived = position.map_or(Slot::ZERO, Position::archived);
-        progress.retain_after((self.duty != Duty::Waiting).then_some(archived));
+        progress.retain_after((self.role != ArchiverRole::Waiting).then_some(archived));
         progress.drop_samples_up_to(archived);
         let window = position.and_then(|position| position.window);
         let status = BackupStatus {

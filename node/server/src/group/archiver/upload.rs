@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use backup::{History, Mark, Point, Stored, Timestamp};
+use backup::{History, Mark, Point, StoredObject, Timestamp};
 use paxos::Slot;
 use storage::journal::LoadError;
 use tracing::{Instrument, info, warn};
@@ -12,7 +12,7 @@ use super::error::ArchiverError;
 use super::position::Position;
 use super::resume::Resumption;
 use super::retention::{self, RetentionOutcome, purged};
-use super::task::{Archiver, Duty, JobResult};
+use super::task::{Archiver, ArchiverRole, JobResult};
 use super::{base_snapshot, resume, segment};
 
 /// Entries that change nothing are uploaded once there are this many, so that they do not fill the journal.
@@ -58,8 +58,8 @@ impl Archiver {
     /// Uploads the changes that this node has applied. Makes no request if there are none.
     pub(super) async fn upload(&mut self) -> Result<(), ArchiverError> {
         let (Some(id), Some(newest)) = (self.source.history_id(), self.source.newest_slot()) else {
-            if self.duty != Duty::Leader {
-                self.duty = Duty::Waiting;
+            if self.role != ArchiverRole::Leader {
+                self.role = ArchiverRole::Waiting;
             }
             return Ok(());
         };
@@ -92,7 +92,7 @@ impl Archiver {
     }
 
     async fn resume(&mut self, history: &History) -> Result<(), ArchiverError> {
-        let (known, is_leader) = (self.report.position.as_ref(), self.duty == Duty::Leader);
+        let (known, is_leader) = (self.report.position.as_ref(), self.role == ArchiverRole::Leader);
         let found = resume::find_position(&self.source, &self.destination, history, known, is_leader).await;
         match found.inspect_err(|_| self.source.count_error("list"))? {
             Resumption::Continue(position) => {
@@ -100,7 +100,7 @@ impl Archiver {
                 self.uploader.has_listed = true;
             }
             Resumption::Behind(position) => self.report.position = Some(position),
-            Resumption::NeedsLeader => self.duty = Duty::Waiting,
+            Resumption::NeedsLeader => self.role = ArchiverRole::Waiting,
         }
         Ok(())
     }
@@ -140,7 +140,7 @@ impl Archiver {
     /// Ends the lag if every known change can be restored.
     fn update_lag(&mut self) {
         let position = self.report.position.as_ref();
-        if self.duty != Duty::Waiting && position.is_some_and(|position| !position.lacks_base()) {
+        if self.role != ArchiverRole::Waiting && position.is_some_and(|position| !position.lacks_base()) {
             self.lagging_since = None;
         }
     }
@@ -178,7 +178,7 @@ impl Archiver {
         let uploader = &mut self.uploader;
         let is_needed = uploader.is_base_wanted || self.report.position.as_ref().is_some_and(Position::lacks_base);
         let must_wait = uploader.is_base_running || uploader.base_retry.is_some_and(|(at, _)| Instant::now() < at);
-        if self.duty != Duty::Leader || !is_needed || must_wait {
+        if self.role != ArchiverRole::Leader || !is_needed || must_wait {
             return;
         }
         let descriptor = self.source.descriptor(history.id());
@@ -199,7 +199,7 @@ impl Archiver {
         let Some(position) = position.filter(|position| !position.is_behind_base()) else {
             return;
         };
-        if self.duty != Duty::Leader || uploader.is_retention_running {
+        if self.role != ArchiverRole::Leader || uploader.is_retention_running {
             return;
         }
         let (source, destination, history) = (self.source.clone(), self.destination.clone(), history.clone());
@@ -240,7 +240,7 @@ impl Archiver {
         }
     }
 
-    fn finish_base(&mut self, history: u64, result: Result<Stored<Point>, ArchiverError>) {
+    fn finish_base(&mut self, history: u64, result: Result<StoredObject<Point>, ArchiverError>) {
         let uploader = &mut self.uploader;
         uploader.is_base_running = false;
         match result {

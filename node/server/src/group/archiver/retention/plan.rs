@@ -1,6 +1,6 @@
 //! Decides which objects of a history have expired. Nothing here does I/O.
 
-use backup::{Point, SegmentName, Stored, Timeline, Timestamp};
+use backup::{Point, SegmentName, StoredObject, Timeline, Timestamp};
 
 /// The division of a history into objects to delete and objects to keep.
 pub(super) struct RetentionPlan {
@@ -19,8 +19,9 @@ pub(super) struct RetentionPlan {
 pub(super) fn plan(timeline: Timeline, cutoff: Timestamp) -> RetentionPlan {
     let old = timeline.bases.iter().take_while(|base| base.name.time <= cutoff);
     let needed = old.last().map(|base| base.name.slot);
-    let is_expired_base = |base: &Stored<Point>| needed.is_some_and(|needed| base.name.slot < needed);
-    let is_expired_segment = |segment: &Stored<SegmentName>| needed.is_some_and(|needed| segment.name.last <= needed);
+    let is_expired_base = |base: &StoredObject<Point>| needed.is_some_and(|needed| base.name.slot < needed);
+    let is_expired_segment =
+        |segment: &StoredObject<SegmentName>| needed.is_some_and(|needed| segment.name.last <= needed);
     let (bases, kept_bases): (Vec<_>, Vec<_>) = timeline.bases.into_iter().partition(is_expired_base);
     let (segments, kept_segments): (Vec<_>, Vec<_>) = timeline.segments.into_iter().partition(is_expired_segment);
     RetentionPlan {
@@ -67,8 +68,8 @@ mod tests {
             .prop_map(|(bases, segments)| Timeline::new(stored(bases), stored(segments)))
     }
 
-    fn stored<N>(names: Vec<N>) -> Vec<Stored<N>> {
-        names.into_iter().map(|name| Stored { name, bytes: 1 }).collect()
+    fn stored<N>(names: Vec<N>) -> Vec<StoredObject<N>> {
+        names.into_iter().map(|name| StoredObject { name, bytes: 1 }).collect()
     }
 
     /// The definition, independent of `Timeline::windows`: there is a base, and every slot after it.
