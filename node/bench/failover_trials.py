@@ -21,9 +21,8 @@ Figures = dict[str, float]
 
 # Linux limits the ICMP errors to each host, and restores the full allowance within this many seconds. Real failures are further apart.
 ICMP_RECOVERY_SECONDS = 6
-# Time for the members to connect to each other and to measure their round trips: after a start, and after a freeze, which inflates
-# the measurements and thus Synod's timeouts.
-REJOIN_SECONDS = {signal.SIGKILL: 2, signal.SIGSTOP: 8}
+# Time for the members to connect to each other and to measure their round trips. After a freeze, that takes three keep-alives.
+REJOIN_SECONDS = {signal.SIGKILL: 2, signal.SIGSTOP: 4}
 # How long a slow leader is observed.
 SLOW_SECONDS = 15
 LOSSY = Line(mbit=100, loss=2, queue=100)

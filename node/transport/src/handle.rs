@@ -168,7 +168,8 @@ impl Transport {
         self.shared.port_watchers.subscribe()
     }
 
-    /// Returns the smoothed round trip to a peer, or `None` if it is not connected.
+    /// Returns the smoothed round trip to a peer, or `None` if it is not connected. A pause of either process raises it
+    /// only until three later packets have been acknowledged in the usual time.
     pub fn round_trip(&self, to: NodeId) -> Option<Duration> {
         self.shared.link(to)?.round_trip()
     }

@@ -20,6 +20,7 @@ use tracing::{debug, info, warn};
 use super::{
     Identity, TrafficClass,
     backoff::Backoff,
+    congestion::{RecentRoundTrips, recent_round_trips},
     frames::Frame,
     handle::SharedState,
     identity::{IdentityError, server_name},
@@ -75,6 +76,7 @@ struct OutboundConnection {
     incarnation: u64,
     /// The negotiated wire version.
     version: u16,
+    recent_round_trips: RecentRoundTrips,
 }
 
 /// Why a dial failed.
@@ -156,7 +158,9 @@ impl PeerLink {
     }
 
     pub(super) fn round_trip(&self) -> Option<Duration> {
-        self.outbound().as_ref().map(|outbound| outbound.connection.rtt())
+        let outbound = self.outbound();
+        let outbound = outbound.as_ref()?;
+        Some(outbound.recent_round_trips.limit(outbound.connection.rtt()))
     }
 
     pub(super) fn min_round_trip(&self) -> Option<Duration> {
@@ -313,6 +317,7 @@ impl PeerLink {
             }
             let (hello, version) = result?;
             Ok(OutboundConnection {
+                recent_round_trips: recent_round_trips(&connection),
                 connection,
                 incarnation: hello.incarnation,
                 version,

@@ -3,9 +3,11 @@
 //! | module | content |
 //! |---|---|
 //! | `rate` | the controller, which follows the path's delivery rate instead of individual losses |
+//! | `recent_round_trips` | the latest round-trip samples |
 //! | `reordering` | detects packet reordering |
 
 mod rate;
+mod recent_round_trips;
 mod reordering;
 
 use std::{any::Any, sync::Arc, time::Instant};
@@ -17,6 +19,7 @@ use quinn::{
 use quinn_proto::RttEstimator;
 
 use rate::RateController;
+pub(super) use recent_round_trips::RecentRoundTrips;
 
 /// The number of unacknowledged packets after which a peer must send an acknowledgement immediately. Most
 /// acknowledgements are piggybacked on data before then.
@@ -34,6 +37,13 @@ pub(super) fn has_spare_capacity(connection: &Connection) -> bool {
     control
         .downcast::<RateController>()
         .is_ok_and(|rate| rate.has_spare_capacity())
+}
+
+/// Returns a connection's latest round-trip samples. Only the rate-based controller records them; with another one,
+/// they limit nothing.
+pub(super) fn recent_round_trips(connection: &Connection) -> RecentRoundTrips {
+    let control = connection.congestion_state().into_any().downcast::<RateController>();
+    control.map(|rate| rate.recent_round_trips).unwrap_or_default()
 }
 
 /// Returns whether the congestion controller has seen frequent, significant reordering.

@@ -27,7 +27,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{ACK_THRESHOLD, reordering::ReorderDetector};
+use super::{ACK_THRESHOLD, RecentRoundTrips, reordering::ReorderDetector};
 
 /// The lifetime of a rate sample, in round trips. It is at least `MIN_SAMPLE_LIFETIME`. An expired sample is discarded
 /// only when a newer sample arrives.
@@ -79,6 +79,7 @@ pub(super) struct RateController {
     /// Whether the last round was application-limited and saw neither queueing nor congestion.
     has_spare_capacity: bool,
     reordering: ReorderDetector,
+    pub(super) recent_round_trips: RecentRoundTrips,
 }
 
 /// The measurements of one round, which lasts from sending a packet until its acknowledgement.
@@ -152,6 +153,7 @@ impl RateController {
             competition: Competition::Suspected(0),
             has_spare_capacity: false,
             reordering: ReorderDetector::default(),
+            recent_round_trips: RecentRoundTrips::default(),
         }
     }
 
@@ -191,6 +193,7 @@ impl RateController {
     pub(super) fn acked(&mut self, now: Instant, sent: Instant, bytes: u64, limited: bool) {
         let took = now.saturating_duration_since(sent);
         self.min_rtt = self.min_rtt.min(took);
+        self.recent_round_trips.record(took);
         self.reordering.on_ack(sent, self.min_rtt);
         let round = &mut self.round;
         round.acked += bytes;
