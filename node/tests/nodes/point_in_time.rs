@@ -208,7 +208,9 @@ async fn a_lost_cluster_is_restored_from_its_archive_alone() {
     assert_eq!(json!(found), json!(["orders", "region-1", 500, true, 1002]));
 
     etcdctl(new.cluster.members[0].clients, "put greeting again");
-    new.assert_refused("backup restore --all", "orders is not empty").await;
+    // The command's first check reads the revision from the node's status, which is published periodically.
+    run_until(&new.cluster, &["keyspace", "list", "-o", "json"], r#""revision": 1003"#).await;
+    new.assert_refused("backup restore --all", "default is not empty").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
