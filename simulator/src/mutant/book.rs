@@ -313,6 +313,7 @@ fn describe_property(property: Property) -> &'static str {
         Property::Stale => "Broken: a state is no staler than its node reports.",
         Property::Followed => "Broken: a removed member stays removed.",
         Property::Goal => "Broken: the survival goal holds with all members up.",
+        Property::GoalChange => "Broken: an automatic change needs only members that vote.",
         Property::Liveness => "Broken: progress.",
         _ => "Broken.",
     }

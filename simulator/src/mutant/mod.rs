@@ -65,6 +65,8 @@ pub enum Mutant {
     ReadServedLate,
     /// Breaks G1: the weights are adapted to the nodes that are left, without regard to the goal.
     GoalForLivingOnly,
+    /// Breaks G2: a member that is in maintenance counts as voting.
+    GoalCountsMaintenance,
     /// A mutant of the core.
     Core(paxos::mutant::Mutant),
     /// A mutant of the state machine.
@@ -94,6 +96,7 @@ pub const MUTANTS: &[(&str, Mutant, &str)] = &[
     ("wall-clock", Mutant::WallClock, "D5"),
     ("read-served-late", Mutant::ReadServedLate, "D5"),
     ("goal-for-living-only", Mutant::GoalForLivingOnly, "G1"),
+    ("goal-counts-maintenance", Mutant::GoalCountsMaintenance, "G2"),
 ];
 
 impl Mutant {

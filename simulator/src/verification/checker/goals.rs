@@ -1,12 +1,34 @@
 //! G1, survival goals: a configuration that was proposed under a goal meets it with all members up, whichever nodes its
-//! leader believed to be lost. Every voter keeps a vote.
+//! leader believed to be lost. Every voter keeps a vote. G2: the members that vote when it is proposed have its quorums.
 //!
-//! The check removes each zone or region in turn, and does not use the analysis that the policy relies on.
+//! The check of G1 removes each zone or region in turn, and does not use the analysis that the policy relies on.
 
 use quorum::goal::Survive;
-use quorum::{Configuration, Member, NodeSet, Phase, QuorumSystem};
+use quorum::{Configuration, Member, NodeId, NodeSet, Phase, QuorumSystem};
 
 use crate::verification::checker::{CheckResult, ensure};
+
+/// Checks a change that a leader proposes. `votes` tells which members it hears and are not in maintenance.
+pub(crate) fn on_proposed(
+    present: &Configuration,
+    next: &Configuration,
+    votes: impl Fn(NodeId) -> bool,
+) -> CheckResult {
+    for configuration in [present, next] {
+        let voting = (0..)
+            .zip(configuration.members())
+            .filter(|(_, member)| votes(member.node));
+        let voting: NodeSet = voting.map(|(index, _)| index).collect();
+        ensure!(
+            configuration.is_phase1_quorum(voting) && configuration.is_phase2_quorum(voting),
+            GoalChange,
+            "epoch {} is proposed, although the members that vote lack a quorum of {}",
+            next.epoch(),
+            configuration.spec()
+        );
+    }
+    Ok(())
+}
 
 /// Checks a configuration that has taken effect.
 pub(crate) fn on_installed(configuration: &Configuration, survive: Survive) -> CheckResult {

@@ -104,6 +104,8 @@ counted! {
         Followed = "S4 a keyspace follows no older members than before",
         /// G1: a configuration that was derived from a survival goal meets it.
         Goal = "G1 the survival goal holds",
+        /// G2: a change for a survival goal needs only members that vote now.
+        GoalChange = "G2 a change for a goal has its quorums",
     }
 }
 

@@ -176,13 +176,23 @@ impl Cluster {
             _ => Presence::Silent,
         };
         let now = process.clock.read(self.now).since(Time::ZERO);
-        let change = controller.step(now, &goal, status.configurations.newest(), presence, &round_trips);
+        let reported = |node: NodeId| match (presence(node), self.plan.mutant) {
+            (Presence::Maintenance, Some(Mutant::GoalCountsMaintenance)) => Presence::Voting,
+            (presence, _) => presence,
+        };
+        let present = status.configurations.newest();
+        let change = controller.step(now, &goal, present, reported, &round_trips);
         if controller.lost().contains(&host.node()) {
             self.tally.coverage.hit(CoveragePoint::LeaderCountedAsLost);
         }
         let is_idle = process.changes.is_empty() && status.configurations.entries().len() == 1;
         match change {
-            Ok(Some(change)) if is_idle => self.propose_goal_change(host, &goal, change),
+            Ok(Some(change)) if is_idle => {
+                let votes = |node: NodeId| presence(node) == Presence::Voting;
+                let verdict = goals::on_proposed(present, &change.configuration, votes);
+                self.oracle.filter(verdict)?;
+                self.propose_goal_change(host, &goal, change)
+            }
             Ok(_) => Ok(()),
             Err(error) => self.oracle.filter(check_refusal(&error)),
         }
