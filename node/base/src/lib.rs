@@ -10,4 +10,5 @@ pub mod output;
 pub mod rate_limit;
 pub mod renewed;
 pub mod space;
+pub mod task_pool;
 pub mod worker;

@@ -38,6 +38,12 @@ impl Worker {
             thread: Some(thread),
         })
     }
+
+    /// Returns whether the thread has done its work.
+    #[must_use]
+    pub fn is_finished(&self) -> bool {
+        self.thread.as_ref().is_none_or(JoinHandle::is_finished)
+    }
 }
 
 /// The nice value of low-priority threads. When such a thread competes with a normal thread, it gets 1/28 of the CPU.

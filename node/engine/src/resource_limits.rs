@@ -29,6 +29,8 @@ const SPARE_THREADS: usize = 96;
 const RESERVED_CONNECTIONS: usize = 8;
 /// How long the count of open files is cached, because counting is slow in a process with many files.
 const FILE_COUNT_TTL: Duration = Duration::from_secs(1);
+/// A keyspace is admitted on the cached count only if that leaves this many files to spare.
+const FILE_COUNT_MARGIN: usize = 1024;
 
 /// The number of open connections over all ports.
 static CONNECTIONS: AtomicUsize = AtomicUsize::new(0);
@@ -93,11 +95,20 @@ pub enum ResourceLimitError {
 /// # Errors
 /// Returns [`ResourceLimitError::OpenFiles`] or [`ResourceLimitError::Threads`] for the limit that is too low.
 pub fn check_keyspace_limits(keyspaces: usize, files: usize) -> Result<(), ResourceLimitError> {
-    let present = FileUsage::counted_within(Duration::ZERO);
+    let cached = FileUsage::counted_within(FILE_COUNT_TTL);
     // Require twice the reserve: once for storage, and the same number of files again for client connections.
-    if present.free() < keyspaces * KEYSPACE_FILES + files + 2 * present.reserve() {
-        let FileUsage { limit, open } = present;
-        return Err(ResourceLimitError::OpenFiles { limit, open });
+    let needed = keyspaces * KEYSPACE_FILES + files + 2 * cached.reserve();
+    if cached.free() >= needed + FILE_COUNT_MARGIN {
+        // Counting for each keyspace would make a start take quadratic time. So add this one to the cached count.
+        if let Some((count, _)) = &mut *OTHER_FILES.lock().unwrap_or_else(PoisonError::into_inner) {
+            *count += KEYSPACE_FILES + files;
+        }
+    } else {
+        let present = FileUsage::counted_within(Duration::ZERO);
+        if present.free() < needed {
+            let FileUsage { limit, open } = present;
+            return Err(ResourceLimitError::OpenFiles { limit, open });
+        }
     }
     match free_threads() {
         Some(free) if free < keyspaces * KEYSPACE_THREADS + SPARE_THREADS => Err(ResourceLimitError::Threads { free }),
@@ -156,6 +167,13 @@ pub fn count_entries(directory: &Path) -> usize {
     fs::read_dir(directory).map_or(0, Iterator::count)
 }
 
+/// Returns the number of threads of this process, or 0 if it is unknown.
+fn count_threads() -> usize {
+    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let threads = status.lines().find_map(|line| line.strip_prefix("Threads:"));
+    threads.and_then(|threads| threads.trim().parse().ok()).unwrap_or(0)
+}
+
 fn limit_of(resource: Resource) -> Option<usize> {
     getrlimit(resource).current.and_then(|limit| limit.try_into().ok())
 }
@@ -164,7 +182,7 @@ fn limit_of(resource: Resource) -> Option<usize> {
 /// result may be too high, because the per-user limit also counts other processes, which are not visible here.
 fn free_threads() -> Option<usize> {
     let of_user = limit_of(Resource::Nproc).filter(|_| !getuid().is_root());
-    let of_user = of_user.map(|limit| limit.saturating_sub(count_entries(Path::new("/proc/self/task"))));
+    let of_user = of_user.map(|limit| limit.saturating_sub(count_threads()));
     let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     let of_groups = free_in_cgroups(Path::new("/sys/fs/cgroup"), &groups);
     of_user.into_iter().chain(of_groups).min()

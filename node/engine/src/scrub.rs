@@ -1,6 +1,6 @@
 //! The scrub: slowly and continuously reads all data on disk, to find damage while other nodes still have the data.
 //!
-//! One thread reads the journal's entries and then the state's rows, bypassing the caches, at a low rate and with a
+//! A task reads the journal's entries and then the state's rows, bypassing the caches, at a low rate and with a
 //! pause between passes. Every checksum is verified. The node's reaction depends on the kind of damage:
 //!
 //! * **The journal is damaged**: the node stops, and no later start opens the journal, because a start might not notice
@@ -13,12 +13,11 @@
 //! * **A row has invalid content but a correct checksum**: this is only logged and counted. All nodes would have the
 //!   same row, and if all of them discarded their states, no node could serve a snapshot.
 
-use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use base::clock::unix_time;
-use base::worker::Worker;
+use base::task_pool::{TaskHandle, TaskPool};
 use paxos::Slot;
 use settings::ScrubSettings;
 use status::ScrubStatus;
@@ -30,7 +29,7 @@ use crate::current_state::StateHandle;
 use crate::guard::{JournalErrorHandler, StateErrorHandler};
 use crate::metrics::ScrubMetrics;
 
-/// The number of bytes read in one step, after which the thread waits for the rate limit.
+/// The number of bytes read in one step, after which the scrub waits for the rate limit.
 const STEP_BYTES: u64 = 256 << 10;
 
 /// The delay before the first pass, because a starting node has more urgent reads.
@@ -57,7 +56,7 @@ pub struct ScrubContext {
     pub progress: Arc<ScrubProgress>,
 }
 
-/// The scrub's progress, shared between its thread and the status publisher.
+/// The scrub's progress, shared between its task and the status publisher.
 #[derive(Default)]
 pub struct ScrubProgress(Mutex<ScrubStatus>);
 
@@ -73,15 +72,8 @@ impl ScrubProgress {
     }
 }
 
-/// The handle of the scrub thread, if the scrub is enabled. Dropping it stops the thread after the current step.
-pub struct ScrubHandle {
-    _worker: Option<Worker>,
-}
-
 /// The reason why a pass ended early.
 enum PassError {
-    /// The node is stopping.
-    Stopped,
     /// The journal is damaged.
     Journal(String),
     /// The journal cannot be read, but may be undamaged.
@@ -90,123 +82,132 @@ enum PassError {
     State(TablesError),
 }
 
-impl ScrubHandle {
-    /// Starts the scrub thread, unless the scrub is disabled.
-    pub fn start(parts: ScrubContext) -> std::io::Result<ScrubHandle> {
-        let worker = match parts.settings.rate_limit {
-            None => None,
-            Some(_) => Some(Worker::start("scrub", move |stopped| {
-                ScrubThread { parts, stopped }.run()
-            })?),
-        };
-        Ok(ScrubHandle { _worker: worker })
-    }
+/// Starts the scrub, unless it is disabled. Dropping the handle stops it after the current step.
+#[must_use]
+pub fn start(pool: &TaskPool, parts: ScrubContext) -> Option<TaskHandle> {
+    parts.settings.rate_limit.as_ref()?;
+    let delay = STARTUP_DELAY.min(parts.settings.pause);
+    let (scrubber, mut pass) = (Scrubber { parts }, None);
+    Some(pool.spawn(delay, move || {
+        let rest = scrubber.step(&mut pass);
+        rest.map_err(|pass_error| scrubber.report_failure(pass_error)).ok()
+    }))
 }
 
-struct ScrubThread<'s> {
+/// A pass that has begun.
+struct Pass {
+    begun: Instant,
+    /// The number of bytes read so far.
+    bytes: u64,
+    position: Position,
+}
+
+/// What the next step of a pass reads.
+enum Position {
+    /// The slots from `next` to `end`, which was the applied slot when the pass began. Later slots are still in memory.
+    Journal {
+        next: Slot,
+        end: Slot,
+    },
+    /// The rows from the table key `from`, in the state that has this [generation](StateHandle::generation).
+    State {
+        from: Vec<u8>,
+        generation: u64,
+    },
+    Done,
+}
+
+struct Scrubber {
     parts: ScrubContext,
-    stopped: &'s Receiver<()>,
 }
 
-impl ScrubThread<'_> {
-    fn run(self) {
-        let mut rest = STARTUP_DELAY.min(self.parts.settings.pause);
-        loop {
-            if self.wait(rest).is_err() {
-                return;
+impl Scrubber {
+    /// Runs one step of the `current` pass, or of a new one. Returns the delay until the next step.
+    fn step(&self, current: &mut Option<Pass>) -> Result<Duration, PassError> {
+        let mut pass = match current.take() {
+            Some(pass) => pass,
+            None => self.begin_pass()?,
+        };
+        let rest = match std::mem::replace(&mut pass.position, Position::Done) {
+            Position::Journal { next, end } if next <= end => self.read_journal(&mut pass, next, end)?,
+            Position::Journal { .. } => self.read_state(&mut pass, Vec::new(), 0)?,
+            Position::State { from, generation } => self.read_state(&mut pass, from, generation)?,
+            Position::Done => {
+                self.completed();
+                let (bytes, seconds) = (pass.bytes, pass.begun.elapsed().as_secs());
+                info!(bytes, seconds, "scrub pass complete, no damage found");
+                return Ok(self.parts.settings.pause);
             }
-            let begun = Instant::now();
-            match self.pass() {
-                Ok(bytes) => {
-                    self.completed();
-                    info!(
-                        bytes,
-                        seconds = begun.elapsed().as_secs(),
-                        "scrub pass complete, no damage found"
-                    );
-                }
-                Err(PassError::Stopped) => return,
-                Err(pass_error) => return self.report_failure(pass_error),
-            }
-            rest = self.parts.settings.pause;
+        };
+        *current = Some(pass);
+        Ok(rest)
+    }
+
+    fn begin_pass(&self) -> Result<Pass, PassError> {
+        let (end, next) = (self.parts.state.applied(), self.first_slot()?);
+        Ok(Pass {
+            begun: Instant::now(),
+            bytes: 0,
+            position: Position::Journal { next, end },
+        })
+    }
+
+    fn first_slot(&self) -> Result<Slot, PassError> {
+        match self.parts.journal.trimmed() {
+            Ok(trimmed) => Ok(trimmed.next()),
+            Err(error) => Err(PassError::Unreadable(error.to_string())),
         }
     }
 
-    fn wait(&self, time: Duration) -> Result<(), PassError> {
-        match self.stopped.recv_timeout(time) {
-            Err(RecvTimeoutError::Timeout) => Ok(()),
-            _ => Err(PassError::Stopped),
-        }
-    }
-
-    fn pass(&self) -> Result<u64, PassError> {
-        Ok(self.pass_journal()? + self.pass_state()?)
-    }
-
-    /// Counts read bytes, and waits until the rate allows more.
-    fn throttle(&self, store: &'static str, bytes: u64) -> Result<(), PassError> {
+    /// Counts read bytes, and returns the delay after which the rate allows more.
+    fn throttle(&self, store: &'static str, bytes: u64) -> Duration {
         self.parts.metrics.bytes.with_label_values(&[store]).inc_by(bytes);
         self.parts.progress.change(|status| status.bytes += bytes);
         let (now, limit) = (Instant::now(), self.parts.settings.rate_limit.as_ref());
-        let turn = limit.map_or(now, |limit| limit.reserve(bytes, now));
-        self.wait(turn - now)
+        limit.map_or(now, |limit| limit.reserve(bytes, now)) - now
     }
 
-    /// Verifies the journal up to the applied slot. Later slots are still in memory.
-    fn pass_journal(&self) -> Result<u64, PassError> {
-        let journal = &self.parts.journal;
-        let trimmed = || {
-            journal
-                .trimmed()
-                .map_err(|error| PassError::Unreadable(error.to_string()))
+    /// Verifies some slots of the journal, and sets the next position of the pass.
+    fn read_journal(&self, pass: &mut Pass, from: Slot, end: Slot) -> Result<Duration, PassError> {
+        let (next, rest) = match self.parts.journal.load(from, end, STEP_BYTES as usize) {
+            Ok(values) => {
+                let bytes = values.iter().map(|value| value.size() as u64).sum::<u64>();
+                let slots = values.len() as u64;
+                pass.bytes += bytes;
+                // Count at least one byte per slot, so that empty slots are rate-limited too.
+                (Slot(from.0 + slots), self.throttle("journal", bytes.max(slots)))
+            }
+            // The slot may have been trimmed in the meantime.
+            Err(LoadError::Missing { slot }) => match self.first_slot()? {
+                first if first > from => (first, Duration::ZERO),
+                _ => return Err(PassError::Journal(format!("slot {slot} is missing from the journal"))),
+            },
+            Err(error @ LoadError::Damaged { .. }) => return Err(PassError::Journal(error.to_string())),
+            Err(error @ LoadError::Engine(_)) => return Err(PassError::Unreadable(error.to_string())),
         };
-        let end = self.parts.state.applied();
-        let mut next = trimmed()?.next();
-        let mut sum = 0;
-        while next <= end {
-            match journal.load(next, end, STEP_BYTES as usize) {
-                Ok(values) => {
-                    let bytes = values.iter().map(|value| value.size() as u64).sum::<u64>();
-                    next = Slot(next.0 + values.len() as u64);
-                    sum += bytes;
-                    // Count at least one byte per slot, so that empty slots are rate-limited too.
-                    self.throttle("journal", bytes.max(values.len() as u64))?;
-                }
-                // The slot may have been trimmed in the meantime.
-                Err(LoadError::Missing { slot }) => match trimmed()?.next() {
-                    begin if begin > next => next = begin,
-                    _ => return Err(PassError::Journal(format!("slot {slot} is missing from the journal"))),
-                },
-                Err(error @ LoadError::Damaged { .. }) => return Err(PassError::Journal(error.to_string())),
-                Err(error @ LoadError::Engine(_)) => return Err(PassError::Unreadable(error.to_string())),
-            }
-        }
-        Ok(sum)
+        pass.position = Position::Journal { next, end };
+        Ok(rest)
     }
 
-    fn pass_state(&self) -> Result<u64, PassError> {
+    /// Verifies some rows of the state, and sets the next position of the pass.
+    fn read_state(&self, pass: &mut Pass, mut from: Vec<u8>, last_generation: u64) -> Result<Duration, PassError> {
         let state = &self.parts.state;
-        let (mut from, mut sum, mut count) = (Vec::new(), 0, 0);
-        loop {
-            if std::mem::replace(&mut count, state.generation()) != count {
-                // The state was replaced, so start again from its first row.
-                from.clear();
-            }
-            let Some(stretch) = state.examine(&from, STEP_BYTES).map_err(PassError::State)? else {
-                self.wait(STATE_POLL_INTERVAL)?;
-                continue;
-            };
-            if let Some(fault) = stretch.fault {
-                error!(fault, "scrub found invalid rows in the state, leaving them in place");
-                self.fault("state");
-            }
-            sum += stretch.bytes;
-            self.throttle("state", stretch.bytes)?;
-            match stretch.next {
-                Some(next) => from = next,
-                None => return Ok(sum),
-            }
+        let generation = state.generation();
+        if generation != last_generation {
+            // The state was replaced, so start again from its first row.
+            from.clear();
         }
+        let Some(stretch) = state.examine(&from, STEP_BYTES).map_err(PassError::State)? else {
+            pass.position = Position::State { from, generation };
+            return Ok(STATE_POLL_INTERVAL);
+        };
+        if let Some(fault) = stretch.fault {
+            error!(fault, "scrub found invalid rows in the state, leaving them in place");
+            self.fault("state");
+        }
+        pass.bytes += stretch.bytes;
+        pass.position = (stretch.next).map_or(Position::Done, |from| Position::State { from, generation });
+        Ok(self.throttle("state", stretch.bytes))
     }
 
     fn fault(&self, store: &'static str) {
@@ -226,7 +227,6 @@ impl ScrubThread<'_> {
     fn report_failure(&self, pass_error: PassError) {
         let who = "scrub";
         match pass_error {
-            PassError::Stopped => {}
             PassError::Journal(what) => {
                 self.fault("journal");
                 self.parts.journal_guard.report_damaged(who, &what);
@@ -330,19 +330,20 @@ mod tests {
         (parts, failures)
     }
 
-    /// Calls `scrub` with a `ScrubThread` on the current thread.
-    fn scrubbing<R>(parts: ScrubContext, scrub: impl FnOnce(ScrubThread<'_>) -> R) -> R {
-        let (_stop, stopped) = sync_channel(1);
-        scrub(ScrubThread {
-            parts,
-            stopped: &stopped,
-        })
+    /// Runs the steps of one pass without their delays.
+    fn run_pass(work: &Scrubber) -> Result<(), PassError> {
+        let mut pass = None;
+        loop {
+            work.step(&mut pass)?;
+            if pass.is_none() {
+                return Ok(());
+            }
+        }
     }
 
     /// Runs a pass that must fail, and returns its error.
-    fn failing_pass(work: &ScrubThread<'_>) -> PassError {
-        work.pass()
-            .map_or_else(|pass_error| pass_error, |_| panic!("the pass missed the damage"))
+    fn failing_pass(work: &Scrubber) -> PassError {
+        run_pass(work).expect_err("the pass finds the damage")
     }
 
     /// Corrupts the middle of every SST file in a directory, while the store has it open.
@@ -365,15 +366,14 @@ mod tests {
     fn a_pass_reads_the_whole_disk() {
         let dir = tempfile::tempdir().expect("a directory");
         let (parts, mut failures) = node(dir.path(), true);
-        scrubbing(parts, |work| {
-            let Ok(bytes) = work.pass() else {
-                panic!("the pass found damage on an intact disk")
-            };
-            assert!(bytes > 2 * SLOTS * 1600, "journal and state were read: {bytes}");
-            work.completed();
-            let status = work.parts.progress.get();
-            assert_eq!((status.passes, status.bytes >= bytes, status.faults), (1, true, 0));
-        });
+        let work = Scrubber { parts };
+        assert!(run_pass(&work).is_ok(), "the pass found damage on an intact disk");
+        for store in ["journal", "state"] {
+            let bytes = work.parts.metrics.bytes.with_label_values(&[store]).get();
+            assert!(bytes > SLOTS * 1600, "the {store} was read: {bytes}");
+        }
+        let status = work.parts.progress.get();
+        assert_eq!((status.passes, status.faults), (1, 0));
         assert!(failures.try_recv().is_err());
     }
 
@@ -381,33 +381,31 @@ mod tests {
     fn a_corrupt_state_or_journal_is_condemned() {
         let dir = tempfile::tempdir().expect("a directory");
         let (parts, mut failures) = node(dir.path(), true);
-        scrubbing(parts, |work| {
-            corrupt_files(&dir.path().join("state"));
-            work.report_failure(failing_pass(&work));
-            let said = failures.try_recv().expect("the failure is reported");
-            assert!(
-                said.contains("the state in") && said.contains("fetches a peer's"),
-                "{said}"
-            );
-            assert!(dir.path().join("state.condemned").exists());
-            corrupt_files(&dir.path().join("journal"));
-            work.report_failure(failing_pass(&work));
-            let said = failures.try_recv().expect("the failure is reported");
-            assert!(said.contains("must not vote any more"), "{said}");
-            let kept = std::fs::read_to_string(dir.path().join("journal.condemned")).expect("the next start knows");
-            assert!(said.contains(&kept), "{kept}");
-            assert_eq!(work.parts.progress.get().faults, 2);
-        });
+        let work = Scrubber { parts };
+        corrupt_files(&dir.path().join("state"));
+        work.report_failure(failing_pass(&work));
+        let said = failures.try_recv().expect("the failure is reported");
+        assert!(
+            said.contains("the state in") && said.contains("fetches a peer's"),
+            "{said}"
+        );
+        assert!(dir.path().join("state.condemned").exists());
+        corrupt_files(&dir.path().join("journal"));
+        work.report_failure(failing_pass(&work));
+        let said = failures.try_recv().expect("the failure is reported");
+        assert!(said.contains("must not vote any more"), "{said}");
+        let kept = std::fs::read_to_string(dir.path().join("journal.condemned")).expect("the next start knows");
+        assert!(said.contains(&kept), "{kept}");
+        assert_eq!(work.parts.progress.get().faults, 2);
     }
 
     #[test]
     fn a_state_without_peers_is_kept() {
         let dir = tempfile::tempdir().expect("a directory");
         let (parts, mut failures) = node(dir.path(), false);
-        scrubbing(parts, |work| {
-            corrupt_files(&dir.path().join("state"));
-            work.report_failure(failing_pass(&work));
-        });
+        let work = Scrubber { parts };
+        corrupt_files(&dir.path().join("state"));
+        work.report_failure(failing_pass(&work));
         assert!(
             failures
                 .try_recv()
@@ -418,18 +416,33 @@ mod tests {
     }
 
     #[test]
-    fn it_ends_when_the_node_stops() {
+    fn a_pass_waits_while_no_state_is_open() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (parts, _failures) = node(dir.path(), true);
+        let reader = parts.state.reader(&|| false).expect("the state is open");
+        let work = Scrubber {
+            parts: ScrubContext {
+                state: Arc::default(),
+                ..parts
+            },
+        };
+        let mut pass = None;
+        for _ in 0..3 {
+            assert_eq!(work.step(&mut pass).ok(), Some(STATE_POLL_INTERVAL));
+        }
+        work.parts.state.set(reader, Slot::ZERO);
+        while pass.is_some() {
+            assert!(work.step(&mut pass).is_ok());
+        }
+        let status = work.parts.progress.get();
+        assert!(status.passes == 1 && status.bytes > SLOTS * 1600, "{status:?}");
+    }
+
+    #[test]
+    fn a_disabled_scrub_does_not_start() {
         let dir = tempfile::tempdir().expect("a directory");
         let (mut parts, _failures) = node(dir.path(), true);
-        let (stop, stopped) = sync_channel(1);
-        drop(stop);
-        let work = ScrubThread {
-            parts,
-            stopped: &stopped,
-        };
-        assert!(matches!(work.pass(), Err(PassError::Stopped)));
-        parts = work.parts;
         parts.settings.rate_limit = None;
-        drop(ScrubHandle::start(parts).expect("nothing to start"));
+        assert!(start(&TaskPool::start("test").expect("threads"), parts).is_none());
     }
 }

@@ -38,7 +38,9 @@ use tracing::{info, warn};
 use transport::wire::VersionRange;
 
 use crate::calls::CallClient;
-use crate::group::{ArchiverRuntime, FrameRouter, Group, MAX_CONCURRENT_GOAL_CHANGES, NodeParts, disk};
+use crate::group::{
+    ArchiverRuntime, BackgroundPools, FrameRouter, Group, MAX_CONCURRENT_GOAL_CHANGES, NodeParts, disk,
+};
 use crate::http::KeyspaceDirectory;
 use crate::keyspaces::{KeyspaceRoster, KeyspaceSupervisor};
 use crate::maintenance::{ClusterLogs, MaintenanceManager};
@@ -120,6 +122,7 @@ async fn serve(settings: Arc<Settings>, start: StartOptions, stop_signal: stop::
         peers: NodePeers::default(),
         peer_versions: PeerVersions::load(&settings.data_dir),
         frame_router: switch,
+        pools: BackgroundPools::start()?,
         archivers: ArchiverRuntime::start(&settings)?,
         draining: signs.begun.clone(),
         in_maintenance: on_leave.subscribe(),

@@ -9,9 +9,6 @@ use super::engine::StorageEngine;
 use super::error::JournalError;
 use super::queue::WriteQueue;
 
-/// How often the watchdog checks the engine's background threads.
-const WATCHDOG_INTERVAL: Duration = Duration::from_secs(1);
-
 type FailureCallback = Box<dyn FnOnce(JournalError) + Send>;
 
 /// Reports the journal's failure at most once. After the failure is reported, no other callback of the journal is
@@ -54,22 +51,42 @@ impl FailureReporter {
     }
 }
 
-/// A thread that checks the engine's background threads while the journal's thread is blocked in a write.
+/// Checks the engine's background threads, also while the journal's thread is blocked in a write.
 ///
 /// When its memtables are full, RocksDB blocks a write until a flush completes. If writing a file fails and RocksDB
 /// then recovers, the flush and the write deadlock, so the journal thread cannot report the failure.
+#[derive(Clone)]
+pub struct JournalHealthCheck {
+    pub(super) engine: Arc<dyn StorageEngine>,
+    pub(super) alarm: Arc<FailureReporter>,
+}
+
+impl JournalHealthCheck {
+    /// How often the check must run.
+    pub const INTERVAL: Duration = Duration::from_secs(1);
+
+    /// Returns whether the journal is healthy. If it is not, reports its failure first. May block if the disk hangs.
+    #[must_use]
+    pub fn run(&self) -> bool {
+        let health = self.engine.check_health();
+        let health = health.map_err(|error| self.alarm.report(JournalError::Write(error.to_string())));
+        health.is_ok()
+    }
+}
+
+/// A thread that runs the [`JournalHealthCheck`] of one journal.
 pub(super) struct Watchdog {
     stop: Option<SyncSender<()>>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl Watchdog {
-    pub(super) fn start(engine: Arc<dyn StorageEngine>, alarm: Arc<FailureReporter>) -> std::io::Result<Watchdog> {
+    pub(super) fn start(check: JournalHealthCheck) -> std::io::Result<Watchdog> {
         let (stop, stopped) = sync_channel::<()>(1);
         let work = move || {
-            while let Err(RecvTimeoutError::Timeout) = stopped.recv_timeout(WATCHDOG_INTERVAL) {
-                if let Err(error) = engine.check_health() {
-                    return alarm.report(JournalError::Write(error.to_string()));
+            while let Err(RecvTimeoutError::Timeout) = stopped.recv_timeout(JournalHealthCheck::INTERVAL) {
+                if !check.run() {
+                    return;
                 }
             }
         };

@@ -46,6 +46,7 @@ mod writer;
 
 pub use applied::{AppliedMark, last_without_gap};
 pub use error::{JournalError, LoadError, OpenError, SubmitError};
+pub use failure::JournalHealthCheck;
 pub use identity::{FORMAT, Identity};
 pub use inspect::JournalReport;
 pub use metrics::{SyncStats, SyncTotals};
@@ -128,9 +129,10 @@ pub struct Journal {
     queue: Arc<WriteQueue>,
     sync_stats: SyncStats,
     writer: Option<JoinHandle<()>>,
-    /// The watchdog. It is dropped after the writer thread, because it must still report failures while that thread is
-    /// blocked.
-    _watch: Watchdog,
+    health_check: JournalHealthCheck,
+    /// The handle of whatever runs the health check. It is dropped after the writer thread, because the check must still
+    /// report failures while that thread is blocked.
+    watchdog: Box<dyn Send + Sync>,
 }
 
 /// How long dropping a failed journal waits for the journal thread, which RocksDB may block forever.
@@ -182,7 +184,11 @@ impl Journal {
             metrics,
         )
         .map_err(no_thread)?;
-        let watch = Watchdog::start(Arc::clone(&engine), alarm).map_err(no_thread)?;
+        let health_check = JournalHealthCheck {
+            engine: Arc::clone(&engine),
+            alarm,
+        };
+        let watchdog = Box::new(Watchdog::start(health_check.clone()).map_err(no_thread)?);
         Ok(Journal {
             dir: dir.to_owned(),
             engine,
@@ -190,8 +196,15 @@ impl Journal {
             queue,
             sync_stats,
             writer: Some(writer),
-            _watch: watch,
+            health_check,
+            watchdog,
         })
+    }
+
+    /// Stops the thread that runs this journal's health check, so that many journals can share one. `start` must have
+    /// the check run periodically, until the handle that it returns is dropped.
+    pub fn replace_watchdog<H: Send + Sync + 'static>(&mut self, start: impl FnOnce(JournalHealthCheck) -> H) {
+        self.watchdog = Box::new(start(self.health_check.clone()));
     }
 
     /// Returns a handle to the statistics of this journal's syncs.

@@ -460,7 +460,8 @@ mod tests {
             metrics,
         )
         .expect("a thread");
-        let watch = super::super::failure::Watchdog::start(disk, alarm).expect("a thread");
+        let check = super::super::JournalHealthCheck { engine: disk, alarm };
+        let watch = super::super::failure::Watchdog::start(check).expect("a thread");
         queue.push(vec![vote(1)]).expect("an empty queue");
         engine.failed.wait();
         let error = JournalError::Write("test disk: a file could not be written".to_owned());

@@ -173,6 +173,11 @@ impl KeyCountIndex {
         !self.table().keys.contains(&UNKNOWN_COUNT)
     }
 
+    /// Returns whether there may be a range to count.
+    pub(super) fn needs_work(&self) -> bool {
+        self.table().needs_work
+    }
+
     /// Returns the next range to count.
     pub(super) fn next_task(&self) -> Option<SegmentCountTask> {
         let mut table = self.table();

@@ -23,14 +23,20 @@ impl<T: Tables> KeyCounter<T> {
         KeyCounter { shared }
     }
 
+    /// Returns whether a [`step`](KeyCounter::step) may find something to count. Reads nothing from the tables.
+    #[must_use]
+    pub fn has_work(&self) -> bool {
+        // An import adds keys at past revisions without updating the index, so the keys are counted only once the
+        // import is complete.
+        self.shared.copy_progress().is_none_or(|copied| copied.open) && self.shared.key_counts.needs_work()
+    }
+
     /// Counts the next few segments, unless `wanted` cancels the step. Returns whether there was anything to count.
     ///
     /// # Errors
     /// Returns [`TablesError::Unwanted`] if the step was cancelled. After any other error, the node must stop.
     pub fn step(&mut self, wanted: StillWanted<'_>) -> Result<bool, TablesError> {
-        // An import adds keys at past revisions without updating the index, so the keys are counted only once the
-        // import is complete.
-        if self.shared.copy_progress().is_some_and(|copied| !copied.open) {
+        if !self.has_work() {
             return Ok(false);
         }
         let Some(task) = self.shared.key_counts.next_task() else {

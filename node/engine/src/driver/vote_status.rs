@@ -2,7 +2,8 @@
 //!
 //! The core does not need these reports, because it just waits for the votes that arrive. Health checks do: a node with
 //! a full disk still answers every heartbeat, and a node that has lost a keyspace keeps its connections. A report is
-//! sent when it changes, and repeated every second. Safety does not depend on it.
+//! sent when it changes, and repeated every second. A large report collects the changes of a short time. Safety does
+//! not depend on reports.
 //!
 //! ```text
 //! report = cluster u64 | "ROLLCALL" | entry …
@@ -39,6 +40,12 @@ const HEADROOM_ENTRY: ClusterId = ClusterId(0);
 
 /// How often an unchanged report is resent, because frames may be lost and peers may restart.
 const RESEND_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A report with more entries than this is sent at most once per [`LARGE_REPORT_INTERVAL`]. Each starting keyspace changes
+/// the report, so sending every change would take quadratic time. The driver of `default` sends delayed changes, when
+/// it next publishes its status.
+const LARGE_REPORT_ENTRIES: usize = 32;
+const LARGE_REPORT_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The reasons for not voting that a node can report about itself. A reason's index is its number on the wire.
 const REASONS: [Option<Abstention>; 6] = [
@@ -107,6 +114,26 @@ impl VoteReport {
     }
 }
 
+/// The last report that was sent to a peer.
+#[derive(Copy, Clone)]
+struct SentReport {
+    at: Instant,
+    /// Whether the report has changed since.
+    is_outdated: bool,
+}
+
+impl SentReport {
+    /// Returns whether the peer must get the current report, which has this many entries.
+    fn is_due(self, entries: usize, now: Instant) -> bool {
+        let interval = match (self.is_outdated, entries > LARGE_REPORT_ENTRIES) {
+            (false, _) => RESEND_INTERVAL,
+            (true, true) => LARGE_REPORT_INTERVAL,
+            (true, false) => Duration::ZERO,
+        };
+        now - self.at >= interval
+    }
+}
+
 /// This node's vote report and the latest report of each peer. Clones share the same data.
 #[derive(Clone, Default)]
 pub(super) struct VoteReports(Arc<Mutex<VoteReportsState>>);
@@ -116,8 +143,8 @@ struct VoteReportsState {
     /// The ID of the log that started first, which is always `default`.
     cluster: Option<ClusterId>,
     own: VoteReport,
-    /// The peers, and when the current report was last sent to each.
-    sent: BTreeMap<NodeId, Option<Instant>>,
+    /// The peers, and the last report that was sent to each.
+    sent: BTreeMap<NodeId, Option<SentReport>>,
     received: BTreeMap<NodeId, VoteReport>,
     /// Wakes the driver of a log when a peer's vote status in that log changes.
     wakers: BTreeMap<ClusterId, Arc<Notify>>,
@@ -143,11 +170,11 @@ impl VoteReports {
 
     /// Sets the peers that receive this node's report.
     pub(super) fn set_peers(&self, peers: impl Iterator<Item = NodeId>) {
-        self.lock().sent = peers.map(|peer| (peer, None)).collect();
+        let sent = &mut self.lock().sent;
+        *sent = peers.map(|peer| (peer, sent.get(&peer).copied().flatten())).collect();
     }
 
-    /// Records this node's vote status in a log. Sends the report to every peer if it has changed, and otherwise to the
-    /// peers that have not received it within the resend interval.
+    /// Records this node's vote status in a log. Sends the report to the peers for which it is due.
     pub(super) fn set_own_status(&self, log: ClusterId, attendance: Option<VoteStatus>, transport: &Transport) {
         // The lock is held while sending, so that reports are sent in order.
         let mut lock = self.lock();
@@ -157,16 +184,20 @@ impl VoteReports {
             None => own.0.remove(&log),
         };
         if before != attendance {
-            sent.values_mut().for_each(|at| *at = None);
+            sent.values_mut().flatten().for_each(|last| last.is_outdated = true);
         }
         let cluster = cluster.unwrap_or(log);
-        for (peer, at) in sent {
-            let is_due = at.is_none_or(|at| at.elapsed() >= RESEND_INTERVAL);
+        let now = Instant::now();
+        for (peer, last) in sent {
+            let is_due = last.is_none_or(|last| last.is_due(own.0.len(), now));
             if is_due
                 && supports_vote_reports(transport, *peer)
                 && transport.send(*peer, TrafficClass::Control, own.encode(cluster))
             {
-                *at = Some(Instant::now());
+                *last = Some(SentReport {
+                    at: now,
+                    is_outdated: false,
+                });
             }
         }
     }
@@ -241,6 +272,21 @@ mod tests {
         assert_eq!(Envelope::cluster_of(&frame), Some(ClusterId(7)));
         assert_eq!(VoteReport::decode(&frame[..frame.len() - 1]), None);
         assert_eq!(VoteReport::decode(&[0; 16 + ENTRY_BYTES]), None);
+    }
+
+    #[test]
+    fn only_a_large_report_collects_changes() {
+        let at = Instant::now();
+        for (is_outdated, entries, millis, expected) in [
+            (true, 3, 0, true),
+            (true, 300, 99, false),
+            (true, 300, 100, true),
+            (false, 3, 999, false),
+            (false, 300, 1000, true),
+        ] {
+            let is_due = SentReport { at, is_outdated }.is_due(entries, at + Duration::from_millis(millis));
+            assert_eq!(is_due, expected, "{entries} entries after {millis} ms");
+        }
     }
 
     #[test]

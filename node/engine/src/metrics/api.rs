@@ -337,7 +337,8 @@ fn unregistered() -> Histogram {
 fn cumulative<'a>(histograms: impl Iterator<Item = &'a Histogram>) -> Vec<u64> {
     use prometheus::core::Metric;
     let mut counts = vec![0; super::GEO_BUCKETS.len() + 1];
-    for histogram in histograms {
+    // Reading the buckets is slow, and most histograms of most keyspaces are empty.
+    for histogram in histograms.filter(|histogram| histogram.get_sample_count() > 0) {
         let metric = histogram.metric();
         let sampled = metric.get_histogram();
         for (count, bucket) in counts.iter_mut().zip(sampled.get_bucket()) {

@@ -7,7 +7,7 @@
 //! | module | task |
 //! |---|---|
 //! | `sources` | one thread per outgoing snapshot, which reads a frozen state and exits when the peer's requests stop |
-//! | `sink` | one thread that verifies incoming chunks and builds the new state next to the current one |
+//! | `sink` | one thread, started by the first incoming chunk, that verifies the chunks and builds the new state next to the current one |
 //! | `progress` | the progress of the incoming snapshot, or the reason why it is stuck, for the status, the probes and the log |
 //!
 //! Chunks use the bulk stream, a few at a time, so votes and heartbeats never wait for them. The outgoing snapshots of
@@ -77,16 +77,17 @@ pub struct SnapshotManager {
 }
 
 impl SnapshotManager {
-    /// Starts the thread that receives chunks. The threads that serve snapshots start on demand.
-    pub fn start(parts: SnapshotContext) -> std::io::Result<SnapshotManager> {
+    /// Creates the manager. All threads start on demand.
+    #[must_use]
+    pub fn new(parts: SnapshotContext) -> SnapshotManager {
         let (progress, driver) = (parts.progress.clone(), parts.driver.clone());
-        let sink = SnapshotReceiver::start(&parts)?;
-        Ok(SnapshotManager {
+        let sink = SnapshotReceiver::new(&parts);
+        SnapshotManager {
             sources: SnapshotSenders::new(parts),
             sink,
             progress,
             driver,
-        })
+        }
     }
 
     /// Executes [`paxos::Output::ReadSnapshot`]. Like the following methods, it must be called within the tokio
@@ -98,7 +99,7 @@ impl SnapshotManager {
     }
 
     /// Executes [`paxos::Output::StageSnapshot`].
-    pub fn stage(&self, snapshot: SnapshotId, number: u64, last: bool, payload: Bytes) {
+    pub fn stage(&mut self, snapshot: SnapshotId, number: u64, last: bool, payload: Bytes) {
         if !self.sink.stage(snapshot, number, last, payload) {
             self.send_to_core(Input::SnapshotRefused { snapshot });
         }
@@ -110,7 +111,7 @@ impl SnapshotManager {
     }
 
     /// Discards the snapshot from `peer`, which the core has abandoned. `applied` is the core's last applied slot.
-    pub fn abandon(&self, peer: NodeId, reason: SnapshotAbortReason, applied: Slot) {
+    pub fn abandon(&mut self, peer: NodeId, reason: SnapshotAbortReason, applied: Slot) {
         self.progress.fail(peer, reason, applied);
         self.sink.abandon();
     }

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use paxos::{ClusterId, Input, SnapshotId};
 use storage::journal::Identity;
 use storage::snapshot::{ChunkJoiner, RocksSink, RocksSinkOptions, SnapshotError, SnapshotStager, discard_staged};
+use storage::tables::StateSettings;
 use tokio::sync::mpsc;
 use tracing::{Span, info, warn};
 
@@ -26,8 +27,9 @@ const PROGRESS_LOG_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The handle of the receiving thread. Dropping it lets the thread finish its queued chunks, and joins it.
 pub(super) struct SnapshotReceiver {
-    jobs: Option<SyncSender<ReceiverJob>>,
-    thread: Option<JoinHandle<()>>,
+    work: ReceiverThread,
+    /// The thread and its queue. The first job starts the thread, because most logs never fetch a snapshot.
+    running: Option<(SyncSender<ReceiverJob>, JoinHandle<()>)>,
 }
 
 enum ReceiverJob {
@@ -41,11 +43,10 @@ enum ReceiverJob {
 }
 
 impl SnapshotReceiver {
-    pub(super) fn start(parts: &SnapshotContext) -> std::io::Result<SnapshotReceiver> {
-        let (jobs, queue) = sync_channel(MAX_CHUNKS);
-        let options = RocksSinkOptions::new(parts.state);
+    pub(super) fn new(parts: &SnapshotContext) -> SnapshotReceiver {
         let work = ReceiverThread {
             dir: parts.dir.clone(),
+            state: parts.state,
             reserve: DiskReserve::new(&parts.dir, parts.reserve_bytes),
             identity: parts.identity.clone(),
             cluster: parts.origin.cluster_id,
@@ -53,39 +54,46 @@ impl SnapshotReceiver {
             metrics: parts.metrics.clone(),
             progress: parts.progress.clone(),
         };
-        let span = Span::current();
-        let thread = std::thread::Builder::new()
-            .name("snapshot-sink".to_owned())
-            .spawn(move || span.in_scope(|| work.run(&queue, &options)))?;
-        Ok(SnapshotReceiver {
-            jobs: Some(jobs),
-            thread: Some(thread),
-        })
+        SnapshotReceiver { work, running: None }
     }
 
-    /// Queues the next chunk; returns false if the queue is full.
-    pub(super) fn stage(&self, snapshot: SnapshotId, number: u64, last: bool, payload: Bytes) -> bool {
+    /// Queues the next chunk; returns false if the queue is full or the thread cannot start.
+    pub(super) fn stage(&mut self, snapshot: SnapshotId, number: u64, last: bool, payload: Bytes) -> bool {
         let job = ReceiverJob::Stage {
             snapshot,
             number,
             last,
             payload,
         };
-        self.jobs.as_ref().is_some_and(|jobs| jobs.try_send(job).is_ok())
+        self.submit(job)
     }
 
     /// Discards the staged chunks. If the queue is full, the next snapshot or the next start removes them.
-    pub(super) fn abandon(&self) {
-        if let Some(jobs) = &self.jobs {
-            let _ = jobs.try_send(ReceiverJob::Abandon);
+    pub(super) fn abandon(&mut self) {
+        self.submit(ReceiverJob::Abandon);
+    }
+
+    /// Returns whether the job was queued.
+    fn submit(&mut self, job: ReceiverJob) -> bool {
+        if self.running.is_none() {
+            let (jobs, queue) = sync_channel(MAX_CHUNKS);
+            let (work, span) = (self.work.clone(), Span::current());
+            let run = move || span.in_scope(|| work.run(&queue, &RocksSinkOptions::new(work.state)));
+            match std::thread::Builder::new().name("snapshot-sink".to_owned()).spawn(run) {
+                Ok(thread) => self.running = Some((jobs, thread)),
+                Err(error) => warn!(%error, "cannot start the thread that receives a snapshot"),
+            }
         }
+        self.running
+            .as_ref()
+            .is_some_and(|(jobs, _)| jobs.try_send(job).is_ok())
     }
 }
 
 impl Drop for SnapshotReceiver {
     fn drop(&mut self) {
-        drop(self.jobs.take());
-        if let Some(thread) = self.thread.take() {
+        if let Some((jobs, thread)) = self.running.take() {
+            drop(jobs);
             // A panic in the thread has already aborted the process.
             let _ = thread.join();
         }
@@ -93,8 +101,10 @@ impl Drop for SnapshotReceiver {
 }
 
 /// The state of the receiving thread.
+#[derive(Clone)]
 struct ReceiverThread {
     dir: PathBuf,
+    state: StateSettings,
     reserve: DiskReserve,
     identity: Identity,
     cluster: ClusterId,
@@ -122,7 +132,7 @@ struct IncomingSnapshot<'o> {
 }
 
 impl ReceiverThread {
-    fn run(self, queue: &Receiver<ReceiverJob>, options: &RocksSinkOptions) {
+    fn run(&self, queue: &Receiver<ReceiverJob>, options: &RocksSinkOptions) {
         let mut current: Option<IncomingSnapshot<'_>> = None;
         while let Some(job) = self.next(queue, current.is_some()) {
             let ReceiverJob::Stage {

@@ -1,13 +1,11 @@
-//! The garbage collector: a thread that removes compacted versions and unused value log files, in small steps with
+//! The garbage collector: a task that removes compacted versions and unused value log files, in small steps with
 //! pauses in between.
 
 mod key_counting;
 
-use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
-use base::failure::{FatalError, during};
-use base::worker::Worker;
+use base::task_pool::{TaskHandle, TaskPool};
 use engine::guard::StateErrorHandler;
 use engine::metrics::GcMetrics;
 use storage::machine::{GarbageCollector, GcLimits};
@@ -22,15 +20,14 @@ const MAX_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause after a step, as a multiple of the step's duration. The pause gives priority to the applier and to reads.
 const PAUSE_FACTOR: u32 = 2;
 
-/// The handle of the collector thread. Dropping it lets the thread finish its step; the next start resumes from there.
+/// The handle of the collector. Dropping it lets the collector finish its step; the next start resumes from there.
 pub(super) struct GcHandle {
-    _worker: Worker,
-    /// The thread that counts keys.
-    _key_counter: Worker,
+    _collector: TaskHandle,
+    _key_counter: TaskHandle,
 }
 
-/// The state of the collector thread.
-struct GcThread {
+/// The state of the collector.
+struct GcTask {
     sweeper: GarbageCollector<RocksTables>,
     /// Publishes the revision up to which the collection is complete.
     swept: watch::Sender<i64>,
@@ -40,40 +37,39 @@ struct GcThread {
 }
 
 pub(super) fn start(
+    pool: &TaskPool,
     sweeper: GarbageCollector<RocksTables>,
     swept: watch::Sender<i64>,
     metrics: GcMetrics,
     guard: StateErrorHandler,
-) -> Result<GcHandle, FatalError> {
-    let surveyor = key_counting::start(sweeper.key_counter(), guard.clone())?;
-    let mut work = GcThread {
+) -> GcHandle {
+    let key_counter = key_counting::start(pool, sweeper.key_counter(), guard.clone());
+    let mut work = GcTask {
         sweeper,
         swept,
         metrics,
         begun: None,
     };
-    let run = move |stopped: &Receiver<()>| {
-        let mut rest = MIN_POLL_INTERVAL;
-        while let Err(RecvTimeoutError::Timeout) = stopped.recv_timeout(rest) {
-            let begin = Instant::now();
-            rest = match work.run_step() {
-                Ok(true) => begin.elapsed() * PAUSE_FACTOR,
-                Ok(false) => (rest * 2).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL),
-                Err(error) => {
-                    guard.report("garbage collection failed", &error);
-                    return;
-                }
-            };
-        }
-    };
-    let worker = Worker::start("sweeper", run).map_err(during("cannot start the garbage collector"))?;
-    Ok(GcHandle {
-        _worker: worker,
-        _key_counter: surveyor,
-    })
+    let mut rest = MIN_POLL_INTERVAL;
+    let collector = pool.spawn(rest, move || {
+        let begin = Instant::now();
+        rest = match work.run_step() {
+            Ok(true) => begin.elapsed() * PAUSE_FACTOR,
+            Ok(false) => (rest * 2).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL),
+            Err(error) => {
+                guard.report("garbage collection failed", &error);
+                return None;
+            }
+        };
+        Some(rest)
+    });
+    GcHandle {
+        _collector: collector,
+        _key_counter: key_counter,
+    }
 }
 
-impl GcThread {
+impl GcTask {
     /// Runs one step, and returns whether there was any work.
     fn run_step(&mut self) -> Result<bool, TablesError> {
         let collected = self.sweeper.collect()?;

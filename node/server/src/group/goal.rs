@@ -107,6 +107,11 @@ impl GoalTask {
                 if status.role != Role::Leader {
                     memory.paused_until = Instant::now();
                 }
+                // Most logs have no goal, so they should not wake up for one.
+                if memory.paused_until <= Instant::now() {
+                    let needs_check = |status: &NodeStatus| status.goal.is_some() || status.home != memory.home;
+                    self.requests.wait_for_status(needs_check).await;
+                }
             }
         }
     }

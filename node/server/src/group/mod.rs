@@ -8,7 +8,7 @@
 //!
 //! This module has all parts that exist once per log, and they start and stop together. `OpenLog` owns the parts that
 //! live as long as the journal is open, and shares them with each successive `GroupRun`. The [`Group`] is the node's
-//! handle to both, and to the threads that check the disk.
+//! handle to both, and to the tasks that check the disk.
 //!
 //! A group that has fetched a snapshot (C3) ends its run and reopens its state, which installs the snapshot. Then it
 //! starts another run, as after a crash. The handles stay valid. Requests that arrive meanwhile wait, unfinished reads
@@ -28,6 +28,7 @@ mod local_reads;
 mod log;
 mod node_parts;
 pub(crate) mod options;
+mod pools;
 mod replay;
 mod reserve;
 mod run;
@@ -42,4 +43,5 @@ pub use frame_router::FrameRouter;
 pub use goal::MAX_CONCURRENT_GOAL_CHANGES;
 pub use handles::GroupHandles;
 pub use node_parts::NodeParts;
+pub use pools::BackgroundPools;
 pub use running::Group;

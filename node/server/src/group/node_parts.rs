@@ -10,8 +10,8 @@ use quorum::NodeId;
 use tokio::sync::{Semaphore, watch};
 use transport::Transport;
 
-use super::FrameRouter;
 use super::archiver::ArchiverRuntime;
+use super::{BackgroundPools, FrameRouter};
 
 /// The parts that exist once per node and are shared by all its logs. Cheap to clone.
 #[derive(Clone)]
@@ -26,6 +26,8 @@ pub struct NodeParts {
     pub peer_versions: PeerVersions,
     /// Routes frames from peers to their logs.
     pub frame_router: FrameRouter,
+    /// Runs the periodic background work of all logs.
+    pub pools: BackgroundPools,
     /// Runs the continuous backup of each log; `None` if it is disabled.
     pub archivers: Option<Arc<ArchiverRuntime>>,
     /// Whether the node is being drained.

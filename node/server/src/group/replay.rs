@@ -6,7 +6,7 @@
 //! until those slots are applied, or until a read barrier through the leader succeeds. Without a quorum the node stops
 //! waiting after a timeout, because serializable reads must stay available.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use engine::current_state::StateHandle;
 use paxos::{RecoveredState, Slot};
@@ -15,8 +15,10 @@ use tokio::time::{sleep, timeout};
 
 use super::GroupHandles;
 
-/// How often the applied slot is checked.
-const POLL_INTERVAL: Duration = Duration::from_millis(2);
+/// The bounds of the interval at which the applied slot is checked. The interval grows with the wait, because many logs
+/// may be waiting for their peers.
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(2);
+const MAX_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The delay before retrying a failed read barrier.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
@@ -53,7 +55,8 @@ pub(super) fn run(
 }
 
 async fn wait_until_applied(present: &StateHandle, slot: Slot) {
+    let begun = Instant::now();
     while present.applied() < slot {
-        sleep(POLL_INTERVAL).await;
+        sleep((begun.elapsed() / 4).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL)).await;
     }
 }

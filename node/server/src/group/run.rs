@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use api::watch::{WatchDispatcher, WatchIntervals};
 use base::failure::{FatalError, during};
+use base::task_pool::TaskHandle;
 use engine::driver::{
     Applier, ApplierError, Driver, DriverExit, LogPeers, LossCounts, MessageSender, StatusPublisher, VoteChecks,
 };
@@ -31,7 +32,6 @@ use super::gc::GcHandle;
 use super::goal::GoalTask;
 use super::log::OpenLog;
 use super::slow_leader::SlowLeaderGuard;
-use super::state_flusher::StateFlusher;
 use super::{
     auto_compaction, canary, clock_difference, gc, home_region, local_reads, options, replay, reserve, state_flusher,
 };
@@ -48,7 +48,7 @@ pub(super) struct GroupRun {
     tasks: JoinSet<()>,
     waiters: Arc<PendingRequests>,
     status: watch::Sender<Arc<NodeStatus>>,
-    state_flusher: StateFlusher,
+    state_flusher: TaskHandle,
     gc: GcHandle,
     dispatcher: WatchDispatcher,
     /// The reader that is dropped last, which closes the state.
@@ -127,11 +127,11 @@ impl GroupRun {
             },
         )
         .map_err(during("cannot start the applier"))?;
-        let state_flusher =
-            state_flusher::start(me.node, reader.clone(), flusher, core.clone(), handles.guard.clone())?;
+        let (pool, guard) = (&node.pools.storage, &handles.guard);
+        let state_flusher = state_flusher::start(pool, me.node, reader.clone(), flusher, core.clone(), guard.clone());
         let sweeps = log.metrics.sweeps.clone();
-        let gc = gc::start(sweeper, handles.swept.clone(), sweeps, handles.guard.clone())?;
-        let (snapshots, progress) = start_snapshots(log, boot, reader.clone(), core.clone())?;
+        let gc = gc::start(pool, sweeper, handles.swept.clone(), sweeps, guard.clone());
+        let (snapshots, progress) = snapshot_manager(log, boot, reader.clone(), core.clone());
         let mut tasks = tasks(log, reader.clone(), core.clone());
         tasks.spawn(restoring);
         tasks.spawn(clock_difference::persist(settings.data_dir.clone(), differences).in_current_span());
@@ -270,13 +270,13 @@ fn dispatcher(
     started.map_err(during("cannot start the watch dispatcher"))
 }
 
-/// Starts the threads that serve and fetch snapshots. Also returns the progress of incoming snapshots.
-fn start_snapshots(
+/// Creates the manager that serves and fetches snapshots. Also returns the progress of incoming snapshots.
+fn snapshot_manager(
     log: &OpenLog,
     boot: u64,
     reader: Reader<RocksTables>,
     driver: mpsc::Sender<Input>,
-) -> Result<(SnapshotManager, Arc<SnapshotProgress>), FatalError> {
+) -> (SnapshotManager, Arc<SnapshotProgress>) {
     let (settings, progress) = (&log.settings, Arc::<SnapshotProgress>::default());
     let parts = SnapshotContext {
         guard: log.handles.guard.clone(),
@@ -296,8 +296,7 @@ fn start_snapshots(
         metrics: log.metrics.snapshots.clone(),
         progress: progress.clone(),
     };
-    let snapshots = SnapshotManager::start(parts).map_err(during("cannot start the snapshot receiver thread"))?;
-    Ok((snapshots, progress))
+    (SnapshotManager::new(parts), progress)
 }
 
 /// Starts the group's background tasks, such as automatic compaction, lease expiry and the canary.

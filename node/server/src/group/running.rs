@@ -1,19 +1,20 @@
-//! A running log on this node: its store, its runs, and the threads that check the disk.
+//! A running log on this node: its store, its runs, and the tasks that check the disk.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::failure::{FatalError, during};
+use base::failure::FatalError;
+use base::task_pool::{TaskHandle, TaskPool};
 use engine::driver::{CoreSender, MessageSender};
 use engine::guard::JournalErrorHandler;
 use engine::metrics::ScrubMetrics;
-use engine::scrub::{self, ScrubHandle, ScrubProgress};
+use engine::scrub::{self, ScrubContext, ScrubProgress};
 use paxos::{ClusterId, Configurations, DiskSpace, MemberId};
 use prometheus::Registry;
 use settings::Settings;
 use status::DiskStatus;
 use storage::Store;
-use storage::journal::JournalHooks;
+use storage::journal::{Journal, JournalHealthCheck, JournalHooks};
 use storage::machine::watch::OpenWatches;
 use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinHandle, block_in_place};
@@ -22,8 +23,7 @@ use tracing::{Instrument, warn};
 use super::archiver::ArchiverHandle;
 use super::log::{LogMetrics, OpenLog};
 use super::run::GroupRun;
-use super::space::{self, SpaceMonitor};
-use super::{FrameRouter, GroupHandles, NodeParts, disk};
+use super::{FrameRouter, GroupHandles, NodeParts, disk, space};
 
 /// How long a stopping group may take to flush its state. Whatever is not flushed is replayed at the next start.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -37,8 +37,8 @@ pub struct Group {
     runs: JoinHandle<Result<(), FatalError>>,
     halt: watch::Sender<bool>,
     failures: mpsc::Receiver<String>,
-    /// The threads that check the disk. They are stopped after the last run.
-    disk_checkers: (ScrubHandle, SpaceMonitor),
+    /// The tasks that check the disk. They are stopped after the last run.
+    disk_checkers: (Option<TaskHandle>, TaskHandle),
     archiver: Option<ArchiverHandle>,
 }
 
@@ -67,8 +67,8 @@ impl Group {
         }
         let (sender, space) = watch::channel(DiskStatus::default());
         let (levels, space_level) = watch::channel(DiskSpace::Ample);
-        let space_monitor = space_monitor(&settings, &handles, sender, levels)?;
-        let journal = Arc::new(store.journal);
+        let space_monitor = space_monitor(&node.pools.checks, &settings, &handles, sender, levels);
+        let journal = share_journal(&node.pools.checks, store.journal);
         node.peers
             .slow_node
             .add_journal(settings.cluster_id(), journal.sync_stats());
@@ -99,7 +99,7 @@ impl Group {
         let scrub_metrics = ScrubMetrics::new(registry);
         let faults = scrub_metrics.faults.with_label_values(&["state"]);
         faults.inc_by(u64::from(was_damaged));
-        let scrub = ScrubHandle::start(scrub::ScrubContext {
+        let scrub = ScrubContext {
             journal,
             state: handles.current_state.clone(),
             journal_guard,
@@ -107,8 +107,7 @@ impl Group {
             settings: settings.scrub.clone(),
             metrics: scrub_metrics,
             progress: scrubbed,
-        })
-        .map_err(during("cannot start the scrub"))?;
+        };
         Ok(Group {
             handles,
             log: id,
@@ -116,7 +115,7 @@ impl Group {
             runs: tokio::spawn(log.serve(run).in_current_span()),
             halt,
             failures,
-            disk_checkers: (scrub, space_monitor),
+            disk_checkers: (scrub::start(&node.pools.storage, scrub), space_monitor),
             archiver,
         })
     }
@@ -158,21 +157,25 @@ impl Group {
     }
 }
 
+/// Moves the journal's health check from its own thread to the pool.
+fn share_journal(pool: &TaskPool, mut journal: Journal) -> Arc<Journal> {
+    let interval = JournalHealthCheck::INTERVAL;
+    journal.replace_watchdog(|check| pool.spawn(interval, move || check.run().then_some(interval)));
+    Arc::new(journal)
+}
+
 fn space_monitor(
+    pool: &TaskPool,
     settings: &Settings,
     handles: &GroupHandles,
     space: watch::Sender<DiskStatus>,
     levels: watch::Sender<DiskSpace>,
-) -> Result<SpaceMonitor, FatalError> {
+) -> TaskHandle {
     let (present, guard) = (handles.current_state.clone(), handles.guard.clone());
     let sound = move || {
         let sound = present.check_health();
         let sound = sound.inspect_err(|error| guard.report("a background write of the state failed", error));
         sound.is_ok()
     };
-    let told = move |level| {
-        levels.send_replace(level);
-        true
-    };
-    space::start(&settings.data_dir, settings.reserve_bytes, space, told, sound)
+    space::start(pool, &settings.data_dir, settings.reserve_bytes, space, levels, sound)
 }

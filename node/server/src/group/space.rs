@@ -5,17 +5,15 @@
 //! fit. The core resumes automatically when space is freed. Even earlier, when space becomes scarce, the core trims the
 //! log entries that it retains only for other nodes.
 //!
-//! This thread also detects failed background writes of the state, which stop the node like any other failed write.
+//! This task also detects failed background writes of the state, which stop the node like any other failed write.
 //! Polling finds such a failure even if no new writes arrive, or if the failure has blocked a write. The journal has
 //! its own check.
 
 use std::path::{Path, PathBuf};
-use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 
-use base::failure::{FatalError, during};
 use base::space::free_and_total;
-use base::worker::Worker;
+use base::task_pool::{TaskHandle, TaskPool};
 use paxos::DiskSpace;
 use status::DiskStatus;
 use tokio::sync::watch;
@@ -31,42 +29,34 @@ const SLOW_POLL_RESERVES: u64 = 4;
 /// The free space, in multiples of the reserve, above which log entries may be retained for other nodes.
 const AMPLE_RESERVES: u64 = 2;
 
-/// The handle of the monitor thread. Dropping it stops the thread.
-pub(super) struct SpaceMonitor {
-    _worker: Worker,
-}
-
-/// Checks the disk once, then starts the thread. The thread calls `on_change` at the start if space is not ample, and
-/// after every change of the level. It exits when `on_change` returns false because its receiver is gone, or when
-/// `is_healthy` returns false because the state has failed.
+/// Checks the disk once, then starts the task. Publishes the free bytes on `space`, and each change of the level on
+/// `levels`. The task ends when `is_healthy` returns false because the state has failed.
 pub(super) fn start(
+    pool: &TaskPool,
     dir: &Path,
     reserve: u64,
     space: watch::Sender<DiskStatus>,
-    on_change: impl Fn(DiskSpace) -> bool + Send + 'static,
+    levels: watch::Sender<DiskSpace>,
     is_healthy: impl Fn() -> bool + Send + 'static,
-) -> Result<SpaceMonitor, FatalError> {
+) -> TaskHandle {
     let mut watch = SpaceChecker {
         dir: dir.to_owned(),
         reserve,
         space,
         unreadable: false,
     };
-    let mut level = watch.check(DiskSpace::Ample);
-    let work = move |stopped: &Receiver<()>| {
-        if level != DiskSpace::Ample && !on_change(level) {
-            return;
+    let mut check = move || {
+        let before = *levels.borrow();
+        let now = watch.check(before);
+        if now != before {
+            levels.send_replace(now);
         }
-        while let Err(RecvTimeoutError::Timeout) = stopped.recv_timeout(watch.poll_interval()) {
-            let now = watch.check(level);
-            if (now != level && !on_change(now)) || !is_healthy() {
-                return;
-            }
-            level = now;
-        }
+        watch.poll_interval()
     };
-    let worker = Worker::start("space", work).map_err(during("cannot start the disk space monitor"))?;
-    Ok(SpaceMonitor { _worker: worker })
+    pool.spawn(check(), move || {
+        let rest = check();
+        is_healthy().then_some(rest)
+    })
 }
 
 struct SpaceChecker {
@@ -139,8 +129,7 @@ pub(super) fn has_enough_space(free: u64, least: u64, before: bool) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-    use std::sync::atomic::{AtomicU64, Ordering};
+    use std::sync::mpsc::sync_channel;
 
     use super::*;
 
@@ -164,20 +153,41 @@ mod tests {
     #[test]
     fn the_disk_is_checked_at_the_start() {
         let dir = tempfile::tempdir().expect("a directory");
+        let pool = TaskPool::start("test").expect("threads");
         for (reserve, enough) in [(1, true), (1 << 60, false)] {
             let (sender, space) = watch::channel(DiskStatus::default());
-            let said = Arc::new(AtomicU64::new(0));
-            let count = Arc::clone(&said);
-            let on_change = move |level: DiskSpace| {
-                assert_eq!(level, DiskSpace::Exhausted);
-                count.fetch_add(1, Ordering::Relaxed);
-                true
-            };
-            drop(start(dir.path(), reserve, sender, on_change, || true).expect("a thread"));
+            let (levels, level) = watch::channel(DiskSpace::Ample);
+            drop(start(&pool, dir.path(), reserve, sender, levels, || true));
             let seen = *space.borrow();
             assert_eq!(seen.enough, enough, "{seen:?}");
             assert!(seen.free_bytes > 1 && seen.total_bytes >= seen.free_bytes, "{seen:?}");
-            assert_eq!(said.load(Ordering::Relaxed), u64::from(!enough));
+            assert_eq!(*level.borrow() == DiskSpace::Exhausted, !enough);
+        }
+    }
+
+    #[test]
+    fn a_monitor_that_hangs_does_not_stall_another() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let pool = TaskPool::start("test").expect("threads");
+        // Each health check reports that it has begun, and then hangs until the test lets it continue.
+        let start_monitor = || {
+            let ((begun, has_begun), (resume, may_resume)) = (sync_channel(1), sync_channel(1));
+            let (space, levels) = (watch::Sender::default(), watch::Sender::new(DiskSpace::Ample));
+            let is_healthy = move || begun.send(()).is_ok() && may_resume.recv().is_ok();
+            let monitor = start(&pool, dir.path(), 1 << 60, space, levels, is_healthy);
+            // A tuple is dropped in order, so the check is released before the monitor waits for it.
+            (has_begun, resume, monitor)
+        };
+        let timeout = Duration::from_secs(120);
+        let hanging = start_monitor();
+        hanging.0.recv_timeout(timeout).expect("the first check begins");
+        let healthy = start_monitor();
+        for _ in 0..3 {
+            healthy
+                .0
+                .recv_timeout(timeout)
+                .expect("the other monitor keeps checking");
+            healthy.1.send(()).expect("the check waits");
         }
     }
 }

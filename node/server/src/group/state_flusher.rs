@@ -1,11 +1,9 @@
 //! The state flusher: periodically flushes the state, so that the journal can be trimmed and a restart has little to
 //! replay.
 
-use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
-use base::failure::{FatalError, during};
-use base::worker::Worker;
+use base::task_pool::{TaskHandle, TaskPool};
 use engine::guard::StateErrorHandler;
 use paxos::Input;
 use quorum::NodeId;
@@ -13,10 +11,11 @@ use storage::machine::{Flusher, Reader};
 use storage::tables::RocksTables;
 use tokio::sync::mpsc;
 
-/// How often the flusher checks while there are unflushed slots.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// How often the flusher checks while everything is flushed.
-const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The bounds of the interval at which the flusher checks. The interval grows while no slots are applied, and less
+/// than [`NEGLIGIBLE_BYTES`] are unflushed.
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(100);
+const MAX_POLL_INTERVAL: Duration = Duration::from_secs(1);
+const NEGLIGIBLE_BYTES: u64 = 64 << 10;
 
 /// The state is flushed when the unflushed bytes reach the store's size divided by this number, clamped to
 /// [`FLUSH_BYTES_RANGE`]. Earlier flushes use less memory, but each flush causes compactions, which cost more in a
@@ -35,46 +34,41 @@ const MAX_UNFLUSHED_SLOTS: u64 = 20_000;
 /// The longest time for which a changed state stays unflushed.
 const MAX_FLUSH_INTERVAL: Duration = Duration::from_secs(30);
 
-/// The handle of the flusher thread. Dropping it stops the thread after its current flush.
-pub(super) struct StateFlusher {
-    _worker: Worker,
-}
-
+/// Starts the flusher. Dropping the handle stops it after its current flush.
 pub(super) fn start(
+    pool: &TaskPool,
     node: NodeId,
     reader: Reader<RocksTables>,
     flusher: Flusher<RocksTables>,
     driver: mpsc::Sender<Input>,
     guard: StateErrorHandler,
-) -> Result<StateFlusher, FatalError> {
-    let work = move |stopped: &Receiver<()>| {
-        let staggered = |threshold: u64| threshold + threshold * (node.0 % STAGGER_STEPS) / STAGGER_STEPS;
-        let (mut last, mut rest) = (Instant::now(), POLL_INTERVAL);
-        while let Err(RecvTimeoutError::Timeout) = stopped.recv_timeout(rest) {
-            let behind = reader.applied().0 - flusher.flushed().0;
-            rest = if behind == 0 { IDLE_POLL_INTERVAL } else { POLL_INTERVAL };
-            let threshold =
-                staggered((reader.size() / FLUSH_SIZE_DIVISOR).clamp(FLUSH_BYTES_RANGE.0, FLUSH_BYTES_RANGE.1));
-            let due = flusher.unflushed_bytes() >= threshold
-                || behind >= MAX_UNFLUSHED_SLOTS
-                || last.elapsed() >= MAX_FLUSH_INTERVAL;
-            if behind == 0 || !due {
-                continue;
-            }
-            last = Instant::now();
-            match flusher.flush() {
-                Ok(slot) => {
-                    if driver.blocking_send(Input::Flushed(slot)).is_err() {
-                        return;
-                    }
-                }
-                Err(error) => {
-                    guard.report("cannot flush the state", &error);
-                    return;
-                }
-            }
+) -> TaskHandle {
+    let staggered = move |threshold: u64| threshold + threshold * (node.0 % STAGGER_STEPS) / STAGGER_STEPS;
+    let (mut last, mut applied, mut rest) = (Instant::now(), reader.applied(), MIN_POLL_INTERVAL);
+    pool.spawn(rest, move || {
+        let is_idle = std::mem::replace(&mut applied, reader.applied()) == applied
+            && flusher.unflushed_bytes() < NEGLIGIBLE_BYTES;
+        rest = if is_idle {
+            (rest * 2).min(MAX_POLL_INTERVAL)
+        } else {
+            MIN_POLL_INTERVAL
+        };
+        let behind = applied.0.saturating_sub(flusher.flushed().0);
+        if behind == 0 {
+            return Some(rest);
         }
-    };
-    let worker = Worker::start("janitor", work).map_err(during("cannot start the state flusher"))?;
-    Ok(StateFlusher { _worker: worker })
+        let threshold = staggered((reader.size() / FLUSH_SIZE_DIVISOR).clamp(FLUSH_BYTES_RANGE.0, FLUSH_BYTES_RANGE.1));
+        let due = flusher.unflushed_bytes() >= threshold
+            || behind >= MAX_UNFLUSHED_SLOTS
+            || last.elapsed() >= MAX_FLUSH_INTERVAL;
+        if due {
+            last = Instant::now();
+            let flushed = flusher.flush();
+            let slot = flushed
+                .inspect_err(|error| guard.report("cannot flush the state", error))
+                .ok()?;
+            driver.blocking_send(Input::Flushed(slot)).ok()?;
+        }
+        Some(rest)
+    })
 }

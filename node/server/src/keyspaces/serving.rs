@@ -26,9 +26,6 @@ use crate::http::{KeyspaceDirectory, OpenKeyspace, UnservedReason};
 /// The delay before restarting a keyspace that has failed or could not start.
 pub(super) const RESTART_DELAY: Duration = Duration::from_secs(5);
 
-/// How often a keyspace checks whether this node was removed from the cluster.
-const REMOVAL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-
 /// Builds the client and admin services of a log. The channel becomes true when the log is about to stop.
 pub(super) type ServiceFactory =
     dyn Fn(&Settings, GroupHandles, Registry, &watch::Receiver<bool>) -> OpenKeyspace + Send + Sync;
@@ -46,6 +43,8 @@ pub(super) struct KeyspaceContext {
     pub(super) build_services: Box<ServiceFactory>,
     /// Limits how many keyspaces are opened concurrently.
     pub(super) openings: Semaphore,
+    /// Whether this node was removed from the cluster. The supervisor checks that once for all keyspaces.
+    pub(super) is_removed: watch::Sender<bool>,
 }
 
 /// Serves one keyspace, and restarts it after failures. Returns when `halt` becomes true, or when the log no longer
@@ -131,9 +130,8 @@ impl KeyspaceContext {
     /// Disconnects the current clients once this node is removed from the cluster. New clients are rejected by
     /// [`HostResolver`](super::HostResolver). Never resolves.
     async fn disconnect_clients_once_removed(&self, shut: watch::Sender<bool>) {
-        while self.default.requests.status().may_stop.is_none() {
-            sleep(REMOVAL_CHECK_INTERVAL).await;
-        }
+        // The wait cannot fail, because `self` owns the sender.
+        let _ = self.is_removed.subscribe().wait_for(|is_removed| *is_removed).await;
         shut.send_replace(true);
         std::future::pending().await
     }

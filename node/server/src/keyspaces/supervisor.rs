@@ -86,6 +86,7 @@ impl KeyspaceSupervisor {
             directory,
             build_services: offer,
             openings: Semaphore::new(MAX_CONCURRENT_OPENS),
+            is_removed: watch::Sender::new(false),
         };
         let mut keeper = KeyspaceSupervisor {
             shared: Arc::new(shared),
@@ -104,6 +105,7 @@ impl KeyspaceSupervisor {
 
     fn open_directories(&mut self) {
         let known = self.shared.default.current_state.keyspaces().unwrap_or_default();
+        let rows: BTreeMap<u64, &Keyspace> = known.catalogue.values().map(|row| (row.number, row)).collect();
         for record in KeyspaceRecord::load_all(&self.shared.settings.data_dir) {
             let record = match record {
                 Ok(record) => record,
@@ -113,7 +115,7 @@ impl KeyspaceSupervisor {
                 }
             };
             let number = record.number();
-            let row = known.catalogue.values().find(|row| row.number == number);
+            let row = rows.get(&number);
             let is_deleted = row.map_or(number <= known.issued, |row| row.deleted.is_some());
             if is_deleted || record.member(self.shared.disk.node) < self.roster.member(number) {
                 self.closed.insert(number, record);
@@ -151,6 +153,7 @@ impl KeyspaceSupervisor {
                 self.reconcile(known);
             }
             self.update_readiness();
+            self.update_removal();
         }
     }
 
@@ -161,6 +164,7 @@ impl KeyspaceSupervisor {
         while !self.roster.is_known() {
             sleep(REPLAY_POLL_INTERVAL).await;
             self.update_readiness();
+            self.update_removal();
             let applied = present.applied();
             if let Some(known) = present.keyspaces() {
                 self.roster.rebuild(applied, &known);
@@ -185,16 +189,31 @@ impl KeyspaceSupervisor {
         });
     }
 
+    /// Tells the keyspaces whether this node was removed from the cluster.
+    fn update_removal(&self) {
+        let is_removed = self.shared.default.requests.status().may_stop.is_some();
+        (self.shared.is_removed).send_if_modified(|was| std::mem::replace(was, is_removed) != is_removed);
+    }
+
+    /// Updates `known` and `members`. Decodes only the configurations of the entries that have changed.
+    fn update_members(&mut self, known: Arc<Keyspaces>) {
+        let member = |keyspace: &Keyspace| {
+            if self.known.catalogue.get(&keyspace.name) == Some(keyspace) {
+                return self.members.get(&keyspace.number).copied();
+            }
+            keyspace.newest()?.member(self.shared.disk.node).map(MemberId::of)
+        };
+        let keyspaces = known.catalogue.values();
+        self.members = keyspaces
+            .filter_map(|keyspace| Some((keyspace.number, member(keyspace)?)))
+            .collect();
+        self.known = known;
+    }
+
     /// Brings the running keyspaces in line with the catalogue. Slow steps are finished in a later iteration.
     fn reconcile(&mut self, known: Arc<Keyspaces>) {
         if !Arc::ptr_eq(&self.known, &known) {
-            let node = self.shared.disk.node;
-            let member = |keyspace: &Keyspace| keyspace.newest()?.member(node).map(MemberId::of);
-            let keyspaces = known.catalogue.values();
-            self.members = keyspaces
-                .filter_map(|keyspace| Some((keyspace.number, member(keyspace)?)))
-                .collect();
-            self.known = known.clone();
+            self.update_members(known.clone());
         }
         self.erase_purged(&known);
         for keyspace in known.catalogue.values() {

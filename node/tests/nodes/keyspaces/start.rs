@@ -1,4 +1,7 @@
-//! Starting a node with many keyspaces: readiness, and the limit on open files.
+//! Starting a node with many keyspaces: readiness, threads, and the limit on open files.
+
+use std::collections::BTreeMap;
+use std::fs;
 
 use status::KeyspaceStatus;
 use tokio::net::TcpStream;
@@ -6,7 +9,7 @@ use tonic::Status;
 
 use super::retry_until_ok;
 use crate::support::admin::{run_ok, synod};
-use crate::support::{Cluster, free_port, put};
+use crate::support::{Cluster, Member, free_port, put};
 
 const KEYSPACE_COUNT: usize = 10;
 /// A limit that is enough for only some of the keyspaces.
@@ -24,6 +27,22 @@ async fn unserved_when_ready(cluster: &Cluster) -> Vec<String> {
     let all: Vec<KeyspaceStatus> = serde_json::from_str(&page).expect("a list");
     assert_eq!(all.len(), KEYSPACE_COUNT + 1, "{page}");
     all.into_iter().filter_map(|shown| shown.unserved).collect()
+}
+
+/// Checks that only three kinds of threads exist once per keyspace.
+fn check_threads(node: &Member) -> Result<(), Status> {
+    let mut counts = BTreeMap::<String, usize>::new();
+    let threads = fs::read_dir(format!("/proc/{}/task", node.pid())).expect("the node runs");
+    for name in threads.filter_map(|thread| fs::read_to_string(thread.ok()?.path().join("comm")).ok()) {
+        *counts.entry(name.trim().to_owned()).or_default() += 1;
+    }
+    // The number of tokio's threads depends on the CPUs.
+    counts.retain(|name, count| *count > KEYSPACE_COUNT && name != "tokio");
+    if counts.keys().eq(["applier", "journal", "watches"]) {
+        Ok(())
+    } else {
+        Err(Status::unavailable(format!("threads: {counts:?}")))
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -54,6 +73,7 @@ async fn a_node_is_ready_when_each_keyspace_is_served_or_refused_and_survives_it
         "{refused:?}"
     );
     assert_eq!(unserved, Vec::<String>::new());
+    retry_until_ok(&cluster, async || check_threads(&cluster.members[0])).await;
 
     let node = &mut cluster.members[0];
     node.stop();
