@@ -15,6 +15,12 @@ def begin(synod: str, cluster: Cluster, words: list[str], seconds: int) -> subpr
     return subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
 
 
+def begin_at(synod: str, urls: list[str], words: list[str]) -> subprocess.Popen[str]:
+    """Starts a run against these endpoints. The words must say when it ends."""
+    command = [synod, "bench", *words, "--endpoints", ",".join(urls), "--timeout", "60s", "-o", "json"]
+    return subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+
+
 def report(cluster: Cluster, process: subprocess.Popen[str]) -> dict[str, Any]:
     """Waits for the end of a run, and reads its result."""
     out, error = process.communicate(timeout=PATIENCE)

@@ -14,6 +14,8 @@
 //! All databases of the process share one thread pool. The pool must be large enough that the journal's flushes never
 //! wait for a long compaction of the state.
 
+use std::path::Path;
+
 use rocksdb::{DB, Env, Options, properties};
 use thiserror::Error;
 
@@ -47,6 +49,18 @@ const FILE_BUFFER_BYTES: u64 = 64 << 10;
 /// the journal needs one thread, the state needs one, and a manual compaction of the state needs one more.
 const POOL_THREADS: i32 = 3;
 
+/// The disk space that RocksDB preallocates at a time for a `MANIFEST`, which grows by some hundred bytes per flush.
+/// The default of 4 MiB would be most of the disk space of an empty store.
+const MANIFEST_BLOCK_BYTES: usize = 64 << 10;
+
+/// The size of the blocks in which a memtable allocates memory. With RocksDB's default, the first few rows would take
+/// 1 MiB. RocksDB also reports a memtable's size in whole blocks, so small blocks keep that size accurate.
+const MEMTABLE_BLOCK_BYTES: usize = 64 << 10;
+
+/// A database is opened with one thread for this many files, up to RocksDB's default number of threads.
+const FILES_PER_OPENING_THREAD: usize = 32;
+const MAX_OPENING_THREADS: usize = 16;
+
 /// Sets the options that journal and state share.
 pub(crate) fn set_common_options(options: &mut Options) {
     // One thread makes nearly all writes of a database, so concurrent inserts would gain nothing.
@@ -56,7 +70,19 @@ pub(crate) fn set_common_options(options: &mut Options) {
     options.set_keep_log_file_num(5);
     options.set_max_manifest_file_size(16 << 20);
     options.set_stats_dump_period_sec(0);
+    options.set_manifest_preallocation_size(MANIFEST_BLOCK_BYTES);
+    options.set_arena_block_size(MEMTABLE_BLOCK_BYTES);
+    // All files stay open, so reads do not use the table cache, and it needs no shards.
+    options.set_table_cache_num_shard_bits(0);
+    options.set_max_file_opening_threads(1);
     limit_writes(options);
+}
+
+/// Opens the files in `dir` in parallel if there are many. RocksDB would start all its threads for a single file.
+pub(crate) fn set_opening_threads(options: &mut Options, dir: &Path) {
+    let files = std::fs::read_dir(dir).map_or(0, Iterator::count);
+    let threads = (files / FILES_PER_OPENING_THREAD).clamp(1, MAX_OPENING_THREADS);
+    options.set_max_file_opening_threads(threads as i32);
 }
 
 /// Limits the write rate of flushes and compactions, and moves the deletion of files to RocksDB's background threads.

@@ -21,6 +21,7 @@
 //! | [`tables`] | an ordered key-value interface over RocksDB, or over a map for the simulator |
 //! | [`values`] | the value log for large values, which journal and state share (A11, A12, C6, C7) |
 //! | [`snapshot`] | the transfer of a complete state to another node, in checked chunks (C3) |
+//! | [`memory`] | one memory budget for the caches and write buffers of many stores |
 //! | [`Store`] | creates, opens and checks a data directory |
 //! | [`Inspection`] | the offline check of a stopped node's data directory |
 //! | [`RecoveredDisk`] | read-only access to a surviving disk, for disaster recovery |
@@ -41,6 +42,7 @@ pub mod journal;
 pub mod machine;
 #[cfg(feature = "rocks")]
 mod manifest;
+pub mod memory;
 #[cfg(feature = "rocks")]
 mod records;
 #[cfg(feature = "rocks")]

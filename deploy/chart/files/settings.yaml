@@ -46,6 +46,7 @@
 - limits.max_request_bytes
 - limits.max_txn_ops
 - limits.max_waiting_requests
+- limits.memory_budget
 - limits.ready_lag
 - limits.shares
 - listen.clients

@@ -12,7 +12,7 @@ use client::survey::keyspaces::{self, KeyspaceHealth, KeyspaceSummary};
 use quorum::Configuration;
 use quorum::goal::find_improvement;
 use quorum::latency::RoundTrips;
-use status::{Abstention, NodeStatus, Role};
+use status::{Abstention, MemoryStatus, NodeStatus, Role};
 use tabled::builder::Builder;
 use tabled::settings::Style;
 use tabled::{Table, Tabled};
@@ -259,6 +259,8 @@ struct NodeRow {
     chosen: String,
     applied: String,
     lag: String,
+    #[tabled(rename = "memory/budget")]
+    memory: String,
     health: String,
 }
 
@@ -315,6 +317,7 @@ impl NodeRow {
             chosen: status.chosen.to_string(),
             applied: status.applied.to_string(),
             lag: status.lag().to_string(),
+            memory: status.memory.map_or_else(|| "-".to_owned(), format_memory),
             health,
         }
     }
@@ -332,9 +335,15 @@ impl NodeRow {
             chosen: dash(),
             applied: dash(),
             lag: dash(),
+            memory: dash(),
             health: health.to_owned(),
         }
     }
+}
+
+/// Formats the used part of the memory budget, and the budget.
+fn format_memory(memory: MemoryStatus) -> String {
+    format!("{}/{} MiB", memory.used_bytes >> 20, memory.budget_bytes >> 20)
 }
 
 fn format_abstention(reason: Abstention) -> String {

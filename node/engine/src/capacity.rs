@@ -12,7 +12,8 @@ use quorum::{Configuration, Member, Phase, QuorumSystem};
 use serde::{Deserialize, Serialize};
 use status::{Abstention, NodeStatus, members_where, short_of_votes};
 
-/// Disk space that an idle keyspace takes at each member.
+/// The disk space that each member must have for a new keyspace. An empty keyspace takes much less, but its journal
+/// grows by several mebibytes before it is first trimmed.
 pub const KEYSPACE_BYTES: u64 = 13 << 20;
 
 /// The number of times that each byte of a bulk write is stored: once in the journal and once in the state.

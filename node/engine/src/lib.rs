@@ -17,6 +17,7 @@
 //! | [`peer_versions`] | checks that all members support a feature |
 //! | [`probes`] | liveness and readiness checks |
 //! | [`resource_limits`] | shares open files and threads between keyspaces and clients |
+//! | [`memory`] | sizes and enforces the memory budget that all keyspaces share |
 //! | [`capacity`] | checks the disk space of all members before bulk writes |
 //! | [`slow_node`] | detects that this node is much slower than its peers |
 //! | [`slow_requests`] | logs slow requests with a breakdown of their time |
@@ -24,11 +25,13 @@
 
 pub mod backup;
 pub mod capacity;
+mod cgroup;
 pub mod current_state;
 pub mod drain;
 pub mod driver;
 pub mod guard;
 pub mod leases;
+pub mod memory;
 pub mod metrics;
 pub mod peer_versions;
 pub mod probes;

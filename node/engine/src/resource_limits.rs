@@ -13,6 +13,8 @@ use std::time::{Duration, Instant};
 use base::failure::FatalError;
 use rustix::process::{Resource, getrlimit, getuid};
 
+use crate::cgroup;
+
 /// The maximum number of keyspaces that are opened concurrently. Opening one temporarily needs many files and threads.
 pub const MAX_CONCURRENT_OPENS: usize = 4;
 /// The number of files that a keyspace keeps open, excluding the SST files of its state.
@@ -183,27 +185,20 @@ fn limit_of(resource: Resource) -> Option<usize> {
 fn free_threads() -> Option<usize> {
     let of_user = limit_of(Resource::Nproc).filter(|_| !getuid().is_root());
     let of_user = of_user.map(|limit| limit.saturating_sub(count_threads()));
-    let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    let of_groups = free_in_cgroups(Path::new("/sys/fs/cgroup"), &groups);
+    let groups = fs::read_to_string(cgroup::MEMBERSHIP_FILE).unwrap_or_default();
+    let of_groups = free_in_cgroups(Path::new(cgroup::ROOT), &groups);
     of_user.into_iter().chain(of_groups).min()
 }
 
 /// Returns how many more tasks the process's cgroups and their parents allow. Supports cgroups v1 and v2.
 fn free_in_cgroups(root: &Path, groups: &str) -> Option<usize> {
-    let directory = |line: &str| {
-        let (controller, path) = line.split_once(':')?.1.split_once(":/")?;
-        matches!(controller, "" | "pids").then(|| root.join(controller).join(path))
-    };
     let free = |group: &Path| {
         // In a cgroup without a limit, `pids.max` contains the word "max", which does not parse.
         let number = |file| fs::read_to_string(group.join(file)).ok()?.trim().parse::<usize>().ok();
         Some(number("pids.max")?.saturating_sub(number("pids.current")?))
     };
-    let least = |own: std::path::PathBuf| {
-        let groups = own.ancestors().take_while(|group| group.starts_with(root));
-        groups.filter_map(free).min()
-    };
-    groups.lines().filter_map(directory).filter_map(least).min()
+    let groups = cgroup::directories(root, groups, "pids");
+    groups.iter().filter_map(|group| free(group)).min()
 }
 
 #[cfg(test)]

@@ -116,8 +116,11 @@ async fn serve(settings: Arc<Settings>, start: StartOptions, stop_signal: stop::
     let (stop, stopping) = watch::channel(false);
     let (drain, signs) = DrainHandle::new();
     let on_leave = watch::Sender::default();
+    let (memory, _memory_thread) = engine::memory::start(settings.limits.memory_budget, &registry)
+        .map_err(during("cannot start the thread of the memory budget"))?;
     let node = NodeParts {
         clock,
+        memory,
         transport: transport.clone(),
         peers: NodePeers::default(),
         peer_versions: PeerVersions::load(&settings.data_dir),
@@ -133,7 +136,7 @@ async fn serve(settings: Arc<Settings>, start: StartOptions, stop_signal: stop::
     node.peers.slow_node.start(&registry);
     let mut roster = None;
     let found = |hooks| {
-        let store = disk::open(&settings, me, start.bootstrap, hooks, &registry)?;
+        let store = disk::open(&settings, me, start.bootstrap, hooks, &registry, &node.memory)?;
         roster = Some(KeyspaceRoster::open(&settings.data_dir, me.node, &store));
         Ok(store)
     };

@@ -14,7 +14,7 @@ use super::normalize::{host_and_port, trimmed};
 use super::validation::SettingError;
 
 /// The keys with a single string or number as their value. Environment variables and flags can set them too.
-pub(super) const SCALAR_KEYS: [&str; 80] = [
+pub(super) const SCALAR_KEYS: [&str; 81] = [
     "cluster",
     "node",
     "data_dir",
@@ -75,6 +75,7 @@ pub(super) const SCALAR_KEYS: [&str; 80] = [
     "limits.max_log_slots",
     "limits.ready_lag",
     "limits.keyspace_scheduling",
+    "limits.memory_budget",
     "compaction.mode",
     "compaction.keep",
     "compaction.interval",

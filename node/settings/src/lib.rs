@@ -41,6 +41,7 @@ pub mod keyspace;
 mod layers;
 mod limits;
 mod log_level;
+pub mod memory;
 pub mod normalize;
 mod origins;
 pub mod permissions;

@@ -3,6 +3,7 @@
 use transport::frames::MAX_FRAME;
 
 use super::keys::{self, SettingsReader};
+use super::memory::MemoryBudgetSetting;
 use super::units;
 
 /// Limits on requests, queues and the journal. Sizes are in bytes.
@@ -38,6 +39,8 @@ pub struct Limits {
     pub ready_lag: u64,
     /// Whether a busy keyspace is throttled in favour of quiet ones.
     pub fair_scheduling: bool,
+    /// The memory that all keyspaces of the node share.
+    pub memory_budget: MemoryBudgetSetting,
 }
 
 /// The maximum size of a slot's value. Two mebibytes of a peer frame are reserved for the rest of the message.
@@ -82,6 +85,11 @@ impl Limits {
             "off" => Ok(false),
             _ => Err(format!("\"{text}\" is neither fair nor off")),
         });
+        let memory_budget = keys.or(
+            "limits.memory_budget",
+            MemoryBudgetSetting::DEFAULT,
+            MemoryBudgetSetting::parse,
+        );
         let limits = Limits {
             max_request_bytes: max_request_bytes?,
             max_txn_ops: max_txn_ops? as usize,
@@ -98,6 +106,7 @@ impl Limits {
             max_log_slots: max_log_slots?,
             ready_lag: ready_lag?,
             fair_scheduling: fair_scheduling?,
+            memory_budget: memory_budget?,
         };
         for (key, value) in [
             ("limits.max_batch_bytes", limits.max_batch_bytes),

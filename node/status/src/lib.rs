@@ -7,6 +7,7 @@ mod abstention;
 mod backup;
 mod goal;
 mod keyspace;
+mod memory;
 mod migration;
 mod reads;
 mod summary;
@@ -22,6 +23,7 @@ pub use abstention::{Abstention, VOTING_WINDOWS, members_where, short_of_votes};
 pub use backup::BackupStatus;
 pub use goal::{GoalChangeStatus, GoalStatus};
 pub use keyspace::KeyspaceStatus;
+pub use memory::MemoryStatus;
 pub use migration::MigrationStatus;
 pub use reads::{NoReadLeaseReason, ReadsStatus};
 pub use summary::{LatencyQuantiles, RequestSummary};
@@ -176,6 +178,9 @@ pub struct NodeStatus {
     /// The disk usage. Older versions do not report it.
     #[serde(default)]
     pub disk: DiskStatus,
+    /// The memory budget of the whole node, and its use. Older versions do not report it.
+    #[serde(default)]
+    pub memory: Option<MemoryStatus>,
     /// The alarms raised for the whole log, under etcd's names: [`NO_SPACE`], [`CORRUPT`]. For this node's own disk,
     /// see `disk.enough`.
     #[serde(default)]

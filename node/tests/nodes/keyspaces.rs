@@ -4,6 +4,7 @@ mod commands;
 mod limits;
 mod local_reads;
 mod lost_directories;
+mod memory;
 mod migration;
 mod quorum_loss;
 pub(crate) mod raw_client;

@@ -16,7 +16,7 @@
 //! | `writer` | the thread: dequeues, encodes and commits writes, sends their messages, reports them, and trims |
 //! | `entry` | the encoding of an entry, with its own checksum |
 //! | `engine` | the interface to a storage engine |
-//! | `rocks` | its implementation with RocksDB |
+//! | `rocks`, `options` | its implementation with RocksDB |
 //! | `value_log` | commits with large values, which go to the [value log](crate::values) instead of RocksDB (A11, A12) |
 //! | `tail`, `synced` | checks that RocksDB's log is intact and complete, before RocksDB opens it (A6) |
 //! | `applied` | the last slot that was applied, for the next start |
@@ -35,6 +35,7 @@ mod identity;
 mod inspect;
 mod metrics;
 mod opening;
+mod options;
 mod preallocation;
 mod queue;
 mod rocks;
@@ -70,6 +71,7 @@ pub(crate) use opening::lock_holder;
 use queue::WriteQueue;
 use rocks::RocksEngine;
 
+use crate::memory::MemoryBudget;
 use crate::values::SharedValueLog;
 
 /// Options of the journal.
@@ -128,6 +130,7 @@ pub struct Journal {
     files: Arc<SharedValueLog>,
     queue: Arc<WriteQueue>,
     sync_stats: SyncStats,
+    budget: Option<MemoryBudget>,
     writer: Option<JoinHandle<()>>,
     health_check: JournalHealthCheck,
     /// The handle of whatever runs the health check. It is dropped after the writer thread, because the check must still
@@ -158,14 +161,28 @@ impl Journal {
         hooks: JournalHooks,
         registry: &Registry,
     ) -> Result<Journal, OpenError> {
+        Journal::open_with_budget(dir, expected, settings, hooks, registry, None)
+    }
+
+    /// Like [`Journal::open`], but the block cache and the memtables are part of `budget`, if there is one.
+    pub(crate) fn open_with_budget(
+        dir: &Path,
+        expected: &Identity,
+        settings: JournalSettings,
+        hooks: JournalHooks,
+        registry: &Registry,
+        budget: Option<&MemoryBudget>,
+    ) -> Result<Journal, OpenError> {
         let metrics = JournalMetrics::register(registry).map_err(|error| OpenError::Engine {
             dir: dir.to_owned(),
             reason: error.to_string(),
         })?;
-        let engine = RocksEngine::open(dir, expected, settings)?;
-        let files = engine.files();
+        let engine = RocksEngine::open(dir, expected, settings, budget)?;
+        let (files, memory) = (engine.files(), engine.memory());
         let engine: Arc<dyn StorageEngine> = Arc::new(engine);
         let queue = Arc::new(WriteQueue::new(settings.max_queued_writes, settings.max_queued_bytes));
+        let writer_queue = Arc::clone(&queue);
+        memory.on_over_limit(move |_| writer_queue.request_maintenance());
         let marks = engine.metadata().map_err(|error| OpenError::Engine {
             dir: dir.to_owned(),
             reason: error.to_string(),
@@ -195,6 +212,7 @@ impl Journal {
             files,
             queue,
             sync_stats,
+            budget: budget.cloned(),
             writer: Some(writer),
             health_check,
             watchdog,
@@ -223,6 +241,10 @@ impl Journal {
     #[must_use]
     pub fn allows_value_files(&self) -> bool {
         self.files.are_allowed()
+    }
+
+    pub(crate) fn memory_budget(&self) -> Option<&MemoryBudget> {
+        self.budget.as_ref()
     }
 
     /// Returns the information about the value log that is shared with the state.

@@ -10,7 +10,7 @@ use rocksdb::{DB, DBRecoveryMode};
 use super::JournalSettings;
 use super::error::OpenError;
 use super::identity::{DecodedIdentity, FORMAT, Identity, JournalFormat};
-use super::rocks::options;
+use super::options::options;
 use super::rows::IDENTITY;
 use super::synced;
 use crate::manifest;
@@ -48,7 +48,7 @@ impl Deref for ReadOnlyDb {
 /// Opens a journal read-only, ignoring the incomplete tails of its files.
 pub(super) fn open_read_only(dir: &Path) -> Result<ReadOnlyDb, OpenError> {
     let place = ShadowDirectory::new(dir).map_err(|fault| manifest_error(dir, fault))?;
-    let mut options = options(JournalSettings::default());
+    let mut options = options(JournalSettings::default(), None);
     // Point-in-time recovery stops at the first unreadable record. That is safe here, because the earlier checks have
     // shown that no valid record follows it.
     options.set_wal_recovery_mode(DBRecoveryMode::PointInTime);

@@ -6,10 +6,17 @@
 //!
 //! RocksDB truncates the remaining zeros when it closes the file. After a crash, they count as the end of the log (see
 //! `tail`).
+//!
+//! RocksDB also reserves disk space beyond the end of the file, in blocks of `JournalSettings::log_block_bytes`. Small
+//! blocks keep an idle journal small, but large commits would then allocate space with nearly every sync. A journal
+//! that is being written therefore reserves more space here. RocksDB frees it when it closes the file.
 
 use std::fs::File;
 use std::io::{self, Write as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+
+use rustix::fs::{FallocateFlags, fallocate};
 
 use super::tail::log_files;
 use crate::records;
@@ -23,6 +30,12 @@ const MAX_ALLOCATION_BYTES: usize = 256 << 10;
 
 /// Larger commits trigger no preallocation, because it would cost more than it saves.
 const MAX_COMMIT_BYTES: usize = 64 << 10;
+
+/// The reserved disk space is checked whenever this many bytes have been written.
+const RESERVATION_INTERVAL_BYTES: usize = 512 << 10;
+
+/// The disk space that a busy journal reserves at a time.
+const RESERVATION_BYTES: u64 = 4 << 20;
 
 /// Tracks the preallocated space at the end of a file.
 pub(super) struct PreallocatedSpace {
@@ -55,6 +68,8 @@ impl PreallocatedSpace {
 pub(super) struct WalPreallocator {
     dir: PathBuf,
     zeros: PreallocatedSpace,
+    /// The bytes written since the reserved disk space was checked.
+    unchecked_bytes: usize,
 }
 
 impl WalPreallocator {
@@ -62,6 +77,7 @@ impl WalPreallocator {
         WalPreallocator {
             dir: dir.to_owned(),
             zeros: PreallocatedSpace::default(),
+            unchecked_bytes: 0,
         }
     }
 
@@ -70,6 +86,13 @@ impl WalPreallocator {
     ///
     /// A5: a failure here is fatal, like a failed commit.
     pub(super) fn on_commit(&mut self, bytes: usize) -> io::Result<()> {
+        self.unchecked_bytes += bytes;
+        if self.unchecked_bytes >= RESERVATION_INTERVAL_BYTES {
+            self.unchecked_bytes = 0;
+            // An error is ignored, as in RocksDB's own reservation: the file system may not support the call, and a
+            // full disk fails the next write.
+            let _ = reserve(&self.dir);
+        }
         let zeros = self.zeros.record_commit(records::length(bytes));
         zeros.map_or(Ok(()), |zeros| extend(&self.dir, zeros))
     }
@@ -77,9 +100,25 @@ impl WalPreallocator {
 
 /// Appends zeros to the newest log file. Appending never overwrites data, even if RocksDB writes concurrently.
 fn extend(dir: &Path, zeros: usize) -> io::Result<()> {
+    open_newest(dir)?.write_all(&vec![0; zeros])
+}
+
+/// Reserves disk space beyond the end of the newest log file, unless enough is left until the next check.
+fn reserve(dir: &Path) -> io::Result<()> {
+    /// The unit of `st_blocks`.
+    const BLOCK_BYTES: u64 = 512;
+    let file = open_newest(dir)?;
+    let found = file.metadata()?;
+    if found.blocks() * BLOCK_BYTES < found.len() + RESERVATION_INTERVAL_BYTES as u64 {
+        fallocate(&file, FallocateFlags::KEEP_SIZE, found.len(), RESERVATION_BYTES)?;
+    }
+    Ok(())
+}
+
+fn open_newest(dir: &Path) -> io::Result<File> {
     let files = log_files(dir)?;
     let newest = files.last().ok_or(io::ErrorKind::NotFound)?;
-    File::options().append(true).open(newest)?.write_all(&vec![0; zeros])
+    File::options().append(true).open(newest)
 }
 
 #[cfg(test)]
@@ -101,6 +140,23 @@ mod tests {
     }
 
     #[test]
+    fn only_a_busy_log_reserves_disk_space() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let log = File::create(dir.path().join("000004.log")).expect("a file");
+        if fallocate(&log, FallocateFlags::KEEP_SIZE, 0, 4096).is_err() {
+            // This file system cannot reserve space.
+            return;
+        }
+        let mut preallocator = WalPreallocator::new(dir.path());
+        let mut after_commit = |bytes| {
+            preallocator.on_commit(bytes).expect("a healthy disk");
+            let found = log.metadata().expect("a file");
+            (found.len(), found.blocks() * 512 / RESERVATION_BYTES)
+        };
+        assert_eq!([300 << 10; 4].map(&mut after_commit), [(0, 0), (0, 1), (0, 1), (0, 1)]);
+    }
+
+    #[test]
     fn a_log_ends_with_zeros_while_it_is_open_and_after_a_crash_and_not_when_it_is_closed() {
         let dir = tempfile::tempdir().expect("a directory");
         let identity = Identity {
@@ -110,7 +166,7 @@ mod tests {
             incarnation: Incarnation(1),
         };
         RocksEngine::create(dir.path(), &identity).expect("an empty directory");
-        let open = |dir: &Path| RocksEngine::open(dir, &identity, JournalSettings::default()).expect("a journal");
+        let open = |dir: &Path| RocksEngine::open(dir, &identity, JournalSettings::default(), None).expect("a journal");
         let engine = open(dir.path());
         let promise = |round| Ballot {
             round,

@@ -26,6 +26,8 @@ struct QueueState {
     trim: Slot,
     /// Whether to trim with the next commit, even if only a few slots can be trimmed.
     trim_now: bool,
+    /// Whether the journal thread must run its maintenance even if there are no writes.
+    needs_maintenance: bool,
     /// Notifies a caller that waits for the queue to drain.
     idle_waiter: Option<SyncSender<()>>,
     closed: Option<JournalError>,
@@ -94,18 +96,25 @@ impl WriteQueue {
         self.trim(to);
     }
 
-    /// Blocks until there are writes, a trim beyond slot `trim` is requested, or the queue is closed. Takes as many
-    /// writes as fit into one commit.
+    /// Wakes an idle journal thread, so that it can free memory.
+    pub(super) fn request_maintenance(&self) {
+        self.lock().needs_maintenance = true;
+        self.arrived.notify_one();
+    }
+
+    /// Blocks until there are writes, a trim beyond slot `trim` or maintenance is requested, or the queue is closed.
+    /// Takes as many writes as fit into one commit.
     pub(super) fn take(&self, trim: Slot) -> JournalWorkBatch {
         let mut waiting = self.lock();
         let idle =
             |waiting: &QueueState| waiting.writes.is_empty() && waiting.trim <= trim && waiting.idle_waiter.is_none();
-        while idle(&waiting) && waiting.closed.is_none() {
+        while idle(&waiting) && !waiting.needs_maintenance && waiting.closed.is_none() {
             waiting = self
                 .arrived
                 .wait(waiting)
                 .expect("no thread panics while it holds the lock");
         }
+        waiting.needs_maintenance = false;
         let mut bytes = 0;
         let count = waiting.writes.iter().take_while(|write| {
             let fits = bytes < MAX_COMMIT_BYTES;

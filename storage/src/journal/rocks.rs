@@ -22,9 +22,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::BytesMut;
 use paxos::{JournalEntry, Slot};
-use rocksdb::{
-    BlockBasedOptions, Cache, DB, DBCompressionType, DBRecoveryMode, FlushOptions, Options, WriteBatch, WriteOptions,
-};
+use rocksdb::{DB, FlushOptions, WriteBatch, WriteOptions};
 
 use super::engine::{EngineError, JournalMetadata, StorageEngine, WriteSet};
 use super::error::OpenError;
@@ -33,11 +31,13 @@ use super::identity::{FORMAT, Identity, JournalFormat};
 use super::opening::{
     check_exists, check_identity, check_synced_mark, lock_holder, manifest_error, open_error, open_read_only,
 };
+use super::options::{BLOCK_CACHE_BYTES, MAX_LEVEL_0_FILES, options};
 use super::preallocation::WalPreallocator;
 use super::rows::{CHOSEN, IDENTITY, log_key, put_metadata, read_metadata, scan_entries};
 use super::synced::{self, SyncedMark};
 use super::value_log::{AppendedCommit, RecoveredValueLog, UnindexedCommits, ValueLog, large_batch};
 use super::{JournalSettings, entry, tail};
+use crate::memory::{MemoryAccount, MemoryBudget};
 use crate::step::{CrashPoint, reached};
 use crate::values::{SharedValueLog, ValueLocation};
 use crate::{background, manifest};
@@ -46,8 +46,6 @@ use crate::{background, manifest};
 const MAX_ENTRY_OVERHEAD: usize = 96;
 /// The encoding buffer is freed instead of reused if it has grown beyond this size.
 const MAX_SCRATCH_BYTES: usize = 4 << 20;
-/// A memtable with many live entries grows to this multiple of its nominal size before it is flushed.
-const MAX_MEMTABLE_FACTOR: usize = 3;
 
 pub(super) struct RocksEngine {
     db: DB,
@@ -58,6 +56,8 @@ pub(super) struct RocksEngine {
     scratch: Mutex<EngineWriterState>,
     /// The minimum size at which a memtable with few live entries is flushed.
     min_flush_bytes: u64,
+    /// The memory of the memtables and of the encoding buffer.
+    memory: Arc<MemoryAccount>,
     identity: Identity,
     files: Arc<SharedValueLog>,
     file_bytes: u32,
@@ -92,7 +92,7 @@ impl RocksEngine {
         {
             return Err(OpenError::NotEmpty { dir: dir.to_owned() });
         }
-        let mut options = options(JournalSettings::default());
+        let mut options = options(JournalSettings::default(), None);
         options.create_if_missing(true);
         options.set_error_if_exists(true);
         let db = DB::open(&options, dir).map_err(|error| open_error(dir, &error))?;
@@ -114,7 +114,12 @@ impl RocksEngine {
         Ok(())
     }
 
-    pub(super) fn open(dir: &Path, expected: &Identity, settings: JournalSettings) -> Result<RocksEngine, OpenError> {
+    pub(super) fn open(
+        dir: &Path,
+        expected: &Identity,
+        settings: JournalSettings,
+        budget: Option<&MemoryBudget>,
+    ) -> Result<RocksEngine, OpenError> {
         check_exists(dir)?;
         if let Some(holder) = lock_holder(&dir.join("LOCK")) {
             return Err(OpenError::Locked {
@@ -132,8 +137,6 @@ impl RocksEngine {
         let mark = synced::read(&marked).map_err(failed)?;
         let owner = synced::owner(expected);
         let reached = matches!(mark, synced::SyncedMarkFile::Mark { owner: of, number, .. } if of == owner && number <= tail.last);
-        let mut options = options(settings);
-        options.create_if_missing(false);
         if !reached || tail.torn_tail.is_some() || ValueLog::exists_in(dir) {
             // Either the log files do not reach the synced mark, or a log file must be truncated, or the value log must
             // be checked against RocksDB's rows. Open the journal read-only first, so that a damaged one is not
@@ -146,7 +149,7 @@ impl RocksEngine {
         if let Some(loose) = tail.torn_tail {
             loose.truncate().map_err(failed)?;
         }
-        let db = DB::open(&options, dir).map_err(|error| open_error(dir, &error))?;
+        let (db, memory) = open_db(dir, settings, budget)?;
         let format = check_identity(&db, dir, expected)?;
         let last = db.latest_sequence_number();
         check_synced_mark(dir, format, &mark, owner, last)?;
@@ -168,6 +171,7 @@ impl RocksEngine {
                 values: None,
             }),
             min_flush_bytes: settings.memtable_bytes as u64 / 2,
+            memory,
             identity: expected.clone(),
             files: Arc::new(SharedValueLog::new(dir, settings.large_value_bytes)),
             file_bytes: settings.value_file_bytes,
@@ -204,6 +208,10 @@ impl RocksEngine {
     /// Returns the information about the value log that is shared with the state.
     pub(super) fn files(&self) -> Arc<SharedValueLog> {
         Arc::clone(&self.files)
+    }
+
+    pub(super) fn memory(&self) -> Arc<MemoryAccount> {
+        Arc::clone(&self.memory)
     }
 
     /// Appends the entries durably to the value log, if one of them has a large value.
@@ -302,14 +310,31 @@ impl RocksEngine {
         self.with_mark(|mark| mark.raise(self.db.latest_sequence_number()))
     }
 
-    /// Starts a background flush of the memtable, unless another flush is still running.
+    /// Starts a background flush of the memtable, unless that would have to wait for another flush or a compaction.
     fn begin_flush(&self) -> Result<(), EngineError> {
-        if self.property("rocksdb.num-immutable-mem-table") > 0 {
+        if self.property("rocksdb.num-immutable-mem-table") > 0
+            || self.property("rocksdb.num-files-at-level0") >= MAX_LEVEL_0_FILES
+        {
             return Ok(());
         }
         let mut options = FlushOptions::default();
         options.set_wait(false);
         self.db.flush_opt(&options).map_err(EngineError::from)
+    }
+
+    /// Frees memory if the journal uses more than its share of the budget.
+    fn enforce_memory_limit(&self, entry_buffer: &mut BytesMut) -> Result<(), EngineError> {
+        self.memory.set_used(entry_buffer.capacity() as u64);
+        if !self.memory.is_over_limit() {
+            return Ok(());
+        }
+        *entry_buffer = BytesMut::new();
+        self.memory.set_used(0);
+        // The excess may be in a memtable that is being flushed, or that a reader still uses.
+        if self.property("rocksdb.cur-size-active-mem-table") < self.memory.limit() / 2 {
+            return Ok(());
+        }
+        self.begin_flush()
     }
 
     fn property(&self, name: &str) -> u64 {
@@ -322,6 +347,22 @@ impl RocksEngine {
             error,
         })
     }
+}
+
+/// Opens an existing database for writing. Also returns the account of its memtables.
+fn open_db(
+    dir: &Path,
+    settings: JournalSettings,
+    budget: Option<&MemoryBudget>,
+) -> Result<(DB, Arc<MemoryAccount>), OpenError> {
+    let (mut options, memory) = (options(settings, budget), Arc::default());
+    options.create_if_missing(false);
+    background::set_opening_threads(&mut options, dir);
+    if let Some(budget) = budget {
+        budget.register_database(&memory, &mut options, BLOCK_CACHE_BYTES);
+    }
+    let db = DB::open(&options, dir).map_err(|error| open_error(dir, &error))?;
+    Ok((db, memory))
 }
 
 fn value_log_error(error: std::io::Error) -> EngineError {
@@ -376,6 +417,7 @@ impl StorageEngine for RocksEngine {
         if scratch.flush_policy.should_flush_early() {
             self.begin_flush()?;
         }
+        self.enforce_memory_limit(&mut scratch.entry)?;
         self.with_mark(|mark| mark.sync_if_due(last))
     }
 
@@ -412,86 +454,5 @@ fn synced() -> WriteOptions {
     options
 }
 
-pub(super) fn options(settings: JournalSettings) -> Options {
-    let mut blocks = BlockBasedOptions::default();
-    blocks.set_block_cache(&Cache::new_lru_cache(8 << 20));
-    blocks.set_block_size(64 << 10);
-    let mut options = Options::default();
-    background::set_common_options(&mut options);
-    options.set_block_based_table_factory(&blocks);
-    // A6: the default mode drops everything after a bad record in the middle of the log, which would lose promises.
-    options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
-    options.set_track_and_verify_wals_in_manifest(true);
-    options.set_paranoid_checks(true);
-    options.set_write_buffer_size(settings.memtable_bytes * MAX_MEMTABLE_FACTOR);
-    options.set_max_write_buffer_number(2);
-    // With a single column family, this option limits only the size of preallocated blocks.
-    options.set_max_total_wal_size(settings.log_block_bytes);
-    // Entries are trimmed soon, mostly before they are compacted.
-    options.set_compression_type(DBCompressionType::None);
-    // Without this option and `bytes_per_sync`, the first sync of a new log file would wait until the whole SST file
-    // that replaces the old log file is on the disk.
-    options.set_wal_bytes_per_sync(1 << 20);
-    // Compactions rewrite only the references to large entries.
-    options.set_enable_blob_files(true);
-    options.set_min_blob_size(settings.large_entry_bytes as u64);
-    options.set_blob_file_size(settings.memtable_bytes as u64);
-    options
-}
-
 #[cfg(test)]
-mod tests {
-    use paxos::{Batch, Command, CommandId, Value};
-    use quorum::{Incarnation, NodeId};
-
-    use super::*;
-
-    #[test]
-    fn log_files_and_engine_agree_on_the_last_sequence_number() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let identity = Identity {
-            cluster: "test".to_owned(),
-            cluster_id: paxos::ClusterId(1),
-            node: NodeId(1),
-            incarnation: Incarnation(1),
-        };
-        RocksEngine::create(dir.path(), &identity).expect("an empty directory");
-        // With the default settings there is only one log file, so no file is removed while the test reads it.
-        let settings = JournalSettings::default();
-        let engine = RocksEngine::open(dir.path(), &identity, settings).expect("a fresh journal");
-        let mut batches = 0;
-        // The lengths vary so that records end at many offsets of a block or cross into the next, and some batch
-        // headers span a block boundary.
-        for slot in 1..3000 {
-            let command = Command {
-                id: CommandId {
-                    origin: NodeId(1),
-                    boot: 1,
-                    sequence: slot as u64,
-                },
-                payload: vec![7; (slot * 37) % 5000].into(),
-            };
-            let logged = JournalEntry::Learned(Value::Commands(Batch::pack([&command])));
-            let entries = (0..1 + slot % 3).map(|entry| (Slot((slot * 4 + entry) as u64), logged.clone()));
-            let changes = WriteSet {
-                entries: entries.collect(),
-                chosen: Some(Slot(slot as u64)),
-                trimmed: (slot % 7 == 0).then_some(Slot(slot as u64)),
-                ..WriteSet::default()
-            };
-            engine.commit(&changes).expect("a healthy disk");
-            batches += 1;
-            if slot % 50 == 0 {
-                let tail = tail::check(dir.path()).expect("intact log files");
-                assert_eq!(tail.last, engine.db.latest_sequence_number(), "slot {slot}");
-                assert!(tail.files > 0 && tail.torn == 0 && tail.batches <= batches);
-                let synced::SyncedMarkFile::Mark { number, .. } =
-                    synced::read(&dir.path().join(synced::FILE)).expect("the mark")
-                else {
-                    panic!("the mark is intact")
-                };
-                assert_eq!(number, tail.last, "slot {slot}");
-            }
-        }
-    }
-}
+mod tests;

@@ -128,6 +128,16 @@ impl<T: Tables> StateMachine<T> {
         })
     }
 
+    /// Counts the caches of this state machine against `budget`.
+    #[cfg(feature = "rocks")]
+    pub(crate) fn register_memory(&self, budget: &crate::memory::MemoryBudget) {
+        use crate::memory::MemoryKind;
+        budget.register(&self.heads.memory, MemoryKind::KeyCache);
+        budget.register(&self.shared.read_cache.memory, MemoryKind::KeyCache);
+        budget.register(&self.shared.watch_memory, MemoryKind::WatchHistory);
+        budget.register(&self.shared.key_counts.memory, MemoryKind::Overhead);
+    }
+
     /// Sets the first configuration of the log. Must be called before a configuration change is applied (R2).
     pub fn set_genesis(&mut self, genesis: Configuration) {
         self.configs.genesis = Some(genesis);

@@ -23,17 +23,21 @@
 //! are counted by scanning the tables. The index is not stored on disk.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError, TryLockError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
 
 use tracing::error;
 
 use super::span::KeySpan;
+use crate::memory::MemoryAccount;
 
 /// The number of keys in a new segment.
 pub(super) const SEGMENT_KEYS: u32 = if cfg!(test) { 3 } else { 128 };
 
 /// A segment with more keys than this is split.
 const MAX_SEGMENT_KEYS: u32 = 2 * SEGMENT_KEYS;
+
+/// The approximate memory that a segment uses, with a key of typical length.
+const SEGMENT_BYTES: usize = 80;
 
 /// The placeholder count of a segment that has not been counted.
 const UNKNOWN_COUNT: u32 = u32::MAX;
@@ -92,6 +96,8 @@ pub(super) struct KeyCountIndex {
     table: Mutex<SegmentTable>,
     /// The changes that are not in the segment table yet. This lock is held only briefly, to add or take changes.
     queued: Mutex<Vec<KeyChange>>,
+    /// The memory of the segment table.
+    pub(super) memory: Arc<MemoryAccount>,
 }
 
 struct SegmentTable {
@@ -113,6 +119,7 @@ impl KeyCountIndex {
     pub(super) fn new(revision: i64, empty: bool) -> KeyCountIndex {
         KeyCountIndex {
             queued: Mutex::default(),
+            memory: Arc::default(),
             table: Mutex::new(SegmentTable::new(revision, empty)),
         }
     }
@@ -143,6 +150,9 @@ impl KeyCountIndex {
     fn apply_queued<'l>(&self, mut table: MutexGuard<'l, SegmentTable>) -> MutexGuard<'l, SegmentTable> {
         let queued = std::mem::take(&mut *self.queued());
         queued.into_iter().for_each(|change| table.record(change));
+        let recent = table.recent.capacity() * size_of::<KeyChange>() + table.recent_bytes;
+        self.memory
+            .set_used((recent + table.starts.len() * SEGMENT_BYTES) as u64);
         table
     }
 

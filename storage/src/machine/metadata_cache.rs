@@ -1,7 +1,10 @@
 //! A cache of the metadata of recently used keys, so that a put need not read the tables.
 
-use quick_cache::unsync::Cache;
-use quick_cache::{DefaultHashBuilder, Lifecycle, Weighter};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use quick_cache::{Lifecycle, Weighter};
+
+use crate::memory::{MemoryAccount, ResizableCache};
 
 /// The metadata of a key's newest version.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
@@ -13,7 +16,13 @@ pub(super) struct KeyMetadata {
 
 /// A size-limited cache of key metadata. It stores `None` for keys that do not exist.
 pub(super) struct KeyMetadataCache {
-    cache: Cache<Box<[u8]>, Option<KeyMetadata>, ByteWeighter, DefaultHashBuilder, EvictionTracker>,
+    /// Only the applier uses the entries. The lock lets the memory budget shrink the cache while the applier is idle.
+    entries: Arc<Mutex<CachedMetadata>>,
+    pub(super) memory: Arc<MemoryAccount>,
+}
+
+struct CachedMetadata {
+    cache: ResizableCache<Box<[u8]>, Option<KeyMetadata>, ByteWeighter, EvictionTracker>,
     /// Whether the cache has every existing key. If so, a key that is not cached does not exist, and need not be looked
     /// up in the tables.
     is_complete: bool,
@@ -22,11 +31,11 @@ pub(super) struct KeyMetadataCache {
 /// Longer keys are not cached, because they are rare and would evict many others.
 const MAX_KEY_LEN: usize = 1024;
 
-#[derive(Clone)]
+#[derive(Clone, Default)]
 struct ByteWeighter;
 
 /// Detects whether the cache has evicted an entry.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 struct EvictionTracker;
 
 impl Lifecycle<Box<[u8]>, Option<KeyMetadata>> for EvictionTracker {
@@ -48,45 +57,64 @@ fn weight(key: usize) -> u64 {
     key as u64 + 112
 }
 
+impl CachedMetadata {
+    /// Applies the limit of `memory`, and reports the size to it.
+    fn fit(&mut self, memory: &MemoryAccount) {
+        self.is_complete &= !self.cache.resize(memory.limit());
+        memory.set_used(self.cache.weight());
+    }
+}
+
 impl KeyMetadataCache {
     /// Creates a cache of about `bytes`. `new` is whether the store is known to have no keys.
     pub(super) fn new(bytes: usize, new: bool) -> KeyMetadataCache {
-        KeyMetadataCache {
-            cache: Cache::with(
-                bytes as u64,
-                ByteWeighter,
-                DefaultHashBuilder::default(),
-                EvictionTracker,
-            ),
+        let entries = Arc::new(Mutex::new(CachedMetadata {
+            cache: ResizableCache::new(bytes as u64),
             is_complete: new,
-        }
+        }));
+        let (shared, memory) = (Arc::clone(&entries), Arc::<MemoryAccount>::default());
+        memory.on_over_limit(move |memory| {
+            if let Ok(mut entries) = shared.try_lock() {
+                entries.fit(memory);
+            }
+        });
+        KeyMetadataCache { entries, memory }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, CachedMetadata> {
+        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the cached metadata of a key: `Some(None)` if the key is known not to exist, and `None` if that is
     /// unknown.
     pub(super) fn find(&self, key: &[u8]) -> Option<Option<KeyMetadata>> {
-        self.cache.get(key).copied().or(self.is_complete.then_some(None))
+        let entries = self.lock();
+        entries.cache.get(key).copied().or(entries.is_complete.then_some(None))
     }
 
     /// Clears the cache, because the store has received keys that were not recorded here.
     pub(super) fn invalidate(&mut self) {
-        self.cache.clear();
-        self.is_complete = false;
+        let mut entries = self.lock();
+        entries.cache.clear();
+        entries.is_complete = false;
+        entries.fit(&self.memory);
     }
 
     /// Records the metadata of a key.
     pub(super) fn insert(&mut self, key: &[u8], head: Option<KeyMetadata>) {
+        let entries = &mut *self.lock();
         if key.len() > MAX_KEY_LEN {
-            self.is_complete = false;
+            entries.is_complete = false;
             return;
         }
-        if let Some(mut known) = self.cache.get_mut(key) {
+        if let Some(mut known) = entries.cache.get_mut(key) {
             *known = head;
             return;
         }
         let mut lost = false;
-        self.cache.insert_with_lifecycle(key.into(), head, &mut lost);
-        self.is_complete &= !lost;
+        entries.cache.insert_with_lifecycle(key.into(), head, &mut lost);
+        entries.is_complete &= !lost;
+        entries.fit(&self.memory);
     }
 }
 
@@ -111,6 +139,18 @@ mod tests {
             None,
             "an old store may hold it"
         );
+    }
+
+    #[test]
+    fn keys_that_the_memory_budget_evicts_are_not_reported_as_missing() {
+        let mut heads = KeyMetadataCache::new(1 << 20, true);
+        let mut keys = (0..100u8).map(|key| [b'k', key]);
+        keys.clone().for_each(|key| heads.insert(&key, HEAD));
+        heads.memory.set_limit(100 * weight(2));
+        assert_eq!((heads.memory.used(), heads.find(b"a")), (100 * weight(2), Some(None)));
+        heads.memory.set_limit(10 * weight(2));
+        assert!(!heads.memory.is_over_limit());
+        assert!(keys.all(|key| heads.find(&key) != Some(None)));
     }
 
     #[test]

@@ -19,6 +19,7 @@ use super::read_cache::ReadCache;
 use super::reply::Revision;
 use super::watch::feed::ChangeFeed;
 use super::watch::mutant::{StorageMutant, mutated};
+use crate::memory::MemoryAccount;
 use crate::step::{self, reached};
 use crate::tables::{CachePolicy, ScanStep, Tables, TablesError, TablesSnapshot};
 
@@ -210,6 +211,8 @@ pub(super) struct SharedState<T> {
     deletions_missing_at: AtomicI64,
     /// Applied changes, for the watches.
     pub(super) feed: ChangeFeed,
+    /// The memory of the watch hub's recent events.
+    pub(super) watch_memory: Arc<MemoryAccount>,
 }
 
 impl<T: Tables> SharedState<T> {
@@ -236,6 +239,7 @@ impl<T: Tables> SharedState<T> {
             collected: AtomicI64::new(NEVER_COMPACTED),
             deletions_missing_at: AtomicI64::new(progress.compacted),
             feed: ChangeFeed::new(),
+            watch_memory: Arc::default(),
         };
         Ok((Arc::new(shared), progress))
     }

@@ -9,10 +9,11 @@
 use std::hash::BuildHasher;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use quick_cache::unsync::Cache;
 use quick_cache::{DefaultHashBuilder, Weighter};
 
-/// Size of the cache.
+use crate::memory::{MemoryAccount, ResizableCache};
+
+/// The maximum size of the cache.
 const CAPACITY_BYTES: u64 = 32 << 20;
 
 /// The number of shards with separate locks; a power of two.
@@ -26,17 +27,18 @@ const MAX_ENTRY_BYTES: usize = 16 << 10;
 type CachedVersion = (i64, Arc<[u8]>);
 
 pub(super) struct ReadCache {
-    shards: [Mutex<CacheShard>; SHARDS],
+    shards: Arc<[Mutex<CacheShard>; SHARDS]>,
+    pub(super) memory: Arc<MemoryAccount>,
     hasher: DefaultHashBuilder,
 }
 
 struct CacheShard {
-    kept: Cache<Box<[u8]>, CachedVersion, ByteWeighter>,
+    kept: ResizableCache<Box<[u8]>, CachedVersion, ByteWeighter>,
     /// The last revision that changed a key of this shard, even if readers do not see it yet.
     changed: i64,
 }
 
-#[derive(Clone)]
+#[derive(Clone, Default)]
 struct ByteWeighter;
 
 impl Weighter<Box<[u8]>, CachedVersion> for ByteWeighter {
@@ -45,15 +47,33 @@ impl Weighter<Box<[u8]>, CachedVersion> for ByteWeighter {
     }
 }
 
+impl CacheShard {
+    /// Applies this shard's part of the limit of `memory`. `reported` is the size that `memory` last got for the shard.
+    fn fit(&mut self, memory: &MemoryAccount, reported: u64) {
+        self.kept.resize(memory.limit() / SHARDS as u64);
+        memory.record_change(reported, self.kept.weight());
+    }
+}
+
 impl ReadCache {
     /// Returns an empty cache for a store at `revision`.
     pub(super) fn new(revision: i64) -> ReadCache {
         let shard = || CacheShard {
-            kept: Cache::with_weighter(CAPACITY_BYTES / SHARDS as u64, ByteWeighter),
+            kept: ResizableCache::new(CAPACITY_BYTES / SHARDS as u64),
             changed: revision,
         };
+        let shards: Arc<[_; SHARDS]> = Arc::new(std::array::from_fn(|_| Mutex::new(shard())));
+        let (shared, memory) = (Arc::clone(&shards), Arc::<MemoryAccount>::default());
+        memory.on_over_limit(move |memory| {
+            // A locked shard is skipped until the next call, because a low-priority reader may hold the lock.
+            for mut shard in shared.iter().filter_map(|shard| shard.try_lock().ok()) {
+                let reported = shard.kept.weight();
+                shard.fit(memory, reported);
+            }
+        });
         ReadCache {
-            shards: std::array::from_fn(|_| Mutex::new(shard())),
+            shards,
+            memory,
             hasher: DefaultHashBuilder::default(),
         }
     }
@@ -77,7 +97,9 @@ impl ReadCache {
         }
         let mut shard = self.shard(key);
         if shard.changed <= revision {
+            let reported = shard.kept.weight();
             shard.kept.insert(key.into(), (mod_revision, record.into()));
+            shard.fit(&self.memory, reported);
         }
     }
 
@@ -85,7 +107,9 @@ impl ReadCache {
     pub(super) fn invalidate(&self, key: &[u8], revision: i64) {
         let mut shard = self.shard(key);
         shard.changed = shard.changed.max(revision);
+        let reported = shard.kept.weight();
         shard.kept.remove(key);
+        self.memory.record_change(reported, shard.kept.weight());
     }
 }
 
@@ -135,5 +159,8 @@ mod tests {
             .sum();
         assert!(weight <= CAPACITY_BYTES, "{weight} bytes are kept");
         assert!(weight > CAPACITY_BYTES / 2, "only {weight} bytes are kept");
+        assert_eq!(cache.memory.used(), weight);
+        cache.memory.set_limit(1 << 20);
+        assert!((1 << 19..=1 << 20).contains(&cache.memory.used()));
     }
 }

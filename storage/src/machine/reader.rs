@@ -308,6 +308,13 @@ impl<T: Tables> Flusher<T> {
         self.shared.flushed()
     }
 
+    /// Returns whether to flush now, because the unflushed changes use more than their share of the [memory
+    /// budget](crate::memory).
+    #[must_use]
+    pub fn is_over_budget(&self) -> bool {
+        self.shared.tables.is_over_budget()
+    }
+
     /// Returns the approximate size of changes since the last flush.
     #[must_use]
     pub fn unflushed_bytes(&self) -> u64 {

@@ -15,6 +15,7 @@ use super::installed;
 use super::staging::Sink;
 use crate::journal::Identity;
 use crate::machine::BootstrapOptions;
+use crate::memory::MemoryBudget;
 use crate::step::{CrashPoint, reached};
 use crate::store::{incoming_dir, put_owner};
 use crate::tables::rocks::{options, rocks_error};
@@ -27,6 +28,7 @@ const MAX_SST_BYTES: u64 = 64 << 20;
 pub struct RocksSinkOptions {
     options: Options,
     settings: StateSettings,
+    budget: Option<MemoryBudget>,
 }
 
 impl RocksSinkOptions {
@@ -34,8 +36,19 @@ impl RocksSinkOptions {
     #[must_use]
     pub fn new(settings: StateSettings) -> RocksSinkOptions {
         RocksSinkOptions {
-            options: options(settings),
+            options: options(settings, None),
             settings,
+            budget: None,
+        }
+    }
+
+    /// Like [`RocksSinkOptions::new`], but the state uses the memory of `budget` while it is built.
+    #[must_use]
+    pub fn with_budget(settings: StateSettings, budget: &MemoryBudget) -> RocksSinkOptions {
+        RocksSinkOptions {
+            options: options(settings, Some(budget)),
+            settings,
+            budget: Some(budget.clone()),
         }
     }
 }
@@ -104,7 +117,8 @@ impl<'o> RocksSink<'o> {
     fn build(&mut self, slot: Slot) -> Result<PathBuf, TablesError> {
         self.finish_file()?;
         let building = self.place.join("building");
-        let tables = RocksTables::open(&building, true, self.options.settings)?;
+        let RocksSinkOptions { settings, budget, .. } = self.options;
+        let tables = RocksTables::open_with_budget(&building, true, *settings, budget.as_ref())?;
         tables.ingest(&self.files)?;
         let mut batch = tables.batch(128);
         put_owner(&mut batch, &self.owner);

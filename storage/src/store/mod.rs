@@ -18,6 +18,7 @@ use thiserror::Error;
 
 use crate::journal::{Identity, Journal, JournalHooks, JournalSettings, JournalView, OpenError};
 use crate::machine::{HEAD_CACHE_BYTES, StateMachine};
+use crate::memory::MemoryBudget;
 use crate::snapshot::installed;
 use crate::tables::{RocksTables, StateSettings, TableBatch, Tables, TablesError};
 
@@ -192,6 +193,22 @@ impl Store {
         hooks: JournalHooks,
         registry: &Registry,
     ) -> Result<Store, StoreError> {
+        Store::open_with_budget(dir, expected, settings, hooks, registry, None)
+    }
+
+    /// Like [`Store::open`], but the store's caches and write buffers are part of `budget`, if there is one. That also
+    /// applies to a state that [`Store::open_state`] opens later.
+    ///
+    /// # Errors
+    /// As [`Store::open`].
+    pub fn open_with_budget(
+        dir: &Path,
+        expected: &Identity,
+        settings: StoreSettings,
+        hooks: JournalHooks,
+        registry: &Registry,
+        budget: Option<&MemoryBudget>,
+    ) -> Result<Store, StoreError> {
         if Store::directory_status(dir) == DirectoryStatus::HalfMade {
             return Err(StoreError::HalfMade { dir: dir.to_owned() });
         }
@@ -199,7 +216,8 @@ impl Store {
             let dir = dir.to_owned();
             return Err(StoreError::Condemned { dir, why });
         }
-        let journal = Journal::open(&journal_dir(dir), expected, settings.journal, hooks, registry)?;
+        let journal =
+            Journal::open_with_budget(&journal_dir(dir), expected, settings.journal, hooks, registry, budget)?;
         create::finish(dir).map_err(|error| StoreError::Folder {
             dir: dir.to_owned(),
             reason: error.to_string(),
@@ -239,6 +257,9 @@ impl Store {
             )?)?,
             loaded => loaded?,
         };
+        if let Some(budget) = journal.memory_budget() {
+            machine.register_memory(budget);
+        }
         let mut recovered = journal.recover_with_snapshot(machine.progress().applied, installed)?;
         // R2: the journal records a configuration change when it is chosen, and the state when it is applied or
         // installed. Either may be newer.

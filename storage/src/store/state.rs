@@ -55,8 +55,8 @@ pub(super) fn open(
     journal: &Journal,
     alone: bool,
 ) -> Result<RocksTables, StoreError> {
-    let mut found = try_open(dir, &state_dir(dir), expected, settings)?;
-    if let Some(slot) = fetched_snapshot_slot(dir, expected, settings, journal.trimmed()?, &found)? {
+    let mut found = try_open(dir, &state_dir(dir), expected, settings, journal)?;
+    if let Some(slot) = fetched_snapshot_slot(dir, expected, settings, journal, &found)? {
         if let OpenedState::Intact(tables, progress) = &found {
             // A6: check the journal against the current state before that state is replaced.
             journal.recover_with_snapshot(progress.applied, installed(&**tables)?)?;
@@ -64,7 +64,7 @@ pub(super) fn open(
         drop(found);
         exchange(dir).map_err(|error| directory(dir, &error))?;
         info!(%slot, "snapshot from a peer loaded, new state is installed");
-        found = try_open(dir, &state_dir(dir), expected, settings)?;
+        found = try_open(dir, &state_dir(dir), expected, settings, journal)?;
     }
     remove(&incoming_dir(dir)).map_err(|error| directory(dir, &error))?;
     match found {
@@ -87,7 +87,13 @@ pub(super) fn replace_unusable(
         let dir = dir.to_owned();
         return Err(StoreError::OnlyCopy { dir, why });
     }
-    reset_to_empty(dir, expected, settings, &why)
+    reset_to_empty(dir, expected, &why)?;
+    Ok(open_tables(&state_dir(dir), settings, journal)?)
+}
+
+/// Opens existing tables, within the same memory budget as the journal.
+fn open_tables(place: &Path, settings: StateSettings, journal: &Journal) -> Result<RocksTables, TablesError> {
+    RocksTables::open_with_budget(place, false, settings, journal.memory_budget())
 }
 
 /// Returns whether neither the journal nor a peer can restore the state. `alone` is whether the first configuration has
@@ -114,7 +120,13 @@ pub(super) fn write_marker(dir: &Path, name: &str, sentence: &str) -> std::io::R
 }
 
 /// Opens the state in `place`, if it is valid and belongs to this node.
-fn try_open(dir: &Path, place: &Path, expected: &Identity, settings: StateSettings) -> Result<OpenedState, StoreError> {
+fn try_open(
+    dir: &Path,
+    place: &Path,
+    expected: &Identity,
+    settings: StateSettings,
+    journal: &Journal,
+) -> Result<OpenedState, StoreError> {
     if place == state_dir(dir)
         && let Ok(why) = fs::read_to_string(dir.join(STATE_DAMAGED_FILE))
     {
@@ -123,7 +135,7 @@ fn try_open(dir: &Path, place: &Path, expected: &Identity, settings: StateSettin
     if !place.exists() {
         return Ok(OpenedState::Unusable("it is missing".to_owned()));
     }
-    let opened = RocksTables::open(place, false, settings).and_then(|tables| {
+    let opened = open_tables(place, settings, journal).and_then(|tables| {
         let owner = owner_mismatch(&tables, expected)?;
         // Read the row here, so that damage in it is handled like any other damage.
         installed(&tables)?;
@@ -145,14 +157,15 @@ fn fetched_snapshot_slot(
     dir: &Path,
     expected: &Identity,
     settings: StateSettings,
-    trimmed: Slot,
+    journal: &Journal,
     present: &OpenedState,
 ) -> Result<Option<Slot>, StoreError> {
+    let trimmed = journal.trimmed()?;
     let place = incoming_dir(dir).join("state");
     if !place.exists() {
         return Ok(None);
     }
-    let (slot, applied) = match try_open(dir, &place, expected, settings) {
+    let (slot, applied) = match try_open(dir, &place, expected, settings, journal) {
         Ok(OpenedState::Intact(tables, progress)) => (installed(&*tables)?, progress.applied),
         // After an interrupted exchange, `incoming/state` may be the old state, which can be unusable.
         Ok(OpenedState::Unusable(_)) | Err(StoreError::Foreign { .. }) => return Ok(None),
@@ -200,12 +213,7 @@ fn replace(dir: &Path) -> std::io::Result<()> {
 }
 
 /// Moves the current state aside, and creates an empty one.
-fn reset_to_empty(
-    dir: &Path,
-    expected: &Identity,
-    settings: StateSettings,
-    why: &str,
-) -> Result<RocksTables, StoreError> {
+fn reset_to_empty(dir: &Path, expected: &Identity, why: &str) -> Result<(), StoreError> {
     let present = state_dir(dir);
     let kept = move_aside(dir).map_err(|error| directory(dir, &error))?;
     match kept {
@@ -228,8 +236,7 @@ fn reset_to_empty(
     fs::rename(state_dir(&incoming), &present)
         .and_then(|()| remove(&incoming))
         .and_then(|()| sync(dir))
-        .map_err(|error| directory(dir, &error))?;
-    Ok(RocksTables::open(&present, false, settings)?)
+        .map_err(|error| directory(dir, &error))
 }
 
 /// Moves the state aside, replacing any state that was moved aside earlier. Returns its new path.

@@ -172,6 +172,12 @@ pub trait Tables: Send + Sync + 'static {
         Ok(())
     }
 
+    /// Returns whether the tables should be [flushed](Tables::flush) now, because their unflushed rows use more than
+    /// their share of the [memory budget](crate::memory).
+    fn is_over_budget(&self) -> bool {
+        false
+    }
+
     /// Returns the approximate size on disk, or in memory.
     fn size(&self) -> u64;
 

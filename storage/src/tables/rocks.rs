@@ -1,12 +1,14 @@
 //! Tables in RocksDB, without its write-ahead log.
 
 mod collector;
+mod error;
 mod frozen;
 mod links;
 mod options;
 mod references;
 mod walk;
 
+pub(crate) use error::rocks_error;
 pub use frozen::RocksSnapshot;
 pub use links::RocksBatch;
 pub use options::StateSettings;
@@ -15,7 +17,7 @@ pub(crate) use options::options;
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use prometheus::Histogram;
 use rocksdb::{
@@ -23,12 +25,14 @@ use rocksdb::{
     WriteBatch, WriteOptions,
 };
 
+use self::error::{manifest_error, open_error};
 use self::links::ValueLogLinks;
 use self::options::filter_bytes;
 use self::references::ValueReference;
 use super::write_buffer::{BufferFillLevel, BufferedRow, WriteBuffer};
 use super::{CachePolicy, RowFinder, ScanStep, StoredRow, Tables, TablesError};
 use crate::manifest::ShadowDirectory;
+use crate::memory::{MemoryAccount, MemoryBudget};
 use crate::{background, manifest};
 
 /// While blob garbage collection is on, compactions rewrite the live values in the oldest blob files. This is the
@@ -53,6 +57,8 @@ pub struct RocksTables {
     /// The size of a memtable's Bloom filter, in bytes.
     filter: u64,
     buffer: WriteBuffer,
+    /// The memory of the memtables and of `buffer`.
+    memory: Arc<MemoryAccount>,
     /// A lock held by the thread that writes the buffered rows to RocksDB. It stores the first write error, after which
     /// nothing more is written.
     writing: Mutex<Result<(), TablesError>>,
@@ -70,23 +76,38 @@ impl RocksTables {
     /// Returns [`TablesError::Damaged`] if files are missing or damaged, [`TablesError::Engine`] for all other errors
     /// of RocksDB, for example if the directory is in use.
     pub fn open(dir: &Path, create: bool, settings: StateSettings) -> Result<RocksTables, TablesError> {
+        RocksTables::open_with_budget(dir, create, settings, None)
+    }
+
+    /// Like [`RocksTables::open`], but the block cache and the write buffers are part of `budget`, if there is one.
+    pub(crate) fn open_with_budget(
+        dir: &Path,
+        create: bool,
+        settings: StateSettings,
+        budget: Option<&MemoryBudget>,
+    ) -> Result<RocksTables, TablesError> {
         if !create {
             manifest::repair(dir).map_err(|fault| manifest_error(dir, fault))?;
         }
-        let mut options = options(settings);
+        let mut options = options(settings, budget);
+        let memory = Arc::default();
+        if let Some(budget) = budget {
+            budget.register_database(&memory, &mut options, settings.block_cache_bytes);
+        }
+        background::set_opening_threads(&mut options, dir);
         options.create_if_missing(create);
         options.set_error_if_exists(create);
         let db = DB::open(&options, dir).map_err(|error| open_error(dir, &error))?;
-        RocksTables::from_db(db, dir, None, settings)
+        RocksTables::from_db(db, dir, None, settings, memory)
     }
 
     /// Opens the tables in `dir` for reading only; nothing in the directory is changed.
     pub(crate) fn open_read_only(dir: &Path) -> Result<RocksTables, TablesError> {
         let shadow = ShadowDirectory::new(dir).map_err(|fault| manifest_error(dir, fault))?;
-        let options = options(StateSettings::default());
+        let options = options(StateSettings::default(), None);
         let db = DB::open_for_read_only(&options, shadow.path(), false);
         let db = db.map_err(|error| rocks_error(dir, "opened", &error))?;
-        RocksTables::from_db(db, dir, Some(shadow), StateSettings::default())
+        RocksTables::from_db(db, dir, Some(shadow), StateSettings::default(), Arc::default())
     }
 
     fn from_db(
@@ -94,6 +115,7 @@ impl RocksTables {
         dir: &Path,
         shadow: Option<ShadowDirectory>,
         settings: StateSettings,
+        memory: Arc<MemoryAccount>,
     ) -> Result<RocksTables, TablesError> {
         let mut unlogged = WriteOptions::default();
         unlogged.disable_wal(true);
@@ -103,7 +125,8 @@ impl RocksTables {
             _shadow: shadow,
             unlogged,
             filter: filter_bytes(settings),
-            buffer: WriteBuffer::default(),
+            buffer: WriteBuffer::new(Arc::clone(&memory)),
+            memory,
             writing: Mutex::new(Ok(())),
             interrupted: AtomicBool::new(false),
             collecting: Mutex::new(false),
@@ -277,46 +300,6 @@ impl RocksTables {
     }
 }
 
-/// Converts a failed `MANIFEST` check into a [`TablesError`]. RocksDB might loop forever on a damaged `MANIFEST`.
-fn manifest_error(place: &Path, fault: manifest::ManifestError) -> TablesError {
-    match fault {
-        manifest::ManifestError::Damaged(what) => TablesError::Damaged {
-            what: format!("{}: {what}", place.display()),
-        },
-        manifest::ManifestError::Unreadable(error) => TablesError::Engine {
-            place: place.display().to_string(),
-            verb: "opened",
-            reason: error.to_string(),
-        },
-    }
-}
-
-/// Classifies errors of opening tables: damage, which a retry cannot repair, and all others.
-fn open_error(place: &Path, error: &rocksdb::Error) -> TablesError {
-    let reason = error.to_string();
-    let gone = reason.contains("No such file") || reason.contains("does not exist");
-    match error.kind() {
-        rocksdb::ErrorKind::Corruption => TablesError::Damaged { what: reason },
-        rocksdb::ErrorKind::IOError | rocksdb::ErrorKind::InvalidArgument if gone => {
-            TablesError::Damaged { what: reason }
-        }
-        _ => rocks_error(place, "opened", error),
-    }
-}
-
-pub(crate) fn rocks_error(place: &Path, verb: &'static str, error: &rocksdb::Error) -> TablesError {
-    if error.kind() == rocksdb::ErrorKind::Corruption {
-        return TablesError::Damaged {
-            what: format!("{} cannot be {verb}: {error}", place.display()),
-        };
-    }
-    TablesError::Engine {
-        place: place.display().to_string(),
-        verb,
-        reason: error.to_string(),
-    }
-}
-
 impl Tables for RocksTables {
     type Batch = RocksBatch;
     type Frozen<'t> = RocksSnapshot<'t>;
@@ -408,6 +391,11 @@ impl Tables for RocksTables {
             .map_err(|error| self.rocks_error("flushed", &error))?;
         self.adjust_blob_gc()?;
         self.check_background_writes()
+    }
+
+    fn is_over_budget(&self) -> bool {
+        // The excess may be in memtables that a flush cannot free, because a reader still uses them.
+        self.memory.is_over_limit() && self.in_memory() >= self.memory.limit() / 4
     }
 
     fn collect(&self) -> Result<bool, TablesError> {

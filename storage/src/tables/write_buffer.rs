@@ -15,6 +15,7 @@ use std::sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use rocksdb::{WriteBatch, WriteBatchIterator};
 
 use super::rocks::group;
+use crate::memory::MemoryAccount;
 
 /// The size at which the buffer is written to RocksDB.
 const FLUSH_BYTES: usize = 1 << 20;
@@ -49,6 +50,7 @@ pub(super) enum BufferFillLevel {
 #[derive(Default)]
 pub(super) struct WriteBuffer {
     rows: RwLock<BufferState>,
+    memory: Arc<MemoryAccount>,
 }
 
 #[derive(Default)]
@@ -62,6 +64,12 @@ struct BufferState {
 }
 
 impl WriteBuffer {
+    /// Creates an empty buffer, which reports its size to `memory`.
+    pub(super) fn new(memory: Arc<MemoryAccount>) -> WriteBuffer {
+        let rows = RwLock::default();
+        WriteBuffer { rows, memory }
+    }
+
     /// Adds the rows of a batch, which become visible to readers atomically. If the batch contains deletions or large
     /// rows, adds nothing and returns `None`.
     pub(super) fn add(&self, batch: &WriteBatch) -> Option<BufferFillLevel> {
@@ -84,6 +92,7 @@ impl WriteBuffer {
                 rows.bytes -= beside + before.len();
             }
         }
+        self.memory.set_used(rows.bytes as u64);
         Some(match rows.bytes {
             0..FLUSH_BYTES => BufferFillLevel::Low,
             FLUSH_BYTES..MAX_BUFFER_BYTES => BufferFillLevel::Full,
@@ -164,6 +173,7 @@ impl WriteBuffer {
             return None;
         }
         let bytes = std::mem::take(&mut rows.bytes);
+        self.memory.set_used(0);
         let in_flight = Arc::new(std::mem::take(&mut rows.newest));
         rows.in_flight = Some(in_flight.clone());
         drop(rows);

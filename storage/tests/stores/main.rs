@@ -16,6 +16,7 @@ mod flips;
 mod inspect;
 mod install;
 mod journal;
+mod memory;
 mod old_names;
 mod power;
 mod semantics;

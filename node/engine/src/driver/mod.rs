@@ -57,6 +57,7 @@ use transport::{InboundFrames, PortWatch, Transport};
 use self::vote_checks::LeaderView;
 use crate::guard::JournalErrorHandler;
 use crate::leases::LeaseTable;
+use crate::memory::LogMemory;
 use crate::metrics::ConsensusMetrics;
 use crate::peer_versions;
 use crate::requests::PendingRequests;
@@ -84,6 +85,8 @@ pub struct Driver {
     pub journal_guard: JournalErrorHandler,
     /// Applies chosen entries.
     pub applier: Applier,
+    /// Counts the entries that the core keeps against the memory budget.
+    pub memory: LogMemory,
     /// Sends messages to peers.
     pub outbound: MessageSender,
     /// The transport, which provides round-trip times and connection states.
@@ -305,6 +308,7 @@ impl Driver {
                     self.throttle
                         .count_remote_writes(&entry.value, self.publisher.settings.node);
                     self.step_timer.begin_apply(entry.slot);
+                    self.memory.record_applied(entry.value.size());
                     self.applier.apply(entry)?;
                 }
                 Output::Answer(id, outcome) => self.waiters.outcome(id, outcome),

@@ -13,6 +13,7 @@ use status::{
     NodeStatus, QueueLengths, ReadsStatus, Role, short_of_votes,
 };
 use storage::machine::{Alarm, Alarms, CopyProgress, Reader};
+use storage::memory::MemoryBudget;
 use storage::tables::RocksTables;
 use tokio::sync::watch;
 use transport::Transport;
@@ -53,6 +54,8 @@ pub struct StatusPublisher {
     pub backup: Option<Arc<BackupProgress>>,
     /// The disk usage.
     pub space: watch::Receiver<DiskStatus>,
+    /// The memory budget of the node.
+    pub memory: MemoryBudget,
     /// Whether the node is being drained.
     pub draining: watch::Receiver<bool>,
     /// The nodes in maintenance.
@@ -155,6 +158,7 @@ impl StatusPublisher {
                 unwritten_bytes: unwritten as u64,
             },
             disk,
+            memory: Some(crate::memory::status(&self.memory)),
             alarms: alarm_names(&self.reader.alarms()),
             ..self.fixed.clone()
         };

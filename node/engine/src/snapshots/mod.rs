@@ -29,6 +29,7 @@ use paxos::{Input, MemberId, Slot, SnapshotAbortReason, SnapshotId};
 use quorum::NodeId;
 use storage::journal::Identity;
 use storage::machine::Reader;
+use storage::memory::MemoryBudget;
 use storage::snapshot::SnapshotOrigin;
 use storage::tables::{RocksTables, StateSettings};
 use tokio::sync::mpsc;
@@ -58,6 +59,8 @@ pub struct SnapshotContext {
     pub rate_limit: RateLimit,
     /// The memory settings for a state that is being built.
     pub state: StateSettings,
+    /// The memory budget of the node.
+    pub memory: MemoryBudget,
     /// The channel to the core.
     pub driver: mpsc::Sender<Input>,
     /// The metrics.

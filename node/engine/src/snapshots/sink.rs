@@ -10,6 +10,7 @@ use base::space::{DiskReserve, NoSpaceError};
 use bytes::Bytes;
 use paxos::{ClusterId, Input, SnapshotId};
 use storage::journal::Identity;
+use storage::memory::MemoryBudget;
 use storage::snapshot::{ChunkJoiner, RocksSink, RocksSinkOptions, SnapshotError, SnapshotStager, discard_staged};
 use storage::tables::StateSettings;
 use tokio::sync::mpsc;
@@ -47,6 +48,7 @@ impl SnapshotReceiver {
         let work = ReceiverThread {
             dir: parts.dir.clone(),
             state: parts.state,
+            memory: parts.memory.clone(),
             reserve: DiskReserve::new(&parts.dir, parts.reserve_bytes),
             identity: parts.identity.clone(),
             cluster: parts.origin.cluster_id,
@@ -78,7 +80,8 @@ impl SnapshotReceiver {
         if self.running.is_none() {
             let (jobs, queue) = sync_channel(MAX_CHUNKS);
             let (work, span) = (self.work.clone(), Span::current());
-            let run = move || span.in_scope(|| work.run(&queue, &RocksSinkOptions::new(work.state)));
+            let options = RocksSinkOptions::with_budget(work.state, &work.memory);
+            let run = move || span.in_scope(|| work.run(&queue, &options));
             match std::thread::Builder::new().name("snapshot-sink".to_owned()).spawn(run) {
                 Ok(thread) => self.running = Some((jobs, thread)),
                 Err(error) => warn!(%error, "cannot start the thread that receives a snapshot"),
@@ -105,6 +108,7 @@ impl Drop for SnapshotReceiver {
 struct ReceiverThread {
     dir: PathBuf,
     state: StateSettings,
+    memory: MemoryBudget,
     reserve: DiskReserve,
     identity: Identity,
     cluster: ClusterId,

@@ -14,6 +14,7 @@ use rustix::io::Errno;
 use rustix::process::getuid;
 use settings::Settings;
 use storage::journal::{JournalHooks, OpenError};
+use storage::memory::MemoryBudget;
 use storage::{DirectoryStatus, Store, StoreError, StoreSettings};
 use tokio::sync::mpsc;
 use tracing::{info, warn};
@@ -22,7 +23,7 @@ use super::options::identity;
 
 /// The disk space that the journal of a keyspace other than `default` preallocates at a time. It is small, because
 /// there may be many keyspaces.
-const KEYSPACE_LOG_BYTES: u64 = 4 << 20;
+const KEYSPACE_LOG_BYTES: u64 = 256 << 10;
 
 /// Opens the store, and creates it first if this is a first start.
 pub(crate) fn open(
@@ -31,6 +32,7 @@ pub(crate) fn open(
     bootstrap: bool,
     hooks: JournalHooks,
     registry: &Registry,
+    memory: &MemoryBudget,
 ) -> Result<Store, FatalError> {
     let dir = &settings.data_dir;
     let identity = identity(settings, me);
@@ -70,8 +72,8 @@ pub(crate) fn open(
     if settings.keyspace.is_some() {
         store_settings.journal.log_block_bytes = KEYSPACE_LOG_BYTES;
     }
-    let store =
-        Store::open(dir, &identity, store_settings, hooks, registry).map_err(|error| open_failure(settings, &error))?;
+    let store = Store::open_with_budget(dir, &identity, store_settings, hooks, registry, Some(memory))
+        .map_err(|error| open_failure(settings, &error))?;
     // The order matters. Save the configuration after creating the directory, so that its files have a recorded owner,
     // and before the node makes any promise.
     settings

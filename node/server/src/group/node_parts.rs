@@ -7,6 +7,7 @@ use base::clock::Clock;
 use engine::driver::NodePeers;
 use engine::peer_versions::PeerVersions;
 use quorum::NodeId;
+use storage::memory::MemoryBudget;
 use tokio::sync::{Semaphore, watch};
 use transport::Transport;
 
@@ -18,6 +19,8 @@ use super::{BackgroundPools, FrameRouter};
 pub struct NodeParts {
     /// The node's clock.
     pub clock: Clock,
+    /// The memory that the caches and write buffers of all logs share.
+    pub memory: MemoryBudget,
     /// The connections to peers.
     pub transport: Transport,
     /// The peers of all logs.

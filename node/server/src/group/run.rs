@@ -11,6 +11,7 @@ use engine::driver::{
     Applier, ApplierError, Driver, DriverExit, LogPeers, LossCounts, MessageSender, StatusPublisher, VoteChecks,
 };
 use engine::leases;
+use engine::memory::LogMemory;
 use engine::requests::{PendingRequests, RequestInbox};
 use engine::slow_requests::StepTimer;
 use engine::snapshots::{SnapshotContext, SnapshotManager, SnapshotProgress};
@@ -143,6 +144,7 @@ impl GroupRun {
             journal: log.journal.clone(),
             journal_guard: log.journal_guard.clone(),
             applier,
+            memory: LogMemory::new(&node.memory, settings.limits.cache_bytes),
             outbound: MessageSender::new(node.transport.clone()),
             transport: node.transport.clone(),
             frames,
@@ -163,6 +165,7 @@ impl GroupRun {
                 scrub: log.scrub.clone(),
                 backup: handles.backup.clone(),
                 space: log.space.clone(),
+                memory: node.memory.clone(),
                 draining: node.draining.clone(),
                 in_maintenance: node.in_maintenance.clone(),
                 peer_versions: node.peer_versions.clone(),
@@ -292,6 +295,7 @@ fn snapshot_manager(
         boot,
         rate_limit: settings.catch_up.rate_limit.clone(),
         state: StateSettings::default(),
+        memory: log.node.memory.clone(),
         driver,
         metrics: log.metrics.snapshots.clone(),
         progress: progress.clone(),

@@ -54,11 +54,13 @@ pub(super) fn start(
             MIN_POLL_INTERVAL
         };
         let behind = applied.0.saturating_sub(flusher.flushed().0);
-        if behind == 0 {
+        let is_over_budget = flusher.is_over_budget();
+        if behind == 0 && !is_over_budget {
             return Some(rest);
         }
         let threshold = staggered((reader.size() / FLUSH_SIZE_DIVISOR).clamp(FLUSH_BYTES_RANGE.0, FLUSH_BYTES_RANGE.1));
-        let due = flusher.unflushed_bytes() >= threshold
+        let due = is_over_budget
+            || flusher.unflushed_bytes() >= threshold
             || behind >= MAX_UNFLUSHED_SLOTS
             || last.elapsed() >= MAX_FLUSH_INTERVAL;
         if due {

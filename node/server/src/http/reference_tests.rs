@@ -9,7 +9,7 @@ use quorum::goal::Survive;
 use serde_json::Value;
 use status::{
     BackupStatus, ConfigurationStatus, GoalChangeStatus, GoalStatus, KeyspaceStatus, LatencyQuantiles, MemberStatus,
-    MigrationStatus, NodeStatus, RequestSummary, SnapshotTransferStatus,
+    MemoryStatus, MigrationStatus, NodeStatus, RequestSummary, SnapshotTransferStatus,
 };
 
 use super::StatusResponse;
@@ -98,6 +98,7 @@ fn every_status_field_is_documented() {
             ..GoalStatus::new(Survive::Zone, true)
         }),
         take_over: Some(MigrationStatus::default()),
+        memory: Some(MemoryStatus::default()),
         ..NodeStatus::default()
     };
     let response = StatusResponse {

@@ -185,7 +185,7 @@ fn open(shared: &KeyspaceContext, record: &KeyspaceRecord) -> Result<RunningKeys
         ..shared.node.clone()
     };
     let registry = Registry::new();
-    let found = |hooks| disk::open(&settings, me, false, hooks, &registry);
+    let found = |hooks| disk::open(&settings, me, false, hooks, &registry, &shared.node.memory);
     let group = Group::start(node, settings.clone(), me, &registry, found)?;
     let open = (shared.build_services)(&settings, group.handles.clone(), registry, &stopping);
     info!(number = record.number(), "keyspace opened");

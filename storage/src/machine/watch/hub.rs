@@ -201,9 +201,12 @@ impl<T: Tables> StateMachine<T> {
 }
 
 impl<T: Tables> WatchHub<T> {
-    /// Sets the function that the applier calls when there are new changes.
+    /// Sets the function that the applier calls when there are new changes. The memory budget calls it when the hub
+    /// must drop recent events.
     pub fn set_waker(&self, wake: impl Fn() + Send + Sync + 'static) {
-        self.shared.feed.set_waker(Arc::new(wake));
+        let wake = Arc::new(wake);
+        self.shared.feed.set_waker(wake.clone());
+        self.shared.watch_memory.on_over_limit(move |_| wake());
     }
 
     /// Opens a stream for a client. If `needs_leader` is set, the stream is closed when there is no leader.
@@ -421,6 +424,7 @@ impl<T: Tables> WatchHub<T> {
         self.listening = false;
         self.unwatched_bytes = 0;
         self.recent.restart(i64::MAX);
+        self.shared.watch_memory.set_used(0);
     }
 
     /// Marks a watch as up to date, so that it receives new events directly from now on.

@@ -29,9 +29,25 @@ impl<T: Tables> WatchHub<T> {
         } else {
             self.shared.feed.set_processed(self.position);
         }
+        if self.shared.watch_memory.is_over_limit() {
+            self.recent.trim(self.max_recent_bytes());
+        }
+        self.shared.watch_memory.set_used(self.recent.bytes() as u64);
         self.send_all_requested_progress();
         self.wake();
         Ok(())
+    }
+
+    /// Returns the limit for the buffer of recent events. The limit is higher while a watch is lagging, even beyond the
+    /// share of the memory budget, because the watch will need the events once its client has read the older ones.
+    fn max_recent_bytes(&self) -> usize {
+        let share = usize::try_from(self.shared.watch_memory.limit()).unwrap_or(usize::MAX);
+        let factor = if self.counts.behind > 0 {
+            LAGGING_BUFFER_FACTOR
+        } else {
+            1
+        };
+        self.bounds.recent_bytes.min(share) * factor
     }
 
     fn process_batch(&mut self, batch: ChangeBatch) -> Result<(), TablesError> {
@@ -58,13 +74,7 @@ impl<T: Tables> WatchHub<T> {
         let shared = Arc::clone(&self.shared);
         let mut finder: Option<RowFinder<'_>> = None;
         let (mut touched, mut watching) = (Vec::new(), Vec::new());
-        // Keep more recent events while a watch is lagging, because it will need them once its client has read the
-        // older ones.
-        let factor = if self.counts.behind > 0 {
-            LAGGING_BUFFER_FACTOR
-        } else {
-            1
-        };
+        let max_recent_bytes = self.max_recent_bytes();
         for change in changes {
             let event = Arc::new(WatchEvent::new(change)?);
             self.groups.watching(&event.kv.key, &mut watching);
@@ -88,7 +98,7 @@ impl<T: Tables> WatchHub<T> {
             if self.watches.is_empty() {
                 self.unwatched_bytes += event.size();
             }
-            self.recent.push(event, self.bounds.recent_bytes * factor);
+            self.recent.push(event, max_recent_bytes);
         }
         Ok(touched)
     }

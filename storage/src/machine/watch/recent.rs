@@ -49,6 +49,11 @@ impl RecentEvents {
     pub(super) fn push(&mut self, event: Arc<WatchEvent>, most: usize) {
         self.bytes += event.size();
         self.events.push_back(event);
+        self.trim(most);
+    }
+
+    /// Drops whole revisions while there are more than `most` bytes.
+    pub(super) fn trim(&mut self, most: usize) {
         while self.bytes > most
             && let Some(oldest) = self.events.front().map(|event| event.revision())
         {
@@ -57,6 +62,11 @@ impl RecentEvents {
             }
             self.from = oldest + 1;
         }
+    }
+
+    /// Returns the size of the events.
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
     }
 
     pub(super) fn contains(&self, revision: i64) -> bool {

@@ -1,8 +1,9 @@
 //! RocksDB's options for the state.
 
-use rocksdb::{BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, Options, SliceTransform};
+use rocksdb::{BlockBasedIndexType, BlockBasedOptions, DBCompressionType, Options, SliceTransform};
 
 use crate::background;
+use crate::memory::MemoryBudget;
 use crate::tables::SUFFIX_LEN;
 
 /// The memory limits of the state's tables.
@@ -30,8 +31,9 @@ impl Default for StateSettings {
 /// A file is compacted if half of this many consecutive entries are deletions.
 const DELETION_WINDOW: usize = 1024;
 
-/// The ratio of a memtable's size to the size of its Bloom filter.
-const MEMTABLE_FILTER_DIVISOR: u32 = 64;
+/// The ratio of a memtable's maximum size to the size of its Bloom filter. Even an empty memtable has the whole filter,
+/// and most memtables are flushed long before they are full.
+const MEMTABLE_FILTER_DIVISOR: u32 = 256;
 
 /// Returns the part of a table key before the version. The Bloom filters contain these groups, so looking up a missing
 /// key needs no disk access.
@@ -48,12 +50,13 @@ pub(super) fn filter_bytes(settings: StateSettings) -> u64 {
     settings.memtable_bytes as u64 / u64::from(MEMTABLE_FILTER_DIVISOR)
 }
 
-pub(crate) fn options(settings: StateSettings) -> Options {
+/// Returns the options of a state. It uses the block cache of `budget`, if there is one.
+pub(crate) fn options(settings: StateSettings, budget: Option<&MemoryBudget>) -> Options {
     let mut blocks = BlockBasedOptions::default();
     blocks.set_bloom_filter(10.0, false);
     blocks.set_whole_key_filtering(false);
     blocks.set_format_version(6);
-    blocks.set_block_cache(&Cache::new_lru_cache(settings.block_cache_bytes));
+    blocks.set_block_cache(&MemoryBudget::block_cache(budget, settings.block_cache_bytes));
     blocks.set_cache_index_and_filter_blocks(true);
     blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
     // Partition indexes and filters into small blocks. Otherwise a lookup among ten million keys would read a whole
@@ -71,8 +74,6 @@ pub(crate) fn options(settings: StateSettings) -> Options {
     options.set_memtable_prefix_bloom_ratio(1.0 / f64::from(MEMTABLE_FILTER_DIVISOR));
     options.set_write_buffer_size(settings.memtable_bytes);
     options.set_max_write_buffer_number(3);
-    // RocksDB reports a memtable's size in whole arena blocks, so small blocks keep that size accurate.
-    options.set_arena_block_size(64 << 10);
     // The state flusher flushes memtables before they are full, which produces many small level 0 files. Each
     // compaction should therefore merge more of them than the default.
     options.set_level_zero_file_num_compaction_trigger(8);
