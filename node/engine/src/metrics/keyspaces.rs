@@ -1,54 +1,59 @@
 //! Adds the metrics of other keyspaces to the node's `/metrics`, under the same names with a `keyspace` label.
 //!
 //! Each keyspace has its own endpoint with all its metrics (`/keyspaces/NAME/metrics`). Prometheus scrapes the node's
-//! endpoint, which must stay small. So that endpoint has only the metrics that alerts and dashboards use, for at most
-//! [`MAX_KEYSPACES`] keyspaces.
+//! endpoint, which must stay small. So that endpoint has the metrics that alerts use for every keyspace, and those that
+//! only dashboards use for the first [`MAX_DETAILED_KEYSPACES`].
 
 use prometheus::proto::{Metric, MetricFamily, MetricType};
 
 use super::sums::{family, gauge_of, sum_by_labels};
 
-/// The maximum number of keyspaces in the node's `/metrics`.
-pub const MAX_KEYSPACES: usize = 100;
+/// The number of keyspaces for which the node's `/metrics` has more than the metrics that alerts use.
+pub const MAX_DETAILED_KEYSPACES: usize = 100;
 
-/// The metric families that are exported for each keyspace. Each comes with the labels that are removed by summing its
-/// series.
-const FAMILIES: [(&str, &[&str]); 39] = [
-    ("synod_applied_index", &[]),
-    ("synod_backup_failing", &[]),
-    ("synod_backup_gaps_total", &[]),
-    ("synod_backup_lag_seconds", &[]),
+/// The metric families that are exported for every keyspace: those that alerts use, and the home region, without which
+/// a dashboard would show that the keyspace has none.
+const ALERT_FAMILIES: [&str; 27] = [
+    "synod_applied_index",
+    "synod_backup_failing",
+    "synod_backup_gaps_total",
+    "synod_backup_lag_seconds",
+    "synod_goal_in_force",
+    "synod_goal_lost_nodes",
+    "synod_home_info",
+    "synod_journal_log_bytes",
+    "synod_leader",
+    "synod_leader_changes_total",
+    "synod_leader_info",
+    "synod_leader_known",
+    "synod_leader_reluctance",
+    "synod_linearizable_reads_total",
+    "synod_log_last_index",
+    "synod_probe_requests_total",
+    "synod_queue_length",
+    "synod_quorum_available",
+    "synod_quorum_reachable",
+    "synod_quorum_slack",
+    "synod_quorum_slack_of_all",
+    "synod_reconfiguration_in_progress",
+    "synod_scrub_faults_total",
+    "synod_snapshot_fetched_ratio",
+    "synod_store_alarm",
+    "synod_store_quota_bytes",
+    "synod_store_size_bytes",
+];
+
+/// The metric families that are exported only for the first [`MAX_DETAILED_KEYSPACES`]. Each comes with the labels that
+/// are removed by summing its series.
+const DETAIL_FAMILIES: [(&str, &[&str]); 12] = [
     ("synod_backup_window_start_timestamp_seconds", &[]),
     ("synod_client_requests_total", &["op"]),
     ("synod_consensus_duration_seconds", &["op", "path"]),
     ("synod_goal_changes_total", &[]),
-    ("synod_goal_in_force", &[]),
-    ("synod_goal_lost_nodes", &[]),
-    ("synod_home_info", &[]),
-    ("synod_journal_log_bytes", &[]),
-    ("synod_leader", &[]),
-    ("synod_leader_changes_total", &[]),
-    ("synod_leader_info", &[]),
-    ("synod_leader_known", &[]),
-    ("synod_leader_reluctance", &[]),
-    ("synod_linearizable_reads_total", &[]),
-    ("synod_log_last_index", &[]),
-    ("synod_probe_requests_total", &[]),
     ("synod_proposals_total", &[]),
-    ("synod_queue_length", &[]),
-    ("synod_quorum_available", &[]),
-    ("synod_quorum_reachable", &[]),
-    ("synod_quorum_slack", &[]),
-    ("synod_quorum_slack_of_all", &[]),
     ("synod_read_lease_seconds", &[]),
-    ("synod_reconfiguration_in_progress", &[]),
     ("synod_requests_held_seconds_total", &[]),
     ("synod_revision", &[]),
-    ("synod_scrub_faults_total", &[]),
-    ("synod_snapshot_fetched_ratio", &[]),
-    ("synod_store_alarm", &[]),
-    ("synod_store_quota_bytes", &[]),
-    ("synod_store_size_bytes", &[]),
     ("synod_take_over_behind_revisions", &[]),
     ("synod_take_over_equal_timestamp_seconds", &[]),
     ("synod_take_over_seen_timestamp_seconds", &[]),
@@ -56,17 +61,15 @@ const FAMILIES: [(&str, &[&str]); 39] = [
 ];
 
 /// Adds the metrics of `keyspaces` to `page`, which contains the metrics of `default`. A keyspace's metrics are `None`
-/// if this node should serve the keyspace but does not. `left_out` is the number of keyspaces beyond the limit.
-pub fn add(
-    page: &mut Vec<MetricFamily>,
-    keyspaces: impl Iterator<Item = (String, Option<Vec<MetricFamily>>)>,
-    left_out: usize,
-) {
+/// if this node should serve the keyspace but does not.
+pub fn add(page: &mut Vec<MetricFamily>, keyspaces: impl Iterator<Item = (String, Option<Vec<MetricFamily>>)>) {
     let mut served = Vec::new();
-    for (keyspace, own) in keyspaces {
+    for (index, (keyspace, own)) in keyspaces.enumerate() {
         let label = ("keyspace", keyspace.clone());
         served.push(gauge_of(vec![label], f64::from(own.is_some())));
-        for (name, summed) in FAMILIES {
+        let alerts = ALERT_FAMILIES.into_iter().map(|name| (name, &[][..]));
+        let details = DETAIL_FAMILIES.into_iter().filter(|_| index < MAX_DETAILED_KEYSPACES);
+        for (name, summed) in alerts.chain(details) {
             let Some(own) = own.iter().flatten().find(|family| family.name() == name) else {
                 continue;
             };
@@ -74,9 +77,10 @@ pub fn add(
             merge_family(page, family(name, own.help(), own.get_field_type(), series));
         }
     }
+    let left_out = served.len().saturating_sub(MAX_DETAILED_KEYSPACES);
     let help = "Whether this node serves a keyspace of which it is a member.";
     merge_family(page, family("synod_keyspace_served", help, MetricType::GAUGE, served));
-    let help = "Keyspaces omitted from this endpoint, which covers only the first 100; see /keyspaces/NAME/metrics.";
+    let help = "Keyspaces beyond the first 100, for which this endpoint has only the metrics that alerts use; see /keyspaces/NAME/metrics.";
     let left_out = vec![gauge_of(Vec::new(), left_out as f64)];
     merge_family(
         page,
@@ -108,6 +112,8 @@ fn merge_family(page: &mut Vec<MetricFamily>, mut family: MetricFamily) {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use prometheus::{Registry, TextEncoder};
     use status::NodeStatus;
 
@@ -138,7 +144,7 @@ mod tests {
         let mut page = before.clone();
         let others = [("orders", Some(sample_metrics(9, None))), ("lost", None)];
         let others = others.into_iter().map(|(name, own)| (name.to_owned(), own));
-        add(&mut page, others, 3);
+        add(&mut page, others);
         let (before, after) = (text(&before), text(&page));
         let series = |text: &str, others: bool| {
             let lines = text.lines().filter(|line| !line.starts_with('#'));
@@ -155,7 +161,7 @@ mod tests {
             r#"synod_consensus_duration_seconds_count{keyspace="orders"} 0"#,
             r#"synod_keyspace_served{keyspace="lost"} 0"#,
             r#"synod_keyspace_served{keyspace="orders"} 1"#,
-            "synod_keyspaces_left_out 3",
+            "synod_keyspaces_left_out 0",
         ] {
             assert!(others.iter().any(|found| found == line), "{line} is not in\n{after}");
         }
@@ -166,10 +172,64 @@ mod tests {
     }
 
     #[test]
+    fn keyspaces_beyond_the_first_hundred_have_only_the_metrics_of_alerts() {
+        let (mut page, own) = (Vec::new(), sample_metrics(9, None));
+        let others = (1..=102).map(|number| (format!("k{number}"), (number != 102).then(|| own.clone())));
+        add(&mut page, others);
+        let text = text(&page);
+        for (line, is_expected) in [
+            (r#"synod_revision{keyspace="k100"} 9"#, true),
+            (r#"synod_revision{keyspace="k101"} 9"#, false),
+            (r#"synod_leader_known{keyspace="k101"} 0"#, true),
+            (r#"synod_keyspace_served{keyspace="k102"} 0"#, true),
+            ("synod_keyspaces_left_out 2", true),
+        ] {
+            assert_eq!(text.lines().any(|found| found == line), is_expected, "{line}");
+        }
+    }
+
+    /// Returns the metrics that Prometheus `rules` select without restricting them to `default`.
+    fn metrics_of_any_keyspace(rules: &str) -> BTreeSet<&str> {
+        let expressions = rules.lines().filter_map(|line| line.trim().strip_prefix("expr: "));
+        let mut names = BTreeSet::new();
+        for expression in expressions {
+            for (start, _) in expression.match_indices("synod_") {
+                let rest = &expression[start..];
+                let end = rest.find(|next: char| !next.is_ascii_alphanumeric() && next != '_');
+                let (name, rest) = rest.split_at(end.unwrap_or(rest.len()));
+                let selector = rest.strip_prefix('{').and_then(|rest| rest.split_once('}'));
+                let only_default = selector.is_some_and(|(labels, _)| labels.contains(r#"keyspace=\"\""#));
+                // A colon follows in the name of a recorded series, whose own rule is checked.
+                if !only_default && !rest.starts_with(':') {
+                    let parts = ["_bucket", "_sum", "_count"];
+                    names.insert(parts.iter().find_map(|part| name.strip_suffix(part)).unwrap_or(name));
+                }
+            }
+        }
+        names
+    }
+
+    #[test]
+    fn the_metrics_that_alerts_use_are_exported_for_every_keyspace() {
+        let sample = r#"expr: "synod_a{keyspace=\"\"} + synod_b_sum{keyspace!=\"\"} + node:synod_c:max + synod_d""#;
+        assert_eq!(metrics_of_any_keyspace(sample), ["synod_b", "synod_d"].into());
+        let used = metrics_of_any_keyspace(concat!(
+            include_str!("../../../../dashboards/rules/alerts.yaml"),
+            include_str!("../../../../dashboards/rules/recording.yaml"),
+        ));
+        for (name, _) in DETAIL_FAMILIES {
+            assert!(!used.contains(name), "a rule uses {name}: move it to ALERT_FAMILIES");
+        }
+        for name in ALERT_FAMILIES.into_iter().filter(|name| *name != "synod_home_info") {
+            assert!(used.contains(name), "no rule uses {name}: move it to DETAIL_FAMILIES");
+        }
+    }
+
+    #[test]
     fn families_are_unique_and_sorted() {
         let mut page = sample_metrics(7, None);
         let others = ["a", "b"].map(|name| (name.to_owned(), Some(sample_metrics(9, Some(1)))));
-        add(&mut page, others.into_iter(), 0);
+        add(&mut page, others.into_iter());
         let names: Vec<&str> = page.iter().map(MetricFamily::name).collect();
         let mut sorted = names.clone();
         sorted.sort_unstable();

@@ -231,14 +231,14 @@ async fn status(State(pages): State<Arc<AdminState>>) -> Response {
 
 async fn metrics(State(pages): State<Arc<AdminState>>, headers: HeaderMap) -> Response {
     let open = wants_openmetrics(&headers);
-    run_blocking(move || exposition(&pages.with_others(gather_metrics(&pages, true)), open)).await
+    run_blocking(move || exposition(&pages.with_others(pages.gather()), open)).await
 }
 
 /// Serves the metrics together with their etcd names.
 async fn metrics_with_etcd_names(State(pages): State<Arc<AdminState>>, headers: HeaderMap) -> Response {
     let open = wants_openmetrics(&headers);
     let all = move || {
-        let own = gather_metrics(&pages, true);
+        let own = pages.gather();
         // Only `default` gets etcd's names, because an etcd has a single keyspace.
         let renamed = etcd::with_etcd_names(&own);
         let mut families = pages.with_others(own);
@@ -259,16 +259,6 @@ async fn run_blocking(work: impl FnOnce() -> Response + Send + 'static) -> Respo
         Ok(response) => response,
         Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, format!("internal error: {error}\n")).into_response(),
     }
-}
-
-/// Gathers the log's own metrics. If `quorums` is false, the quorum metrics keep their previous values.
-fn gather_metrics(pages: &AdminState, quorums: bool) -> Vec<MetricFamily> {
-    let status = pages.requests.status();
-    pages.gauges.update(&status);
-    if quorums {
-        pages.quorum_gauges.update(&status);
-    }
-    pages.registry.gather()
 }
 
 fn exposition(families: &[MetricFamily], open: bool) -> Response {

@@ -5,15 +5,16 @@ use std::time::{Duration, Instant};
 
 use api::KeyspaceResolver;
 use engine::current_state::StateHandle;
-use engine::metrics::keyspaces::{MAX_KEYSPACES, add};
+use engine::metrics::keyspaces::add;
 use prometheus::proto::MetricFamily;
 use quorum::{Member, NodeId};
 use storage::machine::Keyspace;
 
-use super::{AdminState, KeyspaceDirectory, KeyspaceEntry, UnservedReason, gather_metrics, has_host_name};
+use super::{AdminState, KeyspaceDirectory, KeyspaceEntry, UnservedReason, has_host_name};
 
 /// The time budget of one scrape for computing fault tolerance, which is slow for large quorum systems. Results are
-/// cached, so the next scrape continues with the remaining keyspaces.
+/// cached, so the next scrape continues with the remaining keyspaces. The rest of the scrape does not count, because
+/// with many keyspaces it would use up the budget every time.
 const ANALYSIS_BUDGET: Duration = Duration::from_millis(500);
 
 /// Access to the keyspaces of a node other than `default`.
@@ -98,20 +99,38 @@ impl OtherKeyspaces {
 
     /// Adds the metrics of these keyspaces to `page`, the metrics of `default`.
     pub(super) fn gather(&self, page: &mut Vec<MetricFamily>) {
-        let begun = Instant::now();
-        let mut others = self.list();
-        others.retain(|other| other.is_member);
-        let left_out = others.len().saturating_sub(MAX_KEYSPACES);
-        let told = others.into_iter().take(MAX_KEYSPACES).map(|other| {
-            let own = other.entry.ok();
-            let own = own.map(|open| gather_metrics(&open.admin_state, begun.elapsed() < ANALYSIS_BUDGET));
-            (other.name, own)
+        let mut analysis_time = Duration::ZERO;
+        let members = self.list().into_iter().filter(|other| other.is_member);
+        let gathered = members.map(|other| {
+            let open = other.entry.ok();
+            (
+                other.name,
+                open.map(|open| open.admin_state.gather_within_budget(&mut analysis_time)),
+            )
         });
-        add(page, told, left_out);
+        add(page, gathered);
     }
 }
 
 impl AdminState {
+    /// Gathers the log's own metrics.
+    pub(super) fn gather(&self) -> Vec<MetricFamily> {
+        self.gather_within_budget(&mut Duration::default())
+    }
+
+    /// Gathers the log's own metrics, and adds the time for the quorum metrics to `analysis_time`. If that has reached
+    /// [`ANALYSIS_BUDGET`], the quorum metrics keep their previous values.
+    fn gather_within_budget(&self, analysis_time: &mut Duration) -> Vec<MetricFamily> {
+        let status = self.requests.status();
+        self.gauges.update(&status);
+        if *analysis_time < ANALYSIS_BUDGET {
+            let start = Instant::now();
+            self.quorum_gauges.update(&status);
+            *analysis_time += start.elapsed();
+        }
+        self.registry.gather()
+    }
+
     /// Returns the log's own metrics, plus those of the other keyspaces if the log is `default`.
     pub(super) fn with_others(&self, mut own: Vec<MetricFamily>) -> Vec<MetricFamily> {
         if let Some(others) = &self.others {
