@@ -9,7 +9,7 @@ use std::time::Duration;
 use paxos::Slot;
 use storage::machine::auth::AuthState;
 use storage::machine::{
-    Alarms, CopyProgress, Keyspaces, MaintenancePermits, Reader, Revision, ScrubResult, StillWanted,
+    AdoptedPlacement, Alarms, CopyProgress, Keyspaces, MaintenancePermits, Reader, Revision, ScrubResult, StillWanted,
 };
 use storage::tables::{RocksTables, TablesError};
 
@@ -30,11 +30,12 @@ struct StateCell {
     generation: u64,
     /// Whether the node is stopping, so that no further state will be opened.
     ended: bool,
-    /// This field and the next three cache the last values of the previous state, for use while no state is open.
+    /// This field and the next four cache the last values of the previous state, for use while no state is open.
     revision: i64,
     applied: Slot,
     auth: Arc<AuthState>,
     alarms: Arc<Alarms>,
+    placement: Option<Arc<AdoptedPlacement>>,
     /// The highest slot that clients may have seen applied before the current state was opened.
     visible_slot: Slot,
 }
@@ -71,6 +72,7 @@ impl StateHandle {
         (now.revision, now.applied) = (progress.revision.0, progress.applied);
         now.auth = reader.auth();
         now.alarms = reader.alarms();
+        now.placement = reader.placement();
         drop(now);
         reader.interrupt();
     }
@@ -161,6 +163,15 @@ impl StateHandle {
     #[must_use]
     pub fn keyspaces(&self) -> Option<Arc<Keyspaces>> {
         self.read().reader.as_ref().map(Reader::keyspaces)
+    }
+
+    /// Returns the placement that the log has adopted, if there is one.
+    #[must_use]
+    pub fn placement(&self) -> Option<Arc<AdoptedPlacement>> {
+        let now = self.read();
+        now.reader
+            .as_ref()
+            .map_or_else(|| now.placement.clone(), Reader::placement)
     }
 
     /// Returns the maintenance permits, or `None` while no state is open.

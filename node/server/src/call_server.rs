@@ -8,6 +8,7 @@ use tokio::sync::{Semaphore, mpsc};
 use transport::IncomingCall;
 
 use crate::calls::{CallRequest, CallResponse};
+use crate::http::keyspaces::KeyspaceAdmin;
 use crate::maintenance::ClusterLogs;
 use crate::self_join::JoinHandler;
 
@@ -18,13 +19,14 @@ const MAX_CONCURRENT_CALLS: usize = 32;
 pub(crate) async fn run(
     mut calls: mpsc::Receiver<IncomingCall>,
     logs: ClusterLogs,
+    keyspaces: Arc<KeyspaceAdmin>,
     join_handler: Option<Arc<JoinHandler>>,
 ) {
     let permits = Arc::new(Semaphore::new(MAX_CONCURRENT_CALLS));
     while let Ok(permit) = permits.clone().acquire_owned().await
         && let Some(mut call) = calls.recv().await
     {
-        let (logs, join_handler) = (logs.clone(), join_handler.clone());
+        let (logs, keyspaces, join_handler) = (logs.clone(), keyspaces.clone(), join_handler.clone());
         tokio::spawn(async move {
             let (from, question) = (&call.from, serde_json::from_slice(&call.request));
             let answering = async {
@@ -40,6 +42,10 @@ pub(crate) async fn run(
                     (Ok(CallRequest::IsSuperseded(incarnation)), _) => {
                         CallResponse::IsSuperseded(is_superseded(&logs.default.status(), from.node, incarnation))
                     }
+                    (Ok(CallRequest::Keyspaces(names)), _) => {
+                        CallResponse::Keyspaces(keyspaces.served_statuses(&names))
+                    }
+                    (Ok(CallRequest::ChangeKeyspace(request)), _) => keyspaces.serve_forwarded(request).await,
                     (Err(error), _) => CallResponse::Later(format!("that node cannot decode the request: {error}")),
                 }
             };

@@ -11,6 +11,7 @@ use std::time::Duration;
 use quorum::{Member, NodeId, Proposal};
 use serde::{Deserialize, Serialize};
 use settings::{PeerCertificateFiles, Settings};
+use status::KeyspaceStatus;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use transport::{Credentials, PeerAddress, Transport, TransportError, call};
@@ -31,6 +32,11 @@ pub(crate) enum CallRequest {
     Voters(Vec<String>),
     /// Asks whether an incarnation of the caller that is newer than the given one has started. Sent by a running node.
     IsSuperseded(u64),
+    /// Asks for the statuses of these keyspaces. Sent by a node outside their placements.
+    Keyspaces(Vec<String>),
+    /// Forwards the body of a `POST /v1/keyspaces`, whose sender the caller has authenticated. Sent by a node outside the
+    /// keyspace's placement.
+    ChangeKeyspace(serde_json::Value),
 }
 
 /// The response to a call.
@@ -46,9 +52,13 @@ pub(crate) enum CallResponse {
     Voters(BTreeMap<String, KeyspaceVoters>),
     /// Whether the responder knows that a later incarnation of the caller has started.
     IsSuperseded(bool),
+    /// The statuses of those requested keyspaces that the responder serves.
+    Keyspaces(Vec<KeyspaceStatus>),
+    /// The response to a forwarded request that has succeeded.
+    KeyspaceChanged(serde_json::Value),
     /// The request cannot be served now, for the given reason. A retry at the same node or at another node may succeed.
     Later(String),
-    /// The caller is not admitted, for this reason. An administrator must act.
+    /// The request is rejected, for this reason. An administrator must act.
     Never(String),
 }
 

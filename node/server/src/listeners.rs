@@ -16,6 +16,7 @@ use tracing::error;
 use transport::Transport;
 
 use crate::group::GroupHandles;
+use crate::http::keyspaces::KeyspaceAdmin;
 use crate::http::{self, AdminState, ConsoleState, KeyspaceRouteSources, OpenKeyspace, OtherKeyspaces};
 use crate::keyspaces::HostResolver;
 use crate::maintenance::{self, ClusterLogs, MaintenanceManager};
@@ -83,6 +84,9 @@ impl ServiceBuilder {
         let catalogue = KeyspaceRouteSources {
             directory: self.logs.directory.clone(),
             present: handles.current_state.clone(),
+            node: settings.node,
+            caller: Some(self.logs.caller.clone()),
+            has_backup_url: settings.backup.is_some(),
         };
         let others = OtherKeyspaces {
             directory: self.logs.directory.clone(),
@@ -91,12 +95,12 @@ impl ServiceBuilder {
             names: names.clone(),
         };
         let sponsor = self_join::start(settings, &self.logs, &others);
-        tokio::spawn(call_server::run(
-            self.transport.accept_calls(),
-            self.logs.clone(),
-            sponsor,
-        ));
         let (api, pages) = self.build_services(settings, handles, registry, Some(others));
+        let (calls, keyspaces) = (
+            self.transport.accept_calls(),
+            KeyspaceAdmin::new(pages.clone(), catalogue.clone()),
+        );
+        tokio::spawn(call_server::run(calls, self.logs.clone(), keyspaces, sponsor));
         let clients = Port {
             listener: ports.clients,
             tls: ports

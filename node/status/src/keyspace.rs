@@ -67,6 +67,31 @@ pub struct KeyspaceStatus {
     /// The names of the keyspace's members that have left the cluster.
     #[serde(default)]
     pub leaving: Vec<String>,
+    /// The names of the keyspace's members, according to the catalogue.
+    #[serde(default)]
+    pub members: Vec<String>,
+    /// Whether the keyspace is placed on other nodes. The other fields then come from one of them; if none responds,
+    /// `unserved` says so.
+    #[serde(default)]
+    pub remote: bool,
+    /// The placement; `None` if the keyspace was never placed, and so is on all nodes.
+    #[serde(default)]
+    pub placement: Option<PlacementStatus>,
+}
+
+/// The regions that may hold a keyspace, and the progress of its move there.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PlacementStatus {
+    /// The regions. An empty list means all nodes.
+    pub regions: Vec<String>,
+    /// The version, which every change of the placement increments.
+    pub version: u64,
+    /// Whether the keyspace's members have come to meet this version.
+    pub met: bool,
+    /// Where the keyspace is archived: `cluster`, `none`, or a URL.
+    pub backup: String,
+    /// The names of the nodes that have left the keyspace, and have not erased their replicas yet.
+    pub unerased: Vec<String>,
 }
 
 impl KeyspaceStatus {

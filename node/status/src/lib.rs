@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 pub use abstention::{Abstention, VOTING_WINDOWS, members_where, short_of_votes};
 pub use backup::BackupStatus;
 pub use goal::{GoalChangeStatus, GoalStatus};
-pub use keyspace::KeyspaceStatus;
+pub use keyspace::{KeyspaceStatus, PlacementStatus};
 pub use memory::MemoryStatus;
 pub use migration::MigrationStatus;
 pub use reads::{NoReadLeaseReason, ReadsStatus};

@@ -8,6 +8,7 @@ mod memory;
 mod migration;
 mod quorum_loss;
 pub(crate) mod raw_client;
+mod regions;
 mod restore;
 mod routing;
 mod space;

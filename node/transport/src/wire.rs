@@ -30,7 +30,7 @@ pub const MAGIC: [u8; 4] = *b"SYND";
 /// | 8 | packed frames |
 /// | 9 | keyspaces |
 /// | 10 | vote status, and restores into a keyspace |
-/// | 11 | survival goals, and the delay reports that detect slow nodes |
+/// | 11 | survival goals, placement, and the delay reports that detect slow nodes |
 pub const VERSIONS: VersionRange = VersionRange { oldest: 5, newest: 11 };
 /// The first version with relayed messages.
 pub const RELAYS_SINCE: u16 = 7;
@@ -50,6 +50,8 @@ pub const VALUE_LOG_SINCE: u16 = 10;
 pub const LOCAL_READS_SINCE: u16 = 10;
 /// The first version with survival goals.
 pub const GOALS_SINCE: u16 = 11;
+/// The first version with placement by region.
+pub const PLACEMENT_SINCE: u16 = 11;
 /// Length of a hello in bytes.
 pub const HELLO_LEN: usize = 36;
 /// The value of the `kind` byte in a welcome. For a stream of frames, that byte is the index of its class.

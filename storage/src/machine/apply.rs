@@ -19,7 +19,7 @@ use super::garbage_collector::GarbageCollector;
 use super::goal::{GoalCommand, GoalState};
 use super::key_count_index::KeyChange;
 use super::keys;
-use super::keyspaces::KeyspaceState;
+use super::keyspaces::{KeyspaceState, PlacementCommand};
 use super::leases::LeaseState;
 use super::maintenance::PermitState;
 use super::metadata_cache::{KeyMetadata, KeyMetadataCache};
@@ -98,6 +98,7 @@ impl<T: Tables> StateMachine<T> {
         shared.publish_alarms(&alarm_state.alarms);
         let keyspace_state = KeyspaceState::load(&shared.tables)?;
         shared.publish_keyspaces(&keyspace_state.keyspaces);
+        shared.publish_placement(keyspace_state.adopted.as_ref());
         let copying = ImportState::load(&shared.tables)?;
         shared.publish_copy_progress(copying.progress.as_ref());
         let permit_state = PermitState::load(&shared.tables)?;
@@ -299,10 +300,7 @@ impl<T: Tables> StateMachine<T> {
                     // effect.
                     (DedupResult::Closed, _) => Err(KvError::TooLate),
                     (DedupResult::First, Ok(command)) => CommandExecutor::new(self, finder, wants).execute(command)?,
-                    (DedupResult::First, Err(CommandDecodeError::Malformed)) => {
-                        let goal = GoalCommand::decode(&command.payload).ok_or(KvError::Malformed);
-                        goal.map(|goal| self.change_goal(goal)).map(|()| Reply::Keyspace(None))
-                    }
+                    (DedupResult::First, Err(CommandDecodeError::Malformed)) => self.apply_extension(&command.payload),
                     (DedupResult::First, Err(reason @ CommandDecodeError::Newer(_))) => {
                         return Err(ApplyError::Newer { slot, reason });
                     }
@@ -321,6 +319,15 @@ impl<T: Tables> StateMachine<T> {
         self.batch = Bytes::new();
         self.applied = slot;
         Ok(())
+    }
+
+    /// Applies a command that is not a variant of [`Command`].
+    fn apply_extension(&mut self, payload: &[u8]) -> Result<Reply, KvError> {
+        if let Some(command) = PlacementCommand::decode(payload) {
+            return self.change_placement(command);
+        }
+        self.change_goal(GoalCommand::decode(payload).ok_or(KvError::Malformed)?);
+        Ok(Reply::Keyspace(None))
     }
 
     /// Writes the pending changes to the tables. C2: the changes and the applied slot are in one batch. D9: changed
@@ -360,6 +367,7 @@ impl<T: Tables> StateMachine<T> {
         self.shared.publish_auth(self.users.auth());
         self.shared.publish_alarms(&self.alarm_state.alarms);
         self.shared.publish_keyspaces(&self.keyspace_state.keyspaces);
+        self.shared.publish_placement(self.keyspace_state.adopted.as_ref());
         self.shared.publish_permits(&self.permit_state.permits);
         self.shared.publish_goal(self.goal_state.record.as_ref());
         self.shared.publish(progress, bytes);
@@ -372,7 +380,7 @@ impl<T: Tables> StateMachine<T> {
 
     /// Encodes the progress row in the oldest format that supports everything in this state.
     fn encode_progress(&self, progress: ApplyProgress) -> [u8; PROGRESS_ROW_LEN] {
-        if self.goal_state.was_ever_used {
+        if self.goal_state.was_ever_used || self.keyspace_state.has_placements {
             progress.encode_with_goal()
         } else if self.copying.progress.is_some()
             || self.keyspace_state.has_extended_settings()

@@ -10,7 +10,7 @@ use super::keyspaces::KeyspaceChange;
 
 /// The newest command format that this build writes and reads. The first byte of every payload is the oldest format
 /// that supports its command, so that an older build stops only at a command that it does not know. Format 6 has only
-/// the [`GoalCommand`](super::GoalCommand).
+/// the [`GoalCommand`](super::GoalCommand) and the [`PlacementCommand`](super::PlacementCommand).
 pub const FORMAT: u8 = 6;
 
 /// The format of the commands that all builds understand: puts, deletions and transactions.

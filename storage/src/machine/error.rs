@@ -97,7 +97,7 @@ pub enum KvError {
     /// This keyspace is deleted: all writes are refused.
     #[error("synod: this keyspace is deleted")]
     KeyspaceDeleted,
-    /// The members of this keyspace already follow a newer configuration of the cluster (S4).
+    /// The members of this keyspace already follow a newer configuration of the cluster (S4), or a newer placement (S5).
     #[error("synod: this keyspace follows a newer configuration of the cluster")]
     KeyspaceAhead,
     /// An import into this store is in progress (B5).

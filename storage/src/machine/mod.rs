@@ -107,7 +107,10 @@ pub use hash::StoreHash;
 #[cfg(feature = "rocks")]
 pub use inspect::{ScrubResult, StateReport};
 pub use key_counter::KeyCounter;
-pub use keyspaces::{Keyspace, KeyspaceChange, KeyspaceDiskState, Keyspaces, Participation, ReadMode};
+pub use keyspaces::{
+    AdoptedPlacement, Erasure, Keyspace, KeyspaceChange, KeyspaceDiskState, Keyspaces, Participation, Placement,
+    PlacementBackup, PlacementCommand, PlacementRule, PlacementStep, ReadMode, replica_may_stop,
+};
 pub use leases::{Lease, LeaseEvent, is_lease_term};
 pub use maintenance::{
     LogAvailability, MaintenancePermit, MaintenancePermits, PermitChange, PermitKind, PermitRejection,

@@ -39,6 +39,16 @@ paxos::mutants! {
     DiskUnproven = "disk-unproven", "S3";
     /// A keyspace follows an older configuration of the cluster than before.
     BehindFollowed = "behind-followed", "S4";
+    /// A keyspace follows an older placement than before.
+    PlacementOutdated = "placement-outdated", "S5";
+    /// A placement counts as met under the configuration that was the newest when the log adopted it.
+    PlacementUnfenced = "placement-unfenced", "S5";
+    /// A change adds a member outside the placement.
+    OutsiderAdded = "outsider-added", "S6";
+    /// A replica stops as soon as the catalogue's newest configuration lacks it.
+    StoppedUnretired = "stopped-unretired", "S7";
+    /// A replica is erased as soon as the catalogue's newest configuration lacks it.
+    ErasedUnretired = "erased-unretired", "S8";
     /// An import begins in a store that has data.
     DataOverwritten = "data-overwritten", "B1";
     /// A step of a different import takes effect.

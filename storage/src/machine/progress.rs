@@ -12,7 +12,7 @@ use super::digest::Digest;
 use super::goal::GoalRecord;
 use super::key_count_index::KeyCountIndex;
 use super::keys;
-use super::keyspaces::Keyspaces;
+use super::keyspaces::{AdoptedPlacement, Keyspaces};
 use super::maintenance::MaintenancePermits;
 use super::published::PublishedProgress;
 use super::read_cache::ReadCache;
@@ -45,7 +45,7 @@ const FORMAT_LEASES: u8 = 5;
 const FORMAT_KEYSPACES: u8 = 6;
 /// The format of a store that was imported or has local reads. Builds without import support reject it.
 const FORMAT_IMPORTS: u8 = 7;
-/// The format from the first survival goal on. Builds without goals reject it.
+/// The format from the first survival goal on, and while there is a placement. Builds without these reject it.
 const FORMAT_GOALS: u8 = 8;
 const ROW_LEN_FORMAT_1: usize = 1 + 8 + 8 + 8;
 pub(super) const PROGRESS_ROW_LEN: usize = ROW_LEN_FORMAT_1 + 8;
@@ -81,7 +81,7 @@ impl ApplyProgress {
         self.encode_as(FORMAT_IMPORTS)
     }
 
-    /// Like [`encode`](ApplyProgress::encode), for a state that has or had a survival goal.
+    /// Like [`encode`](ApplyProgress::encode), for a state that has or had a survival goal, or has a placement.
     pub(super) fn encode_with_goal(self) -> [u8; PROGRESS_ROW_LEN] {
         self.encode_as(FORMAT_GOALS)
     }
@@ -201,6 +201,7 @@ pub(super) struct SharedState<T> {
     copy_progress: RwLock<Option<Arc<CopyProgress>>>,
     permits: RwLock<Arc<MaintenancePermits>>,
     goal: RwLock<Option<Arc<GoalRecord>>>,
+    placement: RwLock<Option<Arc<AdoptedPlacement>>>,
     flushed: RwLock<Slot>,
     /// Approximate size of writes to the tables since the last flush.
     unflushed: AtomicU64,
@@ -234,6 +235,7 @@ impl<T: Tables> SharedState<T> {
             copy_progress: RwLock::default(),
             permits: RwLock::default(),
             goal: RwLock::default(),
+            placement: RwLock::default(),
             flushed: RwLock::new(progress.applied),
             unflushed: AtomicU64::new(0),
             collected: AtomicI64::new(NEVER_COMPACTED),
@@ -324,6 +326,24 @@ impl<T: Tables> SharedState<T> {
     pub(super) fn publish_goal(&self, goal: Option<&Arc<GoalRecord>>) {
         if self.goal().as_ref().map(Arc::as_ptr) != goal.map(Arc::as_ptr) {
             *self.goal.write().expect("no thread panics while it holds the lock") = goal.cloned();
+        }
+    }
+
+    /// Returns the adopted placement, if there is one.
+    pub(super) fn placement(&self) -> Option<Arc<AdoptedPlacement>> {
+        self.placement
+            .read()
+            .expect("no thread panics while it holds the lock")
+            .clone()
+    }
+
+    /// Publishes the adopted placement.
+    pub(super) fn publish_placement(&self, placement: Option<&Arc<AdoptedPlacement>>) {
+        if self.placement().as_ref().map(Arc::as_ptr) != placement.map(Arc::as_ptr) {
+            *self
+                .placement
+                .write()
+                .expect("no thread panics while it holds the lock") = placement.cloned();
         }
     }
 

@@ -65,6 +65,12 @@ impl RequestRejection {
         RequestRejection::new(StatusCode::SERVICE_UNAVAILABLE, Code::Unavailable, reason)
     }
 
+    /// The keyspace is placed on other nodes, so clients should take their next endpoint.
+    #[must_use]
+    pub fn placed_elsewhere(reason: &str) -> RequestRejection {
+        RequestRejection::new(StatusCode::MISDIRECTED_REQUEST, Code::Unavailable, reason)
+    }
+
     /// The connection is bound to a different keyspace. Browsers then retry on a new connection (RFC 9110, 15.5.20).
     #[must_use]
     pub fn misdirected(reason: &str) -> RequestRejection {
@@ -100,7 +106,7 @@ impl RequestRejection {
     /// Converts to the status of a gRPC write. If another node can serve the write, the status message is replaced by
     /// [`RETRY_NEXT_ENDPOINT`], and the original reason is sent in the trailer `synod-reason`.
     pub(crate) fn into_write_status(self) -> Status {
-        if self.http != StatusCode::SERVICE_UNAVAILABLE {
+        if self.grpc != Code::Unavailable || self.http == StatusCode::BAD_REQUEST {
             return self.status();
         }
         let mut status = Status::unavailable(RETRY_NEXT_ENDPOINT);

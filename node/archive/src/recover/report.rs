@@ -7,7 +7,7 @@ use base::clock::unix_time;
 use paxos::{Ballot, Slot, Value};
 use quorum::NodeId;
 use storage::RecoveredDisk;
-use storage::machine::{Command, GoalCommand, Op};
+use storage::machine::{Command, GoalCommand, Op, PlacementCommand};
 
 use super::decide::SlotOutcome;
 use super::{ConfigurationHistory, LostCluster, format_nodes, member_index};
@@ -245,6 +245,9 @@ fn describe(value: &Value) -> String {
                         Ok(command) => describe_command(&command),
                         Err(_) if GoalCommand::decode(&command.payload).is_some() => {
                             "a change of the survival goal".to_owned()
+                        }
+                        Err(_) if PlacementCommand::decode(&command.payload).is_some() => {
+                            "a change of a placement".to_owned()
                         }
                         Err(error) => error.to_string(),
                     });

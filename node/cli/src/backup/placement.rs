@@ -95,6 +95,7 @@ impl RestorePlacement {
             && let Some(configuration) = self.archived_system(&live, name, archived)
         {
             nodes.send_with_retries(&KeyspaceRequest::Create {
+                placement: None,
                 name: name.to_owned(),
                 home: home.to_owned(),
                 configuration: configuration.proposal().clone(),

@@ -55,6 +55,7 @@ pub(super) async fn measure_regions(
     for region in &plan.regions {
         let name = keyspace_name(region);
         let request = KeyspaceRequest::Create {
+            placement: None,
             name: name.clone(),
             home: region.clone(),
             configuration: system.configuration.proposal().clone(),

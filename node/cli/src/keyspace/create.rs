@@ -189,12 +189,14 @@ impl<'a> KeyspaceSpec<'a> {
             }
             if self.dry_run && self.validate_on_nodes {
                 nodes.send(&KeyspaceRequest::CheckCreate {
+                    placement: None,
                     name: name.to_owned(),
                     home: home.to_owned(),
                     configuration: configuration.proposal().clone(),
                 })?;
             }
             let request = KeyspaceRequest::Create {
+                placement: None,
                 name: name.to_owned(),
                 home: home.to_owned(),
                 configuration: configuration.proposal().clone(),

@@ -289,7 +289,12 @@ impl ApiMetrics {
                 inner.rejected.inc();
                 inner.rejections.with_label_values(&[rejection(*refusal)]).inc();
             }
-            Err(RequestError::MemberNotReady(_) | RequestError::FollowsCluster(_)) => inner.rejected.inc(),
+            Err(
+                RequestError::MemberNotReady(_)
+                | RequestError::FollowsCluster(_)
+                | RequestError::OutsidePlacement(_)
+                | RequestError::NeededByPlacement(_),
+            ) => inner.rejected.inc(),
             Err(RequestError::Unknown(UnknownOutcome::TimedOut)) => inner.timed_out.inc(),
             Err(RequestError::Unknown(UnknownOutcome::LeaderChanged) | RequestError::Stopping) => inner.abandoned.inc(),
         }

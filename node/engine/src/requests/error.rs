@@ -16,6 +16,12 @@ pub enum RequestError {
     /// The configuration change was not executed, because it alters the given node's membership in one keyspace only. A
     /// keyspace copies its members from the cluster, so the change would be undone at once.
     FollowsCluster(NodeId),
+    /// The configuration change was not executed, because it adds the given node, which is outside the keyspace's
+    /// placement (S6).
+    OutsidePlacement(NodeId),
+    /// The configuration change was not executed, because the given node is the last one in the regions of a placed
+    /// keyspace that may lead.
+    NeededByPlacement(NodeId),
     /// The request may or may not have been executed.
     Unknown(UnknownOutcome),
     /// The node is stopping or was installing a snapshot. The request may or may not have been executed.
@@ -58,6 +64,12 @@ impl fmt::Display for RequestError {
                     f,
                     "not done: every keyspace has the members of the cluster, so this change of node {node} would be undone at once"
                 );
+            }
+            RequestError::OutsidePlacement(node) => {
+                return write!(f, "not done: node {node} is outside the regions in which this keyspace is placed");
+            }
+            RequestError::NeededByPlacement(node) => {
+                return write!(f, "not done: without node {node}, a keyspace would have no possible leader in its regions");
             }
             RequestError::Unknown(UnknownOutcome::LeaderChanged) => "outcome unknown: the leader changed while it had the request",
             RequestError::Unknown(UnknownOutcome::TimedOut) => "outcome unknown: the request timed out",

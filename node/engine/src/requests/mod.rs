@@ -18,6 +18,7 @@
 //! outcome, the client must decide.
 
 mod advice;
+mod change_filter;
 mod error;
 mod readiness;
 mod request;
@@ -29,11 +30,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use paxos::{Input, Outcome, RejectionReason, RequestId, RiskWaivers, Slot, Time, UnknownOutcome};
-use quorum::{Configuration, Epoch, NodeId};
+use quorum::{Configuration, Epoch};
 use storage::machine::CommandResult;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::{Instant, timeout_at};
 
+pub use change_filter::ChangeFilter;
 pub use error::RequestError;
 pub(crate) use readiness::decode_vote_check;
 use request::{CoreRequest, LeaderQuery, ProposeRequest, ReadBarrier, ReconfigureRequest};
@@ -64,12 +66,8 @@ struct RequestHandleInner {
     /// Permits for requests that wait for an inbox.
     early: Semaphore,
     status: watch::Sender<Arc<NodeStatus>>,
-    change_filter: OnceLock<Box<ChangeFilter>>,
+    change_filter: OnceLock<ChangeFilter>,
 }
-
-/// A check of a keyspace's configuration changes. It takes the status, the newest and the proposed configuration, and
-/// rejects the change by returning a node whose membership must not be changed.
-type ChangeFilter = dyn Fn(&NodeStatus, &Configuration, &Configuration) -> Option<NodeId> + Send + Sync;
 
 /// Everything that is needed to queue an input. One lock protects it all, so that inputs are queued in the order of
 /// their sequence numbers.
@@ -216,12 +214,8 @@ impl RequestHandle {
         waivers: RiskWaivers,
         deadline: Duration,
     ) -> Result<ConfigChange, RequestError> {
-        let status = self.status();
-        if let Some(filter) = self.shared.change_filter.get()
-            && let Some(newest) = status.active_configurations().pop()
-            && let Some(node) = filter(&status, &newest, &configuration)
-        {
-            return Err(RequestError::FollowsCluster(node));
+        if let Some(filter) = self.shared.change_filter.get() {
+            filter.check(self, &configuration, deadline).await?;
         }
         if !waivers.behind {
             self.check_members_ready(&configuration, deadline).await?;
@@ -230,9 +224,8 @@ impl RequestHandle {
             .await
     }
 
-    /// Installs a filter. A configuration change for which it returns a node fails with
-    /// [`RequestError::FollowsCluster`].
-    pub fn filter_changes(&self, filter: Box<ChangeFilter>) {
+    /// Installs the filter that checks each configuration change before it is proposed.
+    pub fn filter_changes(&self, filter: ChangeFilter) {
         // The result can be ignored, because the filter is set only once, when the log is opened.
         let _ = self.shared.change_filter.set(filter);
     }

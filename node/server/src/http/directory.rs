@@ -40,6 +40,14 @@ pub enum UnservedReason {
     /// This node is not a member; other nodes serve the keyspace.
     #[error("this node is not among its members")]
     NotMember,
+    /// The keyspace is placed in other regions than this node's.
+    #[error("it is placed in {}, on the nodes {}", .regions.join(", "), .nodes.join(", "))]
+    PlacedElsewhere {
+        /// The regions of the placement.
+        regions: Vec<String>,
+        /// The names of the keyspace's members.
+        nodes: Vec<String>,
+    },
     /// The keyspace has failed on this node. The message tells the administrator what to do.
     #[error("{0}")]
     Failed(String),

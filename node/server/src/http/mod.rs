@@ -395,6 +395,9 @@ mod tests {
         let catalogue = KeyspaceRouteSources {
             directory: KeyspaceDirectory::default(),
             present: Arc::default(),
+            node: quorum::NodeId(3),
+            caller: None,
+            has_backup_url: false,
         };
         let server = tokio::spawn(serve(pages, catalogue, Router::new(), listener.into(), stopped));
         for (path, code, part) in [

@@ -116,7 +116,11 @@ impl ChangeResponse {
                 reason: failure.with_advice(status),
                 again: true,
             },
-            Err(failure @ RequestError::FollowsCluster(_)) => ChangeResponse::Refused {
+            Err(
+                failure @ (RequestError::FollowsCluster(_)
+                | RequestError::OutsidePlacement(_)
+                | RequestError::NeededByPlacement(_)),
+            ) => ChangeResponse::Refused {
                 reason: failure.with_advice(status),
                 again: false,
             },

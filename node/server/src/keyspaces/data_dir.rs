@@ -31,6 +31,13 @@ pub(super) fn find(
     let (data_dir, name, node) = (&settings.data_dir, &keyspace.name, disk.node);
     let dir = KeyspaceRecord::dir(data_dir, keyspace.number);
     let enrolled = roster.member(keyspace.number);
+    let listed = keyspace
+        .newest()
+        .and_then(|newest| newest.member(node).map(MemberId::of));
+    // S8: after a restart, the catalogue may still list the member that has left.
+    if listed.is_none() || roster.has_left(keyspace.number, listed) {
+        return Err(UnservedReason::NotMember);
+    }
     // Ignore a record that is damaged or belongs to an earlier incarnation: it says nothing about the directory.
     let record = KeyspaceRecord::find(data_dir, keyspace.number).filter(|record| record.member(node) >= enrolled);
     let recorded = record.as_ref().and_then(|record| record.member(node));

@@ -1,16 +1,19 @@
-//! The leader of a keyspace keeps its members in sync with those of the cluster (S4), and records them in the
-//! catalogue.
+//! The leader of a keyspace keeps its members in sync with those of the cluster (S4) and with its placement (S5),
+//! and records them in the catalogue.
 
 use std::slice;
+use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+use engine::current_state::StateHandle;
 use engine::drain::give_up_leadership;
 use engine::requests::{RequestError, RequestHandle};
-use paxos::{MemberId, RiskWaivers};
+use paxos::MemberId;
 use quorum::{Configuration, ConfigurationErrors, Member, NodeId, Voters};
 use status::{MemberFitError, NodeStatus, Role, SystemChooser};
-use storage::machine::{Command, Keyspace, KeyspaceChange, KvError};
-use tokio::time::{MissedTickBehavior, interval};
+use storage::machine::{Command, Keyspace, KeyspaceChange, KvError, PlacementStep};
+use tokio::time::sleep;
 use tracing::{info, warn};
 
 use crate::group::GroupHandles;
@@ -20,11 +23,17 @@ use crate::maintenance::MissingQuorumError;
 /// learners may have to catch up before the next change.
 const SYNC_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The pause between the steps of a move to a new placement.
+const MOVE_INTERVAL: Duration = Duration::from_millis(100);
+
 /// The task that keeps the members of one keyspace in sync with those of the cluster.
 pub(super) struct MemberSync {
     /// The number of the keyspace.
     pub(super) number: u64,
+    pub(super) name: String,
     pub(super) requests: RequestHandle,
+    /// The state of the keyspace's own log.
+    pub(super) state: Arc<StateHandle>,
     /// The keyspace `default`, whose members are those of the cluster.
     pub(super) default: GroupHandles,
     /// This node's identity in `default`.
@@ -59,37 +68,39 @@ enum MemberSyncError {
 }
 
 impl MemberSync {
-    /// Makes this node reject a manual change that the keyspace's leader would undo.
-    pub(super) fn filter_manual_changes(&self) {
-        let (number, present, default) = (
-            self.number,
-            self.default.current_state.clone(),
-            self.default.requests.clone(),
-        );
-        self.requests.filter_changes(Box::new(move |status, newest, next| {
-            let (known, cluster) = (present.keyspaces()?, default.status().active_configurations().pop()?);
-            let row = known.catalogue.values().find(|row| row.number == number)?;
-            undone_member(row, newest, next, &cluster, &SystemChooser::of(status))
-        }));
-    }
-
     /// Runs forever.
     pub(super) async fn run(self) {
-        let mut rounds = interval(SYNC_INTERVAL);
-        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        // `settled` has the epochs of the last check that found nothing to change. `last_error` avoids logging the same
+        // `settled` has the inputs of the last check that found nothing to change. `last_error` avoids logging the same
         // error repeatedly.
-        let (mut settled, mut last_error) = (None, String::new());
+        let (mut settled, mut last_error, mut pause) = (None, String::new(), Duration::ZERO);
         loop {
-            rounds.tick().await;
+            sleep(std::mem::replace(&mut pause, SYNC_INTERVAL)).await;
             let (own, cluster) = (self.requests.status(), self.default.requests.status());
-            let epoch = |status: &NodeStatus| status.newest().map(|newest| newest.configuration.epoch);
-            let epochs = Some((epoch(&own), epoch(&cluster), cluster.may_stop, own.goal.is_some()));
-            if own.role != Role::Leader || !own.healthy || settled == epochs {
+            if own.role != Role::Leader || !own.healthy {
                 continue;
             }
-            match self.step(&own, &cluster).await {
-                Ok(done) => settled = epochs.filter(|_| done),
+            let known = self.default.current_state.keyspaces().unwrap_or_default();
+            let row = known.catalogue.get(&self.name).filter(|row| row.number == self.number);
+            let placed = row.and_then(|row| row.placement.as_deref());
+            let epoch = |status: &NodeStatus| status.newest().map(|newest| newest.configuration.epoch);
+            let version = placed.map(|placed| placed.version);
+            let inputs = Some((
+                epoch(&own),
+                epoch(&cluster),
+                cluster.may_stop,
+                own.goal.is_some(),
+                version,
+            ));
+            if settled == inputs {
+                continue;
+            }
+            match self.step(&own, &cluster, row).await {
+                Ok(done) => {
+                    settled = inputs.filter(|_| done);
+                    if !done && placed.is_some_and(|placed| !placed.met) {
+                        pause = MOVE_INTERVAL;
+                    }
+                }
                 Err(reason) if reason.to_string() == last_error => {}
                 Err(reason) => {
                     warn!(%reason, "cannot sync keyspace members with the cluster yet");
@@ -99,8 +110,13 @@ impl MemberSync {
         }
     }
 
-    /// Makes the next change. Returns whether the members are in sync.
-    async fn step(&self, own: &NodeStatus, cluster: &NodeStatus) -> Result<bool, MemberSyncError> {
+    /// Makes the next change. `row` is the keyspace's catalogue entry. Returns whether the members are in sync.
+    async fn step(
+        &self,
+        own: &NodeStatus,
+        cluster: &NodeStatus,
+        row: Option<&Keyspace>,
+    ) -> Result<bool, MemberSyncError> {
         let newest = |status: &NodeStatus| Configuration::new(status.newest()?.configuration.clone()).ok();
         let lacks_this = |members: Configuration| members.index_of(self.disk.node, self.disk.incarnation).is_none();
         if cluster.may_stop.is_some() || newest(cluster).is_some_and(lacks_this) {
@@ -108,44 +124,56 @@ impl MemberSync {
             give_up_leadership(&self.requests).await;
             return Ok(false);
         }
-        let known = self.default.current_state.keyspaces().unwrap_or_default();
-        let row = known.catalogue.values().find(|row| row.number == self.number);
         let (Some(present), Some(cluster), Some(row)) = (newest(own), newest(cluster), row) else {
             return Ok(false);
         };
         if row.newest().is_none_or(|known| known.epoch() < present.epoch()) {
             // Record the current configuration in the catalogue, because new members start only once they find
             // themselves there.
-            let change = KeyspaceChange::introduce(self.number, present);
-            return self.propose(&self.default.requests, change).await.map(|()| false);
+            let command = Command::Keyspace(KeyspaceChange::introduce(self.number, present));
+            return self
+                .propose(&self.default.requests, command.encode())
+                .await
+                .map(|()| false);
+        }
+        let adopted = self.state.placement();
+        if row.needs_adoption(adopted.as_deref()) {
+            // The placement may bring a new home, from which a goal derives the quorum system.
+            return self
+                .propose(&self.requests, row.follow_command(cluster.epoch()))
+                .await
+                .map(|()| false);
         }
         if own.is_changing() {
             return Ok(false);
         }
-        let chooser = SystemChooser::of(own);
-        let wanted = row.target_configuration_with(&present, &cluster, |members| chooser.system_for(&present, members));
-        let wanted = wanted.map_err(|faults| match faults {
-            MemberFitError::Goal { .. } => MemberSyncError::GoalMismatch(faults),
-            faults => MemberSyncError::SystemMismatch {
-                keyspace: row.name.clone(),
-                system: present.spec().to_string(),
-                faults: Box::new(faults),
-            },
-        })?;
+        let wanted = target_of(row, own, &present, &cluster)?;
         if wanted.is_same(&present) {
-            warn_of_learners(&row.name, &present, &cluster);
-            return Ok(true);
+            match row.placement_step(adopted.as_deref(), &present) {
+                PlacementStep::Fence => {}
+                PlacementStep::Settle(command) => {
+                    return self
+                        .propose(&self.default.requests, command.encode())
+                        .await
+                        .map(|()| false);
+                }
+                PlacementStep::Done => {
+                    warn_of_learners(&row.name, &present, &cluster);
+                    return Ok(true);
+                }
+            }
         }
         let next = present
             .next_step_towards(&wanted)
             .map_err(MemberSyncError::InvalidConfiguration)?;
         let (epoch, members) = (next.epoch(), next.members().len());
         self.check_quorums(&row.name, &present, &next).await?;
-        // S4: the `Follow` command must be proposed after the current configuration was read.
-        let (waivers, cluster) = (RiskWaivers::required_by(&cluster), cluster.epoch());
-        self.propose(&self.requests, KeyspaceChange::Follow { cluster }).await?;
+        // S4, S5: this command must be proposed after the current configuration was read.
+        let (waivers, cluster) = (row.waivers(&cluster), cluster.epoch());
+        self.propose(&self.requests, row.follow_command(cluster)).await?;
         self.requests.reconfigure(next, waivers, self.timeout).await?;
-        info!(%epoch, members, %cluster, "keyspace members changed to match the cluster");
+        let placement = row.placement.as_ref().map(|placed| placed.version);
+        info!(%epoch, members, %cluster, placement, "keyspace members changed to match the cluster");
         Ok(false)
     }
 
@@ -174,30 +202,28 @@ impl MemberSync {
         Ok(MissingQuorumError::check(name, &voters)?)
     }
 
-    async fn propose(&self, log: &RequestHandle, change: KeyspaceChange) -> Result<(), MemberSyncError> {
-        let applied = log.propose(Command::Keyspace(change).encode(), self.timeout).await?;
-        Ok(applied.result.map(drop)?)
+    async fn propose(&self, log: &RequestHandle, command: Bytes) -> Result<(), MemberSyncError> {
+        Ok(log.propose(command, self.timeout).await?.result.map(drop)?)
     }
 }
 
-/// Checks whether the member sync would undo a manual change from `newest` to `next`. Returns a member that the change
-/// alters and that the sync would then restore to its entry in `newest`.
-fn undone_member(
+/// Returns the configuration that a keyspace should move to. `own` is the status of its log.
+fn target_of(
     row: &Keyspace,
-    newest: &Configuration,
-    next: &Configuration,
+    own: &NodeStatus,
+    present: &Configuration,
     cluster: &Configuration,
-    chooser: &SystemChooser,
-) -> Option<NodeId> {
-    let followed = row.target_configuration_with(next, cluster, |members| chooser.system_for(next, members));
-    let followed = followed.ok()?;
-    // Incarnations are not compared, because the catalogue learns of a new incarnation only after the change.
-    let entry = |configuration: &Configuration, node| {
-        let member = configuration.member(node)?.clone();
-        Some((member.role, member.name, member.region, member.zone, member.address))
-    };
-    let mut nodes = newest.members().iter().chain(next.members()).map(|member| member.node);
-    nodes.find(|node| entry(newest, *node) == entry(&followed, *node) && entry(next, *node) != entry(&followed, *node))
+) -> Result<Configuration, MemberSyncError> {
+    let chooser = SystemChooser::of(own);
+    let wanted = row.target_configuration_with(present, cluster, |members| chooser.system_for(present, members));
+    wanted.map_err(|faults| match faults {
+        MemberFitError::Goal { .. } => MemberSyncError::GoalMismatch(faults),
+        faults => MemberSyncError::SystemMismatch {
+            keyspace: row.name.clone(),
+            system: present.spec().to_string(),
+            faults: Box::new(faults),
+        },
+    })
 }
 
 /// Warns about each voter of the cluster that stays a learner in this keyspace, because the keyspace's quorum system

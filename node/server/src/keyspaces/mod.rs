@@ -15,11 +15,15 @@
 //! * `data_dir`: decides when a node may join a keyspace, and creates its directory
 //! * [`KeyspaceRoster`]: the keyspaces that this disk has joined
 //! * `supervisor`: starts and stops keyspaces; `serving` runs one of them
-//! * `members`: keeps the members of a keyspace in sync with those of the cluster
+//! * `members`: keeps the members of a keyspace in sync with those of the cluster and with its placement
+//! * `change_filter`: rejects manual changes that conflict with that
+//! * `eraser`: erases the replicas of keyspaces that are placed elsewhere
 //! * [`KeyspaceDirectory`](crate::http::KeyspaceDirectory): filled by this module; both ports look keyspaces up in it
 //! * `names`: resolves host names and ports to keyspaces
 
+mod change_filter;
 mod data_dir;
+mod eraser;
 mod members;
 mod names;
 mod roster;

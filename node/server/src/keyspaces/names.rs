@@ -95,6 +95,9 @@ impl KeyspaceResolver for HostResolver {
             Some(Err(UnservedReason::Deleted)) => RequestRejection::not_found(&format!(
                 "the keyspace {name} is deleted; until it is erased, synod keyspace undelete {name} restores it"
             )),
+            Some(Err(reason @ UnservedReason::PlacedElsewhere { .. })) => RequestRejection::placed_elsewhere(&format!(
+                "this node does not serve the keyspace {name}, try another node: {reason}"
+            )),
             Some(Err(reason)) => RequestRejection::unavailable(&format!(
                 "this node does not serve the keyspace {name}, try another node: {reason}"
             )),

@@ -5,8 +5,8 @@
 //! directory omitted it.
 //!
 //! ```text
-//! NUMBER INCARNATION      a line for each keyspace
-//! crc32c CHECKSUM         of all lines before
+//! NUMBER INCARNATION [left]   a line for each keyspace; `left` once its replica may be erased (S8)
+//! crc32c CHECKSUM             of all lines before
 //! ```
 //!
 //! Builds up to 3a7ed714 kept no roster. A node without a valid roster assumes the worst: that it has joined every
@@ -27,8 +27,30 @@ use tracing::warn;
 const DIRECTORY: &str = "journal";
 const FILE: &str = "KEYSPACES";
 
-/// This node's incarnation in each keyspace, by keyspace number.
-type Incarnations = BTreeMap<u64, Incarnation>;
+/// The end of the line of a keyspace that this node has left.
+const LEFT: &str = " left";
+
+/// This node's newest incarnation in a keyspace. Later states compare as greater.
+#[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Line {
+    incarnation: Incarnation,
+    has_left: bool,
+}
+
+impl Line {
+    fn joined(incarnation: Incarnation) -> Line {
+        let has_left = false;
+        Line { incarnation, has_left }
+    }
+
+    fn left(incarnation: Incarnation) -> Line {
+        let has_left = true;
+        Line { incarnation, has_left }
+    }
+}
+
+/// The lines by keyspace number.
+type Incarnations = BTreeMap<u64, Line>;
 
 /// The roster of a data directory.
 pub struct KeyspaceRoster {
@@ -61,14 +83,14 @@ impl KeyspaceRoster {
         roster
     }
 
-    /// Returns the numbers of the keyspaces that the stopped node in `data_dir` has joined; none if there is no valid
-    /// roster.
+    /// Returns the numbers of the keyspaces that the stopped node in `data_dir` has joined and not left; none if there is
+    /// no valid roster.
     #[must_use]
     pub fn numbers_in(data_dir: &Path) -> BTreeSet<u64> {
-        read(data_dir)
-            .into_iter()
-            .flatten()
-            .flat_map(Incarnations::into_keys)
+        let lines = read(data_dir).into_iter().flatten().flatten();
+        lines
+            .filter(|(_, line)| !line.has_left)
+            .map(|(number, _)| number)
             .collect()
     }
 
@@ -85,7 +107,7 @@ impl KeyspaceRoster {
         }
         let joined = known.catalogue.values().filter_map(|keyspace| {
             let incarnation = keyspace.newest()?.member(self.node)?.incarnation;
-            Some((keyspace.number, incarnation))
+            Some((keyspace.number, Line::joined(incarnation)))
         });
         let joined: Incarnations = joined.collect();
         if let Err(error) = self.write(&joined) {
@@ -97,8 +119,17 @@ impl KeyspaceRoster {
 
     /// Returns the newest identity under which this disk has joined a keyspace.
     pub(super) fn member(&self, number: u64) -> Option<MemberId> {
-        let (node, incarnation) = (self.node, *self.joined.as_ref()?.get(&number)?);
+        let (node, incarnation) = (self.node, self.line(number)?.incarnation);
         Some(MemberId { node, incarnation })
+    }
+
+    /// Returns whether this node has left a keyspace as `member`, or under a later incarnation.
+    pub(super) fn has_left(&self, number: u64, member: Option<MemberId>) -> bool {
+        self.line(number).is_some_and(|line| line.has_left) && member <= self.member(number)
+    }
+
+    fn line(&self, number: u64) -> Option<Line> {
+        self.joined.as_ref()?.get(&number).copied()
     }
 
     pub(super) fn numbers(&self) -> impl Iterator<Item = u64> {
@@ -107,10 +138,19 @@ impl KeyspaceRoster {
 
     /// Durably records that this disk joins a keyspace.
     pub(super) fn add(&mut self, number: u64, member: MemberId) -> io::Result<()> {
-        if self.member(number) >= Some(member) {
+        self.raise(number, Line::joined(member.incarnation))
+    }
+
+    /// S8: durably records that `member` has left a keyspace, and so must never start there again.
+    pub(super) fn mark_left(&mut self, number: u64, member: MemberId) -> io::Result<()> {
+        self.raise(number, Line::left(member.incarnation))
+    }
+
+    fn raise(&mut self, number: u64, line: Line) -> io::Result<()> {
+        if self.line(number) >= Some(line) {
             return Ok(());
         }
-        self.change(|joined| joined.insert(number, member.incarnation))
+        self.change(|joined| joined.insert(number, line))
     }
 
     /// Removes a purged keyspace. Its number is never reused.
@@ -118,7 +158,7 @@ impl KeyspaceRoster {
         self.change(|joined| joined.remove(&number))
     }
 
-    fn change(&mut self, change: impl FnOnce(&mut Incarnations) -> Option<Incarnation>) -> io::Result<()> {
+    fn change(&mut self, change: impl FnOnce(&mut Incarnations) -> Option<Line>) -> io::Result<()> {
         let mut joined = self
             .joined
             .clone()
@@ -168,15 +208,20 @@ fn read(data_dir: &Path) -> Result<Option<Incarnations>, RosterError> {
 }
 
 fn encode(begun: &Incarnations) -> String {
-    let line = |(number, incarnation): (&u64, &Incarnation)| format!("{number} {}\n", incarnation.0);
+    let line = |(number, line): (&u64, &Line)| {
+        let left = if line.has_left { LEFT } else { "" };
+        format!("{number} {}{left}\n", line.incarnation.0)
+    };
     let lines: String = begun.iter().map(line).collect();
     format!("{lines}crc32c {:08x}\n", crc32c::crc32c(lines.as_bytes()))
 }
 
 fn decode(text: &str) -> Option<Incarnations> {
     let pair = |line: &str| {
-        let (number, incarnation) = line.split_once(' ')?;
-        Some((number.parse().ok()?, Incarnation(incarnation.parse().ok()?)))
+        let (number, rest) = line.split_once(' ')?;
+        let incarnation = Incarnation(rest.strip_suffix(LEFT).unwrap_or(rest).parse().ok()?);
+        let has_left = rest.ends_with(LEFT);
+        Some((number.parse().ok()?, Line { incarnation, has_left }))
     };
     let begun = text.lines().map_while(pair).collect();
     (encode(&begun) == text).then_some(begun)
@@ -188,9 +233,9 @@ mod tests {
 
     #[test]
     fn a_roster_that_is_cut_or_has_a_flipped_bit_is_none() {
-        let begun = Incarnations::from([(1, Incarnation(1)), (12, Incarnation(3))]);
+        let begun = Incarnations::from([(1, Line::joined(Incarnation(1))), (12, Line::left(Incarnation(3)))]);
         let text = encode(&begun);
-        assert!(text.starts_with("1 1\n12 3\ncrc32c "), "{text}");
+        assert!(text.starts_with("1 1\n12 3 left\ncrc32c "), "{text}");
         assert_eq!(decode(&text), Some(begun));
         assert_eq!(decode("crc32c 00000000\n"), Some(Incarnations::new()));
         for at in 0..text.len() {

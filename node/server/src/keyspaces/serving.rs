@@ -12,14 +12,15 @@ use paxos::MemberId;
 use prometheus::Registry;
 use settings::Settings;
 use settings::keyspace::KeyspaceRecord;
+use storage::machine::replica_may_stop;
 use storage::{DirectoryStatus, Store};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::block_in_place;
 use tokio::time::sleep;
 use tracing::info;
 
-use super::data_dir;
 use super::members::MemberSync;
+use super::{change_filter, data_dir};
 use crate::group::{Group, GroupHandles, NodeParts, disk};
 use crate::http::{KeyspaceDirectory, OpenKeyspace, UnservedReason};
 
@@ -65,8 +66,9 @@ pub(super) async fn serve(
         drop(turn);
         let reason = match opened {
             Ok(mut serving) => {
-                let member_sync = shared.member_sync(record.number(), &serving.open);
-                member_sync.filter_manual_changes();
+                let member_sync = shared.member_sync(&record, &serving.open);
+                let filter = change_filter::for_keyspace(record.number(), member_sync.state.clone(), &shared.default);
+                serving.open.requests.filter_changes(filter);
                 let retirement = serve_until_retired(&shared.directory, name, serving.open.clone(), left_out.clone());
                 let dismissal = shared.disconnect_clients_once_removed(serving.shut.clone());
                 let ended = tokio::select! {
@@ -99,7 +101,7 @@ pub(super) async fn serve(
 /// Serves the keyspace to clients while this node is a member. Resolves once the node is removed and the keyspace's log
 /// reports that the node may stop.
 ///
-/// R6: the catalogue learns of a change as soon as the change is chosen. But the members of the previous configuration
+/// R6, S7: the catalogue learns of a change as soon as the change is chosen. But the members of the previous configuration
 /// are needed for elections until that configuration is retired.
 async fn serve_until_retired(
     directory: &KeyspaceDirectory,
@@ -119,7 +121,7 @@ async fn wait_until_retired(log: &RequestHandle, mut left_out: watch::Receiver<b
         let is_left_out = *left_out.borrow_and_update();
         on_change(!is_left_out);
         tokio::select! {
-            () = log.wait_for_status(|status| status.may_stop.is_some()), if is_left_out => return,
+            () = log.wait_for_status(|status| replica_may_stop(is_left_out, status.may_stop.is_some())), if is_left_out => return,
             Ok(()) = left_out.changed() => {}
             else => std::future::pending().await,
         }
@@ -137,10 +139,12 @@ impl KeyspaceContext {
     }
 
     /// Creates the task that keeps a keyspace's members in sync with those of the cluster.
-    fn member_sync(&self, number: u64, open: &OpenKeyspace) -> MemberSync {
+    fn member_sync(&self, record: &KeyspaceRecord, open: &OpenKeyspace) -> MemberSync {
         MemberSync {
-            number,
+            number: record.number(),
+            name: record.name().to_owned(),
             requests: open.requests.clone(),
+            state: open.admin_state.state.clone(),
             default: self.default.clone(),
             disk: self.disk,
             timeout: self.settings.timing.request_timeout,

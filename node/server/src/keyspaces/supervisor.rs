@@ -21,8 +21,9 @@ use tokio::task::{JoinHandle, block_in_place};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 use tracing::{Instrument, debug, error, info, info_span, warn};
 
+use super::eraser::ReplicaEraser;
 use super::serving::{KeyspaceContext, RESTART_DELAY, ServiceFactory, serve};
-use super::{KeyspaceRoster, data_dir};
+use super::{KeyspaceRoster, change_filter, data_dir};
 use crate::group::{GroupHandles, NodeParts};
 use crate::http::{KeyspaceDirectory, UnservedReason};
 
@@ -53,6 +54,7 @@ pub struct KeyspaceSupervisor {
     /// When this process learned of each keyspace's deletion.
     deleted: BTreeMap<u64, Instant>,
     purging: Option<JoinHandle<()>>,
+    eraser: ReplicaEraser,
 }
 
 /// The task that serves a keyspace until `halt` becomes true, or until its log no longer needs this node.
@@ -88,8 +90,12 @@ impl KeyspaceSupervisor {
             openings: Semaphore::new(MAX_CONCURRENT_OPENS),
             is_removed: watch::Sender::new(false),
         };
+        let filter = change_filter::for_cluster(shared.default.current_state.clone());
+        shared.default.requests.filter_changes(filter);
+        let shared = Arc::new(shared);
         let mut keeper = KeyspaceSupervisor {
-            shared: Arc::new(shared),
+            eraser: ReplicaEraser::new(shared.clone()),
+            shared,
             roster,
             tasks: BTreeMap::new(),
             closed: BTreeMap::new(),
@@ -117,7 +123,8 @@ impl KeyspaceSupervisor {
             let number = record.number();
             let row = rows.get(&number);
             let is_deleted = row.map_or(number <= known.issued, |row| row.deleted.is_some());
-            if is_deleted || record.member(self.shared.disk.node) < self.roster.member(number) {
+            let member = record.member(self.shared.disk.node);
+            if is_deleted || member < self.roster.member(number) || self.roster.has_left(number, member) {
                 self.closed.insert(number, record);
             } else {
                 self.shared.directory.awaited().add(record.name());
@@ -213,10 +220,19 @@ impl KeyspaceSupervisor {
     /// Brings the running keyspaces in line with the catalogue. Slow steps are finished in a later iteration.
     fn reconcile(&mut self, known: Arc<Keyspaces>) {
         if !Arc::ptr_eq(&self.known, &known) {
+            for keyspace in known.catalogue.values().filter(|keyspace| keyspace.placement.is_some()) {
+                if self.known.catalogue.get(&keyspace.name) != Some(keyspace) {
+                    self.eraser.update(keyspace, &self.roster);
+                }
+            }
             self.update_members(known.clone());
         }
         self.erase_purged(&known);
         for keyspace in known.catalogue.values() {
+            if self.eraser.is_pending(keyspace.number) && self.stop_keyspace(keyspace.number) {
+                self.closed.remove(&keyspace.number);
+                self.eraser.advance(keyspace, &mut self.roster);
+            }
             if let Some(at) = keyspace.deleted {
                 if self.stop_keyspace(keyspace.number) {
                     self.shared
@@ -249,6 +265,7 @@ impl KeyspaceSupervisor {
         }
         self.not_joined.retain(|number, _| there.contains(number));
         self.deleted.retain(|number, _| there.contains(number));
+        self.eraser.retain(|number| there.contains(&number));
         let is_served = |name: &str| self.tasks.values().any(|task| task.record.name() == name);
         let directory = &self.shared.directory;
         directory.retain(|name| known.catalogue.contains_key(name) || is_served(name));
@@ -293,9 +310,30 @@ impl KeyspaceSupervisor {
                     self.not_joined
                         .insert(keyspace.number, (keyspace.clone(), Instant::now()));
                 }
+                let reason = self.placed_elsewhere(keyspace).unwrap_or(reason);
                 self.shared.directory.set_unserved(&keyspace.name, reason);
             }
         }
+    }
+
+    /// Returns where a keyspace is, if this node is neither a member nor inside its placement.
+    fn placed_elsewhere(&self, keyspace: &Keyspace) -> Option<UnservedReason> {
+        let (rule, status) = (
+            &keyspace.placement.as_ref()?.rule,
+            self.shared.default.requests.status(),
+        );
+        if self.members.contains_key(&keyspace.number) || rule.allows(&status.member(status.node)?.region) {
+            return None;
+        }
+        Some(UnservedReason::PlacedElsewhere {
+            regions: rule.regions.iter().cloned().collect(),
+            nodes: keyspace
+                .newest()?
+                .members()
+                .iter()
+                .map(|member| member.name.clone())
+                .collect(),
+        })
     }
 
     /// Proposes to purge a keyspace a day after its deletion, if this node leads `default`. A failure is retried in a

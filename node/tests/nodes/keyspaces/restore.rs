@@ -101,6 +101,7 @@ async fn create_for_restore(cluster: &Cluster, name: &str) {
     let member = &cluster.members[0];
     let status = member.status().await.expect("it answers");
     let wish = KeyspaceRequest::Create {
+        placement: None,
         name: name.to_owned(),
         home: "region-1".to_owned(),
         configuration: status.genesis.expect("it is an initial member"),

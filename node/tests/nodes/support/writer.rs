@@ -20,12 +20,17 @@ pub(crate) struct Writers {
 impl Writers {
     /// Starts `count` clients; each writes one new key after another, with `padding` bytes in its value, through any node that answers.
     pub(crate) fn start(cluster: &Cluster, count: usize, padding: usize) -> Writers {
-        let (stop, written) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
         let endpoints: Vec<String> = cluster.members.iter().map(super::Member::endpoint).collect();
+        Writers::start_at(&endpoints, count, padding)
+    }
+
+    /// Like [`Writers::start`], for the keyspace at these endpoints.
+    pub(crate) fn start_at(endpoints: &[String], count: usize, padding: usize) -> Writers {
+        let (stop, written) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
         let tasks = (0..count)
             .map(|client| {
                 let (stop, written) = (stop.clone(), written.clone());
-                tokio::spawn(write(endpoints.clone(), client, padding, stop, written))
+                tokio::spawn(write(endpoints.to_vec(), client, padding, stop, written))
             })
             .collect();
         Writers { stop, written, tasks }

@@ -7,6 +7,8 @@ use paxos::Configurations;
 use quorum::Configuration;
 use serde::{Deserialize, Serialize};
 
+use super::Placement;
+
 /// The catalogue entry of a keyspace.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Keyspace {
@@ -32,6 +34,9 @@ pub struct Keyspace {
     pub(super) disks: BTreeMap<u64, (u64, u64)>,
     /// The time of deletion in seconds since 1970, or `None` while the keyspace is served.
     pub deleted: Option<u64>,
+    /// The regions that may hold the keyspace; `None` if it was never placed. Only format 3 of the row stores this.
+    #[serde(skip)]
+    pub placement: Option<Box<Placement>>,
 }
 
 impl Keyspace {
@@ -47,6 +52,7 @@ impl Keyspace {
             introduced: None,
             disks: BTreeMap::new(),
             deleted: None,
+            placement: None,
         }
     }
 
@@ -78,10 +84,14 @@ impl Keyspace {
     }
 
     /// Returns whether a request to create `other` is a repetition: this keyspace is not deleted, and has the same home
-    /// region and quorum system. The members may differ.
+    /// region, quorum system and regions. The members may differ.
     pub(super) fn matches_request(&self, other: &Keyspace) -> bool {
         let system = |keyspace: &Keyspace| keyspace.genesis().map(|genesis| genesis.spec().clone());
-        self.deleted.is_none() && self.home == other.home && system(self) == system(other)
+        let regions = |keyspace: &Keyspace| keyspace.placement.as_ref().map(|placed| placed.rule.regions.clone());
+        self.deleted.is_none()
+            && self.home == other.home
+            && system(self) == system(other)
+            && regions(self).unwrap_or_default() == regions(other).unwrap_or_default()
     }
 }
 

@@ -1,4 +1,5 @@
 //! Keeps the members of a keyspace in sync with the members of the cluster, which are those of the keyspace `default`.
+//! A keyspace with a placement has only the members in its regions.
 //!
 //! S4: before a leader changes its keyspace's members, it records in the keyspace's log which configuration of
 //! `default` it is following. The state machine rejects a configuration that is older than the last one recorded. A
@@ -34,13 +35,13 @@ impl Keyspace {
         cluster: &Configuration,
         derive: impl Fn(&[Member]) -> Result<Option<SystemSpec>, E>,
     ) -> Result<Configuration, E> {
-        let members = cluster.members().iter().map(|member| self.target_member(own, member));
-        let mut members: Vec<Member> = members.collect();
+        let allowed = cluster.members().iter().filter(|member| self.allows(&member.region));
+        let mut members: Vec<Member> = allowed.map(|member| self.target_member(own, member)).collect();
         let is_replaced = |member: &Member| {
             let present = own.member(member.node);
             present.is_some_and(|present| present.incarnation != member.incarnation)
         };
-        let leaves = |member: &Member| cluster.member(member.node).is_none();
+        let leaves = |member: &Member| members.iter().all(|staying| staying.node != member.node);
         if members.iter().any(is_replaced) && own.members().iter().any(leaves) {
             // While other members rejoin with empty disks, the log may need the votes of the departing members (R5).
             // The set of voters therefore stays the same until the rejoin is complete. New voters are not added either,
@@ -55,14 +56,19 @@ impl Keyspace {
             members = own.members().iter().map(staying).collect();
         }
         let wanted = |members: Vec<Member>| -> Result<Configuration, E> {
+            let with_system = |system| {
+                own.followed_by(Proposal {
+                    epoch: own.epoch(),
+                    alpha: own.proposal().alpha,
+                    system,
+                    members: members.clone(),
+                })
+            };
+            if let Some(Ok(requested)) = self.requested_system(own, &members).map(with_system) {
+                return Ok(requested);
+            }
             let system = derive(&members)?.unwrap_or_else(|| resized_system(own, &members));
-            let (epoch, alpha) = (own.epoch(), own.proposal().alpha);
-            Ok(own.followed_by(Proposal {
-                epoch,
-                alpha,
-                system,
-                members,
-            })?)
+            Ok(with_system(system)?)
         };
         wanted(members.clone()).or_else(|faults| {
             // A quorum system may have no position for new voters. They stay learners until an administrator chooses

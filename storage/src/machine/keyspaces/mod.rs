@@ -8,10 +8,14 @@
 //! * `catalogue`: the catalogue entry of a keyspace
 //! * `participation`: whether a node takes part in a keyspace (S1 to S3)
 //! * `following`: how a keyspace's members follow those of the cluster (S4)
+//! * `placement`: the regions that may hold a keyspace (S5 to S8)
+//! * `row`: how a state stores all this
 
 mod catalogue;
 mod following;
 mod participation;
+mod placement;
+mod row;
 #[cfg(test)]
 pub(super) mod testing;
 #[cfg(test)]
@@ -28,15 +32,21 @@ use serde::{Deserialize, Serialize};
 
 pub use catalogue::Keyspace;
 pub use participation::{KeyspaceDiskState, Participation};
+pub use placement::{
+    AdoptedPlacement, Erasure, Placement, PlacementBackup, PlacementCommand, PlacementRule, PlacementStep,
+    replica_may_stop,
+};
+#[cfg(feature = "rocks")]
+pub(super) use row::is_valid_row;
+pub(super) use row::{KeyspaceState, is_keyspaces_row};
 
 use super::apply::StateMachine;
 use super::command::Command;
 use super::error::KvError;
-use super::keys;
 use super::mutant::{StorageMutant, mutated};
 use super::reader::Reader;
 use super::reply::Reply;
-use crate::tables::{TableBatch, Tables, TablesError};
+use crate::tables::Tables;
 
 /// The keyspace data in a state: the catalogue, and the settings of the state's own keyspace.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -96,6 +106,15 @@ impl Keyspaces {
             _ => true,
         };
         (self.sealed && writes).then_some(KvError::KeyspaceDeleted)
+    }
+
+    /// S4: records the configuration of `default` that the members are about to follow, unless it is outdated.
+    fn follow(&mut self, cluster: Epoch) -> Result<(), KvError> {
+        if cluster.0 < self.followed && !mutated(StorageMutant::BehindFollowed) {
+            return Err(KvError::KeyspaceAhead);
+        }
+        self.followed = cluster.0;
+        Ok(())
     }
 
     fn find(&mut self, number: u64) -> Result<&mut Keyspace, KvError> {
@@ -179,93 +198,6 @@ impl KeyspaceChange {
     }
 }
 
-/// The format version, which is the first byte of the row.
-const FORMAT: u8 = 1;
-/// The format version while the keyspace has local reads or a write limit. Those two settings follow the other fields.
-const FORMAT_EXTENDED: u8 = 2;
-
-/// The keyspace data, and whether it has changes that are not in the tables yet.
-#[derive(Default)]
-pub(super) struct KeyspaceState {
-    pub(super) keyspaces: Arc<Keyspaces>,
-    dirty: bool,
-}
-
-impl KeyspaceState {
-    /// Loads the keyspace data from the tables.
-    pub(super) fn load(tables: &impl Tables) -> Result<KeyspaceState, TablesError> {
-        let Some(row) = tables.get(keys::KEYSPACES)? else {
-            return Ok(KeyspaceState::default());
-        };
-        let keyspaces = decode(&row).ok_or_else(|| TablesError::Damaged {
-            what: "the row of keyspaces is invalid".to_owned(),
-        })?;
-        Ok(KeyspaceState {
-            keyspaces: Arc::new(keyspaces),
-            dirty: false,
-        })
-    }
-
-    /// Returns whether there is any keyspace data. The state then has a row that older builds do not understand.
-    pub(super) fn was_ever_used(&self) -> bool {
-        *self.keyspaces != Keyspaces::default()
-    }
-
-    /// Returns whether the row is in format 2, which requires format 7 of the tables.
-    pub(super) fn has_extended_settings(&self) -> bool {
-        has_extended_settings(&self.keyspaces)
-    }
-
-    /// Adds changes that are not in the tables yet to a batch.
-    pub(super) fn drain_into(&mut self, batch: &mut impl TableBatch) {
-        if std::mem::take(&mut self.dirty) {
-            batch.put(keys::KEYSPACES, &encode(&self.keyspaces));
-        }
-    }
-}
-
-fn has_extended_settings(keyspaces: &Keyspaces) -> bool {
-    keyspaces.reads != ReadMode::AtLeader || keyspaces.write_limit.is_some()
-}
-
-fn encode(keyspaces: &Keyspaces) -> Vec<u8> {
-    let row = if has_extended_settings(keyspaces) {
-        postcard::to_extend(
-            &(keyspaces, keyspaces.reads, keyspaces.write_limit),
-            vec![FORMAT_EXTENDED],
-        )
-    } else {
-        postcard::to_extend(keyspaces, vec![FORMAT])
-    };
-    row.expect("writing to a vector does not fail")
-}
-
-fn decode(row: &[u8]) -> Option<Keyspaces> {
-    match row.split_first()? {
-        (&FORMAT, rest) => postcard::from_bytes(rest).ok(),
-        (&FORMAT_EXTENDED, rest) => {
-            let (keyspaces, reads, write_limit) = postcard::from_bytes(rest).ok()?;
-            Some(Keyspaces {
-                reads,
-                write_limit,
-                ..keyspaces
-            })
-        }
-        _ => None,
-    }
-}
-
-/// Returns `false` if this is the row of keyspaces and it is invalid.
-#[cfg(feature = "rocks")]
-pub(super) fn is_valid_row(table_key: &[u8], value: &[u8]) -> bool {
-    table_key != keys::KEYSPACES || decode(value).is_some()
-}
-
-/// Returns whether a row is the keyspace data, which has no meaning in another cluster.
-pub(super) fn is_keyspaces_row(table_key: &[u8]) -> bool {
-    table_key == keys::KEYSPACES
-}
-
 impl<T: Tables> StateMachine<T> {
     /// Applies a change. If it concerns a catalogue entry, the reply contains that entry after the change.
     pub(super) fn change_keyspaces(&mut self, change: KeyspaceChange) -> Result<Reply, KvError> {
@@ -325,10 +257,8 @@ impl<T: Tables> StateMachine<T> {
                 None
             }
             KeyspaceChange::Follow { cluster } => {
-                if cluster.0 < after.followed && !mutated(StorageMutant::BehindFollowed) {
-                    return Err(KvError::KeyspaceAhead);
-                }
-                after.followed = cluster.0;
+                after.follow(cluster)?;
+                self.check_placement_version(0)?;
                 None
             }
             KeyspaceChange::Reads(reads) => {
@@ -340,12 +270,7 @@ impl<T: Tables> StateMachine<T> {
                 None
             }
         };
-        if after != *self.keyspace_state.keyspaces {
-            self.keyspace_state.keyspaces = Arc::new(after);
-            self.keyspace_state.dirty = true;
-            self.leases.was_ever_used = true;
-            self.digest.bytes(&encode(&self.keyspace_state.keyspaces));
-        }
+        self.store_keyspaces(after, self.keyspace_state.adopted.clone());
         Ok(Reply::Keyspace(about.map(Box::new)))
     }
 }

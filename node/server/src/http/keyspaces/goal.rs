@@ -9,9 +9,27 @@ use super::home::{check_home, members_of};
 use super::{KeyspaceAdmin, KeyspaceError};
 
 impl KeyspaceAdmin {
+    /// Sets the goal, or ends it if `survive` is `None`.
+    pub(super) async fn change_goal(
+        &self,
+        name: &str,
+        survive: Option<Survive>,
+        home: Option<String>,
+        adapt: bool,
+        dry_run: bool,
+    ) -> Result<(), KeyspaceError> {
+        match survive {
+            Some(survive) => self.set_goal(name, survive, home, adapt, dry_run).await,
+            None if adapt || home.is_some() => Err(KeyspaceError::permanent(
+                "\"adapt\" and \"home\" belong to a goal: set \"survive\" to \"zone\" or \"region\", or omit them to end the goal",
+            )),
+            None => self.end_goal(name, dry_run).await,
+        }
+    }
+
     /// Sets the goal, and moves the keyspace if `home` is given. This needs a quorum of that keyspace only. The
     /// keyspace's leader then changes the quorum system.
-    pub(super) async fn set_goal(
+    async fn set_goal(
         &self,
         name: &str,
         survive: Survive,
@@ -28,6 +46,7 @@ impl KeyspaceAdmin {
         }
         let members = members_of(&status)?;
         if let Some(home) = &home {
+            self.check_inside(name, home)?;
             check_home(members, home)?;
         }
         let goal = SurvivalGoal { survive, home, adapt };
@@ -43,7 +62,7 @@ impl KeyspaceAdmin {
     }
 
     /// Ends the goal, if there is one. The quorum system stays as it is.
-    pub(super) async fn end_goal(&self, name: &str, dry_run: bool) -> Result<(), KeyspaceError> {
+    async fn end_goal(&self, name: &str, dry_run: bool) -> Result<(), KeyspaceError> {
         let log = self.log_named(name)?;
         let barrier = log.read_barrier(self.pages.request_timeout).await;
         let slot = barrier.map_err(|failure| KeyspaceError::request_failed(name, failure))?;

@@ -1,5 +1,6 @@
 //! Creates keyspaces, and moves them to another home region.
 
+use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
 
 use engine::capacity::admit_keyspace;
@@ -9,10 +10,10 @@ use quorum::{Configuration, Epoch, Member, Proposal};
 use settings::keyspace::{DEFAULT, check_name};
 use settings::restored::RESTORE_EPOCH;
 use status::NodeStatus;
-use storage::machine::{Keyspace, KeyspaceChange, Keyspaces};
+use storage::machine::{Keyspace, KeyspaceChange, Keyspaces, PlacementCommand, PlacementRule};
 use transport::wire::KEYSPACES_SINCE;
 
-use super::{KeyspaceAdmin, KeyspaceError};
+use super::{InitialPlacement, KeyspaceAdmin, KeyspaceError};
 
 impl KeyspaceAdmin {
     pub(super) async fn create(
@@ -21,22 +22,28 @@ impl KeyspaceAdmin {
         home: String,
         proposal: Proposal,
         for_restore: bool,
+        placement: Option<InitialPlacement>,
     ) -> Result<(), KeyspaceError> {
-        match self.plan_creation(name, home, proposal, for_restore).await? {
-            Some(keyspace) => self.update_catalogue(KeyspaceChange::Create(keyspace)).await,
+        match self.plan_creation(name, home, proposal, for_restore, placement).await? {
+            Some((keyspace, None)) => self.update_catalogue(KeyspaceChange::Create(keyspace)).await,
+            Some((keyspace, Some(rule))) => self
+                .change_placement(&PlacementCommand::Create { keyspace, rule })
+                .await
+                .map(drop),
             None => Ok(()),
         }
     }
 
-    /// Validates the creation of a keyspace. Returns its new catalogue entry, or `None` if the same keyspace already
-    /// exists.
+    /// Validates the creation of a keyspace. Returns its new catalogue entry and the rule of its placement, or `None`
+    /// if the same keyspace already exists.
     pub(super) async fn plan_creation(
         &self,
         name: String,
         home: String,
         mut proposal: Proposal,
         for_restore: bool,
-    ) -> Result<Option<Keyspace>, KeyspaceError> {
+        placement: Option<InitialPlacement>,
+    ) -> Result<Option<(Keyspace, Option<PlacementRule>)>, KeyspaceError> {
         check_name(&name).map_err(KeyspaceError::permanent)?;
         proposal.epoch = if for_restore { RESTORE_EPOCH } else { Epoch(1) };
         // Clear the client URLs, because they are those of `default`. Each node computes the URLs of this keyspace when
@@ -45,7 +52,10 @@ impl KeyspaceAdmin {
         let genesis = Configuration::new(proposal).map_err(KeyspaceError::permanent)?;
         let known = self.read_catalogue().await?;
         if let Some(row) = known.catalogue.get(&name) {
-            return self.check_same(row, &home, &genesis).map(|()| None);
+            self.check_same(row, &home, &genesis)?;
+            return placement
+                .map_or(Ok(()), |placement| check_same_placement(row, &placement))
+                .map(|()| None);
         }
         self.check_versions(&known)?;
         if let Some(others) = &self.pages.others {
@@ -53,12 +63,16 @@ impl KeyspaceAdmin {
         }
         let status = self.pages.requests.status();
         check_members(genesis.members(), members_of(&status)?)?;
+        let rule = placement
+            .map(|placement| self.initial_rule(&known, placement, &genesis))
+            .transpose()?
+            .flatten();
         check_home(genesis.members(), &home)?;
         // Leave enough resources for a restart, which opens several keyspaces at once.
         check_keyspace_limits(MAX_CONCURRENT_OPENS, 0).map_err(KeyspaceError::permanent)?;
         admit_keyspace(&status, &genesis).map_err(KeyspaceError::permanent)?;
         let id = RandomState::new().hash_one(&name);
-        Ok(Some(Keyspace::new(name, id, home, genesis)))
+        Ok(Some((Keyspace::new(name, id, home, genesis), rule)))
     }
 
     /// Moves a keyspace to another home region. This needs a quorum of that keyspace only.
@@ -67,8 +81,24 @@ impl KeyspaceAdmin {
             self.check_versions(&self.cached_catalogue())?;
         }
         let log = self.log_named(name)?;
+        self.check_inside(name, &home)?;
         check_home(members_of(&log.status())?, &home)?;
         self.write(name, &log, KeyspaceChange::Home { region: home }).await
+    }
+
+    /// Checks that a new home region is inside the keyspace's placement.
+    pub(super) fn check_inside(&self, name: &str, home: &str) -> Result<(), KeyspaceError> {
+        if self
+            .cached_catalogue()
+            .catalogue
+            .get(name)
+            .is_none_or(|row| row.allows(home))
+        {
+            return Ok(());
+        }
+        Err(KeyspaceError::permanent(format!(
+            "{name} is not placed in \"{home}\". To move its data there: synod keyspace place {name} --regions REGIONS --home {home}"
+        )))
     }
 
     /// Checks that an existing keyspace matches a request to create it. The request may match either the keyspace's
@@ -106,6 +136,23 @@ impl KeyspaceAdmin {
         peer_versions::check(&self.pages.requests.status(), KEYSPACES_SINCE, "keyspaces")
             .map_err(KeyspaceError::temporary)
     }
+}
+
+/// Checks that an existing keyspace has the placement with which it is created again.
+fn check_same_placement(row: &Keyspace, wanted: &InitialPlacement) -> Result<(), KeyspaceError> {
+    let rule = row
+        .placement
+        .as_ref()
+        .map(|placed| placed.rule.clone())
+        .unwrap_or_default();
+    let regions: BTreeSet<String> = wanted.regions.iter().map(|region| region.trim().to_owned()).collect();
+    if rule.regions == regions && wanted.backup.as_ref().is_none_or(|backup| *backup == rule.backup) {
+        return Ok(());
+    }
+    Err(KeyspaceError::permanent(format!(
+        "{0} already exists, with other regions or another backup. Choose another name, or change it: synod keyspace place {0}",
+        row.name
+    )))
 }
 
 /// Returns the members of the newest configuration.

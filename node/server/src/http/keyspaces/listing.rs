@@ -4,39 +4,76 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
-use quorum::{ChangeObstacle, Configuration};
+use quorum::{Configuration, Member};
 use settings::keyspace::DEFAULT;
-use status::{KeyspaceStatus, MemberFitError, SystemChooser};
-use storage::machine::Keyspace;
+use status::{KeyspaceStatus, MemberFitError, PlacementStatus, SystemChooser};
+use storage::machine::{Keyspace, PlacementBackup};
 
 use super::KeyspaceAdmin;
+use super::move_plan::unaccepted_risk;
 
-pub(super) async fn list(State(desk): State<Arc<KeyspaceAdmin>>) -> Json<Vec<KeyspaceStatus>> {
-    let status = desk.pages.requests.status();
-    let newest = status.newest().map(|newest| newest.configuration.clone());
+pub(super) async fn list(State(admin): State<Arc<KeyspaceAdmin>>) -> Json<Vec<KeyspaceStatus>> {
+    let known = admin.cached_catalogue();
+    let elsewhere = known
+        .catalogue
+        .values()
+        .filter(|row| row.deleted.is_none() && admin.is_remote(row));
+    let mut reported = admin.remote_statuses(&elsewhere.collect::<Vec<_>>()).await;
+    let status = admin.pages.requests.status();
+    let newest = status.newest().map(|newest| &newest.configuration);
     let default = KeyspaceStatus {
         name: DEFAULT.to_owned(),
-        epoch: newest.as_ref().map_or(0, |newest| newest.epoch.0),
+        epoch: newest.map_or(0, |newest| newest.epoch.0),
+        members: names(newest.map_or(&[][..], |newest| &newest.members)),
         ..KeyspaceStatus::of(&status)
     };
-    let known = desk.cached_catalogue();
     let cluster = newest.filter(|_| !known.catalogue.is_empty());
-    let cluster = cluster.and_then(|newest| Configuration::new(newest).ok());
-    let rows = known.catalogue.values().map(|row| desk.show(row, cluster.as_ref()));
+    let cluster = cluster.and_then(|newest| Configuration::new(newest.clone()).ok());
+    let rows = known.catalogue.values().map(|row| {
+        let local = admin.show(row, cluster.as_ref());
+        match reported.remove(&row.number) {
+            // The reported status may be older than this node's catalogue.
+            Some(reported) => KeyspaceStatus {
+                remote: true,
+                epoch: local.epoch,
+                members: local.members,
+                placement: local.placement,
+                ..reported
+            },
+            None => local,
+        }
+    });
     Json(std::iter::once(default).chain(rows).collect())
 }
 
 impl KeyspaceAdmin {
+    /// Returns the statuses of those of these keyspaces that this node serves.
+    pub(crate) fn served_statuses(&self, names: &[String]) -> Vec<KeyspaceStatus> {
+        let (known, cluster) = (
+            self.cached_catalogue(),
+            self.pages.requests.status().active_configurations().pop(),
+        );
+        let rows = names.iter().filter_map(|name| known.catalogue.get(name));
+        let statuses = rows.map(|row| self.show(row, cluster.as_ref()));
+        statuses.filter(|status| status.unserved.is_none()).collect()
+    }
+
     /// Returns the status of a keyspace. `cluster` is the configuration of `default`.
     pub(super) fn show(&self, row: &Keyspace, cluster: Option<&Configuration>) -> KeyspaceStatus {
         let newest = row.newest();
         let status = self.log_of(row).map(|log| log.status());
+        let remote = self.is_remote(row);
+        let silence = if remote && row.deleted.is_none() {
+            ". None of its replicas responds"
+        } else {
+            ""
+        };
         let here = match &status {
             Ok(status) => KeyspaceStatus::of(status),
             Err(reason) => KeyspaceStatus {
                 home: row.home.clone(),
                 quorum_system: newest.iter().map(|newest| newest.spec().to_string()).collect(),
-                unserved: Some(reason.to_string()),
+                unserved: Some(format!("{reason}{silence}")),
                 ..KeyspaceStatus::default()
             },
         };
@@ -45,6 +82,9 @@ impl KeyspaceAdmin {
             number: row.number,
             deleted: row.deleted,
             epoch: newest.as_ref().map_or(0, |newest| newest.epoch().0),
+            members: names(newest.as_ref().map_or(&[][..], Configuration::members)),
+            remote,
+            placement: placement_status(row, cluster),
             ..here
         };
         if let (Some(newest), Some(cluster), None) = (&newest, cluster, row.deleted) {
@@ -53,6 +93,27 @@ impl KeyspaceAdmin {
         }
         shown
     }
+}
+
+fn names(members: &[Member]) -> Vec<String> {
+    members.iter().map(|member| member.name.clone()).collect()
+}
+
+/// Returns the status of a keyspace's placement. It omits the replicas of nodes that were removed from the cluster.
+fn placement_status(row: &Keyspace, cluster: Option<&Configuration>) -> Option<PlacementStatus> {
+    let placed = row.placement.as_deref()?;
+    let unerased = row.unerased().into_iter().filter_map(|node| cluster?.member(node));
+    Some(PlacementStatus {
+        regions: placed.rule.regions.iter().cloned().collect(),
+        version: placed.version,
+        met: placed.met,
+        backup: match &placed.rule.backup {
+            PlacementBackup::Cluster => "cluster".to_owned(),
+            PlacementBackup::None => "none".to_owned(),
+            PlacementBackup::Url(url) => url.clone(),
+        },
+        unerased: unerased.map(|member| member.name.clone()).collect(),
+    })
 }
 
 /// Adds the pending changes that will align the keyspace's members with those of the cluster.
@@ -80,15 +141,7 @@ fn add_pending_changes(
         }
         Err(_) => return mark_blocked(shown, newest, "does not fit the members of the cluster"),
     };
-    // S4: the keyspace's leader accepts only those risks that the cluster itself has accepted.
-    let new_risk = wanted
-        .obstacles(newest)
-        .into_iter()
-        .find_map(|obstacle| match obstacle {
-            ChangeObstacle::Risk { domain, .. } if cluster.risk().is_none_or(|taken| domain < taken) => Some(domain),
-            _ => None,
-        });
-    if let Some(domain) = new_risk {
+    if let Some(domain) = unaccepted_risk(row, newest, &wanted, cluster) {
         return mark_blocked(shown, newest, &format!("could then lose writes with one {domain}"));
     }
     let voters = wanted.new_voters(newest).into_iter();

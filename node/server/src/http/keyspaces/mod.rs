@@ -2,7 +2,9 @@
 //!
 //! * `GET /v1/keyspaces` lists the keyspaces and their state ([`KeyspaceStatus`](status::KeyspaceStatus)).
 //! * `POST /v1/keyspaces` takes an idempotent [`KeyspaceRequest`]. `home` creates and moves, `reads` switches local
-//!   reads, `goal` sets survival goals, `limit` sets write rate limits, and `deletion` deletes, undeletes and purges.
+//!   reads, `goal` sets survival goals, `limit` sets write rate limits, `placement` and `move_plan` set placements, and
+//!   `deletion` deletes, undeletes and purges.
+//! * `remote` calls a replica if the keyspace is placed on other nodes.
 //! * `error` builds the error responses.
 
 mod deletion;
@@ -11,9 +13,12 @@ mod goal;
 mod home;
 mod limit;
 mod listing;
+mod move_plan;
+mod placement;
 mod reads;
+mod remote;
+mod request;
 
-use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,15 +26,14 @@ use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router, middleware};
-use clap::ValueEnum;
-use quorum::Proposal;
-use quorum::goal::Survive;
-use serde::{Deserialize, Serialize};
-use serde_json::json;
+use quorum::NodeId;
+use serde_json::{Value, json};
 use storage::machine::{Command, Keyspace, KeyspaceChange, Keyspaces, KvError};
 use tracing::info;
 
 pub use error::no_quorum_advice;
+pub use placement::InitialPlacement;
+pub use request::{DeletionRisk, KeyspaceRequest};
 
 use engine::current_state::StateHandle;
 use engine::peer_versions::{self, VersionError};
@@ -37,120 +41,32 @@ use engine::requests::{RequestError, RequestHandle};
 use settings::keyspace::DEFAULT;
 
 use super::{AdminState, KeyspaceDirectory, LookupError, UnservedReason, admin_auth};
+use crate::calls::CallClient;
 use error::KeyspaceError;
+use placement::PlaceRequest;
+use remote::RemoteStatuses;
 
 /// The data sources that the keyspace routes read.
+#[derive(Clone)]
 pub struct KeyspaceRouteSources {
     /// The keyspaces that run on this node.
     pub directory: KeyspaceDirectory,
     /// The state of `default`, which contains the keyspace catalogue.
     pub present: Arc<StateHandle>,
-}
-
-/// An administrator's request to change a keyspace.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case", deny_unknown_fields)]
-pub enum KeyspaceRequest {
-    /// Creates a keyspace.
-    Create {
-        /// The name of the keyspace.
-        name: String,
-        /// The home region, in which the keyspace's leader should run.
-        home: String,
-        /// The initial members and quorum system. The members are some or all of the cluster's.
-        configuration: Proposal,
-        /// Whether the keyspace rejects clients until a backup is restored into it.
-        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-        for_restore: bool,
-    },
-    /// A dry run of [`KeyspaceRequest::Create`].
-    CheckCreate {
-        /// The name of the keyspace.
-        name: String,
-        /// The home region.
-        home: String,
-        /// The initial members and quorum system.
-        configuration: Proposal,
-    },
-    /// Moves a keyspace to another home region.
-    Move {
-        /// The name of the keyspace.
-        name: String,
-        /// The new home region.
-        home: String,
-    },
-    /// Enables or disables local reads, with which every node serves linearizable reads itself.
-    Reads {
-        /// The name of the keyspace.
-        name: String,
-        /// Whether local reads are enabled.
-        everywhere: bool,
-        /// How long a write may be delayed with local reads, so that several writes become visible together.
-        #[serde(default)]
-        write_within_ms: u64,
-        /// Whether to only validate the request.
-        #[serde(default)]
-        dry_run: bool,
-    },
-    /// Sets or ends the survival goal of a keyspace, from which its leader derives the quorum system.
-    Goal {
-        /// The name of the keyspace.
-        name: String,
-        /// The kind of failure domain whose loss the keyspace must survive; `null` ends the goal. The field is
-        /// required, so that no goal ends by an omission.
-        #[serde(deserialize_with = "Option::deserialize")]
-        survive: Option<Survive>,
-        /// The new home region; `None` keeps the current one.
-        #[serde(default)]
-        home: Option<String>,
-        /// Whether the leader adapts the weights to the nodes that are lost.
-        #[serde(default)]
-        adapt: bool,
-        /// Whether to only validate the request.
-        #[serde(default)]
-        dry_run: bool,
-    },
-    /// Sets the write rate limit of a keyspace.
-    Limit {
-        /// The name of the keyspace.
-        name: String,
-        /// The limit in writes per second; `None` removes the limit.
-        #[serde(default)]
-        writes: Option<NonZeroU32>,
-    },
-    /// Deletes a keyspace. Clients lose access at once, and the data is erased a day later.
-    Delete {
-        /// The name of the keyspace.
-        name: String,
-        /// The accepted risks.
-        #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        accept: Vec<DeletionRisk>,
-    },
-    /// Restores a deleted keyspace.
-    Undelete {
-        /// The name of the keyspace.
-        name: String,
-    },
-    /// Erases a deleted keyspace now, and frees its name.
-    Purge {
-        /// The name of the keyspace.
-        name: String,
-    },
-}
-
-/// The risks of a deletion that an administrator may accept.
-#[derive(Copy, Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
-#[serde(rename_all = "kebab-case")]
-pub enum DeletionRisk {
-    /// The keyspace has no quorum here, so partitioned members may keep acknowledging writes that will be lost
-    LostWrites,
+    /// This node.
+    pub node: NodeId,
+    /// Calls the replicas of keyspaces that are placed elsewhere; `None` in tests without a transport.
+    pub(crate) caller: Option<CallClient>,
+    /// Whether this node's settings have a backup URL.
+    pub has_backup_url: bool,
 }
 
 /// The state of the keyspace routes.
-struct KeyspaceAdmin {
+pub(crate) struct KeyspaceAdmin {
     /// The admin state of `default`.
     pages: Arc<AdminState>,
     catalogue: KeyspaceRouteSources,
+    remote: RemoteStatuses,
 }
 
 pub(super) fn router(pages: Arc<AdminState>, catalogue: KeyspaceRouteSources) -> Router {
@@ -159,59 +75,115 @@ pub(super) fn router(pages: Arc<AdminState>, catalogue: KeyspaceRouteSources) ->
         .route("/v1/keyspaces", post(change))
         .route_layer(admit)
         .route("/v1/keyspaces", get(listing::list))
-        .with_state(Arc::new(KeyspaceAdmin { pages, catalogue }))
+        .with_state(KeyspaceAdmin::new(pages, catalogue))
 }
 
-async fn change(State(desk): State<Arc<KeyspaceAdmin>>, Json(wish): Json<KeyspaceRequest>) -> Response {
-    info!(request = ?wish, "keyspace change requested");
-    let done = match wish {
-        KeyspaceRequest::Create {
-            name,
-            home,
-            configuration,
-            for_restore,
-        } => desk.create(name, home, configuration, for_restore).await.map(|()| None),
-        KeyspaceRequest::CheckCreate {
-            name,
-            home,
-            configuration,
-        } => desk.plan_creation(name, home, configuration, false).await.map(|_| None),
-        KeyspaceRequest::Move { name, home } => desk.move_home(&name, home).await.map(|()| None),
-        KeyspaceRequest::Reads {
-            name,
-            everywhere,
-            write_within_ms,
-            dry_run,
-        } => {
-            let write_within = everywhere.then(|| Duration::from_millis(write_within_ms));
-            desk.set_read_mode(&name, write_within, dry_run).await.map(|()| None)
+async fn change(State(admin): State<Arc<KeyspaceAdmin>>, Json(request): Json<KeyspaceRequest>) -> Response {
+    match admin.execute_or_forward(request).await {
+        Ok(mut response) => {
+            response["outcome"] = json!("done");
+            Json(response).into_response()
         }
-        KeyspaceRequest::Goal {
-            name,
-            survive,
-            home,
-            adapt,
-            dry_run,
-        } => match survive {
-            Some(survive) => desk.set_goal(&name, survive, home, adapt, dry_run).await.map(|()| None),
-            None if adapt || home.is_some() => Err(KeyspaceError::permanent(
-                "\"adapt\" and \"home\" belong to a goal: set \"survive\" to \"zone\" or \"region\", or omit them to end the goal",
-            )),
-            None => desk.end_goal(&name, dry_run).await.map(|()| None),
-        },
-        KeyspaceRequest::Limit { name, writes } => desk.limit(&name, writes).await.map(|()| None),
-        KeyspaceRequest::Delete { name, accept } => desk.delete(&name, &accept).await,
-        KeyspaceRequest::Undelete { name } => desk.undelete(&name).await.map(|()| None),
-        KeyspaceRequest::Purge { name } => desk.purge(&name).await,
-    };
-    match done {
-        Ok(None) => Json(json!({ "outcome": "done" })).into_response(),
-        Ok(Some(remark)) => Json(json!({ "outcome": "done", "remark": remark })).into_response(),
         Err(refused) => refused.into_response(),
     }
 }
 
 impl KeyspaceAdmin {
+    /// Creates the state of the routes. `pages` is the admin state of `default`.
+    pub(crate) fn new(pages: Arc<AdminState>, catalogue: KeyspaceRouteSources) -> Arc<KeyspaceAdmin> {
+        let remote = RemoteStatuses::default();
+        Arc::new(KeyspaceAdmin {
+            pages,
+            catalogue,
+            remote,
+        })
+    }
+
+    /// Executes a request, at a replica if it needs one and this node has none. If no replica responds, this node
+    /// handles the request as it does for any keyspace that it does not serve.
+    async fn execute_or_forward(&self, request: KeyspaceRequest) -> Result<Value, KeyspaceError> {
+        let known = self.cached_catalogue();
+        let row = request.needed_replica().and_then(|name| known.catalogue.get(name));
+        if let Some(row) = row.filter(|row| self.is_remote(row))
+            && let Some(response) = self.forward(row, &request).await
+        {
+            return response;
+        }
+        self.execute(request).await
+    }
+
+    /// Executes a request on this node, and returns the fields of the response.
+    async fn execute(&self, request: KeyspaceRequest) -> Result<Value, KeyspaceError> {
+        // An invalid URL may contain credentials, so it must not be logged.
+        placement::check_backup(request.backup())?;
+        info!(?request, "keyspace change requested");
+        let remark = match request {
+            KeyspaceRequest::Create {
+                name,
+                home,
+                configuration,
+                for_restore,
+                placement,
+            } => self
+                .create(name, home, configuration, for_restore, placement)
+                .await
+                .map(|()| None),
+            KeyspaceRequest::CheckCreate {
+                name,
+                home,
+                configuration,
+                placement,
+            } => self
+                .plan_creation(name, home, configuration, false, placement)
+                .await
+                .map(|_| None),
+            KeyspaceRequest::Place {
+                name,
+                regions,
+                home,
+                system,
+                accept,
+                backup,
+                dry_run,
+            } => {
+                let request = PlaceRequest {
+                    regions,
+                    home,
+                    system,
+                    accept,
+                    backup,
+                    dry_run,
+                };
+                return self.place(&name, request).await;
+            }
+            KeyspaceRequest::Move { name, home } => self.move_home(&name, home).await.map(|()| None),
+            KeyspaceRequest::Reads {
+                name,
+                everywhere,
+                write_within_ms,
+                dry_run,
+            } => {
+                let write_within = everywhere.then(|| Duration::from_millis(write_within_ms));
+                self.set_read_mode(&name, write_within, dry_run).await.map(|()| None)
+            }
+            KeyspaceRequest::Goal {
+                name,
+                survive,
+                home,
+                adapt,
+                dry_run,
+            } => self
+                .change_goal(&name, survive, home, adapt, dry_run)
+                .await
+                .map(|()| None),
+            KeyspaceRequest::Limit { name, writes } => self.limit(&name, writes).await.map(|()| None),
+            KeyspaceRequest::Delete { name, accept } => self.delete(&name, &accept).await,
+            KeyspaceRequest::Undelete { name } => self.undelete(&name).await.map(|()| None),
+            KeyspaceRequest::Purge { name } => self.purge(&name).await,
+        };
+        Ok(remark?.map_or_else(|| json!({}), |remark| json!({ "remark": remark })))
+    }
+
     /// Returns this node's copy of the catalogue, which may be stale.
     fn cached_catalogue(&self) -> Arc<Keyspaces> {
         self.catalogue.present.keyspaces().unwrap_or_default()

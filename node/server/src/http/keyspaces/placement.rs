@@ -1,0 +1,259 @@
+//! Validates and sets the placement of a keyspace. The keyspace's leader then changes the members.
+
+use std::collections::BTreeSet;
+
+use backup::BucketUrl;
+use engine::peer_versions;
+use quorum::{Configuration, Member};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use settings::keyspace::DEFAULT;
+use status::{NodeStatus, SystemChooser};
+use storage::machine::{Keyspace, KeyspaceChange, Keyspaces, PlacementBackup, PlacementCommand, PlacementRule, Reply};
+use transport::wire::PLACEMENT_SINCE;
+
+use super::home::check_home;
+use super::move_plan::MovePlanner;
+use super::{KeyspaceAdmin, KeyspaceError, catalogue_entry};
+use crate::http::reconfigure::{ChangeRisk, waivers};
+
+/// The placement of a new keyspace.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct InitialPlacement {
+    /// The regions whose nodes hold the keyspace. An empty list means all nodes.
+    pub regions: Vec<String>,
+    /// Where the keyspace is archived. It must be given with regions if the nodes have a backup URL.
+    #[serde(default)]
+    pub backup: Option<PlacementBackup>,
+}
+
+/// The fields of [`KeyspaceRequest::Place`](super::KeyspaceRequest::Place).
+pub(super) struct PlaceRequest {
+    pub(super) regions: Vec<String>,
+    pub(super) home: Option<String>,
+    pub(super) system: Option<String>,
+    pub(super) accept: Vec<ChangeRisk>,
+    pub(super) backup: Option<PlacementBackup>,
+    pub(super) dry_run: bool,
+}
+
+impl KeyspaceAdmin {
+    /// Sets the placement. Returns the present and the planned configuration, and the version of the placement.
+    pub(super) async fn place(&self, name: &str, request: PlaceRequest) -> Result<Value, KeyspaceError> {
+        if name == DEFAULT {
+            return Err(KeyspaceError::permanent(
+                "the keyspace default is on every node, because it stores the members and the list of keyspaces. \
+                 Keep regional data in another keyspace: synod keyspace create NAME --home REGION --regions REGIONS",
+            ));
+        }
+        let known = self.read_catalogue().await?;
+        let row = catalogue_entry(&known, name)?;
+        let log = self.log_named(name)?;
+        let (status, cluster_status) = (log.status(), self.pages.requests.status());
+        if status.restoring || status.take_over.is_some() {
+            return Err(KeyspaceError::permanent(format!(
+                "{name} is being restored or migrated: let that finish, and repeat the command"
+            )));
+        }
+        self.check_placement_support(&known)?;
+        let (present, cluster) = (newest_of(&status)?, newest_of(&cluster_status)?);
+        let mut rule = self.rule_for(row, &request, &status.home, &cluster)?;
+        let planner = MovePlanner {
+            row,
+            present: &present,
+            cluster: &cluster,
+            chooser: SystemChooser {
+                home: rule.home.clone().unwrap_or_else(|| status.home.clone()),
+                round_trips: cluster_status.round_trips(),
+                ..SystemChooser::of(&status)
+            },
+        };
+        let planned = planner.choose_system(&mut rule, request.system.as_deref())?;
+        if !request.dry_run {
+            planner.check_risks(&rule, &planned)?;
+        }
+        let mut version = row.placement.as_ref().map_or(0, |placed| placed.version);
+        if !request.dry_run && !is_in_place(row, &rule) {
+            let number = row.number;
+            let placed = self.change_placement(&PlacementCommand::Place { number, rule }).await?;
+            version = placed
+                .and_then(|row| row.placement)
+                .map_or(version, |placed| placed.version);
+        } else if let (false, Some(region)) = (request.dry_run, rule.home) {
+            self.write(name, &log, KeyspaceChange::Home { region }).await?;
+        }
+        Ok(json!({ "present": present.proposal(), "planned": planned.proposal(), "version": version }))
+    }
+
+    /// Returns the rule for a new keyspace, or `None` if it needs none.
+    pub(super) fn initial_rule(
+        &self,
+        known: &Keyspaces,
+        placement: InitialPlacement,
+        genesis: &Configuration,
+    ) -> Result<Option<PlacementRule>, KeyspaceError> {
+        let regions = check_regions(&placement.regions, &newest_of(&self.pages.requests.status())?)?;
+        let rule = PlacementRule {
+            backup: self.choose_backup(placement.backup, None, &regions)?,
+            regions,
+            ..PlacementRule::default()
+        };
+        if let Some(outside) = genesis.members().iter().find(|member| !rule.allows(&member.region)) {
+            return Err(KeyspaceError::permanent(format!(
+                "{} is in {}, outside the keyspace's regions: remove it from the members, or add that region",
+                outside.name, outside.region
+            )));
+        }
+        if rule == PlacementRule::default() {
+            return Ok(None);
+        }
+        self.check_placement_support(known)?;
+        Ok(Some(rule))
+    }
+
+    /// Proposes a change of the catalogue, and returns the changed entry.
+    pub(super) async fn change_placement(&self, command: &PlacementCommand) -> Result<Option<Keyspace>, KeyspaceError> {
+        let applied = self
+            .pages
+            .requests
+            .propose(command.encode(), self.pages.request_timeout);
+        let applied = applied.await;
+        match applied
+            .map_err(|failure| KeyspaceError::request_failed(DEFAULT, failure))?
+            .result?
+        {
+            Reply::Keyspace(row) => Ok(row.map(|row| *row)),
+            _ => Ok(None),
+        }
+    }
+
+    /// Checks that all members support placements. Once the catalogue has one, the check would protect no member.
+    fn check_placement_support(&self, known: &Keyspaces) -> Result<(), KeyspaceError> {
+        if known.catalogue.values().any(|row| row.placement.is_some()) {
+            return Ok(());
+        }
+        peer_versions::check(&self.pages.requests.status(), PLACEMENT_SINCE, "placement by region")
+            .map_err(KeyspaceError::temporary)
+    }
+
+    /// Returns the requested rule, without a quorum system. `home` is the keyspace's current home region.
+    fn rule_for(
+        &self,
+        row: &Keyspace,
+        request: &PlaceRequest,
+        home: &str,
+        cluster: &Configuration,
+    ) -> Result<PlacementRule, KeyspaceError> {
+        let regions = check_regions(&request.regions, cluster)?;
+        let previous = row.placement.as_deref();
+        let same = previous.filter(|placed| placed.rule.regions == regions);
+        let accepted = waivers(&request.accept);
+        let mut rule = PlacementRule {
+            backup: self.choose_backup(request.backup.clone(), previous.map(|placed| &placed.rule), &regions)?,
+            regions,
+            home: None,
+            system: None,
+            accepts_one_disk: accepted.one_disk || same.is_some_and(|same| same.rule.accepts_one_disk),
+            accepts_one_zone: accepted.one_zone || same.is_some_and(|same| same.rule.accepts_one_zone),
+        };
+        // The keyspace's log may not have adopted the home of an unfinished move yet.
+        let pending = previous
+            .filter(|placed| !placed.met)
+            .and_then(|placed| placed.rule.home.as_deref());
+        let wanted = request.home.as_deref().or(pending).unwrap_or(home);
+        if !rule.allows(wanted) {
+            return Err(KeyspaceError::permanent(format!(
+                "the home region {wanted} is outside these regions: choose one of them with --home"
+            )));
+        }
+        if request.home.is_some() {
+            check_home(cluster.members(), wanted)?;
+        }
+        rule.home = (wanted != home || pending.is_some()).then(|| wanted.to_owned());
+        Ok(rule)
+    }
+
+    /// Returns where the keyspace is archived. If the regions change, an archive may be outside the new ones, so the
+    /// administrator must choose.
+    fn choose_backup(
+        &self,
+        requested: Option<PlacementBackup>,
+        previous: Option<&PlacementRule>,
+        regions: &BTreeSet<String>,
+    ) -> Result<PlacementBackup, KeyspaceError> {
+        let own_url = previous.filter(|rule| matches!(rule.backup, PlacementBackup::Url(_)));
+        match (requested, previous) {
+            (Some(requested), _) => Ok(requested),
+            (None, Some(previous)) if previous.regions == *regions => Ok(previous.backup.clone()),
+            _ if regions.is_empty() => Ok(own_url.map_or(PlacementBackup::Cluster, |rule| rule.backup.clone())),
+            _ if self.catalogue.has_backup_url || own_url.is_some() => Err(KeyspaceError::permanent(
+                "the continuous backup may be stored outside these regions. Choose where the keyspace is archived: \
+                 --backup-url URL for a bucket of its own, --backup cluster for the cluster's bucket, or --backup none",
+            )),
+            _ => Ok(PlacementBackup::None),
+        }
+    }
+}
+
+/// Checks the URL of a keyspace's own backup.
+pub(super) fn check_backup(backup: Option<&PlacementBackup>) -> Result<(), KeyspaceError> {
+    let Some(PlacementBackup::Url(url)) = backup else {
+        return Ok(());
+    };
+    let parsed = url.parse::<BucketUrl>().map(drop);
+    parsed.map_err(|error| KeyspaceError::permanent(format!("the backup URL is invalid: {error}")))
+}
+
+/// Returns whether the keyspace's placement already is `rule`, so that no new version is needed.
+fn is_in_place(row: &Keyspace, rule: &PlacementRule) -> bool {
+    let Some(placed) = &row.placement else {
+        let (home, accepts_one_disk, accepts_one_zone) = (None, false, false);
+        let rule = PlacementRule {
+            home,
+            accepts_one_disk,
+            accepts_one_zone,
+            ..rule.clone()
+        };
+        return rule == PlacementRule::default();
+    };
+    let mut known = placed.rule.clone();
+    if placed.met {
+        known.home.clone_from(&rule.home);
+    }
+    if placed.met || rule.system.is_none() {
+        known.system.clone_from(&rule.system);
+    }
+    known == *rule
+}
+
+fn newest_of(status: &NodeStatus) -> Result<Configuration, KeyspaceError> {
+    let newest = status.active_configurations().pop();
+    newest.ok_or_else(|| KeyspaceError::temporary("this node is starting and does not know the members yet: try again"))
+}
+
+/// Checks that each region has a member of the cluster, and that one of these members may lead.
+fn check_regions(regions: &[String], cluster: &Configuration) -> Result<BTreeSet<String>, KeyspaceError> {
+    let known: BTreeSet<&str> = cluster.members().iter().map(|member| member.region.as_str()).collect();
+    let mut checked = BTreeSet::new();
+    for region in regions.iter().map(|region| region.trim()) {
+        if !known.contains(region) {
+            return Err(KeyspaceError::permanent(format!(
+                "no node is in the region \"{region}\": choose among {}, or add a node there first",
+                Vec::from_iter(known).join(", ")
+            )));
+        }
+        if !checked.insert(region.to_owned()) {
+            return Err(KeyspaceError::permanent(format!(
+                "the region {region} is named twice: name each region once"
+            )));
+        }
+    }
+    let may_lead = |member: &Member| member.role.leads() && checked.contains(&member.region);
+    if !checked.is_empty() && !cluster.members().iter().any(may_lead) {
+        return Err(KeyspaceError::permanent(
+            "no node in these regions may lead: add a region, or make one of their nodes a voter (synod member promote)",
+        ));
+    }
+    Ok(checked)
+}

@@ -1,0 +1,159 @@
+//! Lets a node list and change the keyspaces that are placed elsewhere, by calling their replicas. No key or value
+//! passes through these calls.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde_json::Value;
+use status::KeyspaceStatus;
+use storage::machine::Keyspace;
+use tokio::sync::Mutex;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout};
+use transport::PeerAddress;
+
+use super::{KeyspaceAdmin, KeyspaceError, KeyspaceRequest};
+use crate::calls::{CallRequest, CallResponse};
+
+/// How many replicas of a keyspace are asked before a request gives up.
+const MAX_ATTEMPTS: usize = 2;
+
+/// The timeout for a replica's statuses. A call takes about three round trips.
+const STATUS_TIMEOUT: Duration = Duration::from_millis(1200);
+
+/// How long the statuses are reused. This also limits the calls that clients of the admin port can cause.
+const STATUS_MAX_AGE: Duration = Duration::from_millis(400);
+
+/// The number of statuses in one call, which keeps the response below the limit of a call.
+const STATUSES_PER_CALL: usize = 250;
+
+/// The last statuses that replicas have reported.
+#[derive(Default)]
+pub(super) struct RemoteStatuses(Mutex<Option<FetchedStatuses>>);
+
+struct FetchedStatuses {
+    at: Instant,
+    /// The numbers of the keyspaces that were asked for.
+    asked: Vec<u64>,
+    statuses: BTreeMap<u64, KeyspaceStatus>,
+}
+
+impl KeyspaceAdmin {
+    /// Returns whether the keyspace has a placement, and this node is not among its members.
+    pub(super) fn is_remote(&self, row: &Keyspace) -> bool {
+        let is_member = || {
+            row.newest()
+                .is_some_and(|newest| newest.member(self.catalogue.node).is_some())
+        };
+        row.placement.is_some() && !is_member()
+    }
+
+    /// Returns the connected voters of a keyspace, nearest first.
+    fn replicas(&self, row: &Keyspace) -> Vec<PeerAddress> {
+        let (Some(newest), Some(caller)) = (row.newest(), &self.catalogue.caller) else {
+            return Vec::new();
+        };
+        let status = self.pages.requests.status();
+        let voters = newest.members().iter().filter(|member| member.role.votes());
+        let connected = voters.filter_map(|member| {
+            let known = status.member(member.node.0).filter(|known| known.connected)?;
+            Some((known.round_trip_ms.unwrap_or(f64::MAX), member))
+        });
+        let mut connected: Vec<_> = connected.collect();
+        connected.sort_by(|(one, _), (other, _)| one.total_cmp(other));
+        caller.peers(connected.into_iter().map(|(_, member)| member))
+    }
+
+    /// Sends a request to the replicas of a keyspace, and returns the last response, if there is any.
+    pub(super) async fn forward(
+        &self,
+        row: &Keyspace,
+        request: &KeyspaceRequest,
+    ) -> Option<Result<Value, KeyspaceError>> {
+        let call = CallRequest::ChangeKeyspace(serde_json::to_value(request).ok()?);
+        let (caller, mut last) = (self.catalogue.caller.as_ref()?, None);
+        for replica in self.replicas(row).iter().take(MAX_ATTEMPTS) {
+            match caller.call(replica, &call).await {
+                Ok(CallResponse::KeyspaceChanged(response)) => return Some(Ok(response)),
+                Ok(CallResponse::Never(reason)) => return Some(Err(KeyspaceError::permanent(reason))),
+                Ok(CallResponse::Later(reason)) => last = Some(Err(KeyspaceError::temporary(reason))),
+                Ok(_) | Err(_) => {}
+            }
+        }
+        last
+    }
+
+    /// Executes a request that another node has forwarded. It is never forwarded again.
+    pub(crate) async fn serve_forwarded(&self, request: Value) -> CallResponse {
+        let executed = match serde_json::from_value(request) {
+            Ok(request) => self.execute(request).await,
+            Err(error) => Err(KeyspaceError::temporary(format!(
+                "a replica cannot decode the request: {error}"
+            ))),
+        };
+        match executed {
+            Ok(response) => CallResponse::KeyspaceChanged(response),
+            Err(KeyspaceError {
+                retryable: true,
+                reason,
+            }) => CallResponse::Later(reason),
+            Err(KeyspaceError { reason, .. }) => CallResponse::Never(reason),
+        }
+    }
+
+    /// Returns the statuses of these keyspaces by number, as their replicas report them. A keyspace is missing if none
+    /// of them responds.
+    pub(super) async fn remote_statuses(&self, rows: &[&Keyspace]) -> BTreeMap<u64, KeyspaceStatus> {
+        if rows.is_empty() {
+            return BTreeMap::new();
+        }
+        let asked: Vec<u64> = rows.iter().map(|row| row.number).collect();
+        let mut last = self.remote.0.lock().await;
+        if let Some(last) = last
+            .as_ref()
+            .filter(|last| last.asked == asked && last.at.elapsed() < STATUS_MAX_AGE)
+        {
+            return last.statuses.clone();
+        }
+        let mut statuses = BTreeMap::new();
+        for attempt in 0..MAX_ATTEMPTS {
+            let missing = rows.iter().copied().filter(|row| !statuses.contains_key(&row.number));
+            for fetched in self.call_replicas(missing, attempt).join_all().await {
+                statuses.extend(fetched.into_iter().map(|status| (status.number, status)));
+            }
+        }
+        *last = Some(FetchedStatuses {
+            at: Instant::now(),
+            asked,
+            statuses: statuses.clone(),
+        });
+        statuses
+    }
+
+    /// Asks the replica at position `rank` of each keyspace for its status.
+    fn call_replicas<'k>(&self, rows: impl Iterator<Item = &'k Keyspace>, rank: usize) -> JoinSet<Vec<KeyspaceStatus>> {
+        let mut by_node = BTreeMap::new();
+        for row in rows {
+            if let Some(replica) = self.replicas(row).into_iter().nth(rank) {
+                let (_, names) = by_node.entry(replica.node).or_insert((replica, Vec::new()));
+                names.push(row.name.clone());
+            }
+        }
+        let mut calls = JoinSet::new();
+        let Some(caller) = &self.catalogue.caller else {
+            return calls;
+        };
+        for (replica, names) in by_node.values() {
+            for names in names.chunks(STATUSES_PER_CALL) {
+                let (caller, replica, call) = (caller.clone(), replica.clone(), CallRequest::Keyspaces(names.to_vec()));
+                calls.spawn(async move {
+                    match timeout(STATUS_TIMEOUT, caller.call(&replica, &call)).await {
+                        Ok(Ok(CallResponse::Keyspaces(statuses))) => statuses,
+                        _ => Vec::new(),
+                    }
+                });
+            }
+        }
+        calls
+    }
+}

@@ -1,0 +1,168 @@
+//! The body of `POST /v1/keyspaces`.
+
+use std::num::NonZeroU32;
+
+use clap::ValueEnum;
+use quorum::Proposal;
+use quorum::goal::Survive;
+use serde::{Deserialize, Serialize};
+use storage::machine::PlacementBackup;
+
+use super::InitialPlacement;
+use crate::http::reconfigure::ChangeRisk;
+
+/// An administrator's request to change a keyspace.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+pub enum KeyspaceRequest {
+    /// Creates a keyspace.
+    Create {
+        /// The name of the keyspace.
+        name: String,
+        /// The home region, in which the keyspace's leader should run.
+        home: String,
+        /// The initial members and quorum system. The members are some or all of the cluster's.
+        configuration: Proposal,
+        /// Whether the keyspace rejects clients until a backup is restored into it.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        for_restore: bool,
+        /// The placement; `None` puts the keyspace on all nodes.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        placement: Option<InitialPlacement>,
+    },
+    /// A dry run of [`KeyspaceRequest::Create`].
+    CheckCreate {
+        /// The name of the keyspace.
+        name: String,
+        /// The home region.
+        home: String,
+        /// The initial members and quorum system.
+        configuration: Proposal,
+        /// The placement.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        placement: Option<InitialPlacement>,
+    },
+    /// Sets the regions whose nodes hold a keyspace. The keyspace moves there after the response.
+    Place {
+        /// The name of the keyspace.
+        name: String,
+        /// The regions. An empty list means all nodes.
+        regions: Vec<String>,
+        /// The new home region; `None` keeps the current one.
+        #[serde(default)]
+        home: Option<String>,
+        /// The quorum system of the new voters; `None` lets the node choose.
+        #[serde(default)]
+        system: Option<String>,
+        /// The accepted risks.
+        #[serde(default)]
+        accept: Vec<ChangeRisk>,
+        /// Where the keyspace is archived. It must be given if the keyspace is archived and gets other regions.
+        #[serde(default)]
+        backup: Option<PlacementBackup>,
+        /// Whether to only validate the request, except for its risks.
+        #[serde(default)]
+        dry_run: bool,
+    },
+    /// Moves a keyspace to another home region.
+    Move {
+        /// The name of the keyspace.
+        name: String,
+        /// The new home region.
+        home: String,
+    },
+    /// Enables or disables local reads, with which every node serves linearizable reads itself.
+    Reads {
+        /// The name of the keyspace.
+        name: String,
+        /// Whether local reads are enabled.
+        everywhere: bool,
+        /// How long a write may be delayed with local reads, so that several writes become visible together.
+        #[serde(default)]
+        write_within_ms: u64,
+        /// Whether to only validate the request.
+        #[serde(default)]
+        dry_run: bool,
+    },
+    /// Sets or ends the survival goal of a keyspace, from which its leader derives the quorum system.
+    Goal {
+        /// The name of the keyspace.
+        name: String,
+        /// The kind of failure domain whose loss the keyspace must survive; `null` ends the goal. The field is
+        /// required, so that no goal ends by an omission.
+        #[serde(deserialize_with = "Option::deserialize")]
+        survive: Option<Survive>,
+        /// The new home region; `None` keeps the current one.
+        #[serde(default)]
+        home: Option<String>,
+        /// Whether the leader adapts the weights to the nodes that are lost.
+        #[serde(default)]
+        adapt: bool,
+        /// Whether to only validate the request.
+        #[serde(default)]
+        dry_run: bool,
+    },
+    /// Sets the write rate limit of a keyspace.
+    Limit {
+        /// The name of the keyspace.
+        name: String,
+        /// The limit in writes per second; `None` removes the limit.
+        #[serde(default)]
+        writes: Option<NonZeroU32>,
+    },
+    /// Deletes a keyspace. Clients lose access at once, and the data is erased a day later.
+    Delete {
+        /// The name of the keyspace.
+        name: String,
+        /// The accepted risks.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        accept: Vec<DeletionRisk>,
+    },
+    /// Restores a deleted keyspace.
+    Undelete {
+        /// The name of the keyspace.
+        name: String,
+    },
+    /// Erases a deleted keyspace now, and frees its name.
+    Purge {
+        /// The name of the keyspace.
+        name: String,
+    },
+}
+
+/// The risks of a deletion that an administrator may accept.
+#[derive(Copy, Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
+#[serde(rename_all = "kebab-case")]
+pub enum DeletionRisk {
+    /// The keyspace has no quorum here, so partitioned members may keep acknowledging writes that will be lost
+    LostWrites,
+}
+
+impl KeyspaceRequest {
+    /// Returns the name of the keyspace if the request needs a replica of it.
+    pub(super) fn needed_replica(&self) -> Option<&str> {
+        match self {
+            KeyspaceRequest::Create { .. } | KeyspaceRequest::CheckCreate { .. } | KeyspaceRequest::Purge { .. } => {
+                None
+            }
+            KeyspaceRequest::Place { name, .. }
+            | KeyspaceRequest::Move { name, .. }
+            | KeyspaceRequest::Reads { name, .. }
+            | KeyspaceRequest::Goal { name, .. }
+            | KeyspaceRequest::Limit { name, .. }
+            | KeyspaceRequest::Delete { name, .. }
+            | KeyspaceRequest::Undelete { name } => Some(name),
+        }
+    }
+
+    /// Returns the requested destination of the continuous backup, if there is one.
+    pub(super) fn backup(&self) -> Option<&PlacementBackup> {
+        match self {
+            KeyspaceRequest::Create { placement, .. } | KeyspaceRequest::CheckCreate { placement, .. } => {
+                placement.as_ref()?.backup.as_ref()
+            }
+            KeyspaceRequest::Place { backup, .. } => backup.as_ref(),
+            _ => None,
+        }
+    }
+}
