@@ -2,7 +2,8 @@
 """Measures what many keyspaces cost, and how much they disturb each other. All nodes run on loopback, with the generator.
 
   idle         processor time and memory of a node for each unused keyspace
-  neighbour    puts and reads in a quiet keyspace, alone and beside another whose 256 clients write as fast as they can
+  neighbour    puts and reads in a quiet keyspace, alone and beside another whose 256 clients write as fast as they can.
+               Each round runs the writers alone, the quiet keyspace alone, and both. Ratios are within a round; figures are medians.
   small        twenty keyspaces with ten puts a second each, against twenty clusters of etcd
   disk         puts in ten keyspaces at once against the same clients in one, on disks whose sync takes 5 and 20 ms
   death        how long after `kill -9` of the node that leads every keyspace all are led again, against one keyspace
@@ -14,7 +15,6 @@ Exit codes: 0 measured; 1 a cluster did not start or the generator failed; 2 wro
 """
 
 import argparse
-import itertools
 import os
 import signal
 import socket
@@ -36,8 +36,17 @@ REST_SECONDS = 10
 PATIENCE_SECONDS = 120
 
 BUSY_CLIENTS = 256
-# The clients of a quiet keyspace, and their requests a second; without a rate each asks again at once.
-QUIET = [(3, 100), (1, None), (8, None)]
+# The workloads of a quiet keyspace: operation, clients, and their requests a second; without a rate each asks again at once.
+QUIET = {
+    "put": ("put", 3, 100),
+    "put-1": ("put", 1, None),
+    "put-8": ("put", 8, None),
+    "read": ("range", 3, 100),
+    "read-1": ("range", 1, None),
+    "read-8": ("range", 8, None),
+}
+# Throttling ends two seconds after the last quiet request, and a peer's report of it is valid for one more.
+THROTTLING_ENDS_SECONDS = 3
 SMALL_STORES = 20
 
 
@@ -108,22 +117,45 @@ def idle(arguments: argparse.Namespace) -> None:
         print(f"           one takes {each:.3f} % of a processor and {mib:.1f} MiB on a node", flush=True)
 
 
+def neighbour_round(cluster: Keyspaces, workloads: list[str]) -> dict[str, dict[str, float]]:
+    """The figures of one round, for each quiet workload."""
+    time.sleep(THROTTLING_ENDS_SECONDS)
+    full_rate = cluster.load("put", 1, BUSY_CLIENTS)["throughput_rps"]
+    figures = {}
+    for name in workloads:
+        operation, clients, rate = QUIET[name]
+        alone = cluster.load(operation, 0, clients, rate)
+        writers = cluster.begin_load("put", 1, BUSY_CLIENTS)
+        beside = cluster.load(operation, 0, clients, rate)
+        busy_rate = generator.report(cluster, writers)["throughput_rps"]
+        figures[name] = {
+            "p50_alone": latency(alone, "p50"),
+            "p50": latency(beside, "p50"),
+            "p50_ratio": latency(beside, "p50") / latency(alone, "p50"),
+            "p99_alone": latency(alone, "p99"),
+            "p99": latency(beside, "p99"),
+            "rate_alone": full_rate,
+            "rate": busy_rate,
+            "rate_ratio": busy_rate / full_rate,
+        }
+    return figures
+
+
 def neighbour(arguments: argparse.Namespace) -> None:
     with Keyspaces(arguments, 3, 2) as cluster:
         cluster.create(2, cluster.regions[0])
-        print(f"neighbour  {BUSY_CLIENTS} writers alone: {cluster.load('put', 1, BUSY_CLIENTS)['throughput_rps']:,.0f} puts a second")
-        for operation, (clients, rate) in itertools.product(("put", "range"), QUIET):
-            alone = cluster.load(operation, 0, clients, rate)
-            noise = cluster.begin_load("put", 1, BUSY_CLIENTS)
-            beside = cluster.load(operation, 0, clients, rate)
-            noisy = generator.report(cluster, noise)
-            before, after = latency(alone, "p50"), latency(beside, "p50")
-            print(
-                f"           {operation:5} of {clients} at {rate or 'full speed'}: median {before:.2f} ms alone, {after:.2f} beside them:"
-                f" {after / before:.2f} times; p99 {latency(alone, 'p99'):.1f} and {latency(beside, 'p99'):.1f} ms;"
-                f" they put {noisy['throughput_rps']:,.0f} a second",
-                flush=True,
-            )
+        rounds = [neighbour_round(cluster, arguments.quiet) for _ in range(arguments.rounds)]
+    for name in arguments.quiet:
+        values = {figure: [figures[name][figure] for figures in rounds] for figure in rounds[0][name]}
+        median = {figure: statistics.median(measured) for figure, measured in values.items()}
+        print(
+            f"neighbour  {name:6}: median {median['p50_alone']:.2f} ms alone, {median['p50']:.2f} beside {BUSY_CLIENTS} writers:"
+            f" {median['p50_ratio']:.2f} times ({min(values['p50_ratio']):.2f} to {max(values['p50_ratio']):.2f});"
+            f" p99 {median['p99_alone']:.1f} and {median['p99']:.1f} ms\n"
+            f"                   the writers put {median['rate_alone']:,.0f} a second alone, {median['rate']:,.0f} beside it:"
+            f" {median['rate_ratio']:.2f} times ({min(values['rate_ratio']):.2f} to {max(values['rate_ratio']):.2f})",
+            flush=True,
+        )
 
 
 def small(arguments: argparse.Namespace) -> None:
@@ -182,6 +214,8 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--count", type=int, default=100, help="keyspaces for `idle` and `death`")
     parser.add_argument("--members", type=int, default=5, help="nodes for `idle`")
     parser.add_argument("--clients", type=int, default=64, help="clients for `disk`")
+    parser.add_argument("--quiet", nargs="+", choices=list(QUIET), default=list(QUIET), help="quiet workloads for `neighbour`")
+    parser.add_argument("--rounds", type=int, default=3, help="rounds for `neighbour`")
     parser.add_argument("--duration", type=int, default=8, help="seconds of each measurement")
     parser.add_argument("--system", default="majority", help="the quorum system")
     parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", help="a setting of the nodes")
@@ -192,6 +226,8 @@ def parse() -> argparse.Namespace:
     arguments.parts = arguments.only.split(",")
     if unknown := set(arguments.parts) - set(PARTS):
         parser.error(f"no such part: {', '.join(sorted(unknown))}")
+    if arguments.rounds < 1:
+        parser.error("--rounds must be at least 1")
     return arguments
 
 
