@@ -23,7 +23,8 @@ const UNIT_BYTES: usize = 2 << 10;
 const KEYS_PER_UNIT: u64 = 4;
 
 /// Delayed requests are resumed together at this interval, so that they share batches and the CPUs are idle in between.
-const RELEASE_INTERVAL: Duration = Duration::from_millis(20);
+/// The interval is a prime number, so that a quiet client with a periodic timer does not meet a batch every time.
+const RELEASE_INTERVAL: Duration = Duration::from_millis(23);
 /// The maximum delay that the write rate limit and the throttling may each add to a request. A request also never waits
 /// for more than half of its timeout.
 const MAX_DELAY: Duration = Duration::from_secs(1);
@@ -71,6 +72,9 @@ pub(super) struct ThrottleState {
     peak_concurrency: AtomicU64,
     /// The work units admitted in this interval.
     begun: AtomicU64,
+    /// The total numbers of requests that were admitted, and of those that have finished.
+    admitted_requests: AtomicU64,
+    finished_requests: AtomicU64,
     /// The admission rate in work units per second; 0 if the keyspace is not throttled.
     pace: AtomicU64,
     throttle_bucket: Mutex<TokenBucket>,
@@ -84,6 +88,8 @@ pub(super) struct ThrottleState {
 pub struct AdmissionPermit<'s> {
     account: &'s ThrottleState,
     units: u64,
+    /// False while the request is delayed.
+    is_admitted: bool,
     /// The remainder of the request's timeout.
     pub remaining: Duration,
 }
@@ -122,6 +128,8 @@ impl KeyspaceThrottle {
             concurrency: AtomicU64::new(0),
             peak_concurrency: AtomicU64::new(0),
             begun: AtomicU64::new(0),
+            admitted_requests: AtomicU64::new(0),
+            finished_requests: AtomicU64::new(0),
             pace: AtomicU64::new(0),
             throttle_bucket: Mutex::new(TokenBucket { next: now }),
             limit: AtomicU32::new(0),
@@ -175,6 +183,7 @@ impl KeyspaceThrottle {
         let mut turn = AdmissionPermit {
             account,
             units,
+            is_admitted: false,
             remaining,
         };
         if let pace @ 1.. = account.pace.load(Ordering::Relaxed) {
@@ -186,6 +195,8 @@ impl KeyspaceThrottle {
             turn.remaining = remaining.saturating_sub(account.delay_until(DelayReason::Throttled, at).await);
         }
         account.begun.fetch_add(cost.units(), Ordering::Relaxed);
+        account.admitted_requests.fetch_add(1, Ordering::Relaxed);
+        turn.is_admitted = true;
         Ok(turn)
     }
 }
@@ -249,14 +260,32 @@ impl ThrottleState {
     }
 }
 
+/// Calls `action`. Returns its result, and whether an admitted request of `keyspaces` was running at any time during
+/// the call.
+pub(super) fn detect_running_requests<T>(keyspaces: &[Arc<ThrottleState>], action: impl FnOnce() -> T) -> (T, bool) {
+    let total = |counter: fn(&ThrottleState) -> &AtomicU64| -> u64 {
+        let counts = keyspaces.iter().map(|state| counter(state).load(Ordering::Relaxed));
+        counts.sum()
+    };
+    let finished_before = total(|state| &state.finished_requests);
+    let result = action();
+    (result, total(|state| &state.admitted_requests) > finished_before)
+}
+
 impl Drop for AdmissionPermit<'_> {
     fn drop(&mut self) {
         self.account.concurrency.fetch_sub(self.units, Ordering::Relaxed);
+        if self.is_admitted {
+            self.account.finished_requests.fetch_add(1, Ordering::Relaxed);
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::pin::pin;
+    use std::task::{Context, Waker};
+
     use super::*;
 
     const LIMIT: f64 = 512.0;
@@ -291,8 +320,8 @@ mod tests {
         let turns: Vec<Instant> = (0..5000)
             .map(|_| share.0.reserve_throttled(0.001, MAX_DELAY / 2, now))
             .collect();
-        assert_eq!(turns[320] - turns[20], Duration::from_millis(300));
-        assert_eq!((turns[20], turns[4999]), (now, now + MAX_DELAY / 2));
+        assert_eq!(turns[323] - turns[23], Duration::from_millis(300));
+        assert_eq!((turns[23], turns[4999]), (now, now + MAX_DELAY / 2));
         let later = now + 2 * MAX_DELAY;
         assert!(
             share.0.reserve_throttled(0.001, MAX_DELAY, later) <= later,
@@ -327,6 +356,31 @@ mod tests {
             "the next work waits for both"
         );
         assert_eq!(lock(&share.0.writes).next, writes);
+    }
+
+    #[tokio::test]
+    async fn a_request_is_running_from_its_admission_until_it_finishes() {
+        let share = KeyspaceThrottle::new(&Registry::new());
+        let keyspaces = [KeyspaceThrottle::new(&Registry::new()).0, share.0.clone()];
+        let is_running = || detect_running_requests(&keyspaces, || ()).1;
+        let mut context = Context::from_waker(Waker::noop());
+        let mut poll_once = |timeout| pin!(share.admit(RequestCost::Read, timeout)).poll(&mut context);
+
+        let permit = poll_once(MAX_DELAY);
+        assert!(is_running());
+        assert!(detect_running_requests(&keyspaces, || drop(permit)).1);
+        assert!(!is_running());
+        let short_request = || drop(poll_once(MAX_DELAY));
+        assert!(detect_running_requests(&keyspaces, short_request).1);
+
+        share.0.set_pace(Some(1.0));
+        lock(&share.0.throttle_bucket).next = Instant::now() + 3600 * MAX_DELAY;
+        let (cancelled, ran) = detect_running_requests(&keyspaces, || poll_once(4 * MAX_DELAY));
+        assert_eq!(ran, cancelled.is_ready(), "a delayed request is not running");
+        drop(cancelled);
+        share.0.set_pace(None);
+        let _permit = poll_once(MAX_DELAY);
+        assert!(is_running(), "a cancelled request does not count as finished");
     }
 
     #[tokio::test]

@@ -3,8 +3,9 @@
 //!
 //! Each keyspace has its own driver, journal and applier, but all of them share the CPUs. Whenever a quiet keyspace's
 //! request moves to another thread, it waits for a CPU behind the busy keyspace's long batches. So the busy keyspace's
-//! requests must wait before they start: they are admitted at a rate ([`pace`]) that leaves the node's threads idle
-//! most of the time. Nothing is throttled while no quieter keyspace has clients, or while the CPUs have spare capacity.
+//! requests must wait before they start: they are admitted at a rate ([`pace`]) that leaves the node's threads
+//! available most of the time. Nothing is throttled while no quieter keyspace has clients, or while the CPUs have spare
+//! capacity.
 //!
 //! ```text
 //! request ─▶ KeyspaceThrottle: write rate limit, then throttling ─▶ proposals, reads
@@ -32,8 +33,8 @@ use tokio::runtime::Handle;
 use tracing::warn;
 use transport::{TrafficClass, Transport};
 
-use admission::ThrottleState;
-use pace::{AdmissionRate, KeyspaceDemand};
+use admission::{ThrottleState, detect_running_requests};
+use pace::{AdmissionRate, KeyspaceDemand, Probe};
 use report::{DemandReport, REPORTS_SINCE};
 
 /// How often demand is measured.
@@ -176,17 +177,24 @@ fn run_scheduler(shares: &Weak<Mutex<SchedulerState>>, runtime: &Handle) {
         }
         let pace = pace.get_or_insert_with(|| AdmissionRate::new(max_rate));
         while now.elapsed() < MEASURE_INTERVAL {
-            let Some(lag) = probe(runtime) else { return };
-            pace.adjust(lag, least, max_rate);
-            busy.iter().for_each(|account| account.set_pace(Some(pace.rate())));
+            let start = Instant::now();
             std::thread::sleep(PROBE_INTERVAL);
+            let (delay, busy_was_running) = detect_running_requests(&busy, || measure_scheduling_delay(runtime));
+            let Some(delay) = delay else { return };
+            let probe = Probe {
+                delay,
+                busy_was_running,
+                period: start.elapsed(),
+            };
+            pace.adjust(probe, least, max_rate);
+            busy.iter().for_each(|account| account.set_pace(Some(pace.rate())));
         }
     }
 }
 
 /// Measures the scheduling delay: the time until a newly spawned task runs, including the wait for a runtime thread and
 /// for a CPU. Returns `None` if the runtime has shut down.
-fn probe(runtime: &Handle) -> Option<Duration> {
+fn measure_scheduling_delay(runtime: &Handle) -> Option<Duration> {
     let (done, lag) = sync_channel(1);
     let begun = Instant::now();
     runtime.spawn(async move { done.send(begun.elapsed()) });

@@ -15,10 +15,26 @@ const MIN_RATE: f64 = 1000.0 * WRITE_UNITS as f64;
 
 /// A probe whose scheduling delay exceeds this is *late*, which indicates that the CPUs are busy.
 const LATE_PROBE_THRESHOLD: Duration = Duration::from_micros(200);
-/// The factors by which the rate changes after a late probe and after a timely one. The rate settles where a sixth of
-/// the probes are late.
-const DECREASE_FACTOR: f64 = 0.95;
-const INCREASE_FACTOR: f64 = 1.01;
+/// The rate settles where busy keyspaces delay other work for this share of the time. A quiet request needs a CPU
+/// several times, so it is delayed more often than a probe. With a larger share, the median request is delayed too.
+const TARGET_CONTENTION: f64 = 0.3;
+/// How fast the rate follows the contention: the change of its logarithm per second, for each unit of deviation from
+/// the target. The rate halves in 0.1 s of constant contention, and doubles in a quarter of a second without any.
+const GAIN_PER_SECOND: f64 = 10.0;
+/// The longest period that one probe stands for, so that a pause of the process has little effect on the rate.
+const MAX_PROBE_PERIOD: Duration = Duration::from_millis(20);
+
+/// One measurement of the runtime's scheduling delay.
+#[derive(Copy, Clone, Debug)]
+pub(super) struct Probe {
+    /// The time until a new task ran.
+    pub(super) delay: Duration,
+    /// Whether a request of a busy keyspace was running meanwhile. If none was, the delay has another cause, such as
+    /// the quiet keyspace itself or another process, and a lower rate would not shorten it.
+    pub(super) busy_was_running: bool,
+    /// The time since the previous probe. Probes are weighted by it, because fewer of them run while the CPUs are busy.
+    pub(super) period: Duration,
+}
 
 /// The load that the clients of a keyspace put on one node.
 #[derive(Copy, Clone, Debug, Default, PartialEq)]
@@ -59,14 +75,12 @@ impl AdmissionRate {
         self.0
     }
 
-    /// Adjusts the rate after a probe has measured the scheduling delay `lag`. The rate is capped at twice `most`, the
-    /// busiest keyspace's rate, but never falls below `least`.
-    pub(super) fn adjust(&mut self, lag: Duration, least: f64, most: f64) {
-        let factor = if lag > LATE_PROBE_THRESHOLD {
-            DECREASE_FACTOR
-        } else {
-            INCREASE_FACTOR
-        };
+    /// Adjusts the rate after a probe. The rate is capped at twice `most`, the busiest keyspace's rate, but never falls
+    /// below `least`.
+    pub(super) fn adjust(&mut self, probe: Probe, least: f64, most: f64) {
+        let contention = f64::from(probe.busy_was_running && probe.delay > LATE_PROBE_THRESHOLD);
+        let seconds = probe.period.min(MAX_PROBE_PERIOD).as_secs_f64();
+        let factor = (GAIN_PER_SECOND * seconds * (TARGET_CONTENTION - contention)).exp();
         self.0 = (self.0 * factor).min(2.0 * most).max(least);
     }
 }
@@ -102,25 +116,50 @@ mod tests {
         }
     }
 
-    #[test]
-    fn the_pace_settles_where_the_node_is_mostly_free() {
-        // The node is busy for `rate / capacity` of its time.
-        let capacity = 25.0 * MIN_RATE;
-        let (mut pace, mut late) = (AdmissionRate::new(capacity), 0.0);
-        for _ in 0..2000 {
-            late += pace.rate() / capacity;
-            let lag = if late >= 1.0 {
-                2 * LATE_PROBE_THRESHOLD
-            } else {
-                LATE_PROBE_THRESHOLD / 2
-            };
-            late %= 1.0;
-            pace.adjust(lag, MIN_RATE, pace.rate());
+    const CAPACITY: f64 = 25.0 * MIN_RATE;
+
+    fn probe(is_late: bool, busy_was_running: bool, period_ms: u64) -> Probe {
+        Probe {
+            delay: LATE_PROBE_THRESHOLD * if is_late { 2 } else { 1 },
+            busy_was_running,
+            period: Duration::from_millis(period_ms),
         }
-        assert!((0.1..0.25).contains(&(pace.rate() / capacity)), "{pace:?}");
-        (0..1000).for_each(|_| pace.adjust(2 * LATE_PROBE_THRESHOLD, MIN_RATE, MIN_RATE));
-        assert_eq!(pace.rate(), MIN_RATE, "other processes use the CPUs");
-        (0..1000).for_each(|_| pace.adjust(LATE_PROBE_THRESHOLD / 2, MIN_RATE, capacity));
-        assert!(pace.rate() > capacity, "idle CPUs cause no throttling");
+    }
+
+    /// Returns the share of the capacity at which the rate settles. In each cycle of 40 ms, the busy keyspace occupies
+    /// the CPUs for a time in proportion to its rate. `remainder` is the probe for each other millisecond.
+    fn settled_share(remainder: Probe) -> f64 {
+        let mut pace = AdmissionRate::new(CAPACITY);
+        for _ in 0..200 {
+            let busy_ms = ((40.0 * pace.rate() / CAPACITY) as u64).min(40);
+            for period_ms in [busy_ms / 2, busy_ms.div_ceil(2)] {
+                pace.adjust(probe(true, true, period_ms), MIN_RATE, CAPACITY);
+            }
+            (busy_ms..40).for_each(|_| pace.adjust(remainder, MIN_RATE, CAPACITY));
+        }
+        pace.rate() / CAPACITY
+    }
+
+    #[test]
+    fn the_rate_settles_where_the_busy_keyspace_causes_the_target_contention() {
+        for (case, remainder) in [
+            ("an idle node", probe(false, false, 1)),
+            ("other processes use the CPUs", probe(true, false, 1)),
+            ("requests wait for a distant quorum", probe(false, true, 1)),
+        ] {
+            let share = settled_share(remainder);
+            assert!((share - TARGET_CONTENTION).abs() < 0.05, "{case}: {share}");
+        }
+    }
+
+    #[test]
+    fn the_rate_stays_within_its_bounds() {
+        let mut pace = AdmissionRate::new(CAPACITY);
+        pace.adjust(probe(true, true, 60_000), MIN_RATE, CAPACITY);
+        assert!(pace.rate() > 0.8 * CAPACITY, "one pause changes little: {pace:?}");
+        (0..1000).for_each(|_| pace.adjust(probe(true, true, 2), MIN_RATE, CAPACITY));
+        assert_eq!(pace.rate(), MIN_RATE);
+        (0..1000).for_each(|_| pace.adjust(probe(false, true, 2), MIN_RATE, CAPACITY));
+        assert_eq!(pace.rate(), 2.0 * CAPACITY, "idle CPUs cause no throttling");
     }
 }
