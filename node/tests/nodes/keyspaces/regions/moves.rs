@@ -4,11 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use prost::Message;
 use proto::etcdserverpb::lease_client::LeaseClient;
 use proto::etcdserverpb::{LeaseGrantRequest, LeaseKeepAliveRequest, PutRequest};
+use proto::mvccpb::Event;
 use status::KeyspaceStatus;
 use tokio::task::JoinHandle;
 use tonic::Status;
+use tonic::transport::Channel;
 
 use super::super::{client, get_with_retry, put_with_retry, retry_until_ok};
 use super::Regions;
@@ -37,9 +40,7 @@ impl Workload {
             .map(|port| format!("http://127.0.0.1:{port}"))
             .collect();
         retry_until_ok(&regions.cluster, async || {
-            let mut leases = LeaseClient::connect(endpoints[0].clone())
-                .await
-                .expect("the node listens");
+            let mut leases = lease_client(&endpoints[0]);
             match leases.lease_grant(LeaseGrantRequest { ttl: 60, id: LEASE }).await {
                 Err(status) if !status.message().contains("already exists") => Err(status),
                 _ => Ok(()),
@@ -106,7 +107,11 @@ async fn watch(endpoints: Vec<String>, mut next: i64, events: Events) {
         watcher.watch_from("w/", "w0", next).await;
         while let Ok(response) = watcher.next().await {
             assert_eq!(response.compact_revision, 0, "{response:?}");
-            for kv in response.events.into_iter().filter_map(|event| event.kv) {
+            for kv in response
+                .events
+                .into_iter()
+                .filter_map(|event| Event::decode(event).expect("an event").kv)
+            {
                 assert!(kv.mod_revision >= next, "an event is repeated");
                 next = kv.mod_revision + 1;
                 events
@@ -118,12 +123,14 @@ async fn watch(endpoints: Vec<String>, mut next: i64, events: Events) {
     }
 }
 
+fn lease_client(endpoint: &str) -> LeaseClient<Channel> {
+    LeaseClient::new(Channel::from_shared(endpoint.to_owned()).expect("a URL").connect_lazy())
+}
+
 async fn keep_alive(endpoints: Vec<String>) {
     let renew = async |endpoint: &String| -> Result<i64, Status> {
         let unavailable = || Status::unavailable("no response");
-        let mut leases = LeaseClient::connect(endpoint.clone())
-            .await
-            .map_err(|_| unavailable())?;
+        let mut leases = lease_client(endpoint);
         let requests = tokio_stream::iter([LeaseKeepAliveRequest { id: LEASE }]);
         let mut responses = leases.lease_keep_alive(requests).await?.into_inner();
         Ok(responses.message().await?.ok_or_else(unavailable)?.ttl)
