@@ -1,12 +1,14 @@
 //! Imports data into a keyspace, for a restore or a migration, by proposing a series of `CopyStep`s to the keyspace's
 //! log.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow};
-use client::survey::admin::{AdminCredentials, fetch, in_keyspace, post};
+use client::survey::admin::{AdminCredentials, PLACED_ELSEWHERE, RequestError, fetch, in_keyspace, post};
 use serde::de::DeserializeOwned;
 use server::http::import::{ImportInfo, PATH, StepRequest, StepResponse};
+use settings::keyspace::DEFAULT;
 use storage::machine::{CopyChange, CopyProgress, CopyStep, MirrorRejection};
 
 use crate::keyspace::AdminTarget;
@@ -83,6 +85,8 @@ pub(crate) struct ImportStepSender<'s> {
     pub(crate) name: &'s str,
     /// The endpoints to try, starting with the one that responded last.
     pub(crate) endpoints: Vec<String>,
+    /// The endpoints that are known to have a replica.
+    replicas: BTreeSet<String>,
     operator: &'s AdminCredentials,
 }
 
@@ -92,6 +96,7 @@ impl<'s> ImportStepSender<'s> {
         Ok(ImportStepSender {
             name,
             endpoints: endpoints.collect::<Result<_, _>>()?,
+            replicas: BTreeSet::new(),
             operator: &admin.operator,
         })
     }
@@ -110,14 +115,18 @@ impl<'s> ImportStepSender<'s> {
         json: &str,
         timeout: Duration,
     ) -> Result<A, CopyError> {
-        let (name, mut reasons) = (self.name, Vec::new());
+        let (name, mut reasons, mut outside) = (self.name, Vec::new(), 0);
         for _ in 0..self.endpoints.len() {
-            let endpoint = &self.endpoints[0];
-            reasons.push(match post(endpoint, path, json, self.operator, timeout) {
+            let endpoint = self.endpoints[0].clone();
+            reasons.push(match self.post_to_replica(&endpoint, path, json, timeout) {
                 Ok((200, text)) => match serde_json::from_str(&text) {
                     Ok(response) => return Ok(response),
                     Err(error) => format!("{endpoint}: {error}"),
                 },
+                Ok((PLACED_ELSEWHERE, text)) => {
+                    outside += 1;
+                    format!("{endpoint}: {}", text.trim())
+                }
                 // A node may not have opened a new keyspace yet.
                 Ok((404 | 500.., text)) => format!("{endpoint}: {}", text.trim()),
                 Ok((_, text)) => {
@@ -130,6 +139,30 @@ impl<'s> ImportStepSender<'s> {
             });
             self.endpoints.rotate_left(1);
         }
-        Err(CopyError::Transient(reasons.join("; ")))
+        let reasons = reasons.join("; ");
+        if outside == self.endpoints.len() {
+            return Err(CopyError::Fatal(format!(
+                "{reasons}. Pass the admin address of a node with a replica of {name} with --endpoints"
+            )));
+        }
+        Err(CopyError::Transient(reasons))
+    }
+
+    /// Posts the request only once the node has shown that it has a replica, because a node outside the keyspace's
+    /// regions must not receive its data, even to reject it. Otherwise returns the node's refusal.
+    fn post_to_replica(
+        &mut self,
+        endpoint: &str,
+        path: &str,
+        json: &str,
+        timeout: Duration,
+    ) -> Result<(u16, String), RequestError> {
+        if self.name != DEFAULT && !self.replicas.contains(endpoint) {
+            match fetch(endpoint, "/v1/status", timeout)? {
+                (200, _) => self.replicas.insert(endpoint.to_owned()),
+                refusal => return Ok(refusal),
+            };
+        }
+        post(endpoint, path, json, self.operator, timeout)
     }
 }

@@ -162,7 +162,8 @@ fn next_steps(arguments: &Arguments, report: &Path) -> String {
              old one; in a new cluster, only the third is needed:\n  \
              synod keyspace delete {name} --accept-risk lost-writes\n  \
              synod keyspace purge {name}\n  \
-             synod snapshot restore {to} --keyspace {name} --home REGION --bump-revision 1000000000 --mark-compacted"
+             synod snapshot restore {to} --keyspace {name} --home REGION --bump-revision 1000000000 --mark-compacted\n\
+             If {name} was placed in certain regions, add them to that command with --regions: the snapshot does not record them."
         );
     }
     let others = others(arguments).map_or(String::new(), |others| format!("{others}\n"));
@@ -183,7 +184,7 @@ fn record(disk: &Path, keyspace: &str) -> Result<KeyspaceRecord> {
             .chain(known.iter().map(KeyspaceRecord::name))
             .collect();
         bail!(
-            "{shown} has no keyspace \"{keyspace}\", only {}. --from takes the data directory of a node; leave out those without it",
+            "{shown} has no keyspace \"{keyspace}\", only {}. --from takes the data directory of a node; leave out those without it, such as nodes outside its regions",
             names.join(", ")
         );
     };

@@ -1,6 +1,7 @@
 //! `synod status`: the state of the cluster and of each node.
 
 mod continuous_backup;
+mod placement;
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -19,7 +20,7 @@ use tabled::{Table, Tabled};
 
 use super::PrintFormat;
 use super::quorum::availability::Availability;
-use super::quorum::cluster_status::ClusterStatus;
+use super::quorum::cluster_status::{ClusterStatus, Endpoints};
 
 /// Shows the state of the cluster and of each node
 ///
@@ -45,6 +46,8 @@ pub(super) struct Arguments {
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
     let asked = arguments.admin.fetch_statuses();
+    let widened = placement::with_replicas(&arguments.admin, &asked);
+    let asked = widened.as_ref().map_or(asked, Endpoints::fetch_statuses);
     let answered = asked.iter().any(|(_, response)| parse_status(response).is_some());
     match arguments.output {
         PrintFormat::Table => {
@@ -60,6 +63,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
             println!("{}", Table::new(rows).with(Style::sharp()));
             for (endpoint, response) in &asked {
                 match response {
+                    Err(error) if error.is_placed_elsewhere() && answered => {}
                     Err(error) => eprintln!("synod status: {error}"),
                     Ok(_) if parse_status(response).is_none() => {
                         eprintln!("synod status: {endpoint}: the response is not the status of a Synod node")
@@ -108,7 +112,8 @@ fn overview(
             let now = Availability::evaluate(&live);
             // List the missing members only if all endpoints responded. An unreachable endpoint already has a row, and
             // may belong to any of the missing members, which would then appear twice.
-            let all_answered = named == asked.len();
+            let outside = asked.iter().filter(|(_, response)| placement::is_outside(response));
+            let all_answered = named + outside.count() == asked.len();
             let unheard = live.missing_members().into_iter().filter(|_| all_answered);
             rows.extend(unheard.map(|member| {
                 let health = match now.abstention(member.node) {
@@ -126,6 +131,7 @@ fn overview(
             (
                 now.summary()
                     + &keyspace_warnings(&keyspaces)
+                    + &placement::summary(&keyspaces)
                     + &goals(&live, &keyspaces)
                     + &reads(&live, &keyspaces)
                     + &continuous_backup::summary(&live, &keyspaces)
@@ -269,6 +275,9 @@ impl NodeRow {
         match response.as_deref().map(serde_json::from_str::<NodeStatus>) {
             Ok(Ok(status)) => NodeRow::from_status(endpoint, &status),
             Ok(Err(_)) => NodeRow::without_status(endpoint, "not a synod node"),
+            Err(error) if error.is_placed_elsewhere() => {
+                NodeRow::without_status(endpoint, "outside the keyspace's regions")
+            }
             Err(_) => NodeRow::without_status(endpoint, "unreachable"),
         }
     }

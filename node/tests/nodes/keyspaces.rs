@@ -6,6 +6,7 @@ mod local_reads;
 mod lost_directories;
 mod memory;
 mod migration;
+mod placement_commands;
 mod quorum_loss;
 pub(crate) mod raw_client;
 mod regions;

@@ -37,7 +37,7 @@ pub(super) fn restore(args: &RestoreArgs, reader: &ArchiveReader, output: PrintF
     let rebuilt = rebuild_all(args, reader, &histories, dir.path(), output)?;
     let mut checked = Vec::new();
     for one in rebuilt {
-        let steps = check_restore(&args.admin, &one.name, &one.file, args.bump.amount()?)?;
+        let steps = check_restore(&args.admin, &one.name, &one.file, args.bump.amount()?, &[])?;
         let is_new = args.placement.check_keyspace(&args.admin, &one.name, Some(&steps))?;
         checked.push((one, is_new, steps));
     }

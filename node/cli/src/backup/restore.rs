@@ -127,7 +127,7 @@ impl RestoreArgs {
         let dir = work_directory(self.work_dir.as_deref())?;
         let file = dir.path().join("restored.snap");
         let restored = rebuild(&file)?;
-        let steps = check_restore(&self.admin, name, &file, bump)?;
+        let steps = check_restore(&self.admin, name, &file, bump, &[])?;
         let is_new = self.placement.check_keyspace(&self.admin, name, Some(&steps))?;
         if matches!(self.target(), Target::Latest | Target::Time(_)) {
             let (slot, id) = (restored.summary.slot, hex(restored.summary.cluster_id));

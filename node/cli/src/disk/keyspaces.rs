@@ -23,6 +23,7 @@ pub(super) struct KeyspaceReport {
 }
 
 /// Checks every keyspace that has a directory or a record in `data_dir`, or that the node's roster lists.
+/// Replicas that the node has left are skipped, because they may be partly erased.
 pub(super) fn check(
     data_dir: &Path,
     node: Option<NodeId>,
@@ -30,7 +31,8 @@ pub(super) fn check(
 ) -> Result<Vec<KeyspaceReport>, InspectError> {
     let mut all = Vec::new();
     let enrolled = KeyspaceRoster::numbers_in(data_dir);
-    for number in &keyspace_numbers(data_dir)? | &enrolled {
+    let stored = &keyspace_numbers(data_dir)? - &KeyspaceRoster::left_in(data_dir);
+    for number in &stored | &enrolled {
         let (record, dir) = (
             KeyspaceRecord::find(data_dir, number),
             KeyspaceRecord::dir(data_dir, number),

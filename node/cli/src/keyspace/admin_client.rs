@@ -39,17 +39,22 @@ impl<'a> KeyspaceClient<'a> {
     /// Sends the request to each node in turn, until one accepts it or rejects it permanently. Returns the
     /// informational message in the response, if there is one.
     pub(crate) fn send(&self, request: &KeyspaceRequest) -> Result<Option<String>> {
-        Ok(self.send_once(request)?)
+        Ok(remark(&self.send_once(request)?))
     }
 
     /// Like [`KeyspaceClient::send`], but repeats an idempotent request for a while after temporary failures.
     pub(crate) fn send_with_retries(&self, request: &KeyspaceRequest) -> Result<Option<String>> {
+        Ok(remark(&self.request_with_retries(request)?))
+    }
+
+    /// Like [`KeyspaceClient::send_with_retries`], but returns the whole response.
+    pub(super) fn request_with_retries(&self, request: &KeyspaceRequest) -> Result<Value> {
         Ok(retry_until(Instant::now() + REQUEST_TIMEOUT, || {
             self.send_once(request)
         })?)
     }
 
-    fn send_once(&self, request: &KeyspaceRequest) -> Result<Option<String>, CopyError> {
+    fn send_once(&self, request: &KeyspaceRequest) -> Result<Value, CopyError> {
         self.admin.trust.install();
         let json = serde_json::to_string(request).map_err(CopyError::fatal)?;
         let mut reasons = Vec::new();
@@ -59,11 +64,11 @@ impl<'a> KeyspaceClient<'a> {
                 Ok((404 | 422, _)) => unsupported_error(endpoint),
                 Ok((code, body)) => {
                     let response: Value = serde_json::from_str(&body).unwrap_or_default();
-                    let text = |key: &str| response[key].as_str().map(str::to_owned);
                     if code == 200 {
-                        return Ok(text("remark"));
+                        return Ok(response);
                     }
-                    let reason = text("reason").unwrap_or_else(|| format!("{endpoint}: {}", body.trim()));
+                    let reason = response["reason"].as_str().map(str::to_owned);
+                    let reason = reason.unwrap_or_else(|| format!("{endpoint}: {}", body.trim()));
                     if response["again"] != true {
                         return Err(CopyError::Fatal(reason));
                     }
@@ -88,7 +93,7 @@ impl<'a> KeyspaceClient<'a> {
 
     /// Returns the keyspace's status from each node that responds, or `None` for a node that does not know the
     /// keyspace.
-    fn views(&self, name: &str) -> impl Iterator<Item = Option<KeyspaceStatus>> {
+    pub(super) fn views(&self, name: &str) -> impl Iterator<Item = Option<KeyspaceStatus>> {
         self.admin.trust.install();
         let endpoints = self.admin.endpoints.iter();
         let lists = endpoints.filter_map(|endpoint| list_keyspaces(endpoint, self.admin.timeout).ok());
@@ -131,6 +136,24 @@ impl<'a> KeyspaceClient<'a> {
     }
 }
 
+fn remark(response: &Value) -> Option<String> {
+    response["remark"].as_str().map(str::to_owned)
+}
+
+/// Returns all keyspaces, as reported by the first node that responds.
+pub(super) fn list_first(admin: &Endpoints) -> Result<Vec<KeyspaceStatus>> {
+    admin.trust.install();
+    let mut reasons = Vec::new();
+    for endpoint in &admin.endpoints {
+        match list_keyspaces(endpoint, admin.timeout) {
+            Ok(all) if all.is_empty() => reasons.push(unsupported_error(endpoint)),
+            Ok(all) => return Ok(all),
+            Err(reason) => reasons.push(format!("{reason:#}")),
+        }
+    }
+    Err(anyhow!(reasons.join("; ")))
+}
+
 /// Returns all keyspaces that a node knows. The list is empty, without even `default`, if the node's version has no
 /// keyspaces.
 pub(crate) fn list_keyspaces(endpoint: &str, timeout: Duration) -> Result<Vec<KeyspaceStatus>> {
@@ -144,7 +167,7 @@ pub(crate) fn list_keyspaces(endpoint: &str, timeout: Duration) -> Result<Vec<Ke
 }
 
 /// Returns the error for a node that is too old to know a request.
-pub(super) fn unsupported_error(endpoint: &str) -> String {
+fn unsupported_error(endpoint: &str) -> String {
     format!(
         "{endpoint} runs an older version that does not support this command: upgrade it, or use another node (--endpoints)"
     )

@@ -4,6 +4,7 @@ use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
 use client::survey::availability::Availability;
 use client::survey::cluster_status::ClusterStatus;
+use client::survey::placement::{allows, describe_regions};
 use client::survey::region::commits_alone;
 use quorum::goal::{SurvivalGoal, Survive};
 use quorum::latency::RoundTrips;
@@ -15,6 +16,7 @@ use status::KeyspaceStatus;
 
 use super::AdminTarget;
 use super::goal::{GoalOptions, GoalRequest};
+use super::placement::{PlacementChoice, PlacementOptions, backup_warning};
 use super::reads::{self, DEFAULT_WRITE_RATE, WriteOptions};
 use crate::PrintFormat;
 use crate::output::print_step;
@@ -30,6 +32,8 @@ pub(super) struct CreateArgs {
     /// The home region, where the leader runs
     #[arg(long, value_name = "REGION")]
     home: String,
+    #[command(flatten)]
+    placement: PlacementOptions,
     /// The quorum system [default: that of `default`, unless another one has noticeably faster writes in the home
     /// region and still survives the loss of a node, and of a region if there are three]
     #[arg(long, value_name = "SYSTEM", conflicts_with_all = ["survive", "adapt"])]
@@ -92,10 +96,10 @@ impl CreateArgs {
             self.spec(None, output).create(&self.admin)?;
             return request.run(&nodes);
         }
-        // A new keyspace has the members of `default`, so a goal that is valid there is valid for the keyspace.
+        // The nodes check the goal against the members of `default`, and `derive` against those in the regions.
         nodes.send(&request.request(DEFAULT, true))?;
         let live = ClusterStatus::fetch_all(&nodes.admin)?;
-        let now = live.newest();
+        let now = self.spec(None, output).members(&live, &self.home)?;
         let system = request.goal.derive(now.members(), &[], None, &live.round_trips())?;
         let text = system.to_string();
         let proposal = Proposal {
@@ -119,6 +123,7 @@ impl CreateArgs {
             dry_run: self.dry_run,
             for_restore: false,
             validate_on_nodes: false,
+            placement: self.placement.choice(),
             everywhere: self.everywhere.then_some(&self.writes),
             output,
         }
@@ -129,11 +134,12 @@ impl CreateArgs {
 pub(crate) struct KeyspaceSpec<'a> {
     pub(crate) name: &'a str,
     /// The home region. With `None`, an existing keyspace may have any home, and a new one gets the region of the
-    /// leader of `default`.
+    /// leader of `default` if its placement allows that.
     pub(crate) home: Option<&'a str>,
     /// The quorum system. With `None`, an existing keyspace may have any system, and a new one gets the planner's
     /// choice.
     pub(crate) system: Option<&'a str>,
+    pub(crate) placement: PlacementChoice,
     pub(crate) accept: &'a [RiskKind],
     pub(crate) dry_run: bool,
     /// Whether a new keyspace rejects clients until a backup or a live etcd has been copied into it.
@@ -162,6 +168,7 @@ impl<'a> KeyspaceSpec<'a> {
             dry_run: false,
             for_restore: true,
             validate_on_nodes: false,
+            placement: PlacementChoice::default(),
             everywhere: None,
             output: PrintFormat::Table,
         }
@@ -170,7 +177,13 @@ impl<'a> KeyspaceSpec<'a> {
     /// Creates the keyspace unless it exists, waits until it has a leader, and prints the progress.
     pub(crate) fn create(&self, admin: &AdminTarget) -> Result<()> {
         let (name, nodes) = (self.name, admin.nodes());
+        if self.for_restore {
+            self.placement.check_restore_target(name, &nodes)?;
+        }
         let present = nodes.find(name);
+        if let Some(present) = present.as_ref().filter(|present| present.deleted.is_none()) {
+            self.placement.check_same(present)?;
+        }
         if let Some(present) = present.as_ref().filter(|present| self.matches(present)) {
             self.print(
                 "info",
@@ -181,22 +194,25 @@ impl<'a> KeyspaceSpec<'a> {
             );
         } else {
             let live = ClusterStatus::fetch_all(&nodes.admin)?;
-            let home = self.home.map_or_else(|| default_leader_region(&live), Ok)?;
+            let home = self
+                .home
+                .map_or_else(|| default_home(&live, self.placement.regions()), Ok)?;
+            let placement = self.placement.to_request();
             let configuration = self.configuration(&live, home)?;
             // If the name is taken, the nodes reject the request and explain what to do.
             if present.is_none() || self.dry_run {
                 self.preview(&live, &configuration, home)?;
             }
-            if self.dry_run && self.validate_on_nodes {
+            if self.dry_run && (self.validate_on_nodes || placement.is_some()) {
                 nodes.send(&KeyspaceRequest::CheckCreate {
-                    placement: None,
+                    placement: placement.clone(),
                     name: name.to_owned(),
                     home: home.to_owned(),
                     configuration: configuration.proposal().clone(),
                 })?;
             }
             let request = KeyspaceRequest::Create {
-                placement: None,
+                placement,
                 name: name.to_owned(),
                 home: home.to_owned(),
                 configuration: configuration.proposal().clone(),
@@ -210,9 +226,20 @@ impl<'a> KeyspaceSpec<'a> {
                 return Err(reason);
             }
         }
-        if !self.dry_run {
-            self.print("done", &nodes.wait_for_leader(name, None)?);
+        if self.dry_run {
+            return Ok(());
         }
+        let leader = nodes.wait_for_leader(name, None)?;
+        if let Some(created) = nodes.find(name) {
+            // The nodes may accept the request as a repetition, although a concurrent one had another placement.
+            self.placement.check_same(&created)?;
+            if created.placement.is_some()
+                && let Some(warning) = backup_warning(&created, &ClusterStatus::fetch(&nodes.admin)?)
+            {
+                self.print("warning", &warning);
+            }
+        }
+        self.print("done", &leader);
         Ok(())
     }
 
@@ -231,9 +258,18 @@ impl<'a> KeyspaceSpec<'a> {
             && self.system.is_none_or(|system| system == present.quorum_system)
     }
 
-    /// Returns the keyspace's configuration: the cluster's members with the keyspace's quorum system.
+    /// Returns the cluster's configuration, restricted to the members that get a replica.
+    fn members(&self, live: &ClusterStatus, home: &str) -> Result<Configuration> {
+        let (restricted, regions) = (self.placement.restrict(live.newest())?, self.placement.regions());
+        if !allows(regions, home) {
+            bail!("the home region {home} must be one of --regions {}", regions.join(","));
+        }
+        Ok(restricted)
+    }
+
+    /// Returns the keyspace's configuration: the cluster's members in its regions, with its quorum system.
     fn configuration(&self, live: &ClusterStatus, home: &str) -> Result<Configuration> {
-        let now = live.newest();
+        let now = &self.members(live, home)?;
         if let Some(system) = self.system {
             let text = format!("system = {}\n", toml::Value::from(system));
             return target("--system", &text, now).map_err(|faults| {
@@ -242,7 +278,9 @@ impl<'a> KeyspaceSpec<'a> {
             });
         }
         let system = plan_for_home(now, home, &live.round_trips()).unwrap_or_else(|reason| {
-            self.print("info", &format!("using the quorum system of default, because {reason}"));
+            let is_default = now.spec() == live.newest().spec();
+            let system = if is_default { "of default" } else { "majority" };
+            self.print("info", &format!("using the quorum system {system}, because {reason}"));
             now.spec().clone()
         });
         let proposal = Proposal {
@@ -262,6 +300,11 @@ impl<'a> KeyspaceSpec<'a> {
             down: &Availability::evaluate(live).unavailable(),
         };
         self.print("info", comparison.table_with_titles(["default", self.name]).trim_end());
+        if let regions @ [_, ..] = self.placement.regions() {
+            let names: Vec<&str> = wanted.members().iter().map(|member| member.name.as_str()).collect();
+            let text = format!("only {} get a replica: {}", describe_regions(regions), names.join(", "));
+            self.print("info", &text);
+        }
         let mut members = wanted.members().iter();
         if let Some(writes) = self.everywhere
             && let Some(leader) = members.find(|member| member.role.leads() && member.region == home)
@@ -303,10 +346,16 @@ fn would_commit_at_home(planned: &Configuration, home: &str, round_trips: &Round
     !commits_alone(planned, home) && derived.is_some_and(|derived| commits_alone(&derived, home))
 }
 
-/// Returns the region of the leader of `default`.
-fn default_leader_region(live: &ClusterStatus) -> Result<&str> {
+/// Returns the region of the leader of `default` if `regions` allows it, and otherwise the first one that can lead.
+fn default_home<'a>(live: &'a ClusterStatus, regions: &'a [String]) -> Result<&'a str> {
     let mut statuses = live.nodes.iter().map(|(_, status)| status);
     let leader = statuses.find_map(|status| status.member(status.leader?));
     let region = leader.map(|leader| leader.region.as_str());
-    region.context("the keyspace default has no leader: `synod status` shows why")
+    let region = region.context("the keyspace default has no leader: `synod status` shows why")?;
+    let can_lead = |region: &&String| {
+        let mut members = live.newest().members().iter();
+        members.any(|member| member.role.leads() && member.region == **region)
+    };
+    let other = regions.iter().find(can_lead).filter(|_| !allows(regions, region));
+    Ok(other.map_or(region, String::as_str))
 }

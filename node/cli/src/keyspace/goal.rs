@@ -253,7 +253,7 @@ pub(super) fn wait_until_in_force(
     let started_at = Instant::now();
     let mut reason = "no node responds".to_owned();
     while started_at.elapsed() < IN_FORCE_TIMEOUT {
-        if let Ok(live) = nodes.live(name) {
+        if let Ok(live) = nodes.live(name).inspect_err(|error| reason = format!("{error:#}")) {
             let status = live.most_current();
             reason = match status.goal.as_ref().filter(|goal| is_wanted(status, goal)) {
                 Some(goal) if goal.in_force && !status.is_changing() => {

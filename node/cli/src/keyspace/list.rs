@@ -1,14 +1,15 @@
 //! `synod keyspace list`.
 
-use anyhow::{Result, anyhow};
+use anyhow::Result;
 use clap::Args;
 use client::survey::cluster_status::Endpoints;
+use client::survey::placement;
 use serde_json::json;
 use status::KeyspaceStatus;
 use tabled::builder::Builder;
 use tabled::settings::Style;
 
-use super::admin_client::{list_keyspaces, unsupported_error};
+use super::admin_client::list_first;
 use crate::PrintFormat;
 
 #[derive(Debug, Args)]
@@ -19,7 +20,7 @@ pub(super) struct ListArgs {
 
 impl ListArgs {
     pub(super) fn run(&self, output: PrintFormat) -> Result<()> {
-        let all = self.fetch_keyspaces()?;
+        let all = list_first(&self.admin)?;
         if output == PrintFormat::Json {
             println!("{:#}", json!(all));
             return Ok(());
@@ -50,20 +51,6 @@ impl ListArgs {
         println!("{}", table.build().with(Style::sharp()));
         Ok(())
     }
-
-    /// Returns all keyspaces, as reported by the first node that responds.
-    fn fetch_keyspaces(&self) -> Result<Vec<KeyspaceStatus>> {
-        self.admin.trust.install();
-        let mut reasons = Vec::new();
-        for endpoint in &self.admin.endpoints {
-            match list_keyspaces(endpoint, self.admin.timeout) {
-                Ok(all) if all.is_empty() => reasons.push(unsupported_error(endpoint)),
-                Ok(all) => return Ok(all),
-                Err(reason) => reasons.push(format!("{reason:#}")),
-            }
-        }
-        Err(anyhow!(reasons.join("; ")))
-    }
 }
 
 /// Returns the notes column: everything unusual about a keyspace.
@@ -93,6 +80,7 @@ fn notes(shown: &KeyspaceStatus) -> String {
     let reads = shown.read_everywhere.then(|| "local reads".to_owned());
     fault
         .into_iter()
+        .chain(placement::describe(shown))
         .chain(goal)
         .chain(reads)
         .chain(

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, anyhow};
 use client::survey::availability::Availability;
 use client::survey::cluster_status::ClusterStatus;
-use quorum::NodeId;
+use quorum::{Configuration, NodeId};
 use server::http::keyspaces::no_quorum_advice;
 use status::{KeyspaceStatus, Role};
 
@@ -31,9 +31,13 @@ pub(crate) struct StuckKeyspace {
     pub(crate) leaving: Vec<String>,
 }
 
-/// Tracks the progress of each keyspace: its epoch, its blocker, and the time at which either of them last changed.
+/// Tracks the membership changes of all keyspaces, or of one.
 #[derive(Default)]
-pub(crate) struct MembershipTracker(BTreeMap<String, (u64, MembershipBlocker, Instant)>);
+pub(crate) struct MembershipTracker {
+    only: Option<String>,
+    /// The epoch and the blocker of each keyspace, and the time at which either of them last changed.
+    progress: BTreeMap<String, (u64, MembershipBlocker, Instant)>,
+}
 
 /// The reason why a keyspace has not made its next membership change.
 #[derive(Clone, Debug, PartialEq)]
@@ -52,6 +56,14 @@ enum MembershipBlocker {
 struct KeyspaceLists(Vec<(u64, Vec<KeyspaceStatus>)>);
 
 impl MembershipTracker {
+    /// Returns a tracker that ignores all keyspaces except `name`.
+    pub(super) fn of_keyspace(name: &str) -> MembershipTracker {
+        MembershipTracker {
+            only: Some(name.to_owned()),
+            progress: BTreeMap::new(),
+        }
+    }
+
     /// Returns the stuck keyspaces, once every keyspace has either adopted the change or is stuck.
     ///
     /// Until then, the error describes what is still pending.
@@ -79,9 +91,12 @@ impl MembershipTracker {
     ) -> Result<Vec<StuckKeyspace>> {
         let (mut stuck, mut moving) = (Vec::new(), Vec::new());
         for shown in lists.0.iter().take(1).flat_map(|(_, list)| list) {
-            let Some(changes) = &shown.following else { continue };
+            let is_tracked = self.only.as_ref().is_none_or(|name| *name == shown.name);
+            let Some(changes) = shown.following.as_ref().filter(|_| is_tracked) else {
+                continue;
+            };
             let blocker = lists.blocker(shown, member);
-            let since = match self.0.get(&shown.name) {
+            let since = match self.progress.get(&shown.name) {
                 Some((epoch, known, since)) if (*epoch, known) == (shown.epoch, &blocker) => *since,
                 _ => now,
             };
@@ -93,7 +108,7 @@ impl MembershipTracker {
                 }),
                 None => moving.push(format!("{}: {changes}", shown.name)),
             }
-            self.0.insert(shown.name.clone(), (shown.epoch, blocker, since));
+            self.progress.insert(shown.name.clone(), (shown.epoch, blocker, since));
         }
         if moving.is_empty() {
             Ok(stuck)
@@ -134,7 +149,11 @@ impl KeyspaceLists {
         let mut lists = Vec::new();
         for (endpoint, status) in nodes {
             match list_keyspaces(endpoint, timeout) {
-                Ok(list) => lists.push((status.node, list)),
+                Ok(mut list) => {
+                    list.iter_mut()
+                        .for_each(|shown| add_unnoticed_removals(shown, live.newest()));
+                    lists.push((status.node, list));
+                }
                 Err(reason) if lists.is_empty() => return Err(reason),
                 Err(_) => {}
             }
@@ -164,7 +183,7 @@ impl KeyspaceLists {
         }
         let absent = shown.awaited.iter().find_map(|learner| {
             let (name, away) = member(*learner)?;
-            let unserved = views().find(|(node, _)| node == learner);
+            let unserved = views().find(|(node, view)| node == learner && !view.remote);
             let unserved = unserved.and_then(|(_, view)| view.unserved.as_ref());
             let why = match unserved {
                 Some(reason) => format!("it reports: {reason}"),
@@ -177,6 +196,19 @@ impl KeyspaceLists {
         } else {
             MembershipBlocker::CatchingUp
         })
+    }
+}
+
+/// Marks the members that have left the cluster as pending in a keyspace that is placed on other nodes. Its pending
+/// changes are reported by a replica, which may not have learned of the removal yet.
+fn add_unnoticed_removals(shown: &mut KeyspaceStatus, cluster: &Configuration) {
+    if !shown.remote || shown.deleted.is_some() {
+        return;
+    }
+    let has_left = |name: &&String| cluster.members().iter().all(|member| member.name != **name);
+    shown.leaving = shown.members.iter().filter(has_left).cloned().collect();
+    if shown.following.is_none() && !shown.leaving.is_empty() {
+        shown.following = Some(format!("{} must leave", shown.leaving.join(", ")));
     }
 }
 
@@ -212,6 +244,20 @@ mod tests {
             last = following.evaluate(&lists, &member, now).ok();
         }
         last.map(|stuck| stuck.into_iter().map(|stuck| stuck.reason).collect())
+    }
+
+    #[test]
+    fn a_removed_node_is_pending_in_a_remote_keyspace_whose_replica_has_not_noticed() {
+        let text = "[[member]]\nnode = 1\nname = \"n1\"\nregion = \"eu\"\naddress = \"h:1\"\n";
+        let cluster: Configuration = toml::from_str(text).expect("a configuration");
+        let mut shown = KeyspaceStatus {
+            remote: true,
+            members: vec!["n1".to_owned(), "n2".to_owned()],
+            ..KeyspaceStatus::default()
+        };
+        add_unnoticed_removals(&mut shown, &cluster);
+        assert_eq!(shown.leaving, ["n2"]);
+        assert_eq!(shown.following.as_deref(), Some("n2 must leave"));
     }
 
     #[test]

@@ -6,6 +6,8 @@ mod goal;
 mod limit;
 mod list;
 mod membership;
+mod place;
+mod placement;
 pub(crate) mod reads;
 
 use std::process::ExitCode;
@@ -17,6 +19,7 @@ pub(super) use admin_client::list_keyspaces;
 pub(super) use create::KeyspaceSpec;
 pub(super) use goal::end_goal;
 pub(super) use membership::{MembershipTracker, StuckKeyspace};
+pub(super) use placement::{PlacementChoice, PlacementOptions};
 
 use client::survey::admin::AdminCredentials;
 use server::http::keyspaces::{DeletionRisk, KeyspaceRequest};
@@ -30,6 +33,7 @@ use create::CreateArgs;
 use goal::GoalArgs;
 use limit::LimitArgs;
 use list::ListArgs;
+use place::PlaceArgs;
 use reads::ReadsArgs;
 
 /// Manages keyspaces: independent etcd stores in one cluster, each with a home region
@@ -45,6 +49,7 @@ Examples:
   synod keyspace create flags --home us-east-1 --local-reads
   synod keyspace list
   synod keyspace move orders --home us-east-1
+  synod keyspace place orders --regions us-east-1,us-east-2
   synod keyspace goal orders --survive region --adapt
   synod keyspace delete orders
 
@@ -67,6 +72,8 @@ enum Command {
     List(ListArgs),
     /// Moves a keyspace's leader to another home region
     Move(MoveArgs),
+    /// Keeps a keyspace only on the nodes of some regions, or returns it to all nodes
+    Place(PlaceArgs),
     /// Shows, sets or ends the survival goal, from which the cluster derives the quorum system
     Goal(GoalArgs),
     /// Shows the cost of local reads and of reads at the leader, and switches between the two
@@ -137,6 +144,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
         }
         Command::List(list) => return exit_code("keyspace", list.run(output)),
         Command::Move(moved) => moved.run(output),
+        Command::Place(place) => place.run(output),
         Command::Goal(goal) => goal.run(output),
         Command::Reads(reads) => reads.run(output),
         Command::Limit(limit) => limit.run(output),

@@ -14,7 +14,7 @@ use settings::keyspace::{DEFAULT, check_name};
 use settings::{parse_bytes, parse_duration};
 
 use super::MigrationMode;
-use crate::keyspace::AdminTarget;
+use crate::keyspace::{AdminTarget, PlacementOptions};
 use crate::quorum::risk::RiskKind;
 
 /// The default timeouts for a request to a Synod node and to the old etcd. The latter is etcdctl's default.
@@ -91,6 +91,8 @@ pub(crate) struct Arguments {
     /// The home region of a new keyspace [default: the region of the leader of `default`]
     #[arg(long, value_name = "REGION")]
     pub(super) home: Option<String>,
+    #[command(flatten)]
+    pub(super) placement: PlacementOptions,
     /// The quorum system of a new keyspace [default: as for `synod keyspace create`]
     #[arg(long, value_name = "SYSTEM")]
     pub(super) system: Option<String>,

@@ -62,7 +62,10 @@ impl Migration<'_> {
     ) -> CheckResults {
         let (arguments, name) = (self.arguments, self.name);
         let mut findings = CheckResults {
-            obstacles: look.obstacles(copied.and_then(|copied| copied.mirror.as_ref()), &self.live),
+            obstacles: look.obstacles(
+                copied.and_then(|copied| copied.mirror.as_ref()),
+                self.replicas().map(|(_, node)| node),
+            ),
             warnings: Vec::new(),
         };
         (findings.obstacles).extend(copied.and_then(|copied| self.mismatch(copied, look.revision)));
@@ -95,9 +98,9 @@ impl Migration<'_> {
     }
 
     pub(super) fn check_address(&self, is_needed: bool, findings: &mut CheckResults) {
-        let (name, nodes) = (self.name, &self.live.nodes);
-        let lacking = nodes
-            .iter()
+        let name = self.name;
+        let lacking = self
+            .replicas()
             .filter(|(endpoint, _)| self.has_address(endpoint) == Some(false));
         let lacking: Vec<&str> = lacking.map(|(_, node)| node.name.as_str()).collect();
         if !lacking.is_empty() {
@@ -106,7 +109,7 @@ impl Migration<'_> {
                  set one of them and restart the nodes one by one",
                 lacking.join(", ")
             );
-            findings.add(is_needed && lacking.len() == nodes.len(), text);
+            findings.add(is_needed && lacking.len() == self.replicas().count(), text);
         }
     }
 

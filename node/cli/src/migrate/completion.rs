@@ -102,7 +102,8 @@ impl Migration<'_> {
             std::thread::sleep(RETRY_DELAY);
         };
         let (mut unconfirmed, mut outdated) = (Vec::new(), Vec::new());
-        for member in self.live.newest().members() {
+        let members = self.live.newest().members().iter();
+        for member in members.filter(|member| self.is_placed_in(&member.region)) {
             let node = self.live.nodes.iter().find(|(_, node)| node.node == member.node.0);
             if !node.is_some_and(|(endpoint, _)| has_applied(endpoint)) {
                 unconfirmed.push(member.name.as_str());

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail};
 use client::survey::admin::{get, in_keyspace};
 use client::survey::cluster_status::ClusterStatus;
+use client::survey::placement::{allows, regions_of};
 use indicatif::{DecimalBytes, HumanCount};
 use proto::etcdserverpb::{AlarmType, Member, StatusResponse};
 use status::{KeyspaceStatus, NodeStatus};
@@ -114,14 +115,18 @@ pub(super) fn check_not_self(
     all: &[KeyspaceStatus],
     timeout: Duration,
 ) -> Result<()> {
-    let (endpoint, own) = &live.nodes[0];
+    let (_, own) = &live.nodes[0];
     if status
         .header
         .is_none_or(|header| own.member(header.member_id).is_none())
     {
         return Ok(());
     }
-    for KeyspaceStatus { name, .. } in all {
+    for keyspace in all {
+        let (name, mut nodes) = (&keyspace.name, live.nodes.iter());
+        let Some((endpoint, _)) = nodes.find(|(_, node)| allows(regions_of(keyspace), &node.region)) else {
+            continue;
+        };
         let page = get(&in_keyspace(endpoint, name)?, "/v1/status", timeout).unwrap_or_default();
         if serde_json::from_str::<NodeStatus>(&page).is_ok_and(|own| own.cluster_id == cluster_of(status)) {
             bail!("that address is the keyspace {name} of this Synod: give the address of the old etcd");
@@ -171,8 +176,12 @@ impl SourceEtcdState {
     }
 
     /// Returns the problems that block a migration into a keyspace. `mirror` is the keyspace's migration state, if a
-    /// migration has already started.
-    pub(super) fn obstacles(&self, mirror: Option<&Mirror>, live: &ClusterStatus) -> Vec<String> {
+    /// migration has already started, and `replicas` are the nodes that store the keyspace.
+    pub(super) fn obstacles<'n>(
+        &self,
+        mirror: Option<&Mirror>,
+        replicas: impl Iterator<Item = &'n NodeStatus>,
+    ) -> Vec<String> {
         let is_foreign = |alarm: &u64| mirror.is_none_or(|mirror| !mirror.has_fence(*alarm));
         let foreign = self.alarms.of(AlarmType::Corrupt).find(is_foreign);
         let mut obstacles: Vec<String> = foreign.map(foreign_alarm_error).into_iter().collect();
@@ -183,7 +192,7 @@ impl SourceEtcdState {
         } else {
             DISK_SPACE_FACTOR * data
         };
-        for (_, node) in &live.nodes {
+        for node in replicas {
             let (name, disk, quota) = (&node.name, node.disk, node.store_quota_bytes);
             let free = disk.free_bytes.saturating_sub(disk.reserve_bytes);
             if disk.total_bytes > 0 && free < wanted {

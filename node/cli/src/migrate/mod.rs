@@ -37,14 +37,15 @@ use anyhow::{Result, anyhow, bail};
 use client::connection::login::Credentials;
 use client::survey::admin::{in_keyspace, split_keyspace};
 use client::survey::cluster_status::ClusterStatus;
-use status::KeyspaceStatus;
+use client::survey::placement::{allows, regions_of};
+use status::{KeyspaceStatus, NodeStatus};
 use storage::machine::{CopyProgress, MirrorOrigin, MirrorRejection};
 
 pub(crate) use arguments::Arguments;
 
 use crate::PrintFormat;
 use crate::copy::{CopyError, ImportStepSender, STEP_RETRY_TIMEOUT, fetch_terms, retry_until};
-use crate::keyspace::{AdminTarget, KeyspaceSpec, list_keyspaces};
+use crate::keyspace::{AdminTarget, KeyspaceSpec, PlacementChoice, list_keyspaces};
 use crate::output::exit_code;
 use crate::quorum::risk::RiskKind;
 use discovery::{DiscoveryError, SourceEtcdState};
@@ -75,6 +76,7 @@ struct Migration<'a> {
     max_request_bytes: usize,
     /// The accepted risks of the keyspace's quorum system.
     quorum_risks: Vec<RiskKind>,
+    placement: PlacementChoice,
     /// The credentials for the old etcd.
     user: Option<Credentials>,
 }
@@ -100,6 +102,7 @@ impl<'a> Migration<'a> {
         Ok(Migration {
             keyspaces: list_keyspaces(&live.nodes[0].0, nodes.timeout)?,
             quorum_risks: arguments.quorum_risks(),
+            placement: arguments.placement.choice(),
             // `--rollback` does not contact the old etcd, so it must not prompt for a password.
             user: if arguments.rollback {
                 None
@@ -118,6 +121,10 @@ impl<'a> Migration<'a> {
         let (arguments, aim) = (self.arguments, self.arguments.mode());
         if arguments.rollback {
             return self.roll_back();
+        }
+        // `--abort` creates nothing, so it needs no placement.
+        if aim != MigrationMode::Abort || self.keyspace().is_some() {
+            self.placement.check_restore_target(self.name, &self.admin.nodes())?;
         }
         let mut etcd = self.connect(&arguments.urls)?;
         let copy_state = self.copy_state()?;
@@ -249,6 +256,7 @@ impl<'a> Migration<'a> {
             name: self.name,
             home: self.arguments.home.as_deref(),
             system: self.arguments.system.as_deref(),
+            placement: self.placement.clone(),
             accept: &self.quorum_risks,
             dry_run: self.arguments.dry_run,
             for_restore: true,
@@ -260,6 +268,17 @@ impl<'a> Migration<'a> {
 
     fn keyspace(&self) -> Option<&KeyspaceStatus> {
         self.keyspaces.iter().find(|keyspace| keyspace.name == self.name)
+    }
+
+    /// Returns whether the nodes in `region` have, or will get, a replica of the keyspace.
+    fn is_placed_in(&self, region: &str) -> bool {
+        allows(self.keyspace().map_or(self.placement.regions(), regions_of), region)
+    }
+
+    /// Returns the endpoint and status of each responding node that has, or will get, a replica of the keyspace.
+    fn replicas(&self) -> impl Iterator<Item = &(String, NodeStatus)> {
+        let nodes = self.live.nodes.iter();
+        nodes.filter(|(_, node)| self.is_placed_in(&node.region))
     }
 
     fn is_rolled_back(&self) -> bool {

@@ -37,18 +37,22 @@ impl ConfigComparison<'_> {
     pub(crate) fn table(&self) -> String {
         let now = format!("now (epoch {})", self.before.epoch());
         let after = format!("after (epoch {})", self.after.epoch());
-        self.table_with_titles([&now, &after])
+        self.format([&now, &after], true)
     }
 
-    /// Formats the comparison as a table with these column titles.
+    /// Formats the comparison of two different keyspaces, with their names as column titles.
     pub(crate) fn table_with_titles(&self, titles: [&str; 2]) -> String {
+        self.format(titles, false)
+    }
+
+    fn format(&self, titles: [&str; 2], is_change: bool) -> String {
         let mut text = String::new();
         // Writing to a `String` cannot fail.
-        let _ = self.write(titles, &mut text);
+        let _ = self.write(titles, is_change, &mut text);
         text
     }
 
-    fn write(&self, titles: [&str; 2], out: &mut String) -> std::fmt::Result {
+    fn write(&self, titles: [&str; 2], is_change: bool, out: &mut String) -> std::fmt::Result {
         let mut table = Builder::default();
         table.push_record(["", titles[0], titles[1]]);
         let mut row = |name: String, tell: &dyn Fn(&Configuration) -> String| {
@@ -91,7 +95,7 @@ impl ConfigComparison<'_> {
             }
         }
         writeln!(out, "{}", table.build().with(Style::sharp()))?;
-        for (member, fates) in self.after.member_changes(self.before) {
+        for (member, fates) in self.after.member_changes(self.before).into_iter().filter(|_| is_change) {
             for fate in fates {
                 writeln!(out, "{} (node {}) {fate}", member.name, member.node)?;
             }

@@ -232,6 +232,18 @@ impl Reconfiguration<'_> {
         };
         let polled = targets().find(|(_, status)| leads(status)).or(targets().next());
         let Some((endpoint, _)) = polled else {
+            if self
+                .targets
+                .endpoints
+                .iter()
+                .all(|target| live.outside.contains(target))
+            {
+                bail!(
+                    "only a node with a replica of the keyspace can change it, and none of the endpoints has one. Pass \
+                     such a node with --endpoints, for example {}",
+                    split_keyspace(&live.nodes[0].0).0
+                );
+            }
             reporter.waiting(&format!("no endpoint responds: {}", live.failures.join("; ")));
             std::thread::sleep(POLL_INTERVAL);
             return Ok(false);

@@ -5,8 +5,10 @@ use std::time::Instant;
 
 use anyhow::{Result, anyhow};
 use archive::{BackupSummary, RestoreSteps};
-use clap::Args;
+use clap::{ArgGroup, Args};
 use client::survey::admin::split_keyspace;
+use client::survey::cluster_status::ClusterStatus;
+use client::survey::placement::{allows, regions_of};
 use engine::capacity::{CapacityError, KEYSPACE_BYTES, LogCapacity};
 use server::http::import::ImportInfo;
 use settings::keyspace::{DEFAULT, check_name};
@@ -14,7 +16,7 @@ use storage::machine::{CopyProgress, CopyStep};
 
 use super::progress_bar;
 use crate::copy::{CopyError, ImportStepSender, STEP_RETRY_TIMEOUT, STEP_TIMEOUT, fetch_terms, retry_until};
-use crate::keyspace::{AdminTarget, KeyspaceSpec};
+use crate::keyspace::{AdminTarget, KeyspaceSpec, PlacementOptions};
 use crate::quorum::risk::RiskKind;
 
 /// The maximum disk space that the journal and compactions use during a restore, in addition to the store.
@@ -22,10 +24,13 @@ const MAX_JOURNAL_BYTES: u64 = 512 << 20;
 
 /// The running cluster to restore into, and the options for a new keyspace.
 #[derive(Debug, Args)]
+#[command(group = ArgGroup::new("placed").args(["regions", "all_nodes", "backup_url", "backup"]).multiple(true).conflicts_with("settings"))]
 pub(super) struct RestoreTarget {
     /// The home region of a new keyspace [default: the region of the leader of `default`]
     #[arg(long, value_name = "REGION", conflicts_with = "settings")]
     home: Option<String>,
+    #[command(flatten)]
+    placement: PlacementOptions,
     /// The quorum system of a new keyspace [default: as for `synod keyspace create`]
     #[arg(long, value_name = "SYSTEM", conflicts_with = "settings")]
     system: Option<String>,
@@ -39,9 +44,14 @@ pub(super) struct RestoreTarget {
 impl RestoreTarget {
     /// Restores `file` into the keyspace `name`, with its revision raised by `bump`.
     pub(super) fn restore(&self, name: &str, file: &Path, bump: u64) -> Result<BackupSummary> {
-        let steps = check_restore(&self.admin, name, file, bump)?;
-        let wanted = KeyspaceSpec::restore_target(name, self.home.as_deref(), self.system.as_deref(), &self.accept);
-        if name != DEFAULT {
+        let wanted = KeyspaceSpec {
+            placement: self.placement.choice(),
+            ..KeyspaceSpec::restore_target(name, self.home.as_deref(), self.system.as_deref(), &self.accept)
+        };
+        let steps = check_restore(&self.admin, name, file, bump, wanted.placement.regions())?;
+        if name == DEFAULT {
+            wanted.placement.check_restore_target(name, &self.admin.nodes())?;
+        } else {
             wanted.create(&self.admin)?;
         }
         send_restore(&self.admin, name, &steps)?;
@@ -49,8 +59,15 @@ impl RestoreTarget {
     }
 }
 
-/// Checks the whole file, and that the keyspace `name` has space for it. Nothing changes.
-pub(crate) fn check_restore(admin: &AdminTarget, name: &str, file: &Path, bump: u64) -> Result<RestoreSteps> {
+/// Checks the whole file, and that the keyspace `name` has space for it. Nothing changes. `regions` are those of a new
+/// keyspace, or empty for all nodes.
+pub(crate) fn check_restore(
+    admin: &AdminTarget,
+    name: &str,
+    file: &Path,
+    bump: u64,
+    regions: &[String],
+) -> Result<RestoreSteps> {
     let nodes = &admin.nodes;
     nodes.trust.install();
     if name != DEFAULT {
@@ -65,9 +82,21 @@ pub(crate) fn check_restore(admin: &AdminTarget, name: &str, file: &Path, bump: 
     let steps = RestoreSteps::check(file, bump, fetch_terms(&endpoints, nodes.timeout)?.max_request_bytes)?;
     // The keyspace may not exist yet, or an earlier run may have copied part of the file.
     let present = fetch_terms(&sender.endpoints, nodes.timeout).ok();
-    let capacity = fetch_terms(&endpoints, nodes.timeout)?.capacity;
+    let capacity = match regions_to_check(admin, name, regions) {
+        regions if regions.is_empty() => fetch_terms(&endpoints, nodes.timeout)?.capacity,
+        regions => {
+            let mut status = ClusterStatus::fetch(&admin.nodes().admin)?.most_current().clone();
+            status.members.retain(|member| allows(&regions, &member.region));
+            LogCapacity::of(&status)
+        }
+    };
     check_capacity(&steps, &capacity, present).map_err(|error| anyhow!("nothing is restored, because {error}"))?;
     Ok(steps)
+}
+
+/// Returns the regions of the keyspace `name` if it exists, and otherwise `planned`.
+fn regions_to_check(admin: &AdminTarget, name: &str, planned: &[String]) -> Vec<String> {
+    admin.nodes().find(name).as_ref().map_or(planned, regions_of).to_vec()
 }
 
 /// Checks that the remaining data fits on every disk, and that all data fits the quota. `present` describes the

@@ -37,15 +37,19 @@ Examples:
   synod snapshot save s3://backups/monday.snap
   synod snapshot status monday.snap -o json
   synod snapshot restore monday.snap --keyspace orders --home eu-west-1
+  synod snapshot restore monday.snap --keyspace orders --regions eu-west-1,eu-central-1 --backup none
   synod snapshot restore monday.snap --settings new.toml --data-dir /var/lib/synod-new
   synod snapshot restore monday.snap --settings new.toml --bump-revision 1000000000 --mark-compacted
   synod snapshot convert etcd.db orders.snap
   synod snapshot convert monday.snap monday.db --to etcd
 
+--all-keyspaces skips, with a warning, the keyspaces that are placed outside the regions of all endpoints.
+
 Files and directories may be s3://, gs://, az:// or file:// URLs. The backup then passes through TMPDIR.
 
 With --keyspace, `restore` writes into a running cluster. The keyspace must be missing or empty, and rejects clients \
-until the restore is complete. If the command is interrupted, run it again.
+until the restore is complete. If the command is interrupted, run it again. Once any keyspace is restricted to regions, \
+a new one needs --regions or --all-nodes.
 
 With --settings, `restore` prepares one node of a new cluster, which needs a new name and new certificates. Use the \
 same file and flags for every node, and then start the nodes without --bootstrap. Nodes that were restored \

@@ -1,7 +1,7 @@
 //! `synod snapshot save`: backs up keyspaces. A client port gives access to its own keyspace, and the admin port to all
 //! keyspaces.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -10,6 +10,7 @@ use archive::{BackupDirectory, BackupSummary};
 use clap::{ArgGroup, Args};
 use client::connection::{LoginOptions, TlsOptions};
 use client::survey::admin::{AdminCredentials, download, get, in_keyspace, split_keyspace};
+use client::survey::placement::{describe_regions, regions_of};
 use serde_json::json;
 use server::http::BACKUP_PATH;
 use settings::keyspace::{DEFAULT, check_name};
@@ -40,7 +41,7 @@ pub(super) struct SaveArgs {
     /// SYNOD_ENDPOINTS or 127.0.0.1:7480]
     #[arg(long, alias = "endpoint", value_name = "HOST:PORT", value_delimiter = ',')]
     endpoints: Vec<String>,
-    /// Saves every keyspace into DIR/NAME, through the admin port
+    /// Saves every keyspace that has a replica at one of the endpoints into DIR/NAME, through the admin port
     #[arg(long, requires = "into")]
     all_keyspaces: bool,
     /// Saves this keyspace, through the admin port
@@ -182,7 +183,17 @@ impl SaveArgs {
         };
         // Save `default` first, so that the list of keyspaces read next is at least as new as this backup.
         save(DEFAULT);
-        self.other_keyspaces()?.iter().for_each(|name| save(name));
+        for (name, keyspace) in self.other_keyspaces()? {
+            if keyspace.remote {
+                // This is no failure, because each region has a job that saves the keyspaces of that region.
+                eprintln!(
+                    "WARNING: {name} is NOT saved, because no endpoint that responds has a replica. Save it from {}",
+                    describe_regions(regions_of(&keyspace))
+                );
+            } else {
+                save(&name);
+            }
+        }
         let text = self.summary(&saved);
         if failed.is_empty() {
             return Ok(text);
@@ -195,9 +206,13 @@ impl SaveArgs {
     }
 
     /// Returns the keyspaces other than `default` that any node knows, except those that are deleted or being migrated
-    /// from etcd.
-    fn other_keyspaces(&self) -> Result<BTreeSet<String>> {
-        let (mut names, mut reasons, nodes) = (BTreeSet::new(), Vec::new(), self.admin_endpoints());
+    /// from etcd. A keyspace is `remote` only if it is at every node that knows it.
+    fn other_keyspaces(&self) -> Result<BTreeMap<String, KeyspaceStatus>> {
+        let (mut all, mut reasons, nodes) = (
+            BTreeMap::<String, KeyspaceStatus>::new(),
+            Vec::new(),
+            self.admin_endpoints(),
+        );
         for (node, _) in nodes.iter().map(|node| split_keyspace(node)) {
             let read =
                 |text: String| serde_json::from_str::<Vec<KeyspaceStatus>>(&text).with_context(|| node.to_owned());
@@ -209,7 +224,11 @@ impl SaveArgs {
                     let keyspaces = keyspaces
                         .into_iter()
                         .filter(|one| one.deleted.is_none() && one.take_over.is_none());
-                    names.extend(keyspaces.map(|one| one.name));
+                    for one in keyspaces {
+                        if all.get(&one.name).is_none_or(|known| known.remote) {
+                            all.insert(one.name.clone(), one);
+                        }
+                    }
                 }
                 Err(reason) => reasons.push(format!("{reason:#}")),
             }
@@ -218,8 +237,8 @@ impl SaveArgs {
             bail!("cannot list the keyspaces: {}", reasons.join("; "));
         }
         // Each name becomes a directory name, so it must be valid.
-        names.retain(|name| check_name(name).is_ok());
-        Ok(names)
+        all.retain(|name, _| check_name(name).is_ok());
+        Ok(all)
     }
 
     fn summary(&self, saved: &[(String, PathBuf, BackupSummary)]) -> String {

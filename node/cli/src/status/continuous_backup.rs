@@ -5,15 +5,27 @@ use client::survey::cluster_status::ClusterStatus;
 use client::survey::keyspaces::KeyspaceSummary;
 use status::BackupStatus;
 
-/// Returns the extra lines about continuous backup, or nothing if no node has it enabled. Only keyspaces that need
+/// Returns the extra lines about continuous backup, or nothing if no keyspace has it enabled. Only keyspaces that need
 /// attention get a line of their own.
 pub(super) fn summary(live: &ClusterStatus, keyspaces: &[KeyspaceSummary]) -> String {
     let nodes = || live.nodes.iter().map(|(_, status)| status);
     let preferred = live.leader().into_iter().chain(nodes());
     let Some(backup) = preferred.filter_map(|status| status.backup.as_ref()).next() else {
-        return String::new();
+        // A placed keyspace may have a URL of its own.
+        return other_keyspaces(keyspaces);
     };
-    let mut text = format!("\nbackup to {}: {}", backup.url, describe(backup));
+    let mut text = format!("\nbackup to {}: {}", backup.url, describe(backup)) + &other_keyspaces(keyspaces);
+    let differing = nodes().filter(|status| status.backup.as_ref().is_none_or(|own| own.url != backup.url));
+    let differing: Vec<&str> = differing.map(|status| status.name.as_str()).collect();
+    if !differing.is_empty() {
+        text += &format!("\nbackup.url IS MISSING OR DIFFERENT ON: {}", differing.join(", "));
+    }
+    text
+}
+
+/// Returns the lines about the keyspaces other than `default`.
+fn other_keyspaces(keyspaces: &[KeyspaceSummary]) -> String {
+    let mut text = String::new();
     let others = keyspaces.iter().skip(1);
     let others: Vec<_> = others
         .filter_map(|line| Some((&line.name, line.backup.as_ref()?)))
@@ -27,11 +39,6 @@ pub(super) fn summary(live: &ClusterStatus, keyspaces: &[KeyspaceSummary]) -> St
     }
     for (name, backup) in unhealthy {
         text += &format!("\nbackup of {name}: {}", describe(backup));
-    }
-    let differing = nodes().filter(|status| status.backup.as_ref().is_none_or(|own| own.url != backup.url));
-    let differing: Vec<&str> = differing.map(|status| status.name.as_str()).collect();
-    if !differing.is_empty() {
-        text += &format!("\nbackup.url IS MISSING OR DIFFERENT ON: {}", differing.join(", "));
     }
     text
 }

@@ -23,6 +23,9 @@ const MAX_RESPONSE_BYTES: usize = 16 << 20;
 /// Separates the address from the keyspace in an endpoint such as `127.0.0.1:7480/keyspaces/orders`.
 const KEYSPACE_PREFIX: &str = "/keyspaces/";
 
+/// The HTTP status with which a node outside a keyspace's regions responds to requests for that keyspace.
+pub const PLACED_ELSEWHERE: u16 = 421;
+
 const TOKEN_VARIABLE: &str = "SYNOD_ADMIN_TOKEN_FILE";
 const OLD_TOKEN_VARIABLE: &str = "SYNOD_OPERATORS_TOKEN_FILE";
 
@@ -68,6 +71,12 @@ pub enum RequestError {
 }
 
 impl RequestError {
+    /// Returns whether the node works, but is outside the regions of the keyspace that the request names.
+    #[must_use]
+    pub fn is_placed_elsewhere(&self) -> bool {
+        matches!(self, RequestError::Status { code, .. } if *code == PLACED_ELSEWHERE)
+    }
+
     fn transport(endpoint: &Endpoint, cause: HttpError) -> RequestError {
         let endpoint = endpoint.to_string();
         RequestError::Transport { endpoint, cause }

@@ -51,6 +51,26 @@ impl Endpoints {
             threads.into_iter().filter_map(|thread| thread.join().ok()).collect()
         })
     }
+
+    /// Discovers the replicas of the keyspace that `outside` names, which is an endpoint of a node without a replica.
+    /// Returns the endpoint and the status of each replica that responds.
+    #[must_use]
+    pub fn discover_replicas(&self, outside: &str) -> Vec<(String, NodeStatus)> {
+        let with = |endpoints| Endpoints {
+            endpoints,
+            ..self.clone()
+        };
+        let (node, keyspace) = split_keyspace(outside);
+        let Ok(cluster) = ClusterStatus::fetch_all(&with(vec![node.to_owned()])) else {
+            return Vec::new();
+        };
+        let others = cluster.nodes[1..].iter();
+        let others = with(others.map(|(node, _)| format!("{node}{keyspace}")).collect());
+        let answers = others.fetch_statuses().into_iter();
+        answers
+            .filter_map(|(endpoint, answer)| Some((endpoint.to_owned(), serde_json::from_str(&answer.ok()?).ok()?)))
+            .collect()
+    }
 }
 
 /// The timeout for a guessed endpoint.
@@ -63,6 +83,8 @@ pub struct ClusterStatus {
     pub nodes: Vec<(String, NodeStatus)>,
     /// The error message for each endpoint that returned no status.
     pub failures: Vec<String>,
+    /// The endpoints whose nodes are outside the keyspace's regions, and so have no status of it.
+    pub outside: Vec<String>,
     newest: Configuration,
     newest_from: u64,
 }
@@ -73,6 +95,15 @@ pub enum ClusterStatusError {
     /// No endpoint returned a status.
     #[error("no node responded: {}. Pass the admin port of a running node with --endpoints", failures.join("; "))]
     NoResponse {
+        /// The error message for each endpoint.
+        failures: Vec<String>,
+    },
+    /// Only nodes outside the keyspace's regions responded.
+    #[error(
+        "no node with a replica responded: {}. Pass the admin port of a node in the keyspace's regions with --endpoints",
+        failures.join("; ")
+    )]
+    NoReplica {
         /// The error message for each endpoint.
         failures: Vec<String>,
     },
@@ -105,17 +136,28 @@ pub enum ClusterStatusError {
 }
 
 impl ClusterStatus {
-    /// Queries the given endpoints in parallel.
+    /// Queries the given endpoints in parallel. If they name a keyspace, and only nodes outside its regions respond, its
+    /// replicas are discovered instead.
     pub fn fetch(endpoints: &Endpoints) -> Result<ClusterStatus, ClusterStatusError> {
-        let (mut nodes, mut failures) = (Vec::new(), Vec::new());
+        let (mut nodes, mut failures, mut outside) = (Vec::new(), Vec::new(), Vec::new());
         for (endpoint, answer) in endpoints.fetch_statuses() {
+            if answer.as_ref().is_err_and(RequestError::is_placed_elsewhere) {
+                outside.push(endpoint.to_owned());
+            }
             match answer.map(|text| serde_json::from_str(&text)) {
                 Ok(Ok(status)) => nodes.push((endpoint.to_owned(), status)),
                 Ok(Err(_)) => failures.push(format!("{endpoint}: the response is not the status of a Synod node")),
                 Err(error) => failures.push(error.to_string()),
             }
         }
-        ClusterStatus::from_statuses(nodes, failures)
+        if let Some(first) = outside.first().filter(|_| nodes.is_empty()) {
+            nodes = endpoints.discover_replicas(first);
+            if nodes.is_empty() {
+                return Err(ClusterStatusError::NoReplica { failures });
+            }
+        }
+        let live = ClusterStatus::from_statuses(nodes, failures)?;
+        Ok(ClusterStatus { outside, ..live })
     }
 
     /// Queries the given endpoints, and then all other members that can be discovered.
@@ -207,6 +249,7 @@ impl ClusterStatus {
         Ok(ClusterStatus {
             nodes,
             failures,
+            outside: Vec::new(),
             newest,
             newest_from,
         })

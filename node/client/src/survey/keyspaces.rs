@@ -9,7 +9,7 @@ use status::{Abstention, BackupStatus, KeyspaceStatus, NodeStatus, RequestSummar
 use super::admin::{get, split_keyspace};
 use super::availability::Availability;
 use super::cluster_status::ClusterStatus;
-use super::region;
+use super::{placement, region};
 
 /// The maximum number of keyspaces that are queried concurrently.
 const MAX_CONCURRENT_QUERIES: usize = 16;
@@ -39,6 +39,8 @@ pub struct KeyspaceSummary {
     pub goal: Option<String>,
     /// The continuous backup, if it is enabled.
     pub backup: Option<BackupStatus>,
+    /// The regions, the state of a move and the unerased copies, if the keyspace has a placement.
+    pub placement: Option<String>,
 }
 
 /// The health of a keyspace, ordered from best to worst.
@@ -111,9 +113,75 @@ fn fetch_lists(live: &ClusterStatus, timeout: Duration) -> Vec<(&str, &NodeStatu
     })
 }
 
-/// Summarises a keyspace from the status of its leader, or else of any node that serves it.
+/// Summarises a keyspace. The nodes outside its regions count only if no node inside them has responded.
 fn summarize(name: &str, reports: &[KeyspaceReport<'_>], timeout: Duration) -> KeyspaceSummary {
-    let mut serving: Vec<&KeyspaceReport<'_>> = reports
+    let (outside, inside): (Vec<_>, Vec<_>) = reports.iter().partition(|report| report.status.remote);
+    let relayed = outside.iter().max_by_key(|report| report.status.has_working_leader());
+    let line = match relayed.filter(|_| inside.is_empty()) {
+        Some(report) => summary_from_outside(name, report),
+        None => summarize_replicas(name, &inside, timeout),
+    };
+    let newest = reports.iter().max_by_key(|report| report.node.applied);
+    KeyspaceSummary {
+        placement: newest.and_then(|report| describe_placement(&report.status, line.backup.is_some())),
+        ..line
+    }
+}
+
+/// Describes the placement, and what an unfinished move has left to do. `is_archived` says whether the keyspace has a
+/// continuous backup.
+fn describe_placement(keyspace: &KeyspaceStatus, is_archived: bool) -> Option<String> {
+    let mut text = placement::describe(keyspace)?;
+    let is_restricted = !placement::regions_of(keyspace).is_empty();
+    if is_archived && is_restricted && placement::backup_of(keyspace) == placement::CLUSTER_BACKUP {
+        text += "; archived to the cluster's backup.url";
+    }
+    Some(match &keyspace.following {
+        Some(changes) if keyspace.blocked => format!("{text}; BLOCKED: {changes}"),
+        Some(changes) => format!("{text}; remaining: {changes}"),
+        None => text,
+    })
+}
+
+/// Builds the summary from the little that a node outside the keyspace's regions has learned from a replica.
+fn summary_from_outside(name: &str, report: &KeyspaceReport<'_>) -> KeyspaceSummary {
+    let (shown, reporter) = (&report.status, &report.node.name);
+    let (health, state) = match &shown.unserved {
+        Some(reason) => (KeyspaceHealth::Unavailable, reason.as_str()),
+        None if shown.has_working_leader() => (KeyspaceHealth::Healthy, "has a leader"),
+        None => (KeyspaceHealth::Unavailable, "WRITES DO NOT WORK (no quorum)"),
+    };
+    let leader = shown.leader.and_then(|leader| report.node.member(leader));
+    KeyspaceSummary {
+        leader: leader.map(|leader| (leader.name.clone(), leader.region.clone())),
+        health,
+        ..KeyspaceSummary::unavailable(name, &shown.home, format!("{state}, according to {reporter}"))
+    }
+}
+
+impl KeyspaceSummary {
+    /// Returns the summary of a keyspace of which no details are known.
+    fn unavailable(name: &str, home: &str, state: String) -> KeyspaceSummary {
+        KeyspaceSummary {
+            name: name.to_owned(),
+            home: home.to_owned(),
+            leader: None,
+            writes_per_second: None,
+            state,
+            health: KeyspaceHealth::Unavailable,
+            survives: String::new(),
+            commits_in_one_region: false,
+            reads: None,
+            goal: None,
+            backup: None,
+            placement: None,
+        }
+    }
+}
+
+/// Summarises a keyspace from the status of its leader, or else of any node that serves it.
+fn summarize_replicas(name: &str, reports: &[&KeyspaceReport<'_>], timeout: Duration) -> KeyspaceSummary {
+    let mut serving: Vec<_> = reports
         .iter()
         .filter(|report| report.status.unserved.is_none())
         .collect();
@@ -129,22 +197,9 @@ fn summarize(name: &str, reports: &[KeyspaceReport<'_>], timeout: Duration) -> K
     });
     let Some((mut status, recent)) = told else {
         let reason = reports.iter().find_map(|report| report.status.unserved.clone());
-        return KeyspaceSummary {
-            name: name.to_owned(),
-            home: reports
-                .first()
-                .map(|report| report.status.home.clone())
-                .unwrap_or_default(),
-            leader: None,
-            writes_per_second: None,
-            state: reason.unwrap_or_else(|| "no node reports its status".to_owned()),
-            health: KeyspaceHealth::Unavailable,
-            survives: String::new(),
-            commits_in_one_region: false,
-            reads: None,
-            goal: None,
-            backup: None,
-        };
+        let state = reason.unwrap_or_else(|| "no node reports its status".to_owned());
+        let home = reports.first().map_or("", |report| &report.status.home);
+        return KeyspaceSummary::unavailable(name, home, state);
     };
     // Add the nodes with a full disk here, because older versions do not report a full disk to their leader.
     let full = reports.iter().filter(|report| !report.node.disk.enough);
@@ -172,17 +227,12 @@ fn summary_from_status(
     let leader = status.leader.and_then(|leader| status.member(leader));
     let leader = leader.map(|leader| (leader.name.clone(), leader.region.clone()));
     let line = KeyspaceSummary {
-        name: name.to_owned(),
-        home: status.home.clone(),
         leader,
         writes_per_second: Some(recent.writes_per_second),
-        state: String::new(),
-        health: KeyspaceHealth::Unavailable,
-        survives: String::new(),
-        commits_in_one_region: false,
         reads: status.reads_everywhere(),
         goal: status.describe_goal(),
         backup: status.backup.clone(),
+        ..KeyspaceSummary::unavailable(name, &status.home, String::new())
     };
     status
         .abstaining

@@ -4,6 +4,7 @@
 //! * [`keyspace_endpoints`]: endpoints for commands that act on one keyspace
 //! * [`admin`]: requests to a node's admin port
 //! * [`keyspaces`]: a summary of each keyspace
+//! * [`placement`]: the regions that a keyspace is restricted to
 //! * [`availability`]: whether writes and elections work with the members that currently vote
 //! * [`estimate`]: commit and election latency, predicted from measured round trips
 //! * [`reads`]: the effect of local reads on read and write latency
@@ -17,5 +18,6 @@ pub mod discovery;
 pub mod estimate;
 pub mod keyspace_endpoints;
 pub mod keyspaces;
+pub mod placement;
 pub mod reads;
 pub mod region;

@@ -94,6 +94,17 @@ impl KeyspaceRoster {
             .collect()
     }
 
+    /// Returns the numbers of the keyspaces that the stopped node in `data_dir` has left. What remains of their
+    /// directories is erased at the next start.
+    #[must_use]
+    pub fn left_in(data_dir: &Path) -> BTreeSet<u64> {
+        let lines = read(data_dir).into_iter().flatten().flatten();
+        lines
+            .filter(|(_, line)| line.has_left)
+            .map(|(number, _)| number)
+            .collect()
+    }
+
     /// Returns whether the roster was read or rebuilt. Until then the node must not join any keyspace.
     pub(super) fn is_known(&self) -> bool {
         self.joined.is_some()

@@ -1,0 +1,147 @@
+//! The commands for placed keyspaces, and the other commands at nodes outside a keyspace's regions.
+
+use proto::etcdserverpb::kv_client::KvClient;
+use serde_json::{Value, json};
+
+use super::restore::{channel, range_all, refused, words};
+use super::{keyspace_status, retry_until_ok};
+use crate::support::admin::{run_ok, run_until, synod};
+use crate::support::{Cluster, put};
+
+/// Starts n1 and n2 in `eu`, and n3 in `us`.
+async fn start() -> Cluster {
+    let mut cluster = Cluster::prepare_in_regions(&["eu", "eu", "us"], "majority");
+    for member in &mut cluster.members {
+        member.arguments = vec!["--set".to_owned(), "listen.domain=synod.example".to_owned()];
+        member.start(true);
+    }
+    cluster.leader().await;
+    cluster
+}
+
+/// Returns the option that sends a command to these members only.
+fn at(cluster: &Cluster, indices: &[usize]) -> String {
+    let endpoint = |index: &usize| format!("127.0.0.1:{}", cluster.members[*index].http);
+    format!(
+        "--endpoints {}",
+        indices.iter().map(endpoint).collect::<Vec<_>>().join(",")
+    )
+}
+
+async fn run(cluster: &Cluster, line: &str) -> String {
+    run_ok(cluster, &words(line)).await
+}
+
+async fn write_key(cluster: &Cluster, name: &str) {
+    let client = KvClient::new(channel(&cluster.members[0], name));
+    retry_until_ok(cluster, async || client.clone().put(put("k", "v")).await).await;
+}
+
+async fn count_keys(cluster: &Cluster, index: usize, name: &str) -> i64 {
+    let client = KvClient::new(channel(&cluster.members[index], name));
+    let response = retry_until_ok(cluster, async || client.clone().range(range_all(0)).await).await;
+    response.into_inner().count
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn place_checks_risks_waits_for_the_move_and_warns_of_a_copy_on_a_stopped_node() {
+    let mut cluster = start().await;
+    run(&cluster, "keyspace create orders --home eu").await;
+    write_key(&cluster, "orders").await;
+    let output = run(&cluster, "keyspace place orders --all-nodes").await;
+    assert!(output.ends_with("orders is on n1, n2, n3\n"), "{output}");
+    let place = "keyspace place orders --regions eu";
+    refused(&cluster, place, "--accept-risk one-node-stops").await;
+    let output = run(&cluster, &format!("{place} --dry-run")).await;
+    assert!(output.contains("orders would be on n1, n2,"), "{output}");
+    assert_eq!(keyspace_status(&cluster, "orders").await.placement, None);
+
+    cluster.members[2].stop();
+    run_until(&cluster, &words("status"), "down: n3").await;
+    let place = format!("{place} --accept-risk one-node-stops");
+    let output = run(&cluster, &place).await;
+    for part in [
+        "WARNING: n3 is down, and keeps its copy",
+        "WARNING: orders has no continuous backup",
+        "orders is on n1, n2\n",
+    ] {
+        assert!(output.contains(part), "{output}");
+    }
+    for command in ["keyspace list", "status"] {
+        run_until(&cluster, &words(command), "placed in eu (n1, n2); NOT ERASED YET on n3").await;
+    }
+
+    cluster.members[2].start(false);
+    run_until(&cluster, &words("status"), "placed in eu (n1, n2); no continuous").await;
+    let output = run(&cluster, &format!("{place} -o json")).await;
+    let steps = output.lines().map(|line| serde_json::from_str(line).expect("JSON"));
+    let done: Value = steps.collect::<Vec<_>>().pop().expect("a line");
+    assert_eq!(done["members"], json!(["n1", "n2"]), "{done}");
+    assert_eq!(done["placement"]["unerased"], json!([]), "{done}");
+    cluster.members[2].stop();
+    // A crash during the erasure can leave the keyspace's record without its directory.
+    let record = |index: usize| cluster.members[index].data().join("keyspaces/1.toml");
+    std::fs::copy(record(0), record(2)).expect("copied");
+    run(&cluster, "disk check data-3").await;
+    cluster.members[2].start(false);
+
+    let output = run(&cluster, "keyspace place orders --all-nodes").await;
+    assert!(
+        output.ends_with("orders is on n1, n2, n3\n") && !output.contains("WARNING"),
+        "{output}"
+    );
+    assert_eq!(count_keys(&cluster, 2, "orders").await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn commands_at_a_node_outside_the_regions_work_or_name_the_next_step() {
+    let cluster = start().await;
+    let (outside, outside_first) = (at(&cluster, &[2]), at(&cluster, &[2, 0]));
+    let create = "keyspace create orders --accept-risk one-node-stops";
+    refused(&cluster, &format!("{create} --home eu --regions eu,ap"), "from eu, us").await;
+    refused(&cluster, &format!("{create} --home us --regions eu"), "must be one of").await;
+    run(&cluster, &format!("{create} --home eu --regions eu {outside}")).await;
+    refused(
+        &cluster,
+        &format!("{create} --home eu --all-nodes"),
+        "on the nodes in eu",
+    )
+    .await;
+    write_key(&cluster, "orders").await;
+
+    let output = run_until(&cluster, &words("status"), "orders: placed in eu (n1, n2)").await;
+    assert!(!output.contains("NOT SERVED"), "{output}");
+    let output = run(&cluster, "status --keyspace orders").await;
+    assert!(output.contains("outside the keyspace's regions"), "{output}");
+    run(&cluster, &format!("member list --keyspace orders {outside_first}")).await;
+    let change = format!("member role n2 acceptor --keyspace orders --accept-risk one-node-stops {outside}");
+    refused(&cluster, &change, "with a replica").await;
+
+    std::fs::create_dir(cluster.directory.path().join("saved")).expect("a directory");
+    let save = "snapshot save --all-keyspaces --into saved";
+    let output = synod(&cluster, &words(&format!("{save} {outside}"))).await;
+    let warning = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        output.status.success() && warning.contains("orders is NOT saved"),
+        "{warning}"
+    );
+    assert!(!cluster.directory.path().join("saved/orders").exists());
+    run(
+        &cluster,
+        &format!("snapshot save --keyspace orders orders.snap {outside_first}"),
+    )
+    .await;
+
+    let restore = "snapshot restore orders.snap --keyspace copy --accept-risk one-node-stops";
+    refused(&cluster, restore, "or --all-nodes").await;
+    refused(
+        &cluster,
+        &format!("{restore} --regions eu {outside}"),
+        "may only pass through",
+    )
+    .await;
+    assert!(!run(&cluster, "keyspace list").await.contains("copy"));
+    run(&cluster, &format!("{restore} --regions eu {outside_first}")).await;
+    assert_eq!(keyspace_status(&cluster, "copy").await.members, ["n1", "n2"]);
+    assert_eq!(count_keys(&cluster, 1, "copy").await, 1);
+}
