@@ -5,7 +5,7 @@ use clap::Args;
 use client::survey::availability::Availability;
 use client::survey::cluster_status::ClusterStatus;
 use client::survey::placement::{allows, describe_regions};
-use client::survey::region::commits_alone;
+use client::survey::region::{commits_alone, new_region_risk};
 use quorum::goal::{SurvivalGoal, Survive};
 use quorum::latency::RoundTrips;
 use quorum::planner::plan_for_home;
@@ -287,7 +287,12 @@ impl<'a> KeyspaceSpec<'a> {
             system,
             ..now.proposal().clone()
         };
-        now.followed_by(proposal).map_err(anyhow::Error::from)
+        let planned = now.followed_by(proposal)?;
+        // With only two regions, the planner lets the home region commit alone. Choosing regions must not imply that.
+        if !self.placement.regions().is_empty() && new_region_risk(now, &planned).is_some() {
+            return Ok(now.followed_by(now.proposal().clone())?);
+        }
+        Ok(planned)
     }
 
     /// Prints the configuration next to that of `default`, and fails if it has risks that are not accepted.

@@ -45,7 +45,7 @@ Examples:
   synod keyspace place orders --regions eu-west-1 --backup-url s3://eu-backups/synod --accept-risk one-region
   synod keyspace place orders --all-nodes
 
-Exit codes: 0 the move is complete (with --dry-run: possible); 1 the placement was rejected, or the move is not \
+Exit codes: 0 the move is complete (with --dry-run: possible; with --wait 0s: started); 1 the placement was rejected, or the move is not \
 complete yet; 2 invalid usage.")]
 pub(super) struct PlaceArgs {
     /// The keyspace
@@ -65,7 +65,8 @@ pub(super) struct PlaceArgs {
     /// Accepts a risk; may be repeated
     #[arg(long = "accept-risk", value_name = "RISK", value_enum)]
     accept: Vec<RiskKind>,
-    /// How long to wait for the move. After that the command fails, and the move goes on
+    /// How long to wait for the move. After that the command fails, and the move goes on. With 0s, it succeeds as soon
+    /// as the placement is stored
     #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "1h")]
     wait: Duration,
     #[command(flatten)]
@@ -98,6 +99,12 @@ impl PlaceArgs {
             return Ok(());
         }
         let version = self.send(&nodes, false)?.version;
+        if self.wait.is_zero() {
+            let text =
+                format!("the placement of {name} is stored; `synod keyspace list` shows the progress of the move");
+            print_step(output, "done", &text);
+            return Ok(());
+        }
         let mut watcher = MoveWatcher {
             name,
             nodes: &nodes,

@@ -59,6 +59,8 @@ async fn place_checks_risks_waits_for_the_move_and_warns_of_a_copy_on_a_stopped_
     cluster.members[2].stop();
     run_until(&cluster, &words("status"), "down: n3").await;
     let place = format!("{place} --accept-risk one-node-stops");
+    let output = run(&cluster, &format!("{place} --wait 0s")).await;
+    assert!(output.contains("the placement of orders is stored"), "{output}");
     let output = run(&cluster, &place).await;
     for part in [
         "WARNING: n3 is down, and keeps its copy",
