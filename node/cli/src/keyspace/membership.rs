@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, anyhow};
 use client::survey::availability::Availability;
 use client::survey::cluster_status::ClusterStatus;
-use quorum::{Configuration, NodeId};
+use quorum::NodeId;
 use server::http::keyspaces::no_quorum_advice;
 use status::{KeyspaceStatus, Role};
 
@@ -149,11 +149,7 @@ impl KeyspaceLists {
         let mut lists = Vec::new();
         for (endpoint, status) in nodes {
             match list_keyspaces(endpoint, timeout) {
-                Ok(mut list) => {
-                    list.iter_mut()
-                        .for_each(|shown| add_unnoticed_removals(shown, live.newest()));
-                    lists.push((status.node, list));
-                }
+                Ok(list) => lists.push((status.node, list)),
                 Err(reason) if lists.is_empty() => return Err(reason),
                 Err(_) => {}
             }
@@ -199,19 +195,6 @@ impl KeyspaceLists {
     }
 }
 
-/// Marks the members that have left the cluster as pending in a keyspace that is placed on other nodes. Its pending
-/// changes are reported by a replica, which may not have learned of the removal yet.
-fn add_unnoticed_removals(shown: &mut KeyspaceStatus, cluster: &Configuration) {
-    if !shown.remote || shown.deleted.is_some() {
-        return;
-    }
-    let has_left = |name: &&String| cluster.members().iter().all(|member| member.name != **name);
-    shown.leaving = shown.members.iter().filter(has_left).cloned().collect();
-    if shown.following.is_none() && !shown.leaving.is_empty() {
-        shown.following = Some(format!("{} must leave", shown.leaving.join(", ")));
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -244,20 +227,6 @@ mod tests {
             last = following.evaluate(&lists, &member, now).ok();
         }
         last.map(|stuck| stuck.into_iter().map(|stuck| stuck.reason).collect())
-    }
-
-    #[test]
-    fn a_removed_node_is_pending_in_a_remote_keyspace_whose_replica_has_not_noticed() {
-        let text = "[[member]]\nnode = 1\nname = \"n1\"\nregion = \"eu\"\naddress = \"h:1\"\n";
-        let cluster: Configuration = toml::from_str(text).expect("a configuration");
-        let mut shown = KeyspaceStatus {
-            remote: true,
-            members: vec!["n1".to_owned(), "n2".to_owned()],
-            ..KeyspaceStatus::default()
-        };
-        add_unnoticed_removals(&mut shown, &cluster);
-        assert_eq!(shown.leaving, ["n2"]);
-        assert_eq!(shown.following.as_deref(), Some("n2 must leave"));
     }
 
     #[test]

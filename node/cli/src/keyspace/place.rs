@@ -211,7 +211,7 @@ impl MoveWatcher<'_> {
         match (stuck.unwrap_or_default().pop(), &shown.following) {
             (Some(stuck), _) => format!("the move is stuck: {}", stuck.reason),
             (None, Some(changes)) => format!("remaining: {changes}"),
-            (None, None) => "the leader has yet to retire the previous configuration".to_owned(),
+            (None, None) => "the keyspace's leader has not confirmed the placement yet".to_owned(),
         }
     }
 

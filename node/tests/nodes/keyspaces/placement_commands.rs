@@ -85,6 +85,7 @@ async fn place_checks_risks_waits_for_the_move_and_warns_of_a_copy_on_a_stopped_
     let record = |index: usize| cluster.members[index].data().join("keyspaces/1.toml");
     std::fs::copy(record(0), record(2)).expect("copied");
     run(&cluster, "disk check data-3").await;
+    std::fs::remove_file(record(2)).expect("removed");
     cluster.members[2].start(false);
 
     let output = run(&cluster, "keyspace place orders --all-nodes").await;
