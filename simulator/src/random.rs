@@ -32,6 +32,8 @@ pub enum RandomStream {
     Lending,
     /// Survival goals.
     Goals,
+    /// The placement of keyspaces.
+    Placements,
 }
 
 /// A xoshiro256++ generator, seeded with SplitMix64.

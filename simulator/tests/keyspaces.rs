@@ -1,9 +1,12 @@
-//! Whole runs with keyspaces, in which nodes lose disks and directories, and are removed and added again.
+//! Whole runs with keyspaces, in which nodes lose disks and directories, and are removed and added again, and
+//! in which placements change.
 
 use simulator::{CoveragePoint, Plan, RunCounters, run};
 
 /// The number of seeds in the smoke test. `simulate --keyspaces --seeds 0..60` runs the same ones.
 const SMOKE_SEEDS: u64 = 60;
+/// The same for `simulate --placements`.
+const PLACEMENT_SEEDS: u64 = 30;
 
 #[test]
 fn seeds_with_keyspaces_pass_and_hit_the_coverage_points() {
@@ -21,6 +24,24 @@ fn seeds_with_keyspaces_pass_and_hit_the_coverage_points() {
         assert!(
             tally.coverage.get(*seen) > 0,
             "in {SMOKE_SEEDS} seeds it never happened that {}",
+            seen.name()
+        );
+    }
+}
+
+#[test]
+fn seeds_with_placements_pass_and_hit_the_coverage_points() {
+    let mut tally = RunCounters::default();
+    for seed in 0..PLACEMENT_SEEDS {
+        match run(&Plan::new(seed).with_placements()) {
+            Ok(summary) => tally.merge(&summary.tally),
+            Err(failure) => panic!("{failure}"),
+        }
+    }
+    for seen in CoveragePoint::OF_PLACEMENTS {
+        assert!(
+            tally.coverage.get(*seen) > 0,
+            "in {PLACEMENT_SEEDS} seeds it never happened that {}",
             seen.name()
         );
     }

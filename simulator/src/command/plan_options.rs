@@ -13,11 +13,14 @@ pub(super) struct PlanOptions {
     /// Give the nodes several keyspaces, each with a log of its own.
     #[arg(long)]
     keyspaces: bool,
+    /// Like --keyspaces, and change their placements in all runs.
+    #[arg(long)]
+    placements: bool,
     /// Enable local reads in all runs, instead of a quarter of them.
     #[arg(long)]
     read_everywhere: bool,
     /// Set survival goals in all runs whose nodes can meet one.
-    #[arg(long, conflicts_with = "keyspaces")]
+    #[arg(long, conflicts_with_all = ["keyspaces", "placements"])]
     goals: bool,
     /// Check only the property whose name starts with this prefix (for example I1).
     #[arg(long, value_name = "PROPERTY", value_parser = parse_property)]
@@ -34,7 +37,15 @@ impl PlanOptions {
     /// Returns the plan of `seed` with these options applied.
     pub(super) fn plan(&self, seed: u64) -> Plan {
         let plan = Plan::new(seed).with_mutant(self.mutant);
-        let plan = if self.keyspaces { plan.with_keyspaces() } else { plan };
+        let plan = if self.placements {
+            plan.with_placements()
+        } else if self.keyspaces {
+            plan.with_keyspaces()
+        } else if self.mutant.is_none() && !self.goals {
+            plan.with_occasional_placements()
+        } else {
+            plan
+        };
         let plan = if self.read_everywhere {
             plan.with_local_reads()
         } else {
@@ -64,6 +75,7 @@ impl PlanOptions {
         let reduced = (!words.is_empty()).then(|| format!(" --reduce '{words}'"));
         mutant
             .chain(keyspaces)
+            .chain(self.placements.then(|| " --placements".to_owned()))
             .chain(everywhere)
             .chain(self.goals.then(|| " --goals".to_owned()))
             .chain(only)

@@ -8,6 +8,7 @@
 //! | [`fault_scheduler`] | the kinds of faults, and their timing |
 //! | [`leader_leases`], [`client_leases`] | leader leases and leadership transfers; client leases |
 //! | [`local_reads`] | local reads |
+//! | [`keyspaces`] | keyspaces and their placements |
 //! | [`goals`] | survival goals |
 //! | [`reduction`], [`shrink`](mod@shrink) | removes parts of a plan, and searches for the smallest plan that still fails |
 
@@ -15,6 +16,7 @@ pub(crate) mod client_leases;
 pub(crate) mod fault_scheduler;
 pub(crate) mod focus;
 pub(crate) mod goals;
+pub(crate) mod keyspaces;
 pub(crate) mod leader_leases;
 pub(crate) mod local_reads;
 pub(crate) mod membership;

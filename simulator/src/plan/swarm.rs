@@ -14,6 +14,7 @@ use crate::plan::client_leases::ClientLeasePlan;
 use crate::plan::fault_scheduler::FaultKind;
 use crate::plan::focus::FaultFocus;
 use crate::plan::goals::GoalPlan;
+use crate::plan::keyspaces::PlacementPlan;
 use crate::plan::leader_leases::LeaderLeasePlan;
 use crate::plan::local_reads::LocalReadPlan;
 use crate::plan::membership::{configuration, members};
@@ -37,7 +38,10 @@ pub struct Plan {
     checked_properties: PropertySet,
     /// The numbers of the faults to omit.
     pub(crate) omitted: BTreeSet<u64>,
+    /// The first configuration of the cluster, which has all nodes.
     pub(crate) configuration: Configuration,
+    /// The first configuration of this log, if it is a keyspace that is created with a placement.
+    pub(crate) placed_genesis: Option<Configuration>,
     /// One-way delays by sender and receiver.
     pub(crate) delays: Vec<Vec<Duration>>,
     pub(crate) network: NetworkProfile,
@@ -59,6 +63,8 @@ pub struct Plan {
     pub(crate) goals: Option<GoalPlan>,
     /// The number of keyspaces besides `default`, each with its own log.
     pub(crate) keyspaces: usize,
+    /// The settings of placements, if the administrator places the keyspaces.
+    pub(crate) placements: Option<PlacementPlan>,
     /// Whether a disk may be rolled back while a message from the time of the restored contents is still in flight.
     /// Rule A10 assumes that this does not happen.
     pub(crate) restores_despite_old_messages: bool,
@@ -192,6 +198,7 @@ impl Plan {
             checked_properties: PropertySet::ALL,
             omitted: BTreeSet::new(),
             configuration,
+            placed_genesis: None,
             delays,
             network: network_profile(random, jitter, election_timeout),
             disk,
@@ -209,6 +216,7 @@ impl Plan {
             client_leases: None,
             goals: None,
             keyspaces: 0,
+            placements: None,
             restores_despite_old_messages: false,
         };
         let backlog = &mut Random::new(seed, RandomStream::Backlog);
@@ -244,6 +252,9 @@ impl Plan {
             favour.apply(&mut self);
         }
         self.mutant = mutant;
+        if mutant.is_some_and(|mutant| matches!(mutant.rule(), "S5" | "S6" | "S7" | "S8")) {
+            return self.with_placements();
+        }
         if mutant.is_some_and(|mutant| mutant.rule().starts_with('S')) {
             return self.with_keyspaces();
         }
@@ -251,26 +262,6 @@ impl Plan {
             return self.with_goals();
         }
         self
-    }
-
-    /// Adds keyspaces to the plan, each with its own log.
-    #[must_use]
-    pub fn with_keyspaces(mut self) -> Plan {
-        self.keyspaces = 1 + self.seed as usize % 2;
-        let system = SystemSpec::Majority;
-        self.configuration = Configuration::new(Proposal {
-            system,
-            ..self.configuration.proposal().clone()
-        })
-        .expect("a majority is valid for any members");
-        // Disk faults and membership changes affect all logs together, so they are injected for the whole machine.
-        self.without_disk_loss()
-    }
-
-    /// Returns the plan of one keyspace's log: the same nodes, with independent clients and faults.
-    pub(crate) fn for_log(&self, log: usize) -> Plan {
-        let seed = self.seed.wrapping_add((log as u64) << 40);
-        Plan { seed, ..self.clone() }
     }
 
     /// Disables all checks except this property's. This shows what the check detects when no other check fails first.

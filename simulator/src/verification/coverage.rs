@@ -288,6 +288,26 @@ counted! {
         MembersFollowed = "the members of a keyspace followed those of its cluster",
         /// S4: a keyspace refused to go back to the members of an older configuration of `default`.
         FollowRefused = "a keyspace refused to follow older members",
+        /// A keyspace was created with a placement.
+        CreatedWithPlacement = "a keyspace was created with a placement",
+        /// A new placement had no region in common with the previous one.
+        PlacedInOtherRegions = "a keyspace was placed in entirely different regions",
+        /// A keyspace with a placement was placed on all nodes again.
+        PlacedOnAllNodes = "a keyspace was placed on all nodes again",
+        /// S5: a leader changed to the same members under the next epoch.
+        PlacementFenced = "a placement was fenced by a new epoch",
+        /// S5: a placement was met during the fault phase.
+        PlacementMet = "a placement was met during faults",
+        /// S6: a node proposed to add a member that the placement allowed at the time of its check.
+        ManualChangeProposed = "a manual change of a keyspace passed its check",
+        /// S6: a node refused a manual change that adds a member outside the placement.
+        OutsiderRefused = "a member outside the placement was refused",
+        /// S7: a replica stopped because its configuration was retired.
+        ReplicaStopped = "a retired replica stopped",
+        /// S8: a node erased its replica.
+        ReplicaErased = "a retired replica was erased",
+        /// S8: a node that had erased its replica joined the keyspace again.
+        ErasedNodeReturned = "a node returned to a keyspace that it had erased",
     }
 }
 
@@ -332,6 +352,20 @@ impl CoveragePoint {
         CoveragePoint::LeaderCountedAsLost,
         CoveragePoint::MembersChangedUnderGoal,
         CoveragePoint::MaintenanceUnderGoal,
+    ];
+
+    /// The coverage points that only runs with placements can hit.
+    pub const OF_PLACEMENTS: &[CoveragePoint] = &[
+        CoveragePoint::CreatedWithPlacement,
+        CoveragePoint::PlacedInOtherRegions,
+        CoveragePoint::PlacedOnAllNodes,
+        CoveragePoint::PlacementFenced,
+        CoveragePoint::PlacementMet,
+        CoveragePoint::ManualChangeProposed,
+        CoveragePoint::OutsiderRefused,
+        CoveragePoint::ReplicaStopped,
+        CoveragePoint::ReplicaErased,
+        CoveragePoint::ErasedNodeReturned,
     ];
 
     /// The coverage points that only runs with several keyspaces can hit.

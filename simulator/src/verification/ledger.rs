@@ -140,17 +140,18 @@ pub(crate) struct Ledger {
 }
 
 impl Ledger {
-    pub(crate) fn new(configuration: &Configuration) -> Ledger {
+    /// Creates the ledger of a log on `nodes` nodes, some or all of which are members of its first configuration.
+    pub(crate) fn new(configuration: &Configuration, nodes: usize) -> Ledger {
         Ledger {
             governing: vec![EffectiveConfiguration {
                 chosen: Slot::ZERO,
                 from: Slot(1),
                 configuration: configuration.clone(),
-                quorums: QuorumTable::new(configuration, configuration.members().len()),
+                quorums: QuorumTable::new(configuration, nodes),
             }],
             requested: Vec::new(),
-            nodes: configuration.members().len(),
-            incarnations: vec![Incarnation(1); configuration.members().len()],
+            nodes,
+            incarnations: vec![Incarnation(1); nodes],
             retired: configuration.epoch(),
             slots: SlotMap::default(),
             ballots: BTreeMap::new(),
@@ -178,6 +179,17 @@ impl Ledger {
     pub(crate) fn since(&self, epoch: Epoch) -> impl Iterator<Item = &Configuration> {
         let all = self.governing.iter().map(|each| &each.configuration);
         all.filter(move |configuration| configuration.epoch() > epoch)
+    }
+
+    /// Returns all configurations, oldest first, each with the slot in which it was chosen.
+    pub(crate) fn configurations(&self) -> impl Iterator<Item = (Slot, &Configuration)> {
+        self.governing.iter().map(|each| (each.chosen, &each.configuration))
+    }
+
+    /// Returns the configurations that are not retired.
+    pub(crate) fn unretired(&self) -> impl Iterator<Item = &Configuration> {
+        let all = self.governing.iter().map(|each| &each.configuration);
+        all.filter(|configuration| configuration.epoch() >= self.retired)
     }
 
     /// Returns the configurations as of `slot`.
@@ -216,11 +228,8 @@ impl Ledger {
 
     /// Returns whether this incarnation of a node is a member of a configuration that is not retired.
     pub(crate) fn is_member(&self, who: MemberId) -> bool {
-        let mut last = self
-            .governing
-            .iter()
-            .filter(|each| each.configuration.epoch() >= self.retired);
-        last.any(|each| each.configuration.index_of(who.node, who.incarnation).is_some())
+        self.unretired()
+            .any(|each| each.index_of(who.node, who.incarnation).is_some())
     }
 
     /// Returns a member of `configuration` that had been removed earlier and was added again, if there is one.

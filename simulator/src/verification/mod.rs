@@ -5,7 +5,7 @@
 //! | [`oracle`] | observes every event, records the facts, and calls the checkers |
 //! | [`checker`] | the properties, one per file |
 //! | [`ledger`], [`commands`], [`slots`] | durable votes and chosen values; every command and its outcome |
-//! | [`mod@reference`] | a simple reference store that computes the expected replies from the chosen log |
+//! | [`mod@reference`], [`reference_keyspace`] | a simple reference store that computes the expected replies from the chosen log |
 //! | [`history`], [`linearizable`] | the black-box check of the clients' histories |
 //! | [`coverage`] | counters of the faults and rare events of a run |
 //! | [`trace`], [`spec`] | the fingerprint of a run, its last events as text, and its trace for the TLA+ model |
@@ -18,6 +18,7 @@ pub(crate) mod ledger;
 pub mod linearizable;
 pub(crate) mod oracle;
 pub(crate) mod reference;
+mod reference_keyspace;
 pub(crate) mod slots;
 pub(crate) mod spec;
 pub(crate) mod trace;

@@ -1,9 +1,11 @@
 //! The test oracle: observes every event of every node, records the facts, and calls the checkers that the event
 //! concerns.
 
+use std::sync::Arc;
+
 use paxos::{Ballot, CommandId, Entry, Envelope, MemberId, Message, Record, RequestId, Slot, Value, Write, message};
 use quorum::{Configuration, Epoch, Incarnation, NodeSet};
-use storage::machine::CommandResult as Reply;
+use storage::machine::{CommandResult as Reply, Keyspaces};
 
 use crate::node_index::NodeIndex;
 use crate::plan::swarm::{Plan, PropertySet};
@@ -50,10 +52,10 @@ impl Oracle {
         Oracle {
             checked: plan.checked_properties(),
             configuration: plan.configuration.clone(),
-            ledger: Ledger::new(&plan.configuration),
+            ledger: Ledger::new(plan.genesis(), nodes),
             commands: CommandRegistry::default(),
             promises: PromiseChecker::new(nodes),
-            applied: AppliedChecker::new(nodes, &plan.configuration),
+            applied: AppliedChecker::new(nodes, plan.genesis()),
             acknowledged: AcknowledgedWrites::default(),
             real_time: RealTimeChecker::default(),
             reference: ReferenceStore::new(),
@@ -82,6 +84,11 @@ impl Oracle {
 
     pub(crate) fn ledger(&self) -> &Ledger {
         &self.ledger
+    }
+
+    /// Returns the keyspace catalogue after the chosen prefix.
+    pub(crate) fn keyspaces(&self) -> Arc<Keyspaces> {
+        self.applied.keyspaces()
     }
 
     /// Returns the slot in which a command takes effect.

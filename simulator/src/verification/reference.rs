@@ -9,11 +9,12 @@ use bytes::Bytes;
 use paxos::{Ballot, CommandId, Slot};
 use quorum::NodeId;
 use storage::machine::{
-    Command, CommandResult, Compare, CompareResult, CompareTarget, DeleteRange, DeleteRangeReply, KeyValue,
-    KeyspaceChange, KvError, LeaseExpire, LeaseGrant, LeaseRevoke, LeaseTerm, Op, OpReply, OpResult, Put, PutReply,
-    Range, RangeReply, Reply, Revision, SortOrder, SortTarget, Txn, TxnReply,
+    Command, CommandResult, Compare, CompareResult, CompareTarget, DeleteRange, DeleteRangeReply, KeyValue, KvError,
+    LeaseExpire, LeaseGrant, LeaseRevoke, LeaseTerm, Op, OpReply, OpResult, PlacementCommand, Put, PutReply, Range,
+    RangeReply, Reply, Revision, SortOrder, SortTarget, Txn, TxnReply,
 };
 
+use crate::verification::reference_keyspace::ReferenceKeyspace;
 use crate::world::users::ReferenceUsers;
 use crate::world::workload::{Query, QueryResult};
 
@@ -49,8 +50,7 @@ pub(crate) struct ReferenceStore {
     term: Ballot,
     expired: Vec<i64>,
     users: ReferenceUsers,
-    /// S4: the highest epoch of `default` whose members this keyspace has copied.
-    followed: u64,
+    pub(crate) keyspace: ReferenceKeyspace,
 }
 
 /// The readable revisions. The reference store keeps all versions, but rejects reads of compacted revisions.
@@ -76,7 +76,7 @@ impl ReferenceStore {
             term: Ballot::ZERO,
             expired: Vec::new(),
             users: ReferenceUsers::default(),
-            followed: 0,
+            keyspace: ReferenceKeyspace::default(),
         }
     }
 
@@ -99,10 +99,13 @@ impl ReferenceStore {
         if id.boot < *newest || !self.done.insert(id) {
             return None;
         }
-        let command = Command::decode(payload).ok()?;
         let before = self.now;
-        let allowed = self.users.authorize(command);
-        let result = allowed.and_then(|command| self.command(&command, slot));
+        let result = if let Ok(command) = Command::decode(payload) {
+            let allowed = self.users.authorize(command);
+            allowed.and_then(|command| self.command(&command, slot))
+        } else {
+            self.keyspace.place(slot, PlacementCommand::decode(payload)?)
+        };
         if self.now != before {
             match self.bounds.last_mut() {
                 Some((last, bounds)) if *last == slot => *bounds = self.now,
@@ -215,18 +218,6 @@ impl ReferenceStore {
         }
     }
 
-    /// Applies a keyspace change. The reference store keeps no catalogue of keyspaces to validate the change against,
-    /// because the simulated supervisor requests only valid changes.
-    fn keyspace(&mut self, change: &KeyspaceChange) -> Result<Reply, KvError> {
-        if let KeyspaceChange::Follow { cluster } = change {
-            if cluster.0 < self.followed {
-                return Err(KvError::KeyspaceAhead);
-            }
-            self.followed = cluster.0;
-        }
-        Ok(Reply::Keyspace(None))
-    }
-
     /// Deletes the keys attached to a lease, all in one new revision.
     fn delete_keys_of(&mut self, id: i64) {
         let next = self.now.revision + 1;
@@ -271,7 +262,7 @@ impl ReferenceStore {
                 Reply::Compact
             }
             Command::Auth(change) => return self.users.change(change).map(|()| Reply::Auth),
-            Command::Keyspace(change) => return self.keyspace(change),
+            Command::Keyspace(change) => return self.keyspace.change(change),
             _ => return self.lease(command, slot),
         };
         self.now = change.now();

@@ -8,7 +8,8 @@ use paxos::{Batch, CommandId, Configurations, Entry, Slot, Value};
 use quorum::{Configuration, NodeId};
 use storage::machine::watch::WatchHub;
 use storage::machine::{
-    CommandResult, GarbageCollector, GcLimits, Keyspaces, Lease, LeaseEvent, Reader, Revision, StateMachine as Store,
+    AdoptedPlacement, CommandResult, GarbageCollector, GcLimits, Keyspaces, Lease, LeaseEvent, Reader, Revision,
+    StateMachine as Store,
 };
 use storage::tables::Tables;
 
@@ -142,6 +143,11 @@ impl SimulatedStateMachine {
     /// Returns the keyspace catalogue.
     pub(crate) fn keyspaces(&self) -> Arc<Keyspaces> {
         self.reader.keyspaces()
+    }
+
+    /// Returns the placement that this log has adopted.
+    pub(crate) fn placement(&self) -> Option<Arc<AdoptedPlacement>> {
+        self.reader.placement()
     }
 
     /// Returns the underlying tables.

@@ -16,6 +16,7 @@ mod log;
 mod maintenance;
 mod missing;
 mod phases;
+mod placement;
 mod quorums;
 mod reads;
 mod repetition;
@@ -90,6 +91,7 @@ pub const CATALOGUE: &[Chapter] = &[
     repetition::RETRANSMISSION,
     changes::CHANGES,
     keyspaces::KEYSPACES,
+    placement::PLACEMENT,
     restores::RESTORES,
     restores::MIGRATION,
     maintenance::MAINTENANCE,

@@ -1,9 +1,11 @@
 //! I10, applied: each process applies the chosen prefix slot by slot, without gaps or repetitions, and equal prefixes
 //! produce equal states (C2).
 
+use std::sync::Arc;
+
 use paxos::{Entry, Slot};
 use quorum::Configuration;
-use storage::machine::Revision;
+use storage::machine::{Keyspaces, Revision};
 
 use crate::node_index::NodeIndex;
 use crate::verification::checker::{CheckResult, claims, ensure};
@@ -51,6 +53,11 @@ impl AppliedChecker {
                 self.shadow.flush();
             }
         }
+    }
+
+    /// Returns the keyspace catalogue after the chosen prefix.
+    pub(crate) fn keyspaces(&self) -> Arc<Keyspaces> {
+        self.shadow.keyspaces()
     }
 
     /// Returns the revision after the chosen prefix.

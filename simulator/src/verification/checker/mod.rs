@@ -23,6 +23,7 @@ pub(crate) mod keyspaces;
 pub(crate) mod lease;
 pub(crate) mod membership;
 pub(crate) mod one_value;
+pub(crate) mod placement;
 pub(crate) mod promises;
 pub(crate) mod quorum_intersection;
 pub(crate) mod real_time;
@@ -102,6 +103,14 @@ counted! {
         ClientLease = "K1 no lease of a client ends early",
         /// S4: a keyspace never goes back to the members of an older configuration of `default`.
         Followed = "S4 a keyspace follows no older members than before",
+        /// S5: while a placement counts as met, no configuration has a member outside it.
+        PlacementHolds = "S5 a placement that is met stays met",
+        /// S6: no change adds a member outside the placement.
+        NoOutsider = "S6 no member is added outside the placement",
+        /// S7: a replica stops only after its configurations are retired.
+        StoppedRetired = "S7 only retired replicas stop",
+        /// S8: a replica is erased only after its configurations are retired, and never returns as the same member.
+        ErasedRetired = "S8 only retired replicas are erased",
         /// G1: a configuration that was derived from a survival goal meets it.
         Goal = "G1 the survival goal holds",
         /// G2: a change for a survival goal needs only members that vote now.

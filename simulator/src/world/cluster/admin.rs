@@ -43,7 +43,7 @@ impl Cluster {
     }
 
     /// Returns whether the nodes with intact disks could make progress in this configuration.
-    pub(super) fn could_survive_damage(&self, configuration: &Configuration) -> bool {
+    pub(crate) fn could_survive_damage(&self, configuration: &Configuration) -> bool {
         let whole = self.nodes_where(|node| !node.is_damaged() && !node.shut_down);
         self.oracle.ledger().could_make_progress(configuration, whole)
     }
@@ -220,7 +220,6 @@ impl Cluster {
             self.schedule_in(self.plan.tuning.election_timeout, Event::Rejoin { host });
             return Ok(());
         }
-        self.nodes[host.index()].shut_down = false;
         self.tally.coverage.hit(CoveragePoint::Rejoined);
         self.start_as(host, life, self.oracle.ledger().newest().clone())
     }

@@ -86,7 +86,7 @@ impl Cluster {
     }
 
     /// Returns whether the nodes with intact disks still contain a quorum of each phase without this node.
-    pub(super) fn can_spare(&self, host: NodeIndex) -> bool {
+    pub(crate) fn can_spare(&self, host: NodeIndex) -> bool {
         let whole = self
             .nodes_where(|node| !node.is_damaged() && !node.shut_down)
             .minus(host.set());
@@ -199,7 +199,7 @@ impl Cluster {
         };
         match &copy.store.configurations {
             Some(known) => known.entries().iter().any(|(_, configuration)| alone(configuration)),
-            None => alone(&self.plan.configuration),
+            None => alone(self.plan.genesis()),
         }
     }
 

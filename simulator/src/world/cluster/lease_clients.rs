@@ -11,8 +11,7 @@ use paxos::mutant::Mutant as CoreMutant;
 use paxos::{CommandId, Input, LeaderQuery, Outcome, RenewalResult, Slot};
 use storage::machine::auth::AuthChange;
 use storage::machine::{
-    Command, CommandResult, KeyspaceChange, KvError, LeaseEvent, LeaseExpire, LeaseGrant, LeaseRevoke, LeaseTerm, Put,
-    Reply,
+    Command, CommandResult, KvError, LeaseEvent, LeaseExpire, LeaseGrant, LeaseRevoke, LeaseTerm, Put, Reply,
 };
 
 use crate::mutant::Mutant;
@@ -66,10 +65,10 @@ pub(crate) enum TaskRequest {
     },
     /// Adds or removes a user, or enables or disables authentication.
     ChangeAuth(AuthChange),
-    /// A keyspace change from the keyspace supervisor. The supervisor later looks up the result by `number`.
+    /// A command from the keyspace supervisor or the administrator. They later look up the result by `number`.
     Keyspace {
         number: u64,
-        change: KeyspaceChange,
+        payload: Bytes,
     },
     /// Issued by a new leader, to record in the log that it now tracks lease expiry.
     BeginTerm,
@@ -160,7 +159,12 @@ impl Cluster {
             }),
             TaskRequest::Revoke { id } => Command::LeaseRevoke(LeaseRevoke { id: *id }),
             TaskRequest::ChangeAuth(change) => Command::Auth(change.clone()),
-            TaskRequest::Keyspace { change, .. } => Command::Keyspace(change.clone()),
+            TaskRequest::Keyspace { payload, .. } => {
+                if self.process(host).is_some() {
+                    self.propose_task(host, payload.clone(), PendingTask { request, begun });
+                }
+                return;
+            }
             TaskRequest::KeepAlive { id, .. } => {
                 let question = Bytes::copy_from_slice(&id.to_le_bytes());
                 let Some(process) = self.nodes[host.index()].process.as_mut() else {
@@ -334,8 +338,11 @@ impl Cluster {
                 self.tally.coverage.hit(CoveragePoint::FollowRefused);
             }
             // Omit the reply's content from the comparison, because the reference store keeps no catalogue of
-            // keyspaces.
-            let result = told.result.clone().map(|_| Reply::Keyspace(None));
+            // keyspaces. So it cannot know either that a delayed creation finds the keyspace placed elsewhere.
+            let result = match &told.result {
+                Ok(_) | Err(KvError::KeyspaceExists) => Ok(Reply::Keyspace(None)),
+                failed => failed.clone(),
+            };
             let told = CommandResult {
                 result,
                 revision: told.revision,

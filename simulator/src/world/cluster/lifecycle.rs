@@ -30,7 +30,7 @@ impl Cluster {
         let installed = self.installed(host);
         let node = &mut self.nodes[host.index()];
         let machine =
-            SimulatedStateMachine::open(node.tables.clone(), &self.plan.configuration).with_mutant(self.plan.mutant);
+            SimulatedStateMachine::open(node.tables.clone(), self.plan.genesis()).with_mutant(self.plan.mutant);
         let recovered = node.disk.recover(machine.applied(), installed);
         if node.disk.full && recovered.is_ok() {
             self.tally.coverage.hit(CoveragePoint::StartOnFullDisk);
@@ -180,7 +180,7 @@ impl Cluster {
             cluster: CLUSTER,
             me: self.member(host),
             boot,
-            genesis: self.plan.configuration.clone(),
+            genesis: self.plan.genesis().clone(),
             introduced: None,
             heartbeat_interval: tuning.heartbeat_interval,
             heartbeats_together: false,
@@ -333,7 +333,7 @@ impl Cluster {
         let node = &mut self.nodes[host.index()];
         node.disk.create();
         (node.incarnation, node.introduced) = (life, Some(introduced));
-        (node.lost, node.rolled_back) = (false, false);
+        (node.lost, node.rolled_back, node.shut_down) = (false, false, false);
         self.start(host)
     }
 

@@ -5,11 +5,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use paxos::{Input, MemberId, RequestId, RiskWaivers};
 use quorum::{Configuration, NodeSet};
-use storage::machine::{KeyspaceChange, Keyspaces};
+use storage::machine::{AdoptedPlacement, Keyspaces};
 
 use crate::node_index::NodeIndex;
+use crate::verification::checker::placement::Adoption;
 use crate::verification::checker::{CheckResult, Violation};
 use crate::verification::coverage::Fault;
 use crate::verification::ledger::Ledger;
@@ -31,7 +33,10 @@ pub(crate) struct ProcessView {
     pub(crate) dismissed: bool,
     /// A10: whether peers have confirmed that the disk was not rolled back.
     pub(crate) trusted: bool,
+    /// Whether the state has applied every slot that the process knows to be chosen.
+    pub(crate) has_applied_all: bool,
     pub(crate) keyspaces: Arc<Keyspaces>,
+    pub(crate) placement: Option<Arc<AdoptedPlacement>>,
 }
 
 impl Cluster {
@@ -75,7 +80,9 @@ impl Cluster {
             changing: status.configurations.entries().len() > 1,
             dismissed: status.may_stop.is_some(),
             trusted: status.trusted,
+            has_applied_all: process.machine.applied() >= status.chosen,
             keyspaces: process.machine.keyspaces(),
+            placement: process.machine.placement(),
         })
     }
 
@@ -100,7 +107,17 @@ impl Cluster {
 
     /// Returns the initial configuration.
     pub(crate) fn genesis(&self) -> Configuration {
-        self.plan.configuration.clone()
+        self.plan.genesis().clone()
+    }
+
+    /// Returns the keyspace catalogue after all chosen slots, which no node may know yet.
+    pub(crate) fn chosen_keyspaces(&self) -> Arc<Keyspaces> {
+        self.oracle.keyspaces()
+    }
+
+    /// Returns the placements that the chosen slots have adopted.
+    pub(crate) fn adoptions(&self) -> &[Adoption] {
+        self.oracle.reference().keyspace.adoptions()
     }
 
     /// Returns the numbers of operations that clients began and that succeeded.
@@ -115,14 +132,9 @@ impl Cluster {
 
     // ---- requests ----
 
-    /// Makes a node propose a keyspace change, whose result is stored under `number`.
-    pub(crate) fn propose_keyspace_change(
-        &mut self,
-        host: NodeIndex,
-        number: u64,
-        change: KeyspaceChange,
-    ) -> CheckResult {
-        self.on_task(host, TaskRequest::Keyspace { number, change });
+    /// Makes a node propose the command of a keyspace change, whose result is stored under `number`.
+    pub(crate) fn propose_keyspace_change(&mut self, host: NodeIndex, number: u64, payload: Bytes) -> CheckResult {
+        self.on_task(host, TaskRequest::Keyspace { number, payload });
         self.drain(host)
     }
 
@@ -172,6 +184,28 @@ impl Cluster {
         self.drain(host)
     }
 
+    // ---- departures ----
+
+    /// S7: stops a replica. It stays down until [`Cluster::reopen_replica`].
+    pub(crate) fn stop_replica(&mut self, host: NodeIndex) -> CheckResult {
+        self.nodes[host.index()].shut_down = true;
+        self.crash(host)
+    }
+
+    /// Starts a stopped replica again, unless it has been erased.
+    pub(crate) fn reopen_replica(&mut self, host: NodeIndex) -> CheckResult {
+        self.nodes[host.index()].shut_down = false;
+        self.restart(host)
+    }
+
+    /// S8: stops a replica and erases its directory.
+    pub(crate) fn erase_replica(&mut self, host: NodeIndex) -> CheckResult {
+        self.lose_disk(host)?;
+        let node = &mut self.nodes[host.index()];
+        (node.lost, node.rolled_back) = (true, false);
+        self.oracle.audit(self.holders())
+    }
+
     // ---- faults ----
 
     /// Returns whether the log can tolerate the loss of this node's disk. Besides its votes, the node would lose the
@@ -199,11 +233,8 @@ impl Cluster {
 
     /// Erases this log's directory on a node, with all its promises and votes.
     pub(crate) fn lose_directory(&mut self, host: NodeIndex) -> CheckResult {
-        self.lose_disk(host)?;
         self.tally.faults.hit(Fault::Wiped);
-        let node = &mut self.nodes[host.index()];
-        (node.lost, node.rolled_back) = (true, false);
-        self.oracle.audit(self.holders())
+        self.erase_replica(host)
     }
 
     /// Returns a copy of this log's data on a node's disk, or `None` if the node does not participate in the log.

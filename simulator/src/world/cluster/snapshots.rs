@@ -296,7 +296,7 @@ impl Cluster {
     /// Installs a completely staged snapshot, as the first step of starting a process. The snapshot is discarded unless
     /// it is newer than the state and at least as new as the journal's trimmed slot.
     pub(super) fn install(&mut self, host: NodeIndex) {
-        let (node, genesis) = (&mut self.nodes[host.index()], &self.plan.configuration);
+        let (node, genesis) = (&mut self.nodes[host.index()], self.plan.genesis());
         let Some(incoming) = node.incoming.take() else {
             return;
         };

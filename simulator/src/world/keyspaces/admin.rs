@@ -96,6 +96,9 @@ impl MultiLogCluster {
         if next.is_same(&view.newest) {
             return Ok(());
         }
+        if log != DEFAULT_LOG && self.plan.placements.is_some() && !self.admits_manual_change(&view, &next) {
+            return Ok(());
+        }
         // The simulated nodes cannot move to other zones, so waive the checks against depending on one disk or one
         // zone.
         let waivers = RiskWaivers {

@@ -6,6 +6,7 @@ use quorum::NodeSet;
 use crate::node_index::NodeIndex;
 use crate::random::Random;
 use crate::verification::checker::CheckResult;
+use crate::world::cluster::Cluster;
 use crate::world::node::DiskCopy;
 
 use super::{DEFAULT_LOG, MultiLogCluster};
@@ -39,7 +40,7 @@ impl MultiLogCluster {
             self.roll_back(host)?;
         }
         if random.below(DISK_LOSS_INTERVAL_ROUNDS) == 0
-            && self.logs.iter().all(|log| log.is_lost(host) || log.can_lose(host))
+            && self.logs.iter().all(|log| self.survives_disk_loss(log, host))
         {
             if !self.logs[DEFAULT_LOG].is_lost(host) {
                 self.in_log(DEFAULT_LOG, |default| default.lose_directory(host))?;
@@ -53,6 +54,13 @@ impl MultiLogCluster {
             self.toggle_membership(host);
         }
         Ok(())
+    }
+
+    /// Returns whether a log can tolerate the loss of a node's whole disk.
+    fn survives_disk_loss(&self, log: &Cluster, host: NodeIndex) -> bool {
+        // A small placement may need a member that has not started yet, and that could not start on another disk (S1).
+        let has_nothing_to_lose = log.is_lost(host) && (self.plan.placements.is_none() || log.can_spare(host));
+        has_nothing_to_lose || log.can_lose(host)
     }
 
     pub(super) fn copy(&mut self, host: NodeIndex) {
@@ -84,7 +92,7 @@ impl MultiLogCluster {
                 let noticed = disk
                     .as_ref()
                     .is_none_or(|disk| is_same && log.detects_rollback(host, disk));
-                noticed && (log.is_lost(host) || log.can_lose(host))
+                noticed && self.survives_disk_loss(log, host)
             });
         if !may || disks[DEFAULT_LOG].0.is_none() {
             return Ok(());
@@ -116,6 +124,10 @@ impl MultiLogCluster {
     /// Changes the wanted members: if all nodes are wanted, marks `host` for removal, and otherwise marks all nodes as
     /// wanted again.
     fn toggle_membership(&mut self, host: NodeIndex) {
+        // Nodes refuse a removal that leaves a placement without a leader. Of more than three nodes, the last one always
+        // shares its region with another.
+        let last = NodeIndex(self.plan.nodes() as u8 - 1);
+        let host = if self.plan.placements.is_some() { last } else { host };
         let all = NodeSet::first(self.plan.nodes() as u8);
         let may = self.plan.nodes() > 3 && self.logs.iter().all(|log| log.can_lose(host));
         self.wanted = if self.wanted == all && may {

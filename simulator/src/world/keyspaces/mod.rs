@@ -2,28 +2,36 @@
 //!
 //! The first log belongs to the `default` keyspace. Its state contains the catalogue of keyspaces, and its members are
 //! the members of the cluster. The logs are coordinated by the same code as on a real node. That code decides whether a
-//! node joins a keyspace (S1 to S3), and how a keyspace's members are changed to match the cluster's (S4).
+//! node joins a keyspace (S1 to S3), how a keyspace's members are changed to match the cluster's and its placement (S4
+//! to S6), and when a replica stops and is erased (S7, S8).
 //!
 //! | module | content |
 //! |---|---|
 //! | `supervisor` | how each node coordinates its logs |
+//! | `departures` | how a node stops and erases a replica |
 //! | `admin` | removes members, and adds them again with a new disk |
+//! | `placements` | places keyspaces, and adds members to them by hand |
 //! | `machines` | faults of a whole machine, or of one keyspace's directory |
 
 mod admin;
+mod departures;
 mod machines;
+mod placements;
 mod supervisor;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use bytes::Bytes;
 use paxos::MemberId;
 use quorum::{Configuration, NodeSet};
+use storage::machine::Keyspace;
 
 use crate::node_index::NodeIndex;
 use crate::plan::swarm::Plan;
 use crate::random::{Random, RandomStream};
 use crate::verification::checker::keyspaces::KeyspaceMembershipChecker;
+use crate::verification::checker::placement::PlacementChecker;
 use crate::verification::checker::{CheckResult, Violation};
 use crate::verification::coverage::RunCounters;
 use crate::verification::trace::Trace;
@@ -32,6 +40,7 @@ use crate::world::cluster::{Cluster, RunSummary};
 
 use admin::PendingChange;
 use machines::WholeDiskCopy;
+use placements::PlacementAdmin;
 use supervisor::PendingStep;
 
 /// The index of the log of `default`.
@@ -52,7 +61,13 @@ pub(crate) struct MultiLogCluster {
     /// For each node, the boot number of its process for `default`, and the configuration in the status that this
     /// process last published.
     published: BTreeMap<NodeIndex, (u64, Configuration)>,
+    /// For each keyspace and node, the catalogue row that the node would use as that keyspace's leader.
+    delayed_rows: BTreeMap<(usize, NodeIndex), Keyspace>,
     followed: Vec<KeyspaceMembershipChecker>,
+    placement_checkers: Vec<PlacementChecker>,
+    placement_admins: Vec<PlacementAdmin>,
+    /// S7: for each stopped replica, the boot number of the process for `default` that stopped it.
+    stopped: BTreeMap<(usize, NodeIndex), u64>,
     /// The nodes that should be members.
     wanted: NodeSet,
     /// The administrator's pending change in each log.
@@ -81,6 +96,10 @@ impl MultiLogCluster {
             rosters: vec![vec![None; plan.nodes()]; logs.clone().count()],
             steps: BTreeMap::new(),
             published: BTreeMap::new(),
+            delayed_rows: BTreeMap::new(),
+            placement_checkers: logs.clone().map(|_| PlacementChecker::default()).collect(),
+            placement_admins: logs.clone().map(|_| PlacementAdmin::default()).collect(),
+            stopped: BTreeMap::new(),
             followed: logs.map(|_| KeyspaceMembershipChecker::default()).collect(),
             wanted: NodeSet::first(plan.nodes() as u8),
             pending_changes: BTreeMap::new(),
@@ -118,7 +137,7 @@ impl MultiLogCluster {
         for log in 0..self.logs.len() {
             timeout += self.in_log(log, Cluster::heal)?;
         }
-        self.run_until("every keyspace has the members of its cluster, and is idle", timeout)?;
+        self.run_until("every keyspace is on the nodes where it belongs, and is idle", timeout)?;
         for log in 0..self.logs.len() {
             self.in_log(log, Cluster::probe);
         }
@@ -144,11 +163,15 @@ impl MultiLogCluster {
         }
     }
 
-    /// Returns whether a log has the wanted members, and has no operation or change in progress.
+    /// Returns whether a log has the wanted members within its placement, and has no operation, change or move in
+    /// progress.
     fn is_settled(&self, log: usize) -> bool {
         let members = self.logs[log].ledger().newest().members();
         let nodes = members.iter().map(|member| NodeIndex::of(member.node).0);
-        nodes.collect::<NodeSet>() == self.wanted && !self.has_member_without_data(log) && self.logs[log].is_settled()
+        self.logs[log].is_settled()
+            && nodes.collect::<NodeSet>() == self.wanted & self.allowed_nodes(log)
+            && !self.has_member_without_data(log)
+            && self.is_move_complete(log)
     }
 
     /// Processes the next event of any log.
@@ -180,6 +203,14 @@ impl MultiLogCluster {
         let done = act(cluster);
         std::mem::swap(&mut self.trace, &mut cluster.trace);
         done
+    }
+
+    /// Makes a node propose a command in a log. Returns the number under which that log stores the result.
+    fn propose(&mut self, log: usize, host: NodeIndex, payload: Bytes) -> Result<u64, Violation> {
+        self.last_request_number += 1;
+        let number = self.last_request_number;
+        self.in_log(log, |cluster| cluster.propose_keyspace_change(host, number, payload))?;
+        Ok(number)
     }
 
     /// Returns the name of a log's keyspace.
