@@ -10,7 +10,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 fn main() -> std::process::ExitCode {
     disable_huge_pages();
     raise_open_file_limit();
-    cli::run()
+    cli::run(|| mimalloc::collect(true))
 }
 
 /// Raises the soft limit of open files to the hard limit.

@@ -99,15 +99,18 @@ enum Command {
     ManPages(man_pages::Arguments),
 }
 
-/// Parses the arguments of this process, runs the command, and returns its exit code.
+/// Parses the arguments of this process, runs the command, and returns its exit code. `release_memory` must make the
+/// allocator return freed memory to the OS.
 #[must_use]
-pub fn run() -> ExitCode {
-    base::output::finish(parse::parse::<CommandLine>().map_or_else(|code| code, |line| execute(line.command)))
+pub fn run(release_memory: fn()) -> ExitCode {
+    base::output::finish(
+        parse::parse::<CommandLine>().map_or_else(|code| code, |line| execute(line.command, release_memory)),
+    )
 }
 
-fn execute(command: Command) -> ExitCode {
+fn execute(command: Command, release_memory: fn()) -> ExitCode {
     match command {
-        Command::Start(arguments) => start::run(&arguments),
+        Command::Start(arguments) => start::run(&arguments, release_memory),
         Command::Status(arguments) => status::run(&arguments),
         Command::Quorum(arguments) => quorum::run(&arguments),
         Command::Member(arguments) => member::run(&arguments),

@@ -69,7 +69,7 @@ fn parse_versions(text: &str) -> Result<VersionRange> {
     Ok(VersionRange { oldest, newest })
 }
 
-pub(super) fn run(arguments: &Arguments) -> ExitCode {
+pub(super) fn run(arguments: &Arguments, release_memory: fn()) -> ExitCode {
     let settings = match resolve_settings(arguments) {
         Ok(settings) => settings,
         Err(error) => return invalid_usage("start", error),
@@ -88,6 +88,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
         bootstrap,
         exit_with_stdin: arguments.exit_with_stdin,
         wire_versions: arguments.wire_versions,
+        release_memory: Some(release_memory),
     };
     match server::run(settings, start) {
         Ok(()) => exit_immediately(0),

@@ -63,6 +63,8 @@ pub struct StartOptions {
     pub exit_with_stdin: bool,
     /// For tests: wire versions to use instead of this build's.
     pub wire_versions: Option<VersionRange>,
+    /// Makes the program's allocator return freed memory to the OS.
+    pub release_memory: Option<fn()>,
 }
 
 /// Runs a node until it gets a signal to stop.
@@ -116,8 +118,9 @@ async fn serve(settings: Arc<Settings>, start: StartOptions, stop_signal: stop::
     let (stop, stopping) = watch::channel(false);
     let (drain, signs) = DrainHandle::new();
     let on_leave = watch::Sender::default();
-    let (memory, _memory_thread) = engine::memory::start(settings.limits.memory_budget, &registry)
-        .map_err(during("cannot start the thread of the memory budget"))?;
+    let (memory, _memory_thread) =
+        engine::memory::start(settings.limits.memory_budget, start.release_memory, &registry)
+            .map_err(during("cannot start the thread of the memory budget"))?;
     let node = NodeParts {
         clock,
         memory,

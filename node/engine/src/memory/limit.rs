@@ -38,7 +38,7 @@ fn limit_of(group: &Path) -> Option<u64> {
 }
 
 /// Returns the number in the line that begins with `name`.
-fn field(text: &str, name: &str) -> Option<u64> {
+pub(super) fn field(text: &str, name: &str) -> Option<u64> {
     let value = text.lines().find_map(|line| line.strip_prefix(name))?;
     value.split_whitespace().next()?.parse().ok()
 }

@@ -1,6 +1,7 @@
 //! Sizes the node's [memory budget](storage::memory), and runs the thread that enforces it.
 
 mod limit;
+mod resident;
 
 use std::io;
 use std::sync::Arc;
@@ -15,6 +16,7 @@ use status::MemoryStatus;
 use storage::memory::{MemoryAccount, MemoryBudget, MemoryKind, MemoryUsage};
 use tracing::{info, warn};
 
+use self::resident::UntrackedMemory;
 use crate::metrics::MemoryMetrics;
 
 /// An estimate of the memory that a node needs besides its keyspaces: its code, threads and peer connections.
@@ -42,11 +44,16 @@ const LIMIT_INTERVAL: Duration = Duration::from_secs(5);
 /// The minimum time between two warnings that the budget is too small.
 const WARNING_INTERVAL: Duration = Duration::from_secs(600);
 
-/// Creates the node's budget, and starts the thread that enforces it until the returned worker is dropped.
+/// Creates the node's budget, and starts the thread that enforces it until the returned worker is dropped. That thread calls
+/// `release_memory` while the process exceeds the budget; it must make the allocator return freed memory to the OS.
 ///
 /// # Errors
 /// Fails if the OS cannot create a thread.
-pub fn start(setting: MemoryBudgetSetting, registry: &Registry) -> io::Result<(MemoryBudget, Worker)> {
+pub fn start(
+    setting: MemoryBudgetSetting,
+    release_memory: Option<fn()>,
+    registry: &Registry,
+) -> io::Result<(MemoryBudget, Worker)> {
     let limit = limit::read().unwrap_or_else(|| {
         warn!(assumed = %ByteSize(ASSUMED_LIMIT_BYTES), "cannot read the memory limit, set limits.memory_budget to a size");
         ASSUMED_LIMIT_BYTES
@@ -60,7 +67,10 @@ pub fn start(setting: MemoryBudgetSetting, registry: &Registry) -> io::Result<(M
         budget: budget.clone(),
         metrics: MemoryMetrics::new(registry),
         last_warning: None,
-        _overhead: overhead,
+        release_memory: release_memory.unwrap_or(|| {}),
+        resident: 0,
+        untracked: UntrackedMemory::default(),
+        overhead,
     };
     thread.rebalance();
     let worker = Worker::start("memory", move |stopped| thread.run(stopped))?;
@@ -89,7 +99,12 @@ struct BudgetThread {
     budget: MemoryBudget,
     metrics: MemoryMetrics,
     last_warning: Option<Instant>,
-    _overhead: Arc<MemoryAccount>,
+    release_memory: fn(),
+    /// The resident memory of the process at the last rebalancing.
+    resident: u64,
+    untracked: UntrackedMemory,
+    /// The node's own memory, and the untracked memory.
+    overhead: Arc<MemoryAccount>,
 }
 
 impl BudgetThread {
@@ -100,9 +115,12 @@ impl BudgetThread {
                 limit_read = Instant::now();
                 self.follow_limit();
             }
-            let (before, after) = (self.budget.usage(), self.rebalance());
+            let (before, resident) = (self.budget.usage(), self.resident);
+            let after = self.rebalance();
             // The total alone would hide activity, because the block cache gives up what the write buffers take.
-            let change = after.total().abs_diff(before.total()) + after.write_buffers.abs_diff(before.write_buffers);
+            let change = after.total().abs_diff(before.total())
+                + after.write_buffers.abs_diff(before.write_buffers)
+                + self.resident.abs_diff(resident);
             interval = if change >= BUSY_CHANGE_BYTES {
                 BUSY_INTERVAL
             } else {
@@ -121,6 +139,15 @@ impl BudgetThread {
     fn rebalance(&mut self) -> MemoryUsage {
         let usage = self.budget.rebalance();
         self.metrics.update(&usage);
+        let mut tracked = usage;
+        tracked.overhead = usage.overhead.saturating_sub(self.untracked.bytes);
+        self.warn_if_too_small(&tracked);
+        self.resident = (self.untracked).update(usage.budget, tracked.total(), resident::read, self.release_memory);
+        self.overhead.set_used(NODE_OVERHEAD_BYTES + self.untracked.bytes);
+        usage
+    }
+
+    fn warn_if_too_small(&mut self, usage: &MemoryUsage) {
         if usage.is_budget_too_small() && self.last_warning.is_none_or(|last| last.elapsed() >= WARNING_INTERVAL) {
             self.last_warning = Some(Instant::now());
             warn!(
@@ -128,7 +155,6 @@ impl BudgetThread {
                 "memory budget is too small for the keyspaces of this node, and may be exceeded: raise the memory limit or limits.memory_budget"
             );
         }
-        usage
     }
 }
 
