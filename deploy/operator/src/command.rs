@@ -5,7 +5,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use plan::{Quorums, Reason, StatusNote, goal_options};
+use plan::{PlacementSpec, Quorums, Reason, StatusNote, goal_options};
 use quorum::Configuration;
 use quorum::goal::SurvivalGoal;
 use serde::Deserialize;
@@ -57,6 +57,27 @@ impl CliRunner<'_> {
         args.extend(system.as_deref());
         let goal = spec.goal().as_ref().map(goal_options).unwrap_or_default();
         args.extend(goal.iter().map(String::as_str));
+        let placement = spec
+            .placement()
+            .as_ref()
+            .map(PlacementSpec::options)
+            .unwrap_or_default();
+        args.extend(placement.iter().map(String::as_str));
+        self.run(&args, &spec.accept_risks, "").await
+    }
+
+    /// Starts a move. Later reconciliations report its progress.
+    pub(crate) async fn place_keyspace(
+        &self,
+        name: &str,
+        spec: &plan::keyspace::Spec,
+        placement: &PlacementSpec,
+    ) -> Result<(), StatusNote> {
+        let mut options = placement.options();
+        options.push(format!("--home={}", spec.home));
+        options.extend(spec.system.as_ref().map(|system| format!("--system={system}")));
+        let mut args = vec!["keyspace", "place", name, "--wait=0s"];
+        args.extend(options.iter().map(String::as_str));
         self.run(&args, &spec.accept_risks, "").await
     }
 

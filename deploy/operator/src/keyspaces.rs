@@ -2,9 +2,9 @@
 
 use anyhow::Result;
 use kube::ResourceExt;
-use plan::health::{self, Condition};
+use plan::health::Condition;
 use plan::keyspace::{self, KeyspaceContext, KeyspaceListing, Owners, Step};
-use plan::{ClusterState, Reason, StatusNote};
+use plan::{ClusterState, PlacementState, Reason, StatusNote};
 use serde_json::json;
 
 use crate::command::CliRunner;
@@ -24,6 +24,8 @@ type TenantResource = (Resource, keyspace::Resource);
 struct KeyspaceReconciler<'a> {
     operator: &'a Operator,
     region: String,
+    /// The field `backupUrls` of the `SynodCluster`.
+    backup_urls: Vec<String>,
     synod: ClusterState,
     listed: Vec<KeyspaceListing>,
     nodes: Vec<Node>,
@@ -61,7 +63,8 @@ pub(crate) async fn reconcile(operator: &Operator) -> Result<PollRate> {
         }
         return Ok(PollRate::Idle);
     }
-    match KeyspaceReconciler::open(operator).await {
+    let spec = clusters.first().and_then(|cluster| cluster.spec::<plan::Spec>().ok());
+    match KeyspaceReconciler::open(operator, spec.unwrap_or_default().backup_urls).await {
         Ok(reconciler) => reconciler.reconcile_all(&tenants).await,
         Err(reason) => {
             for tenant in &tenants {
@@ -112,11 +115,12 @@ async fn set_finalizer(resource: &Resource, has_finalizer: bool) -> Result<()> {
 }
 
 impl<'a> KeyspaceReconciler<'a> {
-    async fn open(operator: &'a Operator) -> Result<KeyspaceReconciler<'a>> {
+    async fn open(operator: &'a Operator, backup_urls: Vec<String>) -> Result<KeyspaceReconciler<'a>> {
         let view = ClusterView::<Owners>::read(operator, OWNERS_KEY).await?;
         Ok(KeyspaceReconciler {
             operator,
             region: operator.workload.region().await?,
+            backup_urls,
             owners: view.stored?,
             synod: view.synod,
             listed: view.listed,
@@ -128,6 +132,7 @@ impl<'a> KeyspaceReconciler<'a> {
         KeyspaceContext {
             region: &self.region,
             namespace: self.operator.client.default_namespace(),
+            backup_urls: &self.backup_urls,
             synod: &self.synod,
             listed: &self.listed,
             owners: &self.owners.value,
@@ -177,6 +182,10 @@ impl<'a> KeyspaceReconciler<'a> {
             ),
             Step::Create => ("creating the keyspace", commands.create_keyspace(name, spec).await),
             Step::Move => ("moving the keyspace", commands.move_keyspace(name, &spec.home).await),
+            Step::Place(placement) => (
+                "placing the keyspace",
+                commands.place_keyspace(name, spec, &placement).await,
+            ),
             Step::Reconfigure => (
                 "changing the quorum system",
                 commands.reconfigure_keyspace(name, spec).await,
@@ -191,13 +200,9 @@ impl<'a> KeyspaceReconciler<'a> {
     }
 
     async fn report(&self, (resource, planned): &TenantResource, note: Option<StatusNote>) -> Result<()> {
-        let name = &planned.name;
-        let serves = self
-            .listed
-            .iter()
-            .any(|listed| listed.name == *name && !listed.restoring);
-        let log = self.synod.others.iter().find(|log| log.name == *name);
-        let log = log.filter(|_| serves && self.store().is_owned_by(planned));
+        let (name, store) = (&planned.name, self.store());
+        let (listed, summary) = (store.listing(planned), store.summary(planned));
+        let placement = listed.and_then(|listed| listed.placement.as_ref());
         let url = |node: &Node| {
             Some(format!(
                 "http://{name}.{}:{}",
@@ -205,11 +210,16 @@ impl<'a> KeyspaceReconciler<'a> {
                 node.clients.port()
             ))
         };
+        let known = summary.as_ref();
         let status = json!({
-            "url": log.and_then(|_| self.nodes.iter().find_map(url)),
-            "system": log.map(|log| log.newest.spec().to_string()),
-            "goal": log.and_then(|log| log.describe_goal()),
-            "leader": log.and_then(|log| log.leader_name()),
+            // The nodes of a region without a replica refuse the keyspace's clients.
+            "url": known.filter(|known| known.is_local).and_then(|_| self.nodes.iter().find_map(url)),
+            "system": known.map(|known| &known.system),
+            "goal": known.and_then(|known| known.goal.as_ref()),
+            "leader": known.and_then(|known| known.leader.as_ref()),
+            "regions": placement.map(PlacementState::describe_regions),
+            "backup": placement.map(|placement| &placement.backup),
+            "members": listed.map(|listed| &listed.members).filter(|members| !members.is_empty()),
         });
         let absent = || {
             Condition::new(
@@ -219,8 +229,8 @@ impl<'a> KeyspaceReconciler<'a> {
                 note.as_ref().map_or("", |note| &note.message),
             )
         };
-        resource
-            .report(status, vec![log.map_or_else(absent, health::ready)], note.as_slice())
-            .await
+        let mut conditions = vec![summary.map_or_else(absent, |summary| summary.ready)];
+        conditions.extend(listed.and_then(KeyspaceListing::placed));
+        resource.report(status, conditions, note.as_slice()).await
     }
 }

@@ -16,6 +16,13 @@ use crate::Operator;
 use crate::nodes::{Node, StoredValue};
 use crate::request::get;
 
+/// The responses of a node that does not serve a keyspace: it is not open, not known yet, or placed in other regions.
+const NOT_SERVED: [StatusCode; 3] = [
+    StatusCode::SERVICE_UNAVAILABLE,
+    StatusCode::NOT_FOUND,
+    StatusCode::MISDIRECTED_REQUEST,
+];
+
 /// One of the operator's keys, and the cluster's state immediately after that key was read.
 pub(crate) struct ClusterView<T> {
     /// Reading the key needs a quorum; the other fields do not.
@@ -69,14 +76,18 @@ impl<T: DeserializeOwned + Default> ClusterView<T> {
         let default = status(best).await?.into_keyspace("default")?;
         let listed: Vec<KeyspaceListing> = get(best.http, "/v1/keyspaces").await?.json()?;
         let mut others = Vec::new();
+        let mut placements = BTreeMap::new();
         for keyspace in &listed {
             if keyspace.name != "default" && keyspace.deleted.is_none() {
                 others.extend(read_keyspace(&nodes, &keyspace.name).await?);
+                let placement = keyspace.placement.as_ref();
+                placements.extend(placement.map(|placement| (keyspace.name.clone(), placement.regions.clone())));
             }
         }
         let synod = ClusterState {
             default,
             others,
+            placements,
             permits: permits(best).await?,
             has_admin_token: nodes.iter().any(|node| node.has_token),
         };
@@ -118,7 +129,7 @@ async fn status(node: &Node) -> Result<Status> {
 async fn read_keyspace(nodes: &[Node], name: &str) -> Result<Option<KeyspaceState>> {
     for node in nodes {
         let response = get(node.http, &format!("/keyspaces/{name}/v1/status")).await?;
-        if ![StatusCode::SERVICE_UNAVAILABLE, StatusCode::NOT_FOUND].contains(&response.code) {
+        if !NOT_SERVED.contains(&response.code) {
             return response.json::<Status>()?.into_keyspace(name).map(Some);
         }
     }

@@ -22,7 +22,7 @@ OPERATOR = "system:serviceaccount:synod:synod-operator"
 
 NODES = [{"name": "local", "nodes": 3}]
 CLUSTER: Object = {"regions": NODES, "storage": "1Ti", "image": f"registry.acme.test:5000/synod@sha256:{'0' * 64}"}
-KEYSPACE: Object = {"cluster": "synod/main", "home": "local", "survive": "zone", "adapt": True}
+KEYSPACE: Object = {"cluster": "synod/main", "home": "local", "survive": "zone", "adapt": True, "regions": ["local"], "backup": "none"}
 # Invalid changes to valid resources, each with a fragment of the expected error.
 REJECTIONS: list[tuple[str, Object, str]] = [
     ("synodclusters", {"storage": "999Gi"}, "disks can only grow"),
@@ -42,6 +42,12 @@ REJECTIONS: list[tuple[str, Object, str]] = [
     ("synodkeyspaces", {"survive": None}, "adapt needs survive"),
     ("synodkeyspaces", {"cluster": "synod/other"}, "cannot move to another cluster"),
     ("synodkeyspaces", {"home": None}, "Required"),
+    ("synodkeyspaces", {"regions": []}, "at least 1"),
+    ("synodkeyspaces", {"regions": ["far"]}, "home must be one of regions"),
+    ("synodkeyspaces", {"allNodes": True}, "regions or allNodes, not both"),
+    ("synodkeyspaces", {"backup": None}, "regions needs backup"),
+    ("synodkeyspaces", {"backup": "bucket"}, "should match"),
+    ("synodkeyspaces", {"regions": None}, "backup needs regions"),
     ("synodkeyspaces", {"whenDeleted": "Purge"}, "Keep"),
 ]
 # Verb, group, resource and namespace, and whether the operator has that permission.

@@ -35,6 +35,11 @@ spec:
                   x-kubernetes-validations:
                     - rule: "self.matches('^[^ ]+(:[A-Za-z0-9_][A-Za-z0-9_.-]*)$') && !self.endsWith(':latest')"
                       message: the image needs a version or a digest, so that all nodes run the same build
+                backupUrls:
+                  description: The URLs that a SynodKeyspace in another namespace may choose as its backup.
+                  type: array
+                  maxItems: 64
+                  items: {type: string, maxLength: 1024, pattern: '^[a-z0-9]+://[^ ]+$'}
                 paused:
                   description: If true, the operator only reports the status and checks evictions.
                   type: boolean

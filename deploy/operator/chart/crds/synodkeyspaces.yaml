@@ -15,6 +15,7 @@ spec:
         - {name: Ready, type: string, jsonPath: '.status.conditions[?(@.type=="Ready")].status'}
         - {name: Home, type: string, jsonPath: .spec.home}
         - {name: URL, type: string, jsonPath: .status.url}
+        - {name: Regions, type: string, jsonPath: .status.regions, priority: 1}
         - {name: Goal, type: string, jsonPath: .status.goal, priority: 1}
         - {name: Doing, type: string, jsonPath: .status.doing}
       schema:
@@ -34,6 +35,14 @@ spec:
                   message: set survive or system, not both, because a survival goal derives the quorum system
                 - rule: has(self.survive) || !has(self.adapt) || !self.adapt
                   message: adapt needs survive
+                - rule: "!(has(self.regions) && has(self.allNodes) && self.allNodes)"
+                  message: set regions or allNodes, not both
+                - rule: "!has(self.regions) || self.home in self.regions"
+                  message: home must be one of regions
+                - rule: "!has(self.regions) || has(self.backup)"
+                  message: regions needs backup, which is the URL of a bucket in those regions, cluster or none
+                - rule: "!has(self.backup) || has(self.regions) || has(self.allNodes) && self.allNodes"
+                  message: backup needs regions or allNodes
               properties:
                 cluster:
                   description: NAMESPACE/NAME of the SynodCluster.
@@ -48,6 +57,23 @@ spec:
                   type: string
                   minLength: 1
                   maxLength: 63
+                regions:
+                  description: The only regions whose nodes store and serve the keyspace. If unset, the current placement is kept.
+                  type: array
+                  minItems: 1
+                  maxItems: 64
+                  x-kubernetes-list-type: set
+                  items: {type: string, minLength: 1, maxLength: 63, pattern: '^[^, ]+$'}
+                allNodes:
+                  description: If true, the keyspace is on all nodes again. A new keyspace without regions is on all nodes anyway.
+                  type: boolean
+                backup:
+                  description: >-
+                    Where the continuous backup goes: cluster (the nodes' backup.url), none, or a URL from backupUrls of the
+                    SynodCluster.
+                  type: string
+                  maxLength: 1024
+                  pattern: ^(cluster|none|[a-z0-9]+://[^ ]+)$
                 system:
                   description: The quorum system. If unset, Synod chooses one when it creates the keyspace.
                   type: string
@@ -95,5 +121,8 @@ spec:
                       observedGeneration: {type: integer, format: int64}
                       lastTransitionTime: {type: string, format: date-time}
                 goal: {type: string, description: 'The current survival goal, and the nodes that count as lost.'}
-                url: {type: string, description: 'The URL for clients, if the nodes set listen.domain.'}
+                url: {type: string, description: 'The URL for clients, if the nodes set listen.domain and have a replica.'}
+                regions: {type: string, description: 'The regions of the placement, if the keyspace has one.'}
+                backup: {type: string, description: 'The backup choice of the placement: cluster, none or a URL.'}
+                members: {type: array, items: {type: string}, description: The nodes that have a replica.}
                 system: {type: string, description: The current quorum system.}

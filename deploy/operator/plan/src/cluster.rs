@@ -1,6 +1,6 @@
 //! The cluster's state as the nodes of one region report it, and the check whether a node may stop.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorum::{Configuration, Member, NodeId, NodeSet, Phase, QuorumSystem};
 use serde::Deserialize;
@@ -15,6 +15,8 @@ pub struct ClusterState {
     pub default: KeyspaceState,
     /// The other keyspaces that a node of this region serves.
     pub others: Vec<KeyspaceState>,
+    /// The regions of each keyspace that has a placement, whether or not this region has a replica.
+    pub placements: BTreeMap<String, BTreeSet<String>>,
     /// The names of the nodes that hold a maintenance permit.
     pub permits: Vec<String>,
     /// Whether a node of this region has an admin token. Without one, a node accepts changes only from its own pod.
@@ -59,7 +61,7 @@ pub struct BackupState {
 }
 
 impl ClusterState {
-    /// Returns all keyspaces.
+    /// Returns the keyspaces that this region has a replica of.
     pub fn keyspaces(&self) -> impl Iterator<Item = &KeyspaceState> {
         std::iter::once(&self.default).chain(&self.others)
     }

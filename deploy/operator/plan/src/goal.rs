@@ -7,7 +7,7 @@
 use std::fmt;
 
 use quorum::goal::{GoalError, SurvivalGoal, Survive};
-use quorum::{Member, NodeId};
+use quorum::{Configuration, Member, NodeId};
 use serde::Deserialize;
 
 use crate::{KeyspaceState, Reason, StatusNote};
@@ -43,34 +43,69 @@ pub fn goal_options(goal: &SurvivalGoal) -> Vec<String> {
     survive.into_iter().chain(home).chain(adapt).collect()
 }
 
+impl GoalState {
+    /// Describes the goal and the members that count as lost, for the resource's status.
+    pub(crate) fn describe(&self, configuration: &Configuration) -> String {
+        let lost = self.lost.iter().filter_map(|node| configuration.member(*node));
+        let lost: Vec<&str> = lost.map(|member| member.name.as_str()).collect();
+        if lost.is_empty() {
+            self.to_string()
+        } else {
+            format!("{self}; lost: {}", lost.join(", "))
+        }
+    }
+}
+
 impl KeyspaceState {
     /// Describes the goal and the nodes that count as lost, for the resource's status.
     #[must_use]
     pub fn describe_goal(&self) -> Option<String> {
-        let goal = self.goal.as_ref()?;
-        let lost = goal.lost.iter().filter_map(|node| self.newest.member(*node));
-        let lost: Vec<&str> = lost.map(|member| member.name.as_str()).collect();
-        Some(if lost.is_empty() {
-            goal.to_string()
-        } else {
-            format!("{goal}; lost: {}", lost.join(", "))
+        self.goal.as_ref().map(|goal| goal.describe(&self.newest))
+    }
+
+    pub(crate) fn current_goal(&self) -> CurrentGoal<'_> {
+        CurrentGoal {
+            name: &self.name,
+            home: &self.home,
+            state: self.goal.as_ref(),
+        }
+    }
+}
+
+/// The survival goal that a keyspace has now, if any.
+#[derive(Copy, Clone)]
+pub(crate) struct CurrentGoal<'a> {
+    /// The keyspace's name.
+    pub(crate) name: &'a str,
+    /// The keyspace's home region; empty if it has none.
+    pub(crate) home: &'a str,
+    pub(crate) state: Option<&'a GoalState>,
+}
+
+impl CurrentGoal<'_> {
+    /// Returns the goal, without a home region.
+    pub(crate) fn goal(&self) -> Option<SurvivalGoal> {
+        self.state.map(|state| SurvivalGoal {
+            survive: state.survive,
+            home: None,
+            adapt: state.adapt,
         })
     }
 
     /// Returns whether the keyspace has this goal. A goal without a home region matches any home.
-    pub(crate) fn has_goal(&self, wanted: &SurvivalGoal) -> bool {
+    pub(crate) fn is(&self, wanted: &SurvivalGoal) -> bool {
         let is_same = |goal: &GoalState| (goal.survive, goal.adapt) == (wanted.survive, wanted.adapt);
-        self.goal.as_ref().is_some_and(is_same) && wanted.home.as_ref().is_none_or(|home| *home == self.home)
+        self.state.is_some_and(is_same) && wanted.home.as_ref().is_none_or(|home| home == self.home)
     }
 
     /// Returns the goal to record as applied: `wanted`, if the keyspace has it now or has had it.
-    pub(crate) fn applied_goal(&self, wanted: Option<SurvivalGoal>, was_applied: bool) -> Option<SurvivalGoal> {
-        wanted.filter(|wanted| was_applied || self.has_goal(wanted))
+    pub(crate) fn applied(&self, wanted: Option<SurvivalGoal>, was_applied: bool) -> Option<SurvivalGoal> {
+        wanted.filter(|wanted| was_applied || self.is(wanted))
     }
 
     /// Checks that the quorum system in the resource's `field` would not end a goal.
-    pub(crate) fn check_no_goal(&self, field: &str) -> Result<(), StatusNote> {
-        let (Some(goal), name) = (&self.goal, &self.name) else {
+    pub(crate) fn check_none(&self, field: &str) -> Result<(), StatusNote> {
+        let (Some(goal), name) = (self.state, self.name) else {
             return Ok(());
         };
         Err(StatusNote::needs_decision(format!(
@@ -79,9 +114,9 @@ impl KeyspaceState {
     }
 
     /// Returns the note for a keyspace whose goal an administrator has changed from `wanted`.
-    pub(crate) fn goal_overridden(&self, wanted: &SurvivalGoal) -> StatusNote {
-        let (name, options) = (&self.name, goal_options(wanted).join(" "));
-        let change = match &self.goal {
+    pub(crate) fn overridden(&self, wanted: &SurvivalGoal) -> StatusNote {
+        let (name, options) = (self.name, goal_options(wanted).join(" "));
+        let change = match self.state {
             Some(goal) if self.home.is_empty() => format!("changed manually ({goal})"),
             Some(goal) => format!("changed manually ({goal}, home {})", self.home),
             None => "ended manually".to_owned(),
@@ -92,8 +127,8 @@ impl KeyspaceState {
     }
 
     /// Checks that the leader has put the keyspace's goal in force, if it has one.
-    pub(crate) fn check_goal_in_force(&self) -> Result<(), StatusNote> {
-        let Some(goal) = &self.goal else { return Ok(()) };
+    pub(crate) fn check_in_force(&self) -> Result<(), StatusNote> {
+        let Some(goal) = self.state else { return Ok(()) };
         match &goal.problem {
             Some(problem) => Err(StatusNote::needs_decision(format!(
                 "the survival goal cannot be met: {problem}"

@@ -4,6 +4,7 @@ use quorum::Phase;
 use quorum::resilience::FailureDomain;
 
 use crate::cluster::{missing_quorum, select_members};
+use crate::keyspace::KeyspaceListing;
 use crate::{ClusterState, KeyspaceState, Reason, StatusNote};
 
 const HOUR: i64 = 3600;
@@ -76,6 +77,18 @@ pub fn ready(log: &KeyspaceState) -> Condition {
     Condition::new("Ready", log.commits, reason, message)
 }
 
+/// Returns the condition `Ready` of a keyspace that is placed in other regions: whether writes work there.
+pub(crate) fn ready_elsewhere(listed: &KeyspaceListing) -> Condition {
+    let (holds, reason, state) = match (&listed.unserved, listed.leader) {
+        (Some(reason), _) => return Condition::new("Ready", false, "NoAnswer", reason),
+        (None, Some(_)) if !listed.leader_lacks_quorum => (true, "PlacedElsewhere", "writes work"),
+        (None, _) => (false, "NoLeader", "no leader has a quorum"),
+    };
+    let nodes = listed.members.join(", ");
+    let message = format!("{state} on {nodes}; this region has no replica, and does not serve the keyspace's clients");
+    Condition::new("Ready", holds, reason, message)
+}
+
 /// Returns the conditions `CanElect` and `SurvivesRegion`, which must hold for every keyspace.
 #[must_use]
 pub fn resilience(synod: &ClusterState) -> [Condition; 2] {
@@ -138,7 +151,8 @@ pub fn backed_up(age: Option<i64>) -> Condition {
 #[must_use]
 pub fn continuous_backup(synod: &ClusterState) -> Option<Condition> {
     const KIND: &str = "ContinuousBackup";
-    synod.default.backup.as_ref()?;
+    // A placed keyspace may have an archive although the cluster has none.
+    synod.keyspaces().find(|log| log.backup.is_some())?;
     let faulty = synod.keyspaces().find_map(|log| {
         let backup = log.backup.as_ref()?;
         let (reason, fault) = match &backup.error {

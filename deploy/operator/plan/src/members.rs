@@ -9,7 +9,7 @@ use quorum::{Configuration, Incarnation, Member, NodeId, Proposal, Role, SystemS
 
 use crate::cluster::missing_quorum;
 use crate::planner::Planner;
-use crate::{GoalState, KeyspaceState, Reason, Spec, StatusNote, Step, goal};
+use crate::{GoalState, KeyspaceState, Reason, Spec, StatusNote, Step, goal, placement};
 
 pub(crate) fn plan(planner: &mut Planner<'_>) {
     scale_to_members(planner);
@@ -25,15 +25,16 @@ pub(crate) fn plan(planner: &mut Planner<'_>) {
 /// not hold back their own upgrade.
 fn set_goal(planner: &mut Planner<'_>) -> Result<(), StatusNote> {
     let (spec, log) = (planner.spec, &planner.synod.default);
+    let current = log.current_goal();
     let Some(wanted) = spec.quorums.goal() else {
-        return (spec.quorums.system.as_ref()).map_or(Ok(()), |_| log.check_no_goal("quorums.system"));
+        return (spec.quorums.system.as_ref()).map_or(Ok(()), |_| current.check_none("quorums.system"));
     };
-    if log.has_goal(&wanted) {
-        planner.plan.notes.extend(log.check_goal_in_force().err());
+    if current.is(&wanted) {
+        planner.plan.notes.extend(current.check_in_force().err());
         return Ok(());
     }
     if planner.shared_state.was_applied(Some(&wanted)) {
-        planner.plan.notes.push(log.goal_overridden(&wanted));
+        planner.plan.notes.push(current.overridden(&wanted));
         return Ok(());
     }
     let members = wanted_members(spec, &log.newest)?;
@@ -97,6 +98,7 @@ fn change(planner: &mut Planner<'_>) -> Result<(), StatusNote> {
             "waiting for the previous configuration to retire",
         ));
     }
+    placement::check_cluster_change(synod, &target)?;
     check_regions_agree(planner)?;
     let mut missing = target
         .members()

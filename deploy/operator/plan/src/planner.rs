@@ -68,7 +68,7 @@ pub enum Reason {
     Upgrading,
     /// New nodes are joining.
     Growing,
-    /// The membership, the quorum system or the survival goal is changing.
+    /// The membership, the placement, the quorum system or the survival goal is changing.
     Reconfiguring,
     /// A keyspace is being created, moved or deleted.
     Changing,
@@ -169,7 +169,7 @@ impl Planner<'_> {
         let entry = RegionEntry {
             shape: spec.shape(),
             ready_image: self.seen.ready_image().map(str::to_owned),
-            applied_goal: synod.default.applied_goal(goal, was_applied),
+            applied_goal: synod.default.current_goal().applied(goal, was_applied),
         };
         self.next.regions.insert(here.clone(), entry);
         // A region that is both unlisted and unreachable cannot clear its own entries, so the others do. This

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 /// The desired state of a cluster, which is the same in all regions.
 #[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, rename_all = "camelCase")]
 pub struct Spec {
     /// The nodes' image. If unset, each StatefulSet keeps its own.
     pub image: Option<String>,
@@ -17,6 +17,8 @@ pub struct Spec {
     pub quorums: Quorums,
     /// The regions, in the order in which they are upgraded.
     pub regions: Vec<Region>,
+    /// The backup URLs that `SynodKeyspace`s in other namespaces may choose.
+    pub backup_urls: Vec<String>,
 }
 
 /// A quorum system or a survival goal, and the risks that a change may introduce.

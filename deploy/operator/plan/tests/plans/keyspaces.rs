@@ -39,6 +39,7 @@ impl Cluster {
         KeyspaceContext {
             region,
             namespace: "synod",
+            backup_urls: &[],
             synod: &self.synod,
             listed: &self.listed,
             owners: &self.owners,
@@ -67,6 +68,7 @@ impl Cluster {
                 self.synod.others[0].newest = configuration([2, 2, 2], resource.spec.system.as_ref().expect("one"))
             }
             Some(Step::SetGoal(goal)) => set_goal(&mut self.synod.others[0], &goal),
+            Some(Step::Place(placement)) => panic!("no resource here requests {placement:?}"),
             Some(Step::Delete) => self.listed[0].deleted = Some(1),
         }
         Ok(true)

@@ -3,10 +3,11 @@
 mod cases;
 mod goals;
 mod keyspaces;
+mod placements;
 mod world;
 mod worlds;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use plan::{ClusterState, GoalState, KeyspaceState, Region, Spec};
 use quorum::goal::SurvivalGoal;
@@ -96,6 +97,7 @@ fn synod(nodes: [u32; 3], system: &str) -> ClusterState {
     ClusterState {
         default: log("default", configuration(nodes, system)),
         others: Vec::new(),
+        placements: BTreeMap::new(),
         permits: Vec::new(),
         has_admin_token: true,
     }

@@ -227,6 +227,7 @@ impl World {
         Some(ClusterState {
             default: keyspaces.next()?,
             others: keyspaces.collect(),
+            placements: BTreeMap::new(),
             permits: permits.map(|member| member.name.clone()).collect(),
             has_admin_token: true,
         })

@@ -5,13 +5,17 @@
 //! cannot move or delete another tenant's keyspace, regions do not undo each other's changes, and a keyspace is deleted
 //! only with its last resource.
 
-use std::collections::BTreeMap;
+mod change;
 
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorum::NodeId;
 use quorum::goal::{SurvivalGoal, Survive};
-use quorum::{Proposal, SystemSpec};
 use serde::{Deserialize, Serialize};
 
-use crate::{ClusterState, KeyspaceState, Reason, StatusNote, goal};
+use crate::goal::CurrentGoal;
+use crate::health::{self, Condition};
+use crate::{ClusterState, GoalState, KeyspaceState, PlacementSpec, PlacementState, Reason, StatusNote};
 
 /// The desired state of a keyspace.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -21,6 +25,12 @@ pub struct Spec {
     pub cluster: String,
     /// The home region, where the keyspace's leader runs.
     pub home: String,
+    /// The only regions that may have the keyspace. If there are none, the current placement is kept.
+    pub regions: BTreeSet<String>,
+    /// Whether the keyspace is on all nodes, which excludes `regions`.
+    pub all_nodes: bool,
+    /// The continuous backup that goes with `regions` or `all_nodes`: `cluster`, `none` or a URL.
+    pub backup: Option<String>,
     /// The quorum system. If unset, Synod chooses one when it creates the keyspace.
     pub system: Option<String>,
     /// The survival goal, which excludes `system`. If unset, the current one is kept.
@@ -39,6 +49,13 @@ impl Spec {
     pub fn goal(&self) -> Option<SurvivalGoal> {
         let (home, adapt) = (None, self.adapt);
         self.survive.map(|survive| SurvivalGoal { survive, home, adapt })
+    }
+
+    /// Returns the placement, if the resource requests one.
+    #[must_use]
+    pub fn placement(&self) -> Option<PlacementSpec> {
+        let (regions, backup) = (self.regions.clone(), self.backup.clone());
+        (self.all_nodes || !regions.is_empty()).then_some(PlacementSpec { regions, backup })
     }
 }
 
@@ -83,6 +100,38 @@ pub struct KeyspaceListing {
     pub following: Option<String>,
     /// Whether that change needs an administrator to do what `following` describes.
     pub blocked: bool,
+    /// The names of the keyspace's members.
+    pub members: Vec<String>,
+    /// The placement, if the keyspace has one.
+    pub placement: Option<PlacementState>,
+    /// Whether the responding node is outside the placement and has no replica. A replica then provides the other
+    /// fields.
+    pub remote: bool,
+    /// The reason why the node does not serve the keyspace, or, if it is `remote`, why no replica has responded.
+    pub unserved: Option<String>,
+    /// The leader.
+    pub leader: Option<NodeId>,
+    /// Whether the leader cannot commit.
+    pub leader_lacks_quorum: bool,
+    /// The current quorum system.
+    pub quorum_system: String,
+    /// The survival goal, if any.
+    pub goal: Option<GoalState>,
+}
+
+/// The part of a resource's status that depends on whether this region has a replica.
+#[derive(Clone, Debug)]
+pub struct KeyspaceSummary {
+    /// The condition `Ready`.
+    pub ready: Condition,
+    /// Whether the nodes of this region serve the keyspace's clients.
+    pub is_local: bool,
+    /// The current quorum system.
+    pub system: String,
+    /// The survival goal, and the nodes that count as lost.
+    pub goal: Option<String>,
+    /// The leader's name.
+    pub leader: Option<String>,
 }
 
 /// The owner of each keyspace, by name. Stored in a key in Synod.
@@ -104,12 +153,24 @@ pub struct Owner {
     /// The goal that all regions request, once the keyspace has had it.
     #[serde(skip_serializing_if = "Option::is_none")]
     applied_goal: Option<SurvivalGoal>,
+    /// The requested placement, for each region whose resource has one.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    placements: BTreeMap<String, PlacementSpec>,
+    /// The placement that all regions request, once the keyspace has had it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    applied_placement: Option<PlacementSpec>,
 }
 
 impl Owner {
     /// Returns a region whose request differs from that of `here`.
     fn differing_region(&self, here: &str) -> Option<&String> {
-        let request = |region: &str| (self.requests.get(region), self.goals.get(region));
+        let request = |region: &str| {
+            (
+                self.requests.get(region),
+                self.goals.get(region),
+                self.placements.get(region),
+            )
+        };
         self.requests.keys().find(|region| request(region) != request(here))
     }
 }
@@ -125,6 +186,8 @@ pub enum Step {
     Create,
     /// Moves the keyspace to the resource's home region.
     Move,
+    /// Starts the move to this placement, with the resource's home and quorum system.
+    Place(PlacementSpec),
     /// Applies the resource's quorum system.
     Reconfigure,
     /// Sets the survival goal.
@@ -140,6 +203,8 @@ pub struct KeyspaceContext<'a> {
     pub region: &'a str,
     /// The nodes' namespace. Only resources in it may adopt existing keyspaces.
     pub namespace: &'a str,
+    /// The backup URLs that resources in other namespaces may choose.
+    pub backup_urls: &'a [String],
     /// The state of the cluster and its keyspaces.
     pub synod: &'a ClusterState,
     /// The keyspace list.
@@ -160,7 +225,7 @@ pub fn plan(resource: &Resource, store: KeyspaceContext<'_>) -> Result<Option<St
         store.keep(resource)?
     };
     match step {
-        Some(Step::Create | Step::Move | Step::Reconfigure | Step::SetGoal(_) | Step::Delete)
+        Some(Step::Create | Step::Move | Step::Place(_) | Step::Reconfigure | Step::SetGoal(_) | Step::Delete)
             if !store.synod.has_admin_token =>
         {
             Err(StatusNote::without_token())
@@ -197,9 +262,51 @@ impl KeyspaceContext<'_> {
                 .any(|here| here.name == *name && here.namespace == *namespace);
             requests.retain(|region, _| self.has_region(region) && (region != self.region || is_here));
             owner.goals.retain(|region, _| requests.contains_key(region));
+            owner.placements.retain(|region, _| requests.contains_key(region));
         }
         owners.retain(|name, owner| !owner.requests.is_empty() || self.find(name).is_some());
         owners
+    }
+
+    /// Returns the list's entry for the resource's keyspace, unless it is deleted or another namespace owns it.
+    #[must_use]
+    pub fn listing(&self, resource: &Resource) -> Option<&KeyspaceListing> {
+        let listed = self.find(&resource.name).filter(|_| self.is_owned_by(resource));
+        listed.filter(|listed| listed.deleted.is_none())
+    }
+
+    /// Summarizes the resource's keyspace, or returns `None` if it has none that is open.
+    #[must_use]
+    pub fn summary(&self, resource: &Resource) -> Option<KeyspaceSummary> {
+        let listed = self.listing(resource).filter(|listed| !listed.restoring)?;
+        if let Some(log) = self.log(&listed.name) {
+            return Some(KeyspaceSummary {
+                ready: health::ready(log),
+                is_local: true,
+                system: log.newest.spec().to_string(),
+                goal: log.describe_goal(),
+                leader: log.leader_name().map(str::to_owned),
+            });
+        }
+        let cluster = &self.synod.default.newest;
+        let leader = listed.leader.and_then(|leader| cluster.member(leader));
+        listed.remote.then(|| KeyspaceSummary {
+            ready: health::ready_elsewhere(listed),
+            is_local: false,
+            system: listed.quorum_system.clone(),
+            goal: listed.goal.as_ref().map(|goal| goal.describe(cluster)),
+            leader: leader.map(|leader| leader.name.clone()),
+        })
+    }
+
+    /// Returns the keyspace's goal, if a replica in this region or in another reports it.
+    fn current_goal<'k>(&'k self, listed: &'k KeyspaceListing) -> Option<CurrentGoal<'k>> {
+        let remote = (listed.remote && listed.unserved.is_none()).then_some(CurrentGoal {
+            name: &listed.name,
+            home: &listed.home,
+            state: listed.goal.as_ref(),
+        });
+        self.log(&listed.name).map(KeyspaceState::current_goal).or(remote)
     }
 
     fn find(&self, name: &str) -> Option<&KeyspaceListing> {
@@ -252,8 +359,9 @@ impl KeyspaceContext<'_> {
             return Ok(Some(self.record(name, owner)));
         }
         if let Some(region) = owner.differing_region(self.region) {
-            let message =
-                format!("the resource in {region} has another home, system or goal: apply the same one everywhere");
+            let message = format!(
+                "the resource in {region} has another home, system, goal, regions or backup: apply the same one everywhere"
+            );
             return Err(StatusNote::new(Reason::WaitsForRegion, message));
         }
         if !self.has_region(&spec.home) {
@@ -269,53 +377,19 @@ impl KeyspaceContext<'_> {
                         .to_owned(),
                 ));
             }
-            self.system(spec)?;
-            self.check_goal(spec)?;
-            return Ok(Some(Step::Create));
+            return self.create(resource).map(Some);
         };
         if listed.deleted.is_some() {
             return Err(StatusNote::needs_decision(format!(
                 "the keyspace was deleted. To restore it: synod keyspace undelete {name}"
             )));
         }
-        let log = self.log(name).filter(|_| !listed.restoring);
-        let log =
-            log.ok_or_else(|| StatusNote::new(Reason::WaitsForSynod, "the keyspace is being opened or restored"))?;
-        self.change(spec, &owner, listed, log)
-    }
-
-    /// Returns the next step for a keyspace that exists, and on whose resource all regions agree.
-    fn change(
-        &self,
-        spec: &Spec,
-        owner: &Owner,
-        listed: &KeyspaceListing,
-        log: &KeyspaceState,
-    ) -> Result<Option<Step>, StatusNote> {
-        if listed.home != spec.home {
-            return Ok(Some(Step::Move));
-        }
-        if spec.system.is_some() {
-            log.check_no_goal("system")?;
-        }
-        if let Some(goal) = spec.goal() {
-            if !log.has_goal(&goal) {
-                if owner.applied_goal.is_some() {
-                    return Err(log.goal_overridden(&goal));
-                }
-                self.check_goal(spec)?;
-                return Ok(Some(Step::SetGoal(goal)));
-            }
-            log.check_goal_in_force()?;
-        }
-        match (self.system(spec)?, &listed.following) {
-            (Some(system), following) if system != *log.newest.spec() && (following.is_none() || listed.blocked) => {
-                Ok(Some(Step::Reconfigure))
-            }
-            (_, Some(following)) if listed.blocked => Err(StatusNote::needs_decision(following.clone())),
-            (_, Some(following)) => Err(StatusNote::new(Reason::Reconfiguring, following)),
-            (_, None) => Ok(None),
-        }
+        let Some(current) = self.current_goal(listed).filter(|_| !listed.restoring) else {
+            let unanswered = listed.unserved.as_deref().filter(|_| listed.remote);
+            let message = unanswered.unwrap_or("the keyspace is being opened or restored");
+            return Err(StatusNote::new(Reason::WaitsForSynod, message));
+        };
+        self.change(resource, &owner, listed, current)
     }
 
     /// Returns the keyspace's owner, updated with this resource's request.
@@ -332,45 +406,25 @@ impl KeyspaceContext<'_> {
         owner.namespace.clone_from(&resource.namespace);
         owner.existed = exists || owner.existed && !owner.requests.is_empty();
         let request = (resource.spec.home.clone(), resource.spec.system.clone());
-        let goal = resource.spec.goal();
-        let was_applied = !owner.requests.is_empty() && owner.applied_goal == goal;
+        let (goal, placement) = (resource.spec.goal(), resource.spec.placement());
+        let had_goal = !owner.requests.is_empty() && owner.applied_goal == goal;
+        let had_placement = !owner.requests.is_empty() && owner.applied_placement == placement;
         owner.requests.insert(self.region.to_owned(), request);
-        owner.goals.remove(self.region);
-        owner
-            .goals
-            .extend(goal.clone().map(|goal| (self.region.to_owned(), goal)));
+        set_request(&mut owner.goals, self.region, goal.clone());
+        set_request(&mut owner.placements, self.region, placement.clone());
         // Regions that disagree would overwrite each other's record.
-        if let (None, Some(log)) = (owner.differing_region(self.region), self.log(&resource.name)) {
-            owner.applied_goal = log.applied_goal(goal, was_applied);
+        if let (None, Some(listed)) = (owner.differing_region(self.region), self.find(&resource.name)) {
+            owner.applied_placement = placement.filter(|wanted| had_placement || wanted.matches(listed));
+            if let Some(current) = self.current_goal(listed) {
+                owner.applied_goal = current.applied(goal, had_goal);
+            }
         }
         Ok(owner)
     }
+}
 
-    /// Checks that the cluster's members can meet the resource's survival goal, if it has one.
-    fn check_goal(&self, spec: &Spec) -> Result<(), StatusNote> {
-        let Some(mut goal) = spec.goal() else { return Ok(()) };
-        goal.home = Some(spec.home.clone());
-        goal::check_members(&goal, self.synod.default.newest.members())
-    }
-
-    /// Parses the resource's quorum system, and validates it against the cluster's members.
-    fn system(&self, spec: &Spec) -> Result<Option<SystemSpec>, StatusNote> {
-        let (Some(text), cluster) = (&spec.system, &self.synod.default.newest) else {
-            return Ok(None);
-        };
-        let misfit = |reason: String| {
-            StatusNote::needs_decision(format!(
-                "{reason}. Choose a system that fits the members of the cluster"
-            ))
-        };
-        let system = SystemSpec::read(text, cluster.members()).map_err(|fault| misfit(fault.to_string()))?;
-        let proposal = Proposal {
-            system,
-            ..cluster.proposal().clone()
-        };
-        let wanted = cluster
-            .followed_by(proposal)
-            .map_err(|faults| misfit(faults.to_string()))?;
-        Ok(Some(wanted.spec().clone()))
-    }
+/// Sets or removes the request of a region.
+fn set_request<T>(requests: &mut BTreeMap<String, T>, region: &str, request: Option<T>) {
+    requests.remove(region);
+    requests.extend(request.map(|request| (region.to_owned(), request)));
 }
