@@ -65,7 +65,8 @@ backup:
   # The CronJob's schedule, in UTC. Setting it enables backups.
   schedule: ""
   enabled: null
-  # all: every keyspace; the nodes restart once to get an admin token. default: only the keyspace `default`.
+  # all: every keyspace that is on the nodes of this region; the nodes restart once to get an admin token.
+  # default: only the keyspace `default`.
   # Empty means all, unless the topology configures backups itself.
   keyspaces: ""
   # The number of backups to keep per keyspace.
@@ -97,6 +98,9 @@ continuousBackup:
 # keyspace to a file on that volume, or to a directory whose newest file is used:
 #     {default: default, orders: orders/backup-20260301T062300Z.snap}
 restore: {}
+# More flags of `synod snapshot restore`, by keyspace. Backups hold no placement, so give it here:
+#     {orders: [--regions=eu-west-1, --backup=none], users: [--all-nodes]}
+restoreFlags: {}
 
 monitoring:
   # Creates a PodMonitor and a PrometheusRule. On by default wherever the Prometheus operator is installed.

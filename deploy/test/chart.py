@@ -102,6 +102,9 @@ EFFECTS: list[tuple[Object, list[str], Object]] = [
         f"{RESTORE} initContainers 0 args 3": "--keyspace=default", f"{RESTORE} initContainers 1": None,
         f"{RESTORE} containers 0 args 2": "/backups/orders/a.snap",
     }),
+    (BACKUP | {"restore": {"a": "a", "b": "b"}, "restoreFlags": {"b": ["--regions=eu,us", "--backup=none"]}}, [], {
+        f"{RESTORE} initContainers 0 args 10": None, f"{RESTORE} containers 0 args 10": "--regions=eu,us",
+    }),
     ({"topology": "nested-3x3/ap-northeast-1", "restore": {"default": "."}}, [], {
         f"{RESTORE} containers 0 args 2": "/backups/.", f"{NODE} env -1 name": "SYNOD_OPERATORS_TOKEN_FILE",
         "NetworkPolicy/synod-backup kind": "NetworkPolicy", "Secret/synod-operators kind": "Secret",

@@ -221,6 +221,7 @@ monitoring: {labels: {}, namespace: monitoring}
   {{- range $keyspace, $path := $values.restore }}
     {{- if $path }}{{ $_ := set $config "restore" (set ($config.restore | default dict) $keyspace $path) }}{{ end }}
   {{- end }}
+  {{- with $values.restoreFlags }}{{ $_ := set $config "restoreFlags" . }}{{ end }}
   {{- $_ := set $config "token" (or $config.operator $backup.allKeyspaces $config.restore) }}
 {{- end }}
 

@@ -4,7 +4,7 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   # A Job's pod template is immutable, so the name changes with the values.
-  name: synod-restore-{{ pick . "restore" "image" "imagePullSecrets" "tolerations" | toJson | sha256sum | trunc 8 }}
+  name: synod-restore-{{ pick . "restore" "restoreFlags" "image" "imagePullSecrets" "tolerations" | toJson | sha256sum | trunc 8 }}
   namespace: {{ quote .namespace }}
   labels:
     app.kubernetes.io/name: synod-restore
@@ -38,6 +38,9 @@ spec:
             - --token-file=/etc/synod/operators/token
             {{- range until 3 }}
             - --endpoint=synod-{{ . }}.synod-peers:7480
+            {{- end }}
+            {{- range get ($.restoreFlags | default dict) $keyspace | default list }}
+            - {{ quote . }}
             {{- end }}
           volumeMounts:
             - {name: backups, mountPath: /backups, readOnly: true}

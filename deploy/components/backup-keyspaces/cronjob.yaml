@@ -29,7 +29,7 @@ spec:
                   mountPath: /etc/synod/operators
                   readOnly: true
           containers:
-            # `save` has already verified each file, and fails unless it has saved all keyspaces.
+            # `save` has already verified each file, and fails unless it has saved all keyspaces of this region.
             - name: verify
               args:
                 - snapshot
