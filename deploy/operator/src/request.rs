@@ -14,6 +14,8 @@ use tokio::net::TcpStream;
 
 /// The nodes are in the same region, but some responses need a quorum that spans regions.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+/// For the keyspace list, a node waits for replicas in other regions, which may be down.
+const LIST_TIMEOUT: Duration = Duration::from_secs(6);
 const MAX_BODY_BYTES: usize = 8 << 20;
 
 pub(crate) struct NodeResponse {
@@ -22,11 +24,16 @@ pub(crate) struct NodeResponse {
 }
 
 pub(crate) async fn get(address: SocketAddr, path: &str) -> Result<NodeResponse> {
-    send(address, Method::GET, path, String::new(), None).await
+    send(address, Method::GET, path, String::new(), None, REQUEST_TIMEOUT).await
+}
+
+/// Requests the keyspace list.
+pub(crate) async fn list_keyspaces(address: SocketAddr) -> Result<NodeResponse> {
+    send(address, Method::GET, "/v1/keyspaces", String::new(), None, LIST_TIMEOUT).await
 }
 
 pub(crate) async fn post(address: SocketAddr, path: &str, body: &Value, token: Option<&str>) -> Result<NodeResponse> {
-    send(address, Method::POST, path, body.to_string(), token).await
+    send(address, Method::POST, path, body.to_string(), token, REQUEST_TIMEOUT).await
 }
 
 async fn send(
@@ -35,6 +42,7 @@ async fn send(
     path: &str,
     body: String,
     token: Option<&str>,
+    timeout: Duration,
 ) -> Result<NodeResponse> {
     let mut request = Request::builder()
         .method(method)
@@ -61,7 +69,7 @@ async fn send(
             text,
         })
     };
-    let response = tokio::time::timeout(REQUEST_TIMEOUT, exchange).await;
+    let response = tokio::time::timeout(timeout, exchange).await;
     response
         .unwrap_or_else(|_| Err(anyhow!("request timed out")))
         .with_context(|| format!("{address}{path}"))

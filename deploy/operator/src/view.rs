@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 
 use crate::Operator;
 use crate::nodes::{Node, StoredValue};
-use crate::request::get;
+use crate::request::{get, list_keyspaces};
 
 /// The responses of a node that does not serve a keyspace: it is not open, not known yet, or placed in other regions.
 const NOT_SERVED: [StatusCode; 3] = [
@@ -74,7 +74,7 @@ impl<T: DeserializeOwned + Default> ClusterView<T> {
         let stored = operator.node_client.read(best, key).await;
         let stored = stored.context("cannot read the operators' shared key");
         let default = status(best).await?.into_keyspace("default")?;
-        let listed: Vec<KeyspaceListing> = get(best.http, "/v1/keyspaces").await?.json()?;
+        let listed: Vec<KeyspaceListing> = list_keyspaces(best.http).await?.json()?;
         let mut others = Vec::new();
         let mut placements = BTreeMap::new();
         for keyspace in &listed {
