@@ -66,6 +66,7 @@ test("it shows the state of the cluster, its leader, and the parts of a write's 
   assert.equal(await page.locator(".node").count(), 5);
   assert.equal(await page.locator(".node.voted").count(), 3);
   assert.equal(await page.locator(".nodes tbody tr").count(), 5);
+  assert.match(await page.locator('.nodes td[data-name="memory budget"]').first().textContent(), /^[\d.]+ [MG]B of [\d.]+ [MG]B$/);
   await picture(page, "light");
   await page.context().close();
 });
@@ -279,6 +280,27 @@ test("the suggested command sets a goal, which is then shown", async () => {
   await page.context().close();
 });
 
+test("a keyspace in other regions says where it is, and shows its keys only there", async () => {
+  demo.run("synod keyspace place orders --regions eu-west-1,ap-northeast-1 --backup none --accept-risk one-region");
+  const page = await open(demo.page(0));
+  const placement = page.locator("#placement tbody tr", { hasText: "orders" });
+  await placement.getByText("met", { exact: true }).waitFor();
+  const cells = (await placement.locator("td").allTextContents()).slice(1);
+  assert.deepEqual(cells, ["ap-northeast-1 and eu-west-1", "eu-west-1-1, eu-west-1-2 and ap-northeast-1", "none"]);
+  const row = page.locator("#keyspaces tbody tr", { hasText: "orders" });
+  await row.getByText("placed in ap-northeast-1 and eu-west-1; writes work").waitFor();
+  await says(page, "The cluster is healthy.");
+  await says(page, "Without continuous backup: orders.");
+  await page.locator("#keyspace").selectOption("orders");
+  await says(page, "This node has no replica of orders, which is placed in ap-northeast-1 and eu-west-1.");
+  await picture(page, "placement", { fullPage: true });
+  await page.goto(demo.page(2));
+  await placement.waitFor();
+  await page.locator("#keyspace").selectOption("orders");
+  await says(page, "No key has this prefix.");
+  await page.context().close();
+});
+
 test("dead nodes are named, and a node that is alone says so", async () => {
   const page = await open(demo.page(0));
   await says(page, "The cluster is healthy.");
@@ -287,6 +309,9 @@ test("dead nodes are named, and a node that is alone says so", async () => {
   await page.getByRole("button", { name: /^ap-northeast-1, does not respond/ }).waitFor();
   await says(page, "Survival goal of default: ap-northeast-1 counts as lost.");
   await picture(page, "down");
+  demo.run("synod keyspace place orders --regions eu-west-1,us-east-1 --backup none --accept-risk one-region");
+  await says(page, "Copies of orders remain on ap-northeast-1.");
+  await page.locator("#placement").getByText("ap-northeast-1 has not erased its copy").waitFor();
   demo.kill(2);
   demo.kill(3);
   await says(page, "Writes have stopped.");

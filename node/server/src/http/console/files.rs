@@ -12,7 +12,7 @@ const SCRIPT: &str = "text/javascript; charset=utf-8";
 const PICTURE: &str = "image/svg+xml";
 
 /// The name, content type and content of each file.
-const FILES: [(&str, &str, &str); 24] = [
+const FILES: [(&str, &str, &str); 25] = [
     ("", HTML, include_str!("page/index.html")),
     ("base.css", STYLE, include_str!("page/base.css")),
     ("parts.css", STYLE, include_str!("page/parts.css")),
@@ -30,6 +30,7 @@ const FILES: [(&str, &str, &str); 24] = [
     ("map.js", SCRIPT, include_str!("page/map.js")),
     ("nodes.js", SCRIPT, include_str!("page/nodes.js")),
     ("outage.js", SCRIPT, include_str!("page/outage.js")),
+    ("placement.js", SCRIPT, include_str!("page/placement.js")),
     ("places.js", SCRIPT, include_str!("page/places.js")),
     ("reads.js", SCRIPT, include_str!("page/reads.js")),
     ("systems.js", SCRIPT, include_str!("page/systems.js")),

@@ -13,7 +13,7 @@ use quorum::local_reads::LocalReadModel;
 use quorum::{Member, NodeId, Role as Part};
 use serde::Serialize;
 use serde_json::Value;
-use status::{DiskStatus, LatencyQuantiles, NodeStatus, Role, SnapshotTransferStatus};
+use status::{DiskStatus, LatencyQuantiles, MemoryStatus, NodeStatus, Role, SnapshotTransferStatus};
 
 use super::keyspaces::{self, KeyspaceRow};
 use super::peers::PeerStatus;
@@ -85,6 +85,8 @@ struct MemberSelfReport {
     slow: bool,
     handing_over: Option<u64>,
     disk: DiskStatus,
+    /// The node's memory budget and its use. Older versions do not report it.
+    memory: Option<MemoryStatus>,
     store_bytes: u64,
     requests_per_second: f64,
     commit_ms: Option<LatencyQuantiles>,
@@ -234,6 +236,7 @@ fn own_status(page: &PeerStatus) -> MemberSelfReport {
         slow: status.member(status.node).is_some_and(|member| member.slow),
         handing_over: status.handing_over,
         disk: status.disk,
+        memory: status.memory,
         store_bytes: status.store_bytes,
         requests_per_second: page.recent.throughput_rps,
         commit_ms: page.recent.consensus_latency_ms,

@@ -26,7 +26,8 @@ function state({ error, lag_seconds, window_start, retention_error }) {
 /** Returns the URL of the archive, preferably this node's, and the names of the reachable nodes that have another one or none. */
 function destination(view) {
   const reached = view.members.filter((member) => member.page);
-  const url = archived(view)[0]?.backup.url ?? reached.find((member) => member.page.backup_url)?.page.backup_url ?? null;
+  // Other keyspaces may have a URL of their own.
+  const url = view.protection[0].backup?.url ?? reached.find((member) => member.page.backup_url)?.page.backup_url ?? null;
   return { url, differing: reached.filter((member) => member.page.backup_url !== url).map((member) => member.name) };
 }
 
@@ -41,13 +42,13 @@ export function backupWarnings(view) {
   ].filter(Boolean);
 }
 
-function row({ keyspace, backup }) {
+function row({ keyspace, backup }, url) {
   const cell = (label, value, kind) => html("td", { "data-name": label, class: kind }, value);
   const [kind, text] = state(backup);
   const end = backup.window_end === null ? "–" : html("div", null, moment(backup.window_end), html("small", null, `revision ${backup.archived_revision}`));
   return html(
     "tr", null,
-    html("th", { scope: "row" }, keyspace),
+    html("th", { scope: "row" }, keyspace, backup.url !== url && html("small", null, backup.url)),
     cell("state", text, kind === "good" ? kind : `${kind} long`),
     cell("lag", backup.lag_seconds < 1 ? "none" : span(backup.lag_seconds)),
     cell("restorable from", backup.window_start === null ? "–" : moment(backup.window_start)),
@@ -55,11 +56,20 @@ function row({ keyspace, backup }) {
   );
 }
 
-function summary({ url, differing }) {
-  if (!url) return html("p", { class: "quiet" }, "Continuous backup is off. To be able to restore any second, set ", html("code", null, "backup.url"), " on every node.");
+/** Returns remarks about the placed keyspaces that the cluster's archive omits, and about those that it has. */
+function placementRemarks(view) {
+  const restricted = view.listed.filter(({ placement, deleted }) => placement && deleted === null);
+  const named = (matches) => list(restricted.filter(({ placement }) => matches(placement)).map(({ name }) => name), 5);
+  const [excluded, included] = [named(({ backup }) => backup === "none"), named(({ backup, regions }) => backup === "cluster" && regions.length)];
+  return [excluded && `Without continuous backup: ${excluded}.`, included && `Placed in regions, but archived to the cluster's URL: ${included}.`].filter(Boolean);
+}
+
+function summary({ url, differing }, remarks, exceptions) {
+  if (!url) return html("p", { class: "quiet" }, `Continuous backup is off${exceptions ? ", except for keyspaces with a URL of their own" : ""}. To be able to restore any second, set `, html("code", null, "backup.url"), " on every node.");
   return [
     html("p", { class: "quiet" }, "The nodes archive to ", html("code", null, url), ". The window of a keyspace without writes does not advance."),
     differing.length > 0 && html("p", { class: "remark warn" }, `backup.url is missing or different on ${list(differing)}.`),
+    ...remarks.map((text) => html("p", { class: "remark" }, text)),
   ];
 }
 
@@ -71,8 +81,9 @@ export function showBackup(root, view) {
   }
   const [top, middle, bottom] = root.children;
   const target = destination(view);
-  const rows = archived(view).map(row);
-  draw(top, target, () => summary(target));
+  const rows = archived(view).map((keyspace) => row(keyspace, target.url));
+  const remarks = placementRemarks(view);
+  draw(top, [target, remarks, rows.length], () => summary(target, remarks, rows.length > 0));
   draw(middle, rows.map((line) => line.textContent), () => rows.length > 0 && table("Backups", HEADS, rows));
-  bottom.hidden = !target.url;
+  bottom.hidden = !target.url && !rows.length;
 }

@@ -4,12 +4,16 @@ import { call } from "./ask.js";
 import { behind, fromBase64, shown, toBase64, typed } from "./bytes.js";
 import { draw, html } from "./dom.js";
 import { showLogin } from "./login.js";
+import { regionsOf, remote } from "./placement.js";
 import { hideVersions, showVersions } from "./versions.js";
-import { count } from "./words.js";
+import { count, list as listOf } from "./words.js";
 
 const PAGE = 50;
 
 const parts = Object.fromEntries(["browse", "keyspace", "prefix", "login", "keys", "versions"].map((id) => [id, document.getElementById(id)]));
+
+/** The last state of the cluster. */
+let cluster = null;
 
 /** Reads a page of keys starting at `from`, with a serializable read. */
 function page(keyspace, from, end) {
@@ -61,9 +65,18 @@ async function browse(keyspace) {
   list.before(html("p", { class: "quiet", role: "status" }, all ? count(all, "key") : "No key has this prefix."));
 }
 
+/** Says where the keys of a keyspace are that this node has no replica of. */
+function showElsewhere(listed) {
+  clear();
+  const text = `This node has no replica of ${listed.name}, which is placed in ${regionsOf(listed)}. Its keys are in the consoles of ${listOf(listed.members)}.`;
+  parts.keys.append(html("p", { role: "status" }, text));
+}
+
 function search() {
   const keyspace = parts.keyspace.value;
-  guarded(keyspace, () => browse(keyspace));
+  const listed = cluster && remote(cluster, keyspace);
+  if (listed) showElsewhere(listed);
+  else guarded(keyspace, () => browse(keyspace));
 }
 
 /** Clears everything that belongs to the previously selected keyspace. */
@@ -74,7 +87,9 @@ function clear() {
 }
 
 /** Shows the keyspace selector once there are keyspaces other than `default`. */
-export function offerKeyspaces({ keyspaces }) {
+export function offerKeyspaces(view) {
+  cluster = view;
+  const { keyspaces } = view;
   const names = keyspaces.length ? keyspaces.map((keyspace) => keyspace.name) : ["default"];
   const chosen = parts.keyspace.value;
   draw(parts.keyspace, names, () => names.map((name) => html("option", { selected: name === chosen }, name)));

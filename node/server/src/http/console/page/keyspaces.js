@@ -1,6 +1,7 @@
 // The table of keyspaces: the leader of each, whether writes work, and its fault tolerance.
 
 import { draw, html, table } from "./dom.js";
+import { regionsOf, remote } from "./placement.js";
 import { capital, rate, size, spare } from "./words.js";
 
 /** Returns how many more nodes and regions can fail without either phase losing its quorum. */
@@ -16,6 +17,18 @@ function state({ unserved, no_writes, take_over, abstentions }) {
   return [no_writes ? "bad" : abstentions.length || take_over ? "warn" : "good", text];
 }
 
+/** The state of a keyspace that this node has no replica of, as a replica reports it. */
+function remoteState(listed) {
+  const where = `placed in ${regionsOf(listed)}`;
+  if (listed.unserved) return ["warn long", `${where}; ${listed.unserved}`];
+  return listed.leader === null || listed.leader_lacks_quorum ? ["bad", `${where}; no leader with a quorum`] : ["good", `${where}; writes work`];
+}
+
+/** Completes a keyspace's row with what a replica reports. */
+function completed(view, keyspace, { home, led_from, leader, quorum_system }) {
+  return { ...keyspace, home, led_from, leader: view.members.find((member) => member.node === leader)?.name, system: quorum_system };
+}
+
 function survives(left) {
   if (!left) return ["", "–"];
   if (left.phase1.node === -1) return ["bad", "no leader could be elected"];
@@ -23,16 +36,18 @@ function survives(left) {
   return more ? ["", more] : ["warn", "nothing"];
 }
 
-function row(keyspace) {
+function row(view, local) {
+  const listed = remote(view, local.name);
+  const keyspace = listed ? completed(view, local, listed) : local;
   const { name, home, leader, led_from } = keyspace;
   const page = name === "default" ? "/v1/status" : `/keyspaces/${name}/v1/status`;
   const cell = (label, value, kind) => html("td", { "data-name": label, class: kind || null }, value);
   const away = home && led_from && led_from !== home;
-  const [kind, text] = state(keyspace);
+  const [kind, text] = listed ? remoteState(listed) : state(keyspace);
   const [worry, left] = survives(keyspace.may_still_be_lost);
   return html(
     "tr", null,
-    html("th", { scope: "row" }, html("a", { href: page }, name), html("small", null, keyspace.system)),
+    html("th", { scope: "row" }, listed ? name : html("a", { href: page }, name), html("small", null, keyspace.system)),
     cell("state", text, kind),
     cell("home", home || "–"),
     cell("leader region", led_from ?? "–", away ? "warn" : null),
@@ -46,8 +61,8 @@ function row(keyspace) {
 const HEADS = ["keyspace", "state", "home", "leader region", "leader", "writes", "data", "tolerates losing"];
 
 /** Draws the table of keyspaces. It is hidden while `default` is the only keyspace. */
-export function showKeyspaces(section, root, { keyspaces }) {
-  section.hidden = !keyspaces.length;
-  const rows = keyspaces.map(row);
+export function showKeyspaces(section, root, view) {
+  section.hidden = !view.keyspaces.length;
+  const rows = view.keyspaces.map((keyspace) => row(view, keyspace));
   draw(root, rows.map((line) => line.textContent), () => table("Keyspaces", HEADS, rows));
 }

@@ -9,6 +9,7 @@ import { showKeyspaces } from "./keyspaces.js";
 import { showMap } from "./map.js";
 import { showNodes } from "./nodes.js";
 import { showOutage } from "./outage.js";
+import { showPlacement } from "./placement.js";
 import { showReads } from "./reads.js";
 import { showSystems } from "./systems.js";
 import { showSilence, showVerdict } from "./verdict.js";
@@ -23,6 +24,9 @@ const element = (id) => document.getElementById(id);
 /** The last response of `/v1/cluster`, and when it arrived. */
 let view = null;
 let heard = 0;
+/** The last response of `/v1/keyspaces`, and whether the next one is awaited. */
+let listed = [];
+let listing = false;
 /** The numbers of the nodes whose failure the user is simulating. */
 const gone = new Set();
 /** The quorum systems to compare, and whether to add the planner's recommendations. */
@@ -42,6 +46,7 @@ function show() {
   showWaits(element("waits"), scene);
   showSystems(element("systems"), scene);
   showKeyspaces(element("keyspaces"), element("keyspace-list"), view);
+  showPlacement(element("placement"), element("placement-list"), view);
   showGoals(element("goal-list"), view);
   showBackup(element("backup-list"), view);
   showReads(element("reads"), element("read-list"), view);
@@ -84,14 +89,24 @@ async function askWhatIf() {
   }
 }
 
+/** Fetches the keyspace list for the next poll. The page does not wait for it, because the node may have to ask other regions. */
+async function listKeyspaces() {
+  if (listing) return;
+  listing = true;
+  listed = await get("/v1/keyspaces").catch(() => listed);
+  listing = false;
+}
+
 async function poll() {
   try {
-    view = await get("/v1/cluster");
+    view = { ...(await get("/v1/cluster")), listed };
   } catch (error) {
     showSilence(element("verdict"), view, (Date.now() - heard) / 1000, error.code === 503 ? error.message : null);
     return;
   }
   heard = Date.now();
+  if (view.keyspaces.length) listKeyspaces();
+  else listed = [];
   for (const node of gone) if (!view.members.some((member) => member.node === node)) gone.delete(node);
   showVerdict(element("verdict"), view);
   show();

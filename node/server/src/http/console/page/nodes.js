@@ -34,12 +34,13 @@ function row(view, member) {
     cell("requests", page ? rate(page.requests_per_second) : "–"),
     cell("data", page ? size(page.store_bytes) : "–"),
     cell("disk free", page?.disk.total_bytes ? size(page.disk.free_bytes) : "–"),
+    cell("memory budget", page?.memory ? `${size(page.memory.used_bytes)} of ${size(page.memory.budget_bytes)}` : "–"),
     cell("uptime", page ? span(page.uptime_seconds) : "–"),
     cell("version", page?.version ?? "–"),
   );
 }
 
-const HEADS = ["node", "state", "role", "requests", "data", "disk free", "uptime", "version"];
+const HEADS = ["node", "state", "role", "requests", "data", "disk free", "memory budget", "uptime", "version"];
 const COMMANDS = [
   ["To drain a node before stopping it, on its machine", "synod drain --wait 5m"],
   ["To list the nodes in maintenance", "synod maintenance"],
