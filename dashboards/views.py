@@ -9,10 +9,11 @@ from dataclasses import dataclass, field
 
 # Five nodes in three regions; majorities elect and commit.
 REGIONS = {"n1": "us", "n2": "us", "n3": "eu", "n4": "eu", "n5": "ap"}
-QUORUM = 3
 ALL = frozenset(REGIONS)
 # The keyspaces besides `default`, which n1 leads, by their first leader. They share its fate, so they must change no alert.
 KEYSPACES = {"orders": "n3"}
+# A keyspace that is placed in us and ap. The other nodes export only its placement, and their failures must not concern it.
+PLACED, PLACED_NODES = "regional", frozenset({"n1", "n2", "n5"})
 # The view of a Prometheus that scrapes every region.
 GLOBAL = "all"
 # Minutes: the failure, the check of the alerts, and the end of the series.
@@ -30,6 +31,8 @@ class Scene:
     changes: int = 0
     # As "alert region", or "alert" if it is about the whole cluster. A view that is left out has none.
     expected: dict[str, list[str]] = field(default_factory=dict)
+    # The same for the alerts about the placed keyspace.
+    placed: dict[str, list[str]] = field(default_factory=dict)
 
 
 # The alerts in other regions after the loss of a region, and the alerts in a region without a leader.
@@ -40,6 +43,10 @@ def cut_off(region: str) -> list[str]:
     """The alerts of a region whose nodes run and have no leader."""
     return [f"{alert} {region}" for alert in ("SynodCanaryFails", "SynodNoLeader", "SynodPeerDown", "SynodWritesStopped")]
 
+
+# The alerts about the placed keyspace while us and ap cannot reach each other. It keeps its quorum in us.
+NO_LEADER_IN_AP = [f"{alert} ap" for alert in ("SynodCanaryFails", "SynodNoLeader", "SynodWritesStopped")]
+PLACED_SPLIT = {GLOBAL: [*NO_LEADER_IN_AP, "SynodSlackExhausted"], "us": ["SynodSlackExhausted"], "ap": NO_LEADER_IN_AP}
 
 SCENES = [
     Scene("nothing happens"),
@@ -75,6 +82,7 @@ SCENES = [
             "eu": ["SynodPeerDown eu", "SynodRegionDown us", *LESS_TO_SPARE],
             "ap": ["SynodPeerDown ap", "SynodRegionDown us", *LESS_TO_SPARE],
         },
+        placed=PLACED_SPLIT,
     ),
     Scene(
         "no region reaches another",
@@ -85,6 +93,7 @@ SCENES = [
             "eu": cut_off("eu"),
             "ap": cut_off("ap"),
         },
+        placed=PLACED_SPLIT,
     ),
 ]
 
@@ -100,12 +109,12 @@ def counted(before: float, after: float | None) -> str:
     return past + ("stale" if after is None else f"{before * EVENT:g}+{after:g}x{END - EVENT}")
 
 
-def spare_regions(group: frozenset[str]) -> int:
+def spare_regions(group: frozenset[str], quorum: int) -> int:
     """How many regions this group can lose, whichever they are; -1: it has no quorum."""
-    if len(group) < QUORUM:
+    if len(group) < quorum:
         return -1
     sizes = sorted((sum(REGIONS[node] == region for node in group) for region in set(REGIONS.values())), reverse=True)
-    return sum(len(group) - sum(sizes[:lost]) >= QUORUM for lost in range(1, len(sizes) + 1))
+    return sum(len(group) - sum(sizes[:lost]) >= quorum for lost in range(1, len(sizes) + 1))
 
 
 def of_node(node: str, scene: Scene) -> Iterator[tuple[str, dict[str, str], str]]:
@@ -127,16 +136,20 @@ def of_node(node: str, scene: Scene) -> Iterator[tuple[str, dict[str, str], str]
             number = {"peer": peer.removeprefix("n")}
             yield "synod_peer_up", number, steady(1, now(peer in reached))
             yield "synod_peer_info", number | {"peer_name": peer, "peer_region": region, "way": way}, steady(1, now(1))
-    yield from of_log(node, scene, reached, "n1")
-    for keyspace, leader in KEYSPACES.items():
-        label = {"keyspace": keyspace}
-        yield "synod_keyspace_served", label, steady(1, now(1))
-        yield from ((name, labels | label, values) for name, labels, values in of_log(node, scene, reached, leader))
+    yield from of_log(node, scene, reached, "n1", ALL)
+    yield "synod_placement_met", {"keyspace": PLACED}, steady(1, now(1))
+    yield "synod_placement_unerased_copies", {"keyspace": PLACED}, steady(0, now(0))
+    for keyspace, leader, members in [*((name, leader, ALL) for name, leader in KEYSPACES.items()), (PLACED, "n1", PLACED_NODES)]:
+        if node in members:
+            label = {"keyspace": keyspace}
+            yield "synod_keyspace_served", label, steady(1, now(1))
+            yield from ((name, labels | label, values) for name, labels, values in of_log(node, scene, reached & members, leader, members))
 
 
-def of_log(node: str, scene: Scene, reached: frozenset[str], first: str) -> Iterator[tuple[str, dict[str, str], str]]:
+def of_log(node: str, scene: Scene, reached: frozenset[str], first: str, members: frozenset[str]) -> Iterator[tuple[str, dict[str, str], str]]:
     """The series of one log, which `first` leads until something happens."""
-    works = len(reached) >= QUORUM
+    quorum = len(members) // 2 + 1
+    works = len(reached) >= quorum
     leader = (first if first in reached else min(reached)) if works else None
 
     def now(value: float) -> float | None:
@@ -154,8 +167,8 @@ def of_log(node: str, scene: Scene, reached: frozenset[str], first: str) -> Iter
     for phase in "12":
         yield "synod_quorum_reachable", {"phase": phase}, steady(1, now(works))
         for scope, before, after in (
-            ("node", len(ALL) - QUORUM, max(len(reached) - QUORUM, -1)),
-            ("region", spare_regions(ALL), spare_regions(reached)),
+            ("node", len(members) - quorum, max(len(reached) - quorum, -1)),
+            ("region", spare_regions(members, quorum), spare_regions(reached, quorum)),
         ):
             yield "synod_quorum_slack", {"phase": phase, "scope": scope}, steady(before, now(after))
             yield "synod_quorum_slack_of_all", {"phase": phase, "scope": scope}, steady(before, now(before))
@@ -172,6 +185,17 @@ def selector(labels: dict[str, str]) -> str:
     return "{" + ",".join(f"{name}={json.dumps(value)}" for name, value in labels.items()) + "}"
 
 
+def expectation(keyspaces: str, alerts: list[str]) -> Iterator[str]:
+    """The lines of a test that exactly these alerts fire for the keyspaces that the label matcher selects."""
+    yield f"      - expr: 'group by (alertname, region) (ALERTS{{alertstate=\"firing\",{keyspaces}}})'"
+    yield f"        eval_time: {LOOK}m"
+    yield "        exp_samples:" if alerts else "        exp_samples: []"
+    for alert in alerts:
+        name, _, region = alert.partition(" ")
+        labels = {"alertname": name} | ({"region": region} if region else {})
+        yield from ("          - value: 1", f"            labels: {json.dumps(selector(labels))}")
+
+
 def rule_tests() -> str:
     """The file of tests."""
     lines = ["rule_files:", "  - ../recording.yaml", "  - ../alerts.yaml", "evaluation_interval: 1m", "tests:"]
@@ -184,16 +208,9 @@ def rule_tests() -> str:
                 own = {"job": "synod", "cluster": "c", "region": region, "node": node}
                 for name, labels, values in of_node(node, scene):
                     lines += [f"      - series: {json.dumps(name + selector(own | labels))}", f"        values: {json.dumps(values)}"]
-            lines += [
-                "    promql_expr_test:",
-                "      - expr: 'group by (alertname, region) (ALERTS{alertstate=\"firing\"})'",
-                f"        eval_time: {LOOK}m",
-                "        exp_samples:" if scene.expected.get(view) else "        exp_samples: []",
-            ]
-            for alert in scene.expected.get(view, []):
-                name, _, region = alert.partition(" ")
-                labels = {"alertname": name} | ({"region": region} if region else {})
-                lines += ["          - value: 1", f"            labels: {json.dumps(selector(labels))}"]
+            lines.append("    promql_expr_test:")
+            lines += expectation(f'keyspace!="{PLACED}"', scene.expected.get(view, []))
+            lines += expectation(f'keyspace="{PLACED}"', scene.placed.get(view, []))
     return "\n".join(lines) + "\n"
 
 

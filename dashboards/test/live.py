@@ -228,6 +228,10 @@ def run(stage, write):
     home = stage.nodes[2]
     goal = [stage.synod, "keyspace", "goal", home["region"], "--survive", "region", "--adapt", "--endpoint", f"127.0.0.1:{home['http']}"]
     subprocess.run(goal, check=True, capture_output=True, timeout=120)
+    # Likewise for a placement. This one has all regions, so no data moves.
+    regions = ",".join(sorted({node["region"] for node in stage.nodes}))
+    place = [stage.synod, "keyspace", "place", home["region"], "--regions", regions, "--backup", "cluster"]
+    subprocess.run([*place, "--endpoint", f"127.0.0.1:{home['http']}"], check=True, capture_output=True, timeout=120)
     # Rates over five minutes need two scrapes; histograms and shares need traffic in between.
     wait_for("Prometheus has data", lambda: stage.query("availability_pct") and stage.query("consensus_latency_ms"), 120)
     wait_for("every node is scraped", lambda: len(stage.query('up{job="synod"} == 1')) == 5, 60)

@@ -2023,6 +2023,78 @@ tests:
         exp_samples:
           - value: 0
             labels: '{}'
+  - name: SynodPlacementNotMet fires
+    interval: 1m
+    input_series:
+      - series: "synod_placement_met{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",keyspace=\"orders\"}"
+        values: "0x90"
+      - series: "synod_placement_met{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",keyspace=\"users\"}"
+        values: "1x90"
+      - series: "synod_leader_known{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "1x90"
+      - series: "synod_placement_met{job=\"synod\",cluster=\"c\",region=\"eu\",node=\"n3\",keyspace=\"orders\"}"
+        values: "1x90"
+      - series: "synod_leader_known{job=\"synod\",cluster=\"c\",region=\"eu\",node=\"n3\"}"
+        values: "0x90"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodPlacementNotMet",alertstate="firing"}) > bool 0 or vector(0)'
+        eval_time: 76m
+        exp_samples:
+          - value: 1
+            labels: '{}'
+  - name: SynodPlacementNotMet silent
+    interval: 1m
+    input_series:
+      - series: "synod_placement_met{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",keyspace=\"orders\"}"
+        values: "1x20 0x50 1x20"
+      - series: "synod_leader_known{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "1x90"
+      - series: "synod_placement_met{job=\"synod\",cluster=\"c\",region=\"eu\",node=\"n3\",keyspace=\"users\"}"
+        values: "0x90"
+      - series: "synod_leader_known{job=\"synod\",cluster=\"c\",region=\"eu\",node=\"n3\"}"
+        values: "0x90"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodPlacementNotMet",alertstate="firing"}) > bool 0 or vector(0)'
+        eval_time: 76m
+        exp_samples:
+          - value: 0
+            labels: '{}'
+  - name: SynodPlacementCopiesRemain fires
+    interval: 1m
+    input_series:
+      - series: "synod_placement_unerased_copies{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",keyspace=\"orders\"}"
+        values: "1x60"
+      - series: "synod_placement_unerased_copies{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",keyspace=\"users\"}"
+        values: "0x60"
+      - series: "synod_leader_known{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "1x60"
+      - series: "synod_placement_unerased_copies{job=\"synod\",cluster=\"c\",region=\"eu\",node=\"n3\",keyspace=\"orders\"}"
+        values: "0x60"
+      - series: "synod_leader_known{job=\"synod\",cluster=\"c\",region=\"eu\",node=\"n3\"}"
+        values: "0x60"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodPlacementCopiesRemain",alertstate="firing"}) > bool 0 or vector(0)'
+        eval_time: 46m
+        exp_samples:
+          - value: 1
+            labels: '{}'
+  - name: SynodPlacementCopiesRemain silent
+    interval: 1m
+    input_series:
+      - series: "synod_placement_unerased_copies{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",keyspace=\"orders\"}"
+        values: "0x20 2x20 0x20"
+      - series: "synod_leader_known{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "1x60"
+      - series: "synod_placement_unerased_copies{job=\"synod\",cluster=\"c\",region=\"eu\",node=\"n3\",keyspace=\"users\"}"
+        values: "1x60"
+      - series: "synod_leader_known{job=\"synod\",cluster=\"c\",region=\"eu\",node=\"n3\"}"
+        values: "0x60"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodPlacementCopiesRemain",alertstate="firing"}) > bool 0 or vector(0)'
+        eval_time: 46m
+        exp_samples:
+          - value: 0
+            labels: '{}'
   - name: SynodDiskRots fires 1
     interval: 1m
     input_series:

@@ -16,6 +16,7 @@
 //! * [`openmetrics`]: the OpenMetrics format, for scrapers that request it
 //! * [`etcd`]: the same metrics under etcd's names, on the client port
 //! * [`keyspaces`]: the metrics of other keyspaces in the node's `/metrics`
+//! * [`placement`]: the moves of keyspaces to their regions
 //! * [`GoalMetrics`]: changes of the quorum system for a survival goal
 //! * [`GcMetrics`]: old versions removed after compactions
 //! * [`store_writes`]: the latency of writes to the store
@@ -42,6 +43,7 @@ mod memory;
 mod migration;
 mod names;
 pub mod openmetrics;
+pub mod placement;
 mod quorums;
 mod recent;
 mod renewals;

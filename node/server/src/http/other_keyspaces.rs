@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use api::KeyspaceResolver;
 use engine::current_state::StateHandle;
-use engine::metrics::keyspaces::add;
+use engine::metrics::{keyspaces, placement};
 use prometheus::proto::MetricFamily;
 use quorum::{Member, NodeId};
 use storage::machine::Keyspace;
@@ -108,7 +108,7 @@ impl OtherKeyspaces {
                 open.map(|open| open.admin_state.gather_within_budget(&mut analysis_time)),
             )
         });
-        add(page, gathered);
+        keyspaces::add(page, gathered);
     }
 }
 
@@ -135,6 +135,8 @@ impl AdminState {
     pub(super) fn with_others(&self, mut own: Vec<MetricFamily>) -> Vec<MetricFamily> {
         if let Some(others) = &self.others {
             others.gather(&mut own);
+            let known = others.present.keyspaces().unwrap_or_default();
+            placement::add(&mut own, known.catalogue.values(), &self.requests.status());
         }
         own
     }

@@ -61,6 +61,16 @@ async fn no_node_outside_the_regions_has_or_receives_the_data() {
     );
     assert_eq!(regions.place(3, &["eu"]).await, version, "a repetition changes nothing");
     assert_eq!(regions.holders(), [1, 2, 3, 9]);
+    let metrics = regions.cluster.members[6].get("/metrics").await.expect("a response");
+    assert_eq!(
+        Vec::from_iter(metrics.lines().filter(|line| line.contains("orders"))),
+        [
+            r#"synod_placement_info{keyspace="orders",regions="eu"} 1"#,
+            r#"synod_placement_met{keyspace="orders"} 1"#,
+            r#"synod_placement_unerased_copies{keyspace="orders"} 1"#,
+        ],
+        "an outside node exports nothing that would make alerts about a replica fire"
+    );
     regions.cluster.members[8].start(false);
     regions.await_met(0, version, &[]).await;
     assert_eq!(regions.holders(), [1, 2, 3]);
