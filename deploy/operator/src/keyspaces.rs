@@ -230,7 +230,7 @@ impl<'a> KeyspaceReconciler<'a> {
             )
         };
         let mut conditions = vec![summary.map_or_else(absent, |summary| summary.ready)];
-        conditions.extend(listed.and_then(KeyspaceListing::placed));
+        conditions.extend(listed.and_then(|listed| listed.placed(planned.spec.placement().as_ref())));
         resource.report(status, conditions, note.as_slice()).await
     }
 }

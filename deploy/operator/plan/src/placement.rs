@@ -111,10 +111,14 @@ impl KeyspaceListing {
         })
     }
 
-    /// Returns the condition `Placed`: whether only nodes inside the regions have the keyspace's data. It is `None` for
-    /// a keyspace without a placement.
+    /// Returns the condition `Placed`: whether only nodes inside the `wanted` regions have the keyspace's data. It is
+    /// `None` if no placement is wanted, and the keyspace has none.
     #[must_use]
-    pub fn placed(&self) -> Option<Condition> {
+    pub fn placed(&self, wanted: Option<&PlacementSpec>) -> Option<Condition> {
+        if wanted.is_some_and(|wanted| !wanted.matches(self)) {
+            let message = "the keyspace does not have the resource's placement";
+            return Some(Condition::new("Placed", false, "NotApplied", message));
+        }
         let placement = self.placement.as_ref()?;
         let (holds, reason, message) = match self.move_note() {
             Some(note) if note.reason == Reason::NeedsDecision => (false, "Blocked", note.message),

@@ -159,11 +159,15 @@ fn a_move_starts_when_the_regions_agree_and_its_progress_is_reported() {
     let everywhere = resource(json!({}));
     let mut cluster = Cluster::with("eu", &everywhere);
     assert_eq!(cluster.next("us", &everywhere), Ok(None));
-    assert_eq!(cluster.listed().placed(), None);
+    assert_eq!(cluster.listed().placed(None), None);
     cluster.assert_waits("eu", &in_eu(), Reason::WaitsForRegion, "the resource in us");
     assert_eq!(cluster.next("us", &in_eu()), place_step(&in_eu()));
 
-    let placed = |cluster: &mut Cluster| cluster.listed().placed().map(|placed| (placed.holds, placed.reason));
+    let placed = |cluster: &mut Cluster| {
+        let condition = cluster.listed().placed(in_eu().spec.placement().as_ref());
+        condition.map(|placed| (placed.holds, placed.reason))
+    };
+    assert_eq!(placed(&mut cluster), Some((false, "NotApplied".to_owned())));
     cluster.place(&in_eu());
     cluster.listed().following = Some("us-0 leaves".to_owned());
     cluster.assert_waits("us", &in_eu(), Reason::Reconfiguring, "moving to eu: us-0 leaves");
