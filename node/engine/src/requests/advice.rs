@@ -16,7 +16,7 @@ impl RequestError {
             }
             RequestError::OutsidePlacement(_) => "To add the node's region: synod keyspace place",
             RequestError::NeededByPlacement(_) => {
-                "`synod keyspace list` shows the regions of each keyspace. Add another node there first, or move the keyspace: synod keyspace place"
+                "`synod keyspace list` shows the regions of each keyspace. Add another node there first, move the keyspace (synod keyspace place), or delete it"
             }
             RequestError::Refused(RejectionReason::Change(objection)) => advice_for(objection),
             RequestError::Refused(RejectionReason::NoLeader | RejectionReason::NoQuorum) => {

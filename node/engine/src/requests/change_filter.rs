@@ -18,7 +18,7 @@ type Check = dyn Fn(&NodeStatus, &Configuration, &Configuration) -> Option<Reque
 /// A check of a log's configuration changes.
 pub struct ChangeFilter {
     check: Box<Check>,
-    is_linearizable: bool,
+    awaits_state: bool,
 }
 
 impl ChangeFilter {
@@ -28,17 +28,17 @@ impl ChangeFilter {
     ) -> ChangeFilter {
         ChangeFilter {
             check: Box::new(check),
-            is_linearizable: false,
+            awaits_state: false,
         }
     }
 
     /// S6: creates a filter that, for a change that adds a member, sees every command that was chosen before the
     /// configuration that the change follows.
-    pub fn linearizable(
+    pub fn with_current_state(
         check: impl Fn(&NodeStatus, &Configuration, &Configuration) -> Option<RequestError> + Send + Sync + 'static,
     ) -> ChangeFilter {
         ChangeFilter {
-            is_linearizable: true,
+            awaits_state: true,
             ..ChangeFilter::local(check)
         }
     }
@@ -53,19 +53,19 @@ impl ChangeFilter {
             let newest = status.newest().map(|newest| newest.configuration.epoch.0);
             newest.is_some_and(|newest| newest + 1 >= next.epoch().0)
         };
-        if self.is_linearizable {
+        if self.awaits_state {
             // If the wait times out, the change is rejected below.
             let _ = timeout(deadline.min(CATCH_UP_TIMEOUT), log.wait_for_status(has_predecessor)).await;
         }
         let status = log.status();
         let Some(newest) = status.active_configurations().pop() else {
             let unknown = RequestError::Refused(RejectionReason::NoLeader);
-            return if self.is_linearizable { Err(unknown) } else { Ok(()) };
+            return if self.awaits_state { Err(unknown) } else { Ok(()) };
         };
         let verdict = || (self.check)(&status, &newest, next).map_or(Ok(()), Err);
         verdict()?;
         let is_new = |member: &Member| newest.index_of(member.node, member.incarnation).is_none();
-        if !self.is_linearizable || !next.members().iter().any(is_new) {
+        if !self.awaits_state || !next.members().iter().any(is_new) {
             return Ok(());
         }
         if !has_predecessor(&status) {
@@ -74,7 +74,14 @@ impl ChangeFilter {
                 newest,
             })));
         }
-        log.read_barrier(deadline).await?;
+        // A read barrier would not do: with local reads, it can end before a slot that this node knows to be chosen.
+        let applied = timeout(
+            deadline,
+            log.wait_for_status(|later| later.digest_slot >= status.chosen),
+        );
+        applied
+            .await
+            .map_err(|_| RequestError::Refused(RejectionReason::Overloaded))?;
         verdict()
     }
 }

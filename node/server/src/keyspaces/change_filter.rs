@@ -6,14 +6,14 @@ use engine::current_state::StateHandle;
 use engine::requests::{ChangeFilter, RequestError};
 use quorum::{Configuration, Member, NodeId};
 use status::SystemChooser;
-use storage::machine::{Keyspace, PlacementRule};
+use storage::machine::Keyspace;
 
 use crate::group::GroupHandles;
 
 /// Returns the filter for the log of the keyspace with this number. `state` is the state of that log.
 pub(super) fn for_keyspace(number: u64, state: Arc<StateHandle>, default: &GroupHandles) -> ChangeFilter {
     let (catalogue, default) = (default.current_state.clone(), default.requests.clone());
-    ChangeFilter::linearizable(move |status, newest, next| {
+    ChangeFilter::with_current_state(move |status, newest, next| {
         let known = catalogue.keyspaces().unwrap_or_default();
         let row = known.catalogue.values().find(|row| row.number == number);
         let (adopted, listed) = (state.placement(), row.and_then(|row| row.placement.as_deref()));
@@ -30,24 +30,27 @@ pub(super) fn for_keyspace(number: u64, state: Arc<StateHandle>, default: &Group
     })
 }
 
-/// Returns the filter for the log of `default`, whose state is `catalogue`. Every placement must keep a node that may
-/// lead.
+/// Returns the filter for the log of `default`, whose state is `catalogue`. A placed keyspace must keep a node that
+/// may lead, both in its regions and among the members that it has until its move ends.
 pub(super) fn for_cluster(catalogue: Arc<StateHandle>) -> ChangeFilter {
     ChangeFilter::local(move |_, newest, next| {
         let known = catalogue.keyspaces()?;
         let served = known.catalogue.values().filter(|row| row.deleted.is_none());
-        let mut placements = served.filter_map(|row| row.placement.as_deref());
-        placements.find_map(|placed| {
-            let needed = possible_leader(&placed.rule, newest)?;
-            let is_lost = possible_leader(&placed.rule, next).is_none();
-            is_lost.then_some(RequestError::NeededByPlacement(needed))
-        })
+        let mut placed = served.filter(|row| row.placement.is_some());
+        let needed = placed.find_map(|row| {
+            let present = row.newest()?;
+            let is_member = |member: &Member| present.member(member.node).is_some_and(|own| own.role.leads());
+            let is_allowed = |member: &Member| member.role.leads() && row.allows(&member.region);
+            last_to_leave(newest, next, is_allowed).or_else(|| last_to_leave(newest, next, is_member))
+        });
+        needed.map(RequestError::NeededByPlacement)
     })
 }
 
-fn possible_leader(rule: &PlacementRule, cluster: &Configuration) -> Option<NodeId> {
-    let may_lead = |member: &&Member| member.role.leads() && rule.allows(&member.region);
-    cluster.members().iter().find(may_lead).map(|member| member.node)
+/// Returns a member of `newest` that `is_wanted`, if `next` has no such member.
+fn last_to_leave(newest: &Configuration, next: &Configuration, is_wanted: impl Fn(&Member) -> bool) -> Option<NodeId> {
+    let wanted = newest.members().iter().find(|member| is_wanted(member))?;
+    (!next.members().iter().any(is_wanted)).then_some(wanted.node)
 }
 
 /// Checks whether the member sync would undo a manual change from `newest` to `next`. Returns a member that the change

@@ -13,6 +13,7 @@ use status::NodeStatus;
 use storage::machine::{Keyspace, KeyspaceChange, Keyspaces, PlacementCommand, PlacementRule};
 use transport::wire::KEYSPACES_SINCE;
 
+use super::placement::check_backup;
 use super::{InitialPlacement, KeyspaceAdmin, KeyspaceError};
 
 impl KeyspaceAdmin {
@@ -146,7 +147,8 @@ fn check_same_placement(row: &Keyspace, wanted: &InitialPlacement) -> Result<(),
         .map(|placed| placed.rule.clone())
         .unwrap_or_default();
     let regions: BTreeSet<String> = wanted.regions.iter().map(|region| region.trim().to_owned()).collect();
-    if rule.regions == regions && wanted.backup.as_ref().is_none_or(|backup| *backup == rule.backup) {
+    let backup = wanted.backup.as_ref().map(check_backup).transpose()?;
+    if rule.regions == regions && backup.is_none_or(|backup| backup == rule.backup) {
         return Ok(());
     }
     Err(KeyspaceError::permanent(format!(

@@ -32,14 +32,7 @@ pub(super) async fn list(State(admin): State<Arc<KeyspaceAdmin>>) -> Json<Vec<Ke
     let rows = known.catalogue.values().map(|row| {
         let local = admin.show(row, cluster.as_ref());
         match reported.remove(&row.number) {
-            // The reported status may be older than this node's catalogue.
-            Some(reported) => KeyspaceStatus {
-                remote: true,
-                epoch: local.epoch,
-                members: local.members,
-                placement: local.placement,
-                ..reported
-            },
+            Some(reported) => merge(local, reported),
             None => local,
         }
     });
@@ -95,6 +88,26 @@ impl KeyspaceAdmin {
     }
 }
 
+/// Combines what this node knows of a keyspace with the status that a replica has reported. The report may be older than
+/// this node's catalogue, but its description of a pending change takes the keyspace's goal into account.
+fn merge(local: KeyspaceStatus, reported: KeyspaceStatus) -> KeyspaceStatus {
+    let is_reported = local.following.is_some() && reported.following.is_some();
+    let pending = if is_reported { &reported } else { &local };
+    let (following, blocked, awaited) = (pending.following.clone(), pending.blocked, pending.awaited.clone());
+    KeyspaceStatus {
+        remote: true,
+        deleted: local.deleted,
+        epoch: local.epoch,
+        members: local.members,
+        placement: local.placement,
+        leaving: local.leaving,
+        following,
+        blocked,
+        awaited,
+        ..reported
+    }
+}
+
 fn names(members: &[Member]) -> Vec<String> {
     members.iter().map(|member| member.name.clone()).collect()
 }
@@ -102,7 +115,11 @@ fn names(members: &[Member]) -> Vec<String> {
 /// Returns the status of a keyspace's placement. It omits the replicas of nodes that were removed from the cluster.
 fn placement_status(row: &Keyspace, cluster: Option<&Configuration>) -> Option<PlacementStatus> {
     let placed = row.placement.as_deref()?;
-    let unerased = row.unerased().into_iter().filter_map(|node| cluster?.member(node));
+    let unerased = row.unerased().into_iter().filter_map(|node| match cluster {
+        Some(cluster) => cluster.member(node).map(|member| member.name.clone()),
+        // A node that is starting does not know the names yet.
+        None => Some(format!("node {node}")),
+    });
     Some(PlacementStatus {
         regions: placed.rule.regions.iter().cloned().collect(),
         version: placed.version,
@@ -112,7 +129,7 @@ fn placement_status(row: &Keyspace, cluster: Option<&Configuration>) -> Option<P
             PlacementBackup::None => "none".to_owned(),
             PlacementBackup::Url(url) => url.clone(),
         },
-        unerased: unerased.map(|member| member.name.clone()).collect(),
+        unerased: unerased.collect(),
     })
 }
 

@@ -115,7 +115,7 @@ impl KeyspaceAdmin {
     /// Executes a request on this node, and returns the fields of the response.
     async fn execute(&self, request: KeyspaceRequest) -> Result<Value, KeyspaceError> {
         // An invalid URL may contain credentials, so it must not be logged.
-        placement::check_backup(request.backup())?;
+        request.backup().map(placement::check_backup).transpose()?;
         info!(?request, "keyspace change requested");
         let remark = match request {
             KeyspaceRequest::Create {

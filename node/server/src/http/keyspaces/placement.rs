@@ -184,7 +184,7 @@ impl KeyspaceAdmin {
     ) -> Result<PlacementBackup, KeyspaceError> {
         let own_url = previous.filter(|rule| matches!(rule.backup, PlacementBackup::Url(_)));
         match (requested, previous) {
-            (Some(requested), _) => Ok(requested),
+            (Some(requested), _) => check_backup(&requested),
             (None, Some(previous)) if previous.regions == *regions => Ok(previous.backup.clone()),
             _ if regions.is_empty() => Ok(own_url.map_or(PlacementBackup::Cluster, |rule| rule.backup.clone())),
             _ if self.catalogue.has_backup_url || own_url.is_some() => Err(KeyspaceError::permanent(
@@ -196,12 +196,14 @@ impl KeyspaceAdmin {
     }
 }
 
-/// Checks the URL of a keyspace's own backup.
-pub(super) fn check_backup(backup: Option<&PlacementBackup>) -> Result<(), KeyspaceError> {
-    let Some(PlacementBackup::Url(url)) = backup else {
-        return Ok(());
+/// Checks the URL of a keyspace's own backup, and returns it in its standard form.
+pub(super) fn check_backup(backup: &PlacementBackup) -> Result<PlacementBackup, KeyspaceError> {
+    let PlacementBackup::Url(url) = backup else {
+        return Ok(backup.clone());
     };
-    let parsed = url.parse::<BucketUrl>().map(drop);
+    let parsed = url
+        .parse::<BucketUrl>()
+        .map(|url| PlacementBackup::Url(url.to_string()));
     parsed.map_err(|error| KeyspaceError::permanent(format!("the backup URL is invalid: {error}")))
 }
 

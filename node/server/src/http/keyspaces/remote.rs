@@ -19,7 +19,7 @@ use crate::calls::{CallRequest, CallResponse};
 const MAX_ATTEMPTS: usize = 2;
 
 /// The timeout for a replica's statuses. A call takes about three round trips.
-const STATUS_TIMEOUT: Duration = Duration::from_millis(1200);
+const STATUS_TIMEOUT: Duration = Duration::from_millis(900);
 
 /// How long the statuses are reused. This also limits the calls that clients of the admin port can cause.
 const STATUS_MAX_AGE: Duration = Duration::from_millis(400);

@@ -12,10 +12,8 @@ use crate::support::{Member, put};
 
 /// The bytes that a node has received in the classes that carry log entries and snapshots.
 async fn replicated_bytes(member: &Member) -> f64 {
-    let all = member.metric_sum("synod_peer_received_bytes_total").await;
-    all - member
-        .metric_sum("synod_peer_received_bytes_total{class=\"control\"")
-        .await
+    let series = |class| format!("synod_peer_received_bytes_total{{class=\"{class}\"");
+    member.metric_sum(&series("replication")).await + member.metric_sum(&series("bulk")).await
 }
 
 /// Returns text that does not compress, so that it shows in files and in byte counts.
