@@ -294,11 +294,12 @@ test("a keyspace in other regions says where it is, and shows its keys only ther
   await page.locator("#keyspace").selectOption("orders");
   await says(page, "This node has no replica of orders, which is placed in ap-northeast-1 and eu-west-1.");
   await picture(page, "placement", { fullPage: true });
-  await page.goto(demo.page(2));
-  await placement.waitFor();
-  await page.locator("#keyspace").selectOption("orders");
-  await says(page, "No key has this prefix.");
   await page.context().close();
+  const replica = await open(demo.page(2));
+  await replica.locator("#placement tbody tr", { hasText: "orders" }).waitFor();
+  await replica.locator("#keyspace").selectOption("orders");
+  await says(replica, "No key has this prefix.");
+  await replica.context().close();
 });
 
 test("dead nodes are named, and a node that is alone says so", async () => {
