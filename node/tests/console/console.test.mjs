@@ -288,12 +288,11 @@ test("a keyspace in other regions says where it is, and shows its keys only ther
   const cells = (await placement.locator("td").allTextContents()).slice(1);
   assert.deepEqual(cells, ["ap-northeast-1 and eu-west-1", "eu-west-1-1, eu-west-1-2 and ap-northeast-1", "none"]);
   const row = page.locator("#keyspaces tbody tr", { hasText: "orders" });
-  await row.getByText("placed in ap-northeast-1 and eu-west-1; writes work").waitFor();
+  await row.locator("td.good", { hasText: "writes work" }).getByText("only in ap-northeast-1 and eu-west-1").waitFor();
   await says(page, "The cluster is healthy.");
   await says(page, "Without continuous backup: orders.");
   await page.locator("#keyspace").selectOption("orders");
   await says(page, "This node has no replica of orders, which is placed in ap-northeast-1 and eu-west-1.");
-  await picture(page, "placement", { fullPage: true });
   await page.context().close();
   const replica = await open(demo.page(2));
   await replica.locator("#placement tbody tr", { hasText: "orders" }).waitFor();

@@ -18,10 +18,9 @@ function state({ unserved, no_writes, take_over, abstentions }) {
 }
 
 /** The state of a keyspace that this node has no replica of, as a replica reports it. */
-function remoteState(listed) {
-  const where = `placed in ${regionsOf(listed)}`;
-  if (listed.unserved) return ["warn long", `${where}; ${listed.unserved}`];
-  return listed.leader === null || listed.leader_lacks_quorum ? ["bad", `${where}; no leader with a quorum`] : ["good", `${where}; writes work`];
+function remoteState({ unserved, leader, leader_lacks_quorum }) {
+  if (unserved) return ["warn", "no replica responds"];
+  return leader === null || leader_lacks_quorum ? ["bad", "no leader with a quorum"] : ["good", "writes work"];
 }
 
 /** Completes a keyspace's row with what a replica reports. */
@@ -48,7 +47,7 @@ function row(view, local) {
   return html(
     "tr", null,
     html("th", { scope: "row" }, listed ? name : html("a", { href: page }, name), html("small", null, keyspace.system)),
-    cell("state", text, kind),
+    cell("state", listed ? html("div", null, text, html("small", null, `only in ${regionsOf(listed)}`)) : text, kind),
     cell("home", home || "–"),
     cell("leader region", led_from ?? "–", away ? "warn" : null),
     cell("leader", leader ?? "–"),
