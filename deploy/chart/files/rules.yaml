@@ -378,6 +378,22 @@ groups:
         annotations:
           summary: "{{ $labels.node }} does not serve {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }}, of which it is a member."
           runbook_url: https://synod.example.com/runbooks/SynodKeyspaceUnserved.md
+      - alert: SynodPlacementNotMet
+        expr: "max by (cluster, keyspace) (synod_placement_met{keyspace!=\"\"} and on (cluster, region, node) synod_leader_known{keyspace=\"\"} == 1) == 0"
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "The move of {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} to its regions has not finished for an hour."
+          runbook_url: https://synod.example.com/runbooks/SynodPlacementNotMet.md
+      - alert: SynodPlacementCopiesRemain
+        expr: "min by (cluster, keyspace) (synod_placement_unerased_copies{keyspace!=\"\"} and on (cluster, region, node) synod_leader_known{keyspace=\"\"} == 1) > 0"
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} still has a copy on {{ $value }} of the nodes outside its regions."
+          runbook_url: https://synod.example.com/runbooks/SynodPlacementCopiesRemain.md
       - alert: SynodDiskRots
         expr: "increase(synod_scrub_faults_total[1h]) > 0 or synod_scrub_faults_total > 0 and ignoring (store, keyspace) time() - process_start_time_seconds{job=\"synod\"} < 3600"
         for: 0s

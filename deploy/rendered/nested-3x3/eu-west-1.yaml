@@ -1048,6 +1048,26 @@ spec:
       for: 5m
       labels:
         severity: warning
+    - alert: SynodPlacementNotMet
+      annotations:
+        runbook_url: https://synod.example.com/runbooks/SynodPlacementNotMet.md
+        summary: The move of {{ with $labels.keyspace }}keyspace {{ . }} of {{ end
+          }}{{ $labels.cluster }} to its regions has not finished for an hour.
+      expr: max by (cluster, keyspace) (synod_placement_met{keyspace!=""} and on (cluster,
+        region, node) synod_leader_known{keyspace=""} == 1) == 0
+      for: 1h
+      labels:
+        severity: warning
+    - alert: SynodPlacementCopiesRemain
+      annotations:
+        runbook_url: https://synod.example.com/runbooks/SynodPlacementCopiesRemain.md
+        summary: '{{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster
+          }} still has a copy on {{ $value }} of the nodes outside its regions.'
+      expr: min by (cluster, keyspace) (synod_placement_unerased_copies{keyspace!=""}
+        and on (cluster, region, node) synod_leader_known{keyspace=""} == 1) > 0
+      for: 30m
+      labels:
+        severity: warning
     - alert: SynodDiskRots
       annotations:
         runbook_url: https://synod.example.com/runbooks/SynodDiskRots.md
