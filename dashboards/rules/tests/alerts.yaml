@@ -2578,6 +2578,60 @@ tests:
         exp_samples:
           - value: 1
             labels: '{}'
+  - name: SynodContinuousBackupExcluded fires
+    interval: 1m
+    input_series:
+      - series: "synod_backup_excluded{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "1x60"
+      - series: "synod_backup_lag_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "0x60"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodContinuousBackupExcluded",alertstate="firing"}) > bool 0 or vector(0)'
+        eval_time: 31m
+        exp_samples:
+          - value: 1
+            labels: '{}'
+  - name: SynodContinuousBackupExcluded silent
+    interval: 1m
+    input_series:
+      - series: "synod_backup_excluded{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "0x20 1x10 0x30"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodContinuousBackupExcluded",alertstate="firing"}) > bool 0 or vector(0)'
+        eval_time: 31m
+        exp_samples:
+          - value: 0
+            labels: '{}'
+  - name: SynodContinuousBackupExcluded fires beside a keyspace that is well
+    interval: 1m
+    input_series:
+      - series: "synod_backup_excluded{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "1x60"
+      - series: "synod_backup_lag_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "0x60"
+      - series: "synod_backup_excluded{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",keyspace=\"orders\"}"
+        values: "0x20 1x10 0x30"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodContinuousBackupExcluded",alertstate="firing",keyspace=""}) > bool 0 unless on () ALERTS{alertname="SynodContinuousBackupExcluded",alertstate="firing",keyspace="orders"} or vector(0)'
+        eval_time: 31m
+        exp_samples:
+          - value: 1
+            labels: '{}'
+  - name: SynodContinuousBackupExcluded fires for a keyspace alone
+    interval: 1m
+    input_series:
+      - series: "synod_backup_excluded{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "0x20 1x10 0x30"
+      - series: "synod_backup_excluded{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",keyspace=\"orders\"}"
+        values: "1x60"
+      - series: "synod_backup_lag_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",keyspace=\"orders\"}"
+        values: "0x60"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodContinuousBackupExcluded",alertstate="firing",keyspace="orders"}) > bool 0 unless on () ALERTS{alertname="SynodContinuousBackupExcluded",alertstate="firing",keyspace=""} or vector(0)'
+        eval_time: 31m
+        exp_samples:
+          - value: 1
+            labels: '{}'
   - name: SynodContinuousBackupGap fires
     interval: 1m
     input_series:

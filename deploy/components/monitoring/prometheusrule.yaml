@@ -499,6 +499,14 @@ spec:
           annotations:
             summary: "A node cannot archive {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }}; synod status shows the error."
             runbook_url: https://synod.example.com/runbooks/SynodContinuousBackupFailing.md
+        - alert: SynodContinuousBackupExcluded
+          expr: "max by (cluster, keyspace) (synod_backup_excluded) == 1"
+          for: 15m
+          labels:
+            severity: warning
+          annotations:
+            summary: "The cluster has a continuous backup, but the placement of {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} excludes it from that."
+            runbook_url: https://synod.example.com/runbooks/SynodContinuousBackupExcluded.md
         - alert: SynodContinuousBackupGap
           expr: "sum by (cluster, keyspace) (increase(synod_backup_gaps_total[1h])) > 0"
           for: 1m

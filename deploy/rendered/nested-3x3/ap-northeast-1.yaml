@@ -1298,6 +1298,16 @@ spec:
       for: 10m
       labels:
         severity: warning
+    - alert: SynodContinuousBackupExcluded
+      annotations:
+        runbook_url: https://synod.example.com/runbooks/SynodContinuousBackupExcluded.md
+        summary: The cluster has a continuous backup, but the placement of {{ with
+          $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} excludes
+          it from that.
+      expr: max by (cluster, keyspace) (synod_backup_excluded) == 1
+      for: 15m
+      labels:
+        severity: warning
     - alert: SynodContinuousBackupGap
       annotations:
         runbook_url: https://synod.example.com/runbooks/SynodContinuousBackupGap.md

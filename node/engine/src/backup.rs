@@ -1,17 +1,18 @@
 //! The data that a log's driver shares with the archiver of continuous backup, which is in the crate `server`.
 //!
-//! Log entries have no time, so the driver records which slot was applied in each second. It also reads how much of the
-//! journal the archiver still needs, publishes the archiver's status, and answers followers' queries about it. The lock
-//! is never held during I/O, so the driver never waits for the bucket.
+//! Log entries have no time, so the driver records which slot was applied in each second, and under which placement. It
+//! also reads how much of the journal the archiver still needs, publishes the archiver's status, and answers followers'
+//! queries about it. The lock is never held during I/O, so the driver never waits for the bucket.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use paxos::Slot;
 use status::BackupStatus;
-use storage::machine::ApplyProgress;
+use storage::machine::{AdoptedPlacement, ApplyProgress, PlacementBackup};
+use tokio::sync::watch;
 
 /// The query with which a follower asks its leader for the archiver's report (K2). A leader of an older build, or one
 /// without continuous backup, does not respond.
@@ -36,40 +37,77 @@ pub struct ProgressSample {
 }
 
 /// The progress of one log's continuous backup.
-pub struct BackupProgress(Mutex<ProgressState>);
+pub struct BackupProgress {
+    state: Mutex<ProgressState>,
+    /// The adopted placement, which is never older than the newest sample.
+    placement: watch::Sender<Option<Arc<AdoptedPlacement>>>,
+}
 
 struct ProgressState {
     /// The last sample of each second, for the slots that are not archived yet.
     samples: VecDeque<ProgressSample>,
     retained_after: Option<Slot>,
-    status: BackupStatus,
+    /// `None` while the log is not archived.
+    status: Option<BackupStatus>,
     lagging_since: Option<Instant>,
     report: Bytes,
     is_flush_requested: bool,
 }
 
 impl BackupProgress {
-    /// Creates the progress of an archiver that does not know the archive yet, and so needs the whole journal.
+    /// Creates the progress of an archiver that does not know the archive yet, and so needs the whole journal. Without
+    /// a `status`, the log is not archived.
     #[must_use]
-    pub fn new(status: BackupStatus) -> BackupProgress {
-        BackupProgress(Mutex::new(ProgressState {
+    pub fn new(status: Option<BackupStatus>) -> BackupProgress {
+        let state = ProgressState {
             samples: VecDeque::new(),
-            retained_after: Some(Slot::ZERO),
+            retained_after: status.is_some().then_some(Slot::ZERO),
+            lagging_since: status.is_some().then(Instant::now),
             status,
-            lagging_since: None,
             report: Bytes::new(),
             is_flush_requested: false,
-        }))
+        };
+        BackupProgress {
+            state: Mutex::new(state),
+            placement: watch::Sender::new(None),
+        }
     }
 
-    /// Records a sample. It replaces an earlier one from the same second.
+    /// Records the adopted placement. The driver calls this before it records the slots that it applies to.
+    pub fn record_placement(&self, adopted: Arc<AdoptedPlacement>) {
+        if self.placement().is_some_and(|known| known.version >= adopted.version) {
+            return;
+        }
+        if matches!(adopted.rule.backup, PlacementBackup::Url(_)) {
+            // After a restart, the journal must not be trimmed before the archiver has learned of the URL.
+            self.lock().retained_after.get_or_insert(Slot::ZERO);
+        }
+        self.placement.send_replace(Some(adopted));
+    }
+
+    /// Returns the newest placement that was recorded.
+    #[must_use]
+    pub fn placement(&self) -> Option<Arc<AdoptedPlacement>> {
+        self.placement.borrow().clone()
+    }
+
+    /// Returns a receiver that is notified of each new placement.
+    #[must_use]
+    pub fn watch_placement(&self) -> watch::Receiver<Option<Arc<AdoptedPlacement>>> {
+        self.placement.subscribe()
+    }
+
+    /// Records a sample. It replaces an earlier one from the same second, or any earlier one while the log is not
+    /// archived.
     pub fn record(&self, mut sample: ProgressSample) {
-        let samples = &mut self.lock().samples;
+        let mut state = self.lock();
+        let is_archived = state.status.is_some();
+        let samples = &mut state.samples;
         if let Some(last) = samples.back() {
             if last.progress.applied >= sample.progress.applied {
                 return;
             }
-            if last.time.as_secs() == sample.time.as_secs() {
+            if !is_archived || last.time.as_secs() == sample.time.as_secs() {
                 sample.late |= last.late;
                 samples.pop_back();
             }
@@ -106,6 +144,21 @@ impl BackupProgress {
         samples.drain(..archived.min(samples.len().saturating_sub(1)));
     }
 
+    /// Notes that the samples before the oldest one were dropped, although the next archive may need them.
+    pub fn mark_oldest_sample_late(&self) {
+        if let Some(oldest) = self.lock().samples.front_mut() {
+            oldest.late = true;
+        }
+    }
+
+    /// Notes that the log is not archived: it has no status, and the journal keeps nothing for it.
+    pub fn disable(&self) {
+        let mut state = self.lock();
+        (state.status, state.lagging_since, state.retained_after) = (None, None, None);
+        let outdated = state.samples.len().saturating_sub(1);
+        state.samples.drain(..outdated);
+    }
+
     /// Asks the journal to keep the slots after `slot`, within its limits. `None` ends that.
     pub fn retain_after(&self, slot: Option<Slot>) {
         self.lock().retained_after = slot;
@@ -121,29 +174,30 @@ impl BackupProgress {
     /// the archiver waits for the bucket.
     pub fn publish(&self, status: BackupStatus, lagging_since: Option<Instant>, report: Bytes) {
         let mut state = self.lock();
-        (state.status, state.lagging_since, state.report) = (status, lagging_since, report);
+        (state.status, state.lagging_since, state.report) = (Some(status), lagging_since, report);
     }
 
-    /// Returns the current status.
+    /// Returns the current status, or `None` if the log is not archived.
     #[must_use]
-    pub fn status(&self) -> BackupStatus {
+    pub fn status(&self) -> Option<BackupStatus> {
         let state = self.lock();
-        BackupStatus {
+        Some(BackupStatus {
             lag_seconds: state.lag().as_millis() as f64 / 1000.0,
-            ..state.status.clone()
-        }
+            ..state.status.clone()?
+        })
     }
 
-    /// Returns the response to a query, or `None` if it is another query. The response is the current lag in
-    /// milliseconds as a little-endian `u64`, followed by the archiver's report.
+    /// Returns the response to a query, or `None` if it is another query or the log is not archived. The response is
+    /// the current lag in milliseconds as a little-endian `u64`, followed by the archiver's report.
     #[must_use]
     pub fn answer(&self, query: &Bytes) -> Option<Bytes> {
-        (*query == REPORT_QUERY || *query == FLUSH_QUERY).then(|| {
-            let mut state = self.lock();
-            state.is_flush_requested |= *query == FLUSH_QUERY;
-            let lag = u64::try_from(state.lag().as_millis()).unwrap_or(u64::MAX);
-            [&lag.to_le_bytes()[..], &state.report].concat().into()
-        })
+        let mut state = self.lock();
+        if (*query != REPORT_QUERY && *query != FLUSH_QUERY) || state.status.is_none() {
+            return None;
+        }
+        state.is_flush_requested |= *query == FLUSH_QUERY;
+        let lag = u64::try_from(state.lag().as_millis()).unwrap_or(u64::MAX);
+        Some([&lag.to_le_bytes()[..], &state.report].concat().into())
     }
 
     /// Returns whether a [`FLUSH_QUERY`] has arrived since the last call.
@@ -161,7 +215,7 @@ impl BackupProgress {
 
     fn lock(&self) -> MutexGuard<'_, ProgressState> {
         // No code under this lock can leave the data inconsistent.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -193,7 +247,7 @@ mod tests {
 
     #[test]
     fn the_last_sample_of_each_second_is_kept_until_it_is_archived() {
-        let backup = BackupProgress::new(BackupStatus::default());
+        let backup = BackupProgress::new(Some(BackupStatus::default()));
         for (slot, millis) in [(1, 100), (2, 999), (3, 1000), (4, 1500), (4, 7000), (5, 9000)] {
             backup.record(sample(slot, millis));
         }
@@ -205,8 +259,18 @@ mod tests {
     }
 
     #[test]
+    fn a_log_that_is_not_archived_keeps_one_sample_and_no_slots() {
+        let backup = BackupProgress::new(Some(BackupStatus::default()));
+        (1..=3).for_each(|second| backup.record(sample(second, second * 1000)));
+        backup.disable();
+        (4..=6).for_each(|second| backup.record(sample(second, second * 1000)));
+        assert_eq!(backup.samples_after(Slot(0)), [sample(6, 6000)]);
+        assert_eq!((backup.retained_after(), backup.answer(&REPORT_QUERY)), (None, None));
+    }
+
+    #[test]
     fn a_long_outage_makes_only_old_samples_coarse_and_marks_them() {
-        let backup = BackupProgress::new(BackupStatus::default());
+        let backup = BackupProgress::new(Some(BackupStatus::default()));
         (1..=50_000).for_each(|second| backup.record(sample(second, second * 1000)));
         let samples = backup.samples_after(Slot(0));
         assert!(samples.len() <= MAX_SAMPLES);

@@ -86,7 +86,7 @@ impl ServiceBuilder {
             present: handles.current_state.clone(),
             node: settings.node,
             caller: Some(self.logs.caller.clone()),
-            has_backup_url: settings.backup.is_some(),
+            has_backup_url: settings.backup.url.is_some(),
         };
         let others = OtherKeyspaces {
             directory: self.logs.directory.clone(),

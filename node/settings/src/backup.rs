@@ -12,8 +12,9 @@ use super::units;
 /// Settings of continuous backup. They contain no credentials, so they may be logged.
 #[derive(Clone, Debug)]
 pub struct BackupSettings {
-    /// The location of the archive: an `s3://`, `gs://`, `az://` or `file://` URL.
-    pub url: String,
+    /// The location of the archive: an `s3://`, `gs://`, `az://` or `file://` URL. Without one, only keyspaces with a
+    /// URL of their own are archived.
+    pub url: Option<String>,
     /// The URL of the storage service, if it is not the provider's own.
     pub endpoint: Option<String>,
     /// The region of an S3 bucket.
@@ -31,8 +32,8 @@ const DEFAULT_INTERVAL: Duration = Duration::from_secs(3);
 const DEFAULT_BYTES_PER_SECOND: usize = 64 << 20;
 
 impl BackupSettings {
-    /// Returns `Some(None)` if continuous backup is disabled, and `None` if a key is invalid.
-    pub(super) fn read(keys: &mut SettingsReader) -> Option<Option<BackupSettings>> {
+    /// Returns `None` if a key is invalid.
+    pub(super) fn read(keys: &mut SettingsReader) -> Option<BackupSettings> {
         let url = keys.or("backup.url", None, |text| optional(text, bucket_url));
         let endpoint = keys.or("backup.endpoint", None, |text| optional(text, endpoint));
         let region = keys.or("backup.region", None, |text| optional(text, region));
@@ -40,21 +41,39 @@ impl BackupSettings {
         let interval = keys.or("backup.interval", DEFAULT_INTERVAL, interval);
         let rate = keys.or("backup.max_bytes_per_second", DEFAULT_BYTES_PER_SECOND, rate);
         let (endpoint, region, keep, interval, rate) = (endpoint?, region?, keep?, interval?, rate?);
-        let Some(url) = url? else {
-            return Some(None);
-        };
-        if endpoint.is_some() && url.starts_with("file:") {
+        let url = url?;
+        if endpoint.is_some() && url.as_ref().is_some_and(|url| url.starts_with("file:")) {
             keys.add_error("backup.endpoint", "has no meaning for a file:// URL: remove it");
         }
-        Some(Some(BackupSettings {
+        Some(BackupSettings {
             url,
             endpoint,
             region,
             keep,
             interval,
             rate_limit: RateLimit::new(rate as u64),
-        }))
+        })
     }
+
+    /// Returns the settings for a keyspace's own URL. The endpoint and the region of one provider do not apply to
+    /// another.
+    #[must_use]
+    pub fn for_own_url(&self, url: &str) -> BackupSettings {
+        let applies = shares_provider(self.url.as_deref(), url);
+        BackupSettings {
+            url: Some(url.to_owned()),
+            endpoint: self.endpoint.clone().filter(|_| applies),
+            region: self.region.clone().filter(|_| applies),
+            ..self.clone()
+        }
+    }
+}
+
+/// Returns whether `backup.endpoint` and `backup.region` apply to a keyspace's own URL, given `backup.url`.
+#[must_use]
+pub fn shares_provider(cluster_url: Option<&str>, own_url: &str) -> bool {
+    let scheme = own_url.split(':').next();
+    scheme != Some("file") && cluster_url.is_none_or(|url| url.split(':').next() == scheme)
 }
 
 /// Treats an empty value as absent, so that a variable or a flag can override the file.
@@ -134,12 +153,28 @@ mod tests {
 
     #[test]
     fn a_url_alone_enables_the_backup() {
-        assert!(resolve("keep = '1d'").expect("valid").backup.is_none());
-        assert!(resolve("url = ''").expect("valid").backup.is_none());
+        assert!(resolve("keep = '1d'").expect("valid").backup.url.is_none());
+        assert!(resolve("url = ''").expect("valid").backup.url.is_none());
         for url in ["s3://b", "gs://b/p/", "az://c/p/q", "file:///mnt/my backups"] {
             let backup = resolve(&format!("url = '{url}'")).expect("valid").backup;
-            let backup = backup.expect("enabled");
-            assert_eq!((&*backup.url, backup.keep.as_secs()), (url, 7 * 86_400));
+            assert_eq!((backup.url.as_deref(), backup.keep.as_secs()), (Some(url), 7 * 86_400));
+        }
+    }
+
+    #[test]
+    fn an_own_url_gets_only_the_endpoint_of_its_provider() {
+        for (cluster, own, expected) in [
+            ("s3://a", "s3://b", true),
+            ("", "s3://b", true),
+            ("s3://a", "gs://b", false),
+            ("", "file:///b", false),
+        ] {
+            let settings = resolve(&format!("url = '{cluster}'\nendpoint = 'http://h'")).expect("valid");
+            assert_eq!(
+                settings.backup.for_own_url(own).endpoint.is_some(),
+                expected,
+                "{cluster} {own}"
+            );
         }
     }
 

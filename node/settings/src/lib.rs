@@ -66,7 +66,7 @@ use paxos::LeaseOptions;
 use quorum::local_reads::DEFAULT_MAX_ROUND_TRIP;
 use quorum::{Configuration, NodeId};
 
-pub use backup::BackupSettings;
+pub use backup::{BackupSettings, shares_provider};
 pub use bootstrap::FILE_NAME as FOUNDED;
 pub use compaction::{CompactionSettings, Retention};
 pub use credentials::CredentialDirectory;
@@ -163,8 +163,8 @@ pub struct Settings {
     pub compaction: CompactionSettings,
     /// The settings for sending snapshots to lagging peers.
     pub catch_up: CatchUpSettings,
-    /// Continuous backup; `None` if it is disabled.
-    pub backup: Option<BackupSettings>,
+    /// Continuous backup.
+    pub backup: BackupSettings,
     /// The settings of the scrub.
     pub scrub: ScrubSettings,
     /// Space that must be free on the disk of the data directory for the node to accept writes.

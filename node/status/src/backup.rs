@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BackupStatus {
-    /// The setting `backup.url`.
+    /// The setting `backup.url`, or the keyspace's own URL; empty until the keyspace's placement is known.
     pub url: String,
     /// The setting `backup.endpoint`.
     pub endpoint: Option<String>,

@@ -167,7 +167,7 @@ pub struct NodeStatus {
     /// Whether the node is being drained.
     #[serde(default)]
     pub draining: bool,
-    /// The continuous backup; `None` if it is disabled on this node.
+    /// The continuous backup; `None` if this node has no URL for the keyspace, or its placement disables it.
     #[serde(default)]
     pub backup: Option<BackupStatus>,
     /// The scrub's progress and faults.

@@ -36,6 +36,7 @@ mod maintenance;
 mod node_restarts;
 mod outdated_disk;
 mod output;
+mod placed_backup;
 mod point_in_time;
 mod quota;
 mod reconfiguration;

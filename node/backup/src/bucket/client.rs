@@ -106,7 +106,7 @@ fn build(
             if let Some(endpoint) = &options.endpoint {
                 builder = builder.with_config(AmazonS3ConfigKey::S3Endpoint, endpoint);
             }
-            if let Some(region) = &options.region {
+            if let Some(region) = url.region.as_ref().or(options.region.as_ref()) {
                 builder = builder.with_region(region);
             }
             Arc::new(builder.with_bucket_name(&url.bucket).build()?)

@@ -50,7 +50,9 @@ impl Bucket {
     /// Returns the URL of an object.
     #[must_use]
     pub fn url_of(&self, key: &str) -> String {
-        format!("{}/{key}", self.url).trim_end_matches('/').to_owned()
+        format!("{}/{key}", self.url.location())
+            .trim_end_matches('/')
+            .to_owned()
     }
 
     /// Writes an object.

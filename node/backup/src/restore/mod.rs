@@ -18,7 +18,7 @@ use archive::BackupSummary;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use paxos::Slot;
 use quorum::Configuration;
-use storage::machine::{GoalRecord, Keyspaces, Revision};
+use storage::machine::{AdoptedPlacement, GoalRecord, Keyspaces, Revision};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
@@ -85,6 +85,8 @@ pub struct ArchivedSettings {
     pub configuration: Configuration,
     /// The survival goal from which the quorum system was derived, if there was one.
     pub goal: Option<Arc<GoalRecord>>,
+    /// The regions and the backup choice, if the keyspace had a placement.
+    pub placement: Option<Arc<AdoptedPlacement>>,
     /// The write limit and the read mode; for `default`, also the catalogue of all other keyspaces.
     pub keyspaces: Arc<Keyspaces>,
 }
@@ -277,6 +279,7 @@ impl ReplayedState {
             home: home.clone(),
             configuration: changed.unwrap_or(&descriptor.genesis).clone(),
             goal: machine.reader().goal(),
+            placement: machine.reader().placement(),
             keyspaces,
         }
     }

@@ -3,15 +3,19 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
-use backup::{ArchiveReader, History, RestoreError, RestoredKeyspace, Target};
+use backup::{ArchiveReader, BucketUrl, History, RestoreError, RestoredKeyspace, Target};
 use serde_json::json;
 use settings::keyspace::DEFAULT;
-use storage::machine::Keyspaces;
+use storage::machine::{Keyspace, Keyspaces, PlacementBackup};
 
+use super::live::is_same_archive;
+use super::node_backup::{NodeBackup, hex};
+use super::placement::{placement_of, resolve_unplaced};
 use super::restore::{RestoreArgs, rebuild, restored_json};
-use super::source::{NodeBackup, choices, hex};
+use super::source::choices;
 use super::work_directory;
 use crate::PrintFormat;
+use crate::keyspace::PlacementChoice;
 use crate::output::print_step;
 use crate::snapshot::{check_restore, send_restore};
 
@@ -20,6 +24,8 @@ struct RebuiltKeyspace {
     name: String,
     file: PathBuf,
     restored: RestoredKeyspace,
+    /// The placement in the archived catalogue, which the keyspace's own log may not have adopted yet.
+    placement: Option<PlacementChoice>,
 }
 
 pub(super) fn restore(args: &RestoreArgs, reader: &ArchiveReader, output: PrintFormat) -> Result<()> {
@@ -36,17 +42,23 @@ pub(super) fn restore(args: &RestoreArgs, reader: &ArchiveReader, output: PrintF
     // Every file is rebuilt and checked before anything changes.
     let rebuilt = rebuild_all(args, reader, &histories, dir.path(), output)?;
     let mut checked = Vec::new();
-    for one in rebuilt {
-        let steps = check_restore(&args.admin, &one.name, &one.file, args.bump.amount()?, &[])?;
+    for mut one in rebuilt {
+        let name = &one.name;
+        let placement = match one.placement.take() {
+            None => resolve_unplaced(&args.admin, name, PlacementChoice::default()),
+            archived => args.placement.resolve(&args.admin, name, archived),
+        };
+        let placement = placement.with_context(|| skip_advice(name))?;
+        let steps = check_restore(&args.admin, name, &one.file, args.bump.amount()?, placement.regions())?;
         let is_new = args.placement.check_keyspace(&args.admin, &one.name, Some(&steps))?;
-        checked.push((one, is_new, steps));
+        checked.push((one, is_new, steps, placement));
     }
-    for (mut one, is_new, steps) in checked {
+    for (mut one, is_new, steps, placement) in checked {
         let (name, settings) = (&one.name, &one.restored.settings);
         if name == DEFAULT {
             args.placement.configure_default(&args.admin, settings, output)?;
         } else if is_new {
-            args.placement.create(&args.admin, name, settings)?;
+            args.placement.create(&args.admin, name, settings, placement)?;
         }
         send_restore(&args.admin, name, &steps)?;
         one.restored.summary = steps.into_summary();
@@ -120,7 +132,12 @@ fn rebuild_all(
             Err(RestoreError::AfterEnd { .. }) => rebuild(reader, history, Target::Latest, &file),
             restored => restored,
         };
-        restored.map(|restored| RebuiltKeyspace { name, file, restored })
+        restored.map(|restored| RebuiltKeyspace {
+            name,
+            file,
+            restored,
+            placement: None,
+        })
     };
     let default = histories.iter().find(|history| history.id().keyspace == DEFAULT);
     let advice = "the list of keyspaces is in default, which cannot be restored; restore the others by name";
@@ -130,13 +147,40 @@ fn rebuild_all(
     let mut all = Vec::new();
     let served = catalogue.catalogue.values().filter(|entry| entry.deleted.is_none());
     for entry in served.filter(|entry| !args.skip.contains(&entry.name)) {
-        let advice = || format!("{0} cannot be restored (--skip {0} leaves it out)", entry.name);
+        if let Some(text) = describe_archived_elsewhere(entry, reader.bucket().url()) {
+            print_step(output, "warning", &text);
+            continue;
+        }
+        let advice = || skip_advice(&entry.name);
         let history = histories.iter().find(|history| history.id().id == entry.id);
         let history = history.context("it is not in the archive").with_context(advice)?;
-        all.push(rebuild_one(history).with_context(advice)?);
+        all.push(RebuiltKeyspace {
+            placement: entry.placement.as_ref().and_then(|placed| placement_of(&placed.rule)),
+            ..rebuild_one(history).with_context(advice)?
+        });
     }
     all.extend((!args.skip.contains(&default.name)).then_some(default));
     Ok(all)
+}
+
+fn skip_advice(name: &str) -> String {
+    format!("{name} cannot be restored (--skip {name} leaves it out)")
+}
+
+/// If a keyspace was not archived to `url`, says how to restore it. An earlier archive of it at `url` is outdated.
+fn describe_archived_elsewhere(entry: &Keyspace, url: &BucketUrl) -> Option<String> {
+    let name = &entry.name;
+    match &entry.placement.as_ref()?.rule.backup {
+        PlacementBackup::Cluster => None,
+        PlacementBackup::Url(own) if is_same_archive(own, url) => None,
+        PlacementBackup::Url(own) => Some(format!(
+            "{name} IS LEFT OUT, because it has a backup URL of its own. Restore it from one of its regions: synod backup \
+             restore {name} --url {own} --keyspace {name}"
+        )),
+        PlacementBackup::None => Some(format!(
+            "{name} IS LEFT OUT, because it was not archived. Restore it from a snapshot with `synod snapshot restore`"
+        )),
+    }
 }
 
 /// Refuses a time after the end of every keyspace's archive.

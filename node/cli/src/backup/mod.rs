@@ -2,6 +2,8 @@
 
 mod cluster;
 mod list;
+mod live;
+mod node_backup;
 mod placement;
 mod progress;
 mod restore;
@@ -23,8 +25,8 @@ use crate::output::exit_code;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Nodes with the setting backup.url archive every keyspace to object storage. These commands read that archive. They take \
-its URL from --url, from the file in --settings, or else from the running cluster. Credentials come from the \
-provider's environment variables, files or workload identity.
+its URL from --url, from the file in --settings, or else from the running cluster. Without --url, they also read the \
+URLs of placed keyspaces that have their own. Credentials come from the provider's environment variables, files or workload identity.
 
 Examples:
   synod backup list

@@ -2,23 +2,25 @@
 //!
 //! The cluster may have other members than the archived one, for example after the loss of a region. A setting that
 //! does not fit is replaced by the default with a warning, because it must not keep the data from being restored.
+//! The regions are the exception: data is never restored outside them unless an option says so.
 
 use std::time::Duration;
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow, bail};
 use archive::RestoreSteps;
 use backup::ArchivedSettings;
 use clap::{Args, ValueEnum};
 use client::survey::availability::Availability;
 use client::survey::cluster_status::ClusterStatus;
+use client::survey::placement::{allows, describe_regions};
 use quorum::{Configuration, Proposal};
 use server::http::keyspaces::KeyspaceRequest;
 use settings::keyspace::{DEFAULT, check_name};
-use storage::machine::CopyProgress;
+use storage::machine::{CopyProgress, PlacementBackup, PlacementRule};
 
 use crate::PrintFormat;
 use crate::copy::{ImportStepSender, fetch_terms};
-use crate::keyspace::{AdminTarget, KeyspaceSpec, reads};
+use crate::keyspace::{AdminTarget, KeyspaceSpec, PlacementChoice, PlacementOptions, reads};
 use crate::quorum::apply::check_risks;
 use crate::quorum::comparison::ConfigComparison;
 use crate::quorum::risk::RiskKind;
@@ -33,6 +35,8 @@ pub(super) struct RestorePlacement {
     /// The home region of new keyspaces [default: the archived one]
     #[arg(long, value_name = "REGION")]
     home: Option<String>,
+    #[command(flatten)]
+    options: PlacementOptions,
     /// The quorum system of a new keyspace [default: the archived one]
     #[arg(long, value_name = "SYSTEM")]
     system: Option<String>,
@@ -75,36 +79,89 @@ impl RestorePlacement {
         Ok(present.restoring && name != DEFAULT)
     }
 
+    /// Returns the placement that the keyspace `name` gets, and fails if the cluster cannot give it that. `archived`
+    /// is its earlier placement, which the options override.
+    pub(super) fn resolve(
+        &self,
+        admin: &AdminTarget,
+        name: &str,
+        archived: Option<PlacementChoice>,
+    ) -> Result<PlacementChoice> {
+        let (nodes, given) = (admin.nodes(), self.options.choice());
+        let Some(archived) = archived else {
+            return resolve_unplaced(admin, name, given);
+        };
+        // As with `synod keyspace place`, a keyspace on all nodes is archived like all others, and one that is restricted
+        // for the first time needs an explicit choice.
+        let is_kept = |backup: &PlacementBackup| match (backup, given.regions.as_deref()) {
+            (PlacementBackup::None, Some([])) => false,
+            (PlacementBackup::Cluster, Some(_)) => !archived.regions().is_empty(),
+            _ => true,
+        };
+        let choice = PlacementChoice {
+            backup: given.backup.clone().or_else(|| archived.backup.clone().filter(is_kept)),
+            regions: given.regions.clone().or_else(|| archived.regions.clone()),
+        };
+        choice.check_restore_target(name, &nodes).with_context(|| {
+            let regions = describe_regions(archived.regions());
+            format!("the archived keyspace was placed on {regions}, which --regions or --all-nodes overrides")
+        })?;
+        Ok(choice)
+    }
+
+    /// Fails if `--home` is outside the regions.
+    pub(super) fn check_home(&self, choice: &PlacementChoice) -> Result<()> {
+        if let Some(home) = self.home.as_deref().filter(|home| !allows(choice.regions(), home)) {
+            let regions = choice.regions().join(",");
+            bail!("--home {home} is outside the keyspace's regions ({regions}): choose one of them, or add --regions");
+        }
+        Ok(())
+    }
+
     /// Creates the keyspace `name` for a restore unless it exists, and applies the archived settings.
-    pub(super) fn create(&self, admin: &AdminTarget, name: &str, archived: &ArchivedSettings) -> Result<()> {
+    pub(super) fn create(
+        &self,
+        admin: &AdminTarget,
+        name: &str,
+        archived: &ArchivedSettings,
+        placement: PlacementChoice,
+    ) -> Result<()> {
         if admin.nodes().find(name).is_none() {
-            self.create_missing(admin, name, archived)?;
+            self.create_missing(admin, name, archived, placement)?;
         }
         self.apply_goal_limit_and_reads(admin, name, archived);
         Ok(())
     }
 
-    fn create_missing(&self, admin: &AdminTarget, name: &str, archived: &ArchivedSettings) -> Result<()> {
+    fn create_missing(
+        &self,
+        admin: &AdminTarget,
+        name: &str,
+        archived: &ArchivedSettings,
+        placement: PlacementChoice,
+    ) -> Result<()> {
         let nodes = admin.nodes();
         let live = ClusterStatus::fetch_all(&nodes.admin)?;
-        let home = self.home(&live, name, archived);
+        let members = placement.restrict(live.newest())?;
+        let home = self.home(&members, name, archived);
         // A goal derives the system again: the archived one may be adapted to nodes that were lost.
         if self.system.is_none()
             && archived.goal.is_none()
             && let Some(home) = home.filter(|home| *home == archived.home)
-            && let Some(configuration) = self.archived_system(&live, name, archived)
+            && let Some(configuration) = self.archived_system(&live, &members, name, archived)
         {
             nodes.send_with_retries(&KeyspaceRequest::Create {
-                placement: None,
                 name: name.to_owned(),
                 home: home.to_owned(),
                 configuration: configuration.proposal().clone(),
                 for_restore: true,
+                placement: placement.to_request(),
             })?;
             eprintln!("{}", nodes.wait_for_leader(name, None)?);
             return Ok(());
         }
-        KeyspaceSpec::restore_target(name, home, self.system.as_deref(), &self.accept).create(admin)
+        let spec = KeyspaceSpec::restore_target(name, home, self.system.as_deref(), &self.accept);
+        KeyspaceSpec { placement, ..spec }.create(admin)
     }
 
     /// Applies the archived settings to `default`, which every cluster has.
@@ -119,7 +176,7 @@ impl RestorePlacement {
         let before = live.newest();
         if archived.goal.is_none()
             && before.spec() != archived.configuration.spec()
-            && let Some(after) = self.archived_system(&live, DEFAULT, archived)
+            && let Some(after) = self.archived_system(&live, before, DEFAULT, archived)
         {
             let change = Reconfiguration {
                 polled: &live.known_endpoints(&nodes.admin),
@@ -134,7 +191,7 @@ impl RestorePlacement {
             warn_unless_applied(DEFAULT, "quorum system", changed);
         }
         if let Some(home) = self
-            .home(&live, DEFAULT, archived)
+            .home(before, DEFAULT, archived)
             .filter(|_| !archived.home.is_empty())
         {
             let (name, home) = (DEFAULT.to_owned(), home.to_owned());
@@ -176,10 +233,10 @@ impl RestorePlacement {
         }
     }
 
-    /// Returns the home region from the options or the archive, if the cluster can lead from there.
-    fn home<'h>(&'h self, live: &ClusterStatus, name: &str, archived: &'h ArchivedSettings) -> Option<&'h str> {
+    /// Returns the home region from the options or the archive, if one of the `members` can lead from there.
+    fn home<'h>(&'h self, members: &Configuration, name: &str, archived: &'h ArchivedSettings) -> Option<&'h str> {
         let home = self.home.as_deref().unwrap_or(&archived.home);
-        if can_lead(live.newest(), home) {
+        if can_lead(members, home) {
             return Some(home);
         }
         if !home.is_empty() {
@@ -189,9 +246,14 @@ impl RestorePlacement {
         None
     }
 
-    /// Returns the cluster's members with the archived quorum system, if that is valid and its risks are accepted.
-    fn archived_system(&self, live: &ClusterStatus, name: &str, archived: &ArchivedSettings) -> Option<Configuration> {
-        let before = live.newest();
+    /// Returns the members of `before` with the archived quorum system, if that is valid and its risks are accepted.
+    fn archived_system(
+        &self,
+        live: &ClusterStatus,
+        before: &Configuration,
+        name: &str,
+        archived: &ArchivedSettings,
+    ) -> Option<Configuration> {
         let check = || -> Result<Configuration> {
             let after = before.followed_by(Proposal {
                 system: archived.configuration.spec().clone(),
@@ -216,6 +278,25 @@ impl RestorePlacement {
         let setting = format!("quorum system '{}'", archived.configuration.spec());
         warn_unless_applied(name, &setting, check())
     }
+}
+
+/// Returns the placement of a keyspace that had none. An existing keyspace keeps its own, unless `given` states one.
+pub(super) fn resolve_unplaced(admin: &AdminTarget, name: &str, mut given: PlacementChoice) -> Result<PlacementChoice> {
+    let nodes = admin.nodes();
+    if nodes.find(name).is_none() {
+        given.regions.get_or_insert_default();
+    }
+    given.check_restore_target(name, &nodes)?;
+    Ok(given)
+}
+
+/// Returns the regions and the backup choice of a rule, unless they are those of a keyspace without a placement.
+pub(super) fn placement_of(rule: &PlacementRule) -> Option<PlacementChoice> {
+    let choice = PlacementChoice {
+        regions: Some(rule.regions.iter().cloned().collect()),
+        backup: Some(rule.backup.clone()),
+    };
+    choice.to_request().map(|_| choice)
 }
 
 fn can_lead(configuration: &Configuration, region: &str) -> bool {

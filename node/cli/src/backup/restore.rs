@@ -8,12 +8,14 @@ use clap::{ArgGroup, Args};
 use paxos::Slot;
 use serde_json::{Value, json};
 
-use super::placement::RestorePlacement;
+use super::live::LiveCluster;
+use super::node_backup::hex;
+use super::placement::{RestorePlacement, placement_of};
 use super::progress::ProgressDisplay;
-use super::source::{SourceArgs, choices, hex};
+use super::source::{SourceArgs, choices};
 use super::work_directory;
 use crate::PrintFormat;
-use crate::keyspace::AdminTarget;
+use crate::keyspace::{AdminTarget, PlacementChoice};
 use crate::snapshot::{RevisionBump, check_restore, format_summary, send_restore};
 
 #[derive(Debug, Args)]
@@ -23,7 +25,9 @@ use crate::snapshot::{RevisionBump, check_restore, format_summary, send_restore}
     after_help = "\
 A restore never overwrites data: each keyspace must be missing or empty. The state is first rebuilt and verified on \
 this machine, which needs disk space for two copies of it. A new keyspace gets the home region, quorum system, survival \
-goal, write limit and read mode that it had at that point, as far as the cluster's members allow.
+goal, write limit and read mode that it had at that point, as far as the cluster's members allow. It also gets \
+its regions and its backup choice, unless options state others; with --all, those options apply only to keyspaces that \
+were placed.
 
 With --all and -o json, each step is one line of JSON.
 
@@ -60,7 +64,9 @@ pub(super) struct RestoreArgs {
     #[arg(long, value_name = "NAME", conflicts_with = "to")]
     keyspace: Option<String>,
     /// Writes a backup file for `synod snapshot restore` instead; needs no cluster
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["home", "system", "accept", "bump_revision", "mark_compacted"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = [
+        "home", "regions", "all_nodes", "backup_url", "backup", "system", "accept", "bump_revision", "mark_compacted",
+    ])]
     pub(super) to: Option<PathBuf>,
     /// The directory for the rebuilt state [default: TMPDIR]
     #[arg(long, value_name = "DIR", conflicts_with = "to")]
@@ -82,7 +88,8 @@ fn parse_time(text: &str) -> Result<Timestamp, TimeError> {
 impl RestoreArgs {
     pub(super) fn run(&self, output: PrintFormat) -> Result<()> {
         let bump = self.bump.amount()?;
-        let reader = self.source.open(&self.admin.nodes)?;
+        let live = LiveCluster::fetch(&self.admin.nodes);
+        let reader = self.source.open(&live, self.name.as_deref())?;
         let Some(name) = &self.name else {
             return super::cluster::restore(self, &reader, output);
         };
@@ -91,12 +98,15 @@ impl RestoreArgs {
             let choices = choices(&reader, &histories)?;
             bail!("the archive has several keyspaces named {name}. Select one:{choices}");
         };
+        if let Some(successor) = live.successor(reader.bucket().url(), history.id()) {
+            eprintln!("warning: this archive lacks the newest changes, because {name} {successor}");
+        }
         let rebuild = |file: &Path| {
             let rebuilt = rebuild(&reader, history, self.target(), file);
             rebuilt.with_context(|| format!("{name} is not restored"))
         };
         let restored = match (&self.keyspace, &self.to) {
-            (Some(new), _) => self.restore_into(new, bump, rebuild)?,
+            (Some(new), _) => self.restore_into(new, bump, live.placement(history.id()), rebuild)?,
             (None, file) => rebuild(file.as_deref().context("give --keyspace or --to")?)?,
         };
         match output {
@@ -116,25 +126,33 @@ impl RestoreArgs {
         point.or(slot).unwrap_or(Target::Latest)
     }
 
-    /// Rebuilds the state in a temporary file, and restores that file into the keyspace `name`.
+    /// Rebuilds the state in a temporary file, and restores that file into the keyspace `name`. `present` is the
+    /// placement that the archived keyspace has in the running cluster.
     fn restore_into(
         &self,
         name: &str,
         bump: u64,
+        present: Option<PlacementChoice>,
         rebuild: impl Fn(&Path) -> Result<RestoredKeyspace>,
     ) -> Result<RestoredKeyspace> {
         self.placement.check_keyspace(&self.admin, name, None)?;
         let dir = work_directory(self.work_dir.as_deref())?;
         let file = dir.path().join("restored.snap");
         let restored = rebuild(&file)?;
-        let steps = check_restore(&self.admin, name, &file, bump, &[])?;
+        // A copy from before a keyspace was placed must not put its data on all nodes again.
+        let adopted = restored.settings.placement.as_ref();
+        let archived = adopted.and_then(|adopted| placement_of(&adopted.rule)).or(present);
+        let placement = self.placement.resolve(&self.admin, name, archived)?;
+        self.placement.check_home(&placement)?;
+        let steps = check_restore(&self.admin, name, &file, bump, placement.regions())?;
         let is_new = self.placement.check_keyspace(&self.admin, name, Some(&steps))?;
         if matches!(self.target(), Target::Latest | Target::Time(_)) {
             let (slot, id) = (restored.summary.slot, hex(restored.summary.cluster_id));
             eprintln!("if this is interrupted, resume it with --slot {slot} --id {id} in place of --at or --latest");
         }
         if is_new {
-            self.placement.create(&self.admin, name, &restored.settings)?;
+            self.placement
+                .create(&self.admin, name, &restored.settings, placement)?;
         }
         send_restore(&self.admin, name, &steps)?;
         let summary = steps.into_summary();
@@ -171,6 +189,12 @@ pub(super) fn restored_json(name: &str, restored: &RestoredKeyspace) -> Value {
     fields["time"] = json!(restored.time);
     fields["undated_until"] = json!(restored.undated_until);
     fields["home"] = json!(settings.home);
+    let rule = settings
+        .placement
+        .as_ref()
+        .map(|adopted| adopted.rule.clone())
+        .unwrap_or_default();
+    (fields["regions"], fields["backup"]) = (json!(rule.regions), json!(rule.backup));
     fields["quorum_system"] = json!(settings.configuration.spec().to_string());
     let goal = settings.goal.as_ref();
     fields["goal"] = json!(goal.map(|goal| json!({ "survive": goal.survive, "adapt": goal.adapt })));

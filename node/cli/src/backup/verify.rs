@@ -3,13 +3,14 @@
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail};
-use backup::{HistoryId, Verification};
+use backup::{BucketUrl, HistoryId, Verification};
 use base::space::ByteSize;
 use clap::Args;
 use client::survey::cluster_status::Endpoints;
 use serde_json::{Value, json};
 
 use super::list::identity_json;
+use super::live::LiveCluster;
 use super::progress::ProgressDisplay;
 use super::source::SourceArgs;
 use super::work_directory;
@@ -30,26 +31,35 @@ pub(super) struct VerifyArgs {
 
 impl VerifyArgs {
     pub(super) fn run(&self, output: PrintFormat) -> Result<()> {
-        let reader = self.source.open(&self.nodes)?;
+        let cluster = LiveCluster::fetch(&self.nodes);
         let dir = work_directory(self.work_dir.as_deref())?;
         let (mut results, mut failed) = (Vec::new(), Vec::new());
-        for history in self.source.select(&reader, self.name.as_deref())? {
-            let id = history.id();
-            let mut display = ProgressDisplay::new(&id.keyspace);
-            let verified = reader.verify(&history, dir.path(), &mut |progress| display.show(progress));
-            drop(display);
-            let verified = verified.with_context(|| format!("cannot verify {id}"))?;
-            if !verified.problems.is_empty() {
-                failed.push(id.keyspace.clone());
-            }
-            match output {
-                PrintFormat::Table => print_result(id, &verified),
-                PrintFormat::Json => results.push(result_json(id, &verified)),
-            }
-        }
-        if output == PrintFormat::Json {
+        let outcome = self
+            .source
+            .for_each_archive(&cluster, self.name.as_deref(), |reader, histories| {
+                if output == PrintFormat::Table && !histories.is_empty() && !cluster.placements.is_empty() {
+                    println!("archive {}", reader.bucket().url());
+                }
+                for history in histories {
+                    let id = history.id();
+                    let mut display = ProgressDisplay::new(&id.keyspace);
+                    let verified = reader.verify(history, dir.path(), &mut |progress| display.show(progress));
+                    drop(display);
+                    let verified = verified.with_context(|| format!("cannot verify {id}"))?;
+                    if !verified.problems.is_empty() {
+                        failed.push(id.keyspace.clone());
+                    }
+                    match output {
+                        PrintFormat::Table => print_result(id, &verified),
+                        PrintFormat::Json => results.push(result_json(reader.bucket().url(), id, &verified)),
+                    }
+                }
+                Ok(())
+            });
+        if output == PrintFormat::Json && (outcome.is_ok() || !results.is_empty()) {
             println!("{:#}", json!(results));
         }
+        outcome?;
         if !failed.is_empty() {
             bail!(
                 "the archive of {} has problems. Points that need the objects above cannot be restored",
@@ -81,8 +91,9 @@ fn print_result(id: &HistoryId, verified: &Verification) {
     }
 }
 
-fn result_json(id: &HistoryId, verified: &Verification) -> Value {
+fn result_json(url: &BucketUrl, id: &HistoryId, verified: &Verification) -> Value {
     let mut fields = identity_json(id);
+    fields["url"] = json!(url.to_string());
     fields["ok"] = json!(verified.problems.is_empty());
     fields["bases"] = json!(verified.timeline.bases.len());
     fields["segments"] = json!(verified.timeline.segments.len());

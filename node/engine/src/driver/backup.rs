@@ -12,9 +12,13 @@ const MAX_LAG_WHEN_SHORT_OF_SPACE: f64 = 30.0;
 impl Driver {
     /// Records what is applied at this time.
     pub(super) fn sample_backup_progress(&self) {
-        let Some(backup) = &self.publisher.backup else { return };
+        let backup = &self.publisher.backup;
         // The clock is read last, so that a sample never includes a write that was made after its time.
         let progress = self.publisher.reader.progress();
+        // The placement is read after the progress, so that it is at least as new.
+        if let Some(adopted) = self.publisher.reader.placement() {
+            backup.record_placement(adopted);
+        }
         let late = !self.publisher.status.borrow().is_current();
         let time = unix_time();
         backup.record(ProgressSample { progress, time, late });
@@ -22,9 +26,9 @@ impl Driver {
 
     /// Tells the core which slots the archiver still needs.
     pub(super) fn retain_unarchived_slots(&mut self) {
-        let Some(backup) = &self.publisher.backup else { return };
+        let backup = &self.publisher.backup;
         let disk = *self.publisher.space.borrow();
-        let is_affordable = || can_retain(disk, backup.status().lag_seconds);
+        let is_affordable = || can_retain(disk, backup.status().map_or(0.0, |status| status.lag_seconds));
         let after = backup.retained_after().filter(|_| is_affordable());
         self.replica.retain_log_after(after);
     }

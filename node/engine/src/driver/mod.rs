@@ -349,7 +349,7 @@ impl Driver {
     /// K2: answers a query to the leader, which is a lease query, a query about the backup, or a vote check.
     fn answer(&mut self, question: &LeaderQuery) {
         let inquirer = question.inquirer;
-        let about_backup = || self.publisher.backup.as_ref()?.answer(&question.text);
+        let about_backup = || self.publisher.backup.answer(&question.text);
         if let Some(answer) = self.leases.answer(question).or_else(about_backup) {
             self.replica.step(self.clock.now(), Input::Told { inquirer, answer });
         } else {

@@ -50,8 +50,8 @@ pub struct StatusPublisher {
     pub progress: Arc<SnapshotProgress>,
     /// Progress and faults of the scrub.
     pub scrub: Arc<ScrubProgress>,
-    /// Progress of the continuous backup, if it is enabled.
-    pub backup: Option<Arc<BackupProgress>>,
+    /// Progress of the continuous backup.
+    pub backup: Arc<BackupProgress>,
     /// The disk usage.
     pub space: watch::Receiver<DiskStatus>,
     /// The memory budget of the node.
@@ -149,7 +149,7 @@ impl StatusPublisher {
             write_limit: self.reader.keyspaces().write_limit.map(Into::into),
             handing_over: status.handing_over.map(|node| node.0),
             draining: *self.draining.borrow(),
-            backup: self.backup.as_deref().map(BackupProgress::status),
+            backup: self.backup.status(),
             scrub: self.scrub.get(),
             queues: QueueLengths {
                 queued_commands: status.queued as u64,

@@ -1,9 +1,10 @@
-//! Metrics of continuous backup. They exist only on nodes with `backup.url`.
+//! Metrics of continuous backup. They exist only on nodes with `backup.url`, and for keyspaces with a URL of their own.
 
 use std::sync::Arc;
 
 use prometheus::{IntCounter, IntCounterVec, PullingGauge, Registry};
 use status::BackupStatus;
+use storage::machine::{PlacementBackup, PlacementRule};
 
 use super::{counters, registered};
 use crate::backup::BackupProgress;
@@ -39,6 +40,27 @@ const GAUGES: [StatusGauge; 5] = [
     ),
 ];
 
+/// The name and help of a gauge, and the function that computes it from a placement and the setting `backup.url`.
+type PlacementGauge = (&'static str, &'static str, fn(&PlacementRule, &str) -> bool);
+
+const PLACEMENT_GAUGES: [PlacementGauge; 2] = [
+    (
+        "synod_backup_excluded",
+        "Whether the keyspace's placement disables its continuous backup, although this node has backup.url.",
+        |rule, _| rule.backup == PlacementBackup::None,
+    ),
+    (
+        "synod_backup_placed_in_cluster_bucket",
+        "Whether the keyspace is restricted to some regions, but archived to backup.url like all others.",
+        |rule, cluster_url| match &rule.backup {
+            _ if rule.regions.is_empty() => false,
+            PlacementBackup::Cluster => true,
+            PlacementBackup::None => false,
+            PlacementBackup::Url(url) => url.trim_end_matches('/') == cluster_url.trim_end_matches('/'),
+        },
+    ),
+];
+
 /// Counts the work of this node's archiver.
 #[derive(Clone)]
 pub struct BackupMetrics {
@@ -51,13 +73,21 @@ pub struct BackupMetrics {
 }
 
 impl BackupMetrics {
-    /// Registers the counters, and gauges that read `progress` at each scrape.
+    /// Registers the counters, and gauges that read `progress` at each scrape. `cluster_url` is the setting
+    /// `backup.url`.
     #[must_use]
-    pub fn new(registry: &Registry, progress: &Arc<BackupProgress>) -> BackupMetrics {
+    pub fn new(registry: &Registry, progress: &Arc<BackupProgress>, cluster_url: Option<String>) -> BackupMetrics {
         for (name, help, read) in GAUGES {
             let progress = progress.clone();
-            let value = Box::new(move || read(&progress.status()));
+            let value = Box::new(move || progress.status().as_ref().map_or(0.0, read));
             registered(registry, PullingGauge::new(name, help, value));
+        }
+        if let Some(url) = cluster_url {
+            for (name, help, holds) in PLACEMENT_GAUGES {
+                let (progress, url) = (progress.clone(), url.clone());
+                let value = move || f64::from(progress.placement().is_some_and(|adopted| holds(&adopted.rule, &url)));
+                registered(registry, PullingGauge::new(name, help, Box::new(value)));
+            }
         }
         let gaps = IntCounter::new(
             "synod_backup_gaps_total",

@@ -13,8 +13,9 @@ pub const MAX_DETAILED_KEYSPACES: usize = 100;
 
 /// The metric families that are exported for every keyspace: those that alerts use, and the home region, without which
 /// a dashboard would show that the keyspace has none.
-const ALERT_FAMILIES: [&str; 27] = [
+const ALERT_FAMILIES: [&str; 28] = [
     "synod_applied_index",
+    "synod_backup_excluded",
     "synod_backup_failing",
     "synod_backup_gaps_total",
     "synod_backup_lag_seconds",
@@ -45,7 +46,8 @@ const ALERT_FAMILIES: [&str; 27] = [
 
 /// The metric families that are exported only for the first [`MAX_DETAILED_KEYSPACES`]. Each comes with the labels that
 /// are removed by summing its series.
-const DETAIL_FAMILIES: [(&str, &[&str]); 12] = [
+const DETAIL_FAMILIES: [(&str, &[&str]); 13] = [
+    ("synod_backup_placed_in_cluster_bucket", &[]),
     ("synod_backup_window_start_timestamp_seconds", &[]),
     ("synod_client_requests_total", &["op"]),
     ("synod_consensus_duration_seconds", &["op", "path"]),

@@ -43,8 +43,8 @@ pub struct GroupHandles {
     pub guard: StateErrorHandler,
     /// Counts the core's events, and records the last commit.
     pub consensus: Arc<ConsensusMetrics>,
-    /// The progress of the continuous backup, if it is enabled.
-    pub(crate) backup: Option<Arc<BackupProgress>>,
+    /// The progress of the continuous backup.
+    pub(crate) backup: Arc<BackupProgress>,
     /// The compacted revision up to which old versions have been garbage-collected.
     pub(super) swept: watch::Sender<i64>,
     /// Becomes true when the journal replay is done: the state again contains everything that this node had applied
@@ -91,14 +91,8 @@ impl GroupHandles {
             stopping: shut,
         };
         leases.table.set_status_source(requests.clone());
-        let backup = settings.backup.as_ref().map(|backup| BackupStatus {
-            url: backup.url.clone(),
-            endpoint: backup.endpoint.clone(),
-            region: backup.region.clone(),
-            ..BackupStatus::default()
-        });
         GroupHandles {
-            backup: backup.map(|status| Arc::new(BackupProgress::new(status))),
+            backup: Arc::new(BackupProgress::new(initial_backup_status(settings))),
             requests,
             throttle: KeyspaceThrottle::new(registry),
             slow_requests: Arc::new(SlowRequestLog::new(settings)),
@@ -112,4 +106,18 @@ impl GroupHandles {
             replayed,
         }
     }
+}
+
+/// Returns the status until the archiver publishes one. The URL of a keyspace depends on its placement.
+fn initial_backup_status(settings: &Settings) -> Option<BackupStatus> {
+    let (backup, url) = (&settings.backup, settings.backup.url.clone()?);
+    Some(match settings.keyspace {
+        Some(_) => BackupStatus::default(),
+        None => BackupStatus {
+            url,
+            endpoint: backup.endpoint.clone(),
+            region: backup.region.clone(),
+            ..BackupStatus::default()
+        },
+    })
 }

@@ -31,8 +31,8 @@ pub struct NodeParts {
     pub frame_router: FrameRouter,
     /// Runs the periodic background work of all logs.
     pub pools: BackgroundPools,
-    /// Runs the continuous backup of each log; `None` if it is disabled.
-    pub archivers: Option<Arc<ArchiverRuntime>>,
+    /// Runs the continuous backup of each log.
+    pub archivers: Arc<ArchiverRuntime>,
     /// Whether the node is being drained.
     pub draining: watch::Receiver<bool>,
     /// The nodes in maintenance.

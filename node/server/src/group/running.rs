@@ -94,8 +94,7 @@ impl Group {
         let id = settings.cluster_id();
         let frames = node.frame_router.connect(id);
         let run = GroupRun::start(&log, store.machine, store.recovered, frames, OpenWatches::default())?;
-        let archivers = node.archivers.as_ref();
-        let archiver = archivers.and_then(|runtime| runtime.start_archiver(&settings, &handles, &journal, registry));
+        let archiver = node.archivers.start_archiver(&settings, &handles, &journal, registry);
         let scrub_metrics = ScrubMetrics::new(registry);
         let faults = scrub_metrics.faults.with_label_values(&["state"]);
         faults.inc_by(u64::from(was_damaged));

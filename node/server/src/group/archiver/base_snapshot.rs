@@ -12,6 +12,7 @@ use tokio::sync::{mpsc, watch};
 
 use super::destination::{Destination, with_timeout};
 use super::error::ArchiverError;
+use super::routing::wait_for_stop;
 use super::source::LogSource;
 
 /// The most that one call of an [`Upload`] sends.
@@ -20,8 +21,9 @@ const MAX_PART_BYTES: usize = 16 << 20;
 /// How long aborting an upload may take.
 const ABORT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How often the reading thread checks whether the upload takes the next chunk.
-const SEND_RETRY_INTERVAL: Duration = Duration::from_millis(5);
+/// How often the reading thread checks whether the upload takes the next chunk, and the upload whether the driver has
+/// caught up with the frozen state.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A message from the reading thread to the upload.
 enum ReaderMessage {
@@ -42,14 +44,14 @@ pub(super) async fn upload(
 ) -> Result<StoredObject<Point>, ArchiverError> {
     let mut upload = None;
     let work = async {
-        let _permit = destination.bases.acquire().await;
+        let _permit = destination.limits.bases.acquire().await;
+        source.check_destination(destination)?;
         with_timeout(0, history.put_descriptor(descriptor)).await?;
-        send(destination, history, start_reader(source)?, &mut upload).await
+        send(source, destination, history, start_reader(source)?, &mut upload).await
     };
-    let stopped = async { drop(stopping.wait_for(|stop| *stop).await) };
     let result = tokio::select! {
         result = work => result,
-        () = stopped => Err(ArchiverError::Interrupted),
+        () = wait_for_stop(&mut stopping) => Err(ArchiverError::Interrupted),
     };
     if let Some(incomplete) = upload {
         // If this fails too, the bucket's lifecycle rule removes the parts.
@@ -60,6 +62,7 @@ pub(super) async fn upload(
 
 /// Uploads what the reader sends. After an error, `upload` holds the upload that must be aborted.
 async fn send(
+    source: &LogSource,
     destination: &Destination,
     history: &History,
     mut messages: mpsc::Receiver<ReaderMessage>,
@@ -70,6 +73,11 @@ async fn send(
         Some(ReaderMessage::Failed(error)) => return Err(error),
         _ => return Err(ArchiverError::Interrupted),
     };
+    // The frozen state may be ahead of the driver, which records the placement.
+    while source.newest_slot() < Some(name.slot) {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    source.check_destination(destination)?;
     let open = upload.insert(history.upload_base(name));
     let mut bytes = 0;
     loop {
@@ -138,7 +146,7 @@ fn offer(
             Err(TrySendError::Full(again)) => message = again,
             Err(TrySendError::Closed(_)) => break,
         }
-        std::thread::sleep(SEND_RETRY_INTERVAL);
+        std::thread::sleep(POLL_INTERVAL);
     }
     Err(ArchiverError::Interrupted)
 }

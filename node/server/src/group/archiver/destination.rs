@@ -1,9 +1,12 @@
-//! A bucket, and the limits that all logs share when they use it.
+//! The buckets of a node, and the limits that logs share when they use them.
 
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use backup::{Bucket, BucketError, BucketOptions, BucketUrl, UrlError};
 use settings::BackupSettings;
+use storage::machine::PlacementBackup;
 use tokio::sync::{OnceCell, Semaphore, SemaphorePermit};
 
 use super::error::ArchiverError;
@@ -23,31 +26,96 @@ const MIN_BYTES_PER_SECOND: usize = 128 << 10;
 /// The client retries only briefly, because the archiver retries too, and reports the error meanwhile.
 const MAX_RETRIES: usize = 2;
 
-/// The place to which a log is archived. All logs of a node currently have the same one.
-pub(super) struct Destination {
-    pub(super) settings: BackupSettings,
-    url: BucketUrl,
-    bucket: OnceCell<Bucket>,
+/// The places to which the logs of a node are archived.
+pub(super) struct Destinations {
+    settings: BackupSettings,
+    cluster: Option<Arc<Destination>>,
+    /// The keyspaces' own URLs that are in use. Keyspaces with the same URL share a client.
+    own: Mutex<BTreeMap<String, Weak<Destination>>>,
+    /// One set of limits for all own URLs bounds the memory. The cluster's bucket has another, so that a keyspace's
+    /// hanging bucket does not delay it.
+    own_limits: Arc<UploadLimits>,
+}
+
+impl Destinations {
+    pub(super) fn new(settings: &BackupSettings) -> Result<Destinations, UrlError> {
+        let cluster = settings.url.as_ref().map(|url| {
+            let destination = Destination::new(settings.clone(), PlacementBackup::Cluster, url, Arc::default());
+            url.parse::<BucketUrl>().map(|_| Arc::new(destination))
+        });
+        Ok(Destinations {
+            settings: settings.clone(),
+            cluster: cluster.transpose()?,
+            own: Mutex::default(),
+            own_limits: Arc::default(),
+        })
+    }
+
+    /// Returns the destination of a log with this choice, or `None` if it is not archived.
+    pub(super) fn find(&self, choice: &PlacementBackup) -> Option<Arc<Destination>> {
+        let url = match choice {
+            PlacementBackup::Cluster => return self.cluster.clone(),
+            PlacementBackup::None => return None,
+            PlacementBackup::Url(url) => url,
+        };
+        // No code under this lock can leave the data inconsistent.
+        let mut own = self.own.lock().unwrap_or_else(PoisonError::into_inner);
+        own.retain(|_, destination| destination.strong_count() > 0);
+        let destination = own.get(url).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let (settings, limits) = (self.settings.for_own_url(url), self.own_limits.clone());
+            Arc::new(Destination::new(settings, choice.clone(), url, limits))
+        });
+        own.insert(url.clone(), Arc::downgrade(&destination));
+        Some(destination)
+    }
+}
+
+/// Limits the memory that uploads and listings take.
+pub(super) struct UploadLimits {
     pub(super) segments: Permits,
     pub(super) bases: Permits,
     pub(super) retentions: Permits,
 }
 
-impl Destination {
-    pub(super) fn new(settings: BackupSettings) -> Result<Destination, UrlError> {
-        Ok(Destination {
-            url: settings.url.parse()?,
-            settings,
-            bucket: OnceCell::new(),
+impl Default for UploadLimits {
+    fn default() -> UploadLimits {
+        UploadLimits {
             segments: Permits(Semaphore::new(MAX_SEGMENTS)),
             bases: Permits(Semaphore::new(MAX_BASES)),
             retentions: Permits(Semaphore::new(MAX_RETENTIONS)),
-        })
+        }
+    }
+}
+
+/// The place to which a log is archived.
+pub(super) struct Destination {
+    pub(super) settings: BackupSettings,
+    /// What a placement must say for its keyspace to be archived here.
+    pub(super) choice: PlacementBackup,
+    pub(super) url: String,
+    pub(super) limits: Arc<UploadLimits>,
+    bucket: OnceCell<Bucket>,
+}
+
+impl Destination {
+    fn new(settings: BackupSettings, choice: PlacementBackup, url: &str, limits: Arc<UploadLimits>) -> Destination {
+        Destination {
+            settings,
+            choice,
+            url: url.to_owned(),
+            limits,
+            bucket: OnceCell::new(),
+        }
+    }
+
+    /// Returns whether this is a keyspace's own URL.
+    pub(super) fn is_own(&self) -> bool {
+        self.choice != PlacementBackup::Cluster
     }
 
     /// Returns the bucket's client. A missing credentials file must not stop the node, so a failure is retried at the
     /// next call.
-    pub(super) async fn bucket(&self) -> Result<Bucket, BucketError> {
+    pub(super) async fn bucket(&self) -> Result<Bucket, ArchiverError> {
         let open = || async {
             let options = BucketOptions {
                 endpoint: self.settings.endpoint.clone(),
@@ -55,7 +123,7 @@ impl Destination {
                 max_retries: Some(MAX_RETRIES),
                 ..BucketOptions::default()
             };
-            Bucket::open(&self.url, &options)
+            Ok::<_, ArchiverError>(Bucket::open(&self.url.parse()?, &options)?)
         };
         self.bucket.get_or_try_init(open).await.cloned()
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use backup::BucketError;
+use backup::{BucketError, UrlError};
 use engine::peer_versions::VersionError;
 use engine::requests::RequestError;
 use paxos::Slot;
@@ -14,6 +14,15 @@ use storage::tables::TablesError;
 pub(super) enum ArchiverError {
     #[error(transparent)]
     Bucket(#[from] BucketError),
+    #[error("the keyspace's backup URL is invalid: {0}")]
+    Url(#[from] UrlError),
+    #[error("the keyspace's placement names another destination")]
+    Superseded,
+    #[error(
+        "the leader is outside the keyspace's regions, so it does not write to the keyspace's backup URL: `synod \
+         keyspace list` shows what the move waits for"
+    )]
+    LeaderOutsidePlacement,
     #[error("the bucket did not respond within {} s: check backup.endpoint and the network", .0.as_secs())]
     Timeout(Duration),
     #[error("cannot read the journal: {0}")]

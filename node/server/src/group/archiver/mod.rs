@@ -16,8 +16,10 @@
 //!
 //! | file | content |
 //! |---|---|
-//! | `destination` | the bucket, and the limits that all logs share |
+//! | `routing` | following the keyspace's placement to the cluster's bucket, to its own, or to none |
+//! | `destination` | the buckets, and the limits that logs share |
 //! | `source` | what an archiver reads from its log |
+//! | `default_log` | what it reads from `default` |
 //! | `task` | the archiver's loop, and a follower's part in it |
 //! | `upload` | the uploader's part: extending the archive |
 //! | `resume` | finding the place at which to extend it |
@@ -26,18 +28,19 @@
 //! | `retention` | deleting expired objects, and the archives of purged keyspaces |
 
 mod base_snapshot;
+mod default_log;
 mod destination;
 mod error;
 mod position;
 mod resume;
 mod retention;
+mod routing;
 mod segment;
 mod source;
 mod task;
 mod upload;
 
-use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::Duration;
 
 use base::failure::{FatalError, during};
@@ -51,9 +54,9 @@ use tokio::task::JoinHandle;
 use tracing::{Instrument, warn};
 
 use crate::group::GroupHandles;
-use destination::Destination;
-use source::LogSource;
-use task::Archiver;
+use default_log::DefaultLog;
+use destination::Destinations;
+use source::{LazyMetrics, LogSource};
 
 /// How long a stopping log may take to upload its last entries.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(3);
@@ -66,18 +69,16 @@ const MAX_BLOCKING_THREADS: usize = 16;
 pub struct ArchiverRuntime {
     /// `None` only while this value is dropped.
     runtime: Option<Runtime>,
-    destination: Arc<Destination>,
-    /// The random ID that identifies this cluster in the archive; 0 until it is known.
-    cluster_history: Arc<AtomicU64>,
+    destinations: Arc<Destinations>,
+    /// Set when `default` starts, which it does before all other logs.
+    default: OnceLock<Arc<DefaultLog>>,
 }
 
 impl ArchiverRuntime {
-    /// Starts the runtime, or returns `None` if continuous backup is disabled. Makes no request to the bucket.
-    pub(crate) fn start(settings: &Settings) -> Result<Option<Arc<ArchiverRuntime>>, FatalError> {
-        let Some(backup) = &settings.backup else {
-            return Ok(None);
-        };
-        let destination = Destination::new(backup.clone()).map_err(during("backup.url is invalid"))?;
+    /// Starts the runtime, also without `backup.url`, because a keyspace may have a URL of its own. Makes no request to
+    /// a bucket.
+    pub(crate) fn start(settings: &Settings) -> Result<Arc<ArchiverRuntime>, FatalError> {
+        let destinations = Destinations::new(&settings.backup).map_err(during("backup.url is invalid"))?;
         let runtime = Builder::new_multi_thread()
             .worker_threads(1)
             .max_blocking_threads(MAX_BLOCKING_THREADS)
@@ -85,11 +86,11 @@ impl ArchiverRuntime {
             .thread_name("archiver")
             .build()
             .map_err(during("cannot start the archiver"))?;
-        Ok(Some(Arc::new(ArchiverRuntime {
+        Ok(Arc::new(ArchiverRuntime {
             runtime: Some(runtime),
-            destination: Arc::new(destination),
-            cluster_history: Arc::default(),
-        })))
+            destinations: Arc::new(destinations),
+            default: OnceLock::new(),
+        }))
     }
 
     /// Starts the archiver of one log. It outlives replacements of the log's state.
@@ -100,19 +101,24 @@ impl ArchiverRuntime {
         journal: &Arc<Journal>,
         registry: &Registry,
     ) -> Option<ArchiverHandle> {
-        let progress = handles.backup.clone()?;
+        if settings.keyspace.is_none() {
+            let timeout = settings.timing.request_timeout;
+            self.default.get_or_init(|| Arc::new(DefaultLog::new(handles, timeout)));
+        }
+        let (registry, progress, url) = (registry.clone(), handles.backup.clone(), settings.backup.url.clone());
+        let metrics: LazyMetrics = LazyLock::new(Box::new(move || BackupMetrics::new(&registry, &progress, url)));
         let source = LogSource {
             settings: settings.clone(),
             requests: handles.requests.clone(),
             state: handles.current_state.clone(),
             journal: Arc::downgrade(journal),
-            metrics: BackupMetrics::new(registry, &progress),
-            progress,
-            cluster_history: self.cluster_history.clone(),
+            metrics: Arc::new(metrics),
+            progress: handles.backup.clone(),
+            default: self.default.get()?.clone(),
         };
         let (stop, stopping) = watch::channel(false);
-        let archiver = Archiver::new(source, self.destination.clone(), stopping);
-        let task = self.runtime.as_ref()?.spawn(archiver.run().in_current_span());
+        let archiver = routing::run(source, self.destinations.clone(), stopping);
+        let task = self.runtime.as_ref()?.spawn(archiver.in_current_span());
         Some(ArchiverHandle {
             stop,
             task,

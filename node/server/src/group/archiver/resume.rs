@@ -87,7 +87,7 @@ async fn check_last_segment(
     history: &History,
     last: &StoredObject<SegmentName>,
 ) -> Result<bool, ArchiverError> {
-    let _permit = destination.segments.acquire().await;
+    let _permit = destination.limits.segments.acquire().await;
     let Some(own) = source.load_one(last.name.last).await? else {
         return Ok(true);
     };

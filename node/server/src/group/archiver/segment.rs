@@ -59,7 +59,7 @@ pub(super) async fn upload(
     after: Slot,
     marks: Arc<[Mark]>,
 ) -> Result<UploadedSegment, ArchiverError> {
-    let _permit = destination.segments.acquire().await;
+    let _permit = destination.limits.segments.acquire().await;
     let builder = SegmentBuilder::new(history.id(), after.next());
     let (segment, bytes) = source
         .run_blocking(move |source| build(source, builder, &marks))

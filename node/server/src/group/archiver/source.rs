@@ -1,7 +1,6 @@
 //! What an archiver reads from its log: its identity, its entries and their times.
 
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, LazyLock, Weak};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use backup::{Descriptor, HistoryId, Mark};
@@ -9,21 +8,22 @@ use base::clock::unix_time;
 use engine::backup::BackupProgress;
 use engine::current_state::StateHandle;
 use engine::metrics::BackupMetrics;
-use engine::peer_versions;
 use engine::requests::RequestHandle;
 use paxos::{Slot, Value};
-use quorum::Epoch;
 use settings::Settings;
 use settings::keyspace::DEFAULT;
 use storage::journal::{Journal, LoadError};
-use storage::machine::{Command, KeyspaceChange};
-use transport::wire::KEYSPACES_SINCE;
+use storage::machine::PlacementBackup;
 
+use super::default_log::DefaultLog;
+use super::destination::Destination;
 use super::error::ArchiverError;
-use crate::group::options::random_u64;
 
 /// The bytes that are read from the journal at a time.
 const PAGE_BYTES: usize = 256 << 10;
+
+/// Metrics that are registered at their first use, so that a log without continuous backup has none.
+pub(super) type LazyMetrics = LazyLock<BackupMetrics, Box<dyn FnOnce() -> BackupMetrics + Send>>;
 
 /// An archiver's access to its log. Cheap to clone.
 #[derive(Clone)]
@@ -34,9 +34,8 @@ pub(super) struct LogSource {
     /// A weak reference, so that a slow archiver does not keep a stopped log open.
     pub(super) journal: Weak<Journal>,
     pub(super) progress: Arc<BackupProgress>,
-    pub(super) metrics: BackupMetrics,
-    /// The cluster's history ID; 0 until it is known.
-    pub(super) cluster_history: Arc<AtomicU64>,
+    pub(super) metrics: Arc<LazyMetrics>,
+    pub(super) default: Arc<DefaultLog>,
 }
 
 impl LogSource {
@@ -45,47 +44,58 @@ impl LogSource {
     }
 
     /// Returns the name of this log's directory in the archive, or `None` while the cluster has no history ID.
-    ///
-    /// The cluster ID is derived from the cluster's name, so it does not distinguish two clusters with equal settings.
-    /// `default` therefore stores a random history ID in `Keyspaces::followed`. That field has no other use there,
-    /// every build with keyspaces applies it, and a restore resets it.
     pub(super) fn history_id(&self) -> Option<HistoryId> {
-        let own = self.state.keyspaces().filter(|_| self.is_default());
-        if let Some(id) = own.map(|keyspaces| keyspaces.followed).filter(|id| *id != 0) {
-            self.cluster_history.store(id, Ordering::Relaxed);
-        }
-        let cluster_id = self.cluster_history.load(Ordering::Relaxed);
-        (cluster_id != 0).then(|| HistoryId {
+        Some(HistoryId {
             cluster: self.settings.cluster.clone(),
-            cluster_id,
+            cluster_id: self.default.history_id()?,
             keyspace: self.settings.keyspace_name().unwrap_or(DEFAULT).to_owned(),
             id: self.settings.cluster_id().0,
         })
     }
 
-    /// In `default`: gives the cluster a history ID, unless it has one.
-    pub(super) async fn create_history_id(&self) -> Result<(), ArchiverError> {
-        self.catch_up().await?;
-        if self.history_id().is_none() {
-            peer_versions::check(&self.requests.status(), KEYSPACES_SINCE, "continuous backups")?;
-            let cluster = Epoch(random_u64().max(1));
-            let command = Command::Keyspace(KeyspaceChange::Follow { cluster }).encode();
-            self.requests.propose(command, self.timeout()).await?;
+    /// Returns where the adopted placement says that this log is archived.
+    pub(super) fn backup_choice(&self) -> PlacementBackup {
+        let adopted = self.progress.placement().filter(|_| !self.is_default());
+        adopted.map_or(PlacementBackup::Cluster, |adopted| adopted.rule.backup.clone())
+    }
+
+    /// Returns `false` while the keyspace may have been created with a placement that this replica has not adopted.
+    pub(super) fn is_placement_known(&self) -> bool {
+        let Some(own) = &self.settings.keyspace else {
+            return true;
+        };
+        let catalogue = self.default.catalogue();
+        let entry = catalogue
+            .as_ref()
+            .and_then(|keyspaces| keyspaces.catalogue.get(&own.name));
+        self.progress.placement().is_some()
+            || entry.is_some_and(|entry| entry.id == own.log.0 && entry.placement.is_none())
+    }
+
+    /// Fails unless the slots up to [`LogSource::newest_slot`] may be written to `destination`.
+    pub(super) fn check_destination(&self, destination: &Destination) -> Result<(), ArchiverError> {
+        if self.backup_choice() != destination.choice {
+            return Err(ArchiverError::Superseded);
         }
         Ok(())
+    }
+
+    /// Returns whether this node is outside the adopted placement, as it is during a move.
+    pub(super) fn is_outside_placement(&self) -> bool {
+        self.progress.placement().is_some_and(|adopted| {
+            let status = self.requests.status();
+            let member = status.member(status.node);
+            !member.is_some_and(|member| adopted.rule.allows(&member.region))
+        })
     }
 
     /// Waits until this node has applied every slot that any node had applied before the call.
     pub(super) async fn catch_up(&self) -> Result<(), ArchiverError> {
-        self.requests.read_barrier(self.timeout()).await?;
+        self.requests.read_barrier(self.settings.timing.request_timeout).await?;
         if self.state.is_unavailable() {
             return Err(ArchiverError::Interrupted);
         }
         Ok(())
-    }
-
-    fn timeout(&self) -> Duration {
-        self.settings.timing.request_timeout
     }
 
     pub(super) fn descriptor(&self, history: &HistoryId) -> Descriptor {

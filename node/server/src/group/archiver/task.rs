@@ -17,6 +17,7 @@ use super::destination::{Destination, with_timeout};
 use super::error::ArchiverError;
 use super::position::{KnownPoint, Position};
 use super::retention::RetentionOutcome;
+use super::routing::wait_for_stop;
 use super::source::{LogSource, instant_before};
 use super::upload::UploaderState;
 
@@ -35,7 +36,7 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Report {
-    /// The setting `backup.url`.
+    /// The URL of the archive.
     url: String,
     /// The end of the archive; `None` until the bucket was listed.
     pub(super) position: Option<Position>,
@@ -92,8 +93,8 @@ impl Archiver {
     pub(super) fn new(source: LogSource, destination: Arc<Destination>, stopping: watch::Receiver<bool>) -> Archiver {
         Archiver {
             report: Report::default(),
-            // All logs use the same credentials, so one of them checks them.
-            has_access: !source.is_default(),
+            // `default` checks the cluster's bucket for all logs.
+            has_access: !source.is_default() && !destination.is_own(),
             source,
             destination,
             stopping,
@@ -107,18 +108,17 @@ impl Archiver {
         }
     }
 
-    /// Runs until the log stops.
+    /// Runs until the log stops, or gets another destination.
     pub(super) async fn run(mut self) {
         let mut stopping = self.stopping.clone();
-        let stopped = async { drop(stopping.wait_for(|stop| *stop).await) };
         tokio::select! {
-            () = stopped => {}
+            () = wait_for_stop(&mut stopping) => {}
             () = self.run_rounds() => {}
         }
         let was_uploading = matches!(self.role, ArchiverRole::Leader | ArchiverRole::Substitute);
         if (was_uploading || self.source.requests.status().role == Role::Leader) && self.error.is_none() {
             self.role = ArchiverRole::Substitute;
-            if let Err(error) = self.upload().await {
+            if let Some(error) = failure(self.upload().await) {
                 warn!(%error, "failed to archive the last log entries");
             }
         }
@@ -137,7 +137,7 @@ impl Archiver {
         self.source.requests.wait_for_status(|status| status.recovered).await;
         loop {
             let begun = Instant::now();
-            let error = self.run_round().await.err().map(|error| error.to_string());
+            let error = failure(self.run_round().await);
             delay = match &error {
                 Some(_) => (delay * 2).min(MAX_RETRY_DELAY).max(interval),
                 None => interval,
@@ -161,12 +161,10 @@ impl Archiver {
 
     async fn run_round(&mut self) -> Result<(), ArchiverError> {
         let status = self.source.requests.status();
-        // This also tells the other keyspaces the cluster's history ID.
-        let history = self.source.history_id();
         if status.role == Role::Leader {
             (self.role, self.unanswered_since) = (ArchiverRole::Leader, None);
-            if history.is_none() && self.source.is_default() {
-                self.source.create_history_id().await?;
+            if self.source.is_default() && self.source.history_id().is_none() {
+                self.source.default.create_history_id().await?;
             }
             return self.upload().await;
         }
@@ -221,7 +219,7 @@ impl Archiver {
         let answer = self.source.requests.query_leader(query, QUERY_TIMEOUT).await;
         let parsed = answer.as_deref().ok().and_then(BackupProgress::parse_answer);
         let parsed = parsed.and_then(|(lag, json)| Some((lag, serde_json::from_slice::<Report>(json).ok()?)));
-        let Some((lag, report)) = parsed.filter(|(_, report)| report.url == self.destination.settings.url) else {
+        let Some((lag, report)) = parsed.filter(|(_, report)| report.url == self.destination.url) else {
             self.reported = None;
             self.unanswered_since.get_or_insert(asked);
             return false;
@@ -238,7 +236,7 @@ impl Archiver {
 
     /// Lists the bucket once, so that wrong credentials show before this node becomes the leader.
     async fn check_access(&mut self) -> Result<(), ArchiverError> {
-        if !self.has_access {
+        if !self.has_access && !self.source.is_outside_placement() {
             self.publish();
             let bucket = self.destination.bucket().await?;
             let listed = with_timeout(0, bucket.list_directories("")).await;
@@ -254,14 +252,14 @@ impl Archiver {
         if self.role != ArchiverRole::Follower {
             self.report.error = self.error.clone().or_else(|| self.uploader.base_error.clone());
         }
-        self.report.url.clone_from(&settings.url);
+        self.report.url.clone_from(&self.destination.url);
         let position = self.report.position.as_ref();
         let archived = position.map_or(Slot::ZERO, Position::archived);
         progress.retain_after((self.role != ArchiverRole::Waiting).then_some(archived));
         progress.drop_samples_up_to(archived);
         let window = position.and_then(|position| position.window);
         let status = BackupStatus {
-            url: settings.url.clone(),
+            url: self.destination.url.clone(),
             endpoint: settings.endpoint.clone(),
             region: settings.region.clone(),
             history: self
@@ -279,5 +277,13 @@ impl Archiver {
         };
         let report = serde_json::to_vec(&self.report).expect("a report always serializes");
         progress.publish(status, self.lagging_since, report.into());
+    }
+}
+
+/// Returns the text of an error, unless it only says that this archiver is about to be replaced.
+fn failure(result: Result<(), ArchiverError>) -> Option<String> {
+    match result {
+        Ok(()) | Err(ArchiverError::Superseded) => None,
+        Err(error) => Some(error.to_string()),
     }
 }

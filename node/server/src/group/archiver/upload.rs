@@ -24,6 +24,9 @@ const IDLE_SLOT_BYTES: u64 = 256;
 const BASE_RETRY_DELAY: Duration = Duration::from_secs(1);
 const MAX_BASE_RETRY_DELAY: Duration = Duration::from_secs(600);
 
+/// A leader outside the placement reports an error after this lag, which a move without problems does not reach.
+const OUTSIDE_LEADER_ERROR_DELAY: Duration = Duration::from_secs(30);
+
 /// What an archiver remembers only while it uploads.
 #[derive(Default)]
 pub(super) struct UploaderState {
@@ -38,7 +41,7 @@ pub(super) struct UploaderState {
     base_retry: Option<(Instant, Duration)>,
     pub(super) base_error: Option<String>,
     is_retention_running: bool,
-    /// In `default`: the number of purged keyspaces at the last run for their archives, and when the next is due.
+    /// The number of purged keyspaces at the last run for their archives, and when the next is due.
     purges: (u64, Option<Timestamp>),
 }
 
@@ -57,6 +60,10 @@ impl UploaderState {
 impl Archiver {
     /// Uploads the changes that this node has applied. Makes no request if there are none.
     pub(super) async fn upload(&mut self) -> Result<(), ArchiverError> {
+        self.source.check_destination(&self.destination)?;
+        if self.destination.is_own() && self.source.is_outside_placement() {
+            return self.wait_for_inside_leader();
+        }
         let (Some(id), Some(newest)) = (self.source.history_id(), self.source.newest_slot()) else {
             if self.role != ArchiverRole::Leader {
                 self.role = ArchiverRole::Waiting;
@@ -88,6 +95,18 @@ impl Archiver {
         }
         self.update_lag();
         self.start_retention(&history);
+        Ok(())
+    }
+
+    /// Leaves the keyspace's own URL to the nodes in its regions. Others may lack access, and a `file://` URL would
+    /// name a directory outside those regions.
+    fn wait_for_inside_leader(&mut self) -> Result<(), ArchiverError> {
+        self.uploader.resign();
+        if self.role != ArchiverRole::Leader {
+            self.role = ArchiverRole::Waiting;
+        } else if self.lagging_since.get_or_insert_with(Instant::now).elapsed() > OUTSIDE_LEADER_ERROR_DELAY {
+            return Err(ArchiverError::LeaderOutsidePlacement);
+        }
         Ok(())
     }
 
@@ -148,6 +167,8 @@ impl Archiver {
     /// Uploads all slots up to the newest mark.
     async fn upload_segments(&mut self, history: &History) -> Result<(), ArchiverError> {
         let marks: Arc<[Mark]> = self.source.marks_after(self.archived()).into();
+        // This must follow the choice of the slots, which may include a new placement.
+        self.source.check_destination(&self.destination)?;
         let to = marks.last().map_or(Slot::ZERO, |mark| mark.point.slot);
         let has_changed = self.lagging_since.is_some();
         while self.archived() < to {
@@ -203,8 +224,7 @@ impl Archiver {
             return;
         }
         let (source, destination, history) = (self.source.clone(), self.destination.clone(), history.clone());
-        let catalogue = source.state.keyspaces().filter(|_| source.is_default());
-        let purges = catalogue.map_or(0, |keyspaces| purged::count(&keyspaces));
+        let purges = purged::count(&source, &destination);
         if position.is_retention_due(now) {
             let base = position.base();
             let job = async move { JobResult::Retention(base, retention::apply(&destination, &history).await) };
@@ -255,7 +275,7 @@ impl Archiver {
                     }
                 }
             }
-            Err(ArchiverError::Interrupted) => {}
+            Err(ArchiverError::Interrupted | ArchiverError::Superseded) => {}
             Err(error) => {
                 warn!(%error, "failed to upload base snapshot, will retry");
                 self.source.count_error("base");

@@ -46,7 +46,7 @@ impl RetentionOutcome {
 
 /// Deletes the expired objects of a live keyspace.
 pub(super) async fn apply(destination: &Destination, history: &History) -> RetentionOutcome {
-    let _permit = destination.retentions.acquire().await;
+    let _permit = destination.limits.retentions.acquire().await;
     let keep = destination.settings.keep;
     let plan = match list(history).await {
         Ok(timeline) => plan::plan(timeline, Timestamp::now().minus(keep)),

@@ -1,18 +1,22 @@
 //! Removes the archives of purged keyspaces, `backup.keep` after the purge.
 //!
-//! A purged keyspace has no leader, so the leader of `default` does this. The catalogue forgets a purged keyspace, so
-//! the time of the purge is recorded in the keyspace's archive. Other clusters have other directories, even if they
-//! have the same name, and are never touched.
+//! A purged keyspace has no leader. So the leader of `default` does this in the cluster's bucket, and at a keyspace's own
+//! URL the leader of the first keyspace that still uses it. The catalogue forgets a purged keyspace, so the time of the
+//! purge is recorded in the keyspace's archive. Other clusters have other directories, even if they have the same name,
+//! and are never touched.
+//!
+//! Only the catalogue decides what is purged, not the replicas on this node. The earlier archive of a keyspace that has
+//! got another destination stays: it may be the only one that can be restored.
 
 use std::time::Duration;
 
 use backup::{BucketErrorKind, History, Timestamp};
 use serde::{Deserialize, Serialize};
 use settings::keyspace::DEFAULT;
-use storage::machine::Keyspaces;
 use tracing::info;
 
 use super::{RetentionOutcome, delete, list};
+use crate::group::archiver::default_log::backup_choice;
 use crate::group::archiver::destination::{Destination, with_timeout};
 use crate::group::archiver::error::ArchiverError;
 use crate::group::archiver::position::expiry;
@@ -21,24 +25,38 @@ use crate::group::archiver::source::LogSource;
 /// The content of `purged.json`.
 #[derive(Serialize, Deserialize)]
 struct PurgeRecord {
-    /// When the leader of `default` noticed the purge.
+    /// When a leader noticed the purge.
     unix_millis: i64,
 }
 
-/// Returns how many keyspaces this cluster has ever purged.
-pub(in crate::group::archiver) fn count(keyspaces: &Keyspaces) -> u64 {
+/// Returns how many keyspaces this cluster has ever purged, or 0 if another log removes their archives from
+/// `destination`.
+pub(in crate::group::archiver) fn count(source: &LogSource, destination: &Destination) -> u64 {
+    let Some(keyspaces) = source.default.catalogue() else {
+        return 0;
+    };
+    let is_responsible = if destination.is_own() {
+        let mut served = keyspaces.catalogue.values().filter(|entry| entry.deleted.is_none());
+        let first = served.find(|entry| backup_choice(entry) == Some(&destination.choice));
+        first.is_some_and(|entry| entry.id == source.settings.cluster_id().0)
+    } else {
+        source.is_default()
+    };
+    if !is_responsible {
+        return 0;
+    }
     keyspaces.issued.saturating_sub(keyspaces.catalogue.len() as u64)
 }
 
-/// Records new purges, and removes the archives whose time is up. `default` is the history of that keyspace.
+/// Records new purges, and removes the archives whose time is up. `own` is the history of `source`.
 pub(in crate::group::archiver) async fn apply(
     source: &LogSource,
     destination: &Destination,
-    default: &History,
+    own: &History,
 ) -> RetentionOutcome {
-    let _permit = destination.retentions.acquire().await;
+    let _permit = destination.limits.retentions.acquire().await;
     let keep = destination.settings.keep;
-    let absent = match list_absent(source, default).await {
+    let absent = match list_absent(source, own).await {
         Ok(absent) => absent,
         Err(error) => return RetentionOutcome::failed(error, keep),
     };
@@ -58,12 +76,11 @@ pub(in crate::group::archiver) async fn apply(
 }
 
 /// Returns this cluster's histories whose keyspaces are not in the catalogue.
-async fn list_absent(source: &LogSource, default: &History) -> Result<Vec<History>, ArchiverError> {
-    let own = default.id();
-    let mut histories = with_timeout(0, History::list_cluster(default.bucket(), &own.cluster, own.cluster_id)).await?;
+async fn list_absent(source: &LogSource, own: &History) -> Result<Vec<History>, ArchiverError> {
+    let (bucket, own) = (own.bucket(), own.id());
+    let mut histories = with_timeout(0, History::list_cluster(bucket, &own.cluster, own.cluster_id)).await?;
     // The catalogue must be newer than the listing, or a new keyspace would look like a purged one.
-    source.catch_up().await?;
-    let keyspaces = source.state.keyspaces().ok_or(ArchiverError::Interrupted)?;
+    let keyspaces = source.default.current_catalogue().await?;
     histories.retain(|history| {
         let id = history.id();
         id.keyspace != DEFAULT

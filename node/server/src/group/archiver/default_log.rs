@@ -1,0 +1,96 @@
+//! What the archivers of all keyspaces need from `default`: the catalogue, and the cluster's history ID.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use engine::current_state::StateHandle;
+use engine::peer_versions;
+use engine::requests::RequestHandle;
+use quorum::Epoch;
+use status::Role;
+use storage::machine::{Command, Keyspace, KeyspaceChange, Keyspaces, PlacementBackup};
+use tracing::debug;
+use transport::wire::KEYSPACES_SINCE;
+
+use super::error::ArchiverError;
+use crate::group::GroupHandles;
+use crate::group::options::random_u64;
+
+/// How often a cluster without `backup.url` checks whether a keyspace needs the history ID.
+const HISTORY_ID_POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// This node's replica of `default`.
+pub(super) struct DefaultLog {
+    requests: RequestHandle,
+    state: Arc<StateHandle>,
+    timeout: Duration,
+    /// The last history ID that was read, for the time when no state is open; 0 until it is known.
+    history_id: AtomicU64,
+}
+
+impl DefaultLog {
+    pub(super) fn new(handles: &GroupHandles, timeout: Duration) -> DefaultLog {
+        DefaultLog {
+            requests: handles.requests.clone(),
+            state: handles.current_state.clone(),
+            timeout,
+            history_id: AtomicU64::new(0),
+        }
+    }
+
+    /// Returns the catalogue as far as this node has applied it, or `None` while no state is open.
+    pub(super) fn catalogue(&self) -> Option<Arc<Keyspaces>> {
+        self.state.keyspaces()
+    }
+
+    /// Returns a catalogue with every change that any node had applied before the call.
+    pub(super) async fn current_catalogue(&self) -> Result<Arc<Keyspaces>, ArchiverError> {
+        self.requests.read_barrier(self.timeout).await?;
+        self.catalogue().ok_or(ArchiverError::Interrupted)
+    }
+
+    /// Returns the random ID that identifies this cluster in an archive, if it has one.
+    ///
+    /// The cluster ID is derived from the cluster's name, so it does not distinguish two clusters with equal settings.
+    /// `default` therefore stores a random history ID in `Keyspaces::followed`. That field has no other use there,
+    /// every build with keyspaces applies it, and a restore resets it.
+    pub(super) fn history_id(&self) -> Option<u64> {
+        let stored = self.catalogue().map(|keyspaces| keyspaces.followed);
+        if let Some(id) = stored.filter(|id| *id != 0) {
+            self.history_id.store(id, Ordering::Relaxed);
+        }
+        Some(self.history_id.load(Ordering::Relaxed)).filter(|id| *id != 0)
+    }
+
+    /// Gives the cluster a history ID, unless it has one. Only the leader of `default` calls this.
+    pub(super) async fn create_history_id(&self) -> Result<(), ArchiverError> {
+        if self.current_catalogue().await?.followed == 0 {
+            peer_versions::check(&self.requests.status(), KEYSPACES_SINCE, "continuous backups")?;
+            let cluster = Epoch(random_u64().max(1));
+            let command = Command::Keyspace(KeyspaceChange::Follow { cluster }).encode();
+            self.requests.propose(command, self.timeout).await?;
+        }
+        Ok(())
+    }
+
+    /// On a node without `backup.url`: creates the history ID once a keyspace has a URL of its own.
+    pub(super) async fn create_history_id_on_demand(&self) {
+        while self.history_id().is_none() {
+            let has_url = |keyspace: &Keyspace| matches!(backup_choice(keyspace), Some(PlacementBackup::Url(_)));
+            let catalogue = self.catalogue();
+            if catalogue.is_some_and(|keyspaces| keyspaces.catalogue.values().any(has_url))
+                && self.requests.status().role == Role::Leader
+                && let Err(error) = self.create_history_id().await
+            {
+                debug!(%error, "failed to create the history ID for continuous backup, will retry");
+            }
+            tokio::time::sleep(HISTORY_ID_POLL_INTERVAL).await;
+        }
+    }
+}
+
+/// Returns where the catalogue says that a keyspace is archived, or `None` if it never had a placement.
+pub(super) fn backup_choice(keyspace: &Keyspace) -> Option<&PlacementBackup> {
+    keyspace.placement.as_ref().map(|placement| &placement.rule.backup)
+}
