@@ -64,6 +64,9 @@ pub(crate) struct Arguments {
     /// Enable local reads in all rounds, instead of half of them
     #[arg(long)]
     read_everywhere: bool,
+    /// Move the clients' keyspace between regions in all rounds, which then have no drills and no survival goal
+    #[arg(long)]
+    placements: bool,
     /// The output format
     #[arg(short, long, value_name = "FORMAT", default_value = "text")]
     output: OutputFormat,
@@ -109,6 +112,9 @@ impl Arguments {
             left -= fault_duration;
             let mut plan = RoundPlan::from_seed(first.wrapping_add(run_round));
             plan.read_everywhere |= self.read_everywhere;
+            if self.placements {
+                plan.enable_placements();
+            }
             eprintln!(
                 "round {}, seed {}: {} nodes, {}, leases {}, {} clients{}{}",
                 run_round + 1,

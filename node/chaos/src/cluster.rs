@@ -21,7 +21,7 @@ use tonic::codegen::http::Request;
 use transport::Identity;
 
 use crate::node_process::{NodeProcess, NodeState, first_port, free_ports, isolate_environment};
-use crate::plan::{CLUSTER, KEYSPACE, MIGRATED_KEYSPACE, RoundPlan, TENANTS};
+use crate::plan::{CLUSTER, KEYSPACE, MIGRATED_KEYSPACE, REGIONS, RoundPlan, TENANTS};
 use crate::process::ProcessSpawner;
 
 const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
@@ -165,6 +165,12 @@ impl Cluster {
         self.keyspaces_at(node).await.unwrap_or_default()
     }
 
+    /// Returns the clients' keyspace as the leader of `default` lists it.
+    pub(crate) async fn client_keyspace(&self) -> Option<KeyspaceStatus> {
+        let list = self.keyspaces().await;
+        list.into_iter().find(|shown| shown.name == self.plan.client_keyspace())
+    }
+
     /// Returns the keyspaces as this node lists them, or `None` if it does not respond.
     pub(crate) async fn keyspaces_at(&self, node: NodeId) -> Option<Vec<KeyspaceStatus>> {
         let port = self.process(node).ports.http;
@@ -179,8 +185,13 @@ impl Cluster {
         for (name, node) in std::iter::once(KEYSPACE).chain(TENANTS).zip(self.plan.nodes()) {
             let create = ["keyspace", "create", name, "--home", RoundPlan::region(node)];
             let how = ["--system", "majority", "--accept-risk", "one-zone"];
-            let arguments: Vec<String> = create.into_iter().chain(how).map(str::to_owned).collect();
-            self.synod(&arguments, STARTUP_TIMEOUT).await?;
+            let mut arguments: Vec<String> = create.into_iter().chain(how).map(str::to_owned).collect();
+            if self.plan.placements && name == KEYSPACE && self.plan.seed.is_multiple_of(2) {
+                arguments.extend(["--regions".to_owned(), REGIONS[..2].join(",")]);
+                self.synod_at_startup(&arguments).await?;
+            } else {
+                self.synod(&arguments, STARTUP_TIMEOUT).await?;
+            }
         }
         Ok(())
     }

@@ -248,11 +248,16 @@ impl NodeProcess {
         self.data().exists()
     }
 
+    /// Returns the directory of the keyspace with this number.
+    pub(crate) fn keyspace_directory(&self, number: u64) -> PathBuf {
+        self.data().join("keyspaces").join(number.to_string())
+    }
+
     /// Kills the process, and deletes the directory of the keyspace with this number, or of all keyspaces.
     pub(crate) fn lose_keyspaces(&mut self, number: Option<u64>) {
         if self.kill_member() {
             let all = self.data().join("keyspaces");
-            remove(&number.map_or(all.clone(), |number| all.join(number.to_string())));
+            remove(&number.map_or(all, |number| self.keyspace_directory(number)));
         }
     }
 

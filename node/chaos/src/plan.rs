@@ -45,6 +45,8 @@ pub(crate) struct RoundPlan {
     pub(crate) read_everywhere: bool,
     /// The first survival goal of the clients' keyspace, which adapts. Each node then has a zone of its own.
     pub(crate) goal: Option<Survive>,
+    /// Whether the administrator moves the clients' keyspace between regions.
+    pub(crate) placements: bool,
     round_trips: [[Duration; REGIONS.len()]; REGIONS.len()],
     reluctance: [u32; REGIONS.len()],
 }
@@ -76,9 +78,21 @@ impl RoundPlan {
             } else {
                 Survive::Zone
             }),
+            placements: false,
             round_trips,
             reluctance: [0, 1, 2].map(|region| if random.chance(500) { region } else { 0 }),
         }
+    }
+
+    /// Makes the clients use a keyspace whose placement changes. Few regions cannot meet a survival goal, so the round
+    /// has none.
+    pub(crate) fn enable_placements(&mut self) {
+        (self.placements, self.in_keyspace, self.goal) = (true, true, None);
+    }
+
+    /// Returns the flag that a restore or a migration into a new keyspace needs once any keyspace has a placement.
+    pub(crate) fn placement_flag(&self) -> Option<&'static str> {
+        self.placements.then_some("--all-nodes")
     }
 
     /// Returns the arguments of `synod keyspace reads` that set the read mode of the clients' keyspace.

@@ -42,6 +42,7 @@ pub(crate) struct ChaosReport {
     length: Duration,
     interrupted: bool,
     violations: Vec<Violation>,
+    has_placements: bool,
     /// The seed of the failed round, and the directory with its history and logs.
     failed: Option<(u64, PathBuf)>,
 }
@@ -68,6 +69,7 @@ impl ChaosReport {
         self.traffic.1 += round.traffic.1;
         self.length += round.length;
         self.interrupted |= round.interrupted;
+        self.has_placements |= round.plan.placements;
         self.violations.extend(round.violations);
         if let Some(directory) = kept {
             self.failed = Some((round.plan.seed, directory));
@@ -160,9 +162,10 @@ impl fmt::Display for ChaosReport {
             }
         }
         if let Some((seed, directory)) = &self.failed {
+            let flag = if self.has_placements { " --placements" } else { "" };
             writeln!(
                 f,
-                "\nseed {seed}: history, settings and logs are in {}\nrepeat the plan with: synod-chaos --seed {seed} --rounds 1",
+                "\nseed {seed}: history, settings and logs are in {}\nrepeat the plan with: synod-chaos --seed {seed} --rounds 1{flag}",
                 directory.display()
             )?;
         }

@@ -116,11 +116,13 @@ pub(crate) async fn run_round(config: RoundConfig<'_>) -> anyhow::Result<RoundRe
     })
 }
 
-/// Runs the drills. They are skipped if a deliberate bug is injected that targets a different check.
+/// Runs the drills. They are skipped if a deliberate bug is injected that targets a different check, and in rounds with
+/// placements, because they expect every node to have the clients' keyspace.
 async fn run_drills(config: &RoundConfig<'_>, context: &FaultContext) -> anyhow::Result<()> {
-    if config
-        .sabotage
-        .is_some_and(|sabotage| sabotage != DeliberateBug::ForcedLeave)
+    if config.plan.placements
+        || config
+            .sabotage
+            .is_some_and(|sabotage| sabotage != DeliberateBug::ForcedLeave)
     {
         return Ok(());
     }
@@ -150,7 +152,7 @@ fn start_faults(context: &FaultContext, seed: u64, sabotage: Option<DeliberateBu
         context: context.clone(),
         random: Random::new(seed, RandomStream::Process),
     };
-    let operator = Administrator::new(context.clone(), Random::new(seed, RandomStream::Operator));
+    let operator = Administrator::new(context.clone(), Random::new(seed, RandomStream::Operator), sabotage);
     let mut injectors = vec![
         tokio::spawn(async move {
             network.run().await;
@@ -246,7 +248,7 @@ async fn compare(context: &FaultContext, watches: &WatchHistory) -> Option<(i64,
     let begun = Instant::now();
     loop {
         let statuses = cluster.client_statuses().await;
-        let up = cluster.nodes_in(&[NodeState::Up]).len();
+        let up = context.running_replicas().await.len();
         let first = statuses.first().map(|status| (status.applied, 0));
         if statuses.len() == up
             && statuses

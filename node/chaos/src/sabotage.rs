@@ -37,6 +37,8 @@ pub(crate) enum DeliberateBug {
     EarlyBackup,
     /// Nodes get a maintenance permit although the log needs them
     ForcedLeave,
+    /// Nodes outside the placement keep the keyspace's directory; needs --placements
+    KeptReplica,
 }
 
 impl DeliberateBug {

@@ -94,6 +94,7 @@ fn every_sabotage_is_detected_and_reported() {
             &["a keyspace keeps what it acknowledged, or what its backup held"],
         ),
         ("early-backup", &["a migration loses no acknowledged write"]),
+        ("kept-replica", &["no node outside the placement has the keyspace"]),
     ] {
         // Only rounds with an odd seed have keyspaces other than `default`.
         let seed = if matches!(kind, "lost-tenant-key" | "early-backup") {
@@ -105,7 +106,12 @@ fn every_sabotage_is_detected_and_reported() {
             eprintln!("etcd is not installed (Debian: etcd-server, etcd-client)");
             continue;
         }
-        let (output, report) = run(&["--minutes", "0.5", "--seed", seed, "--rounds", "1", "--sabotage", kind]);
+        // Residency is checked only at the end of a round, so that round has hardly any faults.
+        let round: &[&str] = match kind {
+            "kept-replica" => &["--minutes", "0.005", "--placements"],
+            _ => &["--minutes", "0.5"],
+        };
+        let (output, report) = run(&[round, &["--seed", seed, "--rounds", "1", "--sabotage", kind]].concat());
         assert_eq!(output.status.code(), Some(1), "{kind}: {report:#}");
         let found = report["violations"].as_array().expect("a list");
         let first = found[0]["property"].as_str().expect("a text");

@@ -16,6 +16,7 @@ use super::FaultContext;
 use crate::cluster::leader;
 use crate::node_process::NodeState;
 use crate::plan::{REGIONS, RoundPlan, systems};
+use crate::sabotage::DeliberateBug;
 
 /// The time that a command waits for its change to complete.
 const CHANGE_TIMEOUT: &str = "20s";
@@ -27,6 +28,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(300);
 pub(crate) struct Administrator {
     pub(crate) context: FaultContext,
     pub(crate) random: Random,
+    sabotage: Option<DeliberateBug>,
     /// The node that has lost its disk, until it is a member again.
     lost_disk: Option<NodeId>,
     /// The node that has lost keyspace directories, until it serves all keyspaces again.
@@ -36,10 +38,11 @@ pub(crate) struct Administrator {
 }
 
 impl Administrator {
-    pub(crate) fn new(context: FaultContext, random: Random) -> Administrator {
+    pub(crate) fn new(context: FaultContext, random: Random, sabotage: Option<DeliberateBug>) -> Administrator {
         Administrator {
             context,
             random,
+            sabotage,
             lost_disk: None,
             lost_directories: None,
             leaving: None,
@@ -69,10 +72,14 @@ impl Administrator {
                     .leaving
                     .is_none_or(|(node, _)| newest.members.iter().any(|member| member.node == node))
             {
-                return Ok(());
+                break;
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
+        if self.context.cluster.plan.placements {
+            self.context.check_residency(&mut self.random, self.sabotage).await;
+        }
+        Ok(())
     }
 
     /// Tries to repair the node that has lost its disk or directories, if there is one. Returns false if the caller may
@@ -99,9 +106,7 @@ impl Administrator {
         if self.repair().await? {
             return Ok(());
         }
-        if self.context.cluster.plan.read_everywhere && self.random.chance(100) {
-            self.toggle_local_reads().await;
-        }
+        self.change_keyspace_settings().await;
         let Some(newest) = self.settled().await else {
             // There may be a leader with a change in progress, which is a good moment for a leadership transfer.
             if self.random.chance(300) {
@@ -168,6 +173,17 @@ impl Administrator {
         Ok(())
     }
 
+    /// Sometimes changes the read mode or the placement of the clients' keyspace.
+    async fn change_keyspace_settings(&mut self) {
+        if self.context.cluster.plan.read_everywhere && self.random.chance(100) {
+            self.toggle_local_reads().await;
+        }
+        // A removal with an unknown outcome could still take the only node of the new regions.
+        if self.context.cluster.plan.placements && self.leaving.is_none() && self.random.chance(500) {
+            self.context.change_placement(&mut self.random).await;
+        }
+    }
+
     async fn inject_keyspace_fault(&mut self, newest: &Proposal) -> anyhow::Result<()> {
         let node = self.random.pick(&newest.members).node;
         match self.random.below(100) {
@@ -185,6 +201,7 @@ impl Administrator {
     async fn may_lose(&self, newest: &Proposal, node: NodeId) -> bool {
         leaders_without(newest, node) > 0
             && self.context.have_keyspaces_followed(newest).await
+            && self.context.placement_can_lose(node).await
             && self.context.cluster.process(node).state == NodeState::Up
     }
 

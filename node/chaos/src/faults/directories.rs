@@ -11,8 +11,8 @@ use crate::cluster::leader;
 use crate::node_process::NodeState;
 
 impl FaultContext {
-    /// Returns whether all keyspaces have adopted the members of the cluster's `newest` configuration. Only then is
-    /// every keyspace sure to survive the loss of one node.
+    /// Returns whether all keyspaces have adopted the members of the cluster's `newest` configuration, and meet
+    /// their placements. Only then is a keyspace on all nodes sure to survive the loss of one node.
     pub(super) async fn have_keyspaces_followed(&self, newest: &Proposal) -> bool {
         if !self.cluster.plan.in_keyspace {
             return true;
@@ -24,7 +24,8 @@ impl FaultContext {
         for shown in others.iter().filter(|shown| shown.deleted.is_none()) {
             let statuses = self.cluster.statuses_in(&shown.name).await;
             let settled = leader(&statuses).filter(|leader| !leader.is_changing());
-            if shown.following.is_some() || settled.is_none_or(|leader| leader.epoch != shown.epoch) {
+            let is_moving = shown.placement.as_ref().is_some_and(|placed| !placed.met);
+            if is_moving || shown.following.is_some() || settled.is_none_or(|leader| leader.epoch != shown.epoch) {
                 return false;
             }
         }
@@ -45,7 +46,9 @@ impl FaultContext {
     /// if the result is not final yet because the node has keyspaces that are unserved only for other reasons.
     pub(super) async fn missing_directories(&self, node: NodeId) -> Option<Vec<String>> {
         let list = self.cluster.keyspaces_at(node).await?;
-        let living = list.into_iter().filter(|shown| shown.deleted.is_none());
+        let living = list
+            .into_iter()
+            .filter(|shown| shown.deleted.is_none() && !shown.remote);
         let unserved: Vec<(String, String)> = living.filter_map(|shown| Some((shown.name, shown.unserved?))).collect();
         let is_missing = |(_, reason): &(String, String)| reason.contains("is missing");
         let is_sure = unserved.is_empty() || unserved.iter().any(is_missing);

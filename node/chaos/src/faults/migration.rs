@@ -145,7 +145,9 @@ impl MigrationScenario {
 
     async fn migrate_in(&self, random: &mut Random) {
         // Do not pass `--home`, because the other faults may leave any region without a node that can lead.
-        let switch = self.migrate_command("--system majority --accept-risk one-zone --switch --yes");
+        let mut flags = vec!["--system majority --accept-risk one-zone --switch --yes"];
+        flags.extend(self.context.cluster.plan.placement_flag());
+        let switch = self.migrate_command(&flags.join(" "));
         if random.chance(500) {
             let life = random.duration_between(Duration::from_millis(300), Duration::from_secs(3));
             self.context

@@ -9,6 +9,7 @@ mod drills;
 mod goals;
 mod migration;
 mod network;
+mod placements;
 mod processes;
 mod tenant;
 
