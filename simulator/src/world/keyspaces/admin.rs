@@ -6,6 +6,7 @@ use quorum::{Configuration, Incarnation, Member, Role};
 
 use crate::node_index::NodeIndex;
 use crate::verification::checker::CheckResult;
+use crate::world::cluster::logs::ProcessView;
 
 use super::{DEFAULT_LOG, MultiLogCluster};
 
@@ -87,7 +88,7 @@ impl MultiLogCluster {
         let Some((host, view)) = views.into_iter().find(|(_, view)| view.leads && !view.changing) else {
             return Ok(());
         };
-        let Some(target_configuration) = self.target_configuration(log, &view.newest) else {
+        let Some(target_configuration) = self.target_configuration(log, &view) else {
             return Ok(());
         };
         let Ok(next) = view.newest.next_step_towards(&target_configuration) else {
@@ -116,7 +117,8 @@ impl MultiLogCluster {
 
     /// Returns the configuration that the administrator wants a log to reach. Keyspaces copy the members of `default`
     /// automatically, so the administrator only needs to replace a member that lost the keyspace's directory.
-    fn target_configuration(&self, log: usize, newest: &Configuration) -> Option<Configuration> {
+    fn target_configuration(&self, log: usize, view: &ProcessView) -> Option<Configuration> {
+        let newest = &view.newest;
         let later = Incarnation(newest.epoch().0 + 1);
         let present = |member: &Member| {
             let host = NodeIndex::of(member.node);
@@ -125,7 +127,9 @@ impl MultiLogCluster {
             let is_same = member.incarnation == cluster.id(host).incarnation;
             // A keyspace automatically replaces a member that lost its whole disk.
             let begun = log == DEFAULT_LOG || self.rosters[log][host.index()].is_some();
-            let replaced = cluster.is_lost(host) && is_same && begun;
+            // S6: a member outside the placement cannot be replaced. It is about to leave anyway.
+            let is_inside = (view.placement.as_ref()).is_none_or(|adopted| adopted.rule.allows(&member.region));
+            let replaced = cluster.is_lost(host) && is_same && begun && is_inside;
             stays.then(|| Member {
                 incarnation: if replaced { later } else { member.incarnation },
                 role: if log == DEFAULT_LOG { Role::Voter } else { member.role },

@@ -94,7 +94,8 @@ impl MultiLogCluster {
                     .is_none_or(|disk| is_same && log.detects_rollback(host, disk));
                 noticed && self.survives_disk_loss(log, host)
             });
-        if !may || disks[DEFAULT_LOG].0.is_none() {
+        // Peers forget the watermark of a member that they remove, and can then no longer detect its rollback.
+        if !may || disks[DEFAULT_LOG].0.is_none() || self.only_removable_node() == Some(host) {
             return Ok(());
         }
         let Some(WholeDiskCopy(disks)) = self.copies.remove(&host) else {
@@ -121,13 +122,17 @@ impl MultiLogCluster {
         self.in_log(log, |cluster| cluster.lose_directory(host))
     }
 
+    /// In a run with placements, returns the only node that may be removed from the cluster. Real nodes refuse a removal
+    /// that leaves a placement without a leader. Of more than three nodes, the last one shares its region with another.
+    fn only_removable_node(&self) -> Option<NodeIndex> {
+        let nodes = self.plan.nodes();
+        (self.plan.placements.is_some() && nodes > 3).then(|| NodeIndex(nodes as u8 - 1))
+    }
+
     /// Changes the wanted members: if all nodes are wanted, marks `host` for removal, and otherwise marks all nodes as
     /// wanted again.
     fn toggle_membership(&mut self, host: NodeIndex) {
-        // Nodes refuse a removal that leaves a placement without a leader. Of more than three nodes, the last one always
-        // shares its region with another.
-        let last = NodeIndex(self.plan.nodes() as u8 - 1);
-        let host = if self.plan.placements.is_some() { last } else { host };
+        let host = self.only_removable_node().unwrap_or(host);
         let all = NodeSet::first(self.plan.nodes() as u8);
         let may = self.plan.nodes() > 3 && self.logs.iter().all(|log| log.can_lose(host));
         self.wanted = if self.wanted == all && may {
