@@ -45,11 +45,25 @@ impl Candidacy {
 }
 
 impl Replica {
+    /// Returns the promise that the next ballot must exceed. After a change to all new voters, none of them may have
+    /// promised anything yet, so a new member goes by the promises of its peers. Agreement does not need that, but
+    /// leases expire only under a ballot above those of earlier leaders (K4).
+    fn highest_known_promise(&self) -> Ballot {
+        let own = self.acceptor.promised();
+        if own > Ballot::ZERO || self.cx.options.introduced.is_none() {
+            return own;
+        }
+        let remembered = self.watermarks.all_remembered(&self.cx).into_iter();
+        remembered
+            .map(|(_, watermark)| watermark.promised)
+            .fold(own, Ballot::max)
+    }
+
     /// L1: starts phase 1 with a round higher than any that this node has seen. The `Prepare`s are sent once this
     /// node's own promise is durable. `release` is set if the previous leader released its leases to transfer
     /// leadership to this node (E4).
     pub(crate) fn campaign(&mut self, release: Option<LeaseRelease>) {
-        let mut ballot = self.election.next_ballot(&self.cx, self.acceptor.promised());
+        let mut ballot = self.election.next_ballot(&self.cx, self.highest_known_promise());
         let inherited = self.acceptor.promised().leader == self.cx.me().node
             && !self.election.is_from_this_process(self.acceptor.promised());
         wrong!(BallotReused if inherited => ballot = self.acceptor.promised());

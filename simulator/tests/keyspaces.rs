@@ -57,6 +57,15 @@ fn a_seed_with_keyspaces_that_once_failed_holds() {
     }
 }
 
+/// Regression test: after a move to entirely new voters, none of which had promised anything yet, one of them restarted
+/// and campaigned with a ballot below the previous leader's. Its erased incarnation had already used that ballot (L1).
+#[test]
+fn ballots_do_not_go_back_after_a_move_to_new_voters() {
+    if let Err(failure) = run(&Plan::new(5_677).with_placements()) {
+        panic!("{failure}");
+    }
+}
+
 #[test]
 fn a_seed_with_keyspaces_is_deterministic() {
     let hash = |seed| {
