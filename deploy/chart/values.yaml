@@ -24,7 +24,7 @@ addedNodes: null
 # which allowed rolling updates and evictions.
 legacyRollingUpdate: null
 
-# Needs a tag or a digest: registry.example.com/synod:0.2.0
+# Needs a tag or a digest: registry.example.com/synod:0.3.0
 image: ""
 # Names of Secrets.
 imagePullSecrets: []

@@ -69,6 +69,8 @@ def random_case(rng: random.Random, rendered: list[Path]) -> tuple[Object, list[
         # As a user might have adapted them.
         text = path.read_text().replace("2Gi", "3Gi").replace("synod.example.com", "db.acme.test").replace("2160h", "1000h")
         return values | {"manifests": text}, options
+    # The default image is that of each chart's own version.
+    values.setdefault("image", "registry.example.com/synod:1.0.0")
     if kind < 0.6:
         regions = NAMES[-1:] if topology == "one-cluster" else NAMES
         domain = {"domain": "db.acme.test"} if topology in ("grid-3x3", "five-node-2-2-1") else {}

@@ -342,7 +342,7 @@ spec:
           value: voter
         - name: PEERS_SERVICE
           value: synod-peers
-        image: registry.example.com/synod:0.2.0
+        image: registry.example.com/synod:0.3.0
         imagePullPolicy: IfNotPresent
         lifecycle:
           preStop:

@@ -270,7 +270,7 @@ spec:
           value: voter
         - name: PEERS_SERVICE
           value: synod-peers
-        image: registry.example.com/synod:0.2.0
+        image: registry.example.com/synod:0.3.0
         imagePullPolicy: IfNotPresent
         lifecycle:
           preStop:
@@ -457,7 +457,7 @@ spec:
             - status
             - /backups
             - --output=json
-            image: registry.example.com/synod:0.2.0
+            image: registry.example.com/synod:0.3.0
             imagePullPolicy: IfNotPresent
             name: verify
             resources:
@@ -491,7 +491,7 @@ spec:
                   key: user
                   name: synod-backup-user
                   optional: true
-            image: registry.example.com/synod:0.2.0
+            image: registry.example.com/synod:0.3.0
             imagePullPolicy: IfNotPresent
             name: save
             resources:

@@ -23,7 +23,7 @@ from harness import CLUSTER, NODES, ROOT, Harness, manual, wait_for
 from last_release import released_deploy
 
 CHART_MANUAL, RESTORE_MANUAL = "deploy/chart/README.md", "docs/operating/restore.md"
-IMAGE, OLD_IMAGE = "registry.example.com/synod:0.2.0", "registry.example.com/synod:released"
+IMAGE, OLD_IMAGE = "registry.example.com/synod:0.3.0", "registry.example.com/synod:released"
 UPGRADE = "helm -n synod upgrade synod deploy/chart --reuse-values"
 ROLLOUT = "kubectl -n synod rollout status statefulset synod"
 # Limits in seconds: for stopping a cluster, for a hung node to be ready again, and for writes to resume after a machine dies.
