@@ -4,8 +4,8 @@ use paxos::MemberId;
 use quorum::{Epoch, Incarnation, NodeId};
 
 use super::super::command::Put;
-use super::super::mutant;
 use super::super::testing::{apply, reopened};
+use super::super::{keys, mutant};
 use super::testing::{configuration, member};
 use super::*;
 use crate::tables::MemoryTables;
