@@ -19,7 +19,7 @@ import time
 import urllib.error
 import urllib.request
 from collections.abc import Callable
-from statistics import mean
+from statistics import mean, median
 
 from clusters import TICKS, Failed, Synod, fetch, run_script
 
@@ -114,7 +114,7 @@ class ManyKeyspaces(Synod):
         return (int(fields[11]) + int(fields[12])) / TICKS
 
 
-def measure(cluster: ManyKeyspaces, total: int, seconds: float) -> list[str]:
+def measure(cluster: ManyKeyspaces, total: int, seconds: float, rounds: int) -> list[str]:
     """Returns the cells of one row, from the number of keyspaces on."""
     created, before = total - cluster.count, cluster.cpu_seconds()
     cluster.grow(total)
@@ -124,8 +124,11 @@ def measure(cluster: ManyKeyspaces, total: int, seconds: float) -> list[str]:
     time.sleep(seconds)
     idle = (cluster.cpu_seconds() - before) / cluster.members / seconds
     sizes = [total, cluster.resident_mib() / cluster.members, cluster.count_entries("task"), cluster.count_entries("fd"), cluster.disk_mib()]
-    restart = cluster.measure_restart()
-    cluster.wait_until_idle()
+    restarts = []
+    for _ in range(rounds):
+        restarts.append(cluster.measure_restart())
+        cluster.wait_until_idle()
+    restart = median(restarts)
     return [*(f"{size:,.0f}" for size in sizes), f"{100 * idle:.1f}", f"{1000 * creation / created:.0f}" if created else "", f"{restart:.2f}"]
 
 
@@ -144,6 +147,7 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--counts", type=counts, default="0,100,300", help="numbers of keyspaces beside `default`, separated by commas")
     parser.add_argument("--members", type=int, default=3, help="the number of nodes")
     parser.add_argument("--duration", type=float, default=5, help="seconds for which the idle CPU time is measured")
+    parser.add_argument("--restarts", type=int, default=3, help="restarts for each number; the table has their median")
     parser.add_argument("--system", default="majority", help="the quorum system")
     parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", help="a setting of the nodes")
     parser.add_argument("--dir", default=".", help="where data directories are created")
@@ -166,7 +170,7 @@ def main() -> int:
             arguments.synod = os.path.abspath(binary)
             with ManyKeyspaces(arguments) as cluster:
                 for total in arguments.counts:
-                    print_row([label, *measure(cluster, total, arguments.duration)])
+                    print_row([label, *measure(cluster, total, arguments.duration, arguments.restarts)])
     return 0
 
 
