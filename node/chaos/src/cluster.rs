@@ -188,6 +188,8 @@ impl Cluster {
             let mut arguments: Vec<String> = create.into_iter().chain(how).map(str::to_owned).collect();
             if self.plan.placements && name == KEYSPACE && self.plan.seed.is_multiple_of(2) {
                 arguments.extend(["--regions".to_owned(), REGIONS[..2].join(",")]);
+                // Two regions may have only two nodes.
+                arguments.extend(["--accept-risk", "one-node-stops"].map(str::to_owned));
                 self.synod_at_startup(&arguments).await?;
             } else {
                 self.synod(&arguments, STARTUP_TIMEOUT).await?;
