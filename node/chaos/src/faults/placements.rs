@@ -68,14 +68,14 @@ impl FaultContext {
             let has_copy = |name: &String| members.iter().any(|node| self.cluster.process(*node).name() == *name);
             let shown = self.cluster.client_keyspace().await;
             match shown.as_ref().map(|shown| (shown, shown.placement.as_ref())) {
-                Some((shown, Some(placed))) if !placed.regions.is_empty() => {
-                    // A node that was removed from the cluster never reports an erasure.
-                    if placed.met && !placed.unerased.iter().any(has_copy) {
-                        return self.check_outside_nodes(shown, placed, sabotage);
-                    }
+                Some((_, placed)) if placed.is_none_or(|placed| placed.regions.is_empty()) => {
+                    self.place(2, random).await
                 }
-                Some(_) => self.place(2, random).await,
-                None => {}
+                // A node that was removed from the cluster never reports an erasure.
+                Some((shown, Some(placed))) if placed.met && !placed.unerased.iter().any(has_copy) => {
+                    return self.check_outside_nodes(shown, placed, sabotage);
+                }
+                _ => {}
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
