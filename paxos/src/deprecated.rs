@@ -1,6 +1,9 @@
 //! Deprecated aliases for the public items that were renamed after a release.
 //!
 //! Do not use these names in new code. `tests/deprecated.rs` checks that they keep compiling.
+//!
+//! Enums, unit structs and tuple structs with public fields are re-exported, because a type alias provides neither importable
+//! variants nor a constructor. Other types are aliases, because Rust does not warn about a deprecated re-export.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -24,7 +27,7 @@ pub type Waivers = crate::RiskWaivers;
 
 /// The former name of [`ChangeRejection`].
 #[deprecated(note = "renamed to `ChangeRejection`")]
-pub type Objection = crate::ChangeRejection;
+pub use crate::ChangeRejection as Objection;
 
 /// The former name of [`EncodedChunks`](crate::EncodedChunks).
 #[deprecated(note = "renamed to `EncodedChunks`")]
@@ -32,27 +35,27 @@ pub type Pieces = crate::EncodedChunks;
 
 /// The former name of [`JournalEntry`].
 #[deprecated(note = "renamed to `JournalEntry`")]
-pub type Logged = crate::JournalEntry;
+pub use crate::JournalEntry as Logged;
 
 /// The former name of [`RejectionReason`](crate::RejectionReason).
 #[deprecated(note = "renamed to `RejectionReason`")]
-pub type Refusal = crate::RejectionReason;
+pub use crate::RejectionReason as Refusal;
 
 /// The former name of [`UnknownOutcome`](crate::UnknownOutcome).
 #[deprecated(note = "renamed to `UnknownOutcome`")]
-pub type Doubt = crate::UnknownOutcome;
+pub use crate::UnknownOutcome as Doubt;
 
 /// The former name of [`SnapshotAbortReason`](crate::SnapshotAbortReason).
 #[deprecated(note = "renamed to `SnapshotAbortReason`")]
-pub type Abandoned = crate::SnapshotAbortReason;
+pub use crate::SnapshotAbortReason as Abandoned;
 
 /// The former name of [`RetentionEndReason`](crate::RetentionEndReason).
 #[deprecated(note = "renamed to `RetentionEndReason`")]
-pub type LetGo = crate::RetentionEndReason;
+pub use crate::RetentionEndReason as LetGo;
 
 /// The former name of [`ReadSource`](crate::ReadSource).
 #[deprecated(note = "renamed to `ReadSource`")]
-pub type ServedBy = crate::ReadSource;
+pub use crate::ReadSource as ServedBy;
 
 /// The former name of [`DiskWatermark`](crate::DiskWatermark).
 #[deprecated(note = "renamed to `DiskWatermark`")]
@@ -60,7 +63,7 @@ pub type Extent = crate::DiskWatermark;
 
 /// The former name of [`TransferRejection`].
 #[deprecated(note = "renamed to `TransferRejection`")]
-pub type Stays = crate::TransferRejection;
+pub use crate::TransferRejection as Stays;
 
 /// The former name of [`ProcessTime`](crate::ProcessTime).
 #[deprecated(note = "renamed to `ProcessTime`")]
@@ -84,7 +87,7 @@ pub type LendingOptions = crate::ReadLeaseOptions;
 
 /// The former name of [`ReadLeaseDenial`](crate::ReadLeaseDenial).
 #[deprecated(note = "renamed to `ReadLeaseDenial`")]
-pub type Unlent = crate::ReadLeaseDenial;
+pub use crate::ReadLeaseDenial as Unlent;
 
 /// The former name of [`ReadLeaseStatus`](crate::ReadLeaseStatus).
 #[deprecated(note = "renamed to `ReadLeaseStatus`")]
@@ -92,15 +95,15 @@ pub type LendingStatus = crate::ReadLeaseStatus;
 
 /// The former name of [`RenewalResult`](crate::RenewalResult).
 #[deprecated(note = "renamed to `RenewalResult`")]
-pub type Renewal = crate::RenewalResult;
+pub use crate::RenewalResult as Renewal;
 
 /// The former name of [`TimeToLive`].
 #[deprecated(note = "renamed to `TimeToLive`")]
-pub type Left = crate::TimeToLive;
+pub use crate::TimeToLive as Left;
 
 /// The former name of [`MessagePriority`](crate::MessagePriority).
 #[deprecated(note = "renamed to `MessagePriority`")]
-pub type Urgency = crate::MessagePriority;
+pub use crate::MessagePriority as Urgency;
 
 /// The former name of [`RecoveredState`](crate::RecoveredState).
 #[deprecated(note = "renamed to `RecoveredState`")]
@@ -120,15 +123,15 @@ pub type Question = crate::LeaderQuery;
 
 /// The former name of [`WakeReason`](crate::WakeReason).
 #[deprecated(note = "renamed to `WakeReason`")]
-pub type Wake = crate::WakeReason;
+pub use crate::WakeReason as Wake;
 
 /// The former name of [`ReplicaRole`](crate::ReplicaRole).
 #[deprecated(note = "renamed to `ReplicaRole`")]
-pub type Standing = crate::ReplicaRole;
+pub use crate::ReplicaRole as Standing;
 
 /// The former name of [`MalformedBatchError`](crate::MalformedBatchError).
 #[deprecated(note = "renamed to `MalformedBatchError`")]
-pub type MalformedBatch = crate::MalformedBatchError;
+pub use crate::MalformedBatchError as MalformedBatch;
 
 /// The former name of [`MemberId`](crate::MemberId).
 #[deprecated(note = "renamed to `MemberId`")]
@@ -136,12 +139,7 @@ pub type Address = crate::MemberId;
 
 /// The former name of [`DiskSpace`](crate::DiskSpace).
 #[deprecated(note = "renamed to `DiskSpace`")]
-pub type Room = crate::DiskSpace;
-
-/// The former name of [`MalformedBatchError`](crate::MalformedBatchError).
-#[deprecated(note = "renamed to `MalformedBatchError`")]
-#[expect(non_upper_case_globals, reason = "stands in for the value of a unit struct")]
-pub const MalformedBatch: crate::MalformedBatchError = crate::MalformedBatchError;
+pub use crate::DiskSpace as Room;
 
 /// The former name of [`MUTANTS_ENABLED`](crate::MUTANTS_ENABLED).
 #[deprecated(note = "renamed to `MUTANTS_ENABLED`")]
@@ -263,5 +261,5 @@ impl RiskWaivers {
 pub(crate) mod in_message {
     /// The former name of [`MessagePriority`](crate::MessagePriority).
     #[deprecated(note = "renamed to `MessagePriority`")]
-    pub type Urgency = crate::MessagePriority;
+    pub use crate::MessagePriority as Urgency;
 }

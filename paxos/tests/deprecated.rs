@@ -10,6 +10,15 @@ use paxos::{
     Urgency, Waivers, Wake, heeds_expiry,
 };
 
+/// A glob import compiles only if the old name is the enum itself, and not a type alias.
+mod variants {
+    use paxos::message::Urgency::*;
+    use paxos::{
+        Abandoned::*, Doubt::*, Left::*, LetGo::*, Logged::*, Objection::*, Refusal::*, Renewal::*, Room::*,
+        ServedBy::*, Standing::*, Stays::*, Unlent::*, Urgency::*, Wake::*,
+    };
+}
+
 #[test]
 fn renamed_methods_keep_their_old_names() {
     let _ = Configurations::consider;
@@ -28,7 +37,6 @@ fn renamed_methods_keep_their_old_names() {
 }
 
 #[test]
-#[expect(non_upper_case_globals, reason = "`MalformedBatch` stands in for a unit struct")]
 fn aliases_work_in_expressions_and_patterns() {
     assert!(matches!(Batch::from_bytes(vec![0].into()), Err(MalformedBatch)));
     assert!(matches!(

@@ -1,6 +1,9 @@
 //! Deprecated aliases for the public items that were renamed after a release.
 //!
 //! Do not use these names in new code. `tests/deprecated.rs` checks that they keep compiling.
+//!
+//! Enums, unit structs and tuple structs with public fields are re-exported, because a type alias provides neither importable
+//! variants nor a constructor. Other types are aliases, because Rust does not warn about a deprecated re-export.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -19,11 +22,11 @@ pub type Shortage = crate::QuorumShortfall;
 
 /// The former name of [`MemberChange`].
 #[deprecated(note = "renamed to `MemberChange`")]
-pub type Fate = crate::MemberChange;
+pub use crate::MemberChange as Fate;
 
 /// The former name of [`ChangeObstacle`](crate::ChangeObstacle).
 #[deprecated(note = "renamed to `ChangeObstacle`")]
-pub type Obstacle = crate::ChangeObstacle;
+pub use crate::ChangeObstacle as Obstacle;
 
 /// The former name of [`MemberRef`](crate::MemberRef).
 #[deprecated(note = "renamed to `MemberRef`")]
@@ -31,11 +34,11 @@ pub type Who = crate::MemberRef;
 
 /// The former name of [`ErrorLocation`].
 #[deprecated(note = "renamed to `ErrorLocation`")]
-pub type Place = crate::ErrorLocation;
+pub use crate::ErrorLocation as Place;
 
 /// The former name of [`ConfigurationError`].
 #[deprecated(note = "renamed to `ConfigurationError`")]
-pub type Fault = crate::ConfigurationError;
+pub use crate::ConfigurationError as Fault;
 
 /// The former name of [`ConfigurationErrors`].
 #[deprecated(note = "renamed to `ConfigurationErrors`")]
@@ -51,19 +54,19 @@ pub type Indexes = crate::NodeSetIter;
 
 /// The former name of [`RuleError`](crate::RuleError).
 #[deprecated(note = "renamed to `RuleError`")]
-pub type RuleFault = crate::RuleError;
+pub use crate::RuleError as RuleFault;
 
 /// The former name of [`GridQuorum`](crate::GridQuorum).
 #[deprecated(note = "renamed to `GridQuorum`")]
-pub type Line = crate::GridQuorum;
+pub use crate::GridQuorum as Line;
 
 /// The former name of [`GridLayout`](crate::GridLayout).
 #[deprecated(note = "renamed to `GridLayout`")]
-pub type Layout = crate::GridLayout;
+pub use crate::GridLayout as Layout;
 
 /// The former name of [`VoteResult`](crate::VoteResult).
 #[deprecated(note = "renamed to `VoteResult`")]
-pub type Verdict = crate::VoteResult;
+pub use crate::VoteResult as Verdict;
 
 impl Configuration {
     /// The former name of [`shortfall_without`](Self::shortfall_without).
@@ -225,7 +228,7 @@ pub(crate) mod in_minimal {
 pub(crate) mod in_resilience {
     /// The former name of [`FailureDomain`](crate::resilience::FailureDomain).
     #[deprecated(note = "renamed to `FailureDomain`")]
-    pub type Domain = crate::resilience::FailureDomain;
+    pub use crate::resilience::FailureDomain as Domain;
 
     /// The former name of [`FailureUnit`](crate::resilience::FailureUnit).
     #[deprecated(note = "renamed to `FailureUnit`")]
@@ -247,7 +250,7 @@ pub(crate) mod in_resilience {
 pub(crate) mod in_validity {
     /// The former name of [`ProofMethod`](crate::validity::ProofMethod).
     #[deprecated(note = "renamed to `ProofMethod`")]
-    pub type Proof = crate::validity::ProofMethod;
+    pub use crate::validity::ProofMethod as Proof;
 
     /// The former name of [`ProofLimits`](crate::validity::ProofLimits).
     #[deprecated(note = "renamed to `ProofLimits`")]
@@ -263,7 +266,7 @@ pub(crate) mod in_planner {
 
     /// The former name of [`ChoiceReason`](crate::planner::ChoiceReason).
     #[deprecated(note = "renamed to `ChoiceReason`")]
-    pub type Reason = crate::planner::ChoiceReason;
+    pub use crate::planner::ChoiceReason as Reason;
 
     /// The former name of [`PlanChoice`].
     #[deprecated(note = "renamed to `PlanChoice`")]

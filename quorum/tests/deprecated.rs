@@ -13,6 +13,14 @@ use quorum::{
     SystemSpec, TooMany, Verdict, Who,
 };
 
+/// A glob import compiles only if the old name is the enum itself, and not a type alias.
+mod variants {
+    use quorum::planner::Reason::*;
+    use quorum::resilience::Domain::*;
+    use quorum::validity::Proof::*;
+    use quorum::{Fate::*, Fault::*, Layout::*, Line::*, Obstacle::*, Place::*, RuleFault::*, Verdict::*};
+}
+
 #[test]
 fn renamed_methods_keep_their_old_names() {
     let _ = Configuration::shortage;

@@ -1,6 +1,9 @@
 //! The former names of public items, kept so that code written for earlier releases still compiles.
 //!
 //! Each submodule is re-exported by the public module whose aliases it holds. Renamed methods forward to their new names.
+//!
+//! Enums, unit structs and tuple structs with public fields are re-exported, because a type alias provides neither importable
+//! variants nor a constructor. Other types are aliases, because Rust does not warn about a deprecated re-export.
 
 #[cfg(feature = "rocks")]
 use std::path::Path;
@@ -36,7 +39,7 @@ pub(crate) mod root {
 
     /// The former name of [`crate::DiskHealth`].
     #[deprecated(note = "renamed to `DiskHealth`")]
-    pub type Verdict = crate::DiskHealth;
+    pub use crate::DiskHealth as Verdict;
 
     /// The former name of [`crate::InspectionProgress`].
     #[deprecated(note = "renamed to `InspectionProgress`")]
@@ -44,7 +47,7 @@ pub(crate) mod root {
 
     /// The former name of [`crate::DirectoryStatus`].
     #[deprecated(note = "renamed to `DirectoryStatus`")]
-    pub type Content = crate::DirectoryStatus;
+    pub use crate::DirectoryStatus as Content;
 
     /// The former name of [`crate::RecoveredDisk`].
     #[deprecated(note = "renamed to `RecoveredDisk`")]
@@ -52,11 +55,11 @@ pub(crate) mod root {
 
     /// The former name of [`crate::RecoveredDiskError`].
     #[deprecated(note = "renamed to `RecoveredDiskError`")]
-    pub type SurvivorError = crate::RecoveredDiskError;
+    pub use crate::RecoveredDiskError as SurvivorError;
 
     /// The former name of [`crate::DirectoryStatus`].
     #[deprecated(note = "renamed to `DirectoryStatus`")]
-    pub type Found = crate::DirectoryStatus;
+    pub use crate::DirectoryStatus as Found;
 }
 
 #[cfg(feature = "rocks")]
@@ -77,7 +80,7 @@ pub(crate) mod machine {
 
     /// The former name of [`crate::machine::PermitRejection`].
     #[deprecated(note = "renamed to `PermitRejection`")]
-    pub type Indispensable = crate::machine::PermitRejection;
+    pub use crate::machine::PermitRejection as Indispensable;
 
     /// The former name of [`crate::machine::MaintenancePermits`].
     #[deprecated(note = "renamed to `MaintenancePermits`")]
@@ -89,11 +92,11 @@ pub(crate) mod machine {
 
     /// The former name of [`crate::machine::PermitKind`].
     #[deprecated(note = "renamed to `PermitKind`")]
-    pub type LeaveKind = crate::machine::PermitKind;
+    pub use crate::machine::PermitKind as LeaveKind;
 
     /// The former name of [`crate::machine::PermitChange`].
     #[deprecated(note = "renamed to `PermitChange`")]
-    pub type LeaveChange = crate::machine::PermitChange;
+    pub use crate::machine::PermitChange as LeaveChange;
 
     /// The former name of [`crate::machine::StateMachine`].
     #[deprecated(note = "renamed to `StateMachine`")]
@@ -105,7 +108,7 @@ pub(crate) mod machine {
 
     /// The former name of [`crate::machine::StateRow`].
     #[deprecated(note = "renamed to `StateRow`")]
-    pub type Content<'c> = crate::machine::StateRow<'c>;
+    pub use crate::machine::StateRow as Content;
 
     /// The former name of [`crate::machine::KeyVersion`].
     #[deprecated(note = "renamed to `KeyVersion`")]
@@ -129,7 +132,7 @@ pub(crate) mod machine {
 
     /// The former name of [`crate::machine::MirrorRejection`].
     #[deprecated(note = "renamed to `MirrorRejection`")]
-    pub type Objection = crate::machine::MirrorRejection;
+    pub use crate::machine::MirrorRejection as Objection;
 
     /// The former name of [`crate::machine::SyncRound`].
     #[deprecated(note = "renamed to `SyncRound`")]
@@ -137,11 +140,11 @@ pub(crate) mod machine {
 
     /// The former name of [`crate::machine::SwitchStep`].
     #[deprecated(note = "renamed to `SwitchStep`")]
-    pub type Switch = crate::machine::SwitchStep;
+    pub use crate::machine::SwitchStep as Switch;
 
     /// The former name of [`crate::machine::SwitchOutcome`].
     #[deprecated(note = "renamed to `SwitchOutcome`")]
-    pub type Outcome = crate::machine::SwitchOutcome;
+    pub use crate::machine::SwitchOutcome as Outcome;
 
     /// The former name of [`crate::machine::CopyProgress`].
     #[deprecated(note = "renamed to `CopyProgress`")]
@@ -149,7 +152,7 @@ pub(crate) mod machine {
 
     /// The former name of [`crate::machine::CommandDecodeError`].
     #[deprecated(note = "renamed to `CommandDecodeError`")]
-    pub type Undecodable = crate::machine::CommandDecodeError;
+    pub use crate::machine::CommandDecodeError as Undecodable;
 
     /// The former name of [`crate::machine::BootstrapOptions`].
     #[deprecated(note = "renamed to `BootstrapOptions`")]
@@ -177,7 +180,7 @@ pub(crate) mod machine {
 
     /// The former name of [`crate::machine::ReadMode`].
     #[deprecated(note = "renamed to `ReadMode`")]
-    pub type Reads = crate::machine::ReadMode;
+    pub use crate::machine::ReadMode as Reads;
 
     /// The former name of [`crate::machine::KeyspaceDiskState`].
     #[deprecated(note = "renamed to `KeyspaceDiskState`")]
@@ -185,11 +188,11 @@ pub(crate) mod machine {
 
     /// The former name of [`crate::machine::Participation`].
     #[deprecated(note = "renamed to `Participation`")]
-    pub type Place = crate::machine::Participation;
+    pub use crate::machine::Participation as Place;
 
     /// The former name of [`crate::machine::LeaseEvent`].
     #[deprecated(note = "renamed to `LeaseEvent`")]
-    pub type LeaseNews = crate::machine::LeaseEvent;
+    pub use crate::machine::LeaseEvent as LeaseNews;
 
     /// The former name of [`crate::machine::CompactionFilter`].
     #[deprecated(note = "renamed to `CompactionFilter`")]
@@ -299,11 +302,11 @@ pub(crate) mod watch {
 
     /// The former name of [`crate::machine::watch::WatchPayload`].
     #[deprecated(note = "renamed to `WatchPayload`")]
-    pub type Told = crate::machine::watch::WatchPayload;
+    pub use crate::machine::watch::WatchPayload as Told;
 
     /// The former name of [`crate::machine::watch::CloseReason`].
     #[deprecated(note = "renamed to `CloseReason`")]
-    pub type Closed = crate::machine::watch::CloseReason;
+    pub use crate::machine::watch::CloseReason as Closed;
 
     /// The former name of [`crate::machine::watch::MailboxDelivery`].
     #[deprecated(note = "renamed to `MailboxDelivery`")]
@@ -315,7 +318,7 @@ pub(crate) mod watch {
 
     /// The former name of [`crate::machine::watch::WatchError`].
     #[deprecated(note = "renamed to `WatchError`")]
-    pub type Refusal = crate::machine::watch::WatchError;
+    pub use crate::machine::watch::WatchError as Refusal;
 
     /// The former name of [`crate::machine::watch::OpenWatches`].
     #[deprecated(note = "renamed to `OpenWatches`")]
@@ -383,7 +386,7 @@ pub(crate) mod snapshot {
 pub(crate) mod step {
     /// The former name of [`crate::step::CrashPoint`].
     #[deprecated(note = "renamed to `CrashPoint`")]
-    pub type Step = crate::step::CrashPoint;
+    pub use crate::step::CrashPoint as Step;
 
     /// The former name of [`crate::step::set_observer`].
     #[deprecated(note = "renamed to `set_observer`")]
@@ -407,7 +410,7 @@ pub(crate) mod tables {
 
     /// The former name of [`crate::tables::CachePolicy`].
     #[deprecated(note = "renamed to `CachePolicy`")]
-    pub type Caching = crate::tables::CachePolicy;
+    pub use crate::tables::CachePolicy as Caching;
 
     /// The former name of [`crate::tables::StoredRow`].
     #[deprecated(note = "renamed to `StoredRow`")]
@@ -419,7 +422,7 @@ pub(crate) mod tables {
 
     /// The former name of [`crate::tables::ScanStep`].
     #[deprecated(note = "renamed to `ScanStep`")]
-    pub type Step = crate::tables::ScanStep;
+    pub use crate::tables::ScanStep as Step;
 
     /// The former name of [`crate::tables::SUFFIX_LEN`].
     #[deprecated(note = "renamed to `SUFFIX_LEN`")]

@@ -46,6 +46,18 @@ mod tables {
     use storage::tables::{Caching, Finder, Frozen, FrozenMemory, FrozenRocks, LOCAL, SUFFIX, Source, Step, Stored};
 }
 
+/// A glob import compiles only if the old name is the enum itself, and not a type alias.
+mod variants {
+    use storage::machine::watch::{Closed::*, Refusal::*, Told::*};
+    use storage::machine::{
+        Content::*, Indispensable::*, LeaseNews::*, LeaveChange::*, LeaveKind::*, Objection::*, Outcome::*, Place::*,
+        Reads::*, Switch::*, Undecodable::*,
+    };
+    use storage::step::Step::*;
+    use storage::tables::{Caching::*, Step::*};
+    use storage::{Content::*, Found::*, SurvivorError::*, Verdict::*};
+}
+
 #[test]
 fn old_methods_exist() {
     let _ = storage::journal::Journal::recall_applied;
