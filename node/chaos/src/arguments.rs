@@ -1,5 +1,6 @@
 //! The command line, and the loop over rounds.
 
+use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -40,6 +41,7 @@ Examples:
   synod-chaos                              one minute
   synod-chaos --minutes 10                 fresh clusters for ten minutes
   synod-chaos --seed 17 --rounds 1         the plan of seed 17: the same faults in the same order
+  synod-chaos --quorum-changes 100         nine nodes, with a kill -9 during each change
   synod-chaos --minutes 60 -o json
 
 Exit codes: 0 no violation; 1 a violation, with the path of its history; 2 the test could not run; 130 interrupted."
@@ -67,6 +69,9 @@ pub(crate) struct Arguments {
     /// Move the clients' keyspace between regions in all rounds, which then have no drills and no survival goal
     #[arg(long)]
     placements: bool,
+    /// Instead of the other faults, make this many quorum changes on nine nodes, and kill a node during each
+    #[arg(long, value_name = "N", conflicts_with_all = ["minutes", "placements"])]
+    quorum_changes: Option<NonZeroU64>,
     /// The output format
     #[arg(short, long, value_name = "FORMAT", default_value = "text")]
     output: OutputFormat,
@@ -114,6 +119,9 @@ impl Arguments {
             plan.read_everywhere |= self.read_everywhere;
             if self.placements {
                 plan.enable_placements();
+            }
+            if let Some(changes) = self.quorum_changes {
+                plan.enable_quorum_changes(changes.get());
             }
             eprintln!(
                 "round {}, seed {}: {} nodes, {}, leases {}, {} clients{}{}",

@@ -41,7 +41,8 @@ async fn run_client(
     sabotage: Option<DeliberateBug>,
 ) {
     loop {
-        let nodes = cluster.nodes_in(&NodeState::MEMBERS);
+        let mut nodes = cluster.nodes_in(&NodeState::MEMBERS);
+        nodes.retain(|node| cluster.plan.may_connect(client, *node));
         let node: NodeId = *random.pick(&nodes);
         let port = cluster.port(node);
         let Some(mut link) = Connection::open(node.0, port).await else {

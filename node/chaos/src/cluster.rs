@@ -18,6 +18,7 @@ use simulator::random::{Random, RandomStream};
 use status::{KeyspaceStatus, NodeStatus, Role};
 use tokio::net::TcpStream;
 use tonic::codegen::http::Request;
+use tonic::codegen::http::request::Builder;
 use transport::Identity;
 
 use crate::node_process::{NodeProcess, NodeState, first_port, free_ports, isolate_environment};
@@ -132,6 +133,12 @@ impl Cluster {
     /// cluster.
     pub(crate) async fn statuses(&self) -> Vec<NodeStatus> {
         self.statuses_at("/v1/status").await
+    }
+
+    /// Returns one node's status of the keyspace `default`, or `None` if it does not respond.
+    pub(crate) async fn status(&self, node: NodeId) -> Option<NodeStatus> {
+        let port = self.process(node).ports.http;
+        get_json(port, "/v1/status").await
     }
 
     /// Returns the status of the clients' keyspace from all reachable nodes.
@@ -321,17 +328,24 @@ pub(crate) fn leader(statuses: &[NodeStatus]) -> Option<&NodeStatus> {
 
 /// Fetches a JSON page from an admin port. Returns `None` if the node does not respond in time.
 async fn get_json<T: DeserializeOwned>(port: u16, page: &str) -> Option<T> {
+    request_json(port, Request::get(page), String::new(), STATUS_TIMEOUT).await
+}
+
+/// Sends one request to an admin port. Returns `None` if the node does not respond in time.
+pub(crate) async fn request_json<T: DeserializeOwned>(
+    port: u16,
+    request: Builder,
+    body: String,
+    timeout: Duration,
+) -> Option<T> {
     let exchange = async {
         let stream = TcpStream::connect(("127.0.0.1", port)).await.ok()?;
-        let request = Request::get(page)
-            .header("host", "localhost")
-            .body(String::new())
-            .ok()?;
-        let response = http1::send(stream, request, STATUS_TIMEOUT).await.ok()?;
+        let request = request.header("host", "localhost").body(body).ok()?;
+        let response = http1::send(stream, request, timeout).await.ok()?;
         let body = response.text(MAX_PAGE_BYTES).await.ok()?;
         serde_json::from_str(&body).ok()
     };
-    tokio::time::timeout(STATUS_TIMEOUT, exchange).await.ok()?
+    tokio::time::timeout(timeout, exchange).await.ok()?
 }
 
 fn write_certificates(plan: &RoundPlan, directory: &Path) -> anyhow::Result<()> {

@@ -172,6 +172,15 @@ impl NodeProcess {
         up
     }
 
+    /// Sends SIGKILL without waiting for the exit. [`NodeProcess::kill`] must follow before a restart.
+    pub(crate) fn send_kill(&mut self) {
+        if let Some(child) = &mut self.child {
+            // This fails only if the process has already exited.
+            let _ = child.kill();
+        }
+        self.state = NodeState::Down;
+    }
+
     /// Kills the process with SIGKILL.
     pub(crate) fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {

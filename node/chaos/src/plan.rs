@@ -47,6 +47,8 @@ pub(crate) struct RoundPlan {
     pub(crate) goal: Option<Survive>,
     /// Whether the administrator moves the clients' keyspace between regions.
     pub(crate) placements: bool,
+    /// The number of changes, if the round consists only of the quorum change drill.
+    pub(crate) quorum_changes: Option<u64>,
     round_trips: [[Duration; REGIONS.len()]; REGIONS.len()],
     reluctance: [u32; REGIONS.len()],
 }
@@ -79,6 +81,7 @@ impl RoundPlan {
                 Survive::Zone
             }),
             placements: false,
+            quorum_changes: None,
             round_trips,
             reluctance: [0, 1, 2].map(|region| if random.chance(500) { region } else { 0 }),
         }
@@ -88,6 +91,28 @@ impl RoundPlan {
     /// has none.
     pub(crate) fn enable_placements(&mut self) {
         (self.placements, self.in_keyspace, self.goal) = (true, true, None);
+    }
+
+    /// Makes the round a drill of quorum changes in `default`, with three nodes and two clients in each region.
+    pub(crate) fn enable_quorum_changes(&mut self, changes: u64) {
+        (self.quorum_changes, self.in_keyspace, self.goal) = (Some(changes), false, None);
+        (self.initial_members, self.clients, self.system) = (9, 6, "majority".to_owned());
+    }
+
+    /// Returns whether a key-value client may use a node. In the quorum change drill, each client stays in one region.
+    pub(crate) fn may_connect(&self, client: u64, node: NodeId) -> bool {
+        self.quorum_changes.is_none() || RoundPlan::region_index(node) == client as usize % REGIONS.len()
+    }
+
+    /// Returns the flags that reproduce this plan together with its seed, each after a space.
+    pub(crate) fn flags(&self) -> String {
+        let flags = [
+            self.read_everywhere.then(|| " --read-everywhere".to_owned()),
+            self.placements.then(|| " --placements".to_owned()),
+            self.quorum_changes
+                .map(|changes| format!(" --quorum-changes {changes}")),
+        ];
+        flags.into_iter().flatten().collect()
     }
 
     /// Returns the flag that a restore or a migration into a new keyspace needs once any keyspace has a placement.

@@ -42,7 +42,8 @@ pub(crate) struct ChaosReport {
     length: Duration,
     interrupted: bool,
     violations: Vec<Violation>,
-    has_placements: bool,
+    /// The flags that reproduce the last round's plan.
+    flags: String,
     /// The seed of the failed round, and the directory with its history and logs.
     failed: Option<(u64, PathBuf)>,
 }
@@ -69,7 +70,7 @@ impl ChaosReport {
         self.traffic.1 += round.traffic.1;
         self.length += round.length;
         self.interrupted |= round.interrupted;
-        self.has_placements |= round.plan.placements;
+        self.flags = round.plan.flags();
         self.violations.extend(round.violations);
         if let Some(directory) = kept {
             self.failed = Some((round.plan.seed, directory));
@@ -162,10 +163,10 @@ impl fmt::Display for ChaosReport {
             }
         }
         if let Some((seed, directory)) = &self.failed {
-            let flag = if self.has_placements { " --placements" } else { "" };
+            let flags = &self.flags;
             writeln!(
                 f,
-                "\nseed {seed}: history, settings and logs are in {}\nrepeat the plan with: synod-chaos --seed {seed} --rounds 1{flag}",
+                "\nseed {seed}: history, settings and logs are in {}\nrepeat the plan with: synod-chaos --seed {seed} --rounds 1{flags}",
                 directory.display()
             )?;
         }

@@ -70,10 +70,7 @@ pub(crate) async fn run_round(config: RoundConfig<'_>) -> anyhow::Result<RoundRe
         over,
     };
     let checking_status = tokio::spawn(status_check::run(cluster.clone(), history.clone()));
-    run_drills(&config, &context).await?;
-    history.measure(true);
-    let faults = start_faults(&context, config.plan.seed, config.sabotage);
-    await_fault_phase(&config, &history).await;
+    let faults = run_fault_phase(&config, &context).await?;
     storm_over.send_replace(true);
     checking_status.abort();
     let interrupted = *config.interrupted.borrow();
@@ -116,16 +113,26 @@ pub(crate) async fn run_round(config: RoundConfig<'_>) -> anyhow::Result<RoundRe
     })
 }
 
-/// Runs the drills. They are skipped if a deliberate bug is injected that targets a different check, and in rounds with
-/// placements, because they expect every node to have the clients' keyspace.
-async fn run_drills(config: &RoundConfig<'_>, context: &FaultContext) -> anyhow::Result<()> {
-    if config.plan.placements
-        || config
-            .sabotage
-            .is_some_and(|sabotage| sabotage != DeliberateBug::ForcedLeave)
-    {
-        return Ok(());
+/// Runs the drills and the concurrent faults. Returns the tasks that still have to finish their changes.
+async fn run_fault_phase(config: &RoundConfig<'_>, context: &FaultContext) -> anyhow::Result<Vec<InjectorTask>> {
+    if config.plan.quorum_changes.is_some() {
+        context.history.measure(true);
+        run_drills(config, context).await?;
+        context.history.measure(false);
+        return Ok(Vec::new());
     }
+    // The drills expect every node to have the clients' keyspace, and only one deliberate bug targets their checks.
+    if !config.plan.placements && config.sabotage.is_none_or(|bug| bug == DeliberateBug::ForcedLeave) {
+        run_drills(config, context).await?;
+    }
+    context.history.measure(true);
+    let faults = start_faults(context, config.plan.seed, config.sabotage);
+    await_fault_phase(config, &context.history).await;
+    Ok(faults)
+}
+
+/// Runs the drills until they end or the user interrupts the run.
+async fn run_drills(config: &RoundConfig<'_>, context: &FaultContext) -> anyhow::Result<()> {
     let drills = Drills {
         context: context.clone(),
         random: Random::new(config.plan.seed, RandomStream::Faults),

@@ -39,6 +39,8 @@ pub(crate) enum DeliberateBug {
     ForcedLeave,
     /// Nodes outside the placement keep the keyspace's directory; needs --placements
     KeptReplica,
+    /// A region is partitioned for good during a quorum change; needs --quorum-changes
+    IsolatedRegion,
 }
 
 impl DeliberateBug {

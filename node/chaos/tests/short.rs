@@ -58,6 +58,16 @@ fn a_minute_of_faults_violates_nothing() {
 }
 
 #[test]
+fn writes_resume_after_a_kill_during_each_quorum_change() {
+    let _alone = serialize_tests();
+    let (output, report) = run(&["--quorum-changes", "3", "--seed", "2"]);
+    assert!(output.status.success(), "{report:#}");
+    let changes = report["changes"].as_object().expect("a map");
+    let done: u64 = changes.values().filter_map(|counts| counts["done"].as_u64()).sum();
+    assert_eq!(done, 3, "{report:#}");
+}
+
+#[test]
 fn every_sabotage_is_detected_and_reported() {
     let _alone = serialize_tests();
     for (kind, properties) in [
@@ -95,6 +105,7 @@ fn every_sabotage_is_detected_and_reported() {
         ),
         ("early-backup", &["a migration loses no acknowledged write"]),
         ("kept-replica", &["no node outside the placement has the keyspace"]),
+        ("isolated-region", &["writes resume without an administrator"]),
     ] {
         // Only rounds with an odd seed have keyspaces other than `default`.
         let seed = if matches!(kind, "lost-tenant-key" | "early-backup") {
@@ -109,6 +120,7 @@ fn every_sabotage_is_detected_and_reported() {
         // Residency is checked only at the end of a round, so that round has hardly any faults.
         let round: &[&str] = match kind {
             "kept-replica" => &["--minutes", "0.005", "--placements"],
+            "isolated-region" => &["--quorum-changes", "1"],
             _ => &["--minutes", "0.5"],
         };
         let (output, report) = run(&[round, &["--seed", seed, "--rounds", "1", "--sabotage", kind]].concat());

@@ -6,6 +6,7 @@
 //! only possible cause.
 
 mod adapting;
+mod quorum_changes;
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -99,6 +100,9 @@ impl Drills {
         let mut nodes = self.context.cluster.nodes_in(&[NodeState::Up]);
         self.random.shuffle(&mut nodes);
         let drills = async {
+            if let Some(changes) = self.context.cluster.plan.quorum_changes {
+                return self.change_quorums(changes).await;
+            }
             if self.sabotage.is_none() {
                 self.self_join(&nodes).await?;
             }

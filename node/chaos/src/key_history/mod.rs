@@ -64,6 +64,8 @@ struct HistoryState {
     floor_by: Arc<str>,
     /// The key and value that each revision wrote.
     revisions: BTreeMap<i64, (String, u64)>,
+    /// For each node, when the last write that it acknowledged was sent.
+    last_writes: BTreeMap<u64, u64>,
     /// Whether new operations have stopped, so that only the open keys are finished and checked.
     finishing: bool,
     measuring: bool,
@@ -144,6 +146,7 @@ impl KeyHistory {
             floor: 0,
             floor_by: "no answer yet".into(),
             revisions: BTreeMap::new(),
+            last_writes: BTreeMap::new(),
             finishing: false,
             measuring: false,
             last_done: start,
@@ -168,7 +171,8 @@ impl KeyHistory {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn now(&self) -> u64 {
+    /// Returns the microseconds since the history began.
+    pub(crate) fn now(&self) -> u64 {
         u64::try_from(self.start.elapsed().as_micros()).unwrap_or(u64::MAX)
     }
 
@@ -275,6 +279,11 @@ impl KeyHistory {
     /// Returns the acknowledged writes by revision: the key, and the number written, or 0 for a deletion.
     pub(crate) fn acknowledged(&self) -> BTreeMap<i64, (String, u64)> {
         self.lock().revisions.clone()
+    }
+
+    /// Returns whether the last write that a node acknowledged was sent after this time.
+    pub(crate) fn has_written_since(&self, node: u64, time: u64) -> bool {
+        self.lock().last_writes.get(&node).is_some_and(|sent| *sent > time)
     }
 
     pub(crate) fn has_violation(&self) -> bool {
@@ -386,6 +395,7 @@ impl HistoryState {
             self.floor_by = line(job, told, at).into();
         }
         if let Some(value) = wrote {
+            self.last_writes.insert(job.node, job.called);
             let name = self.keys[&job.parts[0].0].name.clone();
             let other = self.revisions.insert(told.revision, (name.clone(), value));
             if let Some(other) = other {
