@@ -7,6 +7,7 @@
 //! | `3a7ed714.tar.xz` | build 3a7ed714, likewise | the same |
 //! | `3a7ed714-keyspaces.tar.xz` | build 3a7ed714, on those directories: a moved keyspace and a deleted one | state 6, commands 4, no roster |
 //! | `82ca8084.tar.xz` | build 82ca8084: large values, a maintenance permit, and keyspaces that are rate-limited, have local reads, were restored or were deleted | journal 4, state 7, commands 5 |
+//! | `b010ee19.tar.xz` | build b010ee19: likewise, with a survival goal, a placement, and the archive of a continuous backup | state 8, commands 6, archive 1 |
 //!
 //! The first log contains a change of the quorum system and a change of a role, and its store is compacted at revision 77.
 //! The others contain leases, users, a role and a change of the quorum system. The `*.json` files are the responses
@@ -20,6 +21,7 @@ use std::process::Command;
 use proto::etcdserverpb::auth_client::AuthClient;
 use proto::etcdserverpb::lease_client::LeaseClient;
 use proto::etcdserverpb::{AuthUserListRequest, LeaseLeasesRequest, RangeRequest};
+use quorum::goal::Survive;
 use serde_json::Value;
 use status::KeyspaceStatus;
 use tonic::transport::Endpoint;
@@ -123,6 +125,7 @@ async fn leases_and_users_of_a_release_are_there() {
     assert_leases_and_users("08cf655", [0x359d_c48a_8851_fcbc, 0x6849_16c2_19cc_3fac]).await;
     assert_leases_and_users("3a7ed714", [0x175b_186f_5873_0151, 0x6747_3a92_26df_bb2c]).await;
     assert_leases_and_users("82ca8084", [0x0470_f224_aa35_255e, 0x6f18_4bb6_f5f8_c2be]).await;
+    assert_leases_and_users("b010ee19", [0x6291_5c15_b8a1_c78b, 0x7910_15b9_fa68_60d8]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
@@ -147,20 +150,72 @@ async fn the_keyspaces_of_a_release_are_there() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn keyspaces_of_a_release_keep_their_large_values_rate_limit_and_read_mode() {
-    const NAMES: [&str; 3] = ["orders", "flags", "restored"];
+    let listed = assert_keyspaces("82ca8084", ["orders", "flags", "restored"]).await;
+    assert!(listed["orders"].write_limit.is_some());
+    assert!(listed["flags"].read_everywhere);
+    assert!(listed["gone"].deleted.is_some());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn keyspaces_of_a_release_keep_their_goal_and_placement() {
+    let listed = assert_keyspaces("b010ee19", ["orders", "flags", "restored", "goal", "placed"]).await;
+    assert!(listed["orders"].write_limit.is_some());
+    assert!(listed["flags"].read_everywhere);
+    let goal = listed["goal"].goal.as_ref().expect("it has a goal");
+    assert_eq!((goal.survive, goal.adapt), (Survive::Region, true));
+    let placement = listed["placed"].placement.as_ref().expect("it has a placement");
+    assert_eq!(placement.regions, ["r1", "r2"]);
+    assert_eq!(listed["placed"].members, ["n1", "n2"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn the_continuous_backup_of_a_release_is_verified_and_restored() {
+    let directory = tempfile::tempdir().expect("a directory");
+    unpack("b010ee19", directory.path());
+    let released = directory.path().join("b010ee19");
+    let url = format!("file://{}/archive", released.display());
+    // These archives have changes of quorums and members, a goal, and a base snapshot with large values.
+    for (name, response) in [
+        ("default", "all"),
+        ("placed", "placed"),
+        ("goal", "goal"),
+        ("restored", "restored"),
+    ] {
+        let mut cluster = Cluster::prepare_as("restored", 1, "majority");
+        let settings = cluster.members[0].settings().display().to_string();
+        run_ok(&cluster, &["backup", "verify", name, "--url", &url]).await;
+        run_ok(
+            &cluster,
+            &["backup", "restore", name, "--url", &url, "--to", "latest.snap"],
+        )
+        .await;
+        run_ok(
+            &cluster,
+            &["snapshot", "restore", "latest.snap", "--settings", &settings],
+        )
+        .await;
+        cluster.members[0].start(false);
+        cluster.leader().await;
+        let (_, expected) = read_recorded_response(&released.join(format!("{response}.json")));
+        assert_eq!(hash_long_values(keys(&cluster.members[0], 0).await), expected, "{name}");
+    }
+}
+
+/// Asserts that every node serves the recorded keys of these keyspaces. Returns the status of all keyspaces by name.
+async fn assert_keyspaces<const N: usize>(release: &str, names: [&str; N]) -> BTreeMap<String, KeyspaceStatus> {
     let mut cluster = Cluster::prepare_as("kept", 3, "majority");
-    let ports = [(); 3].map(|()| NAMES.map(|_| free_port()));
+    let ports = [(); 3].map(|()| names.map(|_| free_port()));
     for (member, ports) in cluster.members.iter_mut().zip(ports) {
-        let listeners = NAMES
+        let listeners = names
             .iter()
             .zip(ports)
             .map(|(name, port)| format!("{name}=127.0.0.1:{port}"));
         let listeners = listeners.collect::<Vec<_>>().join(",");
         member.arguments = vec!["--set".to_owned(), format!("listen.keyspaces={listeners}")];
     }
-    let (mut cluster, released) = open_as("82ca8084", cluster);
+    let (mut cluster, released) = open_as(release, cluster);
     cluster.leader().await;
-    for (keyspace, name) in NAMES.into_iter().enumerate() {
+    for (keyspace, name) in names.into_iter().enumerate() {
         let (_, expected) = read_recorded_response(&released.join(format!("{name}.json")));
         assert!(!expected.is_empty(), "the archive has the keys of {name}");
         for (index, ports) in ports.iter().enumerate() {
@@ -173,15 +228,7 @@ async fn keyspaces_of_a_release_keep_their_large_values_rate_limit_and_read_mode
     }
     let listed = run_ok(&cluster, &["keyspace", "list", "-o", "json"]).await;
     let listed: Vec<KeyspaceStatus> = serde_json::from_str(&listed).expect("a list of keyspaces");
-    let find = |name: &str| {
-        listed
-            .iter()
-            .find(|keyspace| keyspace.name == name)
-            .expect("it is listed")
-    };
-    assert!(find("orders").write_limit.is_some());
-    assert!(find("flags").read_everywhere);
-    assert!(find("gone").deleted.is_some());
+    listed.into_iter().map(|status| (status.name.clone(), status)).collect()
 }
 
 /// Returns `Some` if a linearizable read succeeds.
