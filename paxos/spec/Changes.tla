@@ -3,7 +3,7 @@
 (* Changing the configuration, members and quorums together, while the log *)
 (* goes on: rules R1, R2, R3 and R6 of docs/protocol.md.                   *)
 (*                                                                         *)
-(* Synod.tla shows what is right with one configuration.  Here acceptors   *)
+(* Synod.tla has disks and messages, but no retirement.  Here acceptors    *)
 (* are told in two facts each, what they have promised and what they have  *)
 (* voted for, and all are durable: so the configurations can change within *)
 (* what TLC can explore.  As there, each rule that can be broken alone is  *)
@@ -116,8 +116,10 @@ Vote(n, p) ==
         /\ cast' = cast \cup {vote}
         /\ UNCHANGED <<proposed, kept, retired, gone>>
 
-\* C1, C2: a node learns the next slot of the prefix, and its disk has it as chosen.
+\* C1, C2: a node learns the next slot of the prefix, and its disk has it as chosen. R6 reads only the disks of new
+\* members, so the steps of other nodes would merely multiply the states.
 Keep(n) ==
+    /\ \E c \in Configuration \ {First} : n \in Members(c)
     /\ n \notin gone /\ kept[n] + 1 \in Slot /\ KnowsPrefix(kept[n] + 1)
     /\ kept' = [kept EXCEPT ![n] = @ + 1]
     /\ UNCHANGED <<promised, proposed, cast, retired, gone>>

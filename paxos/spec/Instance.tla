@@ -28,9 +28,10 @@ InTurn(b) == CASE b % 3 = 1 -> n1 [] b % 3 = 2 -> n2 [] OTHER -> n3
 \* The node of the first ballot comes back.
 Returning(b) == IF b % 2 = 1 THEN n1 ELSE n2
 
-\* States that differ only in what a crash would leave of the chosen prefix are one when no crash is left to come.
-Essence == <<IF crashes < Lives THEN disk ELSE [n \in Node |-> [disk[n] EXCEPT !.chosen = 0]],
-             memory, journal, chosen, role, sent, proposed, announced, served, cast, crashes>>
+\* The recorded prefix and changes matter only to a crash, so they do not distinguish the states of a node that has none left.
+Relevant(n, d) == IF MayCrash(n) THEN d ELSE [d EXCEPT !.chosen = 0, !.changes = <<>>]
+Essence == <<[n \in Node |-> <<Relevant(n, disk[n]), [i \in DOMAIN journal[n] |-> Relevant(n, journal[n][i])]>>],
+             memory, chosen, role, sent, proposed, announced, served, cast, crashes>>
 
 FirstAndThird(b) == IF b % 2 = 1 THEN n1 ELSE n3
 

@@ -41,7 +41,7 @@ ResumedReign(n) == IF role[n].kind = "leader" THEN [role[n] EXCEPT !.next = disk
 StandUnderAny(n, b) == b > memory[n].promised
 
 \* L3 ii: phase 1 with phase-2 quorums.
-Quorum1IsQuorum2(nodes) == \E q \in Quorum2 : q \subseteq nodes
+Quorum1IsQuorum2(c, nodes) == IsQuorum2(c, nodes)
 
 \* L3 ii: promises of lower ballots count.
 PromisesUpTo(b) == {m \in sent : m.type = "promise" /\ m.ballot <= b}
@@ -50,7 +50,7 @@ PromisesUpTo(b) == {m \in sent : m.type = "promise" /\ m.ballot <= b}
 AdoptedLowest(reports) == (CHOOSE r \in reports : \A other \in reports : other.ballot >= r.ballot).value
 
 \* L3 iii: adopts nothing.
-ProposableAnything(n, s) == Command
+ProposableAnything(n, M, s) == Command
 
 \* A1, L3 iii: one ballot for the whole report, the highest of any slot.
 ReportHighest(n, b, s) ==
@@ -66,16 +66,16 @@ ReportedLast(n, first) ==
     IN  {s \in slots : \A t \in slots : t <= s}
 
 \* L9: any page passes for the whole promise.
-WholeAlready(M, a, first) == TRUE
+WholeAlready(m) == TRUE
 
-\* L7: leads without what others know as decided.
-LearnedNothing(n, M) == TRUE
+\* L7: a promise counts for slots that it reports as decided.
+DecidedIgnored(m, s) == TRUE
 
 \* L4: proposes again in a slot of its reign.
 NextOrEarlier(n) == 1 .. Max(role[n].next, chosen[n] + 1)
 
 \* L5: the same vote counts twice; votes of all ballots count together.
-ChosenByRepetition(b, s) == Votes(b, s) # {}
+ChosenByRepetition(n, b, s) == Votes(b, s) # {}
 VotesOfAnyBallot(b, s) == {m.from : m \in {k \in sent : k.type = "accepted" /\ k.slot = s}}
 
 \* L6: a leader goes on that has learned another value than its own.

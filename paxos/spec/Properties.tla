@@ -7,8 +7,19 @@
 EXTENDS Synod
 
 VotersFor(b, s, v) == {c[1] : c \in {k \in cast : k[2] = b /\ k[3] = s /\ k[4] = v}}
-IsChosen(b, s, v) == IsQuorum2(VotersFor(b, s, v))
-Chosen(s) == {v \in Value : \E b \in Ballot : IsChosen(b, s, v)}
+ChosenBy(c, s) == {k[4] : k \in {j \in cast : j[3] = s /\ IsQuorum2(c, VotersFor(j[2], s, j[4]))}}
+
+\* R1, R2: the changes that take effect in the chosen log up to slot s.
+RECURSIVE ChangesUpTo(_)
+ChangesUpTo(s) ==
+    IF s <= 0 \/ DOMAIN Change = {} THEN <<>>
+    ELSE LET before == ChangesUpTo(s - 1)
+             values == ChosenBy(ConfigurationAt(before, s), s)
+         IN  IF values = {} THEN before ELSE Applied(before, s, CHOOSE v \in values : TRUE)
+Governing(s) == ConfigurationAt(ChangesUpTo(s - Alpha), s)
+
+IsChosen(b, s, v) == IsQuorum2(Governing(s), VotersFor(b, s, v))
+Chosen(s) == ChosenBy(Governing(s), s)
 ChosenIn(s, v) == v \in Chosen(s)
 
 \* I1: no two values are ever chosen in one slot.
@@ -55,7 +66,7 @@ AcceptedImpliesDurable ==
 \* I8: a proposal is consistent with the votes of some phase-1 quorum that promised its ballot.
 VotesBelow(nodes, b, s) == {c \in cast : c[1] \in nodes /\ c[2] < b /\ c[3] = s}
 Adoption ==
-    \A p \in proposed : \E q \in Quorum1 :
+    \A p \in proposed : \E q \in Governing(p[2]).quorum1 :
         /\ \A n \in q : disk[n].promised >= p[1]
         /\ LET votes == VotesBelow(q, p[1], p[2])
            IN  votes = {} \/ \E c \in votes : c[4] = p[3] /\ \A other \in votes : other[2] <= c[2]
@@ -64,6 +75,12 @@ Adoption ==
 ChosenStays ==
     \A p \in proposed : \A c \in cast :
         c[3] = p[2] /\ c[2] < p[1] /\ c[4] # p[3] => ~IsChosen(c[2], c[3], c[4])
+
+\* I13: a node knows only changes that took effect, and at least those of its chosen prefix.
+Configurations ==
+    \A n \in Node :
+        LET changes == memory[n].changes
+        IN  changes = ChangesUpTo(Max(chosen[n], FirstSlot(changes, NewestEpoch(changes)) - Alpha))
 
 \* A9, on disks: a value that was learned is not replaced by another.
 LearnedStays ==

@@ -1,7 +1,8 @@
 -------------------------------- MODULE Synod --------------------------------
 (***************************************************************************)
 (* The protocol of paxos/src, as far as the safety of the log goes:        *)
-(* Flexible Multi-Paxos with durable acceptors that crash.                 *)
+(* Flexible Multi-Paxos with durable acceptors that crash, and with        *)
+(* changes of the configuration.                                           *)
 (*                                                                         *)
 (* The numbers are those of docs/protocol.md.  Each rule that can be       *)
 (* broken alone is an operator of its own in the first part, so that a     *)
@@ -21,17 +22,18 @@ CONSTANTS
     Slot,           \* positive integers
     Command,        \* what clients ask for
     Noop,           \* what fills a gap
-    Quorum1,        \* sets of nodes that suffice for phase 1 ...
+    Quorum1,        \* sets of nodes that suffice for phase 1 in the first configuration ...
     Quorum2,        \* ... and for phase 2
+    Change,         \* maps the commands that are changes to their configurations: epoch, quorum1, quorum2
     Alpha,          \* the window
     Pages,          \* last slots at which a page of a promise may end
-    Again,          \* whether a Prepare is answered again when the answer has changed
+    Again,          \* whether a Prepare is answered again when the answer has changed (L11)
     Backlog,        \* most writes that wait for a disk; 0: every write is durable at once
     Lives           \* most crashes
 
 VARIABLES
-    disk,           \* of each node, what is durable: promise, log, chosen prefix
-    memory,         \* of each node, its promise and log as its process has them
+    disk,           \* of each node, what is durable: promise, log, chosen prefix, changes
+    memory,         \* of each node, its promise, log and changes as its process has them
     journal,        \* of each node, the writes that are not durable yet, oldest first
     chosen,         \* of each node, the prefix that its process knows to be chosen
     role,           \* of each node, what it does about leadership
@@ -53,12 +55,38 @@ Voted(b, v) == [ballot |-> b, value |-> v]
 Learned(v) == [ballot |-> 0, value |-> v]
 IsLearned(entry) == entry.ballot = 0
 
+\* `changes` is a sequence of the changes that took effect, each with the first slot that it governs. Epochs begin at 1.
+NewestEpoch(changes) == Len(changes) + 1
+FirstSlot(changes, e) == IF e = 1 THEN 1 ELSE changes[e - 1].from
+EpochAt(changes, s) == 1 + Cardinality({i \in DOMAIN changes : changes[i].from <= s})
+Configuration(changes, e) == IF e = 1 THEN [quorum1 |-> Quorum1, quorum2 |-> Quorum2] ELSE Change[changes[e - 1].value]
+ConfigurationAt(changes, s) == Configuration(changes, EpochAt(changes, s))
+Unlimited == 1000000
+Min(a, b) == IF a < b THEN a ELSE b
+
+\* An instance may override these to explore fewer runs: what clients ask for, who crashes, and whose writes never wait.
+Requests(n, s) == Command
+MayCrash(n) == crashes < Lives
+IsSynchronous(n) == Backlog = 0
+
 -----------------------------------------------------------------------------
 (* The rules. *)
 
 \* L3 ii, L5: who is enough. Members are counted once each: these are sets.
-IsQuorum1(nodes) == \E q \in Quorum1 : q \subseteq nodes
-IsQuorum2(nodes) == \E q \in Quorum2 : q \subseteq nodes
+IsQuorum1(c, nodes) == \E q \in c.quorum1 : q \subseteq nodes
+IsQuorum2(c, nodes) == \E q \in c.quorum2 : q \subseteq nodes
+
+\* R1, R2: the changes after v was chosen in slot s. A change that is already known has no effect.
+Applied(changes, s, v) ==
+    IF v \in DOMAIN Change /\ Change[v].epoch = NewestEpoch(changes) + 1 /\ FirstSlot(changes, NewestEpoch(changes)) <= s
+    THEN Append(changes, [from |-> s + Alpha, value |-> v]) ELSE changes
+
+\* R10: the newest configuration that a leader takes into account, even if it begins beyond the window.
+LastGoverning(n) == NewestEpoch(memory[n].changes)
+
+\* R3: the last slot in which a leader may propose after it has opened epoch e, and after it has learned a new change.
+OpenTo(n, e) == IF e < LastGoverning(n) THEN FirstSlot(memory[n].changes, e + 1) - 1 ELSE Unlimited
+ClosedTo(n, from) == Min(role[n].last, from - 1)
 
 \* A1: no promise below a promise.
 MayPromise(n, b) == b >= memory[n].promised
@@ -79,17 +107,14 @@ Report(n, b, s) == LET entry == memory[n].log[s] IN IF IsLearned(entry) THEN Vot
 \* A1, L7: which slots a promise from `first` on reports. What is in the chosen prefix is left to be learned.
 Reported(n, first) == {s \in DOMAIN memory[n].log : s >= first /\ s > chosen[n]}
 
-\* L9: whether the pages in M, all from node a, make a whole promise from slot `first` on.
-IsWhole(M, a, first) ==
-    LET mine == {m \in M : m.from = a}
-    IN  /\ \E m \in mine : m.last = 0
-        /\ \A m \in mine : m.first = first \/ \E k \in mine : k.last # 0 /\ k.last + 1 = m.first
+\* L9: whether a page of a promise extends to the end of the log.
+IsLastPage(m) == m.last = 0
 
 \* L3 iii: of the votes reported for one slot, the value of the highest ballot.
 Adopted(reports) == (CHOOSE r \in reports : \A other \in reports : other.ballot <= r.ballot).value
 
-\* L7: a candidate first learns what any promise in M reports as decided.
-HasLearned(n, M) == \A m \in M : m.chosen <= chosen[n]
+\* L7: a promise counts only for slots above the prefix that it reports as decided, because it has no votes there.
+IsUndecided(m, s) == m.chosen < s
 
 \* L3 i: how far a leader may go.
 InWindow(n, s) == s <= chosen[n] + Alpha
@@ -102,7 +127,7 @@ NextSlots(n) == {Max(role[n].next, chosen[n] + 1)}
 
 \* L5: who has voted in this ballot and slot, as its leader hears it.
 Votes(b, s) == {m.from : m \in {k \in sent : k.type = "accepted" /\ k.ballot = b /\ k.slot = s}}
-IsChosenAt(b, s) == IsQuorum2(Votes(b, s))
+IsChosenAt(n, b, s) == IsQuorum2(ConfigurationAt(memory[n].changes, s), Votes(b, s))
 
 \* C1: whether an announcement vouches for the vote that a node has in a slot. Only one of the very ballot does.
 Vouches(b, s, entry) == b = entry.ballot /\ s <= announced[b]
@@ -136,37 +161,56 @@ IsNews(n, m) == m \notin sent /\ \A i \in DOMAIN journal[n] : m \notin journal[n
 Recovered(n, durable) == [promised |-> durable.promised, log |-> durable.log]
 Resumed(n) == [kind |-> "follower"]
 
------------------------------------------------------------------------------
-(* Writing. A write holds a promise, entries of the log, the chosen prefix, and the messages that it releases. *)
+\* R1, R10: the recorded changes may be ahead of the recorded prefix or behind it, so a new process replays the prefix.
+RECURSIVE Replayed(_, _)
+Replayed(d, s) ==
+    IF s = 0 THEN d.changes
+    ELSE IF s \in DOMAIN d.log THEN Applied(Replayed(d, s - 1), s, d.log[s].value) ELSE Replayed(d, s - 1)
+RecoveredChanges(durable) == Replayed(durable, durable.chosen)
 
-Write(promised, log, prefix, then) == [promised |-> promised, log |-> log, chosen |-> prefix, then |-> then]
+\* A10: a process may learn before its disk is confirmed. Until then its writes omit the chosen prefix.
+Prefixes(n) == {0, chosen[n]}
+
+-----------------------------------------------------------------------------
+(* Writing. A write holds a promise, entries of the log, the chosen prefix, changes, and the messages that it releases. *)
+
+Write(promised, log, prefix, changes, then) ==
+    [promised |-> promised, log |-> log, chosen |-> prefix, changes |-> changes, then |-> then]
 
 \* A disk after a write.
 Settled(d, w) ==
     [promised |-> IF w.promised = 0 THEN d.promised ELSE w.promised,
      log      |-> w.log @@ d.log,
-     chosen   |-> Max(d.chosen, w.chosen)]
+     chosen   |-> Max(d.chosen, w.chosen),
+     changes  |-> IF w.changes = <<>> THEN d.changes ELSE w.changes]
 
 VotesOf(n, w) == {<<n, w.log[s].ballot, s, w.log[s].value>> : s \in {t \in DOMAIN w.log : ~IsLearned(w.log[t])}}
 
 \* A3: what follows from a write of node n, to its memory at once, to its disk in time.
-\* The chosen prefix rides on every write that changes something.
+Issue(n, w) ==
+    /\ memory' = [memory EXCEPT ![n].promised = IF w.promised = 0 THEN @ ELSE w.promised, ![n].log = w.log @@ @]
+    /\ IF IsSynchronous(n)
+       THEN /\ disk' = [disk EXCEPT ![n] = Settled(@, w)]
+            /\ cast' = cast \cup VotesOf(n, w)
+            /\ sent' = sent \cup w.then
+            /\ UNCHANGED journal
+       ELSE /\ Len(journal[n]) < Backlog
+            /\ journal' = [journal EXCEPT ![n] = Append(@, [w EXCEPT !.then = {m \in w.then : Waits(m)}])]
+            /\ sent' = sent \cup {m \in w.then : ~Waits(m)}
+            /\ UNCHANGED <<disk, cast>>
+
+\* Writes a promise or a vote together with the chosen prefix, or queues a response behind the earlier writes.
 Do(n, promised, log, then) ==
-    LET prefix == IF promised = 0 /\ log = Nothing THEN 0 ELSE chosen[n]
-        w == Write(promised, log, prefix, {m \in then : Waits(m)})
-        early == {m \in then : ~Waits(m)}
-    IN  /\ promised # 0 \/ log # Nothing \/ \E m \in then : IsNews(n, m)
-        /\ memory' = [memory EXCEPT ![n] =
-                [promised |-> IF promised = 0 THEN @.promised ELSE promised, log |-> log @@ @.log]]
-        /\ IF Backlog = 0
-           THEN /\ disk' = [disk EXCEPT ![n] = Settled(@, w)]
-                /\ cast' = cast \cup VotesOf(n, w)
-                /\ sent' = sent \cup then
-                /\ UNCHANGED journal
-           ELSE /\ Len(journal[n]) < Backlog
-                /\ journal' = [journal EXCEPT ![n] = Append(@, w)]
-                /\ sent' = sent \cup early
-                /\ UNCHANGED <<disk, cast>>
+    IF promised = 0 /\ log = Nothing
+    THEN (\E m \in then : IsNews(n, m)) /\ Issue(n, Write(0, Nothing, 0, <<>>, then))
+    ELSE Issue(n, Write(promised, log, chosen[n], <<>>, then))
+
+\* R6, R10: records the known changes, the chosen prefix, or both.
+Record(n, prefix, changes) ==
+    /\ prefix \in Prefixes(n)
+    /\ changes \in {<<>>, memory[n].changes}
+    /\ Issue(n, Write(0, Nothing, prefix, changes, {}))
+    /\ UNCHANGED <<chosen, role, proposed, announced, served, crashes>>
 
 \* A4: the oldest write becomes durable, and its messages leave.
 Persist(n) ==
@@ -183,13 +227,14 @@ After(d, ws) == IF ws = <<>> THEN d ELSE After(Settled(d, Head(ws)), Tail(ws))
 
 \* A process dies and starts again. Of the writes under way the disk has the first few; no message of theirs left.
 Crash(n, kept) ==
-    /\ crashes < Lives
+    /\ MayCrash(n)
     /\ kept \in 0 .. Len(journal[n])
     /\ LET had == SubSeq(journal[n], 1, kept)
            durable == After(disk[n], had)
            found == Recovered(n, durable)
        IN  /\ disk' = [disk EXCEPT ![n] = [durable EXCEPT !.promised = found.promised, !.log = found.log]]
-           /\ memory' = [memory EXCEPT ![n] = found]
+           /\ memory' = [memory EXCEPT ![n] =
+                [promised |-> found.promised, log |-> found.log, changes |-> RecoveredChanges(durable)]]
            /\ chosen' = [chosen EXCEPT ![n] = durable.chosen]
            /\ cast' = cast \cup UNION {VotesOf(n, had[i]) : i \in 1 .. kept}
     /\ journal' = [journal EXCEPT ![n] = <<>>]
@@ -223,10 +268,14 @@ IsFirst(n, b, first) ==
     /\ \A i \in DOMAIN journal[n] : \A m \in journal[n][i].then :
         ~(m.type = "promise" /\ m.ballot = b /\ m.first = first)
 
-\* A1, L2, L9: answers a Prepare with the page from `first` to `last`, or to the end if that is 0.
+\* R3: a leader may ask the members of a new configuration only for the slots from s on.
+IsAfterChange(s) == \E told \in served : told[2] \in DOMAIN Change /\ told[1] + Alpha <= s
+
+\* A1, L2, L9, L11: answers a Prepare with the page from `first` to `last`, or to the end if that is 0.
 OnPrepare(n, b, first, last) ==
     /\ \E m \in sent : /\ m.ballot = b
                        /\ \/ m.type = "prepare" /\ m.first = first
+                          \/ m.type = "prepare" /\ m.first < first /\ IsAfterChange(first)
                           \/ m.type = "promise" /\ m.from = n /\ m.last # 0 /\ m.last + 1 = first
     /\ MayPromise(n, b)
     /\ Again \/ IsFirst(n, b, first)
@@ -269,69 +318,104 @@ OnAcceptPassed(n, b) ==
 Stand(n, b) ==
     /\ MayStand(n, b)
     /\ Do(n, b, Nothing, {[type |-> "prepare", ballot |-> b, first |-> chosen[n] + 1]})
-    /\ role' = [role EXCEPT ![n] = [kind |-> "candidate", ballot |-> b, first |-> chosen[n] + 1]]
+    /\ role' = [role EXCEPT ![n] = [kind |-> "candidate", ballot |-> b]]
     /\ UNCHANGED <<chosen, proposed, announced, served, crashes>>
 
 PromisesOf(b) == {m \in sent : m.type = "promise" /\ m.ballot = b}
 
-\* L3 ii, L3 iii, L7, L9: the promises in M are enough to lead. Slots up to the horizon are bound by what they report.
+\* L7, L9: the pages in M that report their sender's vote in slot s, if it has one.
+Covering(M, s) == {m \in M : m.first <= s /\ (IsLastPage(m) \/ s <= m.last) /\ IsUndecided(m, s)}
+
+\* L9: whether the pages of node a cover every slot from s on.
+RECURSIVE IsWhole(_, _, _)
+IsWhole(M, a, s) == \E m \in Covering(M, s) : m.from = a /\ (IsLastPage(m) \/ IsWhole(M, a, m.last + 1))
+
+\* L3 ii, L7: whether a phase-1 quorum of epoch e has promised, from the first open slot of that epoch on.
+HasPromised(n, M, e) ==
+    LET first == Max(chosen[n] + 1, FirstSlot(memory[n].changes, e))
+    IN  IsQuorum1(Configuration(memory[n].changes, e), {a \in Node : IsWhole(M, a, first)})
+
+CurrentEpoch(n) == EpochAt(memory[n].changes, chosen[n] + 1)
+
+\* L3 ii: begins to lead. Here and below, M holds the promises that the node has received. More promises never disable
+\* a step, so the model also covers a leader that has missed some, or has replaced them (L11).
 Lead(n, M) ==
     /\ role[n].kind = "candidate"
-    /\ M \subseteq PromisesOf(role[n].ballot)
-    /\ \A m \in M : IsWhole(M, m.from, role[n].first)
-    /\ IsQuorum1({m.from : m \in M})
-    /\ HasLearned(n, M)
-    /\ LET slots == {s \in UNION {DOMAIN m.votes : m \in M} : s > chosen[n]}
-           reports(s) == {m.votes[s] : m \in {k \in M : s \in DOMAIN k.votes}}
-           horizon == IF slots = {} THEN chosen[n] ELSE CHOOSE s \in slots : \A t \in slots : t <= s
-           bound == [s \in chosen[n] + 1 .. horizon |-> IF s \in slots THEN Adopted(reports(s)) ELSE Noop]
-       IN  role' = [role EXCEPT ![n] =
-                [kind |-> "leader", ballot |-> @.ballot, next |-> chosen[n] + 1, bound |-> bound]]
+    /\ HasPromised(n, M, CurrentEpoch(n)) = TRUE \* the comparison keeps TLC from branching on each quorum
+    /\ role' = [role EXCEPT ![n] = [kind |-> "leader", ballot |-> @.ballot, next |-> chosen[n] + 1,
+                                    epoch |-> CurrentEpoch(n), last |-> OpenTo(n, CurrentEpoch(n))]]
     /\ announced' = [announced EXCEPT ![role[n].ballot] = chosen[n]]
     /\ UNCHANGED <<disk, memory, journal, chosen, sent, proposed, served, cast, crashes>>
 
-\* L3 iii: what a leader may propose: what phase 1 bound, up to the horizon; beyond that whatever clients want.
-Proposable(n, s) == IF s \in DOMAIN role[n].bound THEN {role[n].bound[s]} ELSE Command
+\* R3: opens the slots of the next configuration, under the same ballot.
+Open(n, M) ==
+    /\ role[n].kind = "leader"
+    /\ role[n].last # Unlimited
+    /\ LET e == Max(role[n].epoch + 1, CurrentEpoch(n))
+       IN  /\ HasPromised(n, M, e) = TRUE
+           /\ role' = [role EXCEPT ![n].epoch = e, ![n].last = OpenTo(n, e)]
+    /\ UNCHANGED <<disk, memory, journal, chosen, sent, proposed, announced, served, cast, crashes>>
 
-\* L3, L4, L8: proposes, beside its own vote.
+\* L3 iii, R4: the highest vote that a phase-1 quorum and any further promises report. Without a vote, a no-op below the
+\* horizon or before a new configuration, and commands beyond the horizon. As in the code, the quorum belongs to a
+\* configuration that the leader has opened: only `last` keeps the leader out of the slots of the next one.
+Proposable(n, M, s) ==
+    LET changes == memory[n].changes
+        opened == Configuration(changes, Min(role[n].epoch, EpochAt(changes, s)))
+        suffice(pages) == IsQuorum1(opened, {m.from : m \in pages})
+        covering == Covering(M, s)
+        empty == {m \in covering : s \notin DOMAIN m.votes}
+        voted == covering \ empty
+        reports == {R \in SUBSET {m.votes[s] : m \in voted} : R # {} /\ suffice(empty \cup {m \in voted : m.votes[s] \in R})}
+        fills == s < FirstSlot(changes, NewestEpoch(changes)) \/ \E m \in M : \E t \in DOMAIN m.votes : t > s
+        beyond == {m \in empty : \A t \in DOMAIN m.votes : t < s \/ t > role[n].last}
+    IN  {Adopted(R) : R \in reports}
+            \cup (IF fills /\ suffice(empty) THEN {Noop} ELSE {})
+            \cup (IF suffice(beyond) THEN Requests(n, s) ELSE {})
+
+\* L3, L4, L8, R3: proposes a value of Proposable, beside its own vote.
 Propose(n, s, v) ==
     /\ role[n].kind = "leader"
     /\ s \in NextSlots(n)
     /\ InWindow(n, s)
-    /\ v \in Proposable(n, s)
+    /\ s <= role[n].last
     /\ ~Contradicts(n, s, v)
     /\ LET b == role[n].ballot
        IN  /\ proposed' = proposed \cup {<<b, s, v>>}
            /\ Do(n, 0, s :> Voted(b, v), {[type |-> "accepted", from |-> n, ballot |-> b, slot |-> s]})
-    /\ role' = [role EXCEPT ![n].next = s + 1, ![n].bound = [t \in DOMAIN @ \ {s} |-> @[t]]]
+    /\ role' = [role EXCEPT ![n].next = s + 1]
     /\ UNCHANGED <<chosen, announced, served, crashes>>
 
 -----------------------------------------------------------------------------
 (* Learning. *)
 
 \* C1, L5: slot s is known to be chosen, with the value in this node's log: that was learned, or the leader whose
-\* ballot the vote has announced it, or this node leads in that ballot and has heard a phase-2 quorum.
+\* ballot the vote has announced it, or this node owns that ballot and has heard a phase-2 quorum.
 \* Whatever is known may be told to others at once, and be heard later.
 Advance(n, s) ==
     LET entry == memory[n].log[s]
         leads == role[n].kind = "leader"
+        changes == Applied(memory[n].changes, s, entry.value)
     IN  /\ s \in Extensions(n)
         /\ s \in DOMAIN memory[n].log
         /\ \/ IsLearned(entry)
            \/ \E b \in DOMAIN announced : Vouches(b, s, entry)
-           \/ leads /\ entry.ballot = role[n].ballot /\ IsChosenAt(entry.ballot, s)
+           \/ Owner(entry.ballot) = n /\ IsChosenAt(n, entry.ballot, s)
         /\ chosen' = [chosen EXCEPT ![n] = s]
         /\ served' = served \cup {<<s, entry.value>>}
         /\ announced' = IF leads THEN [announced EXCEPT ![role[n].ballot] = s] ELSE announced
-        /\ UNCHANGED <<disk, memory, journal, role, sent, proposed, cast, crashes>>
+        /\ memory' = [memory EXCEPT ![n].changes = changes]
+        /\ role' = IF leads /\ changes # memory[n].changes THEN [role EXCEPT ![n].last = ClosedTo(n, s + Alpha)] ELSE role
+        /\ UNCHANGED <<disk, journal, sent, proposed, cast, crashes>>
 
 \* C1, A9, L6: a peer that knew has told what was chosen in some slots.
-Learn(n, values) ==
+Learn(n, values, prefix) ==
+    /\ prefix \in Prefixes(n)
     /\ values # Nothing
     /\ \A s \in DOMAIN values : /\ <<s, values[s]>> \in Told
                                 /\ s > chosen[n]
                                 /\ s \in DOMAIN memory[n].log => ~IsLearned(memory[n].log[s])
-    /\ Do(n, 0, [s \in DOMAIN values |-> Learned(values[s])], {})
+    /\ Issue(n, Write(0, [s \in DOMAIN values |-> Learned(values[s])], prefix, <<>>, {}))
     /\ role' = IF \E s \in DOMAIN values : IsOvertaken(n, s, values[s])
                THEN [role EXCEPT ![n] = [kind |-> "follower"]] ELSE role
     /\ UNCHANGED <<chosen, proposed, announced, served, crashes>>
@@ -339,8 +423,8 @@ Learn(n, values) ==
 -----------------------------------------------------------------------------
 
 Init ==
-    /\ disk = [n \in Node |-> [promised |-> 0, log |-> Nothing, chosen |-> 0]]
-    /\ memory = [n \in Node |-> [promised |-> 0, log |-> Nothing]]
+    /\ disk = [n \in Node |-> [promised |-> 0, log |-> Nothing, chosen |-> 0, changes |-> <<>>]]
+    /\ memory = [n \in Node |-> [promised |-> 0, log |-> Nothing, changes |-> <<>>]]
     /\ journal = [n \in Node |-> <<>>]
     /\ chosen = [n \in Node |-> 0]
     /\ role = [n \in Node |-> [kind |-> "follower"]]
@@ -351,22 +435,27 @@ Init ==
     /\ cast = {}
     /\ crashes = 0
 
-\* One page of a promise from each node of a phase-1 quorum is enough to try; pages that follow come on top.
-Candidates(n) == IF role[n].kind = "candidate" THEN SUBSET PromisesOf(role[n].ballot) ELSE {}
+\* Records that would not change the disk are not explored.
+RecordNews(n) ==
+    LET written == After(disk[n], journal[n])
+    IN  IF memory[n].changes # written.changes THEN \E prefix \in Prefixes(n) : Record(n, prefix, memory[n].changes)
+        ELSE memory[n].changes # <<>> /\ chosen[n] > written.chosen /\ Record(n, chosen[n], <<>>)
 
 Next ==
     \E n \in Node :
         \/ \E b \in Ballot : Stand(n, b)
         \/ \E b \in Ballot, first \in Slot, last \in Pages : OnPrepare(n, b, first, last)
-        \/ \E M \in Candidates(n) : Lead(n, M)
-        \/ role[n].kind = "leader" /\ \E s \in NextSlots(n) \cap Slot : \E v \in Proposable(n, s) : Propose(n, s, v)
+        \/ LET M == PromisesOf(role[n].ballot)
+           IN  \/ Lead(n, M)
+               \/ Open(n, M)
+               \/ role[n].kind = "leader" /\ \E s \in NextSlots(n) \cap Slot : \E v \in Proposable(n, M, s) : Propose(n, s, v)
         \/ \E p \in proposed : Owner(p[1]) # n /\ OnAccept(n, p[1], p[2], p[3])
         \/ \E b \in Ballot : OnAcceptPassed(n, b)
         \/ \E s \in Slot : Advance(n, s)
-        \/ \E told \in Told : Learn(n, told[1] :> told[2])
+        \/ \E told \in Told, prefix \in Prefixes(n) : Learn(n, told[1] :> told[2], prefix)
         \/ Persist(n)
         \/ \E kept \in 0 .. Backlog : Crash(n, kept)
-        \/ crashes < Lives /\ \E p \in Slot : Flush(n, p) \* it matters to later crashes only
+        \/ MayCrash(n) /\ (RecordNews(n) \/ \E p \in Slot : Flush(n, p)) \* these matter to later crashes only
 
 Spec == Init /\ [][Next]_vars
 

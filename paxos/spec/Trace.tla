@@ -13,7 +13,7 @@ CONSTANT Log
 
 VARIABLES
     at,         \* the next line
-    heard,      \* of each process, the promises that it heard, in order
+    heard,      \* of each process, the promises that it heard
     acks        \* of each process, the Accepted messages that it heard
 
 Ballots(b) == b % 16
@@ -30,7 +30,7 @@ IsWritten(n, e) ==
 \* Which action a write is of: told by what rides on it.
 Writes(n, e) ==
     LET kinds == {m.type : m \in e.then}
-        own == \E s \in DOMAIN e.log : e.log[s].ballot # 0 /\ Owner(e.log[s].ballot) = n
+        changes == memory[n].changes
     IN  IF "prepare" \in kinds
         THEN \E m \in e.then : Stand(n, m.ballot)
         ELSE IF "promise" \in kinds
@@ -39,37 +39,36 @@ Writes(n, e) ==
         THEN \E m \in e.then : \E p \in proposed :
             p[1] = m.ballot /\ p[2] = m.slot /\ Owner(p[1]) # n /\ OnAccept(n, p[1], p[2], p[3])
         ELSE IF e.log # Nothing
-        THEN Learn(n, [s \in DOMAIN e.log |-> e.log[s].value])
-        ELSE OnAcceptPassed(n, e.promised)
+        THEN Learn(n, [s \in DOMAIN e.log |-> e.log[s].value], e.prefix)
+        ELSE IF e.promised # 0
+        THEN OnAcceptPassed(n, e.promised)
+        ELSE IF e.newest = <<>>
+        THEN Record(n, e.prefix, <<>>)
+        ELSE /\ e.newest = <<NewestEpoch(changes), FirstSlot(changes, NewestEpoch(changes))>>
+             /\ Record(n, e.prefix, changes)
 
 \* A leader's own vote, which the model has written with the proposal.
 IsOwnVote(n, e) == \E m \in e.then : m.type = "accepted" /\ Owner(m.ballot) = n
 
-\* L9: of the promises heard, those that count: each begins where the last one of its sender ended.
-RECURSIVE Counted(_, _, _, _)
-Counted(messages, b, first, M) ==
-    IF messages = <<>> THEN M
-    ELSE LET m == Head(messages)
-             before == {k \in M : k.from = m.from}
-             due == IF before = {} THEN m.first = first
-                    ELSE /\ \A k \in before : k.last # 0
-                         /\ \E k \in before : k.last + 1 = m.first
-                         /\ \A k \in before : k.last < m.first
-         IN  Counted(Tail(messages), b, first, IF m.ballot = b /\ due THEN M \cup {m} ELSE M)
+Promises(n) == {m \in heard[n] : m.ballot = role[n].ballot}
+
+\* R3: a proposal in a slot that is not open needs a step before it, which has no line of its own.
+Opens(e) == e.e = "accept" /\ role[e.n].kind = "leader" /\ e.s > role[e.n].last /\ Open(e.n, Promises(e.n))
 
 Explains(e) ==
     LET n == e.n IN
     \/ /\ e.e = "write" /\ ~IsOwnVote(n, e)
        /\ Writes(n, e) /\ IsWritten(n, e)
-       /\ heard' = IF \E m \in e.then : m.type = "prepare" THEN [heard EXCEPT ![n] = <<>>] ELSE heard
+       /\ heard' = IF \E m \in e.then : m.type = "prepare" THEN [heard EXCEPT ![n] = {}] ELSE heard
        /\ UNCHANGED acks
     \/ /\ e.e = "write" /\ IsOwnVote(n, e)
        /\ UNCHANGED vars /\ IsWritten(n, e) /\ UNCHANGED <<heard, acks>>
     \/ /\ e.e = "accept"
-       /\ IF <<e.b, e.s, e.v>> \in proposed THEN UNCHANGED vars ELSE role[n].ballot = e.b /\ NextSlots(n) = {e.s} /\ Propose(n, e.s, e.v)
+       /\ IF <<e.b, e.s, e.v>> \in proposed THEN UNCHANGED vars
+          ELSE Propose(n, e.s, e.v) /\ role[n].ballot = e.b /\ e.v \in Proposable(n, Promises(n), e.s)
        /\ UNCHANGED <<heard, acks>>
     \/ /\ e.e = "lead"
-       /\ Lead(n, Counted(heard[n], role[n].ballot, role[n].first, {}))
+       /\ Lead(n, Promises(n))
        /\ UNCHANGED <<heard, acks>>
     \/ e.e = "know" /\ Advance(n, e.s) /\ UNCHANGED <<heard, acks>>
     \/ e.e = "persist" /\ Persist(n) /\ UNCHANGED <<heard, acks>>
@@ -78,7 +77,7 @@ Explains(e) ==
        /\ UNCHANGED <<heard, acks>>
     \/ /\ e.e = "crash"
        /\ Crash(n, e.kept)
-       /\ heard' = [heard EXCEPT ![n] = <<>>]
+       /\ heard' = [heard EXCEPT ![n] = {}]
        /\ acks' = [acks EXCEPT ![n] = {}]
     \/ /\ e.e = "yield"
        /\ role' = [role EXCEPT ![n] = [kind |-> "follower"]]
@@ -86,7 +85,7 @@ Explains(e) ==
     \/ /\ e.e = "hear"
        /\ e.m \in sent
        /\ IF e.m.type = "promise"
-          THEN heard' = [heard EXCEPT ![n] = Append(@, e.m)] /\ UNCHANGED acks
+          THEN heard' = [heard EXCEPT ![n] = @ \cup {e.m}] /\ UNCHANGED acks
           ELSE acks' = [acks EXCEPT ![n] = @ \cup {e.m}] /\ UNCHANGED heard
        /\ UNCHANGED vars
     \* What must be true when it is said.
@@ -97,13 +96,15 @@ Explains(e) ==
           \/ e.e = "serve" /\ <<e.s, e.v>> \in served
           \/ /\ e.e = "chosen"
              /\ role[n].kind = "leader"
-             /\ IsQuorum2({m.from : m \in {k \in acks[n] : k.ballot = role[n].ballot /\ k.slot = e.s}})
+             /\ IsQuorum2(ConfigurationAt(memory[n].changes, e.s),
+                          {m.from : m \in {k \in acks[n] : k.ballot = role[n].ballot /\ k.slot = e.s}})
        /\ UNCHANGED <<vars, heard, acks>>
 
-TraceInit == Init /\ at = 1 /\ heard = [n \in Node |-> <<>>] /\ acks = [n \in Node |-> {}]
+TraceInit == Init /\ at = 1 /\ heard = [n \in Node |-> {}] /\ acks = [n \in Node |-> {}]
 
 TraceNext ==
     \/ at <= Len(Log) /\ Explains(line) /\ at' = at + 1
+    \/ at <= Len(Log) /\ Opens(line) /\ UNCHANGED <<at, heard, acks>>
     \/ at > Len(Log) /\ UNCHANGED <<vars, at, heard, acks>>
 
 TraceSpec == TraceInit /\ [][TraceNext]_<<vars, at, heard, acks>>

@@ -21,7 +21,23 @@ import time
 
 HERE = pathlib.Path(__file__).resolve().parent
 KINDS = {"instances": ("holds", "Instance"), "reach": ("reached", "Instance"), "mutants": ("killed", "Mutants")}
-LIMIT = 900
+# CPU seconds for one run that is not large. A limit on elapsed time would fail a correct model on a busy machine.
+CPU_LIMIT = 900
+
+
+def execute(command: list[str], directory: str, cpu_limit: int | None) -> tuple[str, float]:
+    """Runs a command, and returns its output and its CPU seconds."""
+    if cpu_limit is not None:
+        command = ["sh", "-c", f'ulimit -t {cpu_limit} && exec "$@"', "sh", *command]
+    with subprocess.Popen(command, cwd=directory, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
+        assert process.stdout is not None
+        output = process.stdout.read()
+        _, status, usage = os.wait4(process.pid, 0)
+        process.returncode = os.waitstatus_to_exitcode(status)
+    seconds = usage.ru_utime + usage.ru_stime
+    if process.returncode < 0:
+        output += f"\nended by signal {-process.returncode} after {seconds:.0f} CPU seconds (limit: {cpu_limit})"
+    return output, seconds
 
 
 class Task:
@@ -32,7 +48,6 @@ class Task:
         self.expect, self.word = expect, word
 
     def run(self, jar):
-        begun = time.monotonic()
         # TLC looks for modules and configurations in one folder, and leaves files there.
         with tempfile.TemporaryDirectory(prefix="synod-tlc-") as scratch:
             for module in [*HERE.glob("*.tla"), *self.folder.glob("*.tla")]:
@@ -47,12 +62,7 @@ class Task:
             command += ["tlc2.TLC", "-workers", "1", "-fp", "0", "-terse", "-nowarning"]
             # A trace that the model cannot explain ends early, which TLC calls a deadlock; elsewhere an end is no harm.
             command += [self.module] if self.module == "Run" else ["-deadlock", self.module]
-            try:
-                done = subprocess.run(command, cwd=scratch, capture_output=True, text=True, timeout=LIMIT)
-                self.output = done.stdout + done.stderr
-            except subprocess.TimeoutExpired:
-                self.output = f"no end after {LIMIT} s"
-        self.seconds = time.monotonic() - begun
+            self.output, self.seconds = execute(command, scratch, None if long else CPU_LIMIT)
         return self
 
     def verdict(self):
@@ -87,7 +97,7 @@ class Task:
             what = f"SURVIVED, expected {self.expect}"
         else:
             what = f"VIOLATED {verdict}, expected {self.expect or 'none'}"
-        return f"{self.name:<34}{generated:>12}{distinct:>12}{self.seconds:>8.1f}  {what}"
+        return f"{self.name:<42}{generated:>12}{distinct:>12}{self.seconds:>8.1f}  {what}"
 
 
 def configured(folder, large):
@@ -132,7 +142,7 @@ def main():
 
 def check(tasks, options):
     begun = time.monotonic()
-    print(f"{'':<34}{'states':>12}{'distinct':>12}{'s':>8}", flush=True)
+    print(f"{'':<42}{'states':>12}{'distinct':>12}{'CPU s':>8}", flush=True)
     with concurrent.futures.ThreadPoolExecutor(options.jobs) as pool:
         done = []
         running = [pool.submit(task.run, options.jar.resolve()) for task in tasks]

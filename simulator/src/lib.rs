@@ -41,7 +41,7 @@ pub use paxos::MUTANTS_ENABLED;
 pub use plan::reduction::{ParseReductionError, Reduction};
 pub use plan::shrink::{ShrunkFailure, shrink};
 pub use plan::swarm::Plan;
-pub use run::{RunFailure, run, run_traced, to_tla_trace};
+pub use run::{RunFailure, TraceContent, run, run_traced, to_tla_trace};
 pub use scenario::{ParseScenarioError, ParseSketchError, Scenario, ScenarioResult, Transcript, play};
 pub use verification::checker::{Property, Violation};
 pub use verification::coverage::{Counts, CoveragePoint, CrashPoint, Fault, RunCounters};

@@ -6,6 +6,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Once;
 
 use crate::mutant::Mutant;
+use crate::plan::fault_scheduler::FaultKind;
 use crate::plan::swarm::Plan;
 use crate::verification::checker::{Property, Violation};
 use crate::verification::spec::TlaTrace;
@@ -82,24 +83,44 @@ pub fn run_traced(plan: &Plan, from: u64) -> (Result<RunSummary, Violation>, Vec
     (run.result, run.trace)
 }
 
+/// What a trace for the TLA+ model must contain.
+#[derive(Copy, Clone, PartialEq, Eq, Debug, clap::ValueEnum)]
+pub enum TraceContent {
+    /// A configuration change, a restart of a node that knows it, and a value that the new configuration chooses.
+    Change,
+    /// A violation that the simulator's checkers detect.
+    Violation,
+}
+
 /// Runs a plan and returns its first `steps` as a TLA+ module, which the model must accept unless a mutant is enabled.
-/// Disks never lose synced data in this run; otherwise it is the normal run of its seed.
+/// Returns `None` if those steps lack the `required` content. Disks never lose synced data in this run, and the
+/// configuration changes only if that is required.
 #[must_use]
-pub fn to_tla_trace(plan: &Plan, steps: usize) -> String {
+pub fn to_tla_trace(plan: &Plan, steps: usize, required: Option<TraceContent>) -> Option<String> {
     Mutant::enable(plan.mutant);
     let mut plan = plan.clone().without_disk_loss();
     // The model has no time, and therefore no read leases.
     plan.local_reads = None;
+    if required == Some(TraceContent::Change) {
+        let timeout = plan.tuning.election_timeout;
+        plan.faults.every.insert(FaultKind::Change, timeout);
+        plan.faults.every.insert(FaultKind::Crash, timeout * 3);
+        plan.faults.mean_duration = timeout;
+        // Busy clients would use up the steps before the first change.
+        plan.load.think = timeout * plan.load.clients as u32;
+    }
     let mut cluster = Cluster::new(plan.clone(), u64::MAX);
     cluster.spec = Some(TlaTrace::new(plan.nodes(), steps));
     // A violation only ends the trace early. The model still validates the steps up to that point.
-    let _ = catch_panic(|| cluster.run());
+    let result = catch_panic(|| cluster.run());
+    let trace = cluster.spec.filter(|trace| match required {
+        Some(TraceContent::Change) => trace.has_change(),
+        Some(TraceContent::Violation) => !matches!(result, Ok(Ok(_))) && !trace.is_full(),
+        None => true,
+    })?;
     let mutant = plan.mutant.map(|mutant| format!(", {}", mutant.name()));
     let title = format!("Seed {}, {}{}.", plan.seed, plan.system(), mutant.unwrap_or_default());
-    cluster
-        .spec
-        .map(|spec| spec.module(&plan.configuration, &title))
-        .unwrap_or_default()
+    Some(trace.module(plan.genesis(), &title))
 }
 
 /// The result and the trace of one execution.

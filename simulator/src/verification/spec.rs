@@ -3,12 +3,15 @@
 //! The trace contains only events at the replica's interface: issued writes, durable writes, and messages sent and
 //! received. The chosen prefix has no event of its own. It is recorded as soon as a message or write of the node
 //! reveals it.
+//!
+//! The model has neither new disks nor snapshots, so a trace ends when a leader proposes a new incarnation or a node
+//! requests a snapshot.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use paxos::{Ballot, Event as ReplicaEvent, LeaseRelease, Message, Record, Slot, Value, Vote, Write, WriteId, message};
-use quorum::{Configuration, NodeSet, Phase, QuorumSystem};
+use quorum::{Configuration, Incarnation, NodeSet, Phase, QuorumSystem};
 
 use crate::node_index::NodeIndex;
 use crate::verification::ledger::same_value;
@@ -29,6 +32,22 @@ pub(crate) struct TlaTrace {
     queued: Vec<BTreeSet<WriteId>>,
     /// During a crash, the number of queued writes that reached the disk.
     dying: Option<usize>,
+    change: ChangeCoverage,
+}
+
+/// The steps of configuration changes that a trace contains.
+#[derive(Default)]
+struct ChangeCoverage {
+    /// The first slot that a new configuration governs.
+    from: Option<Slot>,
+    /// R3: whether a leader has opened a configuration during its term.
+    opened: bool,
+    /// The nodes that have issued a write with a new configuration.
+    recorders: NodeSet,
+    /// Whether one of those nodes has restarted afterwards.
+    restarted: bool,
+    /// Whether a new configuration has chosen a value after that restart.
+    committed: bool,
 }
 
 impl TlaTrace {
@@ -43,11 +62,22 @@ impl TlaTrace {
             chosen: vec![Slot::ZERO; nodes],
             queued: vec![BTreeSet::new(); nodes],
             dying: None,
+            change: ChangeCoverage::default(),
         }
     }
 
     pub(crate) fn is_full(&self) -> bool {
         self.lines.len() >= self.limit
+    }
+
+    /// Returns whether the trace contains a change that takes effect: a leader opens the new configuration, a node that
+    /// knows it restarts, and then a value is chosen under it.
+    pub(crate) fn has_change(&self) -> bool {
+        self.change.opened && self.change.committed
+    }
+
+    fn end(&mut self) {
+        self.limit = self.lines.len();
     }
 
     fn record(&mut self, host: NodeIndex, kind: &str, fields: &str) {
@@ -66,6 +96,7 @@ impl TlaTrace {
     pub(crate) fn on_write(&mut self, host: NodeIndex, write: &Write) {
         let (mut promised, mut prefix) = (0, Slot::ZERO);
         let mut log = BTreeMap::new();
+        let mut newest = String::new();
         for record in &write.records {
             match record {
                 Record::Promised(ballot) => promised = self.ballot(*ballot),
@@ -78,8 +109,12 @@ impl TlaTrace {
                     log.insert(self.slot(*slot), entry);
                 }
                 Record::Chosen(chosen) => prefix = *chosen,
-                // The model has a single configuration, and its disks never lose data.
-                Record::Configurations(_) | Record::Heard(_) => {}
+                Record::Configurations(known) => {
+                    self.change.recorders.insert(host.0);
+                    newest = format!("{}, {}", known.newest().epoch().0, known.newest_from());
+                }
+                // The model's disks never lose synced data, so it needs no watermarks.
+                Record::Heard(_) => {}
             }
         }
         let mut then = BTreeSet::new();
@@ -95,7 +130,7 @@ impl TlaTrace {
         self.queued[host.index()].insert(write.id);
         let then: Vec<_> = then.into_iter().collect();
         let fields = format!(
-            ", promised |-> {promised}, log |-> {}, prefix |-> {prefix}, then |-> {{{}}}",
+            ", promised |-> {promised}, log |-> {}, prefix |-> {prefix}, newest |-> <<{newest}>>, then |-> {{{}}}",
             tla_function(&log),
             then.join(", ")
         );
@@ -135,6 +170,7 @@ impl TlaTrace {
                     slot = slot.next();
                 }
             }
+            Message::AskSnapshot(_) => self.end(),
             _ => {}
         }
         if let Some(message) = self.message(host, message) {
@@ -153,12 +189,23 @@ impl TlaTrace {
 
     /// Records an event that a replica reports. `chosen` is the replica's current chosen prefix.
     pub(crate) fn on_event(&mut self, host: NodeIndex, record: &ReplicaEvent, chosen: Slot) {
+        if self.is_full() {
+            return;
+        }
         match record {
             ReplicaEvent::Leading(_) => {
                 self.advance_prefix(host, chosen);
                 self.record(host, "lead", "");
             }
-            ReplicaEvent::ChosenAt { slot, .. } => self.record(host, "chosen", &format!(", s |-> {slot}")),
+            ReplicaEvent::ChosenAt { slot, .. } => {
+                self.change.committed |= self.change.restarted && self.change.from.is_some_and(|from| from <= *slot);
+                self.record(host, "chosen", &format!(", s |-> {slot}"));
+            }
+            ReplicaEvent::ChangeChosen { slot, from, .. } => {
+                self.change.from.get_or_insert(*from);
+                self.advance_prefix(host, *slot);
+            }
+            ReplicaEvent::ConfigurationOpened { .. } => self.change.opened = true,
             ReplicaEvent::SteppedDown { .. } | ReplicaEvent::Overtaken { .. } => self.record(host, "yield", ""),
             _ => {}
         }
@@ -197,6 +244,7 @@ impl TlaTrace {
     /// Records that a process starts with this promise and chosen prefix.
     pub(crate) fn on_start(&mut self, host: NodeIndex, promised: Ballot, chosen: Slot) {
         self.chosen[host.index()] = chosen;
+        self.change.restarted |= self.change.recorders.contains(host.0);
         let promised = self.ballot(promised);
         self.record(
             host,
@@ -284,7 +332,10 @@ impl TlaTrace {
 
     fn ballot(&mut self, ballot: Ballot) -> u64 {
         let number = self.number(ballot);
-        self.ballots.insert(number);
+        // The run continues after the trace, where new incarnations use rounds beyond TLC's 32 bits (L12).
+        if !self.is_full() {
+            self.ballots.insert(number);
+        }
         number
     }
 
@@ -295,7 +346,13 @@ impl TlaTrace {
 
     /// Returns the number of a value in the model. A no-op is 0.
     fn value(&mut self, value: &Value) -> usize {
-        if *value == Value::Noop {
+        if let Value::Reconfigure(change) = value
+            && let members = change.configuration.members()
+            && members.iter().any(|member| member.incarnation != Incarnation(1))
+        {
+            self.end();
+        }
+        if *value == Value::Noop || self.is_full() {
             return 0;
         }
         let known = self.values.iter().position(|known| same_value(known, value));
@@ -308,25 +365,30 @@ impl TlaTrace {
     /// Returns the TLA+ module with which `Trace.tla` is run.
     pub(crate) fn module(&self, configuration: &Configuration, title: &str) -> String {
         let mut text = format!("---- MODULE Run ----\n\\* {title}\nEXTENDS Trace\n\n");
-        let nodes = configuration.members().len();
+        let nodes = self.chosen.len();
+        let changes = (1..).zip(&self.values).filter_map(|(number, value)| match value {
+            Value::Reconfigure(change) => Some((number, tla_configuration(&change.configuration))),
+            _ => None,
+        });
         // Writing to a string cannot fail.
         let _ = write!(
             text,
             "RunNode == 1 .. {nodes}\nRunBallot == {{{}}} \\ {{0}}\nRunSlot == 1 .. {}\nRunCommand == 1 .. {}\nRunAlpha == {}\n\
-             RunQuorum1 == {}\nRunQuorum2 == {}\n\nRunLog == <<\n    {}\n>>\n\n====\n",
+             RunQuorum1 == {}\nRunQuorum2 == {}\nRunChange == {}\n\nRunLog == <<\n    {}\n>>\n\n====\n",
             self.ballots.iter().map(u64::to_string).collect::<Vec<_>>().join(", "),
             self.last_slot,
             self.values.len(),
             configuration.alpha(),
             quorums(configuration, Phase::One),
             quorums(configuration, Phase::Two),
+            tla_function(&changes.collect()),
             self.lines.join(",\n    ")
         );
         text
     }
 }
 
-/// Formats a map from slots as a TLA+ function.
+/// Formats a map from numbers as a TLA+ function.
 fn tla_function(entries: &BTreeMap<u64, String>) -> String {
     if entries.is_empty() {
         return "Nothing".to_owned();
@@ -336,6 +398,16 @@ fn tla_function(entries: &BTreeMap<u64, String>) -> String {
         .map(|(slot, entry)| format!("{slot} :> {entry}"))
         .collect();
     format!("({})", entries.join(" @@ "))
+}
+
+/// Formats a configuration as a TLA+ record.
+fn tla_configuration(configuration: &Configuration) -> String {
+    format!(
+        "[epoch |-> {}, quorum1 |-> {}, quorum2 |-> {}]",
+        configuration.epoch().0,
+        quorums(configuration, Phase::One),
+        quorums(configuration, Phase::Two)
+    )
 }
 
 /// Formats the minimal quorums as TLA+ sets of node numbers.
@@ -352,7 +424,7 @@ fn quorums(configuration: &Configuration, phase: Phase) -> String {
         .map(|bits| {
             let members: Vec<_> = (0..nodes)
                 .filter(|node| bits >> node & 1 == 1)
-                .map(|node| (node + 1).to_string())
+                .map(|node| configuration.members()[node].node.0.to_string())
                 .collect();
             format!("{{{}}}", members.join(", "))
         })
