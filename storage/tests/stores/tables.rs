@@ -408,3 +408,17 @@ proptest! {
         });
     }
 }
+
+/// A defragmentation flushes the tables. Any other error than `Closing` would stop a node that installs a snapshot
+/// meanwhile.
+#[test]
+fn the_steps_of_an_interrupted_defragmentation_report_that_the_tables_are_closing() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let tables = rocks(dir.path());
+    tables.interrupt();
+    tables.apply(&[(key("a", 1), Some(vec![1]))]);
+    let closing = Err(storage::tables::TablesError::Closing);
+    assert_eq!(tables.flush(), closing);
+    assert_eq!(tables.reclaim(), closing);
+    assert_eq!(tables.sound(), Ok(()));
+}

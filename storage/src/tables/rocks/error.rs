@@ -33,14 +33,16 @@ pub(super) fn open_error(place: &Path, error: &rocksdb::Error) -> TablesError {
 }
 
 pub(crate) fn rocks_error(place: &Path, verb: &'static str, error: &rocksdb::Error) -> TablesError {
-    if error.kind() == rocksdb::ErrorKind::Corruption {
-        return TablesError::Damaged {
+    match error.kind() {
+        rocksdb::ErrorKind::Corruption => TablesError::Damaged {
             what: format!("{} cannot be {verb}: {error}", place.display()),
-        };
-    }
-    TablesError::Engine {
-        place: place.display().to_string(),
-        verb,
-        reason: error.to_string(),
+        },
+        // `Tables::interrupt` has cancelled the background work that this operation waited for.
+        rocksdb::ErrorKind::ShutdownInProgress => TablesError::Closing,
+        _ => TablesError::Engine {
+            place: place.display().to_string(),
+            verb,
+            reason: error.to_string(),
+        },
     }
 }
