@@ -147,7 +147,12 @@ impl Journal {
     /// # Errors
     /// Returns an [`OpenError`], and leaves the directory unchanged.
     pub fn create(dir: &Path, identity: &Identity) -> Result<(), OpenError> {
-        RocksEngine::create(dir, identity)
+        Journal::create_after(dir, identity, Slot::ZERO)
+    }
+
+    /// Like [`Journal::create`], for a log whose slots up to `trimmed` exist only in the state.
+    pub(crate) fn create_after(dir: &Path, identity: &Identity, trimmed: Slot) -> Result<(), OpenError> {
+        RocksEngine::create(dir, identity, trimmed)
     }
 
     /// Opens the journal in `dir` if it is undamaged and belongs to `expected`.

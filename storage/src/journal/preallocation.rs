@@ -165,7 +165,7 @@ mod tests {
             node: NodeId(1),
             incarnation: Incarnation(1),
         };
-        RocksEngine::create(dir.path(), &identity).expect("an empty directory");
+        RocksEngine::create(dir.path(), &identity, paxos::Slot::ZERO).expect("an empty directory");
         let open = |dir: &Path| RocksEngine::open(dir, &identity, JournalSettings::default(), None).expect("a journal");
         let engine = open(dir.path());
         let promise = |round| Ballot {

@@ -79,7 +79,7 @@ struct EngineWriterState {
 }
 
 impl RocksEngine {
-    pub(super) fn create(dir: &Path, identity: &Identity) -> Result<(), OpenError> {
+    pub(super) fn create(dir: &Path, identity: &Identity, trimmed: Slot) -> Result<(), OpenError> {
         let failed = |reason: String| OpenError::Engine {
             dir: dir.to_owned(),
             reason,
@@ -101,6 +101,15 @@ impl RocksEngine {
             .map_err(|error| failed(error.to_string()))?;
         let mut batch = WriteBatch::default();
         batch.put(IDENTITY, identity.to_bytes());
+        if trimmed > Slot::ZERO {
+            // A7: only chosen slots are trimmed.
+            let marks = WriteSet {
+                chosen: Some(trimmed),
+                trimmed: Some(trimmed),
+                ..WriteSet::default()
+            };
+            put_metadata(&mut batch, &marks);
+        }
         db.write_opt(batch, &synced())
             .map_err(|error| failed(error.to_string()))?;
         // Flush the identity to an SST file, so that the journal's owner is still known if the write-ahead log is lost.

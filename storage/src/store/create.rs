@@ -14,6 +14,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use paxos::Slot;
+
 use super::state::remove_file;
 use super::volume::is_ignorable;
 use super::{
@@ -21,6 +23,7 @@ use super::{
     state_dir,
 };
 use crate::journal::{Identity, Journal};
+use crate::snapshot::installed;
 use crate::snapshot::rocks::{remove, sync};
 use crate::step::{CrashPoint, reached};
 use crate::tables::{RocksTables, StateSettings, Tables};
@@ -176,17 +179,20 @@ fn build(
 ) -> Result<(), StoreError> {
     stage(making).map_err(StoreError::Staging)?;
     let staged = incoming_dir(making).join("state");
-    if staged.exists() {
+    let initial_slot = if staged.exists() {
         let directory = |error: std::io::Error| StoreError::Folder {
             dir: making.to_owned(),
             reason: error.to_string(),
         };
         fs::rename(&staged, state_dir(making)).map_err(directory)?;
         remove(&incoming_dir(making)).map_err(directory)?;
+        installed(&RocksTables::open(&state_dir(making), false, StateSettings::default())?)?
     } else {
         build_empty(making, identity)?;
-    }
-    Ok(Journal::create(&journal_dir(making), identity)?)
+        Slot::ZERO
+    };
+    // The journal records where it begins. If the state is lost, the journal is then not mistaken for the whole log.
+    Ok(Journal::create_after(&journal_dir(making), identity, initial_slot)?)
 }
 
 /// Creates a durable state without rows in the directory `making`.

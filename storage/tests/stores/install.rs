@@ -439,3 +439,28 @@ fn the_only_copy_of_a_state_stays_in_its_place() {
     assert_eq!(fetched.machine.progress(), peer(0).progress());
     assert!(live.join("state.damaged").exists());
 }
+
+#[test]
+fn an_initial_state_that_is_lost_before_the_first_start_is_not_taken_for_empty() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let dir = dir.path();
+    let restore = |making: &Path| {
+        stage(making, &peer(100), None);
+        Ok(())
+    };
+    Store::create_with(dir, &identity(), restore).expect("an empty directory");
+    fs::remove_file(dir.join("state/CURRENT")).expect("a file");
+
+    let alone = StoreSettings {
+        alone: true,
+        ..StoreSettings::default()
+    };
+    let error = directory::open(dir, alone).err();
+    assert!(matches!(error, Some(StoreError::OnlyCopy { .. })), "{error:?}");
+
+    let recovered = open(dir).expect("a peer has the state").recovered;
+    assert_eq!(
+        (recovered.applied, recovered.trimmed, recovered.chosen),
+        (Slot::ZERO, Slot(100), Slot(100))
+    );
+}

@@ -14,7 +14,7 @@ fn log_files_and_engine_agree_on_the_last_sequence_number() {
         node: NodeId(1),
         incarnation: Incarnation(1),
     };
-    RocksEngine::create(dir.path(), &identity).expect("an empty directory");
+    RocksEngine::create(dir.path(), &identity, Slot::ZERO).expect("an empty directory");
     // With the default settings there is only one log file, so no file is removed while the test reads it.
     let settings = JournalSettings::default();
     let engine = RocksEngine::open(dir.path(), &identity, settings, None).expect("a fresh journal");
