@@ -4,7 +4,7 @@ use std::io::{self, ErrorKind, Write};
 use std::path::Path;
 
 use etcd_backup::{Backup, ChecksumMode, EtcdBackupError};
-use storage::machine::{ApplyProgress, BootstrapOptions};
+use storage::machine::{ApplyProgress, BootstrapOptions, progress_row};
 use storage::snapshot::{SnapshotBuilder, SnapshotChunk, SnapshotHeader};
 use storage::tables::TablesError;
 
@@ -190,6 +190,9 @@ fn bump_snapshot(
         bump: progress.revision.0 - header.progress.revision.0,
         seal,
     };
+    let mut added = founding
+        .added_progress(header.progress)
+        .map(|added| progress_row(added, true));
     let (mut composer, mut encoder) = (
         SnapshotBuilder::new(&SnapshotHeader { progress, ..header }),
         Encoder::default(),
@@ -206,6 +209,8 @@ fn bump_snapshot(
         from,
         &mut progress_reporter(from, "writing", on_progress),
         &mut |key, value| {
+            // Only a state without rows lacks its progress row.
+            added = None;
             let row = founding.row(key, value)?;
             row.and_then(|value| composer.push(key, &value))
                 .map_or(Ok(()), &mut write)
@@ -214,6 +219,9 @@ fn bump_snapshot(
     if again != facts {
         return Err(ArchiveError::ChangedWhileReading(from.to_owned()));
     }
+    added
+        .and_then(|(key, row)| composer.push(&key, &row))
+        .map_or(Ok(()), &mut write)?;
     write(composer.finish())?;
     let end = file.write_all(&encoder.finish());
     end.map_err(|error| conversion_error(from, into, error))?;

@@ -51,7 +51,9 @@ pub fn restore(
         Ok(())
     })?;
     let bump = check_bump(facts.revision, bump)?;
-    let began = format!("{} {bump}", facts.checksum);
+    // Builds up to b010ee19 ignore the bump of a file at slot 0, so their nodes must get a different epoch.
+    let variant = if facts.slot == 0 && bump > 0 { " raised" } else { "" };
+    let began = format!("{} {bump}{variant}", facts.checksum);
     let epoch = restored::epoch(crc32c::crc32c(began.as_bytes()));
     let identity = identity(epoch);
     if facts.cluster == identity.cluster {

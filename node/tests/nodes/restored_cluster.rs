@@ -216,3 +216,43 @@ async fn no_token_can_be_signed_with_what_a_backup_holds() {
     assert_eq!(put_as(&new.members[0], &again).await, Ok(()), "the secret stays");
     assert_eq!(put_as(&old.members[0], &again).await, Err(Code::Unauthenticated));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_revision_of_an_empty_backup_is_raised_on_every_member() {
+    let old = Cluster::start(1, "majority").await;
+    let (file, raised) = (
+        old.directory.path().join("empty.snap"),
+        old.directory.path().join("raised.snap"),
+    );
+    save(&old.members[0], &file);
+    let status = |file: &Path| json_output(&synod(&["snapshot", "status", text(file), "-o", "json"]));
+    assert_eq!(status(&file)["slot"], 0);
+    let converted = synod(&[
+        "snapshot",
+        "convert",
+        text(&file),
+        text(&raised),
+        "--bump-revision=1000",
+    ]);
+    assert!(converted.status.success(), "{}", output_text(&converted));
+    assert_eq!(status(&raised)["revision"], 1001);
+
+    let mut new = Cluster::prepare_as("other", 3, "majority");
+    for member in &mut new.members {
+        let restore = [
+            "snapshot",
+            "restore",
+            text(&file),
+            "--settings",
+            text(member.settings()),
+        ];
+        let restored = synod(&[&restore[..], &["--bump-revision=1000", "--mark-compacted"]].concat());
+        assert!(restored.status.success(), "{}", output_text(&restored));
+    }
+    // The raised revision is in no log entry, so a member without a state must fetch it.
+    std::fs::remove_dir_all(new.members[2].data().join("state")).expect("a state");
+    new.members.iter_mut().for_each(|member| member.start(false));
+    let leader = new.leader().await;
+    assert_eq!(write(&new.members[leader], "1").await, 1002);
+    assert_eq!(new.await_agreement().await, [(b"a".to_vec(), b"1".to_vec(), 1002)]);
+}

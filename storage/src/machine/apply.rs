@@ -25,7 +25,7 @@ use super::maintenance::PermitState;
 use super::metadata_cache::{KeyMetadata, KeyMetadataCache};
 use super::mutant::{StorageMutant, mutated};
 use super::pending::{LargeValue, PendingVersions};
-use super::progress::{ApplyProgress, PROGRESS_ROW_LEN, SharedState};
+use super::progress::{ApplyProgress, PROGRESS_ROW_LEN, SharedState, has_no_versions};
 use super::reader::{Flusher, Reader};
 use super::record::VersionRecord;
 use super::reply::{CommandResult, Reply, Revision};
@@ -91,7 +91,8 @@ impl<T: Tables> StateMachine<T> {
     /// # Errors
     /// Returns a [`TablesError`] if the tables cannot be read, or are invalid.
     pub fn open(tables: T, head_cache_bytes: usize) -> Result<StateMachine<T>, TablesError> {
-        let (shared, progress) = SharedState::open(tables)?;
+        let empty = has_no_versions(&tables)?;
+        let (shared, progress) = SharedState::open(tables, empty)?;
         let users = AuthStore::load(&shared.tables)?;
         shared.publish_auth(users.auth());
         let alarm_state = AlarmState::load(&shared.tables)?;
@@ -116,7 +117,7 @@ impl<T: Tables> StateMachine<T> {
             keyspace_state,
             leases: LeaseState::load(&shared.tables)?,
             shared,
-            heads: KeyMetadataCache::new(head_cache_bytes, progress.revision == Revision::FIRST),
+            heads: KeyMetadataCache::new(head_cache_bytes, empty),
             pending: PendingVersions::default(),
             changed: Vec::new(),
             revision: progress.revision.0,

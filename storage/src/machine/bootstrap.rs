@@ -26,6 +26,14 @@ pub struct BootstrapOptions {
 }
 
 impl BootstrapOptions {
+    /// Returns the progress that must be stored in addition to the converted rows of a state with this `progress`. A
+    /// state that has applied no slot has no progress row that [`BootstrapOptions::row`] could raise.
+    #[must_use]
+    pub fn added_progress(&self, progress: ApplyProgress) -> Option<ApplyProgress> {
+        let is_missing = progress == ApplyProgress::START && self.bump > 0;
+        progress.raised(self.bump).filter(|_| is_missing)
+    }
+
     /// Returns the value that a row has in the new cluster, or `None` if the row has no meaning there.
     ///
     /// # Errors

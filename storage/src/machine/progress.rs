@@ -97,6 +97,9 @@ impl ApplyProgress {
 
     /// Returns the progress with the revision raised by `by`, and compacted at the new revision. Nothing changes if
     /// `by` is 0. Returns `None` on overflow.
+    ///
+    /// A raised state is at slot 1 or later. Slot 0 stands for the empty state, on which a new member would replay the
+    /// log instead of fetching a snapshot.
     #[must_use]
     pub fn raised(self, by: i64) -> Option<ApplyProgress> {
         if by == 0 {
@@ -109,7 +112,7 @@ impl ApplyProgress {
             revision: Revision(revision),
             digest: digest.0,
             compacted: revision,
-            ..self
+            applied: self.applied.max(Slot(1)),
         })
     }
 
@@ -173,6 +176,17 @@ pub(super) fn has_lease_format(tables: &impl Tables) -> Result<bool, TablesError
     Ok(bytes.is_some_and(|bytes| bytes.first() >= Some(&FORMAT_LEASES)))
 }
 
+/// Returns whether the tables have no version of any key. The revision does not tell, because an import stores versions
+/// before it raises the revision.
+pub(super) fn has_no_versions(tables: &impl Tables) -> Result<bool, TablesError> {
+    let mut empty = true;
+    tables.skim(keys::BEGIN, Some(keys::END), CachePolicy::Once, &mut |_, _| {
+        empty = false;
+        ScanStep::Stop
+    })?;
+    Ok(empty)
+}
+
 fn decode_error(bytes: &[u8]) -> TablesError {
     match bytes.first() {
         Some(format) if *format > FORMAT_GOALS => TablesError::Newer {
@@ -217,13 +231,9 @@ pub(super) struct SharedState<T> {
 }
 
 impl<T: Tables> SharedState<T> {
-    pub(super) fn open(tables: T) -> Result<(Arc<SharedState<T>>, ApplyProgress), TablesError> {
+    /// `empty` is the result of [`has_no_versions`].
+    pub(super) fn open(tables: T, empty: bool) -> Result<(Arc<SharedState<T>>, ApplyProgress), TablesError> {
         let progress = ApplyProgress::load(&tables)?;
-        let mut empty = true;
-        tables.skim(keys::BEGIN, Some(keys::END), CachePolicy::Once, &mut |_, _| {
-            empty = false;
-            ScanStep::Stop
-        })?;
         let shared = SharedState {
             tables,
             key_counts: KeyCountIndex::new(progress.revision.0, empty),

@@ -30,6 +30,11 @@ pub(super) fn apply_payload(machine: &mut StateMachine<MemoryTables>, payload: B
 
 /// Returns the state machine after a restart.
 pub(super) fn reopened(machine: &StateMachine<MemoryTables>) -> StateMachine<MemoryTables> {
+    reopened_with_cache(machine, 0)
+}
+
+/// Like [`reopened`], with a key metadata cache of `bytes`.
+pub(super) fn reopened_with_cache(machine: &StateMachine<MemoryTables>, bytes: usize) -> StateMachine<MemoryTables> {
     let tables = MemoryTables::new();
     let mut batch = tables.batch(0);
     machine
@@ -40,5 +45,5 @@ pub(super) fn reopened(machine: &StateMachine<MemoryTables>) -> StateMachine<Mem
         })
         .expect("memory");
     tables.write(batch).expect("memory");
-    StateMachine::open(tables, 0).expect("what was written")
+    StateMachine::open(tables, bytes).expect("what was written")
 }

@@ -14,12 +14,12 @@ use super::header::SnapshotSummary;
 use super::installed;
 use super::staging::Sink;
 use crate::journal::Identity;
-use crate::machine::BootstrapOptions;
+use crate::machine::{ApplyProgress, BootstrapOptions, progress_row};
 use crate::memory::MemoryBudget;
 use crate::step::{CrashPoint, reached};
 use crate::store::{incoming_dir, put_owner};
 use crate::tables::rocks::{options, rocks_error};
-use crate::tables::{RocksTables, StateSettings, Tables, TablesError};
+use crate::tables::{RocksTables, StateSettings, TableBatch, Tables, TablesError};
 
 /// The size after which a new SST file is started.
 const MAX_SST_BYTES: u64 = 64 << 20;
@@ -113,8 +113,9 @@ impl<'o> RocksSink<'o> {
         Ok(())
     }
 
-    /// Ingests the SST files into new tables, and closes them. Returns their temporary directory.
-    fn build(&mut self, slot: Slot) -> Result<PathBuf, TablesError> {
+    /// Ingests the SST files into new tables, adds the `added` progress, and closes them. Returns their temporary
+    /// directory.
+    fn build(&mut self, slot: Slot, added: Option<ApplyProgress>) -> Result<PathBuf, TablesError> {
         self.finish_file()?;
         let building = self.place.join("building");
         let RocksSinkOptions { settings, budget, .. } = self.options;
@@ -123,6 +124,9 @@ impl<'o> RocksSink<'o> {
         let mut batch = tables.batch(128);
         put_owner(&mut batch, &self.owner);
         installed::mark(&mut batch, slot);
+        if let Some((key, row)) = added.map(|progress| progress_row(progress, true)) {
+            batch.put(&key, &row);
+        }
         tables.write(batch)?;
         tables.flush()?;
         drop(tables);
@@ -179,8 +183,10 @@ impl Sink for RocksSink<'_> {
     }
 
     fn finish(mut self, summary: &SnapshotSummary) -> Result<Slot, TablesError> {
-        let slot = summary.header.progress.applied;
-        let building = self.build(slot)?;
+        let progress = summary.header.progress;
+        let added = self.bootstrap.and_then(|bootstrap| bootstrap.added_progress(progress));
+        let slot = added.unwrap_or(progress).applied;
+        let building = self.build(slot, added)?;
         self.publish(&building)
             .map_err(|error| write_error(&self.place, &error))?;
         reached(CrashPoint::Staged);

@@ -5,8 +5,8 @@ mod switch;
 use proptest::prelude::*;
 
 use super::super::super::auth::User;
-use super::super::super::command::{Command, Compact, DeleteRange, LeaseRevoke};
-use super::super::super::testing::{apply, reopened};
+use super::super::super::command::{Command, Compact, DeleteRange, LeaseRevoke, Op, Put, Txn};
+use super::super::super::testing::{apply, reopened, reopened_with_cache};
 use super::super::super::{Alarm, AlarmChange, GcLimits, KvError, StateRow, mutant};
 use super::super::tests::{
     SOURCE, TestStore, apply_in_one_batch, commands, delete, empty, grant, put, read_all, rows, store_after,
@@ -606,4 +606,32 @@ fn each_condition_holds_and_its_mutant_dies() {
             "count: 1 })\n right: Ok(RangeReply",
         ),
     ]);
+}
+
+#[test]
+fn a_mirror_that_restarts_within_its_first_revision_knows_its_keys() {
+    let mut pair = MirrorFixture::begun(&[]);
+    assert_eq!(pair.send(pair.page(9)), Ok(()));
+    let success = ["a", "b"]
+        .map(|key| {
+            Op::Put(Put {
+                key: key.into(),
+                ..Put::default()
+            })
+        })
+        .to_vec();
+    pair.write(&[
+        Command::Txn(Txn {
+            success,
+            ..Txn::default()
+        }),
+        put("a", 0),
+    ]);
+    pair.follow(1);
+    assert_eq!((pair.at(), pair.mirror().keys), (1, 1));
+
+    pair.target = reopened_with_cache(&pair.target, 1 << 20);
+    pair.follow(usize::MAX);
+    assert_eq!(pair.mirror().keys, 2);
+    assert_eq!(pair.target.progress(), store_after(&pair.log).progress());
 }
