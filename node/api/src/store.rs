@@ -4,7 +4,6 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use paxos::Slot;
 use storage::machine::auth::AuthState;
 use storage::machine::{
     Alarms, CopyProgress, KvError, Page, Range, RangeSummary, Revision, StillWanted, StoreHash, Txn, TxnReply,
@@ -42,9 +41,9 @@ pub trait AppliedState: Send + Sync + 'static {
     /// node restarted, or once the state is known to be lost.
     fn restored(&self) -> watch::Receiver<bool>;
 
-    /// Returns whether the state can serve serializable reads. This is false while the node is recovering a lost state,
-    /// and until the slot `required` has been applied.
-    fn is_readable(&self, required: Slot) -> bool;
+    /// Returns whether the state may stand for the cluster's. This is false while the node is recovering a lost state,
+    /// and until a node with a new disk has applied the change that admitted it.
+    fn is_complete(&self) -> bool;
 
     /// Reads a range into `page`. Returns `None` if the page fills up before the end of the range.
     ///

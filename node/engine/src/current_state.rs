@@ -2,11 +2,15 @@
 //!
 //! A node that installs a snapshot closes its state before it opens the new one (C3), while readers and background
 //! threads keep running. So they borrow the state here for each read, and release it afterwards.
+//!
+//! An open state may be [incomplete](StateHandle::is_complete): the journal is being replayed, the state was lost, or
+//! the disk is new. The absence of a user, keyspace or permit from such a state means nothing.
 
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 
 use paxos::Slot;
+use status::NodeStatus;
 use storage::machine::auth::AuthState;
 use storage::machine::{
     AdoptedPlacement, Alarms, CopyProgress, Keyspaces, MaintenancePermits, Reader, Revision, ScrubResult, StillWanted,
@@ -38,6 +42,8 @@ struct StateCell {
     placement: Option<Arc<AdoptedPlacement>>,
     /// The highest slot that clients may have seen applied before the current state was opened.
     visible_slot: Slot,
+    /// The slot that a node with a new disk must apply before its state stands for the cluster's.
+    required_slot: Slot,
 }
 
 /// The reason why no state can be read.
@@ -61,6 +67,15 @@ impl StateHandle {
         };
         now.reader = Some(reader);
         now.generation += 1;
+    }
+
+    /// Updates the slot that a node with a new disk must apply: the change that admitted it, and at least one slot if
+    /// any is chosen.
+    pub fn update_required_slot(&self, status: &NodeStatus) {
+        let required = Slot(status.admitted_in.max(status.known_chosen.min(1)));
+        if self.read().required_slot != required {
+            self.write().required_slot = required;
+        }
     }
 
     /// Takes the state away from readers so that it can be closed. Long reads are interrupted, and continue on the next
@@ -159,10 +174,10 @@ impl StateHandle {
         self.read().reader.as_ref().and_then(Reader::copy_progress)
     }
 
-    /// Returns the keyspace catalogue, or `None` while no state is open.
+    /// Returns the keyspace catalogue, or `None` while no complete state is open.
     #[must_use]
     pub fn keyspaces(&self) -> Option<Arc<Keyspaces>> {
-        self.read().reader.as_ref().map(Reader::keyspaces)
+        self.read().complete_reader().map(Reader::keyspaces)
     }
 
     /// Returns the placement that the log has adopted, if there is one.
@@ -174,18 +189,17 @@ impl StateHandle {
             .map_or_else(|| now.placement.clone(), Reader::placement)
     }
 
-    /// Returns the maintenance permits, or `None` while no state is open.
+    /// Returns the maintenance permits, or `None` while no complete state is open.
     #[must_use]
     pub fn permits(&self) -> Option<Arc<MaintenancePermits>> {
-        self.read().reader.as_ref().map(Reader::maintenance_permits)
+        self.read().complete_reader().map(Reader::maintenance_permits)
     }
 
-    /// Returns whether the state has applied every slot up to `required`, and every slot that clients may already have
-    /// seen on this node.
+    /// Returns whether the state has applied every slot that clients may already have seen on this node, and the
+    /// [required slot](StateHandle::update_required_slot). A complete state may still lag behind the leader's.
     #[must_use]
-    pub fn is_caught_up(&self, required: Slot) -> bool {
-        let now = self.read();
-        now.applied() >= now.visible_slot.max(required)
+    pub fn is_complete(&self) -> bool {
+        self.read().is_complete()
     }
 
     /// Calls [`Reader::scrub`]. Returns `None` while no state is open.
@@ -215,6 +229,14 @@ impl StateHandle {
 }
 
 impl StateCell {
+    fn is_complete(&self) -> bool {
+        self.applied() >= self.visible_slot.max(self.required_slot)
+    }
+
+    fn complete_reader(&self) -> Option<&Reader<RocksTables>> {
+        self.reader.as_ref().filter(|_| self.is_complete())
+    }
+
     fn applied(&self) -> Slot {
         self.reader.as_ref().map_or(self.applied, Reader::applied)
     }

@@ -9,6 +9,7 @@
 //! | [`requests`] | passes client proposals and read barriers to the core, and returns the responses |
 //! | [`throttle`] | throttles busy keyspaces in favour of quiet ones, and enforces write rate limits |
 //! | [`leases`] | renews and expires client leases |
+//! | [`auth_query`] | compares the users of a lagging node with those of the leader |
 //! | [`snapshots`] | sends and receives snapshots of the state |
 //! | [`current_state`] | gives access to the state, which a snapshot may replace |
 //! | [`guard`], [`scrub`] | handle disk corruption, and search for it |
@@ -23,6 +24,7 @@
 //! | [`slow_requests`] | logs slow requests with a breakdown of their time |
 //! | [`metrics`] | all metrics except those of the transport |
 
+pub mod auth_query;
 pub mod backup;
 pub mod capacity;
 mod cgroup;

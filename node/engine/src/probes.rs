@@ -34,6 +34,9 @@ pub enum ProbeError {
     /// The node has joined with an empty disk, and has not yet applied the configuration change that added it.
     #[error("this node has a new disk, and has not received the log from its peers yet")]
     Joining,
+    /// The state lacks slots that it once had.
+    #[error("the state is incomplete: this node is replaying its journal, or needs a snapshot")]
+    StateIncomplete,
     /// The node is fetching a snapshot, and has received this percentage.
     #[error("catching up: snapshot {0} %")]
     FetchingSnapshot(u8),
@@ -181,7 +184,10 @@ pub fn ready_checks(status: &NodeStatus, ready_lag: u64) -> Vec<CheckResult> {
         .map_or(Ok(()), Err);
     vec![
         ("recovered", recovered(status)),
-        ("caught_up", caught_up(status, ready_lag).and_then(|()| joined(status))),
+        (
+            "caught_up",
+            caught_up(status, ready_lag).and_then(|()| complete(status)),
+        ),
         ("space", space),
         ("staying", staying),
         ("member", member),
@@ -203,9 +209,11 @@ fn recovered(status: &NodeStatus) -> Result<(), ProbeError> {
     }
 }
 
-fn joined(status: &NodeStatus) -> Result<(), ProbeError> {
+fn complete(status: &NodeStatus) -> Result<(), ProbeError> {
     if status.is_joining() {
         Err(ProbeError::Joining)
+    } else if status.state_incomplete {
+        Err(ProbeError::StateIncomplete)
     } else {
         Ok(())
     }

@@ -196,6 +196,9 @@ pub struct NodeStatus {
     /// initial member.
     #[serde(skip)]
     pub admitted_in: u64,
+    /// Whether the state is incomplete, because the journal is being replayed, the state was lost, or the disk is new.
+    #[serde(skip)]
+    pub state_incomplete: bool,
     /// The time since which the leader has been waiting for its next commit. `None` unless this node is the leader and
     /// has proposals in flight.
     #[serde(skip)]
@@ -410,6 +413,12 @@ impl NodeStatus {
     #[must_use]
     pub fn is_joining(&self) -> bool {
         self.applied < self.admitted_in
+    }
+
+    /// Returns whether this node cannot apply further slots until it has fetched a snapshot.
+    #[must_use]
+    pub fn needs_snapshot(&self) -> bool {
+        self.applied < self.trimmed || self.catching_up.is_some() || self.snapshot_trouble.is_some()
     }
 
     /// At the leader: returns the number of chosen slots that a member lacks, or `None` if it would not vote.

@@ -25,6 +25,7 @@ mod failover;
 mod from_etcd;
 mod host;
 mod import_cycles;
+mod incomplete_state;
 mod join_documents;
 mod keyspaces;
 mod large_values;

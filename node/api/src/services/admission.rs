@@ -3,6 +3,10 @@
 //! After a restart, the local state may be older than what clients have already seen on this node. This also affects
 //! the list of users and the revision in response headers. Every call therefore waits until the state has caught up.
 //!
+//! A node that has lost its state or has a new disk does not know its users, or whether authentication is enabled. It
+//! admits only KV calls, which never rely on an incomplete state: the state machine checks the authorization of a write,
+//! a linearizable read is authorized again after it has waited for the state, and a serializable read is rejected.
+//!
 //! etcd clients abort a watch permanently if its stream or its login fails with `no leader`. New streams and logins
 //! therefore wait for an election to finish, just as streams that are already open do. etcd opens its port only once
 //! there is a leader, but a Synod node opens its port at startup. Right after startup, all calls that require a leader
@@ -29,6 +33,8 @@ use crate::context::stopped;
 use crate::error::{RETRY_NEXT_ENDPOINT, from_kv_error, state_unavailable};
 
 const LOGIN_PATH: &str = "/etcdserverpb.Auth/Authenticate";
+
+const KV_PREFIX: &str = "/etcdserverpb.KV/";
 
 const MAINTENANCE_PREFIX: &str = "/etcdserverpb.Maintenance/";
 
@@ -62,7 +68,9 @@ impl Api {
         let redirects = (needs_open && status.take_over.is_some())
             || (status.handed_back && path != LOGIN_PATH && !path.starts_with(MAINTENANCE_PREFIX));
         let is_closed = needs_open && status.restoring;
-        if !lacks_leader && !redirects && !is_closed && self.is_restored() {
+        let needs_users = !path.starts_with(KV_PREFIX);
+        let lacks_users = needs_users && !self.inner.store.is_complete();
+        if !lacks_leader && !redirects && !is_closed && !lacks_users && self.is_restored() {
             return None;
         }
         let (api, is_long_lived) = (self.clone(), path == LOGIN_PATH || LEADER_STREAM_PATHS.contains(&path));
@@ -85,6 +93,9 @@ impl Api {
                     }
                 }
                 api.wait_until_restored().await?;
+                if needs_users {
+                    api.wait_until_complete().await?;
+                }
                 if needs_open { api.check_open().await } else { Ok(()) }
             };
             tokio::select! {
@@ -158,6 +169,18 @@ impl Api {
         let left = longest.map_or(Duration::ZERO, |longest| longest.saturating_sub(since.elapsed()));
         let led = self.inner.requests.wait_for_status(NodeStatus::has_healthy_leader);
         timeout(left, led).await.is_ok()
+    }
+
+    /// Waits until the state is complete. Fails at once if that takes a snapshot, so that the client tries another node.
+    async fn wait_until_complete(&self) -> Result<(), Status> {
+        let is_decided = |status: &NodeStatus| self.inner.store.is_complete() || status.needs_snapshot();
+        // After a timeout, the check below fails.
+        let _ = timeout(
+            self.inner.default_deadline,
+            self.inner.requests.wait_for_status(is_decided),
+        )
+        .await;
+        self.check_state_readable()
     }
 
     async fn wait_until_restored(&self) -> Result<(), Status> {

@@ -1,6 +1,6 @@
 //! `grpc.health.v1.Health`: reports whether clients should use this node, for load balancers and Kubernetes.
 //!
-//! The result matches `/readyz`: the node has recovered from disk, is not stopping, and is not fetching a snapshot. A
+//! The result matches `/readyz`: the node has a complete state, is not stopping, and is not fetching a snapshot. A
 //! node without a leader counts as healthy, because it still serves serializable reads.
 
 use std::time::Duration;
@@ -48,7 +48,8 @@ impl Health for Api {
 impl Api {
     fn health(&self) -> ServingStatus {
         let status = self.status();
-        if status.recovered && !status.draining && !status.restoring && status.catching_up.is_none() {
+        let has_state = status.recovered && !status.state_incomplete && status.catching_up.is_none();
+        if has_state && !status.draining && !status.restoring {
             ServingStatus::Serving
         } else {
             ServingStatus::NotServing

@@ -6,7 +6,6 @@ use engine::metrics::{ClientOperation, Consistency};
 use engine::requests::RequestError;
 use engine::slow_requests::RequestStage;
 use engine::throttle::{AdmissionPermit, RequestCost};
-use paxos::Slot;
 use proto::etcdserverpb::kv_server::Kv;
 use proto::etcdserverpb::request_op::Request as Op;
 use proto::etcdserverpb::{
@@ -211,12 +210,7 @@ impl Api {
     /// Fails if this node has no usable state yet. Serializable reads are then rejected, whereas linearizable reads
     /// wait for the state.
     pub(crate) fn check_state_readable(&self) -> Result<(), Status> {
-        // A node with a new disk must not present its empty store as the cluster's state.
-        let required = || {
-            let status = self.status();
-            Slot(status.admitted_in.max(status.known_chosen.min(1)))
-        };
-        if self.is_restored() && self.inner.store.is_readable(required()) {
+        if self.is_restored() && self.inner.store.is_complete() {
             Ok(())
         } else {
             Err(state_unavailable())

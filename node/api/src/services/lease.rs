@@ -91,6 +91,7 @@ impl Lease for Api {
         request: Request<LeaseTimeToLiveRequest>,
     ) -> Result<Response<LeaseTimeToLiveResponse>, Status> {
         let (deadline, LeaseTimeToLiveRequest { id, keys: with_keys }) = self.admit(request)?;
+        self.confirm_users_if_behind().await?;
         let left = self.inner.leases.client.time_to_live(id, deadline).await;
         let left = left.map_err(|failure| from_read_failure(failure, &self.status()))?;
         let header = Some(self.header(self.inner.store.revision()));
@@ -164,6 +165,7 @@ impl Api {
     }
 
     async fn keep_alive(&self, id: i64) -> Result<LeaseKeepAliveResponse, Status> {
+        self.confirm_users_if_behind().await?;
         // Build the header first, so that its revision is not newer than the renewal.
         let header = Some(self.header(self.inner.store.revision()));
         let kept = self.inner.leases.client.keep_alive(id).await;

@@ -114,6 +114,7 @@ impl Maintenance for Api {
 
     /// Releases the disk space of removed data now instead of gradually. The node serves requests meanwhile.
     async fn defragment(&self, _: Request<DefragmentRequest>) -> Result<Response<DefragmentResponse>, Status> {
+        self.confirm_users_if_behind().await?;
         self.check_space_for_defragment()?;
         let store = self.inner.store.clone();
         let reclaimed = run_blocking(move || store.reclaim()).await?;

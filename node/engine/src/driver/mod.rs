@@ -55,6 +55,7 @@ use transport::wire::{RELAYS_SINCE, VALUE_LOG_SINCE};
 use transport::{InboundFrames, PortWatch, Transport};
 
 use self::vote_checks::LeaderView;
+use crate::auth_query;
 use crate::guard::JournalErrorHandler;
 use crate::leases::LeaseTable;
 use crate::memory::LogMemory;
@@ -234,7 +235,11 @@ impl Driver {
             receive_available(&mut self.frames, &mut frames);
             receive_available(&mut self.requests, &mut requests);
             let now = self.clock.now();
+            let space_before = self.publisher.core_space;
             for input in internal_inputs.drain(..) {
+                if let Input::Space(level) = input {
+                    self.publisher.core_space = level;
+                }
                 self.step_timer.observe(&input, &self.slow_requests);
                 if let Input::Applied(_) = input {
                     self.sample_backup_progress();
@@ -265,7 +270,10 @@ impl Driver {
             if let Some(slot) = self.drain_outputs()? {
                 return Ok(ExitReason::Install(slot));
             }
-            if !is_default && self.publisher.is_import_status_stale() {
+            if self.publisher.core_space != space_before
+                || self.publisher.has_state_become_complete()
+                || (!is_default && self.publisher.is_import_status_stale())
+            {
                 self.publish();
             }
         }
@@ -346,11 +354,13 @@ impl Driver {
         Ok(install)
     }
 
-    /// K2: answers a query to the leader, which is a lease query, a query about the backup, or a vote check.
+    /// K2: answers a query to the leader, which is a lease query, a query about the backup or users, or a vote check.
     fn answer(&mut self, question: &LeaderQuery) {
         let inquirer = question.inquirer;
         let about_backup = || self.publisher.backup.answer(&question.text);
-        if let Some(answer) = self.leases.answer(question).or_else(about_backup) {
+        let about_users =
+            || (question.text == auth_query::QUERY).then(|| auth_query::version(&self.publisher.reader.auth()));
+        if let Some(answer) = self.leases.answer(question).or_else(about_backup).or_else(about_users) {
             self.replica.step(self.clock.now(), Input::Told { inquirer, answer });
         } else {
             self.vote_checks.accept(question, || self.replica.status().chosen);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use base::clock::Clock;
-use paxos::{MemberId, MemberProgress, Replica, ReplicaRole};
+use paxos::{DiskSpace, MemberId, MemberProgress, Replica, ReplicaRole};
 use quorum::{Configuration, Member, NodeId, Phase, QuorumSystem as _};
 use settings::Settings;
 use status::{
@@ -22,6 +22,7 @@ use transport::wire::LOCAL_READS_SINCE;
 use super::LogPeers;
 use super::goal_status::goal_status;
 use crate::backup::BackupProgress;
+use crate::current_state::StateHandle;
 use crate::peer_versions::PeerVersions;
 use crate::requests::PendingRequests;
 use crate::scrub::ScrubProgress;
@@ -44,6 +45,8 @@ pub struct StatusPublisher {
     pub clock: Clock,
     /// Reads the applied state.
     pub reader: Reader<RocksTables>,
+    /// The handle through which the rest of the node reads the state.
+    pub state: Arc<StateHandle>,
     /// The client requests that wait for a response.
     pub waiters: Arc<PendingRequests>,
     /// Progress of fetching a peer's snapshot.
@@ -54,6 +57,8 @@ pub struct StatusPublisher {
     pub backup: Arc<BackupProgress>,
     /// The disk usage.
     pub space: watch::Receiver<DiskStatus>,
+    /// The level of free disk space that the core last received.
+    pub core_space: DiskSpace,
     /// The memory budget of the node.
     pub memory: MemoryBudget,
     /// Whether the node is being drained.
@@ -78,7 +83,7 @@ impl StatusPublisher {
             ReplicaRole::Follower if status.leader.is_some() => Role::Follower,
             ReplicaRole::Follower => Role::Starting,
         };
-        let disk = *self.space.borrow();
+        let disk = disk_status(*self.space.borrow(), self.core_space);
         let own = Abstention::own(&status, disk);
         let previous = self.status.borrow().clone();
         let waiting_since = waiting_since(&status, &previous);
@@ -95,7 +100,7 @@ impl StatusPublisher {
         let progress = self.reader.progress();
         let ballot = status.leader.unwrap_or(status.promised);
         let home = self.settings.home(&self.reader.keyspaces().home).to_owned();
-        let published = NodeStatus {
+        let mut published = NodeStatus {
             role,
             leader: status.leader.map(|ballot| ballot.leader.0),
             ballot: ballot.to_string(),
@@ -162,7 +167,14 @@ impl StatusPublisher {
             alarms: alarm_names(&self.reader.alarms()),
             ..self.fixed.clone()
         };
+        self.state.update_required_slot(&published);
+        published.state_incomplete = !self.state.is_complete();
         self.status.send_replace(Arc::new(published));
+    }
+
+    /// Returns whether the state has become complete since the status was last published.
+    pub(super) fn has_state_become_complete(&self) -> bool {
+        self.status.borrow().state_incomplete && self.state.is_complete()
     }
 
     /// Returns whether this node leads but cannot commit.
@@ -324,6 +336,15 @@ impl StatusPublisher {
     }
 }
 
+/// Returns the disk status to publish. The core learns of free space after the measurement, and rejects writes until
+/// then, so the alarm must last as long.
+fn disk_status(measured: DiskStatus, core: DiskSpace) -> DiskStatus {
+    DiskStatus {
+        enough: measured.enough && core != DiskSpace::Exhausted,
+        ..measured
+    }
+}
+
 /// Returns the time since which the leader has been waiting for its next commit. Returns `None` if this node is not the
 /// leader or has no proposals in flight.
 fn waiting_since(status: &paxos::Status, previous: &NodeStatus) -> Option<Instant> {
@@ -367,4 +388,26 @@ fn take_over(copied: &CopyProgress) -> Option<MigrationStatus> {
         seen: mirror.sighting.time,
         equal: mirror.equal,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_disk_alarm_lasts_until_the_core_accepts_writes() {
+        let is_clear = |enough, core| {
+            disk_status(
+                DiskStatus {
+                    enough,
+                    ..DiskStatus::default()
+                },
+                core,
+            )
+            .enough
+        };
+        assert!(!is_clear(true, DiskSpace::Exhausted));
+        assert!(is_clear(true, DiskSpace::Scarce));
+        assert!(!is_clear(false, DiskSpace::Scarce), "the node votes on its reserve");
+    }
 }

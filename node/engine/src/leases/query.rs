@@ -1,7 +1,7 @@
 //! The encoding of lease queries to the leader: a tag letter, followed by little-endian 64-bit numbers.
 //!
 //! Nodes of different builds exchange these queries, so a tag never changes its meaning, and an unknown query gets no
-//! response. The tag `m` is used for vote checks (`requests::readiness`), and `b` for continuous backup.
+//! response. The tag `m` is used for vote checks (`requests::readiness`), `b` for continuous backup, and `u` for users.
 
 use std::time::Duration;
 

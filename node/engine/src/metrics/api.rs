@@ -293,7 +293,8 @@ impl ApiMetrics {
                 RequestError::MemberNotReady(_)
                 | RequestError::FollowsCluster(_)
                 | RequestError::OutsidePlacement(_)
-                | RequestError::NeededByPlacement(_),
+                | RequestError::NeededByPlacement(_)
+                | RequestError::StateIncomplete,
             ) => inner.rejected.inc(),
             Err(RequestError::Unknown(UnknownOutcome::TimedOut)) => inner.timed_out.inc(),
             Err(RequestError::Unknown(UnknownOutcome::LeaderChanged) | RequestError::Stopping) => inner.abandoned.inc(),

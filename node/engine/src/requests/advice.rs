@@ -14,6 +14,7 @@ impl RequestError {
             RequestError::FollowsCluster(_) => {
                 "Make the change without --keyspace, and all keyspaces follow. To restrict one to regions: synod keyspace place"
             }
+            RequestError::StateIncomplete => "Try again, or use another node",
             RequestError::OutsidePlacement(_) => "To add the node's region: synod keyspace place",
             RequestError::NeededByPlacement(_) => {
                 "`synod keyspace list` shows the regions of each keyspace. Add another node there first, move the keyspace (synod keyspace place), or delete it"

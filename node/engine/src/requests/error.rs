@@ -22,6 +22,8 @@ pub enum RequestError {
     /// The configuration change was not executed, because the given node is the last one in the regions of a placed
     /// keyspace that may lead.
     NeededByPlacement(NodeId),
+    /// The configuration change was not executed, because this node has no complete state to check it against.
+    StateIncomplete,
     /// The request may or may not have been executed.
     Unknown(UnknownOutcome),
     /// The node is stopping or was installing a snapshot. The request may or may not have been executed.
@@ -71,6 +73,7 @@ impl fmt::Display for RequestError {
             RequestError::NeededByPlacement(node) => {
                 return write!(f, "not done: without node {node}, a keyspace would have no possible leader in its regions");
             }
+            RequestError::StateIncomplete => "not done: this node does not know the keyspaces until it has caught up",
             RequestError::Unknown(UnknownOutcome::LeaderChanged) => "outcome unknown: the leader changed while it had the request",
             RequestError::Unknown(UnknownOutcome::TimedOut) => "outcome unknown: the request timed out",
             RequestError::Stopping => "outcome unknown: the node is stopping, or has just installed a snapshot",

@@ -74,6 +74,7 @@ impl GroupHandles {
         };
         let guard = StateErrorHandler::new(&settings.data_dir, has_peers, failed).of_keyspace(settings.keyspace_name());
         let (current_state, swept) = (Arc::<StateHandle>::default(), watch::Sender::new(0));
+        current_state.update_required_slot(&requests.status());
         let replayed = watch::Sender::new(false);
         let state = LocalState {
             restored: replayed.subscribe(),

@@ -30,8 +30,7 @@ pub(super) fn run(
     recovered: &RecoveredState,
     leader_timeout: Duration,
 ) -> impl Future<Output = ()> + use<> {
-    // Do not wait if the state was lost, because fetching a snapshot takes a long time. Reads are rejected until it
-    // arrives, and other calls do not need the state.
+    // A lost state cannot be replayed. It stays incomplete until a snapshot arrives, and the API rejects calls meanwhile.
     let is_lost = recovered.applied < recovered.trimmed;
     let slots = (!is_lost).then(|| (recovered.chosen, last_without_gap(recovered)));
     async move {

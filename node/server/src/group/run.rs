@@ -15,7 +15,7 @@ use engine::memory::LogMemory;
 use engine::requests::{PendingRequests, RequestInbox};
 use engine::slow_requests::StepTimer;
 use engine::snapshots::{SnapshotContext, SnapshotManager, SnapshotProgress};
-use paxos::{Input, RecoveredState, Replica};
+use paxos::{DiskSpace, Input, RecoveredState, Replica};
 use quorum::NodeId;
 use status::NodeStatus;
 use storage::Store;
@@ -165,6 +165,8 @@ impl GroupRun {
                 scrub: log.scrub.clone(),
                 backup: handles.backup.clone(),
                 space: log.space.clone(),
+                core_space: DiskSpace::Ample,
+                state: handles.current_state.clone(),
                 memory: node.memory.clone(),
                 draining: node.draining.clone(),
                 in_maintenance: node.in_maintenance.clone(),

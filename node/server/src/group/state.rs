@@ -10,7 +10,6 @@ use archive::seal;
 use bytes::Bytes;
 use engine::current_state::{NoStateError, StateHandle};
 use engine::guard::StateErrorHandler;
-use paxos::Slot;
 use storage::machine::auth::AuthState;
 use storage::machine::{
     Alarms, CopyProgress, Page, Range, RangeSummary, ReadError, Reader, Revision, StillWanted, StoreHash, Txn, TxnReply,
@@ -104,8 +103,8 @@ impl AppliedState for LocalState {
         self.restored.clone()
     }
 
-    fn is_readable(&self, required: Slot) -> bool {
-        self.present.is_caught_up(required)
+    fn is_complete(&self) -> bool {
+        self.present.is_complete()
     }
 
     fn range(

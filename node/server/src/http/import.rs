@@ -17,6 +17,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use engine::capacity::{CapacityError, LogCapacity, admit_bulk_write};
 use engine::peer_versions;
+use engine::probes::ProbeError;
 use engine::requests::RequestError;
 use engine::throttle::RequestCost;
 use paxos::RejectionReason;
@@ -113,10 +114,13 @@ pub(super) fn router(pages: &Arc<AdminState>) -> Router<Arc<AdminState>> {
 }
 
 async fn import_info(State(pages): State<Arc<AdminState>>) -> Result<Json<ImportInfo>, ErrorResponse> {
+    // An incomplete state would report that no import has begun.
+    let reader = pages.state.reader(&|| false).ok().filter(|_| pages.state.is_complete());
+    let reader = reader.ok_or_else(|| (StatusCode::SERVICE_UNAVAILABLE, ProbeError::StateIncomplete.to_string()))?;
     check_versions(&pages)?;
     Ok(Json(ImportInfo {
         max_request_bytes: pages.largest_request,
-        copied: pages.state.import_progress().as_deref().cloned(),
+        copied: reader.copy_progress().as_deref().cloned(),
         callers: pages.callers.addresses(),
         capacity: LogCapacity::of(&pages.requests.status()),
     }))

@@ -53,7 +53,7 @@ use engine::drain::DrainHandle;
 use engine::metrics::{
     CommitTracker, LastCommit, NodeGauges, QuorumAnalyzer, QuorumGauges, QuorumHealth, RecentStats, etcd, openmetrics,
 };
-use engine::probes::{CheckNameParam, ProbeRequest, UrlQuery, live_checks, ready_checks};
+use engine::probes::{CheckNameParam, ProbeError, ProbeRequest, UrlQuery, live_checks, ready_checks};
 use engine::requests::RequestHandle;
 use engine::throttle::KeyspaceThrottle;
 use prometheus::proto::MetricFamily;
@@ -304,7 +304,8 @@ struct HealthQuery {
 async fn health(State(pages): State<Arc<AdminState>>, Query(query): Query<HealthQuery>) -> Response {
     let status = pages.requests.status();
     let serializable = query.serializable.is_some_and(|value| value == "true");
-    let errors = if serializable { Vec::new() } else { status.errors() };
+    let mut errors = if serializable { Vec::new() } else { status.errors() };
+    errors.extend(status.state_incomplete.then(|| ProbeError::StateIncomplete.to_string()));
     match errors.first() {
         None => Json(json!({ "health": "true", "reason": "" })).into_response(),
         Some(reason) => (

@@ -34,7 +34,9 @@ pub(super) fn for_keyspace(number: u64, state: Arc<StateHandle>, default: &Group
 /// may lead, both in its regions and among the members that it has until its move ends.
 pub(super) fn for_cluster(catalogue: Arc<StateHandle>) -> ChangeFilter {
     ChangeFilter::local(move |_, newest, next| {
-        let known = catalogue.keyspaces()?;
+        let Some(known) = catalogue.keyspaces() else {
+            return Some(RequestError::StateIncomplete);
+        };
         let served = known.catalogue.values().filter(|row| row.deleted.is_none());
         let mut placed = served.filter(|row| row.placement.is_some());
         let needed = placed.find_map(|row| {

@@ -69,7 +69,7 @@ impl KeyspaceResolver for HostResolver {
 
     fn is_known_absent(&self, name: &str) -> bool {
         // Only an up-to-date node can tell, because the catalogue is stale on a node that is behind or was removed.
-        self.requests.status().is_current() && !self.present.is_unavailable() && !self.contains(name)
+        self.requests.status().is_current() && self.present.keyspaces().is_some() && !self.contains(name)
     }
 
     /// Returns whether `word` is the host name of a node. This includes initial members that have since been removed,

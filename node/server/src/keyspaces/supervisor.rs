@@ -110,7 +110,9 @@ impl KeyspaceSupervisor {
     }
 
     fn open_directories(&mut self) {
-        let known = self.shared.default.current_state.keyspaces().unwrap_or_default();
+        // An incomplete catalogue is enough here: it only keeps directories closed until the first reconciliation.
+        let stored = self.shared.default.current_state.reader(&|| false);
+        let known = stored.map(|reader| reader.keyspaces()).unwrap_or_default();
         let rows: BTreeMap<u64, &Keyspace> = known.catalogue.values().map(|row| (row.number, row)).collect();
         for record in KeyspaceRecord::load_all(&self.shared.settings.data_dir) {
             let record = match record {
@@ -155,7 +157,7 @@ impl KeyspaceSupervisor {
         rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             rounds.tick().await;
-            // While the state of `default` is being replaced there is no catalogue, so nothing changes.
+            // While the state of `default` is incomplete or being replaced there is no catalogue, so nothing changes.
             if let Some(known) = self.shared.default.current_state.keyspaces() {
                 self.reconcile(known);
             }

@@ -190,7 +190,7 @@ impl MaintenanceManager {
         Ok(applied.result == Ok(Reply::Leave { changed: true }))
     }
 
-    /// Returns this node's copy of the permits, which may be stale. Returns `None` while a snapshot is being installed.
+    /// Returns this node's copy of the permits, which may be stale. Returns `None` while no complete state is open.
     fn cached_permits(&self) -> Option<Arc<MaintenancePermits>> {
         self.logs.state.permits()
     }
@@ -201,9 +201,12 @@ impl MaintenanceManager {
         let slot = slot.map_err(default_unavailable)?;
         self.start_slot.get_or_init(|| slot);
         self.publish();
-        self.cached_permits()
-            .ok_or_else(|| PermitError::Unavailable("this node is installing a snapshot".to_owned()))
+        self.cached_permits().ok_or_else(permits_unknown)
     }
+}
+
+fn permits_unknown() -> PermitError {
+    PermitError::Unavailable("this node does not know the maintenance permits until it has caught up".to_owned())
 }
 
 fn default_unavailable(failure: engine::requests::RequestError) -> PermitError {

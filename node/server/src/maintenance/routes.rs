@@ -73,13 +73,13 @@ pub(crate) fn router(absence: Arc<MaintenanceManager>, pages: &Arc<AdminState>) 
 }
 
 /// Lists the permits. Without a quorum, it falls back to this node's own copy.
-async fn list(State(absence): State<Arc<MaintenanceManager>>) -> Json<Value> {
+async fn list(State(absence): State<Arc<MaintenanceManager>>) -> Result<Json<Value>, PermitError> {
     let current = timeout(Duration::from_secs(1), absence.read_permits()).await;
     let leaves = current.ok().and_then(Result::ok).or_else(|| absence.cached_permits());
-    let leaves = leaves.unwrap_or_default();
+    let leaves = leaves.ok_or_else(super::permits_unknown)?;
     let status = absence.logs.default.status();
     let shown = status.members.iter().filter_map(|member| absence.show(&leaves, member));
-    Json(json!({ "leaves": Vec::from_iter(shown) }))
+    Ok(Json(json!({ "leaves": Vec::from_iter(shown) })))
 }
 
 async fn request_permit(

@@ -318,7 +318,7 @@ impl AppliedState for InMemoryState {
         watch::channel(true).1
     }
 
-    fn is_readable(&self, _: Slot) -> bool {
+    fn is_complete(&self) -> bool {
         true
     }
 

@@ -11,6 +11,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use engine::auth_query;
 use http::Extensions;
 use storage::machine::auth::{Access, AuthState};
 use storage::machine::{Command, GuardedCommand, KvError};
@@ -19,7 +20,7 @@ use tonic::{Code, Request, Response, Status};
 
 use super::token;
 use crate::context::CertificateName;
-use crate::error::{from_kv_error, is_kv_error};
+use crate::error::{from_kv_error, from_read_failure, is_kv_error, state_unavailable};
 use crate::{Api, deadline};
 
 /// The revision of the users and roles at which a request was authorized.
@@ -169,6 +170,22 @@ impl Api {
             self.read_barrier(deadline).await?;
         }
         self.check_auth_unchanged()
+    }
+
+    /// For calls that use neither the log nor a read barrier. A node that needs a snapshot may miss changes of users and
+    /// roles for minutes, so it confirms with the leader that there were none.
+    pub(crate) async fn confirm_users_if_behind(&self) -> Result<(), Status> {
+        if !self.status().needs_snapshot() {
+            return Ok(());
+        }
+        let own = auth_query::version(&self.inner.store.auth());
+        let current = self
+            .inner
+            .requests
+            .query_leader(auth_query::QUERY, self.inner.default_deadline)
+            .await;
+        let current = current.map_err(|failure| from_read_failure(failure, &self.status()))?;
+        (own == current).then_some(()).ok_or_else(state_unavailable)
     }
 
     /// If the request has no authenticated user, confirms with a read barrier that authentication is still disabled.

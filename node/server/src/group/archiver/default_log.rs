@@ -39,7 +39,7 @@ impl DefaultLog {
         }
     }
 
-    /// Returns the catalogue as far as this node has applied it, or `None` while no state is open.
+    /// Returns the catalogue as far as this node has applied it, or `None` while no complete state is open.
     pub(super) fn catalogue(&self) -> Option<Arc<Keyspaces>> {
         self.state.keyspaces()
     }

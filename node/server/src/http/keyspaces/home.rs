@@ -79,7 +79,7 @@ impl KeyspaceAdmin {
     /// Moves a keyspace to another home region. This needs a quorum of that keyspace only.
     pub(super) async fn move_home(&self, name: &str, home: String) -> Result<(), KeyspaceError> {
         if name == DEFAULT {
-            self.check_versions(&self.cached_catalogue())?;
+            self.check_versions(&*self.cached_catalogue()?)?;
         }
         let log = self.log_named(name)?;
         self.check_inside(name, &home)?;
@@ -90,7 +90,7 @@ impl KeyspaceAdmin {
     /// Checks that a new home region is inside the keyspace's placement.
     pub(super) fn check_inside(&self, name: &str, home: &str) -> Result<(), KeyspaceError> {
         if self
-            .cached_catalogue()
+            .cached_catalogue()?
             .catalogue
             .get(name)
             .is_none_or(|row| row.allows(home))

@@ -4,16 +4,21 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
+use axum::http::StatusCode;
 use quorum::{Configuration, Member};
 use settings::keyspace::DEFAULT;
 use status::{KeyspaceStatus, MemberFitError, PlacementStatus, SystemChooser};
 use storage::machine::{Keyspace, PlacementBackup};
 
-use super::KeyspaceAdmin;
 use super::move_plan::unaccepted_risk;
+use super::{KeyspaceAdmin, NO_CATALOGUE};
 
-pub(super) async fn list(State(admin): State<Arc<KeyspaceAdmin>>) -> Json<Vec<KeyspaceStatus>> {
-    let known = admin.cached_catalogue();
+pub(super) async fn list(
+    State(admin): State<Arc<KeyspaceAdmin>>,
+) -> Result<Json<Vec<KeyspaceStatus>>, (StatusCode, &'static str)> {
+    let known = admin
+        .cached_catalogue()
+        .map_err(|_| (StatusCode::SERVICE_UNAVAILABLE, NO_CATALOGUE))?;
     let elsewhere = known
         .catalogue
         .values()
@@ -36,14 +41,14 @@ pub(super) async fn list(State(admin): State<Arc<KeyspaceAdmin>>) -> Json<Vec<Ke
             None => local,
         }
     });
-    Json(std::iter::once(default).chain(rows).collect())
+    Ok(Json(std::iter::once(default).chain(rows).collect()))
 }
 
 impl KeyspaceAdmin {
     /// Returns the statuses of those of these keyspaces that this node serves.
     pub(crate) fn served_statuses(&self, names: &[String]) -> Vec<KeyspaceStatus> {
         let (known, cluster) = (
-            self.cached_catalogue(),
+            self.cached_catalogue().unwrap_or_default(),
             self.pages.requests.status().active_configurations().pop(),
         );
         let rows = names.iter().filter_map(|name| known.catalogue.get(name));

@@ -46,6 +46,10 @@ use error::KeyspaceError;
 use placement::PlaceRequest;
 use remote::RemoteStatuses;
 
+/// The error of a node whose state is incomplete, or is being replaced.
+const NO_CATALOGUE: &str =
+    "this node does not know the keyspaces until it has caught up: try again, or use another node";
+
 /// The data sources that the keyspace routes read.
 #[derive(Clone)]
 pub struct KeyspaceRouteSources {
@@ -102,7 +106,7 @@ impl KeyspaceAdmin {
     /// Executes a request, at a replica if it needs one and this node has none. If no replica responds, this node
     /// handles the request as it does for any keyspace that it does not serve.
     async fn execute_or_forward(&self, request: KeyspaceRequest) -> Result<Value, KeyspaceError> {
-        let known = self.cached_catalogue();
+        let known = self.cached_catalogue()?;
         let row = request.needed_replica().and_then(|name| known.catalogue.get(name));
         if let Some(row) = row.filter(|row| self.is_remote(row))
             && let Some(response) = self.forward(row, &request).await
@@ -185,16 +189,18 @@ impl KeyspaceAdmin {
     }
 
     /// Returns this node's copy of the catalogue, which may be stale.
-    fn cached_catalogue(&self) -> Arc<Keyspaces> {
-        self.catalogue.present.keyspaces().unwrap_or_default()
+    fn cached_catalogue(&self) -> Result<Arc<Keyspaces>, KeyspaceError> {
+        self.catalogue
+            .present
+            .keyspaces()
+            .ok_or_else(|| KeyspaceError::temporary(NO_CATALOGUE))
     }
 
     /// Reads the catalogue linearizably, so that it includes every acknowledged change.
     async fn read_catalogue(&self) -> Result<Arc<Keyspaces>, KeyspaceError> {
         let barrier = self.pages.requests.read_barrier(self.pages.request_timeout).await;
         barrier.map_err(|failure| KeyspaceError::request_failed(DEFAULT, failure))?;
-        let cached_catalogue = self.catalogue.present.keyspaces();
-        cached_catalogue.ok_or_else(|| KeyspaceError::temporary("this node is installing a snapshot: try again"))
+        self.cached_catalogue()
     }
 
     /// Returns the request handle of a keyspace's log on this node.
@@ -216,7 +222,7 @@ impl KeyspaceAdmin {
         if name == DEFAULT {
             return Ok(self.pages.requests.clone());
         }
-        let cached_catalogue = self.cached_catalogue();
+        let cached_catalogue = self.cached_catalogue()?;
         let row = catalogue_entry(&cached_catalogue, name)?;
         if row.deleted.is_some() {
             return Err(KeyspaceError::deleted(name));
