@@ -1,7 +1,7 @@
 //! Prevents a configuration change from readmitting the identity of a former member (rule R9).
 //!
-//! The other nodes forget the watermark of a removed member (A10). If that member returned under its old identity with
-//! a stale copy of its disk, it would be trusted although it has lost promises and votes.
+//! The other nodes may lack the watermark of a removed member (A10). If that member returned under its old identity
+//! with a stale copy of its disk, it would be trusted although it has lost promises and votes.
 //!
 //! No list of former members is kept. A new node's incarnation is the epoch of the change that adds it, so the
 //! incarnations of removed members are normally below the next epoch. The exceptions are incarnations that an

@@ -99,24 +99,25 @@ impl Replica {
         everybody.push(self.cx.me());
         let prepares = everybody
             .into_iter()
-            .map(|to| self.cx.envelope(to, self.prepare(to, ballot, from, release)))
+            .filter_map(|to| Some(self.cx.envelope(to, self.prepare(to, ballot, from, release)?)))
             .collect::<Vec<_>>();
         self.write(alloc::vec![promise], prepares);
     }
 
-    fn prepare(&self, to: MemberId, ballot: Ballot, from: Slot, release: Option<LeaseRelease>) -> Message {
-        Message::Prepare(message::Prepare {
+    fn prepare(&self, to: MemberId, ballot: Ballot, from: Slot, release: Option<LeaseRelease>) -> Option<Message> {
+        Some(Message::Prepare(message::Prepare {
             ballot,
             from,
             release,
-            remembered: self.watermarks.remembered(to),
-        })
+            remembered: self.watermarks.report_for(&self.cx, to)?,
+        }))
     }
 
     /// L2: requests a promise from `to`, or the next page of one (L9).
     pub(crate) fn send_prepare(&mut self, to: MemberId, ballot: Ballot, from: Slot, release: Option<LeaseRelease>) {
-        let prepare = self.prepare(to, ballot, from, release);
-        self.cx.send(to, prepare);
+        if let Some(prepare) = self.prepare(to, ballot, from, release) {
+            self.cx.send(to, prepare);
+        }
     }
 
     /// L1: records that this node's own promise is durable, and that the first `Prepare`s have therefore been sent.

@@ -128,6 +128,9 @@ impl LeaderContext<'_> {
             Vec::new()
         };
         for peer in self.cx.peers() {
+            let Some(remembered) = self.watermarks.report_for(self.cx, peer) else {
+                continue;
+            };
             let pulse = HeartbeatTiming {
                 sent: now,
                 lease,
@@ -147,7 +150,7 @@ impl LeaderContext<'_> {
                 healthy,
                 oldest,
                 pulse,
-                remembered: self.watermarks.remembered(peer),
+                remembered,
                 others: others.clone(),
             });
             self.cx.send(peer, heartbeat);

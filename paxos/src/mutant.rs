@@ -301,6 +301,10 @@ mutants! {
     MemberReturns = "member-returns", "R9";
     /// The watermark of a removed member is forgotten, although its incarnation is ahead of the epoch.
     FormerForgotten = "former-forgotten", "R9";
+    /// The watermark of a removed member is forgotten, and is then reported as zero.
+    RemovedForgotten = "removed-forgotten", "S3";
+    /// A node that lacks the watermark of a removed member reports it as zero.
+    UnknownConfirmed = "unknown-confirmed", "S3";
     /// A leader serves reads without a confirmation round.
     ReadUnconfirmed = "read-unconfirmed", "D1";
     /// Reads are confirmed by a round that began before they arrived.

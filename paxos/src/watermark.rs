@@ -6,6 +6,11 @@
 //! distributes the watermarks, and every node persists them. A node that requests a vote includes the watermark that it
 //! remembers for the receiver. A process does not vote until it has received such a watermark, and exits if its disk is
 //! behind that watermark.
+//!
+//! The check also matters after a member has left this log, because it may still be a member of a keyspace, where it
+//! starts as soon as its disk is confirmed here (S3). Nodes do contact former members: retirement is not recorded in the
+//! journal, so a restarted node has the previous configuration again. Therefore nodes keep the watermarks of former
+//! members, and report nothing to a former member whose watermark they lack.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
@@ -18,12 +23,16 @@ use crate::ballot::{Ballot, Slot};
 use crate::context::Context;
 use crate::effect::{Output, Record, WriteId};
 use crate::message::MemberId;
-use crate::mutant::{Mutant, mutated};
+use crate::mutant::{Mutant, mutated, wrong};
 use crate::time::Time;
 
 /// The minimum time between two writes of the peers' watermarks. A restored copy of a disk is assumed to be older than
 /// this.
 const PERSIST_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How many watermarks of former members a node keeps and forwards, besides those that R9 needs. A former member whose
+/// watermark was dropped gets no confirmation from this node.
+const MAX_FORMER_MEMBERS: usize = 16;
 
 /// How far a disk's journal has advanced. Neither field decreases within one incarnation.
 #[derive(Copy, Clone, PartialEq, Eq, Hash, Debug, Default)]
@@ -191,6 +200,19 @@ impl Watermarks {
         self.peers.get(&of).copied().unwrap_or_default()
     }
 
+    /// Returns the watermark to send to a member, or `None` if no message with a watermark may be sent to it.
+    ///
+    /// An unknown watermark is sent as zero, which confirms any disk. A new member needs that to cast its first vote.
+    /// S3: a former member must not get it, and no quorum of this log needs that member.
+    pub(crate) fn report_for(&self, cx: &Context, to: MemberId) -> Option<DiskWatermark> {
+        let is_withheld = to != cx.me()
+            && !self.remembers(to)
+            && cx.has_left(to)
+            && !mutated(Mutant::RemovedForgotten)
+            && !mutated(Mutant::UnknownConfirmed);
+        (!is_withheld).then(|| self.remembered(to))
+    }
+
     /// Returns whether a watermark is known for the member.
     pub(crate) fn remembers(&self, of: MemberId) -> bool {
         self.peers.contains_key(&of)
@@ -211,7 +233,7 @@ impl Watermarks {
 
     /// Merges a member's watermark, reported by that member or forwarded by a peer.
     pub(crate) fn merge(&mut self, cx: &Context, of: MemberId, extent: DiskWatermark) {
-        if of == cx.me() || !cx.keeps_watermark(of) {
+        if of == cx.me() || cx.is_forgotten_by_mutant(of) {
             return;
         }
         let peers = self.peers.entry(of).or_default();
@@ -229,20 +251,71 @@ impl Watermarks {
         if !due || !self.dirty {
             return None;
         }
-        let mut peers = core::mem::take(&mut self.peers);
-        peers.retain(|member, _| cx.keeps_watermark(*member));
-        self.peers = peers;
+        self.peers.retain(|member, _| !cx.is_forgotten_by_mutant(*member));
+        self.prune(|member| cx.needs_watermark(member));
         self.dirty = false;
         self.persisted_at = Some(cx.now);
         let peers = self.peers.iter().map(|(member, extent)| (*member, *extent));
         Some(Record::Heard(peers.collect()))
     }
+
+    /// Keeps the watermarks that are needed, and the [`MAX_FORMER_MEMBERS`] most advanced of the others. All nodes use
+    /// the same order, so they do not keep forwarding dropped watermarks to each other.
+    fn prune(&mut self, is_needed: impl Fn(MemberId) -> bool) {
+        let mut former: Vec<MemberId> = self
+            .peers
+            .keys()
+            .copied()
+            .filter(|member| !is_needed(*member))
+            .collect();
+        former.sort_by_key(|member| self.remembered(*member).chosen);
+        for member in former.iter().rev().skip(MAX_FORMER_MEMBERS) {
+            self.peers.remove(member);
+        }
+    }
 }
 
 impl Context {
-    /// Returns whether this node keeps the watermark of `of`. It does so for members, and for former members that must
-    /// be recognized if a change tries to add them again (R9).
-    fn keeps_watermark(&self, of: MemberId) -> bool {
-        self.configurations.knows(of) || (self.is_ahead(of) && !mutated(Mutant::FormerForgotten))
+    /// Returns whether this log needs the watermark of `of`. It does for members, and for former members that must be
+    /// recognized if a change tries to add them again (R9).
+    fn needs_watermark(&self, of: MemberId) -> bool {
+        self.configurations.knows(of) || self.is_ahead(of)
+    }
+
+    /// Returns whether `member` is only in a configuration that is not retired, but whose slots are all chosen.
+    fn has_left(&self, member: MemberId) -> bool {
+        self.is_newest_in_force() && !self.configurations.knows_newest(member) && self.configurations.knows(member)
+    }
+
+    fn is_forgotten_by_mutant(&self, of: MemberId) -> bool {
+        wrong!(FormerForgotten if !self.configurations.knows(of) && self.is_ahead(of) => return true);
+        wrong!(RemovedForgotten if !self.needs_watermark(of) => return true);
+        false
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorum::{Incarnation, NodeId};
+
+    use super::*;
+
+    #[test]
+    fn pruning_keeps_members_and_the_most_advanced_former_members() {
+        let peer = |node: u64| {
+            let member = MemberId {
+                node: NodeId(node),
+                incarnation: Incarnation(1),
+            };
+            let watermark = DiskWatermark {
+                promised: Ballot::ZERO,
+                chosen: Slot(100 - node),
+            };
+            (member, watermark)
+        };
+        let mut watermarks = Watermarks::new(DiskWatermark::default(), (1..=100).map(peer).collect());
+        watermarks.prune(|member| member.node.0 > 70);
+        let expected = (1..=MAX_FORMER_MEMBERS as u64).chain(71..=100).map(peer);
+        assert_eq!(watermarks.peers, expected.collect());
     }
 }

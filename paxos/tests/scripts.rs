@@ -155,6 +155,8 @@ fn scripts_see_the_rules_that_no_checker_can() {
         Mutant::GrantReplaced,
         Mutant::MemberReturns,
         Mutant::FormerForgotten,
+        Mutant::RemovedForgotten,
+        Mutant::UnknownConfirmed,
         Mutant::ReadsLentEarly,
         Mutant::ChangedLending,
         Mutant::CommitDetoured,

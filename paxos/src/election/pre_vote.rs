@@ -95,10 +95,13 @@ impl Replica {
     fn send_pre_vote(&mut self, attempt: u64, peers: Vec<MemberId>) {
         let chosen = self.cx.log.chosen();
         for peer in peers {
+            let Some(remembered) = self.watermarks.report_for(&self.cx, peer) else {
+                continue;
+            };
             let request = Canvass {
                 attempt,
                 chosen,
-                remembered: self.watermarks.remembered(peer),
+                remembered,
             };
             self.cx.send(peer, Message::Canvass(request));
         }
@@ -114,6 +117,9 @@ impl Replica {
         if !self.may_vote() {
             return;
         }
+        let Some(remembered) = self.watermarks.report_for(&self.cx, from) else {
+            return;
+        };
         let in_reach = request.chosen >= self.cx.log.trimmed();
         if in_reach && request.attempt != PROBE_ATTEMPT {
             self.yield_to_pre_vote(from);
@@ -130,7 +136,7 @@ impl Replica {
                 granted,
                 promised,
                 chosen,
-                remembered: self.watermarks.remembered(from),
+                remembered,
                 others: self.watermarks.all_remembered(&self.cx),
             }),
         );

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use quorum::{Configuration, SystemSpec};
 
+use crate::mutant::Mutant;
 use crate::plan::membership::members;
 use crate::plan::swarm::Plan;
 use crate::random::{Random, RandomStream};
@@ -16,6 +17,12 @@ const RESIDUES_WITH_KEYSPACES: [u64; 2] = [2, 3];
 /// In a run without options, a seed has keyspaces with placements if `seed % 16` is this value. No seed of a regression
 /// test has this remainder.
 const RESIDUE_WITHOUT_OPTIONS: u64 = 7;
+/// In a run with keyspaces, nodes are often removed while they are down if `seed % 5` is this value.
+const RESIDUE_WITH_OFFLINE_REMOVALS: u64 = 4;
+/// Such a run has at least this many events, so that the removal completes during the faults.
+const OFFLINE_REMOVAL_EVENTS: u64 = 30_000;
+/// For the same reason, faults of one kind are on average at least this many election timeouts apart.
+const OFFLINE_REMOVAL_FAULT_TIMEOUTS: u32 = 128;
 
 /// How the administrator and the leaders of a run use placements (S5 to S8). Times are in rounds of the supervisors.
 #[derive(Copy, Clone, Debug)]
@@ -55,6 +62,12 @@ impl Plan {
             proposal.members = members(self.nodes(), 2);
         }
         self.configuration = Configuration::new(proposal).expect("a majority is valid for any members");
+        if self.has_offline_removals() {
+            self.events = self.events.max(OFFLINE_REMOVAL_EVENTS);
+            for mean in self.faults.every.values_mut() {
+                *mean = (*mean).max(self.tuning.election_timeout * OFFLINE_REMOVAL_FAULT_TIMEOUTS);
+            }
+        }
         // Disk faults and membership changes affect all logs together, so they are injected for the whole machine.
         self.without_disk_loss()
     }
@@ -74,6 +87,12 @@ impl Plan {
         } else {
             self
         }
+    }
+
+    /// Returns whether nodes are often removed while they are down, and then start from an old disk (S3).
+    pub(crate) fn has_offline_removals(&self) -> bool {
+        let is_needed = self.mutant == Some(Mutant::Core(paxos::mutant::Mutant::RemovedForgotten));
+        self.nodes() > 3 && (self.seed % 5 == RESIDUE_WITH_OFFLINE_REMOVALS || is_needed)
     }
 
     /// Returns the plan of one keyspace's log: the same nodes, with independent clients and faults. Log 0 is `default`.

@@ -1,6 +1,6 @@
 //! Mutants of keyspaces, which are several logs on the same nodes.
 
-use super::ExpectedResult::Killed;
+use super::ExpectedResult::{Elsewhere, Killed};
 use super::{CatalogueEntry, Chapter};
 use crate::verification::checker::Property::{Followed, PromisesGrow};
 
@@ -31,6 +31,21 @@ and forgotten it.",
             outcome: "A rolled-back disk has neither the directory nor the roster entry. Only the other nodes can detect that, in the \
 log of `default`.",
             expected: Killed(PromisesGrow),
+        },
+        CatalogueEntry {
+            name: "removed-forgotten",
+            title: "The rolled-back disk of a removed node",
+            change: "A node forgets the watermark of a member that has left the log of `default`, and reports it as zero.",
+            outcome: "A restarted node contacts the members of the previous configuration, and so confirms any disk of the removed node. \
+That node then starts without its promises in a keyspace that still has it as a member.",
+            expected: Killed(PromisesGrow),
+        },
+        CatalogueEntry {
+            name: "unknown-confirmed",
+            title: "A removed node whose watermark is unknown",
+            change: "A node that lacks the watermark of a removed member reports it as zero.",
+            outcome: "Every disk passes that check. The script `a_removed_member_is_not_confirmed_without_its_watermark` tests the rule.",
+            expected: Elsewhere(PromisesGrow),
         },
         CatalogueEntry {
             name: "behind-followed",

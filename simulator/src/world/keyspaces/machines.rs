@@ -5,7 +5,7 @@ use quorum::NodeSet;
 
 use crate::node_index::NodeIndex;
 use crate::random::Random;
-use crate::verification::checker::CheckResult;
+use crate::verification::checker::{CheckResult, Violation};
 use crate::world::cluster::Cluster;
 use crate::world::node::DiskCopy;
 
@@ -29,11 +29,11 @@ impl MultiLogCluster {
         let random = &mut self.random.fork();
         let host = NodeIndex(random.index(self.plan.nodes()) as u8);
         if random.below(CRASH_INTERVAL_ROUNDS) == 0 {
-            for log in 0..self.logs.len() {
-                self.in_log(log, |cluster| cluster.crash_machine(host))?;
-            }
+            self.crash_machine(host)?;
         }
-        if random.below(COPY_INTERVAL_ROUNDS) == 0 {
+        // S3 matters for a copy that predates the keyspace.
+        let keeps_copy = self.plan.has_offline_removals() && self.copies.contains_key(&host);
+        if random.below(COPY_INTERVAL_ROUNDS) == 0 && !keeps_copy {
             self.copy(host);
         }
         if random.below(ROLLBACK_INTERVAL_ROUNDS) == 0 {
@@ -52,6 +52,13 @@ impl MultiLogCluster {
         }
         if random.below(REMOVAL_INTERVAL_ROUNDS) == 0 {
             self.toggle_membership(host);
+        }
+        self.advance_offline_removal(host, random)
+    }
+
+    pub(super) fn crash_machine(&mut self, host: NodeIndex) -> CheckResult {
+        for log in 0..self.logs.len() {
+            self.in_log(log, |cluster| cluster.crash_machine(host))?;
         }
         Ok(())
     }
@@ -77,10 +84,10 @@ impl MultiLogCluster {
 
     /// Rolls a whole disk back to its saved copy. A10 covers only rollbacks that peers can detect, so this happens only
     /// if every peer can detect the rollback, both in the log of `default` and in each other log that the copy
-    /// contains.
-    fn roll_back(&mut self, host: NodeIndex) -> CheckResult {
+    /// contains. Returns whether it happened.
+    pub(super) fn roll_back(&mut self, host: NodeIndex) -> Result<bool, Violation> {
         let Some(WholeDiskCopy(disks)) = self.copies.get(&host) else {
-            return Ok(());
+            return Ok(false);
         };
         let may = self
             .logs
@@ -94,12 +101,11 @@ impl MultiLogCluster {
                     .is_none_or(|disk| is_same && log.detects_rollback(host, disk));
                 noticed && self.survives_disk_loss(log, host)
             });
-        // Peers forget the watermark of a member that they remove, and can then no longer detect its rollback.
-        if !may || disks[DEFAULT_LOG].0.is_none() || self.only_removable_node() == Some(host) {
-            return Ok(());
+        if !may || disks[DEFAULT_LOG].0.is_none() {
+            return Ok(false);
         }
         let Some(WholeDiskCopy(disks)) = self.copies.remove(&host) else {
-            return Ok(());
+            return Ok(false);
         };
         for (log, (disk, record)) in disks.into_iter().enumerate() {
             self.rosters[log][host.index()] = record;
@@ -109,7 +115,7 @@ impl MultiLogCluster {
                 None => self.in_log(log, |cluster| cluster.lose_directory(host))?,
             }
         }
-        Ok(())
+        Ok(true)
     }
 
     /// Erases the directory of one keyspace, but keeps the node's record that it had joined the keyspace (S2).
@@ -122,20 +128,23 @@ impl MultiLogCluster {
         self.in_log(log, |cluster| cluster.lose_directory(host))
     }
 
-    /// In a run with placements, returns the only node that may be removed from the cluster. Real nodes refuse a removal
-    /// that leaves a placement without a leader. Of more than three nodes, the last one shares its region with another.
-    fn only_removable_node(&self) -> Option<NodeIndex> {
-        let nodes = self.plan.nodes();
-        (self.plan.placements.is_some() && nodes > 3).then(|| NodeIndex(nodes as u8 - 1))
+    /// Returns whether the administrator may remove a node from the cluster now. Real nodes refuse a removal that leaves
+    /// a placement without a leader, so in a run with placements each region keeps a node.
+    pub(super) fn may_remove(&self, host: NodeIndex) -> bool {
+        let members = self.plan.configuration.members();
+        let region = &members[host.index()].region;
+        let shares_region = members.iter().filter(|member| member.region == *region).count() > 1;
+        self.plan.nodes() > 3
+            && self.wanted == NodeSet::first(self.plan.nodes() as u8)
+            && (self.plan.placements.is_none() || shares_region)
+            && self.logs.iter().all(|log| log.can_lose(host))
     }
 
     /// Changes the wanted members: if all nodes are wanted, marks `host` for removal, and otherwise marks all nodes as
     /// wanted again.
     fn toggle_membership(&mut self, host: NodeIndex) {
-        let host = self.only_removable_node().unwrap_or(host);
         let all = NodeSet::first(self.plan.nodes() as u8);
-        let may = self.plan.nodes() > 3 && self.logs.iter().all(|log| log.can_lose(host));
-        self.wanted = if self.wanted == all && may {
+        self.wanted = if self.may_remove(host) {
             all.minus(host.set())
         } else {
             all

@@ -12,10 +12,12 @@
 //! | `admin` | removes members, and adds them again with a new disk |
 //! | `placements` | places keyspaces, and adds members to them by hand |
 //! | `machines` | faults of a whole machine, or of one keyspace's directory |
+//! | `offline_removal` | a node is removed while it is down, and then starts from an old disk |
 
 mod admin;
 mod departures;
 mod machines;
+mod offline_removal;
 mod placements;
 mod supervisor;
 
@@ -40,6 +42,7 @@ use crate::world::cluster::{Cluster, RunSummary};
 
 use admin::PendingChange;
 use machines::WholeDiskCopy;
+use offline_removal::OfflineRemoval;
 use placements::PlacementAdmin;
 use supervisor::PendingStep;
 
@@ -73,6 +76,7 @@ pub(crate) struct MultiLogCluster {
     /// The administrator's pending change in each log.
     pending_changes: BTreeMap<usize, PendingChange>,
     copies: BTreeMap<NodeIndex, WholeDiskCopy>,
+    offline_removal: Option<OfflineRemoval>,
     /// The number of the most recent keyspace change request, over all logs.
     last_request_number: u64,
     random: Random,
@@ -104,6 +108,7 @@ impl MultiLogCluster {
             wanted: NodeSet::first(plan.nodes() as u8),
             pending_changes: BTreeMap::new(),
             copies: BTreeMap::new(),
+            offline_removal: None,
             last_request_number: 0,
             random: Random::new(!plan.seed, RandomStream::Faults),
             now: TrueTime::START,
@@ -133,6 +138,7 @@ impl MultiLogCluster {
 
     fn run_recovery_phase(&mut self) -> CheckResult {
         (self.is_recovering, self.wanted) = (true, NodeSet::first(self.plan.nodes() as u8));
+        self.end_offline_removal()?;
         let mut timeout = Duration::ZERO;
         for log in 0..self.logs.len() {
             timeout += self.in_log(log, Cluster::heal)?;

@@ -171,7 +171,9 @@ impl MultiLogCluster {
         let Some(catalogue_row) = catalogue_row else {
             return Ok(());
         };
-        if (self.plan.placements).is_some_and(|placements| self.random.below(placements.step_interval) > 0) {
+        if self.offline_removal.is_some()
+            || (self.plan.placements).is_some_and(|placements| self.random.below(placements.step_interval) > 0)
+        {
             return Ok(());
         }
         if let Some(awaited) = self.begin_step(log, host, &own, &catalogue_row, &cluster)? {
