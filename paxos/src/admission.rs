@@ -18,6 +18,7 @@ use crate::configurations::index_of;
 use crate::context::Context;
 use crate::message::MemberId;
 use crate::mutant::{Mutant, mutated};
+use crate::numbering::tag;
 use crate::watermark::Watermarks;
 
 impl Context {
@@ -41,6 +42,9 @@ impl Watermarks {
     fn may_have_left(&self, cx: &Context, member: MemberId) -> bool {
         let genesis = &cx.options.genesis;
         let changed = cx.configurations.newest().epoch() > genesis.epoch();
-        (changed && !cx.is_ahead(member)) || index_of(genesis, member).is_some() || self.remembers(member)
+        // L12, X4: incarnations with the same tag would use the same ballots and process numbers.
+        let replaced = cx.configurations.newest().member(member.node);
+        let shares_tag = replaced.is_some_and(|replaced| tag(replaced.incarnation) == tag(member.incarnation));
+        shares_tag || (changed && !cx.is_ahead(member)) || index_of(genesis, member).is_some() || self.remembers(member)
     }
 }

@@ -8,7 +8,7 @@ use quorum::NodeId;
 /// ballot.
 #[derive(Copy, Clone, Eq, PartialEq, Ord, PartialOrd, Hash)]
 pub struct Ballot {
-    /// Increases with every campaign in the cluster. It is 0 only in [`Ballot::ZERO`].
+    /// Increases with every campaign in the cluster, not always by one (L12). It is 0 only in [`Ballot::ZERO`].
     pub round: u64,
     /// The leader of this ballot.
     pub leader: NodeId,

@@ -11,7 +11,7 @@ use crate::election::Role;
 use crate::event::Event;
 use crate::lease::LeaseRelease;
 use crate::message::{self, MemberId, Message};
-use crate::mutant::{Mutant, mutated, wrong};
+use crate::mutant::wrong;
 use crate::phase_one::PhaseOne;
 use crate::replica::Replica;
 use crate::time::Time;
@@ -29,8 +29,6 @@ pub(crate) struct Candidacy {
     resend_at: Time,
     /// The delay before the next retransmission.
     backoff: Duration,
-    /// How long phase 1 took, once it is done.
-    done: Option<Duration>,
 }
 
 impl Candidacy {
@@ -80,14 +78,13 @@ impl Replica {
         let promise = self.acceptor.promise(ballot);
         let mut from = self.cx.log.chosen().next();
         wrong!(PreparedFromLast => from = self.cx.log.last().next());
-        let phase_one = PhaseOne::new(ballot, from, self.cx.log.chosen(), release);
+        let phase_one = PhaseOne::new(ballot, from, release);
         self.role = Role::Candidate(Candidacy {
             phase_one,
             started: self.cx.now,
             prepares_sent: false,
             resend_at: self.cx.now + self.cx.effective_timeout(),
             backoff: self.cx.effective_timeout(),
-            done: None,
         });
         self.election.reset_campaign_timeout(&self.cx);
         self.cx.event(Event::Preparing(ballot));
@@ -170,10 +167,11 @@ impl Replica {
             _ => return,
         };
         wrong!(PromiseCountedTwice if phase_one.promised().contains(&from) => phase_one.invent_promise(members));
-        let Some(missing) = phase_one.add_page(from, ballot, (first, to), votes, chosen.max(trimmed)) else {
+        let decided = chosen.max(trimmed);
+        let Some(missing) = phase_one.add_page(from, ballot, (first, to), votes, decided) else {
             return;
         };
-        let (decided, release) = (phase_one.decided(), phase_one.release());
+        let release = phase_one.release();
         if let Some(next) = missing {
             // L1: a `Prepare` for this ballot was already sent, so this node's own promise is durable.
             if from == self.cx.me() {
@@ -191,8 +189,8 @@ impl Replica {
         }
     }
 
-    /// Becomes the leader once a phase-1 quorum has promised and every slot that it reported as decided is learned
-    /// (L7). Those slots may hold a newer configuration, whose members must then promise too.
+    /// Becomes the leader once a phase-1 quorum has promised and every slot that this quorum reported as decided is
+    /// learned (L7). Those slots may hold a newer configuration, whose members must then promise too.
     ///
     /// L3 ii, R3: the quorum must belong to the configuration of the first slot after the chosen prefix. If another
     /// configuration governs later slots of the window, its members can promise after this node has become leader. The
@@ -206,18 +204,9 @@ impl Replica {
         if !candidacy.phase_one.has_quorum(self.cx.configurations.of(first), first) {
             return;
         }
-        if candidacy.done.is_none() {
-            let took = now.since(candidacy.started);
-            candidacy.done = Some(took);
-            self.cx.event(Event::PhaseOne { took });
-        }
-        if candidacy.phase_one.decided() > chosen && !mutated(Mutant::DecidedIgnored) {
-            return;
-        }
-        let phase_one = core::mem::replace(
-            &mut candidacy.phase_one,
-            PhaseOne::new(Ballot::ZERO, chosen, chosen, None),
-        );
+        let took = now.since(candidacy.started);
+        self.cx.event(Event::PhaseOne { took });
+        let phase_one = core::mem::replace(&mut candidacy.phase_one, PhaseOne::new(Ballot::ZERO, chosen, None));
         self.become_leader(phase_one);
     }
 

@@ -43,7 +43,7 @@ pub(crate) struct CatchUp {
     /// too.
     preferred_peer: Option<MemberId>,
     /// Peers that could not help since the chosen prefix last grew.
-    tried: Vec<NodeId>,
+    tried: Vec<MemberId>,
     /// The peers that have reported, since the chosen prefix last grew, that they have trimmed the next needed slot.
     /// Each is listed with the last slot that it has trimmed.
     trimmed: Vec<(MemberId, Slot)>,
@@ -97,6 +97,13 @@ impl CatchUp {
     }
 }
 
+/// Returns whether `peers` has a later incarnation of this member's node.
+fn is_replaced(member: MemberId, peers: &[MemberId]) -> bool {
+    peers
+        .iter()
+        .any(|other| other.node == member.node && other.incarnation > member.incarnation)
+}
+
 impl Replica {
     /// Schedules a fetch if chosen slots are missing.
     pub(crate) fn advance_catch_up(&mut self) {
@@ -145,7 +152,7 @@ impl Replica {
         if let Some(asked) = self.catch_up.asked.take() {
             self.catch_up.halvings = (self.catch_up.halvings + 2).min(MAX_HALVINGS);
             if !grows {
-                self.catch_up.tried.push(asked.node);
+                self.catch_up.tried.push(asked);
                 self.catch_up.preferred_peer = None;
             }
         }
@@ -160,22 +167,20 @@ impl Replica {
 
     /// Returns the peers that may have the missing slots. Those slots may hold changes that replace every known member,
     /// so the list also includes the current leader and a node that has sent a pre-vote.
+    ///
+    /// C9: an incarnation that is being replaced comes last, because it has usually stopped. If it runs, it may be the
+    /// only node that knows the slots to be chosen.
     pub(crate) fn sources(&self) -> Vec<MemberId> {
-        let mut sources: Vec<MemberId> = Vec::new();
+        let mut sources = self.cx.peers();
         let leader = self.election.leader().map(|(_, leader)| leader);
-        for peer in self
-            .cx
-            .peers()
-            .into_iter()
-            .chain(self.catch_up.ahead_peer)
-            .chain(leader)
-        {
-            match sources.iter_mut().find(|source| source.node == peer.node) {
-                // Only the newest incarnation of a node responds.
-                Some(source) => *source = peer.max(*source),
-                None => sources.push(peer),
+        for peer in self.catch_up.ahead_peer.into_iter().chain(leader) {
+            if !sources.contains(&peer) {
+                sources.push(peer);
             }
         }
+        let all = sources.clone();
+        wrong!(ReplacedSourceSkipped => sources.retain(|peer| !is_replaced(*peer, &all)));
+        sources.sort_by_key(|peer| is_replaced(*peer, &all));
         sources
     }
 
@@ -183,13 +188,14 @@ impl Replica {
         if self.cx.log.chosen() > self.catch_up.since {
             self.catch_up.reset_attempts();
         }
-        let mut peers = self.sources();
+        let sources = self.sources();
+        let mut peers = sources.clone();
         let server = self.catch_up.preferred_peer;
         peers.sort_by_key(|peer| {
-            let is_lost = self.election.is_lost_leader(&self.cx, peer.node);
+            let is_lost = self.election.is_lost_leader(&self.cx, peer.node) || is_replaced(*peer, &sources);
             (Some(*peer) != server, is_lost, self.cx.round_trip(peer.node))
         });
-        let untried = |tried: &[NodeId]| peers.iter().copied().find(|peer| !tried.contains(&peer.node));
+        let untried = |tried: &[MemberId]| peers.iter().copied().find(|peer| !tried.contains(peer));
         let mut next = untried(&self.catch_up.tried);
         if next.is_none() {
             if self.catch_up.needs_snapshot(&peers) {
@@ -201,7 +207,7 @@ impl Replica {
             }
             // A peer that has trimmed the next slot need not be asked again.
             self.catch_up.second_pass = !self.catch_up.trimmed.is_empty();
-            self.catch_up.tried = self.catch_up.trimmed.iter().map(|(peer, _)| peer.node).collect();
+            self.catch_up.tried = self.catch_up.trimmed.iter().map(|(peer, _)| *peer).collect();
             next = untried(&self.catch_up.tried);
         }
         let Some(peer) = next.or(peers.first().copied()) else {
@@ -322,7 +328,7 @@ impl Replica {
             if self.cx.log.chosen() > self.catch_up.since {
                 self.catch_up.reset_attempts();
             } else {
-                self.catch_up.tried.push(from.node);
+                self.catch_up.tried.push(from);
             }
             if self.cx.log.chosen() >= self.cx.log.known() {
                 return;
@@ -371,7 +377,7 @@ impl Replica {
         if self.catch_up.asked == Some(from) {
             self.catch_up.asked = None;
             self.catch_up.preferred_peer = None;
-            self.catch_up.tried.push(from.node);
+            self.catch_up.tried.push(from);
             self.catch_up.trimmed.insert(0, (from, trimmed));
             self.fetch();
             return;
@@ -380,7 +386,7 @@ impl Replica {
         // peers are asked for a snapshot first.
         let catch_up = &mut self.catch_up;
         let counted = catch_up.trimmed.iter().any(|(peer, _)| *peer == from);
-        if catch_up.tried.contains(&from.node) && !counted && trimmed > self.cx.log.chosen() {
+        if catch_up.tried.contains(&from) && !counted && trimmed > self.cx.log.chosen() {
             catch_up.trimmed.push((from, trimmed));
         }
     }

@@ -70,7 +70,8 @@ pub enum ChangeRejection {
         /// The newest configuration.
         newest: Epoch,
     },
-    /// R5: too few of the new voters are reachable and caught up to form a quorum of each phase.
+    /// R5: too few of the new voters are reachable and caught up to form a quorum of each phase, or none of them can
+    /// lead.
     Behind {
         /// The number of voters that are reachable and caught up.
         caught_up: u8,
@@ -117,7 +118,7 @@ impl fmt::Display for ChangeRejection {
             }
             ChangeRejection::Behind { caught_up, voters } => write!(
                 f,
-                "only {caught_up} of its {voters} voters are reachable and caught up, too few for a quorum: nothing could be chosen"
+                "only {caught_up} of its {voters} voters are reachable and caught up, and they lack a quorum or a node that can lead: nothing could be chosen"
             ),
             ChangeRejection::OneDisk { node } => write!(
                 f,

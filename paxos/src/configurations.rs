@@ -13,7 +13,7 @@ use quorum::{Configuration, NodeSet, Phase, QuorumSystem};
 use crate::ballot::Slot;
 use crate::change::{ChangeRejection, ConfigChange};
 use crate::message::MemberId;
-use crate::mutant::{Mutant, mutated};
+use crate::mutant::{Mutant, mutated, wrong};
 
 /// The maximum number of configurations kept: one in force and one pending.
 const MAX_CONFIGURATIONS: usize = 2;
@@ -160,10 +160,15 @@ impl Configurations {
         self.from.len() > 1
     }
 
-    /// Returns the configurations that govern the slots in `(chosen, chosen + α]`, oldest first. Each comes with the
-    /// first slot that it governs in that range. The result is never empty.
+    /// Returns the known configurations that govern slots after `chosen`, oldest first. Each comes with the first such
+    /// slot. The result is never empty.
+    ///
+    /// R10: this includes a configuration that begins beyond the window. A restarted node can know one, because its
+    /// journal may record a configuration without the chosen prefix (A10).
     pub(crate) fn governing(&self, chosen: Slot) -> impl Iterator<Item = (Slot, &Configuration)> {
-        let (next, last) = (chosen.next(), chosen.plus(self.alpha()));
+        let next = chosen.next();
+        let mut last = Slot(u64::MAX);
+        wrong!(DistantConfigurationIgnored => last = chosen.plus(self.alpha()));
         let first = self.from.partition_point(|(from, _)| *from <= next).max(1) - 1;
         let later = self.from[first + 1..].iter().take_while(move |(from, _)| *from <= last);
         let later = later.map(|(from, configuration)| (*from, configuration));
@@ -175,7 +180,7 @@ impl Configurations {
         index_of(self.newest(), member).is_some()
     }
 
-    /// Returns whether every configuration that governs a slot in `(chosen, chosen + α]` has a quorum. `acks` returns
+    /// Returns whether every configuration that governs a slot after `chosen` has a quorum. `acks` returns
     /// the acknowledging members of a given configuration.
     pub(crate) fn all_have_quorum(&self, chosen: Slot, phase: Phase, acks: impl Fn(&Configuration) -> NodeSet) -> bool {
         let phase = match phase {
@@ -206,7 +211,7 @@ impl Configurations {
             .any(|(_, configuration)| index_of(configuration, member).is_some())
     }
 
-    /// Returns whether this member may lead in a configuration that governs a slot in `(chosen, chosen + α]`.
+    /// Returns whether this member may lead in a configuration that governs a slot after `chosen`.
     pub(crate) fn may_lead(&self, chosen: Slot, member: MemberId) -> bool {
         self.governing(chosen)
             .any(|(_, configuration)| may_lead(configuration, member))

@@ -26,6 +26,7 @@ use crate::event::Event;
 use crate::leader::LeaderState;
 use crate::message::MemberId;
 use crate::mutant::{Mutant, mutated, wrong};
+use crate::numbering;
 use crate::replica::{Replica, members};
 use crate::time::Time;
 
@@ -211,7 +212,7 @@ impl Election {
 
     /// L1: returns the ballot for this node's next campaign, which is above its promise and every ballot it has seen.
     pub(crate) fn next_ballot(&self, cx: &Context, promised: Ballot) -> Ballot {
-        self.highest.max(promised).next_for(cx.me().node)
+        numbering::next_ballot(cx.me(), self.highest.max(promised))
     }
 
     /// L6: returns the leader's ballot, once all slots that its phase 1 recovered have been passed to the applier.
@@ -258,6 +259,17 @@ impl Replica {
     fn is_passive(&self) -> bool {
         self.cx.lacks_state()
             || !(self.only_probes() || self.reconfiguration.may_campaign(&self.cx) && self.cx.has_space())
+    }
+
+    /// E10: ends the pre-vote or the campaign of a node that has learned that it may not lead. As a candidate it would
+    /// deny the pre-votes of all others.
+    pub(crate) fn withdraw_if_ineligible(&mut self) {
+        if matches!(self.role, Role::PreCandidate(_) | Role::Candidate(_))
+            && !self.reconfiguration.may_campaign(&self.cx)
+            && !mutated(Mutant::DemotedCandidateStays)
+        {
+            self.become_follower();
+        }
     }
 
     pub(crate) fn election_deadline(&self) -> Time {
@@ -337,6 +349,19 @@ impl Replica {
             && let Some(deadline) = self.election.failover.on_port_closed(&self.cx, node)
         {
             self.election.timeout_at = self.election.timeout_at.min(deadline);
+        }
+    }
+
+    /// K6: reports the lease term in the applied log ([`Lessor::term`](crate::Lessor::term)). A leader with a lower
+    /// ballot could neither renew nor expire client leases, so it steps down, and the next campaign exceeds the term.
+    /// Such a leader exists if the quorums of two configurations do not intersect. Like [`Replica::step`], this may
+    /// change the replica's deadline and produce outputs.
+    pub fn on_logged_term(&mut self, now: Time, term: Ballot) {
+        wrong!(LoggedTermIgnored => return);
+        self.election.highest = self.election.highest.max(term);
+        if self.own_ballot().is_some_and(|own| own < term) {
+            self.cx.begin_step(now);
+            self.step_down(term);
         }
     }
 

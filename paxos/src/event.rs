@@ -119,7 +119,7 @@ pub enum Event {
         /// The members that had voted by then, as indexes in the slot's configuration.
         voters: NodeSet,
     },
-    /// A phase-1 quorum promised.
+    /// A phase-1 quorum promised, and the slots that it reported as chosen are learned.
     PhaseOne {
         /// How long it took.
         took: Duration,

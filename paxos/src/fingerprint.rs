@@ -22,6 +22,7 @@ impl Replica {
             watermarks: extents,
             // Not hashed: without leases no read lease is granted, and staleness does not affect behaviour.
             leases: _,
+            freshness: _,
             leader_clock: _,
             read_leases: _,
             learner,

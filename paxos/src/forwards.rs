@@ -155,6 +155,11 @@ impl Replica {
             // the message, so a rejection could be wrong.
             return false;
         }
+        if origin == self.cx.me().node && !mutated(Mutant::OwnNodeForwards) {
+            // X2: the sender is another incarnation of this node, whose requests would be mistaken for this process's
+            // own. It retries them at the next leader (R8).
+            return false;
+        }
         let judged = self.proposals.forwards.seen.entry((origin, boot)).or_default();
         // A duplicate is ignored: accepting its commands could execute them twice, and rejecting them would be wrong if
         // the original was accepted. The sender eventually times out and reports the outcome as unknown.

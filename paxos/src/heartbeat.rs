@@ -156,8 +156,7 @@ impl LeaderContext<'_> {
             self.cx.send(peer, heartbeat);
         }
         if let Some(confirmed) = confirmed {
-            self.leases
-                .record_freshness(self.cx, chosen.max(horizon), now.before(confirmed));
+            self.freshness.record(self.cx, chosen.max(horizon), now, confirmed);
         }
         self.trimming
             .record_flushed_by_all(self.cx, self.reconfiguration, everywhere);
@@ -208,7 +207,7 @@ impl Replica {
         self.trimming
             .record_flushed_by_all(&mut self.cx, &self.reconfiguration, everywhere);
         self.retire_before(oldest);
-        self.leases.record_heartbeat(&self.cx, &pulse, chosen.max(horizon));
+        self.freshness.record_heartbeat(&self.cx, &pulse, chosen.max(horizon));
         self.leader_clock.record_heartbeat(&mut self.cx, ballot, &pulse);
         // E3: a leader without a quorum gets no lease, so that it cannot delay the election of another.
         let granted = (healthy || mutated(Mutant::AilingFollowed))

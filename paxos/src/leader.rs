@@ -358,7 +358,7 @@ impl LeaderContext<'_> {
         let mut origins = self.cx.far_origins(&proposal.1);
         self.leading.record_sources(self.cx, &proposal.1, &origins);
         self.leading.far_writers.record(self.cx, bytes, &origins);
-        let witnesses = self.leading.witnesses(self.cx, self.read_leases, &origins);
+        let witnesses = self.leading.witnesses(self.cx, self.read_leases, &proposal.1, &origins);
         if slot <= horizon {
             // N9: send full payloads for a recovered value, because its origin nodes may have dropped their commands.
             origins.clear();

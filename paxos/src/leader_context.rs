@@ -15,6 +15,7 @@ use crate::queries::QueryTracker;
 use crate::reads::ReadTracker;
 use crate::reconfiguration::Reconfiguration;
 use crate::replica::Replica;
+use crate::staleness::Freshness;
 use crate::trimming::LogTrimmer;
 use crate::watermark::Watermarks;
 
@@ -26,6 +27,7 @@ pub(crate) struct LeaderContext<'a> {
     pub(crate) election: &'a mut Election,
     pub(crate) watermarks: &'a Watermarks,
     pub(crate) leases: &'a mut LeaseState,
+    pub(crate) freshness: &'a mut Freshness,
     pub(crate) leader_clock: &'a mut LeaderClock,
     pub(crate) read_leases: &'a mut ReadLeaseState,
     pub(crate) trimming: &'a mut LogTrimmer,
@@ -45,6 +47,7 @@ impl Replica {
             election: &mut self.election,
             watermarks: &self.watermarks,
             leases: &mut self.leases,
+            freshness: &mut self.freshness,
             leader_clock: &mut self.leader_clock,
             read_leases: &mut self.read_leases,
             trimming: &mut self.trimming,

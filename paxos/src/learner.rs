@@ -135,7 +135,7 @@ impl Replica {
     pub(crate) fn on_applied(&mut self, slot: Slot) {
         self.cx.log.raise_applied(slot);
         self.cx.log.evict(self.cx.options.cache_bytes, self.cx.persisted());
-        self.leases.on_applied(&self.cx);
+        self.freshness.on_applied(&self.cx);
         self.queries.dispatch_ready(&mut self.cx);
         self.reads.answer_ready_reads(&mut self.cx);
     }

@@ -18,7 +18,7 @@ use core::time::Duration;
 
 use quorum::{Configuration, NodeSet, Phase, QuorumSystem};
 
-use crate::ballot::{Ballot, Slot};
+use crate::ballot::Ballot;
 use crate::context::Context;
 use crate::event::Event;
 use crate::follower::FollowerProgress;
@@ -113,16 +113,12 @@ struct LeaseGrant {
     until: Time,
 }
 
-/// The lease that this node has granted, and the freshness of its state.
+/// The lease that this node has granted.
 #[derive(Clone, Hash, Debug, Default)]
 pub(crate) struct LeaseState {
     grant: Option<LeaseGrant>,
     /// D4: the time by which all leases granted by earlier processes have expired.
     free_at: Time,
-    /// The applied state contains everything that was chosen by this time.
-    fresh_as_of: Option<Time>,
-    /// A prefix and a time: once the prefix is applied, the state contains everything that was chosen by that time.
-    pending_freshness: Option<(Slot, Time)>,
 }
 
 impl LeaseState {
@@ -182,44 +178,6 @@ impl LeaseState {
     /// Drops the grant to a lower ballot when `ballot` is promised. That lease has expired or was released.
     pub(crate) fn forget_grant(&mut self, ballot: Ballot) {
         self.grant.take_if(|grant| grant.ballot < ballot);
-    }
-
-    /// Records that every slot chosen by time `at` is at or below `prefix`.
-    pub(crate) fn record_freshness(&mut self, cx: &Context, prefix: Slot, at: Time) {
-        if prefix <= cx.log.applied() {
-            self.fresh_as_of = self.fresh_as_of.max(Some(at));
-        } else if self.pending_freshness.is_none() {
-            // Keep the first pending prefix until it is applied. Replacing it with later ones could postpone the update
-            // for ever.
-            self.pending_freshness = Some((prefix, at));
-        }
-    }
-
-    /// Updates the freshness from a heartbeat that echoes this node's own timestamp. Every slot chosen by then is at or
-    /// below `prefix`.
-    pub(crate) fn record_heartbeat(&mut self, cx: &Context, pulse: &HeartbeatTiming, prefix: Slot) {
-        if let (Some(heard), Some(confirmed)) = (pulse.heard, pulse.confirmed)
-            && heard.boot == cx.options.boot
-        {
-            // The heartbeat was sent after this node's response had arrived, so no earlier than `heard.at`.
-            let from_arrival = mutated(Mutant::FreshFromArrival);
-            let at = if from_arrival {
-                cx.now
-            } else {
-                heard.at.before(confirmed)
-            };
-            self.record_freshness(cx, prefix, at);
-        }
-    }
-
-    /// Updates the freshness after more slots were applied.
-    pub(crate) fn on_applied(&mut self, cx: &Context) {
-        if let Some((prefix, at)) = self.pending_freshness
-            && prefix <= cx.log.applied()
-        {
-            self.pending_freshness = None;
-            self.fresh_as_of = self.fresh_as_of.max(Some(at));
-        }
     }
 }
 
@@ -325,13 +283,6 @@ impl Replica {
         self.role
             .leading()
             .is_some_and(|leading| leading.holds_lease(&self.cx, at))
-    }
-
-    /// D6: returns an upper bound on the age of the applied state at local time `at`. The state contains everything
-    /// that was chosen that long ago. Returns `None` if this process has no bound yet.
-    #[must_use]
-    pub fn staleness(&self, at: Time) -> Option<Duration> {
-        self.leases.fresh_as_of.map(|fresh| at.since(fresh))
     }
 
     /// Builds the timing fields of a heartbeat response.

@@ -156,7 +156,11 @@ impl Lessor {
     /// K3: records that the leader of ballot `term` now runs the timers. If that is this node, every lease restarts
     /// with its full TTL.
     pub fn begin_term(&mut self, now: Time, term: Ballot) {
-        self.term = self.term.max(term);
+        // K5: a term that is reported again must not revive the leases whose expiry is proposed.
+        if term <= self.term {
+            return;
+        }
+        self.term = term;
         if self.is_primary() {
             self.reset_timers(now);
         }
@@ -187,6 +191,12 @@ impl Lessor {
         if self.is_primary() {
             self.reset_timers(now);
         }
+    }
+
+    /// K6: returns the newest term that the applied log has reported.
+    #[must_use]
+    pub fn term(&self) -> Ballot {
+        self.term
     }
 
     /// K3: returns the term that must be recorded in the log before this node may run the timers.

@@ -15,6 +15,7 @@
 //! | `leader_context` | the leader's state, borrowed together with the other components |
 //! | `log`, `ballot`, `value` | the slots that a node holds, their ballots and content |
 //! | `message`, `member` | the messages between nodes, and their addresses |
+//! | `numbering` | ballot rounds and process numbers that are unique to an incarnation (L12, X4) |
 //! | `acceptor` | promises and votes (A1–A3, A8, A9, L10) |
 //! | `leader` | proposals, counting votes, announcing (L3–L5, L8) |
 //! | `heartbeat`, `follower` | heartbeats, health, and the progress of each member (D1, E3) |
@@ -35,7 +36,8 @@
 //! | `paths` | round trips |
 //! | `transfer` | leadership transfer (E4) |
 //! | `reads` | linearizable reads (D1, D2, D6) |
-//! | `lease` | leader leases, and the staleness of a state (D3–D5, D7) |
+//! | `lease` | leader leases (D3–D5, D7) |
+//! | `staleness` | the bound on the age of the applied state (D6) |
 //! | `local_reads`, `read_lease` | reads at every node, under read leases (D10–D15) |
 //! | `clock_rate` | detection of clock drift (D8) |
 //! | `queries` | queries that only the leader can answer (K2) |
@@ -98,6 +100,7 @@ mod member;
 pub mod message;
 pub mod mutant;
 mod mutant_helpers;
+mod numbering;
 mod options;
 mod outstanding;
 mod paths;
@@ -116,6 +119,7 @@ mod retransmission;
 mod rng;
 mod snapshot;
 mod space;
+mod staleness;
 mod status;
 mod time;
 mod transfer;
@@ -138,6 +142,7 @@ pub use lease::{AckTiming, HeartbeatTiming, LeaseOptions, LeaseRelease, ProcessT
 pub use lessor::{Lessor, RenewalResult, TimeToLive, is_expiry_valid};
 pub use local_reads::{ReadLeaseDenial, ReadLeaseOptions, ReadLeaseStatus};
 pub use message::{ClusterId, Envelope, MemberId, Message, MessagePriority, SnapshotId, Vote};
+pub use numbering::next_process_number;
 pub use options::{Options, RecoveredState};
 pub use paths::PeerPath;
 pub use queries::{LeaderQuery, QueryOrigin};

@@ -410,4 +410,38 @@ mutants! {
     DoubtRefused = "doubt-refused", "X2";
     /// A retried command whose outcome was unknown can be rejected like a new one.
     DoubtForgotten = "doubt-forgotten", "X2";
+    /// A known configuration is ignored while it begins beyond the window.
+    DistantConfigurationIgnored = "distant-configuration-ignored", "R10";
+    /// A configuration change has witnesses.
+    ChangeWitnessed = "change-witnessed", "C8";
+    /// The next ballot round does not depend on the incarnation.
+    IncarnationsShareBallots = "incarnations-share-ballots", "L12";
+    /// The next process number does not depend on the incarnation.
+    IncarnationsShareProcesses = "incarnations-share-processes", "X4";
+    /// A leader waits for every slot that any promise has reported as chosen.
+    LatePromiseAwaited = "late-promise-awaited", "L11";
+    /// A leader does not request a promise again that has reported slots which the leader lacks.
+    PromiseNotRenewed = "promise-not-renewed", "L11";
+    /// A candidate that may no longer lead stays a candidate.
+    DemotedCandidateStays = "demoted-candidate-stays", "E10";
+    /// A change is proposed although no reachable node may lead afterwards.
+    LeaderlessChangeAccepted = "leaderless-change-accepted", "R5";
+    /// Nothing is trimmed while a configuration's record waits for disk space.
+    TrimAwaitsSpace = "trim-awaits-space", "C4";
+    /// The reported staleness never exceeds the time since the clock's origin.
+    StalenessCapped = "staleness-capped", "D6";
+    /// The reported staleness does not allow for clock drift.
+    StalenessWithoutDrift = "staleness-without-drift", "D6";
+    /// A node never fetches slots from an incarnation that is being replaced.
+    ReplacedSourceSkipped = "replaced-source-skipped", "C9";
+    /// A leader without a quorum keeps requesting promises from a new configuration.
+    UnhealthyLeaderPrepares = "unhealthy-leader-prepares", "E3";
+    /// A leader accepts requests that another incarnation of its node has forwarded.
+    OwnNodeForwards = "own-node-forwards", "X2";
+    /// A leader continues although the log has a higher lease term than its ballot.
+    LoggedTermIgnored = "logged-term-ignored", "K6";
+    /// A joining node believes that it was removed by a configuration from before its admission.
+    JoiningNodeRetired = "joining-node-retired", "R6";
+    /// The log is retained for a snapshot's receiver as long as it repeats the same request.
+    StalledReaderRetained = "stalled-reader-retained", "C4";
 }

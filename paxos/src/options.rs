@@ -20,7 +20,7 @@ pub struct Options {
     pub cluster: ClusterId,
     /// This node with the incarnation of its disk.
     pub me: MemberId,
-    /// The boot ID, which identifies this process. It is random for each start.
+    /// The number of this process, from [`next_process_number`](crate::next_process_number).
     pub boot: u64,
     /// The configuration of slot 1 onwards.
     pub genesis: Configuration,

@@ -29,13 +29,13 @@ pub(crate) struct PhaseOne {
     promised: Vec<MemberId>,
     /// The highest-ballot vote of each slot among the promises (L3 iii).
     votes: BTreeMap<Slot, (Ballot, Value)>,
-    /// Every slot up to here is decided, according to a promise (L7).
-    decided: Slot,
+    /// L7: the prefix that each member has reported as decided. Its promise has no votes for those slots.
+    decided: BTreeMap<MemberId, Slot>,
 }
 
 impl PhaseOne {
     /// Starts collecting promises of `ballot` for the slots from `from` on. The earlier slots are known to be chosen.
-    pub(crate) fn new(ballot: Ballot, from: Slot, chosen: Slot, release: Option<LeaseRelease>) -> PhaseOne {
+    pub(crate) fn new(ballot: Ballot, from: Slot, release: Option<LeaseRelease>) -> PhaseOne {
         PhaseOne {
             ballot,
             from,
@@ -44,7 +44,7 @@ impl PhaseOne {
             pages: BTreeMap::new(),
             promised: Vec::new(),
             votes: BTreeMap::new(),
-            decided: chosen,
+            decided: BTreeMap::new(),
         }
     }
 
@@ -57,10 +57,23 @@ impl PhaseOne {
         self.release
     }
 
-    /// L7: returns the last slot that a promise reports as decided. All slots up to it must be learned before anything
-    /// is proposed.
-    pub(crate) fn decided(&self) -> Slot {
-        self.decided
+    /// L7: returns whether the member's promise reports `slot` as decided, and therefore lacks its vote there.
+    pub(crate) fn reports_decided(&self, member: MemberId, slot: Slot) -> bool {
+        self.decided.get(&member).is_some_and(|decided| *decided >= slot)
+    }
+
+    /// L11: drops the member's complete promise if it reports `first` as decided, so that it is requested again. The
+    /// member may have restarted, and hold only a vote for a slot that it knew to be chosen. No node can serve that slot.
+    pub(crate) fn discard_if_ahead(&mut self, member: MemberId, first: Slot) {
+        if self.promised.contains(&member)
+            && self.reports_decided(member, first)
+            && !mutated(Mutant::PromiseNotRenewed)
+            && !mutated(Mutant::LatePromiseAwaited)
+        {
+            self.promised.retain(|other| *other != member);
+            self.pages.remove(&member);
+            self.decided.remove(&member);
+        }
     }
 
     /// Returns the members whose promise is complete.
@@ -94,10 +107,11 @@ impl PhaseOne {
         missing.map(|member| (member, self.expected(member))).collect()
     }
 
-    /// L3 ii: returns the members of `configuration` whose promise covers every slot from `first` on.
+    /// L3 ii, L7: returns the members of `configuration` whose promise covers every slot from `first` on.
     fn promisers(&self, configuration: &Configuration, first: Slot) -> NodeSet {
         let speaks = |member: &&MemberId| self.newcomers.get(member).is_none_or(|from| *from <= first);
-        let whole = self.promised.iter().filter(speaks);
+        let has_votes = |member: &&MemberId| !self.reports_decided(**member, first) || mutated(Mutant::DecidedIgnored);
+        let whole = self.promised.iter().filter(speaks).filter(has_votes);
         whole.filter_map(|member| index_of(configuration, *member)).collect()
     }
 
@@ -117,8 +131,8 @@ impl PhaseOne {
         if (old || repeated || first != self.expected(from)) && !(repeated && mutated(Mutant::PromiseCountedTwice)) {
             return None;
         }
-        // L7, L10: slots that an acceptor reports as decided are learned, never proposed.
-        self.decided = self.decided.max(decided);
+        let reported = self.decided.entry(from).or_default();
+        *reported = decided.max(*reported);
         let top = votes.iter().map(|vote| vote.ballot).max();
         for vote in votes {
             wrong!(AdoptByAcceptor if Some(vote.ballot) < top => continue);

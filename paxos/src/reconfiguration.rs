@@ -16,7 +16,7 @@ use quorum::{Configuration, Epoch, Member, NodeId, NodeSet, Phase, QuorumSystem}
 
 use crate::ballot::Slot;
 use crate::change::{ChangeRejection, ConfigChange, RiskWaivers};
-use crate::configurations::may_lead;
+use crate::configurations::{Configurations, may_lead};
 use crate::context::Context;
 use crate::effect::{Outcome, Output, Record, RejectionReason, RequestId};
 use crate::election::{Election, Role};
@@ -34,8 +34,8 @@ use crate::value::Value;
 /// The progress of configuration changes, tracked in every role.
 #[derive(Clone, Hash, Debug)]
 pub(crate) struct Reconfiguration {
-    /// The newest epoch written to the journal.
-    recorded: u64,
+    /// The slot of the first change whose configuration is not written to the journal yet.
+    unrecorded: Option<Slot>,
     /// The newest epoch reported as in force.
     in_force: u64,
     /// The changes up to this slot were already processed by earlier processes.
@@ -45,12 +45,14 @@ pub(crate) struct Reconfiguration {
 }
 
 impl Reconfiguration {
-    /// Creates the state from the epochs and the chosen prefix recovered from disk.
-    pub(crate) fn new(recorded: Epoch, in_force: Epoch, replayed: Slot) -> Reconfiguration {
+    /// Creates the state from the configurations and the chosen prefix recovered from disk.
+    pub(crate) fn new(configurations: &Configurations, genesis: Epoch, chosen: Slot) -> Reconfiguration {
+        let last_change = Slot(configurations.newest_from().0.saturating_sub(configurations.alpha()));
         Reconfiguration {
-            recorded: recorded.0,
-            in_force: in_force.0,
-            replayed,
+            // A configuration that came with a snapshot is not in the journal, so every start records the newest one.
+            unrecorded: (configurations.newest().epoch() > genesis).then_some(last_change),
+            in_force: configurations.oldest().epoch().0,
+            replayed: chosen.max(last_change),
             may_stop: None,
         }
     }
@@ -66,10 +68,11 @@ impl Reconfiguration {
         news
     }
 
-    /// Returns whether a chosen change is not yet recorded in the journal. Until it is, its slot must not be trimmed
-    /// (A7).
-    pub(crate) fn awaits_record(&self, cx: &Context) -> bool {
-        self.recorded < cx.configurations.newest().epoch().0
+    /// A7, C4: returns the last slot that may be trimmed. The slot of a change stays until the journal has recorded its
+    /// configuration. That record needs disk space, so the earlier slots must not wait for it.
+    pub(crate) fn trim_limit(&self) -> Slot {
+        wrong!(TrimAwaitsSpace if self.unrecorded.is_some() => return Slot::ZERO);
+        Slot(self.unrecorded.map_or(u64::MAX, |change| change.0.saturating_sub(1)))
     }
 
     /// Returns whether this node may campaign: as far as it knows, it may lead in a configuration that governs an open
@@ -117,7 +120,7 @@ impl ProposableSlots {
         self.epoch
     }
 
-    /// Returns whether a phase-1 quorum has promised in every known configuration that governs a slot of the window.
+    /// Returns whether a phase-1 quorum has promised in every known configuration that governs an open slot.
     pub(crate) fn are_all_open(&self) -> bool {
         self.last == Slot(u64::MAX)
     }
@@ -125,13 +128,15 @@ impl ProposableSlots {
     /// L3 ii: returns the last slot in which a leader with these promises may propose, and the newest open epoch. Each
     /// configuration opens separately (R3). Those up to `opened` are already open.
     fn open_to(cx: &Context, phase_one: &PhaseOne, mut opened: Epoch) -> (Slot, Epoch) {
-        let undecided = phase_one.decided() <= cx.log.chosen() || mutated(Mutant::DecidedIgnored);
+        let is_ahead = |member: &MemberId| phase_one.reports_decided(*member, cx.log.chosen().next());
+        let waits =
+            mutated(Mutant::LatePromiseAwaited) && opened > Epoch(0) && phase_one.promised().iter().any(is_ahead);
         for (first, configuration) in cx.configurations.governing(cx.log.chosen()) {
             let epoch = configuration.epoch();
             let promised = || {
                 phase_one.has_quorum(configuration, first) || (opened > Epoch(0) && mutated(Mutant::NewcomersUnasked))
             };
-            if epoch > opened && !(undecided && promised()) {
+            if epoch > opened && (waits || !promised()) {
                 return (Slot(first.0 - 1), opened);
             }
             opened = opened.max(epoch);
@@ -182,6 +187,9 @@ impl LeaderState {
                 continue;
             }
             let members = configuration.members().iter().map(MemberId::of);
+            for member in members.clone() {
+                self.phase_one.discard_if_ahead(member, first);
+            }
             let absent: Vec<MemberId> = members
                 .filter(|member| !self.phase_one.promised().contains(member))
                 .collect();
@@ -193,8 +201,8 @@ impl LeaderState {
         asked
     }
 
-    /// R3: opens every configuration for which a phase-1 quorum has promised, once all slots reported as decided are
-    /// learned (L7).
+    /// R3: opens every configuration for which a phase-1 quorum has promised, once the slots that this quorum
+    /// reported as decided are learned (L7).
     pub(crate) fn open_configurations(&mut self, cx: &mut Context, election: &mut Election) {
         if self.open_slots.are_all_open() {
             return;
@@ -210,8 +218,8 @@ impl LeaderState {
     }
 
     /// R5: rejects `next` if it could not form both quorums now. Its phase-2 quorum must consist of voters that are
-    /// connected and at most one window behind, and its phase-1 quorum of voters that can promise (R3). Otherwise
-    /// nothing could be chosen after the change, so the change could not be undone.
+    /// connected and at most one window behind, and its phase-1 quorum of voters that can promise (R3). One of the
+    /// former must be able to lead. Otherwise nothing could be chosen after the change, so the change could not be undone.
     fn check_caught_up(&self, cx: &Context, next: &Configuration) -> Option<ChangeRejection> {
         let (now, silence) = (cx.now, cx.effective_timeout());
         // Require an actual response, because every member counts as recently heard at the start of a term.
@@ -234,8 +242,18 @@ impl LeaderState {
         let short = [(Phase::Two, caught_up), (Phase::One, electing)]
             .into_iter()
             .find(|(phase, there)| !next.is_quorum(*phase, *there));
+        // A member that may not lead yet cannot report whether it is able to.
+        let is_unfit = |member: &MemberId| {
+            let declines = |follower: &FollowerProgress| follower.contact.reluctance().is_none();
+            may_lead(cx.configurations.newest(), *member) && self.followers.get(*member).is_some_and(declines)
+        };
+        let has_leader = followers(&near)
+            .iter()
+            .any(|member| may_lead(next, *member) && !is_unfit(member));
+        let is_leaderless = !has_leader && !mutated(Mutant::LeaderlessChangeAccepted);
+        let short = short.map(|(_, there)| there).or(is_leaderless.then_some(caught_up));
         let short = short.filter(|_| !mutated(Mutant::BehindAccepted));
-        short.map(|(_, there)| ChangeRejection::Behind {
+        short.map(|there| ChangeRejection::Behind {
             caught_up: there.len() as u8,
             voters: next.universe().len() as u8,
         })
@@ -298,6 +316,7 @@ impl Replica {
         match verdict {
             Ok(from) => {
                 self.cx.event(Event::ChangeChosen { epoch, slot, from });
+                self.reconfiguration.unrecorded.get_or_insert(slot);
                 self.on_new_configuration();
             }
             // Report nothing for changes that are replayed at process start.
@@ -346,16 +365,18 @@ impl Replica {
         }
     }
 
+    /// Writes the configurations to the journal if they have changed and the disk has space.
+    pub(crate) fn record_configurations(&mut self) {
+        if self.cx.has_space() && self.reconfiguration.unrecorded.take().is_some() {
+            let record = Record::Configurations(self.cx.configurations.clone());
+            self.write(Vec::from([record]), Vec::new());
+        }
+    }
+
     /// Persists a new configuration, and reports when it has come into force.
     pub(crate) fn advance_reconfiguration(&mut self) {
+        self.record_configurations();
         let newest = self.cx.configurations.newest().epoch();
-        if self.reconfiguration.recorded < newest.0 && self.cx.has_space() {
-            self.reconfiguration.recorded = newest.0;
-            self.write(
-                Vec::from([Record::Configurations(self.cx.configurations.clone())]),
-                Vec::new(),
-            );
-        }
         let complete = self.cx.is_newest_in_force();
         if complete && self.reconfiguration.in_force < newest.0 {
             self.reconfiguration.in_force = newest.0;
@@ -416,6 +437,8 @@ impl Replica {
     pub(crate) fn tick_reconfiguration(&mut self) {
         let (now, silence) = (self.cx.now, self.cx.effective_timeout());
         if let Role::Leader(leading) = &self.role
+            // E3: each `Prepare` delays its receiver's own campaign (E2), which a leader without a quorum must not do.
+            && (leading.is_healthy() || mutated(Mutant::UnhealthyLeaderPrepares))
             && now.since(leading.open_slots.asked) >= silence
         {
             self.request_new_promises();

@@ -29,6 +29,7 @@ use crate::queries::QueryTracker;
 use crate::reads::ReadTracker;
 use crate::reconfiguration::Reconfiguration;
 use crate::snapshot::SnapshotFetcher;
+use crate::staleness::Freshness;
 use crate::time::Time;
 use crate::transfer::FollowerTransferState;
 use crate::trimming::LogTrimmer;
@@ -67,6 +68,7 @@ pub struct Replica {
     pub(crate) reconfiguration: Reconfiguration,
     pub(crate) watermarks: Watermarks,
     pub(crate) leases: LeaseState,
+    pub(crate) freshness: Freshness,
     pub(crate) leader_clock: LeaderClock,
     pub(crate) read_leases: ReadLeaseState,
     pub(crate) learner: Learner,
@@ -101,8 +103,6 @@ impl Replica {
         }
         let configurations = recovered.configurations;
         let configurations = configurations.unwrap_or_else(|| Configurations::new(options.genesis.clone()));
-        // A configuration that came with a snapshot is not in the journal, so every start records the newest one again.
-        let (recorded, oldest) = (options.genesis.epoch(), configurations.oldest().epoch());
         let extent = DiskWatermark {
             promised: recovered.promised,
             chosen: recovered.recorded,
@@ -112,9 +112,10 @@ impl Replica {
             acceptor: Acceptor::new(promised),
             election: Election::new(promised),
             succession: FollowerTransferState::default(),
-            reconfiguration: Reconfiguration::new(recorded, oldest, recovered.chosen),
+            reconfiguration: Reconfiguration::new(&configurations, options.genesis.epoch(), recovered.chosen),
             watermarks: Watermarks::new(extent, recovered.heard),
             leases: LeaseState::new(&options, now),
+            freshness: Freshness::default(),
             leader_clock: LeaderClock::default(),
             read_leases: ReadLeaseState::default(),
             learner: Learner::default(),
@@ -128,6 +129,7 @@ impl Replica {
             cx: Context::new(options, log, configurations, seed, now),
         };
         replica.restore_chosen(recovered.chosen, recovered.recorded);
+        replica.record_configurations();
         replica.election.reset_timeout(&mut replica.cx);
         if replica.cx.options.founds && promised == Ballot::default() {
             replica.election.schedule_bootstrap(&replica.cx);
@@ -234,6 +236,7 @@ impl Replica {
 
     /// Turns the requests and responses accumulated since the last call into batches, rounds and announcements.
     fn advance(&mut self) {
+        self.withdraw_if_ineligible();
         self.advance_proposals();
         self.advance_reads();
         self.advance_leader();

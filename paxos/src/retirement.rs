@@ -162,11 +162,11 @@ impl Replica {
     pub(crate) fn on_retired(&mut self, epoch: Epoch) {
         let newest = self.cx.configurations.newest().epoch();
         let introduced = self.cx.options.introduced.as_ref().map(Configuration::epoch);
-        let needed = if newest < epoch {
-            introduced.is_some_and(|introduced| introduced > epoch)
-        } else {
-            newest > epoch || self.cx.configurations.knows_newest(self.cx.me())
-        };
+        // The sender may not have learned the change that adds this node yet.
+        let mut joins_later = introduced.is_some_and(|introduced| introduced > epoch);
+        wrong!(JoiningNodeRetired if newest == epoch => joins_later = false);
+        let needed =
+            joins_later || newest > epoch || (newest == epoch && self.cx.configurations.knows_newest(self.cx.me()));
         if needed || !self.reconfiguration.mark_removed(epoch) {
             return;
         }

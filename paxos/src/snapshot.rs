@@ -43,7 +43,7 @@ pub(crate) struct SnapshotFetcher {
     /// When to look for a peer, for a node that lost its state.
     retry_at: Option<Time>,
     /// The peers that have failed to supply a snapshot. The list is cleared once every peer has been tried.
-    tried: Vec<NodeId>,
+    tried: Vec<MemberId>,
 }
 
 /// An incoming snapshot transfer.
@@ -103,7 +103,7 @@ impl SnapshotFetcher {
 
     /// C3: requests a snapshot from the nearest of `peers` that was not tried yet.
     pub(crate) fn request_snapshot(&mut self, cx: &mut Context, peers: &[MemberId]) {
-        let untried = |peer: &&MemberId| !self.tried.contains(&peer.node);
+        let untried = |peer: &&MemberId| !self.tried.contains(peer);
         let nearest =
             |peers: &mut dyn Iterator<Item = &MemberId>| peers.min_by_key(|peer| cx.round_trip(peer.node)).copied();
         let peer = nearest(&mut peers.iter().filter(untried)).or_else(|| nearest(&mut peers.iter()));
@@ -391,8 +391,8 @@ impl Replica {
         };
         let peer = transfer.peer.node;
         self.cx.event(Event::SnapshotAbandoned { peer, reason });
-        self.snapshots.tried.push(peer);
-        let untried = |peer: MemberId| !self.snapshots.tried.contains(&peer.node);
+        self.snapshots.tried.push(transfer.peer);
+        let untried = |peer: MemberId| !self.snapshots.tried.contains(&peer);
         let mut pause = Duration::ZERO;
         if !self.sources().into_iter().any(untried) {
             self.snapshots.tried.clear();

@@ -81,6 +81,8 @@ struct SnapshotReader {
     bytes: u64,
     /// When the peer started reading.
     since: Time,
+    /// The highest slot from which the peer has fetched, and when it first did so.
+    fetching: Option<(Slot, Time)>,
     /// When the peer times out.
     until: Time,
     /// Whether the peer was sent all chosen slots, and so is unlikely to fetch again.
@@ -229,6 +231,13 @@ impl LogTrimmer {
     pub(crate) fn record_fetch(&mut self, cx: &Context, peer: MemberId, from: Slot, all: bool) {
         let (now, silence) = (cx.now, cx.effective_timeout());
         if let Some(reader) = self.readers.iter_mut().find(|reader| reader.peer == peer) {
+            let first_request = reader.fetching.filter(|(slot, _)| *slot >= from).unwrap_or((from, now));
+            reader.fetching = Some(first_request);
+            // A peer that does not receive the responses repeats its request for ever, and counts as idle.
+            wrong!(StalledReaderRetained => reader.fetching = None);
+            if now.since(first_request.1) > silence * READER_IDLE_TIMEOUTS {
+                return;
+            }
             reader.slot = reader.slot.max(Slot(from.0.saturating_sub(1)));
             reader.caught_up = all;
             if all {
@@ -280,8 +289,9 @@ impl LogTrimmer {
         let shared = self.before(shared, slots, bytes);
         let shared = self.retained_after.map_or(shared, |needed| shared.min(needed));
         let to = shared.max(self.surplus(cx).min(trimmable));
+        let to = to.min(reconfiguration.trim_limit());
         let trimmed = cx.log.trimmed();
-        if to <= trimmed || reconfiguration.awaits_record(cx) {
+        if to <= trimmed {
             return;
         }
         let freed = self.bytes_to(to);
@@ -309,6 +319,7 @@ impl SnapshotReader {
             slot: snapshot.slot,
             bytes: 0,
             since: now,
+            fetching: None,
             until: now,
             caught_up: false,
         }

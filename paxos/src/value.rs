@@ -69,7 +69,7 @@ impl fmt::Debug for Value {
 pub struct CommandId {
     /// The node whose client sent the command.
     pub origin: NodeId,
-    /// The boot ID of that node's process. It is random for each start, so that a later process does not mistake the
+    /// The number of that node's process. It differs for each start (X4), so that a later process does not mistake the
     /// command for its own.
     pub boot: u64,
     /// Counts the commands of that process, from 1.

@@ -37,7 +37,19 @@ impl LeaderState {
     ///
     /// There are none under a leader lease, because the leader then serves reads alone and must be the first to know
     /// what is chosen (D5). The same holds while read leases are valid (D11).
-    pub(crate) fn witnesses(&self, cx: &Context, leases: &ReadLeaseState, far_origins: &[MemberId]) -> Vec<MemberId> {
+    ///
+    /// C8: a configuration change has none either. A node that learned it first could be elected by the new members,
+    /// while this leader still confirms reads with the old ones only (D1).
+    pub(crate) fn witnesses(
+        &self,
+        cx: &Context,
+        leases: &ReadLeaseState,
+        value: &Value,
+        far_origins: &[MemberId],
+    ) -> Vec<MemberId> {
+        if matches!(value, Value::Reconfigure(_)) && !mutated(Mutant::ChangeWitnessed) {
+            return Vec::new();
+        }
         if cx.lease().is_some() || (leases.granted_for(cx).is_some() && !mutated(Mutant::WitnessWhileLending)) {
             return Vec::new();
         }

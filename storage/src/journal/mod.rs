@@ -126,6 +126,7 @@ pub struct JournalHooks {
 /// The journal of one node. Dropping it completes the queued writes and stops its threads.
 pub struct Journal {
     dir: PathBuf,
+    incarnation: quorum::Incarnation,
     engine: Arc<dyn StorageEngine>,
     files: Arc<SharedValueLog>,
     queue: Arc<WriteQueue>,
@@ -213,6 +214,7 @@ impl Journal {
         let watchdog = Box::new(Watchdog::start(health_check.clone()).map_err(no_thread)?);
         Ok(Journal {
             dir: dir.to_owned(),
+            incarnation: expected.incarnation,
             engine,
             files,
             queue,
@@ -364,6 +366,16 @@ impl Journal {
             .commit(&changes)
             .map_err(|error| self.engine_error(&error))?;
         Ok(process)
+    }
+
+    /// X4: returns this incarnation's next process number, which is above `last` and all numbers in this journal.
+    pub(crate) fn next_process_number(&self, last: u64, unix_micros: u64) -> Result<u64, OpenError> {
+        let marks = self.engine.metadata().map_err(|error| self.engine_error(&error))?;
+        Ok(paxos::next_process_number(
+            self.incarnation,
+            last.max(marks.process),
+            unix_micros,
+        ))
     }
 
     /// Returns the last trimmed slot.

@@ -292,6 +292,9 @@ impl<T: Tables> StateMachine<T> {
             self.leases.events.push(LeaseEvent::Term(term));
             self.digest.number(term.round);
             self.digest.number(term.leader.0);
+        } else if term < self.leases.term {
+            // K6: the proposer does not know the recorded term if it has restarted since.
+            self.leases.events.push(LeaseEvent::Term(self.leases.term));
         }
         Reply::LeaseTerm
     }
@@ -455,6 +458,12 @@ mod tests {
         );
         let mut machine = reopened(&machine);
         assert_eq!(apply(&mut machine, &expire(3, 2)).result, none, "K4: across a restart");
+        apply(&mut machine, &Command::LeaseTerm(LeaseTerm { round: 3, leader: 1 }));
+        let events = machine.take_lease_events();
+        assert!(
+            matches!(events[..], [LeaseEvent::Term(term)] if term.round == 4),
+            "K6: {events:?}"
+        );
         let applied = apply(&mut machine, &expire(4, 2));
         assert_eq!(applied.result, Ok(Reply::LeaseExpire { ended: 1 }));
         assert_eq!(applied.revision, Revision(before.0 + 1));

@@ -269,8 +269,7 @@ impl Store {
     }
 
     /// X1: assigns the new process a number above all earlier process numbers of this node in the journal and the
-    /// state. The number is also at least `now`, the time in microseconds since 1970. It therefore increases even if
-    /// the node has a new disk, unless the clock was set back.
+    /// state. X4: no other incarnation of the node takes that number, whatever `now`, the Unix time in microseconds, is.
     ///
     /// # Errors
     /// Returns a [`StoreError`] if the journal cannot be written.
@@ -280,8 +279,8 @@ impl Store {
         node: NodeId,
         now: u64,
     ) -> Result<u64, StoreError> {
-        let least = now.max(machine.newest_process(node) + 1);
-        Ok(journal.begin_process(least)?)
+        let number = journal.next_process_number(machine.newest_process(node), now)?;
+        Ok(journal.begin_process(number)?)
     }
 
     /// Marks the state in `dir` as damaged, so that the next start moves it aside and fetches a peer's snapshot. The

@@ -39,7 +39,7 @@ pub enum ApplierError {
 impl ApplierError {
     /// The error message for [`ApplierError::Superseded`].
     pub const SUPERSEDED: &str = "a client's write took no effect, because the cluster has seen a later process of this node: \
-                                  another node runs under its name, or the clock was set back while its disk was \
+                                  another node runs under its name, or its disk has been \
                                   replaced. Make sure that no other node runs under its name, and start it again";
 }
 

@@ -432,6 +432,7 @@ impl Driver {
             self.replica.step(now, Input::Broken { node });
         }
         self.peers.sync_with_core(&self.replica, &self.transport);
+        self.replica.on_logged_term(now, self.leases.term());
         self.retain_unarchived_slots();
         self.publish();
     }

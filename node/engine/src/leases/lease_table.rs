@@ -117,6 +117,11 @@ impl LeaseTable {
         }
     }
 
+    /// K6: returns the newest lease term that the applied log has reported.
+    pub(crate) fn term(&self) -> paxos::Ballot {
+        self.lessor().term()
+    }
+
     /// Returns the IDs of all leases, ordered by expiry.
     pub fn ids(&self) -> Vec<i64> {
         self.lessor().ids().collect()

@@ -95,8 +95,8 @@ impl RequestHandle {
 }
 
 /// Checks whether `next` needs a member that is not voting or is in maintenance, and returns such a member if so. That
-/// is the case if `next` cannot commit without these members, or if `next` cannot elect a leader without them although
-/// the current configuration, `present`, can.
+/// is the case if `next` cannot commit without these members, has no other possible leader, or cannot elect a leader
+/// without them although the current configuration, `present`, can.
 fn needed_abstainer(status: &NodeStatus, present: &Proposal, next: &Configuration) -> Option<NodeId> {
     let stays = |member: &Member| {
         present
@@ -119,7 +119,13 @@ fn needed_abstainer(status: &NodeStatus, present: &Proposal, next: &Configuratio
     let is_needed = short_of_votes(next, Phase::Two, answers, abstains)
         || short_of_votes(next, Phase::One, |member| answers(member) || !stays(member), abstains)
             && Configuration::new(present.clone()).is_ok_and(elects);
-    is_needed.then_some(abstainer.node)
+    let leaders = || {
+        next.members()
+            .iter()
+            .filter(|member| member.role.leads() && answers(member))
+    };
+    let only_leader = leaders().next().filter(|_| leaders().all(abstains));
+    only_leader.or(is_needed.then_some(abstainer)).map(|member| member.node)
 }
 
 /// Decodes the members from a vote check. Returns `None` for other queries.
@@ -237,6 +243,7 @@ mod tests {
             (&[VOTER, VOTER, VOTER][..], &[VOTER, LEARNER, VOTER][..], false),
             (&[VOTER, VOTER, VOTER], &[VOTER; 4], false),
             (&[VOTER, VOTER, LEARNER], &[VOTER; 3], false),
+            (&[VOTER, VOTER, VOTER], &["acceptor", "acceptor", VOTER], false),
             (&[VOTER, VOTER, VOTER], &[VOTER, VOTER], true),
             (&[VOTER, VOTER, VOTER], &[VOTER, VOTER, VOTER, LEARNER], true),
         ] {
