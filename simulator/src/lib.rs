@@ -15,6 +15,7 @@
 //! | `world` | the simulated cluster: event loop, network, disks, clocks, state machines, clients |
 //! | `verification` | the global facts, the properties, and the black-box check of histories ([`linearizable`]) |
 //! | `run` | executes a plan, and returns its summary or violation |
+//! | `search` | the coverage-guided search over transitions |
 //! | [`random`] | reproducible random numbers |
 //! | [`explorer`] | a bounded model checker for small clusters |
 //! | `scenario` | the shortest script with which a mutant violates a property, run on the `stage` crate's cluster |
@@ -30,6 +31,7 @@ mod plan;
 pub mod random;
 mod run;
 mod scenario;
+mod search;
 mod verification;
 mod world;
 
@@ -42,7 +44,9 @@ pub use plan::reduction::{ParseReductionError, Reduction};
 pub use plan::shrink::{ShrunkFailure, shrink};
 pub use plan::swarm::Plan;
 pub use run::{RunFailure, TraceContent, run, run_traced, to_tla_trace};
+pub use plan::transitions::{Branch, ParseBranchError};
 pub use scenario::{ParseScenarioError, ParseSketchError, Scenario, ScenarioResult, Transcript, play};
+pub use search::{Schedule, TransitionSearch};
 pub use verification::checker::{Property, Violation};
 pub use verification::coverage::{Counts, CoveragePoint, CrashPoint, Fault, RunCounters};
 pub use verification::linearizable;

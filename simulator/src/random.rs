@@ -34,6 +34,8 @@ pub enum RandomStream {
     Goals,
     /// The placement of keyspaces.
     Placements,
+    /// The search over transitions.
+    Transitions,
 }
 
 /// A xoshiro256++ generator, seeded with SplitMix64.

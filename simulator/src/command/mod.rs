@@ -3,6 +3,7 @@
 //! | module | content |
 //! |---|---|
 //! | `run` | `simulate run`, the default: runs seeds with faults and all checkers enabled |
+//! | `transitions` | `simulate transitions`: the coverage-guided search over transitions |
 //! | `explore` | `simulate explore`: checks every execution of a small cluster, up to a bound |
 //! | `mutants` | `simulate mutants`: tests every mutant and prints a table |
 //! | `explain` | `simulate explain`: shows the messages with which a mutant violates a property |
@@ -20,6 +21,7 @@ mod progress;
 mod report;
 mod run;
 mod trace;
+mod transitions;
 
 use std::process::ExitCode;
 
@@ -39,6 +41,8 @@ pub(crate) struct Cli {
 enum Command {
     /// Run seeds and report the results; the default.
     Run(run::Arguments),
+    /// Search for violations by placing faults at the steps of changes, elections, joins and snapshots.
+    Transitions(transitions::Arguments),
     /// Explore every execution of two or three nodes, up to a bound.
     Explore(explore::Arguments),
     /// Break each protocol rule in turn and report which checker detects it.
@@ -53,6 +57,7 @@ impl Cli {
     pub(crate) fn execute(self) -> ExitCode {
         match self.command.unwrap_or(Command::Run(self.run)) {
             Command::Run(arguments) => run::execute(&arguments),
+            Command::Transitions(arguments) => transitions::execute(&arguments),
             Command::Explore(arguments) => explore::execute(&arguments),
             Command::Mutants(arguments) => mutants::execute(&arguments),
             Command::Explain(arguments) => explain::execute(&arguments),

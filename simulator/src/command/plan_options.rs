@@ -85,7 +85,7 @@ impl PlanOptions {
     }
 }
 
-fn parse_mutant(name: &str) -> anyhow::Result<Mutant> {
+pub(super) fn parse_mutant(name: &str) -> anyhow::Result<Mutant> {
     Mutant::named(name).with_context(|| {
         let names: Vec<_> = Mutant::all()
             .map(|mutant| format!("  {:<26} breaks {}", mutant.name(), mutant.rule()))

@@ -74,16 +74,16 @@ fn parse_range(text: &str) -> anyhow::Result<Range<u64>> {
 
 pub(super) fn execute(arguments: &Arguments) -> ExitCode {
     let ok = match (arguments.seed, arguments.tell) {
-        (Some(seed), Some(from)) => print_events(arguments, seed, from),
+        (Some(seed), Some(from)) => print_events(&arguments.options.plan(seed), from),
         _ => run_seeds(arguments),
     };
     if ok { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-fn print_events(arguments: &Arguments, seed: u64, from: u64) -> bool {
-    let plan = arguments.options.plan(seed);
+/// Prints a run's events from number `from` on. Returns whether the run passes.
+pub(super) fn print_events(plan: &Plan, from: u64) -> bool {
     println!("{plan:?}");
-    let (result, story) = run_traced(&plan, from);
+    let (result, story) = run_traced(plan, from);
     story.iter().for_each(|line| println!("{line}"));
     if let Err(violation) = &result {
         println!("{violation}");

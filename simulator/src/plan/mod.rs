@@ -10,6 +10,7 @@
 //! | [`local_reads`] | local reads |
 //! | [`keyspaces`] | keyspaces and their placements |
 //! | [`goals`] | survival goals |
+//! | [`transitions`] | small clusters with faults at the steps of changes and elections |
 //! | [`reduction`], [`shrink`](mod@shrink) | removes parts of a plan, and searches for the smallest plan that still fails |
 
 pub(crate) mod client_leases;
@@ -23,3 +24,4 @@ pub(crate) mod membership;
 pub(crate) mod reduction;
 pub(crate) mod shrink;
 pub(crate) mod swarm;
+pub(crate) mod transitions;

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use paxos::{Ballot, ClusterId};
+use paxos::ClusterId;
 use quorum::{Configuration, Epoch, Member, Proposal, SystemSpec};
 
 use crate::mutant::Mutant;
@@ -19,6 +19,7 @@ use crate::plan::leader_leases::LeaderLeasePlan;
 use crate::plan::local_reads::LocalReadPlan;
 use crate::plan::membership::{configuration, members};
 use crate::plan::reduction::Reduction;
+use crate::plan::transitions::Branch;
 use crate::random::{Random, RandomStream};
 use crate::verification::checker::Property;
 use crate::world::disk::DiskSpeed;
@@ -35,7 +36,9 @@ pub struct Plan {
     pub seed: u64,
     /// The mutant that is enabled on all nodes, if any.
     pub mutant: Option<Mutant>,
-    checked_properties: PropertySet,
+    pub(super) checked_properties: PropertySet,
+    /// The branches that the run takes, if it aims its faults at transitions.
+    pub(crate) branches: Option<Vec<Branch>>,
     /// The numbers of the faults to omit.
     pub(crate) omitted: BTreeSet<u64>,
     /// The first configuration of the cluster, which has all nodes.
@@ -196,6 +199,7 @@ impl Plan {
             seed,
             mutant: None,
             checked_properties: PropertySet::ALL,
+            branches: None,
             omitted: BTreeSet::new(),
             configuration,
             placed_genesis: None,
@@ -335,6 +339,11 @@ impl Plan {
             .or(self.client_leases.map(|_| self.drift))
     }
 
+    /// Returns whether all clocks stay within the drift that the nodes allow for, so that their staleness can be checked.
+    pub(crate) fn checks_staleness(&self) -> bool {
+        self.leader_leases.drift_bound().is_some() || self.targets_transitions()
+    }
+
     pub(crate) fn nodes(&self) -> usize {
         self.configuration.members().len()
     }
@@ -348,12 +357,9 @@ impl Plan {
     pub(crate) fn has_mutant(&self, mutant: Mutant) -> bool {
         self.mutant == Some(mutant)
     }
-
-    /// A ballot round that no correct run reaches. A run that reaches it is treated as campaigning endlessly.
-    pub(crate) const HIGHEST_ROUND: u64 = 1_000_000 + Ballot::ZERO.round;
 }
 
-fn delays(random: &mut Random, members: &[Member], far: Duration) -> Vec<Vec<Duration>> {
+pub(super) fn delays(random: &mut Random, members: &[Member], far: Duration) -> Vec<Vec<Duration>> {
     let near = far / 20 + Duration::from_micros(20);
     let mut delays = vec![vec![Duration::ZERO; members.len()]; members.len()];
     for (from, one) in members.iter().enumerate() {

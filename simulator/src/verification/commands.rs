@@ -1,9 +1,13 @@
 //! Every command that a client has submitted to a process, and its outcome.
 
+use std::collections::BTreeMap;
+
 use paxos::{Ballot, CommandId, RequestId, Slot};
+use quorum::NodeId;
 use storage::machine::CommandResult;
 
 use crate::node_index::NodeIndex;
+use crate::verification::checker::{CheckResult, ensure};
 use crate::world::workload::OpId;
 
 /// The outcome of a command, as reported to its client.
@@ -41,7 +45,6 @@ pub(crate) struct CommandFacts {
 }
 
 struct ProcessRequests {
-    host: NodeIndex,
     /// The commands, indexed by sequence number.
     commands: Vec<CommandFacts>,
     /// The number of requests that are not commands.
@@ -52,13 +55,31 @@ struct ProcessRequests {
 #[derive(Default)]
 pub(crate) struct CommandRegistry {
     boots: Vec<ProcessRequests>,
+    /// The positions in `boots`, by node and the process number that commands carry.
+    positions: BTreeMap<(NodeId, u64), usize>,
 }
 
 impl CommandRegistry {
-    /// Registers a new process and returns its number.
-    pub(crate) fn register_process(&mut self, host: NodeIndex) -> u64 {
+    /// Returns how many processes have started.
+    pub(crate) fn processes(&self) -> u64 {
+        self.boots.len() as u64
+    }
+
+    /// X4: checks that no earlier process of the node has submitted commands under this number.
+    pub(crate) fn check_process_number(&self, host: NodeIndex, number: u64) -> CheckResult {
+        let earlier = self.positions.get(&(host.node(), number));
+        ensure!(
+            earlier.is_none_or(|at| self.boots[*at].commands.is_empty()),
+            ExactlyOnce,
+            "{host} reuses process number {number}, so it takes earlier commands for its own"
+        );
+        Ok(())
+    }
+
+    /// Registers a new process whose commands carry `number`. Returns its position in the order of all starts.
+    pub(crate) fn register_process(&mut self, host: NodeIndex, number: u64) -> u64 {
+        self.positions.insert((host.node(), number), self.boots.len());
         self.boots.push(ProcessRequests {
-            host,
             commands: Vec::new(),
             non_commands: 0,
         });
@@ -81,9 +102,8 @@ impl CommandRegistry {
     }
 
     fn locate(&self, id: CommandId) -> Option<(usize, usize)> {
-        let register_process = usize::try_from(id.boot.checked_sub(1)?).ok()?;
         let sequence = usize::try_from(id.sequence.checked_sub(1)?).ok()?;
-        (self.boots.get(register_process)?.host.node() == id.origin).then_some((register_process, sequence))
+        Some((*self.positions.get(&(id.origin, id.boot))?, sequence))
     }
 
     pub(crate) fn get(&self, id: CommandId) -> Option<&CommandFacts> {

@@ -47,7 +47,7 @@ impl QuorumTable {
     }
 
     /// Returns whether these nodes can elect one of themselves and choose values.
-    fn can_make_progress(&self, nodes: NodeSet) -> bool {
+    pub(crate) fn can_make_progress(&self, nodes: NodeSet) -> bool {
         self.is_phase1(nodes) && self.is_phase2(nodes) && !(self.leaders & nodes).is_empty()
     }
 
@@ -66,7 +66,7 @@ pub(crate) struct Proposal {
     pub(crate) value: Value,
     pub(crate) voters: NodeSet,
     /// The voters that count towards a quorum, because their incarnation is a member of the slot's configuration.
-    counted: NodeSet,
+    pub(crate) counted: NodeSet,
 }
 
 /// Everything that is known about one slot.
@@ -163,6 +163,18 @@ impl Ledger {
     pub(crate) fn quorums(&self, slot: Slot) -> &QuorumTable {
         let governing = self.governing.iter().rev().find(|each| each.from <= slot);
         &governing.unwrap_or(&self.governing[0]).quorums
+    }
+
+    /// Returns whether the configuration that begins at slot `from` can make progress without some phase-2 quorum of
+    /// its predecessor.
+    pub(crate) fn has_disjoint_quorums(&self, from: Slot) -> bool {
+        let (old, new, all) = (
+            self.quorums(Slot(from.0 - 1)),
+            self.quorums(from),
+            NodeSet::first(self.nodes as u8),
+        );
+        let mut sets = (0..=all.bits()).map(NodeSet::from_bits);
+        sets.any(|set| old.is_phase2(set) && new.can_make_progress(all.minus(set)))
     }
 
     /// Returns the quorums of the initial configuration.
@@ -357,6 +369,15 @@ impl Ledger {
 
     pub(crate) fn ballot(&mut self, ballot: Ballot) -> &mut BallotFacts {
         self.ballots.entry(ballot).or_default()
+    }
+
+    /// Returns the highest ballot that any node has used.
+    pub(crate) fn highest_ballot(&self) -> Ballot {
+        self.ballots.keys().next_back().copied().unwrap_or_default()
+    }
+
+    pub(crate) fn ballot_count(&self) -> usize {
+        self.ballots.len()
     }
 
     pub(crate) fn promised(&self, ballot: Ballot) -> NodeSet {

@@ -119,10 +119,11 @@ impl Oracle {
         self.filter(self.promises.on_recovered(host, promised))
     }
 
-    /// Checks the state machine with which a process starts, and returns the number of the process.
+    /// Checks the number and the state with which a process starts. Returns its position in the order of all starts.
     pub(crate) fn on_start(
         &mut self,
         host: NodeIndex,
+        number: u64,
         machine: &SimulatedStateMachine,
     ) -> Result<u64, crate::verification::checker::Violation> {
         self.promises.on_start(host);
@@ -130,7 +131,13 @@ impl Oracle {
         self.filter(self.applied.on_state(host, machine))?;
         let kept = configurations::on_state(&self.ledger, host, machine.applied(), machine.configurations());
         self.filter(kept)?;
-        Ok(self.commands.register_process(host))
+        self.filter(self.commands.check_process_number(host, number))?;
+        Ok(self.commands.register_process(host, number))
+    }
+
+    /// Returns how many processes have started.
+    pub(crate) fn processes(&self) -> u64 {
+        self.commands.processes()
     }
 
     /// Checks a write that a process issues.

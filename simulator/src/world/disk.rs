@@ -156,6 +156,11 @@ impl Disk {
         })
     }
 
+    /// Durably records the number of a new process.
+    pub(crate) fn record_process(&mut self, number: u64) {
+        self.store.process = number;
+    }
+
     /// Rolls the disk back to older contents.
     pub(crate) fn restore(&mut self, old: JournalContents) {
         self.store = old;

@@ -82,6 +82,11 @@ impl SimulatedStateMachine {
         self.store.progress().applied
     }
 
+    /// Returns the highest process number among the applied commands of a node.
+    pub(crate) fn newest_process(&self, node: NodeId) -> u64 {
+        self.store.newest_process(node)
+    }
+
     /// Returns a digest that two machines share only if they have applied the same entries in the same order.
     pub(crate) fn digest(&self) -> u64 {
         self.store.progress().digest

@@ -74,8 +74,10 @@ pub(crate) struct PendingRequest {
 
 /// A running process: the parts of a node that are lost in a crash.
 pub(crate) struct Process {
-    /// The number of the process, unique over all nodes.
+    /// The position of the process in the order of all starts on all nodes.
     pub(crate) boot: u64,
+    /// The number that the node has given to the process, which its commands carry (X4).
+    pub(crate) number: u64,
     pub(crate) replica: Replica,
     pub(crate) clock: Clock,
     pub(crate) machine: SimulatedStateMachine,

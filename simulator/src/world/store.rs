@@ -10,6 +10,8 @@ use crate::verification::slots::SlotMap;
 #[derive(Clone, Hash, Debug, Default)]
 pub(crate) struct JournalContents {
     pub(crate) promised: Ballot,
+    /// The number of the last process (X4).
+    pub(crate) process: u64,
     pub(crate) chosen: Slot,
     pub(crate) trimmed: Slot,
     pub(crate) log: SlotMap<JournalEntry>,

@@ -23,6 +23,7 @@ mod repetition;
 mod restores;
 mod snapshots;
 mod store;
+mod transitions;
 
 pub use missing::{BUGS_WITHOUT_MUTANTS, BugWithoutMutant};
 
@@ -39,7 +40,7 @@ pub enum ExpectedResult {
     /// The mutant is harmless. It may violate only the listed properties, whose checkers test the broken rule itself
     /// and not its consequences.
     Survives(&'static [Property]),
-    /// The mutant violates this property, but only in a situation that the simulator never reaches. The tests of the
+    /// The mutant violates this property, but only in a situation that ordinary runs do not reach. The tests of the
     /// crate that contains the mutant kill it instead.
     Elsewhere(Property),
 }
@@ -90,6 +91,7 @@ pub const CATALOGUE: &[Chapter] = &[
     leadership::LEADERSHIP,
     repetition::RETRANSMISSION,
     changes::CHANGES,
+    transitions::TRANSITIONS,
     keyspaces::KEYSPACES,
     placement::PLACEMENT,
     restores::RESTORES,

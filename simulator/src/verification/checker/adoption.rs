@@ -59,11 +59,12 @@ pub(crate) fn check(ledger: &Ledger, slot: Slot, ballot: Ballot, value: &Value) 
     Ok(())
 }
 
-/// Returns the nodes of `promised` that never voted in this slot in a ballot above `floor` and below `ballot`.
+/// Returns the nodes of `promised` that never voted in this slot in a ballot above `floor` and below `ballot`. The
+/// vote of a replaced disk is not a vote of the member that has replaced it.
 fn without_votes_above(facts: &SlotFacts, promised: NodeSet, ballot: Ballot, floor: Option<Ballot>) -> NodeSet {
     facts
         .proposals
         .iter()
         .filter(|earlier| earlier.ballot < ballot && floor.is_none_or(|floor| earlier.ballot > floor))
-        .fold(promised, |silent, earlier| silent.minus(earlier.voters))
+        .fold(promised, |silent, earlier| silent.minus(earlier.counted))
 }

@@ -1,13 +1,15 @@
 //! L1, ballots: a candidate uses only its own ballots, its promise is durable before it sends any `Prepare`, and no
-//! later process reuses the ballot. Also, rounds stay bounded: endless campaigns indicate a bug in leader election
+//! later process reuses the ballot. Their number is bounded: endless campaigns indicate a bug in leader election
 //! (E2).
 
 use paxos::{Ballot, LeaseRelease, Message, message};
 
 use crate::node_index::NodeIndex;
-use crate::plan::swarm::Plan;
 use crate::verification::checker::{CheckResult, ensure};
 use crate::verification::ledger::Ledger;
+
+/// A number of ballots that no correct run reaches.
+const MAX_BALLOTS: usize = 1_000_000;
 
 /// Checks a message sent by process `boot` of `host`, whose highest durable promise is `durable`.
 pub(crate) fn check(
@@ -34,9 +36,9 @@ pub(crate) fn check(
         "{host} uses ballot {ballot}, which is not its own"
     );
     ensure!(
-        ballot.round < Plan::HIGHEST_ROUND,
+        ledger.ballot_count() < MAX_BALLOTS,
         Ballots,
-        "{host} has reached ballot {ballot}: rounds grow without bound"
+        "{host} has reached ballot {ballot}: campaigns do not end"
     );
     let facts = ledger.ballot(*ballot);
     let by = *facts.used_by.get_or_insert(boot);

@@ -66,6 +66,13 @@ impl Cluster {
         self.trace
             .line(|| format!("{now:?} {host} is asked for {:?}", configuration.proposal()));
         process.changes.insert(id.0);
+        if !waivers.behind {
+            self.change_facts.unforced.insert(paxos::CommandId {
+                origin: host.node(),
+                boot: process.number,
+                sequence: id.0,
+            });
+        }
         self.step(
             host,
             Input::Reconfigure {
@@ -101,24 +108,17 @@ impl Cluster {
         random: &mut Random,
     ) -> Option<Configuration> {
         let mut members: Vec<Member> = newest.members().to_vec();
-        let at = random.index(members.len());
-        match random.below(7) {
-            0 | 1 => {
-                let all = self.plan.configuration.members();
-                let absent = all.iter().find(|member| newest.member(member.node).is_none())?;
-                let role = *random.pick(&[Role::Learner, Role::Voter, Role::Acceptor]);
-                let mut member = Member { role, ..absent.clone() };
-                // One run in four adds the node with its old incarnation, which the cluster must reject (R9).
-                if !self.plan.seed.is_multiple_of(4) {
-                    member.incarnation = newest.least_incarnation(member.node);
-                }
-                members.push(member);
+        if self.plan.targets_transitions() && random.chance(250) {
+            // The old and the new quorums often do not intersect after such a change.
+            for member in &mut members {
+                member.role = *random.pick(&[Role::Voter, Role::Learner]);
             }
-            2 => members[at].role = Role::Voter,
-            3 => members[at].role = Role::Learner,
-            4 => members[at].role = Role::Acceptor,
-            5 if members.len() > 2 => drop(members.remove(at)),
-            _ => {}
+        } else if self.plan.targets_transitions() {
+            for _ in 0..random.below(4) {
+                self.edit_members(&mut members, newest, random);
+            }
+        } else {
+            self.edit_members(&mut members, newest, random)?;
         }
         let voters = members.iter().filter(|member| member.role.votes()).count();
         if !members.iter().any(|member| member.role.leads()) {
@@ -139,6 +139,33 @@ impl Cluster {
             members,
         };
         Configuration::new(proposal).ok()
+    }
+
+    /// Adds, removes or replaces a member, or changes its role. Returns `None` if there is no node to add.
+    fn edit_members(&self, members: &mut Vec<Member>, newest: &Configuration, random: &mut Random) -> Option<()> {
+        let at = random.index(members.len());
+        match random.below(7) {
+            0 | 1 => {
+                let all = self.plan.configuration.members();
+                let absent = all
+                    .iter()
+                    .find(|member| members.iter().all(|known| known.node != member.node))?;
+                let role = *random.pick(&[Role::Learner, Role::Voter, Role::Acceptor]);
+                let mut member = Member { role, ..absent.clone() };
+                // One run in four adds the node with its old incarnation, which the cluster must reject (R9).
+                if !self.plan.seed.is_multiple_of(4) {
+                    member.incarnation = newest.least_incarnation(member.node);
+                }
+                members.push(member);
+            }
+            2 => members[at].role = Role::Voter,
+            3 => members[at].role = Role::Learner,
+            4 => members[at].role = Role::Acceptor,
+            5 if members.len() > 2 => drop(members.remove(at)),
+            6 if self.plan.targets_transitions() => members[at].incarnation = newest.next_incarnation(members[at].node),
+            _ => {}
+        }
+        Some(())
     }
 
     /// Handles an outcome if it belongs to a configuration change. Returns whether it does.
@@ -162,6 +189,7 @@ impl Cluster {
                 let keepers = |from: Slot| self.nodes_where(|node| node.max_durable_chosen().next() >= from);
                 configurations::on_retired(self.oracle.ledger(), host, *epoch, keepers)
             }
+            ReplicaEvent::MayStop { .. } => self.check_dispensable(host),
             _ => Ok(()),
         }
     }
@@ -216,7 +244,17 @@ impl Cluster {
         let Some(life) = self.pending_incarnation(host).filter(|_| !left_out) else {
             return Ok(());
         };
-        if self.phase == RunPhase::Faults && !self.may_forget(host) {
+        // A disk that is being replaced stays until the cluster can do without it.
+        let others = self
+            .nodes_where(|node| !node.is_damaged() && !node.shut_down)
+            .minus(host.set());
+        let others = if self.phase == RunPhase::Faults {
+            others
+        } else {
+            others & self.live_set
+        };
+        let is_needed = self.oracle.ledger().is_member(self.member(host)) && !self.can_make_progress(others);
+        if is_needed || (self.phase == RunPhase::Faults && !self.may_forget(host)) {
             self.schedule_in(self.plan.tuning.election_timeout, Event::Rejoin { host });
             return Ok(());
         }

@@ -28,11 +28,17 @@ impl Cluster {
             rest = &entries[1..];
         }
         process.has_applied = true;
-        let (boot, pending, errands) = (process.boot, &process.pending, &process.tasks);
+        let (boot, pending, errands) = (process.number, &process.pending, &process.tasks);
         let answers = process.machine.apply(rest, |id| {
             let waits = pending.contains_key(&id.sequence) || errands.contains_key(&id.sequence);
             id.origin == host.node() && id.boot == boot && waits
         });
+        // X1: like a real node, the process exits if a higher process number has made its command ineffective.
+        if !answers.is_empty() && process.machine.newest_process(host.node()) > process.number {
+            self.crash(host)?;
+            self.restart_later(host);
+            return Ok(());
+        }
         let news = process.machine.take_lease_changes();
         if process.machine.collect_garbage() {
             self.tally.coverage.hit(CoveragePoint::GarbageCollected);

@@ -90,11 +90,16 @@ impl Cluster {
 
     fn on_deliver(&mut self, host: NodeIndex, from: NodeIndex, frame: Bytes) -> CheckResult {
         self.trace.mix(u64::from(from.0) << 8 | u64::from(host.0));
-        let envelope = match Envelope::decode(frame) {
+        let envelope = match Envelope::decode(frame.clone()) {
             Ok(envelope) => envelope,
             Err(error) => panic!("{host} cannot decode what {from} encoded: {error}"),
         };
         let now = self.now;
+        if let Some(filter) = self.filters.find(now, from, host, &envelope.message) {
+            self.intercept(filter, from, host, frame);
+            return Ok(());
+        }
+        self.change_facts.last_heard.insert((host, from), now);
         self.trace
             .line(|| format!("{now:?} {host} <- {from} {:?}", envelope.message));
         self.step(host, Input::Receive(envelope));
@@ -223,6 +228,7 @@ impl Cluster {
 
     /// Performs all outputs of the replica, then schedules its next sync and its timer.
     pub(super) fn drain(&mut self, host: NodeIndex) -> CheckResult {
+        self.last_active = Some(host);
         let mut outputs = 0;
         while let Some(output) = self.process(host).and_then(|process| process.replica.next_output()) {
             outputs += 1;
@@ -305,6 +311,8 @@ impl Cluster {
                 );
                 self.oracle.filter(bounds::on_write(host, &write, room))?;
                 self.oracle.filter(bounds::on_value(host, &write, unwritten, most))?;
+                let verdict = self.check_proposed_change(host, &write);
+                self.oracle.filter(verdict)?;
                 self.for_spec(|spec| spec.on_write(host, &write));
                 self.oracle.on_write(self.member(host), &write, &mut self.tally)?;
                 let early = if self.plan.has_mutant(Mutant::AcknowledgeBeforeSync) {

@@ -57,6 +57,11 @@ impl Cluster {
         self.trace.mix(kind as u64 | u64::from(target.0) << 8);
         self.trace
             .line(|| format!("{now:?} fault {number}: {} (aimed at {target})", kind.name()));
+        self.apply_fault(kind, target, random)
+    }
+
+    /// Injects a fault of this kind, aimed at `target`.
+    pub(super) fn apply_fault(&mut self, kind: FaultKind, target: NodeIndex, random: &mut Random) -> CheckResult {
         self.send_false_port_hints(target);
         match kind {
             FaultKind::Crash => {

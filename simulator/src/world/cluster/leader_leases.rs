@@ -18,11 +18,16 @@ const MAX_SEEN_ENTRIES: usize = 4096;
 impl Cluster {
     /// Requests a leadership transfer, to a random node or to one that the leader picks.
     pub(super) fn request_transfer(&mut self, target: NodeIndex, random: &mut Random) -> CheckResult {
-        let mut hosts = NodeIndex::all(self.nodes.len());
-        let leader = hosts.find(|host| self.nodes[host.index()].leads()).unwrap_or(target);
         let to = random
             .chance(600)
             .then(|| NodeIndex(random.index(self.nodes.len()) as u8).node());
+        self.request_transfer_to(target, to)
+    }
+
+    /// Asks a leader, or `target` if there is none, to transfer leadership.
+    pub(super) fn request_transfer_to(&mut self, target: NodeIndex, to: Option<quorum::NodeId>) -> CheckResult {
+        let mut hosts = NodeIndex::all(self.nodes.len());
+        let leader = hosts.find(|host| self.nodes[host.index()].leads()).unwrap_or(target);
         let node = &self.nodes[leader.index()];
         if node.process.is_none() || node.paused {
             return Ok(());
@@ -88,7 +93,7 @@ impl Cluster {
     pub(super) fn record_seen_slot(&mut self) {
         let seen = self.oracle.on_begin();
         let news = self.seen.back().is_none_or(|(_, slot)| *slot < seen);
-        if news && self.plan.leader_leases.drift_bound().is_some() {
+        if news && self.plan.checks_staleness() {
             self.seen.push_back((self.now, seen));
             if self.seen.len() > MAX_SEEN_ENTRIES {
                 self.seen.pop_front();
@@ -98,17 +103,18 @@ impl Cluster {
 
     /// D6: checks the staleness that a node reports for its state.
     pub(super) fn check_staleness(&mut self, host: NodeIndex) -> CheckResult {
-        let (Some(bound), Some(process)) = (
-            self.plan.leader_leases.drift_bound(),
-            self.nodes[host.index()].process.as_ref(),
-        ) else {
+        let Some(process) = self.nodes[host.index()]
+            .process
+            .as_ref()
+            .filter(|_| self.plan.checks_staleness())
+        else {
             return Ok(());
         };
         let Some(stale) = process.replica.staleness(process.clock.read(self.now)) else {
             return Ok(());
         };
-        // The node's clock may run slow, so allow for slightly more true time than the node reports.
-        let slack = nanos(stale) / 1_000_000 * (2 * bound + 1) + 1_000;
+        // Allow for the rounding of the clocks.
+        let slack = 1_000;
         let then = TrueTime(self.now.0.saturating_sub(nanos(stale).saturating_add(slack)));
         let seen = self.seen.iter().rev().find(|(at, _)| *at <= then);
         let seen = seen.map_or(Slot::ZERO, |(_, slot)| *slot);

@@ -241,6 +241,7 @@ impl Cluster {
             return;
         };
         let shown = process.clock.read(now);
+        process.replica.on_logged_term(shown, process.lessor.term());
         process.lessor.lead(shown, process.leads);
         let begins = process
             .tasks
@@ -286,7 +287,7 @@ impl Cluster {
         let Some(process) = self.process(host) else {
             return Ok(false);
         };
-        let (boot, shown) = (process.boot, process.clock.read(now));
+        let (boot, shown) = (process.number, process.clock.read(now));
         let Some(PendingTask { request, .. }) = process.tasks.remove(&id.0) else {
             return Ok(false);
         };

@@ -92,9 +92,16 @@ impl Cluster {
         if node.incarnation == self.oracle.ledger().incarnation(host) && !node.rolled_back {
             self.oracle.on_recovered(host, recovered.promised)?;
         }
-        let boot = self.oracle.on_start(host, &machine)?;
+        let number = self.assign_process_number(host, &machine);
+        let boot = self.oracle.on_start(host, number, &machine)?;
         let drift = self.random.clock.below(2 * self.plan.drift + 1) as i64 - self.plan.drift as i64;
         let origin = Time(self.random.clock.below(1 << 50));
+        // A real process starts its clock at zero.
+        let origin = if self.plan.targets_transitions() {
+            Time::ZERO
+        } else {
+            origin
+        };
         let clock = Clock {
             started: self.now,
             origin,
@@ -106,7 +113,7 @@ impl Cluster {
         let introduced = self.nodes[host.index()].introduced.clone();
         let options = Options {
             introduced,
-            ..self.options(host, boot)
+            ..self.options(host, number)
         };
         let replica = Replica::new(options, recovered, self.random.process.next_u64(), origin);
         let node = &mut self.nodes[host.index()];
@@ -119,6 +126,7 @@ impl Cluster {
         });
         node.process = Some(Process {
             boot,
+            number,
             replica,
             clock,
             machine,
@@ -158,6 +166,18 @@ impl Cluster {
             return Ok(());
         }
         self.drain(host)
+    }
+
+    /// X4: gives a new process its number. The wall clock advances by a second with each start, and in runs that aim at
+    /// transitions it is often an hour ahead.
+    fn assign_process_number(&mut self, host: NodeIndex, machine: &SimulatedStateMachine) -> u64 {
+        let is_ahead = self.plan.targets_transitions() && self.random.process.chance(300);
+        let seconds = self.oracle.processes() + if is_ahead { 3600 } else { 0 };
+        let node = &mut self.nodes[host.index()];
+        let last = node.disk.store().process.max(machine.newest_process(host.node()));
+        let number = paxos::next_process_number(node.incarnation, last, seconds * 1_000_000);
+        node.disk.record_process(number);
+        number
     }
 
     /// Creates a lessor with the leases that are in the state.

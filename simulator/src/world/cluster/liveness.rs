@@ -2,6 +2,9 @@
 //! quorum is healed, and all other nodes are shut down. Then a leader must be elected, every open operation must end,
 //! all live nodes must reach the same state, and a write and a read must succeed through each of them.
 //!
+//! In runs that aim at transitions, most other nodes keep their faults instead: they stay paused, slow or without disk
+//! space, or can only send or only receive. Every running node must also trim its journal.
+//!
 //! Some runs first check the converse, that there is no progress without a quorum. They add a phase without faults in
 //! which the running nodes contain no phase-2 quorum. No operation that begins in that phase may succeed.
 
@@ -61,7 +64,48 @@ impl Cluster {
             limit,
             Cluster::is_settled,
         )?;
+        if self.plan.targets_transitions() {
+            let limit = (self.now + recovery_timeout, self.trace.events() + MAX_RECOVERY_EVENTS);
+            self.run_until("all journals are trimmed", limit, |cluster| {
+                cluster.is_trimmed() && cluster.is_settled()
+            })?;
+        }
         self.run_final_checks()
+    }
+
+    /// C4: returns whether every running node has trimmed its journal.
+    fn is_trimmed(&self) -> bool {
+        let running = self.nodes_where(|node| node.process.is_some() && !node.paused);
+        running.iter().all(|host| self.has_trimmed(NodeIndex(host)))
+    }
+
+    /// C4: returns whether a node has trimmed its journal to the limit, as far as its state is durable. A full disk
+    /// may keep a change that it cannot record, and the later slots.
+    fn has_trimmed(&self, host: NodeIndex) -> bool {
+        let node = &self.nodes[host.index()];
+        let recorded = node.disk.store().configurations.as_ref();
+        let recorded = recorded.map_or(self.plan.genesis(), |known| known.newest()).epoch();
+        let mut changes = self.oracle.ledger().configurations();
+        let unrecorded = changes.find(|(_, next)| node.disk.low && next.epoch() > recorded);
+        let surplus = node.flushed.0.saturating_sub(self.plan.tuning.max_log_slots);
+        node.disk.pending_trim().0 >= unrecorded.map_or(surplus, |(slot, _)| surplus.min(slot.0 - 1))
+    }
+
+    /// C4: checks that a node which knows that its disk is full has trimmed its journal without delay.
+    pub(super) fn check_full_disk_trims(&self, host: NodeIndex) -> CheckResult {
+        let node = &self.nodes[host.index()];
+        let is_full = node.disk.low && node.process.as_ref().is_some_and(|process| !process.may_write);
+        ensure!(
+            !is_full || self.has_trimmed(host),
+            Liveness,
+            "{host} does not trim its journal although its disk is full"
+        );
+        Ok(())
+    }
+
+    /// Returns whether a node keeps its faults for the rest of the run, instead of being healed or shut down.
+    pub(super) fn keeps_faults(&self, host: NodeIndex) -> bool {
+        self.plan.targets_transitions() && self.phase == RunPhase::Recovery && !self.live_set.contains(host.0)
     }
 
     /// Returns the time within which the live set must recover.
@@ -158,14 +202,18 @@ impl Cluster {
         Ok(())
     }
 
-    /// Ends the fault phase. The nodes of the live set run, and all others are shut down.
+    /// Ends the fault phase. The nodes of the live set run, and the others keep their faults or are shut down.
     pub(super) fn stop_faults(&mut self, phase: RunPhase, core: NodeSet) -> CheckResult {
         (self.phase, self.live_set) = (phase, core);
         self.network.heal_all();
+        self.filters.heal_only(self.now, core);
         let now = self.now;
         self.trace
             .line(|| format!("{now:?} {phase:?}: faults stop, and only {core:?} keep running"));
         for host in NodeIndex::all(self.nodes.len()) {
+            if self.keeps_faults(host) && self.random.faults.chance(700) {
+                continue;
+            }
             self.set_disk_space(host, true)?;
             let node = &mut self.nodes[host.index()];
             (node.disk.slowness, node.disk.failing) = (0, false);
@@ -202,6 +250,18 @@ impl Cluster {
         let mut core = self.nodes_where(|node| !node.cannot_run() && !node.shut_down);
         if !self.can_make_progress(whole) {
             return whole;
+        }
+        if self.plan.targets_transitions() && self.random.faults.chance(800) {
+            // A node that recovers could free a cluster that is stuck.
+            let faulty = self.nodes_where(|node| node.process.is_none() || node.paused || node.disk.low);
+            for host in (faulty | self.filters.blocked_senders(self.now))
+                .iter()
+                .map(NodeSet::single)
+            {
+                if self.can_make_progress(core.minus(host) & whole) {
+                    core = core.minus(host);
+                }
+            }
         }
         if self.random.faults.chance(500) {
             return core;

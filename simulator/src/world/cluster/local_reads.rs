@@ -61,6 +61,9 @@ impl Cluster {
             return Ok(());
         }
         self.shown = slot;
+        if self.plan.targets_transitions() {
+            NodeIndex::all(self.nodes.len()).try_for_each(|host| self.check_confirmable_reads(host, slot))?;
+        }
         NodeIndex::all(self.nodes.len()).try_for_each(|host| self.check_read_lease(host))
     }
 

@@ -3,10 +3,12 @@
 use bytes::Bytes;
 use paxos::{Envelope, Input, Message};
 
+use super::transitions::message_filters::{FilterAction, MessageFilter};
 use crate::node_index::NodeIndex;
 use crate::verification::checker::CheckResult;
 use crate::verification::coverage::{CoveragePoint, Fault};
 use crate::verification::trace::digest;
+use crate::world::clock::TrueTime;
 
 use super::Cluster;
 use super::event::{Event, NodeEvent};
@@ -41,6 +43,7 @@ impl Cluster {
             );
         }
         self.count_message(&envelope.message);
+        self.change_facts.on_send(host, envelope);
         self.for_spec(|spec| spec.on_send(host, &envelope.message));
         let node = &self.nodes[host.index()];
         let boot = node.boot().unwrap_or_default();
@@ -92,6 +95,27 @@ impl Cluster {
         Ok(())
     }
 
+    /// Drops a message that a filter has intercepted, or delivers it again when the filter ends.
+    pub(super) fn intercept(&mut self, filter: MessageFilter, from: NodeIndex, host: NodeIndex, frame: Bytes) {
+        match filter.action {
+            FilterAction::Drop => self.tally.faults.hit(Fault::Lost),
+            FilterAction::DropAndReport => {
+                self.tally.faults.hit(Fault::Lost);
+                self.report_loss_after(filter.until, from, host);
+            }
+            FilterAction::Delay => {
+                self.tally.faults.hit(Fault::Delayed);
+                let connection = self.network.connection(from, host);
+                let what = NodeEvent::Deliver {
+                    from,
+                    connection,
+                    frame,
+                };
+                self.schedule.push(filter.until, Event::At { host, boot: None, what });
+            }
+        }
+    }
+
     /// Corrupts a message in transit. The transport detects this by its checksum and resets the connection. The corrupt
     /// frame is also passed to the decoder, which must not panic.
     fn damage(&mut self, from: NodeIndex, to: NodeIndex, frame: &Bytes, bit: usize) {
@@ -105,8 +129,12 @@ impl Cluster {
 
     /// N1: schedules a notification to each of the two nodes that a message between them was lost.
     pub(super) fn report_loss(&mut self, one: NodeIndex, other: NodeIndex) {
+        self.report_loss_after(self.now, one, other);
+    }
+
+    fn report_loss_after(&mut self, after: TrueTime, one: NodeIndex, other: NodeIndex) {
         for (host, peer) in [(one, other), (other, one)] {
-            if let Some(at) = self.network.schedule_loss_report(self.now, host, peer) {
+            if let Some(at) = self.network.schedule_loss_report(after, host, peer) {
                 let what = NodeEvent::ConnectionLost { peer };
                 self.schedule.push(at, Event::At { host, boot: None, what });
             }

@@ -9,6 +9,8 @@
 //! - [`faults`], [`network`], [`disks`], [`port_hints`]: fault injection.
 //! - [`leader_leases`]: leader leases and leadership transfers.
 //! - [`admin`], [`goals`]: configuration changes, and survival goals.
+//! - [`transitions`]: faults at the steps of changes and elections.
+//! - [`reports`]: checks of the nodes' verdicts about changes.
 //! - [`liveness`]: the recovery phase, in which the healed nodes must make progress.
 //!
 //! A cluster has one log. Nodes with several keyspaces have one cluster per log ([`logs`]).
@@ -30,8 +32,10 @@ mod messages;
 mod network;
 mod observations;
 mod port_hints;
+mod reports;
 mod requests;
 pub(crate) mod snapshots;
+mod transitions;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -39,6 +43,9 @@ use std::time::Duration;
 use paxos::{Input, MemberId, Slot};
 use quorum::{Incarnation, NodeSet};
 
+use self::reports::ChangeFacts;
+pub(crate) use self::transitions::Visit;
+use self::transitions::message_filters::MessageFilters;
 use crate::mutant::Mutant;
 use crate::node_index::NodeIndex;
 use crate::plan::fault_scheduler::FaultScheduler;
@@ -95,6 +102,10 @@ pub(crate) struct Cluster {
     now: TrueTime,
     schedule: EventQueue<Event>,
     network: Network,
+    filters: MessageFilters,
+    /// The node whose outputs were performed last.
+    last_active: Option<NodeIndex>,
+    change_facts: ChangeFacts,
     nodes: Vec<Node>,
     clients: Vec<Client>,
     holders: Vec<LeaseClient>,
@@ -152,6 +163,8 @@ pub struct RunSummary {
     pub system: String,
     /// The counters of faults, crash points and coverage points.
     pub tally: RunCounters,
+    /// The abstract states that the run has reached, if it aims at transitions.
+    pub(crate) visits: Vec<Visit>,
 }
 
 impl Cluster {
@@ -190,6 +203,9 @@ impl Cluster {
             schedule: EventQueue::new(),
             network: Network::new(plan.delays.clone(), plan.network.clone(), stream(RandomStream::Network)),
             nodes: (0..plan.nodes()).map(node).collect(),
+            filters: MessageFilters::default(),
+            last_active: None,
+            change_facts: ChangeFacts::default(),
             clients: Vec::new(),
             holders: Vec::new(),
             leases: ClientLeases::default(),
@@ -233,8 +249,13 @@ impl Cluster {
             self.start(host)?;
         }
         self.begin_load();
-        while self.trace.events() < self.plan.events && !self.spec.as_ref().is_some_and(TlaTrace::is_full) {
-            self.next()?;
+        let mut visits = Vec::new();
+        if let Some(branches) = self.plan.branches.clone() {
+            visits = self.run_transitions(&branches)?;
+        } else {
+            while self.trace.events() < self.plan.events && !self.spec.as_ref().is_some_and(TlaTrace::is_full) {
+                self.next()?;
+            }
         }
         self.run_no_quorum_phase()?;
         self.run_recovery_phase()?;
@@ -246,6 +267,7 @@ impl Cluster {
             ops: (self.ops, self.done),
             system: self.plan.system(),
             tally: self.tally.clone(),
+            visits,
         })
     }
 
@@ -306,6 +328,11 @@ impl Cluster {
             Event::ClientTimeout { client, op, abandons } => self.on_client_timeout(client, op, abandons),
             Event::Fault(kind) => self.inject_fault(kind),
             Event::Restart { host } => self.restart(host),
+            Event::Resume { host } | Event::RestoreDiskSpeed { host } | Event::FreeDiskSpace { host }
+                if self.keeps_faults(host) =>
+            {
+                Ok(())
+            }
             Event::Resume { host } => self.resume(host),
             Event::Links(change) => {
                 self.change_links(&change);

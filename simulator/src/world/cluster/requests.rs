@@ -145,7 +145,7 @@ impl Cluster {
         };
         let id = CommandId {
             origin: host.node(),
-            boot: process.boot,
+            boot: process.number,
             sequence: request.0,
         };
         let Some(PendingRequest { client, op }) = process.pending.remove(&request.0) else {
@@ -272,7 +272,7 @@ impl Cluster {
         for (sequence, pending) in &process.pending {
             let id = CommandId {
                 origin: host.node(),
-                boot: process.boot,
+                boot: process.number,
                 sequence: *sequence,
             };
             self.oracle.on_unknown(id, &mut self.tally);

@@ -241,6 +241,7 @@ impl MultiLogCluster {
             ops = (ops.0 + begun, ops.1 + done);
         }
         RunSummary {
+            visits: Vec::new(),
             hash: self.trace.hash(),
             events: self.trace.events(),
             simulated: self.now.since(TrueTime::START),

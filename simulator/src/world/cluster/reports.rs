@@ -1,0 +1,110 @@
+//! Checks a node's verdicts about changes against what has really happened: that a change leaves a node that can lead
+//! (R5), that a removed member may stop (R6), and that a leader can confirm reads (D1).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use paxos::{Ballot, CommandId, Envelope, Message, Record, ReplicaRole, Slot, Value, Write};
+use quorum::{Epoch, NodeSet, QuorumSystem};
+
+use super::Cluster;
+use crate::node_index::NodeIndex;
+use crate::verification::checker::{CheckResult, ensure};
+use crate::world::clock::TrueTime;
+
+/// The facts that these checks need.
+#[derive(Default)]
+pub(super) struct ChangeFacts {
+    /// The requested changes that do not waive R5, until a leader proposes them.
+    pub(super) unforced: BTreeSet<CommandId>,
+    /// When each node last received a message from each other node, by receiver and sender.
+    pub(super) last_heard: BTreeMap<(NodeIndex, NodeIndex), TrueTime>,
+    /// The ballot, epoch and horizon of each node's last heartbeat, if the node was ready to confirm reads then.
+    confirming: BTreeMap<NodeIndex, Option<(Ballot, Epoch, Slot)>>,
+}
+
+impl ChangeFacts {
+    pub(super) fn on_send(&mut self, host: NodeIndex, envelope: &Envelope) {
+        if let Message::Heartbeat(heartbeat) = &envelope.message {
+            let claim = (heartbeat.ballot, envelope.epoch, heartbeat.horizon);
+            self.confirming.insert(host, heartbeat.pulse.confirmed.map(|_| claim));
+        }
+    }
+}
+
+impl Cluster {
+    /// R5: checks that a leader which proposes a change may lead afterwards, or has recently heard from a node that may.
+    pub(super) fn check_proposed_change(&mut self, host: NodeIndex, write: &Write) -> CheckResult {
+        let Some(Record::Voted {
+            ballot,
+            value: Value::Reconfigure(change),
+            ..
+        }) = write.records.first()
+        else {
+            return Ok(());
+        };
+        if !self.change_facts.unforced.remove(&change.id) || ballot.leader != host.node() {
+            return Ok(());
+        }
+        // This is the effective election timeout (E1), with a margin for a slow clock.
+        let round_trips = NodeIndex::all(self.nodes.len()).map(|peer| self.network.round_trip(host, peer) * 4);
+        let silence = round_trips.fold(self.plan.tuning.election_timeout, Ord::max) * 3 / 2;
+        let is_reachable = |peer: NodeIndex| {
+            let heard = self.change_facts.last_heard.get(&(host, peer));
+            peer == host || heard.is_some_and(|at| self.now.since(*at) <= silence)
+        };
+        let next = &change.configuration;
+        let mut leaders = next
+            .leaders()
+            .iter()
+            .map(|index| NodeIndex::of(next.members()[usize::from(index)].node));
+        ensure!(
+            leaders.any(is_reachable),
+            Liveness,
+            "{host} proposes epoch {}, in which no node that it can reach may lead",
+            next.epoch()
+        );
+        Ok(())
+    }
+
+    /// D1: checks that `host` could not confirm a read that misses the slot `visible`, if its heartbeats were delivered
+    /// now. This does not depend on a client that reads at the right moment.
+    pub(super) fn check_confirmable_reads(&self, host: NodeIndex, visible: Slot) -> CheckResult {
+        let claim = self.change_facts.confirming.get(&host).copied().flatten();
+        let (Some((ballot, epoch, horizon)), Some(process)) = (claim, &self.nodes[host.index()].process) else {
+            return Ok(());
+        };
+        let status = process.replica.status();
+        let is_unchanged = status.standing == ReplicaRole::Leading
+            && status.promised == ballot
+            && status.configurations.newest().epoch() == epoch;
+        if !is_unchanged || visible <= status.last.max(horizon) {
+            return Ok(());
+        }
+        let supporters = self.nodes_where(|node| node.disk.store().promised <= ballot);
+        let confirms = |slot: Slot| {
+            let configuration = status.configurations.of(slot);
+            let members = supporters.iter().map(|supporter| self.member(NodeIndex(supporter)));
+            let members: NodeSet = members
+                .filter_map(|member| configuration.index_of(member.node, member.incarnation))
+                .collect();
+            configuration.is_phase2_quorum(members)
+        };
+        ensure!(
+            !(confirms(status.chosen.next()) && confirms(Slot(u64::MAX))),
+            RealTime,
+            "slot {visible} is applied, but {supporters:?} would confirm a read of {host}, whose log ends at {}",
+            status.last
+        );
+        Ok(())
+    }
+
+    /// R6: checks a node's report that it may stop.
+    pub(super) fn check_dispensable(&self, host: NodeIndex) -> CheckResult {
+        ensure!(
+            self.nodes[host.index()].lost || !self.oracle.ledger().is_member(self.member(host)),
+            Configurations,
+            "{host} reports that it may stop, but it is a member of a configuration that is not retired"
+        );
+        Ok(())
+    }
+}
