@@ -191,7 +191,8 @@ class Surface:
             if named is item:
                 yield f"import of the variants of {path}", ""
             variants = item.children(item.body["variants"])
-            if item.is_exhaustive():
+            # The lists of mutants are test support, and grow with every safety rule. A removed mutant is still reported.
+            if item.is_exhaustive() and "::mutant::" not in path:
                 yield f"exhaustive variants of {path}", ", ".join(variant.name for variant in variants)
             for variant in variants:
                 yield f"variant {path}::{variant.name}", (variant.body["discriminant"] or {}).get("value", "")

@@ -118,6 +118,11 @@ impl NodeState {
         key(self) != key(before) || (self.chosen != before.chosen && self.position.progress != ChangeProgress::Retired)
     }
 
+    /// Returns whether the node leads during a change that is not in force yet.
+    pub(super) fn is_changing(&self) -> bool {
+        self.leads() && (self.knowledge.has_vote_for_change || self.position.progress == ChangeProgress::InWindow)
+    }
+
     fn leads(&self) -> bool {
         self.position.role == Some(ReplicaRole::Leading as u8)
     }
@@ -204,8 +209,11 @@ pub(super) fn visits(event: u64, host: NodeIndex, states: &[NodeState]) -> Vec<V
             .map(|other| &states[other.index()])
     };
     let peers_ahead = others().filter(|other| other.chosen > own.chosen).count().min(2);
+    let furthest = others()
+        .max_by_key(|other| other.chosen)
+        .map(|other| other.position.progress);
     let mut visits = vec![
-        visit(0, hash((own.position, own.known_progress, peers_ahead))),
+        visit(0, hash((own.position, own.known_progress, peers_ahead, furthest))),
         visit(1, hash((own.position, own.knowledge, own.condition))),
         visit(
             4,

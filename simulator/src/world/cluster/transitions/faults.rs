@@ -31,7 +31,7 @@ impl Cluster {
     pub(super) fn inject_step_fault(&mut self, target: NodeIndex, random: &mut Random) -> CheckResult {
         let (all, now) = (NodeSet::first(self.nodes.len() as u8), self.now);
         let some = NodeSet::from_bits(random.next_u64()) & all;
-        match random.below(32) {
+        match random.below(34) {
             0..5 => {
                 let kind = *random.pick(FAULT_KINDS);
                 self.trace

@@ -14,10 +14,10 @@ pub(crate) struct MessageKinds(u8);
 impl MessageKinds {
     pub(crate) const ALL: MessageKinds = MessageKinds(u8::MAX);
 
-    /// Draws all kinds, one kind, all but one, or any set.
+    /// Draws all kinds, one kind, all but one, all but those of elections, or any set.
     pub(crate) fn draw(random: &mut Random) -> MessageKinds {
         let (one, any) = (1 << random.below(6), random.next_u64() as u8);
-        MessageKinds(*random.pick(&[u8::MAX, one, one, !one, any]))
+        MessageKinds(*random.pick(&[u8::MAX, one, one, !one, !0b11, any]))
     }
 
     fn contains(self, message: &Message) -> bool {
