@@ -7,6 +7,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use paxos::{LeaseOptions, ReadLeaseOptions};
+use quorum::{Configuration, Proposal, SystemSpec};
 
 use super::client_leases::ClientLeasePlan;
 use super::fault_scheduler::FaultKind;
@@ -87,6 +88,13 @@ impl Plan {
             goals: None,
             ..base
         };
+        if plan.keeps_majorities() {
+            let proposal = Proposal {
+                system: SystemSpec::Majority,
+                ..plan.configuration.proposal().clone()
+            };
+            plan.configuration = Configuration::new(proposal).expect("a majority is valid for any members");
+        }
         plan.leader_leases.hand_back = random.chance(300).then_some(ELECTION_TIMEOUT * 2);
         // Leases and witnesses exclude each other (C5).
         if random.chance(300) {
@@ -100,6 +108,12 @@ impl Plan {
             }
         }
         plan
+    }
+
+    /// Returns whether all configurations of the run use majorities. Few other systems of so few nodes can spare one, so
+    /// their recovery phase would have to heal every node.
+    pub(crate) fn keeps_majorities(&self) -> bool {
+        self.targets_transitions() && self.seed.is_multiple_of(2)
     }
 
     /// Returns whether the run aims its faults at transitions.

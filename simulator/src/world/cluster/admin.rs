@@ -22,6 +22,10 @@ use super::{Cluster, RunPhase};
 impl Cluster {
     /// Asks a node to change from the newest configuration that it knows to a random one.
     pub(super) fn request_change(&mut self, host: NodeIndex, random: &mut Random) -> CheckResult {
+        // The live set must hold quorums of every requested configuration, so many open requests would heal every node.
+        if self.plan.targets_transitions() && self.is_in_transition() && random.chance(900) {
+            return Ok(());
+        }
         let Some(newest) = self
             .process(host)
             .map(|process| process.replica.configuration().clone())
@@ -40,6 +44,11 @@ impl Cluster {
         };
         self.maybe_crash_leader(random);
         self.submit_change(host, configuration, waivers)
+    }
+
+    /// Returns whether a change or an election is in progress.
+    fn is_in_transition(&self) -> bool {
+        self.oracle.ledger().unretired().count() > 1 || self.nodes_where(|node| node.leads()).is_empty()
     }
 
     /// Returns whether the nodes with intact disks could make progress in this configuration.
@@ -127,7 +136,7 @@ impl Cluster {
         if self.goals.is_set() {
             return self.derive_for_members(host, newest, members);
         }
-        let system = if random.chance(300) {
+        let system = if random.chance(300) || self.plan.keeps_majorities() {
             newest.spec().clone()
         } else {
             membership::system(random, voters as u32)

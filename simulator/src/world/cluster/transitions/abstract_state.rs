@@ -21,7 +21,7 @@ pub(crate) struct Visit {
 }
 
 impl Visit {
-    pub(crate) const ABSTRACTIONS: usize = 6;
+    pub(crate) const ABSTRACTIONS: usize = 7;
 }
 
 /// Where a chosen prefix ends, relative to the newest configuration that is known with it.
@@ -99,6 +99,8 @@ pub(super) struct NodeState {
     known_progress: ChangeProgress,
     /// Whether the newest configuration can make progress without some phase-2 quorum of the previous one.
     has_disjoint_quorums: bool,
+    /// Whether the cluster must make progress without this node.
+    is_spare: bool,
     promised: Ballot,
     chosen: Slot,
     epoch: u64,
@@ -171,6 +173,7 @@ impl Cluster {
                     .oracle
                     .ledger()
                     .has_disjoint_quorums(status.configurations.newest_from()),
+            is_spare: self.can_spare(host),
             promised: status.promised,
             chosen: status.chosen,
             epoch: newest.epoch().0,
@@ -231,6 +234,27 @@ pub(super) fn visits(event: u64, host: NodeIndex, states: &[NodeState]) -> Vec<V
             hash((own.position.progress, own.knowledge, own.condition.has_full_disk)),
         ),
     ];
+    // A node that alone knows of some chosen slots takes that knowledge with it if it fails.
+    let is_alone_ahead = |state: &&NodeState| states.iter().filter(|other| other.chosen >= state.chosen).count() == 1;
+    if let Some(ahead) = states.iter().find(is_alone_ahead).filter(|ahead| ahead.is_spare) {
+        let rest = states
+            .iter()
+            .filter(|other| other.chosen < ahead.chosen)
+            .max_by_key(|other| other.chosen);
+        let is_across_change =
+            rest.is_some_and(|rest| rest.epoch < ahead.epoch || rest.position.progress == ChangeProgress::InWindow);
+        if is_across_change {
+            visits.push(visit(
+                6,
+                hash((
+                    own.position.role,
+                    own.position.awaits_promises,
+                    ahead.position.progress,
+                    ahead.promised.cmp(&own.promised),
+                )),
+            ));
+        }
+    }
     for other in others() {
         let (ballots, epochs) = (own.promised.cmp(&other.promised), own.epoch.cmp(&other.epoch));
         visits.push(visit(
