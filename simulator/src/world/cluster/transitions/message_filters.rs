@@ -100,10 +100,10 @@ impl MessageFilters {
         let (mut senders, mut receivers) = (NodeSet::EMPTY, NodeSet::EMPTY);
         for filter in self.0.drain(..).filter(|filter| filter.until > now) {
             if !filter.to.is_disjoint(live) {
-                senders = senders | filter.from.minus(live);
+                senders |= filter.from.minus(live);
             }
             if !filter.from.is_disjoint(live) {
-                receivers = receivers | filter.to.minus(live);
+                receivers |= filter.to.minus(live);
             }
         }
         for (from, to) in [(senders, live), (live, receivers)] {
