@@ -116,6 +116,13 @@ impl Plan {
         self.targets_transitions() && self.seed.is_multiple_of(2)
     }
 
+    /// Returns the extra delay of the bulk stream during the fault phase. With it, a node that is behind stays behind for
+    /// the length of an election.
+    pub(crate) fn bulk_delay(&self) -> Duration {
+        let is_slow = self.targets_transitions() && self.seed.is_multiple_of(3);
+        if is_slow { ELECTION_TIMEOUT } else { Duration::ZERO }
+    }
+
     /// Returns whether the run aims its faults at transitions.
     pub(crate) fn targets_transitions(&self) -> bool {
         self.branches.is_some()

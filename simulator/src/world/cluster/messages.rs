@@ -1,7 +1,7 @@
 //! Sends messages. Each message is shown to the checkers before it enters the network.
 
 use bytes::Bytes;
-use paxos::{Envelope, Input, Message};
+use paxos::{Envelope, Input, Message, MessagePriority};
 
 use super::transitions::message_filters::{FilterAction, MessageFilter};
 use crate::node_index::NodeIndex;
@@ -10,8 +10,8 @@ use crate::verification::coverage::{CoveragePoint, Fault};
 use crate::verification::trace::digest;
 use crate::world::clock::TrueTime;
 
-use super::Cluster;
 use super::event::{Event, NodeEvent};
+use super::{Cluster, RunPhase};
 
 impl Cluster {
     /// Sends a message that waited for a sync. A message to the node itself is delivered immediately.
@@ -60,7 +60,13 @@ impl Cluster {
         }
         let frame = envelope.encode();
         self.trace.mix(digest(&frame));
-        let [first, second] = self.network.arrival_times(self.now, host, to, &mut self.tally);
+        let is_slowed = self.phase == RunPhase::Faults && envelope.message.urgency() == MessagePriority::Bulk;
+        let departure = if is_slowed {
+            self.now + self.plan.bulk_delay()
+        } else {
+            self.now
+        };
+        let [first, second] = self.network.arrival_times(departure, host, to, &mut self.tally);
         self.trace.line(|| {
             let fate = match (first, second) {
                 (None, _) => " (lost)",

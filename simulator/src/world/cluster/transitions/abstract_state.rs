@@ -249,6 +249,7 @@ pub(super) fn visits(event: u64, host: NodeIndex, states: &[NodeState]) -> Vec<V
                 hash((
                     own.position.role,
                     own.position.awaits_promises,
+                    own.knowledge.is_behind,
                     ahead.position.progress,
                     ahead.promised.cmp(&own.promised),
                 )),
