@@ -140,7 +140,7 @@ impl TransitionSearch {
             state,
         } in visits
         {
-            let Corpus { states, positions } = &mut self.corpora[abstraction];
+            let Corpus { states, positions } = &mut self.corpora[abstraction as usize];
             let at = *positions.entry(state).or_insert_with(|| {
                 states.push(KnownState {
                     schedule: schedule.clone(),

@@ -37,6 +37,9 @@ impl Cluster {
             self.oracle.on_retired(*epoch);
             self.shut_down_removed(left);
         }
+        if let ReplicaEvent::Preparing(_) = note {
+            self.filters.on_campaign();
+        }
         if let ReplicaEvent::ChangeChosen { .. } = note {
             self.start_added();
         }

@@ -14,14 +14,32 @@ use crate::world::cluster::Cluster;
 pub(crate) struct Visit {
     /// The number of the event after which the state was reached.
     pub(crate) event: u64,
-    /// Which of the abstractions the state belongs to. They differ in their level of detail.
-    pub(crate) abstraction: usize,
+    pub(crate) abstraction: Abstraction,
     /// The hash of the state.
     pub(crate) state: u64,
 }
 
+/// The ways to abstract a state. Each gets the same share of the search, however many states it has.
+#[derive(Copy, Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum Abstraction {
+    /// Everything about one node.
+    Node,
+    /// What a node knows, and what its disk holds.
+    Disk,
+    /// A node's role and its relation to the highest ballot.
+    Election,
+    /// How far a node is behind, and how many peers could help it.
+    Lag,
+    /// A node's role while a single node is far ahead.
+    SoleLearner,
+    /// Two nodes.
+    Pair,
+    /// A node and a leader, which may be deposed.
+    Leader,
+}
+
 impl Visit {
-    pub(crate) const ABSTRACTIONS: usize = 7;
+    pub(crate) const ABSTRACTIONS: usize = Abstraction::Leader as usize + 1;
 }
 
 /// Where a chosen prefix ends, relative to the newest configuration that is known with it.
@@ -200,89 +218,65 @@ pub(super) fn targets(host: NodeIndex, any: NodeIndex, states: &[NodeState]) -> 
 
 /// Returns the abstract states that a step of `host` has reached.
 pub(super) fn visits(event: u64, host: NodeIndex, states: &[NodeState]) -> Vec<Visit> {
-    let visit = |abstraction, state| Visit {
-        event,
-        abstraction,
-        state,
+    let mut visits = Vec::new();
+    let mut visit = |abstraction, state| {
+        visits.push(Visit {
+            event,
+            abstraction,
+            state,
+        })
     };
     let own = &states[host.index()];
-    let others = || {
-        NodeIndex::all(states.len())
-            .filter(|other| *other != host)
-            .map(|other| &states[other.index()])
-    };
+    let NodeState {
+        position,
+        knowledge,
+        condition,
+        ..
+    } = own;
+    let others = || states[..host.index()].iter().chain(&states[host.index() + 1..]);
+
+    visit(Abstraction::Node, hash((position, knowledge, condition)));
+    visit(
+        Abstraction::Disk,
+        hash((position.progress, knowledge, condition.has_full_disk)),
+    );
+    let ballots = (condition.has_highest_ballot, condition.lacks_highest_ballot);
+    let standing = (position.role, knowledge.may_lead, condition.has_healthy_leader);
+    visit(Abstraction::Election, hash((standing, ballots, condition.has_new_disk)));
     let peers_ahead = others().filter(|other| other.chosen > own.chosen).count().min(2);
-    let furthest = others()
-        .max_by_key(|other| other.chosen)
-        .map(|other| other.position.progress);
-    let mut visits = vec![
-        visit(0, hash((own.position, own.known_progress, peers_ahead, furthest))),
-        visit(1, hash((own.position, own.knowledge, own.condition))),
+    visit(Abstraction::Lag, hash((position, own.known_progress, peers_ahead)));
+    if let Some(ahead) = sole_learner(states) {
+        let ballots = ahead.promised.cmp(&own.promised);
         visit(
-            4,
-            hash((
-                own.position.role,
-                own.knowledge.may_lead,
-                own.condition.lacks_highest_ballot,
-                own.condition.has_healthy_leader,
-                own.condition.has_new_disk,
-                own.condition.has_highest_ballot,
-            )),
-        ),
-        visit(
-            5,
-            hash((own.position.progress, own.knowledge, own.condition.has_full_disk)),
-        ),
-    ];
-    // A node that alone knows of some chosen slots takes that knowledge with it if it fails.
-    let is_alone_ahead = |state: &&NodeState| states.iter().filter(|other| other.chosen >= state.chosen).count() == 1;
-    if let Some(ahead) = states.iter().find(is_alone_ahead).filter(|ahead| ahead.is_spare) {
-        let rest = states
-            .iter()
-            .filter(|other| other.chosen < ahead.chosen)
-            .max_by_key(|other| other.chosen);
-        let is_across_change =
-            rest.is_some_and(|rest| rest.epoch < ahead.epoch || rest.position.progress == ChangeProgress::InWindow);
-        if is_across_change {
-            visits.push(visit(
-                6,
-                hash((
-                    own.position.role,
-                    own.position.awaits_promises,
-                    own.knowledge.is_behind,
-                    ahead.position.progress,
-                    ahead.promised.cmp(&own.promised),
-                )),
-            ));
-        }
+            Abstraction::SoleLearner,
+            hash((position.role, position.awaits_promises, ballots)),
+        );
     }
     for other in others() {
-        let (ballots, epochs) = (own.promised.cmp(&other.promised), own.epoch.cmp(&other.epoch));
-        visits.push(visit(
-            2,
-            hash((
-                own.position,
-                other.position,
-                ballots,
-                epochs,
-                own.chosen.cmp(&other.chosen),
-            )),
-        ));
+        let order = (own.promised.cmp(&other.promised), own.epoch.cmp(&other.epoch));
+        let prefixes = own.chosen.cmp(&other.chosen);
+        visit(Abstraction::Pair, hash((position, other.position, order, prefixes)));
         if other.leads() {
             let leader = (other.condition.has_healthy_leader, other.condition.has_highest_ballot);
-            visits.push(visit(
-                3,
-                hash((
-                    own.position.role,
-                    own.has_disjoint_quorums.then_some(own.position.progress),
-                    leader,
-                    ballots,
-                    epochs,
-                )),
-            ));
+            let change = own.has_disjoint_quorums.then_some(position.progress);
+            visit(Abstraction::Leader, hash((position.role, change, leader, order)));
         }
     }
     visits
+}
+
+/// Returns the node that alone knows of chosen slots in a new configuration, while others are still in the window. The
+/// cluster must be able to do without that node.
+fn sole_learner(states: &[NodeState]) -> Option<&NodeState> {
+    let ahead = states.iter().max_by_key(|state| state.chosen)?;
+    let is_alone = states.iter().filter(|state| state.chosen == ahead.chosen).count() == 1;
+    let next = states
+        .iter()
+        .filter(|state| state.chosen < ahead.chosen)
+        .max_by_key(|state| state.chosen)?;
+    let spans_change =
+        ahead.position.progress == ChangeProgress::InUse && next.position.progress == ChangeProgress::InWindow;
+    (is_alone && spans_change && ahead.is_spare).then_some(ahead)
 }
 
 fn hash(state: impl Hash) -> u64 {

@@ -139,12 +139,14 @@ impl Cluster {
             *random.pick(&[FilterAction::Delay, FilterAction::DropAndReport, FilterAction::Drop]),
         );
         let until = now + random.duration_between(Duration::ZERO, longest);
+        let ends_at_campaign = random.chance(400);
         for &(from, to) in links {
             let filter = MessageFilter {
                 from,
                 to,
                 kinds,
                 until,
+                ends_at_campaign,
                 action,
             };
             self.trace.line(|| format!("{now:?} fault: {filter:?}"));

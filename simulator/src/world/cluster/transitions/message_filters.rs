@@ -53,6 +53,8 @@ pub(crate) struct MessageFilter {
     pub(crate) to: NodeSet,
     pub(crate) kinds: MessageKinds,
     pub(crate) until: TrueTime,
+    /// Whether the filter ends early when a node campaigns, so that the nodes behind it return during the election.
+    pub(crate) ends_at_campaign: bool,
     pub(crate) action: FilterAction,
 }
 
@@ -63,6 +65,10 @@ pub(crate) struct MessageFilters(Vec<MessageFilter>);
 impl MessageFilters {
     pub(crate) fn add(&mut self, filter: MessageFilter) {
         self.0.push(filter);
+    }
+
+    pub(crate) fn on_campaign(&mut self) {
+        self.0.retain(|filter| !filter.ends_at_campaign);
     }
 
     pub(crate) fn clear(&mut self) {
@@ -112,6 +118,7 @@ impl MessageFilters {
                 to,
                 kinds: MessageKinds::ALL,
                 until: TrueTime(u64::MAX),
+                ends_at_campaign: false,
                 action: FilterAction::Drop,
             });
         }
