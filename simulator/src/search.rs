@@ -1,7 +1,7 @@
 //! A search over transitions that is guided by state coverage.
 //!
-//! The search remembers one run for each abstract state that it has reached. It picks a state that few runs have
-//! reached, repeats that state's run up to it, and continues with other faults. So a violation that needs several
+//! The search remembers a few runs for each abstract state that it has reached. It picks a state that few runs have
+//! reached, repeats one of them up to it, and continues with other faults. So a violation that needs several
 //! unlikely faults in a row is approached one fault at a time.
 
 use std::collections::BTreeMap;
@@ -24,8 +24,9 @@ const LAST_BRANCH_EVENT: u64 = 1_200;
 /// The search picks the least visited of some random states. This is their maximum number.
 const MAX_TOURNAMENT_SIZE: u64 = 128;
 
-/// The probability that a run replaces the remembered run of a state although it takes longer to reach it, per mille.
-const REPLACEMENT_RATE: u32 = 100;
+/// How many runs the search remembers for a state, each from another seed. A single run may reach the state in a cluster
+/// whose quorums or delays rule out the next step.
+const RUNS_PER_STATE: usize = 8;
 
 /// Identifies one run of the search.
 #[derive(Clone, Debug)]
@@ -54,10 +55,11 @@ impl fmt::Display for Schedule {
     }
 }
 
-/// An abstract state, and a run that reaches it.
+/// An abstract state, and some runs that reach it.
+#[derive(Default)]
 struct KnownState {
-    schedule: Rc<Schedule>,
-    event: u64,
+    /// The runs, each with the event after which it is in this state.
+    examples: Vec<(Rc<Schedule>, u64)>,
     /// How many runs have reached the state or branched from it.
     runs: u64,
 }
@@ -122,11 +124,9 @@ impl TransitionSearch {
         let rarest = candidates.min_by_key(|at| states[*at].runs).unwrap_or_default();
         let state = &mut states[rarest];
         state.runs += 1;
-        let mut schedule = Schedule::clone(&state.schedule);
-        schedule.branches.push(Branch {
-            event: state.event,
-            seed,
-        });
+        let (example, event) = random.pick(&state.examples);
+        let mut schedule = Schedule::clone(example);
+        schedule.branches.push(Branch { event: *event, seed });
         schedule
     }
 
@@ -142,18 +142,22 @@ impl TransitionSearch {
         {
             let Corpus { states, positions } = &mut self.corpora[abstraction as usize];
             let at = *positions.entry(state).or_insert_with(|| {
-                states.push(KnownState {
-                    schedule: schedule.clone(),
-                    event,
-                    runs: 0,
-                });
+                states.push(KnownState::default());
                 states.len() - 1
             });
-            let known = &mut states[at];
-            known.runs += 1;
-            if event < known.event || self.random.chance(REPLACEMENT_RATE) {
-                (known.schedule, known.event) = (schedule.clone(), event);
+            let KnownState { examples, runs } = &mut states[at];
+            *runs += 1;
+            if let Some(same_seed) = examples.iter().position(|(known, _)| known.seed == schedule.seed) {
+                if event > examples[same_seed].1 && self.random.chance(700) {
+                    // A shorter run is quicker to repeat.
+                    continue;
+                }
+                examples.swap_remove(same_seed);
+            } else if examples.len() == RUNS_PER_STATE {
+                let [one, other] = [(); 2].map(|()| self.random.index(RUNS_PER_STATE));
+                examples.swap_remove(std::cmp::max_by_key(one, other, |at| examples[*at].1));
             }
+            examples.push((schedule.clone(), event));
         }
     }
 }

@@ -245,11 +245,12 @@ pub(super) fn visits(event: u64, host: NodeIndex, states: &[NodeState]) -> Vec<V
     visit(Abstraction::Election, hash((standing, ballots, condition.has_new_disk)));
     let peers_ahead = others().filter(|other| other.chosen > own.chosen).count().min(2);
     visit(Abstraction::Lag, hash((position, own.known_progress, peers_ahead)));
-    if let Some(ahead) = sole_learner(states) {
-        let ballots = ahead.promised.cmp(&own.promised);
+    if let Some(ahead) = sole_learner(states).filter(|ahead| ahead.promised <= own.promised) {
+        let relation = (ahead.chosen == own.chosen, ahead.promised == own.promised);
+        let roles = (position.role, ahead.leads());
         visit(
             Abstraction::SoleLearner,
-            hash((position.role, position.awaits_promises, ballots)),
+            hash((roles, position.awaits_promises, relation)),
         );
     }
     for other in others() {

@@ -77,6 +77,10 @@ impl Cluster {
             if let Some(branch) = branch {
                 segment = Segment::new(*branch);
                 self.fault_scheduler = FaultScheduler::new(branch.seed, self.plan.omitted.clone());
+                if segment.random.chance(300) {
+                    // The link faults that have led to this state may prevent every further step.
+                    self.filters.clear();
+                }
                 self.random.faults = segment.random.fork();
                 self.random.workload = segment.random.fork();
                 self.random.process = segment.random.fork();
@@ -88,7 +92,7 @@ impl Cluster {
             segment.steps_left -= 1;
             if segment
                 .random
-                .chance(if branch.is_some() { 900 } else { segment.fault_rate })
+                .chance(if branch.is_some() { 800 } else { segment.fault_rate })
             {
                 self.inject_faults_after_step(host, &mut segment.random, &mut states)?;
             }
