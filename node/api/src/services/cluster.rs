@@ -298,8 +298,14 @@ fn change_error(failure: RequestError, kind: ChangeKind, status: &NodeStatus) ->
 /// Returns whether a member has started. In etcd, a member has no name until it starts, and etcdctl relies on that. In
 /// Synod, an unstarted member is a learner from which this node has never received anything.
 fn has_started(member: &quorum::Member, status: &NodeStatus) -> bool {
-    let is_initial = |genesis: &Proposal| genesis.members.iter().any(|initial| initial.node == member.node);
-    let heard = |seen: &MemberStatus| seen.connected || seen.round_trip_ms.is_some();
+    let is_initial = |genesis: &Proposal| {
+        genesis
+            .members
+            .iter()
+            .any(|initial| (initial.node, initial.incarnation) == (member.node, member.incarnation))
+    };
+    // The round trip may be that of a removed member with the same node number.
+    let heard = |seen: &MemberStatus| seen.connected || (seen.round_trip_ms.is_some() && seen.started != Some(false));
     member.role != Role::Learner
         || status.genesis.as_ref().is_some_and(is_initial)
         || status.member(member.node.0).is_some_and(heard)
@@ -414,6 +420,8 @@ mod tests {
         assert!(!has_started(&newcomer, &status));
         status.members[0].round_trip_ms = Some(3.0);
         assert!(has_started(&newcomer, &status));
+        status.members[0].started = Some(false);
+        assert!(!has_started(&newcomer, &status), "an earlier member had that number");
     }
 
     #[test]

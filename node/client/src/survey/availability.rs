@@ -34,6 +34,9 @@ pub struct Availability {
     migration: Option<MigrationStatus>,
 }
 
+/// A removed node accepts no writes, and does not know whether the members do.
+const ONLY_REMOVED_NODES: &str = "only removed nodes responded: ask a current member";
+
 impl Availability {
     /// Evaluates the responses of the nodes.
     pub fn evaluate(live: &ClusterStatus) -> Availability {
@@ -100,6 +103,7 @@ impl Availability {
         let phases: &[Phase] = if led.is_some() { &[Phase::Two] } else { &Phase::BOTH };
         let lasts = |reason: Abstention| reason.blocks_commits() && (led.is_some() || reason != Abstention::Untrusted);
         match led {
+            _ if live.nodes.iter().all(|(_, status)| status.may_stop.is_some()) => Some(ONLY_REMOVED_NODES),
             _ if self.lacks_quorum(phases, |reason| reason == Abstention::DiskFull) => Some("the disks are full"),
             Some(status)
                 if !status.healthy
@@ -184,6 +188,7 @@ impl Availability {
     fn writes(&self) -> String {
         match self.write_blocker {
             None => (self.migration.as_ref()).map_or_else(|| "writes work".to_owned(), MigrationStatus::to_string),
+            Some(ONLY_REMOVED_NODES) => format!("UNKNOWN whether writes work ({ONLY_REMOVED_NODES})"),
             Some(why) => format!("WRITES DO NOT WORK ({why})"),
         }
     }
@@ -383,6 +388,14 @@ mod tests {
 
     fn now(system: &str, down: &[u64], unheard: &[u64]) -> Availability {
         Availability::evaluate(&live(system, down, unheard))
+    }
+
+    #[test]
+    fn a_removed_node_does_not_report_an_outage() {
+        let mut live = live("majority", &[], &[2, 3, 4, 5]);
+        (live.nodes[0].1.leader, live.nodes[0].1.may_stop) = (None, Some(2));
+        let summary = Availability::evaluate(&live).summary();
+        assert!(summary.starts_with("UNKNOWN whether writes work"), "{summary}");
     }
 
     #[test]

@@ -35,7 +35,10 @@ impl RequestHandle {
         let Some(newest) = status.newest() else {
             return Ok(());
         };
-        if let Some(node) = needed_abstainer(&status, &newest.configuration, next) {
+        let silent = self
+            .find_silent_voters(&status, next, deadline.min(LEADER_TIMEOUT))
+            .await;
+        if let Some(node) = needed_abstainer(&status, &newest.configuration, next, &silent) {
             return Err(RequestError::MemberNotReady(node));
         }
         let role = |node: NodeId| {
@@ -68,6 +71,19 @@ impl RequestHandle {
         Ok(())
     }
 
+    /// Returns the voters of `next` that appear to vote, but do not respond to the leader now. A node that has crashed
+    /// appears to vote for another election timeout.
+    async fn find_silent_voters(&self, status: &NodeStatus, next: &Configuration, timeout: Duration) -> Vec<NodeId> {
+        let voters = next.members().iter().filter(|member| member.role.votes());
+        let mut nodes: Vec<NodeId> = voters
+            .map(|member| member.node)
+            .filter(|node| status.votes(node.0))
+            .collect();
+        let voting = self.query_voters(&nodes, timeout).await;
+        nodes.retain(|node| voting.as_ref().is_some_and(|voting| !voting.contains(node)));
+        nodes
+    }
+
     /// Asks the leader which of `members` can vote now. Returns `None` if no leader responds.
     pub async fn query_voters(&self, members: &[NodeId], timeout: Duration) -> Option<BTreeSet<NodeId>> {
         let told = members.iter().zip(self.send_vote_check(members, timeout).await?);
@@ -94,10 +110,15 @@ impl RequestHandle {
     }
 }
 
-/// Checks whether `next` needs a member that is not voting or is in maintenance, and returns such a member if so. That
+/// Checks whether `next` needs a member that is `silent`, not voting or in maintenance, and returns it if so. That
 /// is the case if `next` cannot commit without these members, has no other possible leader, or cannot elect a leader
 /// without them although the current configuration, `present`, can.
-fn needed_abstainer(status: &NodeStatus, present: &Proposal, next: &Configuration) -> Option<NodeId> {
+fn needed_abstainer(
+    status: &NodeStatus,
+    present: &Proposal,
+    next: &Configuration,
+    silent: &[NodeId],
+) -> Option<NodeId> {
     let stays = |member: &Member| {
         present
             .members
@@ -105,13 +126,16 @@ fn needed_abstainer(status: &NodeStatus, present: &Proposal, next: &Configuratio
             .any(|known| MemberId::of(known) == MemberId::of(member))
     };
     let abstains = |member: &Member| {
-        stays(member) && (status.abstention(member.node.0).is_some() || status.is_in_maintenance(member.node.0))
+        stays(member)
+            && (silent.contains(&member.node)
+                || status.abstention(member.node.0).is_some()
+                || status.is_in_maintenance(member.node.0))
     };
     let mut voters = next.members().iter().filter(|member| member.role.votes());
     let abstainer = voters.find(|member| abstains(member))?;
     let answers = |member: &Member| stays(member) && (status.votes(member.node.0) || abstains(member));
     let elects = |present: Configuration| {
-        let stays = |node: NodeId| status.votes(node.0) && !status.is_in_maintenance(node.0);
+        let stays = |node: NodeId| status.votes(node.0) && !status.is_in_maintenance(node.0) && !silent.contains(&node);
         Voters::new(&[present], stays).has_quorum(Phase::One)
     };
     // As in the core, a new member or incarnation is assumed to be available for elections, because it cannot start
@@ -259,6 +283,22 @@ mod tests {
                     "{after:?}: {answer:?}"
                 );
             }
+        }
+    }
+
+    #[tokio::test]
+    async fn no_change_depends_on_a_member_that_has_just_crashed() {
+        let (requests, inbox) = open(Clock::start(), 8, leader(&[VOTER; 3], &[Some(100); 3]));
+        tokio::spawn(serve(inbox, leader(&[VOTER; 3], &[Some(100), Some(100), None])));
+        for (roles, error) in [
+            ([VOTER, LEARNER, VOTER], Some(RequestError::MemberNotReady(NodeId(3)))),
+            ([VOTER, VOTER, LEARNER], None),
+        ] {
+            let next = Configuration::new(proposal(2, &roles)).expect("safe");
+            assert_eq!(
+                requests.reconfigure(next, RiskWaivers::NONE, LONG_TIMEOUT).await.err(),
+                error
+            );
         }
     }
 
