@@ -277,12 +277,13 @@ impl Replica {
     }
 
     /// D3, D5: returns whether this node is the leader and holds a lease at local time `at`. If so, no value can have
-    /// been chosen by then without its knowledge.
+    /// been chosen by then without its knowledge. Grants do not ensure that while a recovered change may have let other
+    /// members continue (D2).
     #[must_use]
     pub fn holds_lease(&self, at: Time) -> bool {
         self.role
             .leading()
-            .is_some_and(|leading| leading.holds_lease(&self.cx, at))
+            .is_some_and(|leading| leading.knows_horizon() && leading.holds_lease(&self.cx, at))
     }
 
     /// Builds the timing fields of a heartbeat response.

@@ -342,3 +342,24 @@ fn a_leader_below_the_logged_lease_term_is_replaced_by_one_above_it() {
         recovers(cluster, 2) && status(cluster, 2).leader > Some(term)
     });
 }
+
+#[test]
+fn a_leader_reports_no_lease_until_a_recovered_change_is_chosen() {
+    let cluster = &mut Cluster::new("3 majority alpha 1".parse().expect("a valid setup"));
+    let holds_lease = |cluster: &mut Cluster| {
+        let node = cluster.node(2);
+        node.replica.as_ref().expect("the node runs").holds_lease(Time::ZERO)
+    };
+    play(
+        cluster,
+        "lease 500ms 1000; elect 1; run 1s 1 1000; change 1 majority of 1- 2 3; deliver 1->*; crash 1",
+    );
+    play(
+        cluster,
+        "silence 3 2s; campaign 2; deliver 2->3; deliver 3->2; deliver 2->3; deliver 3->2",
+    );
+    play(cluster, "deliver 2->3; deliver 3->2 HeartbeatAck");
+    assert!(status(cluster, 2).lease.is_some() && !holds_lease(cluster));
+    play(cluster, "deliver");
+    assert!(holds_lease(cluster));
+}
