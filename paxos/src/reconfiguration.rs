@@ -219,7 +219,8 @@ impl LeaderState {
 
     /// R5: rejects `next` if it could not form both quorums now. Its phase-2 quorum must consist of voters that are
     /// connected and at most one window behind, and its phase-1 quorum of voters that can promise (R3). One of the
-    /// former must be able to lead. Otherwise nothing could be chosen after the change, so the change could not be undone.
+    /// former must be able to lead. Otherwise nothing could be chosen after the change, so the change could not
+    /// be undone.
     fn check_caught_up(&self, cx: &Context, next: &Configuration) -> Option<ChangeRejection> {
         let (now, silence) = (cx.now, cx.effective_timeout());
         // Require an actual response, because every member counts as recently heard at the start of a term.

@@ -211,6 +211,10 @@ impl Cluster {
         }
         for member in left {
             let host = NodeIndex::of(member.node);
+            if *member != self.member(host) && self.oracle.ledger().is_member(self.member(host)) {
+                // The report is about a disk that this node has replaced.
+                continue;
+            }
             // Keep a node running if it was added again, or if a requested change may need it.
             let wanted = self.oracle.ledger().is_in_newest(host) || !self.can_spare(host);
             if !self.nodes[host.index()].shut_down && !wanted {

@@ -4,7 +4,7 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use paxos::{Ballot, Configurations, ReplicaRole, Slot, Value};
-use quorum::{Epoch, Incarnation};
+use quorum::{Epoch, Incarnation, Role};
 
 use crate::node_index::NodeIndex;
 use crate::world::cluster::Cluster;
@@ -28,6 +28,8 @@ pub(crate) enum Abstraction {
     Disk,
     /// A node's role and its relation to the highest ballot.
     Election,
+    /// A node that may not lead in the newest chosen configuration, whether it knows that or not.
+    Demotion,
     /// How far a node is behind, and how many peers could help it.
     Lag,
     /// A node's role while a single node is far ahead.
@@ -119,6 +121,8 @@ pub(super) struct NodeState {
     has_disjoint_quorums: bool,
     /// Whether the cluster must make progress without this node.
     is_spare: bool,
+    /// Whether the node votes but may not lead in the newest chosen configuration.
+    is_acceptor: bool,
     promised: Ballot,
     chosen: Slot,
     epoch: u64,
@@ -191,6 +195,12 @@ impl Cluster {
                     .oracle
                     .ledger()
                     .has_disjoint_quorums(status.configurations.newest_from()),
+            is_acceptor: self
+                .oracle
+                .ledger()
+                .newest()
+                .member(host.node())
+                .is_some_and(|member| member.role == Role::Acceptor),
             is_spare: self.can_spare(host),
             promised: status.promised,
             chosen: status.chosen,
@@ -243,6 +253,13 @@ pub(super) fn visits(event: u64, host: NodeIndex, states: &[NodeState]) -> Vec<V
     let ballots = (condition.has_highest_ballot, condition.lacks_highest_ballot);
     let standing = (position.role, knowledge.may_lead, condition.has_healthy_leader);
     visit(Abstraction::Election, hash((standing, ballots, condition.has_new_disk)));
+    if own.is_acceptor {
+        let is_in_force = !knowledge.may_lead && position.progress != ChangeProgress::InWindow;
+        visit(
+            Abstraction::Demotion,
+            hash((position.role, knowledge.may_lead, is_in_force, knowledge.is_behind)),
+        );
+    }
     let peers_ahead = others().filter(|other| other.chosen > own.chosen).count().min(2);
     visit(Abstraction::Lag, hash((position, own.known_progress, peers_ahead)));
     if let Some(ahead) = sole_learner(states).filter(|ahead| ahead.promised <= own.promised) {
