@@ -69,11 +69,15 @@ impl StateHandle {
         now.generation += 1;
     }
 
-    /// Updates the slot that a node with a new disk must apply: the change that admitted it, and at least one slot if
-    /// any is chosen.
+    /// Updates the slot that a node with a new disk must apply: the change that admitted it, and the first slot if the
+    /// node has missed it. A node of a new cluster that is about to apply the first slot has missed nothing.
     pub fn update_required_slot(&self, status: &NodeStatus) {
-        let required = Slot(status.admitted_in.max(status.known_chosen.min(1)));
-        if self.read().required_slot != required {
+        let has_missed_first_slot = status.chosen == 0 && status.known_chosen > 0;
+        let required = Slot(status.admitted_in.max(has_missed_first_slot.into()));
+        // A first slot that was missed stays required after it has been fetched.
+        let current = self.read().required_slot;
+        let required = required.max(current.min(Slot(1)));
+        if current != required {
             self.write().required_slot = required;
         }
     }

@@ -201,7 +201,7 @@ async fn the_continuous_backup_of_a_release_is_verified_and_restored() {
     }
 }
 
-/// Asserts that every node serves the recorded keys of these keyspaces. Returns the status of all keyspaces by name.
+/// Asserts that every replica serves the recorded keys of these keyspaces. Returns the status of all keyspaces by name.
 async fn assert_keyspaces<const N: usize>(release: &str, names: [&str; N]) -> BTreeMap<String, KeyspaceStatus> {
     let mut cluster = Cluster::prepare_as("kept", 3, "majority");
     let ports = [(); 3].map(|()| names.map(|_| free_port()));
@@ -218,7 +218,9 @@ async fn assert_keyspaces<const N: usize>(release: &str, names: [&str; N]) -> BT
     for (keyspace, name) in names.into_iter().enumerate() {
         let (_, expected) = read_recorded_response(&released.join(format!("{name}.json")));
         assert!(!expected.is_empty(), "the archive has the keys of {name}");
-        for (index, ports) in ports.iter().enumerate() {
+        // Node 3 is outside the regions of `placed`.
+        let replicas = if name == "placed" { 2 } else { 3 };
+        for (index, ports) in ports.iter().enumerate().take(replicas) {
             cluster.members[index].clients = ports[keyspace];
             let member = &cluster.members[index];
             let what = format!("node {} serves {name}", member.node);

@@ -17,7 +17,8 @@ pub(super) async fn list(
     State(admin): State<Arc<KeyspaceAdmin>>,
 ) -> Result<Json<Vec<KeyspaceStatus>>, (StatusCode, &'static str)> {
     let known = admin
-        .cached_catalogue()
+        .wait_for_catalogue()
+        .await
         .map_err(|_| (StatusCode::SERVICE_UNAVAILABLE, NO_CATALOGUE))?;
     let elsewhere = known
         .catalogue

@@ -50,6 +50,9 @@ use remote::RemoteStatuses;
 const NO_CATALOGUE: &str =
     "this node does not know the keyspaces until it has caught up: try again, or use another node";
 
+/// How long a request waits for an incomplete state.
+const CATALOGUE_WAIT: std::time::Duration = std::time::Duration::from_secs(1);
+
 /// The data sources that the keyspace routes read.
 #[derive(Clone)]
 pub struct KeyspaceRouteSources {
@@ -106,7 +109,7 @@ impl KeyspaceAdmin {
     /// Executes a request, at a replica if it needs one and this node has none. If no replica responds, this node
     /// handles the request as it does for any keyspace that it does not serve.
     async fn execute_or_forward(&self, request: KeyspaceRequest) -> Result<Value, KeyspaceError> {
-        let known = self.cached_catalogue()?;
+        let known = self.wait_for_catalogue().await?;
         let row = request.needed_replica().and_then(|name| known.catalogue.get(name));
         if let Some(row) = row.filter(|row| self.is_remote(row))
             && let Some(response) = self.forward(row, &request).await
@@ -194,6 +197,16 @@ impl KeyspaceAdmin {
             .present
             .keyspaces()
             .ok_or_else(|| KeyspaceError::temporary(NO_CATALOGUE))
+    }
+
+    /// Like [`KeyspaceAdmin::cached_catalogue`], but gives a state that is almost complete the time to catch up.
+    async fn wait_for_catalogue(&self) -> Result<Arc<Keyspaces>, KeyspaceError> {
+        let requests = &self.pages.requests;
+        let is_decided =
+            requests.wait_for_status(|status| self.catalogue.present.is_complete() || status.needs_snapshot());
+        // After a timeout, there is no catalogue.
+        let _ = tokio::time::timeout(CATALOGUE_WAIT, is_decided).await;
+        self.cached_catalogue()
     }
 
     /// Reads the catalogue linearizably, so that it includes every acknowledged change.
