@@ -115,9 +115,12 @@ pub(super) fn router(pages: &Arc<AdminState>) -> Router<Arc<AdminState>> {
 
 async fn import_info(State(pages): State<Arc<AdminState>>) -> Result<Json<ImportInfo>, ErrorResponse> {
     // An incomplete state would report that no import has begun.
-    let reader = pages.state.reader(&|| false).ok().filter(|_| pages.state.is_complete());
-    let reader = reader.ok_or_else(|| (StatusCode::SERVICE_UNAVAILABLE, ProbeError::StateIncomplete.to_string()))?;
+    let incomplete = || (StatusCode::SERVICE_UNAVAILABLE, ProbeError::StateIncomplete.to_string());
+    if !pages.state.is_complete() {
+        return Err(incomplete());
+    }
     check_versions(&pages)?;
+    let reader = pages.state.reader(&|| false).map_err(|_| incomplete())?;
     Ok(Json(ImportInfo {
         max_request_bytes: pages.largest_request,
         copied: reader.copy_progress().as_deref().cloned(),
