@@ -1,0 +1,61 @@
+//! What one node knows about all logs of the cluster.
+
+use std::collections::BTreeSet;
+
+use quorum::latency::RoundTrips;
+use quorum::{Configuration, NodeId};
+use storage::machine::{GoalRecord, Keyspace, MaintenancePermits};
+
+/// The name of the keyspace whose log has the cluster's members, the catalogue and the permits.
+pub const DEFAULT_KEYSPACE: &str = "default";
+
+/// One node's view of the cluster. It may be stale, so epochs and versions guard every action that is based on it.
+#[derive(Clone, Debug)]
+pub struct ClusterView {
+    /// The log of `default`, whose members are those of the cluster.
+    pub default: LogView,
+    /// Every keyspace in the catalogue, sorted by name. That includes the deleted ones that are not purged, and those
+    /// of which this node has no replica.
+    pub keyspaces: Vec<LogView>,
+    /// The maintenance permits.
+    pub permits: MaintenancePermits,
+    /// The known round trips between nodes.
+    pub round_trips: RoundTrips,
+}
+
+/// One node's view of a log.
+#[derive(Clone, Debug, Default)]
+pub struct LogView {
+    /// The entry in the catalogue; `None` for `default`.
+    pub row: Option<Keyspace>,
+    /// The configurations that are not retired, oldest first. If no replica has responded, this is the newest
+    /// configuration in the catalogue.
+    pub configurations: Vec<Configuration>,
+    /// The nodes whose votes the leader would get; `None` if no leader has responded, as for a deleted keyspace.
+    pub voting: Option<BTreeSet<NodeId>>,
+    /// The survival goal; `None` if the log has none, or if no replica has responded.
+    pub goal: Option<GoalRecord>,
+    /// The home region; empty if the log has none.
+    pub home: String,
+}
+
+impl ClusterView {
+    /// Returns all logs, starting with `default`.
+    pub fn logs(&self) -> impl Iterator<Item = &LogView> {
+        std::iter::once(&self.default).chain(&self.keyspaces)
+    }
+}
+
+impl LogView {
+    /// Returns the name of the log's keyspace.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        self.row.as_ref().map_or(DEFAULT_KEYSPACE, |row| &row.name)
+    }
+
+    /// Returns whether the keyspace is deleted. Its replicas are then stopped, but it can be undeleted.
+    #[must_use]
+    pub fn is_deleted(&self) -> bool {
+        self.row.as_ref().is_some_and(|row| row.deleted.is_some())
+    }
+}
