@@ -7,6 +7,9 @@
 //! | module | content |
 //! |---|---|
 //! | [`view`] | what a node knows about all logs |
+//! | [`abstention`], [`vote_check`] | which members vote now |
 
+pub mod abstention;
 pub mod mutant;
 pub mod view;
+pub mod vote_check;

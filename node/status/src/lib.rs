@@ -19,8 +19,9 @@ use std::time::{Duration, Instant};
 use quorum::{Configuration, Proposal};
 use serde::{Deserialize, Serialize};
 
-pub use abstention::{Abstention, VOTING_WINDOWS, members_where, short_of_votes};
+pub use abstention::{members_where, short_of_votes};
 pub use backup::BackupStatus;
+pub use control::abstention::Abstention;
 pub use goal::{GoalChangeStatus, GoalStatus};
 pub use keyspace::{KeyspaceStatus, PlacementStatus};
 pub use memory::MemoryStatus;

@@ -27,12 +27,12 @@ mod link_losses;
 mod old_slots;
 mod outbound;
 mod publish;
-mod vote_checks;
 mod vote_status;
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use control::vote_check::{LeaderView, VoteChecks};
 use paxos::{Event, Input, LeaderQuery, Outcome, Output, PeerPath, RejectionReason, Replica, Slot, Time, Write};
 use quorum::NodeId;
 use status::Abstention;
@@ -47,24 +47,25 @@ pub use core_sender::CoreSender;
 pub use link_losses::LossCounts;
 pub use outbound::MessageSender;
 pub use publish::StatusPublisher;
-pub use vote_checks::VoteChecks;
 pub use vote_status::VOTE_REPORTS_SINCE;
 
 use base::clock::Clock;
 use transport::wire::{RELAYS_SINCE, VALUE_LOG_SINCE};
 use transport::{InboundFrames, PortWatch, Transport};
 
-use self::vote_checks::LeaderView;
 use crate::auth_query;
 use crate::guard::JournalErrorHandler;
 use crate::leases::LeaseTable;
 use crate::memory::LogMemory;
 use crate::metrics::ConsensusMetrics;
 use crate::peer_versions;
-use crate::requests::PendingRequests;
+use crate::requests::{PendingRequests, decode_vote_check};
 use crate::slow_requests::{SlowRequestLog, StepTimer};
 use crate::snapshots::SnapshotManager;
 use crate::throttle::KeyspaceThrottle;
+
+/// How long the leader waits for a member in a vote check. The requesting node waits at least twice as long.
+const VOTE_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The maximum number of inputs per channel that are passed to the core before its outputs are executed. This bounds
 /// the delay of outputs.
@@ -362,8 +363,8 @@ impl Driver {
             || (question.text == auth_query::QUERY).then(|| auth_query::version(&self.publisher.reader.auth()));
         if let Some(answer) = self.leases.answer(question).or_else(about_backup).or_else(about_users) {
             self.replica.step(self.clock.now(), Input::Told { inquirer, answer });
-        } else {
-            self.vote_checks.accept(question, || self.replica.status().chosen);
+        } else if let Some(members) = decode_vote_check(&question.text) {
+            self.vote_checks.accept(question, members, self.replica.status().chosen);
         }
     }
 
@@ -387,8 +388,10 @@ impl Driver {
             is_willing: &|node| is_connected(node) && !objects(node),
             // The gap is generous because a keyspace may skip every second heartbeat.
             heartbeat_gap: self.publisher.settings.timing.heartbeat_interval * 5,
+            timeout: VOTE_CHECK_TIMEOUT,
         };
-        for (inquirer, answer) in self.vote_checks.poll(&view) {
+        for (inquirer, lags) in self.vote_checks.poll(&view) {
+            let answer = serde_json::to_vec(&lags).expect("numbers are JSON").into();
             self.replica.step(now, Input::Told { inquirer, answer });
         }
     }

@@ -84,7 +84,7 @@ impl StatusPublisher {
             ReplicaRole::Follower => Role::Starting,
         };
         let disk = disk_status(*self.space.borrow(), self.core_space);
-        let own = Abstention::own(&status, disk);
+        let own = Abstention::own(&status, disk.enough);
         let previous = self.status.borrow().clone();
         let waiting_since = waiting_since(&status, &previous);
         let stalled_here = self.is_stalled(&status, waiting_since);

@@ -7,8 +7,9 @@ use std::time::{Duration, Instant};
 use api::watch::{WatchDispatcher, WatchIntervals};
 use base::failure::{FatalError, during};
 use base::task_pool::TaskHandle;
+use control::vote_check::VoteChecks;
 use engine::driver::{
-    Applier, ApplierError, Driver, DriverExit, LogPeers, LossCounts, MessageSender, StatusPublisher, VoteChecks,
+    Applier, ApplierError, Driver, DriverExit, LogPeers, LossCounts, MessageSender, StatusPublisher,
 };
 use engine::leases;
 use engine::memory::LogMemory;

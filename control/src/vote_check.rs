@@ -7,15 +7,10 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use paxos::{Ballot, LeaderQuery, MemberId, QueryOrigin, ReplicaRole, Slot, Time};
 use quorum::NodeId;
-use status::VOTING_WINDOWS;
 
-use crate::requests::decode_vote_check;
-
-/// How long the leader waits for a member. The requesting node waits at least twice as long.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+use crate::abstention::VOTING_WINDOWS;
 
 /// How often pending queries are checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -40,14 +35,18 @@ struct VoteCheck {
 }
 
 /// What the leader knows of its members at one moment.
-pub(super) struct LeaderView<'a> {
-    pub(super) now: Time,
-    pub(super) core: &'a paxos::Status,
+pub struct LeaderView<'a> {
+    /// The time on the core's clock.
+    pub now: Time,
+    /// The core's status at that time.
+    pub core: &'a paxos::Status,
     /// Returns whether a node is connected and reports no reason for not voting.
-    pub(super) is_willing: &'a dyn Fn(NodeId) -> bool,
+    pub is_willing: &'a dyn Fn(NodeId) -> bool,
     /// When the query times out, a member still counts as voting if its last response is more recent than this. This is
     /// needed because the heartbeat interval may be longer than the query's timeout.
-    pub(super) heartbeat_gap: Duration,
+    pub heartbeat_gap: Duration,
+    /// How long the leader waits for a member.
+    pub timeout: Duration,
 }
 
 /// Whether a member can vote.
@@ -60,16 +59,14 @@ enum VotingState {
 }
 
 impl VoteChecks {
-    /// Queues the query if it is a vote check. `chosen` returns the leader's chosen prefix.
-    pub(super) fn accept(&mut self, question: &LeaderQuery, chosen: impl FnOnce() -> Slot) {
-        if let Some(members) = decode_vote_check(&question.text)
-            && self.waiting.len() < MAX_WAITING
-        {
+    /// Queues a query about `members`. `chosen` is the leader's chosen prefix.
+    pub fn accept(&mut self, question: &LeaderQuery, members: Vec<NodeId>, chosen: Slot) {
+        if self.waiting.len() < MAX_WAITING {
             self.waiting.push(VoteCheck {
                 inquirer: question.inquirer,
                 ballot: question.ballot,
                 arrived: question.arrived,
-                chosen: chosen(),
+                chosen,
                 members,
             });
             self.next_poll = Some(question.arrived);
@@ -77,13 +74,14 @@ impl VoteChecks {
     }
 
     /// Returns when to call [`VoteChecks::poll`], or `None` if no query is pending.
-    pub(super) fn deadline(&self) -> Option<Time> {
+    pub fn deadline(&self) -> Option<Time> {
         self.next_poll
     }
 
-    /// Removes the queries that can be answered now, and returns the answers. Queries from an earlier ballot are
-    /// dropped; their senders retry at the next leader.
-    pub(super) fn poll(&mut self, view: &LeaderView<'_>) -> Vec<(QueryOrigin, Bytes)> {
+    /// Removes the queries that can be answered now, and returns the answers: for each member, the number of slots that
+    /// it is behind, or `None` if it would not vote. Queries from an earlier ballot are dropped; their senders retry at
+    /// the next leader.
+    pub fn poll(&mut self, view: &LeaderView<'_>) -> Vec<(QueryOrigin, Vec<Option<u64>>)> {
         let leading = view.core.leader.filter(|_| view.core.standing == ReplicaRole::Leading);
         self.waiting.retain(|check| Some(check.ballot) == leading);
         let mut answers = Vec::new();
@@ -99,14 +97,13 @@ impl VoteChecks {
 }
 
 impl VoteCheck {
-    fn answer(&self, view: &LeaderView<'_>) -> Option<Bytes> {
+    fn answer(&self, view: &LeaderView<'_>) -> Option<Vec<Option<u64>>> {
         let behind = self.members.iter().map(|node| match self.state_of(*node, view) {
             VotingState::Voting(behind) => Some(Some(behind)),
             VotingState::Unavailable => Some(None),
             VotingState::Undecided => None,
         });
-        let behind: Vec<Option<u64>> = behind.collect::<Option<_>>()?;
-        Some(serde_json::to_vec(&behind).expect("numbers are JSON").into())
+        behind.collect()
     }
 
     fn state_of(&self, node: NodeId, view: &LeaderView<'_>) -> VotingState {
@@ -125,7 +122,7 @@ impl VoteCheck {
             heard: progress.heard,
             behind: self.chosen.0.saturating_sub(progress.chosen.0),
         };
-        evidence.classify(view.core.configurations.alpha(), view.heartbeat_gap)
+        evidence.classify(view.core.configurations.alpha(), view.heartbeat_gap, view.timeout)
     }
 }
 
@@ -140,11 +137,11 @@ struct MemberObservation {
 }
 
 impl MemberObservation {
-    fn classify(&self, window: u64, heartbeat_gap: Duration) -> VotingState {
+    fn classify(&self, window: u64, heartbeat_gap: Duration, timeout: Duration) -> VotingState {
         let has_answered = self.heard < self.waited;
         if has_answered && self.behind <= window {
             VotingState::Voting(self.behind)
-        } else if self.waited < ANSWER_TIMEOUT {
+        } else if self.waited < timeout {
             VotingState::Undecided
         } else if (has_answered || self.heard < heartbeat_gap) && self.behind <= VOTING_WINDOWS * window {
             VotingState::Voting(self.behind)
@@ -178,7 +175,7 @@ mod tests {
                 heard: millis(heard),
                 behind,
             };
-            let state = evidence.classify(8, millis(heartbeat_gap));
+            let state = evidence.classify(8, millis(heartbeat_gap), millis(1000));
             assert_eq!(state, expected, "{waited} ms, heard {heard} ms ago, {behind} behind");
         }
     }
