@@ -8,8 +8,10 @@
 //! This module has the parts that exist once per node. Each log has a [`Group`], which also installs snapshots (C3). A
 //! [`KeyspaceSupervisor`] runs the keyspaces other than `default`.
 
+pub mod admin;
 mod call_server;
 mod calls;
+pub mod directory;
 pub mod group;
 pub mod http;
 pub mod keyspaces;
@@ -38,10 +40,10 @@ use tracing::{info, warn};
 use transport::wire::VersionRange;
 
 use crate::calls::CallClient;
+use crate::directory::KeyspaceDirectory;
 use crate::group::{
     ArchiverRuntime, BackgroundPools, FrameRouter, Group, MAX_CONCURRENT_GOAL_CHANGES, NodeParts, disk,
 };
-use crate::http::KeyspaceDirectory;
 use crate::keyspaces::{KeyspaceRoster, KeyspaceSupervisor};
 use crate::maintenance::{ClusterLogs, MaintenanceManager};
 use listeners::ServiceBuilder;

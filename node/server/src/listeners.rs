@@ -15,9 +15,10 @@ use tokio::sync::watch;
 use tracing::error;
 use transport::Transport;
 
+use crate::directory::{AdminState, OpenKeyspace, OtherKeyspaces};
 use crate::group::GroupHandles;
 use crate::http::keyspaces::KeyspaceAdmin;
-use crate::http::{self, AdminState, ConsoleState, KeyspaceRouteSources, OpenKeyspace, OtherKeyspaces};
+use crate::http::{self, KeyspaceRouteSources};
 use crate::keyspaces::HostResolver;
 use crate::maintenance::{self, ClusterLogs, MaintenanceManager};
 use crate::{call_server, self_join};
@@ -265,7 +266,7 @@ impl ServiceBuilder {
             callers: api.recent_clients(),
             largest_request: limits.max_request_bytes,
             throttle: handles.throttle,
-            console: ConsoleState::new(api::json_gateway(api.clone()), settings.http_tls.is_some()),
+            gateway: api::json_gateway(api.clone()),
             others,
         };
         (api, Arc::new(pages))

@@ -14,7 +14,7 @@ use axum::response::Response;
 use settings::keyspace::DEFAULT;
 use tonic::codegen::Service as _;
 
-use super::KeyspaceDirectory;
+use crate::directory::KeyspaceDirectory;
 
 /// The routes for probes and scrapers, for which the host name alone selects a keyspace.
 const HOST_ROUTED_PATHS: [&str; 4] = ["livez", "readyz", "health", "metrics"];

@@ -20,97 +20,40 @@
 
 mod admin_auth;
 mod console;
-mod directory;
 mod dispatch;
 pub mod drain;
-mod host_names;
 pub mod import;
 pub mod keyspaces;
 pub mod log_level;
-mod other_keyspaces;
 pub mod reconfigure;
 #[cfg(test)]
 mod reference_tests;
 
-pub use console::ConsoleState;
-pub use directory::{KeyspaceDirectory, KeyspaceEntry, LookupError, OpenKeyspace, UnservedReason};
-pub use host_names::has_host_name;
 pub use keyspaces::KeyspaceRouteSources;
-pub use other_keyspaces::OtherKeyspaces;
 
-use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
 use api::ETCD_VERSION;
 use api::listen::{self, AcceptedConnection, HttpVersion, Port, RequestRejection};
 use axum::extract::{Query, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{MethodRouter, get, post};
+use axum::routing::{get, post};
 use axum::{Json, Router, middleware};
-use engine::drain::DrainHandle;
-use engine::metrics::{
-    CommitTracker, LastCommit, NodeGauges, QuorumAnalyzer, QuorumGauges, QuorumHealth, RecentStats, etcd, openmetrics,
-};
+use engine::metrics::{LastCommit, QuorumHealth, etcd, openmetrics};
 use engine::probes::{CheckNameParam, ProbeError, ProbeRequest, UrlQuery, live_checks, ready_checks};
-use engine::requests::RequestHandle;
-use engine::throttle::KeyspaceThrottle;
+use prometheus::TextEncoder;
 use prometheus::proto::MetricFamily;
-use prometheus::{Registry, TextEncoder};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use settings::ListenAddresses;
 use status::{NodeStatus, RequestSummary};
 use tokio::sync::watch;
 use tonic::codegen::Service as _;
 
+use crate::directory::AdminState;
+
 /// The path of the backup route, in each keyspace.
 pub const BACKUP_PATH: &str = "/v1/backup";
-
-/// The shared state of the admin routes of one log.
-pub struct AdminState {
-    /// Provides the status, and submits requests to the core.
-    pub requests: RequestHandle,
-    /// The registry of the log's metrics.
-    pub registry: Registry,
-    /// Updated from the status at every scrape.
-    pub gauges: NodeGauges,
-    /// Updated from the status and the reachable peers at every scrape.
-    pub quorum_gauges: QuorumGauges,
-    /// Computes the health of the quorums.
-    pub quorums: Arc<QuorumAnalyzer>,
-    /// Drains the node.
-    pub drain: DrainHandle,
-    /// The request statistics of the last minute.
-    pub recent: RecentStats,
-    /// The number of slots by which the node may lag and still be ready.
-    pub ready_lag: u64,
-    /// The routes of etcd's individual health checks.
-    pub checks: Router,
-    /// The timeout for requests to the core, such as a configuration change.
-    pub request_timeout: Duration,
-    /// The node's listen addresses, for the error about a request to the wrong port.
-    pub listen: ListenAddresses,
-    /// The file with the admin token. With `None`, every client on this machine is an administrator.
-    pub admin_token_file: Option<PathBuf>,
-    /// The voters of the last commit.
-    pub commits: CommitTracker,
-    /// The route that sends a backup.
-    pub backup: MethodRouter,
-    /// The log's state on this node.
-    pub state: Arc<engine::current_state::StateHandle>,
-    /// The clients that have recently sent requests, recorded while the keyspace is being migrated.
-    pub callers: api::RecentClients,
-    /// The maximum size of a client request.
-    pub largest_request: usize,
-    /// Throttles the pages of a restore or migration.
-    pub throttle: KeyspaceThrottle,
-    /// The state of the console.
-    pub console: ConsoleState,
-    /// The other keyspaces; set only for `default`.
-    pub others: Option<OtherKeyspaces>,
-}
 
 /// Serves the admin port until `stop` becomes true. `more` has additional node-wide routes.
 pub async fn serve(
@@ -121,7 +64,7 @@ pub async fn serve(
     stop: watch::Receiver<bool>,
 ) {
     let directory = keyspaces.directory.clone();
-    let own = router(pages.clone()).merge(keyspaces::router(pages.clone(), keyspaces));
+    let own = router(pages.clone(), port.tls.is_some()).merge(keyspaces::router(pages.clone(), keyspaces));
     let router = dispatch::router(own.merge(more), directory, port.resolver.clone());
     let (clients, stopping) = (pages.listen.clients, stop.clone());
     let serve = move |guest: AcceptedConnection| {
@@ -170,14 +113,14 @@ pub(crate) fn require_admin<S: Clone + Send + Sync + 'static>(routes: Router<S>,
     routes.route_layer(middleware::from_fn_with_state(pages.clone(), admin_auth::authenticate))
 }
 
-fn router(pages: Arc<AdminState>) -> Router {
+fn router(pages: Arc<AdminState>, has_tls: bool) -> Router {
     let drain = require_admin(
         Router::new()
             .route("/v1/drain", post(drain::drain))
             .route(log_level::PATH, get(log_level::show).post(log_level::change)),
         &pages,
     );
-    let of_the_node = drain.merge(console::router(&pages)).with_state(pages.clone());
+    let of_the_node = drain.merge(console::router(&pages, has_tls)).with_state(pages.clone());
     log_routes(pages).merge(of_the_node)
 }
 
@@ -318,7 +261,16 @@ async fn health(State(pages): State<Arc<AdminState>>, Query(query): Query<Health
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
+    use engine::drain::DrainHandle;
+    use engine::metrics::{CommitTracker, NodeGauges, QuorumAnalyzer, QuorumGauges, RecentStats};
+    use engine::throttle::KeyspaceThrottle;
+    use prometheus::Registry;
+    use settings::ListenAddresses;
+
     use super::*;
+    use crate::directory::{KeyspaceDirectory, OtherKeyspaces};
 
     async fn page(address: std::net::SocketAddr, path: &str) -> String {
         ask(
@@ -371,7 +323,7 @@ mod tests {
             callers: api::RecentClients::default(),
             largest_request: 1 << 20,
             throttle: KeyspaceThrottle::new(&Registry::new()),
-            console: ConsoleState::new(Router::new().route("/v3/kv/range", post(async || "keys")), true),
+            gateway: Router::new().route("/v3/kv/range", post(async || "keys")),
             others: Some(OtherKeyspaces {
                 directory: KeyspaceDirectory::default(),
                 present: Arc::default(),

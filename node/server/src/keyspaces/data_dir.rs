@@ -15,8 +15,8 @@ use storage::{DirectoryStatus, Store};
 use tracing::{info, warn};
 
 use super::KeyspaceRoster;
+use crate::directory::UnservedReason;
 use crate::group::options::identity;
-use crate::http::UnservedReason;
 
 /// Finds the keyspace's directory, or creates it if this node is a new member. `disk` is this node's identity in
 /// `default`, and `trusted` tells whether a peer has confirmed in `default` that the disk is not outdated (A10). The

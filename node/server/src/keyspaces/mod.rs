@@ -18,7 +18,7 @@
 //! * `members`: keeps the members of a keyspace in sync with those of the cluster and with its placement
 //! * `change_filter`: rejects manual changes that conflict with that
 //! * `eraser`: erases the replicas of keyspaces that are placed elsewhere
-//! * [`KeyspaceDirectory`](crate::http::KeyspaceDirectory): filled by this module; both ports look keyspaces up in it
+//! * [`KeyspaceDirectory`](crate::directory::KeyspaceDirectory): filled by this module; both ports look keyspaces up in it
 //! * `names`: resolves host names and ports to keyspaces
 
 mod change_filter;

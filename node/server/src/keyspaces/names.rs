@@ -8,7 +8,7 @@ use engine::current_state::StateHandle;
 use engine::requests::RequestHandle;
 use settings::Settings;
 
-use crate::http::{KeyspaceDirectory, UnservedReason, has_host_name};
+use crate::directory::{KeyspaceDirectory, UnservedReason, has_host_name};
 
 /// Resolves names using the keyspaces and nodes that this node knows.
 pub struct HostResolver {

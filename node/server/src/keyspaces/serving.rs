@@ -21,8 +21,8 @@ use tracing::info;
 
 use super::members::MemberSync;
 use super::{change_filter, data_dir};
+use crate::directory::{KeyspaceDirectory, OpenKeyspace, UnservedReason};
 use crate::group::{Group, GroupHandles, NodeParts, disk};
-use crate::http::{KeyspaceDirectory, OpenKeyspace, UnservedReason};
 
 /// The delay before restarting a keyspace that has failed or could not start.
 pub(super) const RESTART_DELAY: Duration = Duration::from_secs(5);

@@ -24,8 +24,8 @@ use tracing::{Instrument, debug, error, info, info_span, warn};
 use super::eraser::ReplicaEraser;
 use super::serving::{KeyspaceContext, RESTART_DELAY, ServiceFactory, serve};
 use super::{KeyspaceRoster, change_filter, data_dir};
+use crate::directory::{KeyspaceDirectory, UnservedReason};
 use crate::group::{GroupHandles, NodeParts};
-use crate::http::{KeyspaceDirectory, UnservedReason};
 
 /// How often the supervisor checks the catalogue.
 const RECONCILE_INTERVAL: Duration = Duration::from_millis(200);

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 use super::LEADER_TIMEOUT;
 use crate::calls::{CallClient, CallRequest, CallResponse, KeyspaceVoters};
-use crate::http::{KeyspaceDirectory, UnservedReason};
+use crate::directory::{KeyspaceDirectory, UnservedReason};
 
 /// The timeout for a peer that queries the leaders on this node's behalf.
 const PEER_TIMEOUT: Duration = Duration::from_secs(4);

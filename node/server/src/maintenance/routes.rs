@@ -20,7 +20,8 @@ use storage::machine::{MaintenancePermits, PermitKind};
 use tokio::time::timeout;
 
 use super::{MaintenanceManager, PermitError};
-use crate::http::{AdminState, drain, require_admin};
+use crate::directory::AdminState;
+use crate::http::{drain, require_admin};
 
 /// The old path of these routes, which nodes of every version serve.
 pub const PATH: &str = "/v1/absence";

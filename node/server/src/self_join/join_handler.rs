@@ -14,7 +14,7 @@ use tracing::warn;
 use transport::Identity;
 
 use crate::calls::{CallResponse, JoinGrant};
-use crate::http::OtherKeyspaces;
+use crate::directory::OtherKeyspaces;
 use crate::maintenance::{ClusterLogs, MissingQuorumError};
 
 /// How often one node may get a new identity within [`REPLACEMENT_WINDOW`]. A node that needs more replacements has a

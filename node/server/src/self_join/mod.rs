@@ -31,7 +31,7 @@ use std::sync::Arc;
 
 use settings::Settings;
 
-use crate::http::OtherKeyspaces;
+use crate::directory::OtherKeyspaces;
 use crate::maintenance::ClusterLogs;
 pub(crate) use join_handler::JoinHandler;
 

@@ -45,8 +45,8 @@ struct CallQuery {
 async fn forward(pages: &AdminState, place: CallQuery, call: &'static str, mut request: Request) -> Response {
     let other = place.keyspace.filter(|name| name != DEFAULT).zip(pages.others.as_ref());
     let mut calls = match other.map(|(name, others)| others.directory.open(&name)) {
-        None => pages.console.calls.clone(),
-        Some(Ok(open)) => open.admin_state.console.calls.clone(),
+        None => pages.gateway.clone(),
+        Some(Ok(open)) => open.admin_state.gateway.clone(),
         Some(Err(reason)) => return (StatusCode::NOT_FOUND, format!("{reason}\n")).into_response(),
     };
     request.headers_mut().remove(header::AUTHORIZATION);

@@ -22,37 +22,29 @@ mod what_if;
 
 use std::sync::Arc;
 
-use axum::Router;
 use axum::routing::{get, post};
+use axum::{Extension, Router};
 
 use super::AdminState;
 use compute::ComputeQueue;
 use peers::PeerStatusCache;
 
 /// The state that only the console needs.
-pub struct ConsoleState {
-    calls: Router,
+struct ConsoleState {
     peers: PeerStatusCache,
     compute: ComputeQueue,
 }
 
-impl ConsoleState {
-    /// Creates the state. `calls` is the JSON gateway. `alone` means that this node cannot read the admin ports of its
-    /// peers.
-    #[must_use]
-    pub fn new(calls: Router, alone: bool) -> ConsoleState {
-        ConsoleState {
-            calls,
-            peers: PeerStatusCache::new(alone),
-            compute: ComputeQueue::default(),
-        }
-    }
-}
-
-pub(super) fn router(pages: &Arc<AdminState>) -> Router<Arc<AdminState>> {
+/// Returns the console's routes. With TLS on the admin ports, this node cannot read those of its peers.
+pub(super) fn router(pages: &Arc<AdminState>, has_tls: bool) -> Router<Arc<AdminState>> {
+    let console = ConsoleState {
+        peers: PeerStatusCache::new(has_tls),
+        compute: ComputeQueue::default(),
+    };
     Router::new()
         .route("/v1/cluster", get(view::cluster))
         .route("/v1/what-if", post(what_if::answer))
+        .route_layer(Extension(Arc::new(console)))
         .merge(files::router())
         .merge(keys::router(pages))
 }

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
 use client::survey::availability::Availability;
 use client::survey::cluster_status::ClusterStatus;
 use engine::metrics::LastCommit;
@@ -15,6 +15,7 @@ use serde::Serialize;
 use serde_json::Value;
 use status::{DiskStatus, LatencyQuantiles, MemoryStatus, NodeStatus, Role, SnapshotTransferStatus};
 
+use super::ConsoleState;
 use super::keyspaces::{self, KeyspaceRow};
 use super::peers::PeerStatus;
 use super::protection::{self, Protection};
@@ -107,10 +108,13 @@ pub(super) struct NoClusterError;
 
 impl ClusterSurvey {
     /// Collects the status of this node and of all reachable peers.
-    pub(super) async fn collect(pages: &Arc<AdminState>) -> Result<ClusterSurvey, NoClusterError> {
+    pub(super) async fn collect(
+        pages: &Arc<AdminState>,
+        console: &ConsoleState,
+    ) -> Result<ClusterSurvey, NoClusterError> {
         let own = pages.requests.status();
         let endpoint = pages.listen.http.to_string();
-        let others = pages.console.peers.get(&own, endpoint.clone()).await;
+        let others = console.peers.get(&own, endpoint.clone()).await;
         let mut told = vec![PeerStatus {
             endpoint,
             recent: pages.recent.summary(),
@@ -244,15 +248,18 @@ fn own_status(page: &PeerStatus) -> MemberSelfReport {
     }
 }
 
-pub(super) async fn cluster(State(pages): State<Arc<AdminState>>) -> Response {
-    let scene = match ClusterSurvey::collect(&pages).await {
+pub(super) async fn cluster(
+    State(pages): State<Arc<AdminState>>,
+    Extension(console): Extension<Arc<ConsoleState>>,
+) -> Response {
+    let scene = match ClusterSurvey::collect(&pages, &console).await {
         Ok(scene) => scene,
         Err(reason) => return (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")).into_response(),
     };
     // Computing the fault tolerance of a large quorum system is slow.
     let asked = pages.clone();
     let view = move || scene.view(&asked);
-    match pages.console.compute.run(view).await {
+    match console.compute.run(view).await {
         Ok(view) => Json(view).into_response(),
         Err(unanswered) => unanswered.into_response(),
     }

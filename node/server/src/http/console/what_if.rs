@@ -6,14 +6,15 @@
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
 use quorum::planner::{FailureCounts, OutageReport, PlanError, PlanRequest, outage, plan};
 use quorum::{NodeId, SystemSpec};
 use serde::{Deserialize, Serialize};
 
+use super::ConsoleState;
 use super::compute::ComputeError;
 use super::view::ClusterSurvey;
 use crate::http::AdminState;
@@ -82,17 +83,21 @@ struct RegionLatency {
     write: Option<u64>,
 }
 
-pub(super) async fn answer(State(pages): State<Arc<AdminState>>, Json(question): Json<WhatIfRequest>) -> Response {
+pub(super) async fn answer(
+    State(pages): State<Arc<AdminState>>,
+    Extension(console): Extension<Arc<ConsoleState>>,
+    Json(question): Json<WhatIfRequest>,
+) -> Response {
     if question.systems.len() > MAX_SYSTEMS || question.systems.iter().any(|system| system.len() > MAX_SYSTEM_BYTES) {
         let reason =
             format!("at most {MAX_SYSTEMS} systems can be compared, of at most {MAX_SYSTEM_BYTES} bytes each\n");
         return (StatusCode::BAD_REQUEST, reason).into_response();
     }
-    let survey = match ClusterSurvey::collect(&pages).await {
+    let survey = match ClusterSurvey::collect(&pages, &console).await {
         Ok(survey) => survey,
         Err(reason) => return (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")).into_response(),
     };
-    match pages.console.compute.run(move || compare(&survey, &question)).await {
+    match console.compute.run(move || compare(&survey, &question)).await {
         Ok(answer) => Json(answer).into_response(),
         Err(unanswered) => unanswered.into_response(),
     }

@@ -10,7 +10,7 @@ use settings::keyspace::DEFAULT;
 use storage::machine::KvError;
 use tracing::info;
 
-use crate::http::LookupError;
+use crate::directory::LookupError;
 
 /// The rejection of a keyspace request.
 pub(super) struct KeyspaceError {

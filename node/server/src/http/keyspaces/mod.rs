@@ -40,8 +40,9 @@ use engine::peer_versions::{self, VersionError};
 use engine::requests::{RequestError, RequestHandle};
 use settings::keyspace::DEFAULT;
 
-use super::{AdminState, KeyspaceDirectory, LookupError, UnservedReason, admin_auth};
+use super::admin_auth;
 use crate::calls::CallClient;
+use crate::directory::{AdminState, KeyspaceDirectory, LookupError, UnservedReason};
 use error::KeyspaceError;
 use placement::PlaceRequest;
 use remote::RemoteStatuses;

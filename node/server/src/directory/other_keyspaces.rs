@@ -31,24 +31,24 @@ pub struct OtherKeyspaces {
 }
 
 /// The state of one keyspace on this node.
-pub(super) struct LocalKeyspace {
+pub(crate) struct LocalKeyspace {
     /// The keyspace's number; `u64::MAX` if the catalogue does not have it, so that it sorts last.
     number: u64,
-    pub(super) name: String,
-    pub(super) entry: KeyspaceEntry,
+    pub(crate) name: String,
+    pub(crate) entry: KeyspaceEntry,
     /// Whether this node is a member of the keyspace, as far as the node knows.
-    pub(super) is_member: bool,
+    pub(crate) is_member: bool,
 }
 
 /// The host name of a new keyspace belongs to a node.
 #[derive(Debug, thiserror::Error)]
 #[error("{0} is the host name of a node, and selects the keyspace default: choose another name")]
-pub(super) struct HostNameError(String);
+pub(crate) struct HostNameError(String);
 
 impl OtherKeyspaces {
     /// Checks that the host name of a new keyspace is not already the host name of a node. Otherwise clients that use
     /// that name for `default` would be routed to the new keyspace.
-    pub(super) fn check_new_name(&self, name: &str) -> Result<(), HostNameError> {
+    pub(crate) fn check_new_name(&self, name: &str) -> Result<(), HostNameError> {
         match self.names.domain().map(|domain| format!("{name}.{domain}")) {
             Some(host) if self.names.is_node(&host) => Err(HostNameError(host)),
             _ => Ok(()),
@@ -72,7 +72,7 @@ impl OtherKeyspaces {
     }
 
     /// Returns all keyspaces that are not deleted, ordered by number.
-    pub(super) fn list(&self) -> Vec<LocalKeyspace> {
+    pub(crate) fn list(&self) -> Vec<LocalKeyspace> {
         let known = self.present.keyspaces().unwrap_or_default();
         let mut entries = self.directory.all();
         for name in known.catalogue.keys() {
@@ -98,7 +98,7 @@ impl OtherKeyspaces {
     }
 
     /// Adds the metrics of these keyspaces to `page`, the metrics of `default`.
-    pub(super) fn gather(&self, page: &mut Vec<MetricFamily>) {
+    pub(crate) fn gather(&self, page: &mut Vec<MetricFamily>) {
         let mut analysis_time = Duration::ZERO;
         let members = self.list().into_iter().filter(|other| other.is_member);
         let gathered = members.map(|other| {
@@ -114,7 +114,7 @@ impl OtherKeyspaces {
 
 impl AdminState {
     /// Gathers the log's own metrics.
-    pub(super) fn gather(&self) -> Vec<MetricFamily> {
+    pub(crate) fn gather(&self) -> Vec<MetricFamily> {
         self.gather_within_budget(&mut Duration::default())
     }
 
@@ -132,7 +132,7 @@ impl AdminState {
     }
 
     /// Returns the log's own metrics, plus those of the other keyspaces if the log is `default`.
-    pub(super) fn with_others(&self, mut own: Vec<MetricFamily>) -> Vec<MetricFamily> {
+    pub(crate) fn with_others(&self, mut own: Vec<MetricFamily>) -> Vec<MetricFamily> {
         if let Some(others) = &self.others {
             others.gather(&mut own);
             let known = others.present.keyspaces().unwrap_or_default();

@@ -1,5 +1,9 @@
 //! The keyspaces of this node by name. Each is either open or has a reason why it is not served.
 
+mod admin_state;
+mod host_names;
+mod other_keyspaces;
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
 
@@ -10,7 +14,9 @@ use engine::probes::StartingKeyspaces;
 use engine::requests::RequestHandle;
 use tracing::error;
 
-use super::AdminState;
+pub use admin_state::AdminState;
+pub use host_names::has_host_name;
+pub use other_keyspaces::OtherKeyspaces;
 
 /// A keyspace that this node serves. Cheap to clone.
 #[derive(Clone)]

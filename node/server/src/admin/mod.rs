@@ -1,0 +1,1 @@
+//! The operations of administrators. They return typed results, which [`http`](crate::http) renders.
