@@ -8,8 +8,8 @@ use tokio::sync::{Semaphore, mpsc};
 use transport::IncomingCall;
 
 use crate::calls::{CallRequest, CallResponse};
+use crate::cluster_logs::ClusterLogs;
 use crate::http::keyspaces::KeyspaceAdmin;
-use crate::maintenance::ClusterLogs;
 use crate::self_join::JoinHandler;
 
 /// Maximum number of calls that are answered at the same time. Further ones wait in the transport's queue.

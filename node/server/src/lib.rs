@@ -11,6 +11,7 @@
 pub mod admin;
 mod call_server;
 mod calls;
+mod cluster_logs;
 pub mod directory;
 pub mod group;
 pub mod http;
@@ -40,12 +41,13 @@ use tracing::{info, warn};
 use transport::wire::VersionRange;
 
 use crate::calls::CallClient;
+use crate::cluster_logs::ClusterLogs;
 use crate::directory::KeyspaceDirectory;
 use crate::group::{
     ArchiverRuntime, BackgroundPools, FrameRouter, Group, MAX_CONCURRENT_GOAL_CHANGES, NodeParts, disk,
 };
 use crate::keyspaces::{KeyspaceRoster, KeyspaceSupervisor};
-use crate::maintenance::{ClusterLogs, MaintenanceManager};
+use crate::maintenance::MaintenanceManager;
 use listeners::ServiceBuilder;
 
 pub use base::failure::FatalError;

@@ -15,12 +15,13 @@ use tokio::sync::watch;
 use tracing::error;
 use transport::Transport;
 
+use crate::cluster_logs::ClusterLogs;
 use crate::directory::{AdminState, OpenKeyspace, OtherKeyspaces};
 use crate::group::GroupHandles;
 use crate::http::keyspaces::KeyspaceAdmin;
 use crate::http::{self, KeyspaceRouteSources};
 use crate::keyspaces::HostResolver;
-use crate::maintenance::{self, ClusterLogs, MaintenanceManager};
+use crate::maintenance::{self, MaintenanceManager};
 use crate::{call_server, self_join};
 
 /// The listening sockets of a node. They are bound before the node sends any message.

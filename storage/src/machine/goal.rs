@@ -37,6 +37,19 @@ pub struct GoalRecord {
     ends_with: Option<u64>,
 }
 
+impl GoalRecord {
+    /// Returns a goal for which no leader has done anything yet.
+    #[must_use]
+    pub fn new(survive: Survive, adapt: bool) -> GoalRecord {
+        GoalRecord {
+            survive,
+            adapt,
+            report: GoalReport::default(),
+            ends_with: None,
+        }
+    }
+}
+
 /// What the leader has found and done for the goal.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct GoalReport {

@@ -1,10 +1,7 @@
 //! Polls the leader of every log in the cluster for the members that currently vote (V3).
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
-use engine::current_state::StateHandle;
 use engine::requests::RequestHandle;
 use quorum::{Configuration, NodeId, Phase, Voters};
 use settings::keyspace::DEFAULT;
@@ -12,25 +9,12 @@ use storage::machine::{LogAvailability, MaintenancePermits, PermitRejection};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::LEADER_TIMEOUT;
-use crate::calls::{CallClient, CallRequest, CallResponse, KeyspaceVoters};
-use crate::directory::{KeyspaceDirectory, UnservedReason};
+use crate::calls::{CallRequest, CallResponse};
+use crate::cluster_logs::{ClusterLogs, LEADER_TIMEOUT};
+use crate::directory::UnservedReason;
 
 /// The timeout for a peer that queries the leaders on this node's behalf.
 const PEER_TIMEOUT: Duration = Duration::from_secs(4);
-
-/// This node's access to every log of the cluster. Cheap to clone.
-#[derive(Clone)]
-pub(crate) struct ClusterLogs {
-    /// This node.
-    pub(crate) me: NodeId,
-    pub(crate) default: RequestHandle,
-    /// The state of `default`, which contains the keyspace catalogue.
-    pub(crate) state: Arc<StateHandle>,
-    pub(crate) directory: KeyspaceDirectory,
-    /// Calls other nodes about the keyspaces that this node does not serve.
-    pub(crate) caller: CallClient,
-}
 
 /// A log lacks the quorum to commit or to elect a leader.
 #[derive(Debug, thiserror::Error)]
@@ -105,26 +89,6 @@ impl ClusterLogs {
             let mut configurations = hearing.configurations.iter();
             configurations.any(|known| known.member(self.me).is_some()) && !hearing.is_reachable(self.me)
         })
-    }
-
-    /// Polls the voters of the keyspaces in `names` on behalf of a peer that does not serve them. Skips the keyspaces
-    /// that this node does not serve either.
-    pub(crate) async fn voters_of_served(&self, names: Vec<String>) -> BTreeMap<String, KeyspaceVoters> {
-        let served = names
-            .into_iter()
-            .filter_map(|name| Some((self.directory.open(&name).ok()?.requests, name)));
-        let asked: JoinSet<LogAvailability> = served
-            .map(|(requests, name)| poll_voters(name, requests, None))
-            .collect();
-        let answered = asked.join_all().await.into_iter().filter_map(|hearing| {
-            let configurations = hearing.configurations.iter();
-            let voters = KeyspaceVoters {
-                configurations: configurations.map(|known| known.proposal().clone()).collect(),
-                voting: hearing.heard?,
-            };
-            Some((hearing.log, voters))
-        });
-        answered.collect()
     }
 
     async fn poll_default(&self) -> LogAvailability {

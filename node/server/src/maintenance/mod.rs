@@ -30,10 +30,8 @@ use tokio::sync::watch;
 use tracing::{info, warn};
 use transport::wire::MAINTENANCE_SINCE;
 
-pub(crate) use cluster_logs::{ClusterLogs, MissingQuorumError};
-
-/// Timeout for each step that needs a leader.
-const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
+use crate::cluster_logs::{ClusterLogs, LEADER_TIMEOUT};
+pub(crate) use cluster_logs::MissingQuorumError;
 
 /// How often a request is retried when other requests change the list of permits concurrently.
 const MAX_ATTEMPTS: usize = 5;

@@ -14,8 +14,9 @@ use tracing::warn;
 use transport::Identity;
 
 use crate::calls::{CallResponse, JoinGrant};
+use crate::cluster_logs::ClusterLogs;
 use crate::directory::OtherKeyspaces;
-use crate::maintenance::{ClusterLogs, MissingQuorumError};
+use crate::maintenance::MissingQuorumError;
 
 /// How often one node may get a new identity within [`REPLACEMENT_WINDOW`]. A node that needs more replacements has a
 /// fault that a new identity does not repair.

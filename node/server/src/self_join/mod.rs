@@ -31,8 +31,8 @@ use std::sync::Arc;
 
 use settings::Settings;
 
+use crate::cluster_logs::ClusterLogs;
 use crate::directory::OtherKeyspaces;
-use crate::maintenance::ClusterLogs;
 pub(crate) use join_handler::JoinHandler;
 
 /// If self-join is enabled, starts the task that promotes this node to a voter, and returns the handler for other

@@ -16,7 +16,8 @@ use storage::machine::LogAvailability;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
-use crate::maintenance::{ClusterLogs, MissingQuorumError};
+use crate::cluster_logs::ClusterLogs;
+use crate::maintenance::MissingQuorumError;
 
 /// The marker file in the data directory of a node that has never been a voter and should become one.
 pub(super) const MARKER: &str = "promotion";

@@ -1,0 +1,242 @@
+//! Builds a [`ClusterView`] by polling the leader of every log for the members that currently vote (V3).
+//!
+//! All logs are polled concurrently, so the time does not grow with the number of keyspaces that have no leader.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use control::view::{ClusterView, LogView};
+use engine::current_state::StateHandle;
+use engine::requests::RequestHandle;
+use quorum::{Configuration, Member, NodeId};
+use status::{GoalStatus, KeyspaceStatus, NodeStatus};
+use storage::machine::{GoalRecord, Keyspace};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout, timeout_at};
+use transport::PeerAddress;
+
+use crate::calls::{CallClient, CallRequest, CallResponse, KeyspaceVoters};
+use crate::directory::KeyspaceDirectory;
+
+/// The timeout for each step that needs a leader.
+pub(crate) const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The timeout for all steps of polling one log.
+const POLL_TIMEOUT: Duration = Duration::from_millis(4500);
+
+/// The timeout for polling all keyspaces that this node does not serve.
+const REMOTE_TIMEOUT: Duration = Duration::from_secs(6);
+
+/// How long a replica has to respond before the next one is asked as well.
+const HEDGE_DELAY: Duration = Duration::from_millis(1500);
+
+/// The number of keyspaces in one call, which keeps the response below the size limit of a call.
+const KEYSPACES_PER_CALL: usize = 100;
+
+/// This node's access to every log of the cluster. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct ClusterLogs {
+    /// This node.
+    pub(crate) me: NodeId,
+    pub(crate) default: RequestHandle,
+    /// The state of `default`, which contains the keyspace catalogue.
+    pub(crate) state: Arc<StateHandle>,
+    pub(crate) directory: KeyspaceDirectory,
+    /// Calls other nodes about the keyspaces that this node does not serve.
+    pub(crate) caller: CallClient,
+}
+
+/// This node has no complete state of `default`.
+#[derive(Copy, Clone, Debug, thiserror::Error)]
+#[error("this node does not know the keyspaces and the maintenance permits until it has caught up")]
+pub(crate) struct ViewError;
+
+/// What one peer reports about the keyspaces that it serves.
+struct PeerReport {
+    voters: BTreeMap<String, KeyspaceVoters>,
+    statuses: Vec<KeyspaceStatus>,
+}
+
+impl ClusterLogs {
+    /// Polls all logs, within [`LEADER_TIMEOUT`] plus [`REMOTE_TIMEOUT`]. If the view has the voters of `default`, then
+    /// its catalogue and permits include every change that was acknowledged before the call.
+    pub(crate) async fn view(&self) -> Result<ClusterView, ViewError> {
+        self.view_of(|_| true).await
+    }
+
+    /// Like [`ClusterLogs::view`], but the view has only `default` and the selected keyspaces.
+    pub(crate) async fn view_of(&self, is_selected: impl Fn(&Keyspace) -> bool) -> Result<ClusterView, ViewError> {
+        let has_leader = self.default.read_barrier(LEADER_TIMEOUT).await.is_ok();
+        // V4: the permits are read before the voters, so a node whose permit has ended since then still counts as away.
+        let (permits, known) = self.state.permits().zip(self.state.keyspaces()).ok_or(ViewError)?;
+        let (mut keyspaces, mut served, mut remote) = (Vec::new(), JoinSet::new(), BTreeMap::new());
+        for row in known.catalogue.values().filter(|row| is_selected(row)) {
+            match self.directory.open(&row.name) {
+                _ if row.deleted.is_some() => keyspaces.push(listed_view(row)),
+                Ok(open) => _ = served.spawn(poll_keyspace(open.requests, Some(row.clone()))),
+                Err(_) => _ = remote.insert(row.name.clone(), listed_view(row)),
+            }
+        }
+        let (default, served, _) = tokio::join!(
+            poll_voters(&self.default, has_leader.then_some(LEADER_TIMEOUT)),
+            served.join_all(),
+            timeout(REMOTE_TIMEOUT, self.poll_through_peers(&mut remote)),
+        );
+        keyspaces.extend(served.into_iter().chain(remote.into_values()));
+        keyspaces.sort_by(|one, other| one.name().cmp(other.name()));
+        Ok(ClusterView {
+            default,
+            keyspaces,
+            permits: Arc::unwrap_or_clone(permits),
+            round_trips: self.default.status().round_trips(),
+        })
+    }
+
+    /// Polls the voters of the keyspaces in `names` on behalf of a peer that does not serve them. Skips the keyspaces
+    /// that this node does not serve either.
+    pub(crate) async fn voters_of_served(&self, names: Vec<String>) -> BTreeMap<String, KeyspaceVoters> {
+        let mut polls = JoinSet::new();
+        for name in names {
+            if let Ok(open) = self.directory.open(&name) {
+                polls.spawn(async move { (name, poll_keyspace(open.requests, None).await) });
+            }
+        }
+        let answered = polls.join_all().await.into_iter().filter_map(|(name, log)| {
+            let configurations = log.configurations.iter();
+            let voters = KeyspaceVoters {
+                configurations: configurations.map(|known| known.proposal().clone()).collect(),
+                voting: log.voting?,
+            };
+            Some((name, voters))
+        });
+        answered.collect()
+    }
+
+    /// Completes the views of keyspaces that this node does not serve. Each round asks one more replica of every
+    /// keyspace whose voters are still unknown, while the calls of earlier rounds continue.
+    async fn poll_through_peers(&self, logs: &mut BTreeMap<String, LogView>) {
+        let (status, mut calls) = (self.default.status(), JoinSet::new());
+        for rank in 0.. {
+            let mut by_node = BTreeMap::new();
+            for (name, log) in logs.iter().filter(|(_, log)| log.voting.is_none()) {
+                if let Some(peer) = self.connected_replicas(log, &status).into_iter().nth(rank) {
+                    let (_, names) = by_node.entry(peer.node).or_insert((peer, Vec::new()));
+                    names.push(name.clone());
+                }
+            }
+            for (peer, names) in by_node.values() {
+                for names in names.chunks(KEYSPACES_PER_CALL) {
+                    calls.spawn(call_peer(self.caller.clone(), peer.clone(), names.to_vec()));
+                }
+            }
+            if calls.is_empty() {
+                return;
+            }
+            let next_round = Instant::now() + HEDGE_DELAY;
+            while let Ok(Some(result)) = timeout_at(next_round, calls.join_next()).await {
+                if let Ok(Some(report)) = result {
+                    report.merge_into(logs);
+                }
+                if logs.values().all(|log| log.voting.is_some()) {
+                    return;
+                }
+            }
+        }
+    }
+
+    /// Returns the other members of a keyspace that are connected to this node, voters first. `status` is that of
+    /// `default`.
+    fn connected_replicas(&self, log: &LogView, status: &NodeStatus) -> Vec<PeerAddress> {
+        let members = log.newest().map_or(&[][..], Configuration::members);
+        // A node that has left the cluster may still serve the keyspace.
+        let is_connected = |member: &&Member| status.member(member.node.0).is_none_or(|known| known.connected);
+        let mut connected = Vec::from_iter(members.iter().filter(is_connected));
+        connected.sort_by_key(|member| (status.member(member.node.0).is_none(), !member.role.votes()));
+        self.caller.peers(connected)
+    }
+}
+
+async fn call_peer(caller: CallClient, peer: PeerAddress, names: Vec<String>) -> Option<PeerReport> {
+    let (voters, statuses) = (CallRequest::Voters(names.clone()), CallRequest::Keyspaces(names));
+    match tokio::try_join!(caller.call(&peer, &voters), caller.call(&peer, &statuses)).ok()? {
+        (CallResponse::Voters(voters), CallResponse::Keyspaces(statuses)) => Some(PeerReport { voters, statuses }),
+        // A build without placements does not know the second request.
+        (CallResponse::Voters(voters), _) => Some(PeerReport {
+            voters,
+            statuses: Vec::new(),
+        }),
+        _ => None,
+    }
+}
+
+impl PeerReport {
+    /// Updates the views that lack their voters. A replica that reaches no leader may be behind one that does.
+    fn merge_into(self, logs: &mut BTreeMap<String, LogView>) {
+        for status in self.statuses {
+            if let Some(log) = logs.get_mut(&status.name).filter(|log| log.voting.is_none()) {
+                log.goal = status.goal.as_ref().map(|goal| goal_record(goal, &status.home));
+                log.home = status.home;
+            }
+        }
+        for (name, voters) in self.voters {
+            let configurations = voters.configurations.into_iter().map(Configuration::new);
+            if let Some(log) = logs.get_mut(&name).filter(|log| log.voting.is_none())
+                && let Ok(configurations) = configurations.collect::<Result<Vec<_>, _>>()
+            {
+                (log.configurations, log.voting) = (configurations, Some(voters.voting));
+            }
+        }
+    }
+}
+
+/// Returns what the catalogue alone says about a keyspace.
+fn listed_view(row: &Keyspace) -> LogView {
+    LogView {
+        configurations: Vec::from_iter(row.newest()),
+        home: row.home.clone(),
+        row: Some(row.clone()),
+        ..LogView::default()
+    }
+}
+
+/// Polls a keyspace that this node serves.
+async fn poll_keyspace(requests: RequestHandle, row: Option<Keyspace>) -> LogView {
+    let deadline = Instant::now() + POLL_TIMEOUT;
+    let has_leader = requests.read_barrier(LEADER_TIMEOUT).await.is_ok();
+    let mut log = poll_voters(&requests, has_leader.then(|| deadline - Instant::now())).await;
+    // A replica that reaches no leader may be behind the catalogue.
+    if log.voting.is_none()
+        && let Some(listed) = row.as_ref().and_then(Keyspace::newest)
+        && log.newest().is_none_or(|newest| newest.epoch() < listed.epoch())
+    {
+        log.configurations.push(listed);
+    }
+    LogView { row, ..log }
+}
+
+/// Returns the view of this node's replica. The leader is asked for the voters only if there is a `query_timeout`.
+async fn poll_voters(requests: &RequestHandle, query_timeout: Option<Duration>) -> LogView {
+    let status = requests.status();
+    let mut log = LogView {
+        configurations: status.active_configurations(),
+        goal: status.goal.as_ref().map(|goal| goal_record(goal, &status.home)),
+        home: status.home.clone(),
+        ..LogView::default()
+    };
+    if let Some(query_timeout) = query_timeout {
+        let members = log.configurations.iter().flat_map(Configuration::members);
+        let members: Vec<NodeId> = members.map(|member| member.node).collect();
+        log.voting = requests.query_voters(&members, query_timeout).await;
+    }
+    log
+}
+
+/// Converts the status of a goal, omitting its last change, on which no decision depends.
+fn goal_record(status: &GoalStatus, home: &str) -> GoalRecord {
+    let mut record = GoalRecord::new(status.survive, status.adapt);
+    record.report.derived_for = status.in_force.then(|| (status.survive, home.to_owned()));
+    record.report.lost = status.lost.iter().copied().map(NodeId).collect();
+    record.report.problem.clone_from(&status.problem);
+    record
+}
