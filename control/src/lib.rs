@@ -6,10 +6,14 @@
 //!
 //! | module | content |
 //! |---|---|
+//! | [`assessment`] | which logs a change affects, and what each would lose |
+//! | [`system_chooser`] | the quorum system that goes with a change of members |
 //! | [`view`] | what a node knows about all logs |
 //! | [`abstention`], [`vote_check`] | which members vote now |
 
 pub mod abstention;
+pub mod assessment;
 pub mod mutant;
+pub mod system_chooser;
 pub mod view;
 pub mod vote_check;

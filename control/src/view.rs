@@ -44,6 +44,12 @@ impl ClusterView {
     pub fn logs(&self) -> impl Iterator<Item = &LogView> {
         std::iter::once(&self.default).chain(&self.keyspaces)
     }
+
+    /// Returns the log of the keyspace with this name.
+    #[must_use]
+    pub fn log(&self, name: &str) -> Option<&LogView> {
+        self.logs().find(|log| log.name() == name)
+    }
 }
 
 impl LogView {
@@ -51,6 +57,18 @@ impl LogView {
     #[must_use]
     pub fn name(&self) -> &str {
         self.row.as_ref().map_or(DEFAULT_KEYSPACE, |row| &row.name)
+    }
+
+    /// Returns the newest configuration, if one is known.
+    #[must_use]
+    pub fn newest(&self) -> Option<&Configuration> {
+        self.configurations.iter().max_by_key(|known| known.epoch())
+    }
+
+    /// Returns whether the leader has responded, and would get the vote of this node.
+    #[must_use]
+    pub fn votes(&self, node: NodeId) -> bool {
+        self.voting.as_ref().is_some_and(|voting| voting.contains(&node))
     }
 
     /// Returns whether the keyspace is deleted. Its replicas are then stopped, but it can be undeleted.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use paxos::Configurations;
-use quorum::Configuration;
+use quorum::{Configuration, Incarnation, Member};
 use serde::{Deserialize, Serialize};
 
 use super::Placement;
@@ -67,6 +67,20 @@ impl Keyspace {
     #[must_use]
     pub fn newest(&self) -> Option<Configuration> {
         decode(self.introduced.as_ref().unwrap_or(&self.genesis))
+    }
+
+    /// Returns the incarnation in the log of `default` of the disk that holds this member's replica. Returns `None` if
+    /// the catalogue has not recorded the member.
+    #[must_use]
+    pub fn disk_of(&self, member: &Member) -> Option<Incarnation> {
+        let (incarnation, disk) = self.disks.get(&member.node.0)?;
+        (*incarnation == member.incarnation.0).then_some(Incarnation(*disk))
+    }
+
+    /// Records the disks of new members, as the state machine does when it learns of `configuration` while `cluster` is
+    /// the configuration of `default`. With a copy of the entry, a caller can thus predict several changes in a row.
+    pub fn record_disks(&mut self, configuration: &Configuration, cluster: &Configuration) {
+        self.admit(configuration, Some(cluster));
     }
 
     /// Records the disks of new members. `now` is the current configuration of `default`.

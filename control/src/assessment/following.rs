@@ -1,0 +1,121 @@
+//! Predicts the configurations through which a keyspace's leader follows the cluster's members and the placement.
+
+use std::collections::BTreeSet;
+
+use quorum::resilience::FailureDomain;
+use quorum::{ChangeObstacle, Configuration, Member, NodeId, Phase};
+use storage::machine::Keyspace;
+
+use super::readiness::{find_step_problem, is_new};
+use super::{FollowError, Subject};
+use crate::system_chooser::SystemChooser;
+
+/// A leader replaces disks, adds learners, and changes the voters. One more round finds that nothing is left to do.
+const MAX_ROUNDS: usize = 4;
+
+/// The changes that a keyspace's leader would make.
+pub(super) struct Transition<'a> {
+    subject: &'a Subject<'a>,
+    cluster: &'a Configuration,
+    steps: Vec<Configuration>,
+    /// The reason why the leader stops before it has reached the members, if it does.
+    pub(super) error: Option<FollowError>,
+}
+
+impl<'a> Transition<'a> {
+    /// Predicts the changes for this catalogue entry and these members of the cluster.
+    pub(super) fn predict(subject: &'a Subject<'a>, row: &Keyspace, cluster: &'a Configuration) -> Transition<'a> {
+        let mut transition = Transition {
+            subject,
+            cluster,
+            steps: Vec::new(),
+            error: None,
+        };
+        transition.error = transition.add_steps(row.clone()).err();
+        transition
+    }
+
+    fn add_steps(&mut self, mut row: Keyspace) -> Result<(), FollowError> {
+        let (subject, cluster) = (self.subject, self.cluster);
+        let is_allowed = |member: &Member| member.role.leads() && row.allows(&member.region);
+        if !cluster.members().iter().any(is_allowed) || self.leaders().next().is_none() {
+            return Err(FollowError::NoPossibleLeader);
+        }
+        let mut chooser = SystemChooser::of(subject.log, &subject.view.round_trips);
+        let unmet = row.placement.as_ref().filter(|placement| !placement.met);
+        if let Some(home) = unmet.and_then(|placement| placement.rule.home.as_ref()) {
+            chooser.home.clone_from(home);
+        }
+        row.record_disks(subject.present, subject.cluster);
+        for _ in 0..MAX_ROUNDS {
+            let present = self.end();
+            let target =
+                row.target_configuration_with(present, cluster, |members| chooser.system_for(present, members));
+            let target = target.map_err(FollowError::NoSystem)?;
+            if target.is_same(present) {
+                break;
+            }
+            if let Some(domain) = unaccepted_risk(&row, present, &target, cluster) {
+                return Err(FollowError::UnacceptedRisk(domain));
+            }
+            let next = present.next_step_towards(&target);
+            let next = next.map_err(|errors| FollowError::NoSystem(errors.into()))?;
+            row.record_disks(&next, cluster);
+            self.steps.push(next);
+        }
+        Ok(())
+    }
+
+    /// Returns the members that could make the changes. A node that has left the cluster makes none.
+    fn leaders(&self) -> impl Iterator<Item = NodeId> {
+        let leaders = self
+            .subject
+            .present
+            .members()
+            .iter()
+            .filter(|member| member.role.leads());
+        leaders
+            .map(|member| member.node)
+            .filter(|node| self.cluster.member(*node).is_some())
+    }
+
+    /// Returns the last configuration that the leader reaches.
+    pub(super) fn end(&self) -> &Configuration {
+        self.steps.last().unwrap_or(self.subject.present)
+    }
+
+    /// V7: returns whether the leader can make all changes with the votes of these members. New members count once they
+    /// are added, if they are in `started`.
+    pub(super) fn completes(&self, voting: &BTreeSet<NodeId>, started: &BTreeSet<NodeId>) -> bool {
+        let can_begin =
+            self.subject.voters(voting).has_quorum(Phase::Two) && self.leaders().any(|node| voting.contains(&node));
+        let (mut present, mut voting) = (self.subject.present, voting.clone());
+        for next in &self.steps {
+            if find_step_problem(present, next, &voting, started, &BTreeSet::new()).is_some() {
+                return false;
+            }
+            voting.extend(started.iter().filter(|node| is_new(present, next, **node)));
+            present = next;
+        }
+        can_begin && self.error.is_none()
+    }
+}
+
+/// R7: returns the risk of a change from `present` to `target` that the keyspace's leader would not accept.
+#[must_use]
+pub fn unaccepted_risk(
+    row: &Keyspace,
+    present: &Configuration,
+    target: &Configuration,
+    cluster: &Configuration,
+) -> Option<FailureDomain> {
+    let waivers = row.waivers(cluster);
+    let is_accepted = |domain| waivers.one_disk || (domain != FailureDomain::Node && waivers.one_zone);
+    target
+        .obstacles(present)
+        .into_iter()
+        .find_map(|obstacle| match obstacle {
+            ChangeObstacle::Risk { domain, .. } if !is_accepted(domain) => Some(domain),
+            _ => None,
+        })
+}

@@ -1,0 +1,144 @@
+//! Assesses the changes that a keyspace's leader carries out: new members of the cluster, a placement or a goal.
+
+use std::collections::BTreeSet;
+
+use quorum::goal::SurvivalGoal;
+use quorum::{Configuration, NodeId};
+use storage::machine::PlacementRule;
+
+use super::following::Transition;
+use super::readiness::is_new;
+use super::{Assessment, Problem, Reconfiguration, Subject};
+use crate::mutant::{ControlMutant, mutated};
+
+/// The replicas that a keyspace loses by a change of the cluster's members.
+struct Losses {
+    /// The nodes that leave the cluster. They vote until the keyspace has followed, if it can.
+    removed: BTreeSet<NodeId>,
+    /// M3: the nodes that get new disks. The old process is disconnected as soon as the new one starts.
+    replaced: BTreeSet<NodeId>,
+    /// The nodes that their peers would no longer reach.
+    disconnected: BTreeSet<NodeId>,
+}
+
+impl Losses {
+    fn of(subject: &Subject<'_>, change: &Reconfiguration) -> Losses {
+        let mut replaced = subject.holders();
+        replaced
+            .retain(|node| is_new(subject.cluster, &change.next, *node) && !mutated(ControlMutant::ReplacedDiskVotes));
+        Losses {
+            removed: &(&nodes(subject.cluster) - &nodes(&change.next)) & &subject.holders(),
+            replaced,
+            disconnected: subject.disconnected(&change.unreachable),
+        }
+    }
+
+    fn disks(&self) -> BTreeSet<NodeId> {
+        &self.removed | &self.replaced
+    }
+
+    fn immediate(&self) -> BTreeSet<NodeId> {
+        &self.replaced | &self.disconnected
+    }
+}
+
+/// M1: assesses the effect of a change of `default` on one keyspace.
+pub(super) fn assess_new_members(subject: &Subject<'_>, change: &Reconfiguration, assessment: &mut Assessment) {
+    let Some(row) = subject.log.row.as_ref().filter(|_| !subject.is_lost()) else {
+        return;
+    };
+    let (name, losses) = (subject.name(), Losses::of(subject, change));
+    if subject.log.is_deleted() {
+        if let Some(missing) = subject.quorum_needing(&subject.holders(), &losses.disks()) {
+            assessment.add(name, Problem::UndeleteLost(missing));
+        }
+        return;
+    }
+    // M2: the keyspace may be in the middle of a move, or unable to follow already. Only the difference counts.
+    let before = Transition::predict(subject, row, subject.cluster);
+    let after = Transition::predict(subject, row, &change.next);
+    if let Some(problem) = find_quorum_loss(subject, change, &losses, &after) {
+        assessment.add(name, problem);
+    }
+    let Some(error) = &after.error else {
+        subject.compare_tolerance(before.end(), after.end(), subject.survive(), assessment);
+        return assessment.plan(name, before.end(), after.end());
+    };
+    let loses_vote = (&losses.disks() & &subject.voting())
+        .iter()
+        .any(|node| subject.has_voter(*node));
+    let is_inside = |cluster: &Configuration, node| cluster.member(node).map(|member| row.allows(&member.region));
+    let is_moved_out =
+        |node| (is_inside(subject.cluster, node), is_inside(&change.next, node)) == (Some(true), Some(false));
+    let is_worse = before.error.is_none() || loses_vote || subject.holders().into_iter().any(is_moved_out);
+    if is_worse || mutated(ControlMutant::UnaffectedAssessed) {
+        assessment.add(name, Problem::CannotFollow(error.clone()));
+    }
+}
+
+/// Checks whether the keyspace keeps its quorums: first with all remaining nodes up, then with those that vote now.
+fn find_quorum_loss(
+    subject: &Subject<'_>,
+    change: &Reconfiguration,
+    losses: &Losses,
+    transition: &Transition<'_>,
+) -> Option<Problem> {
+    let (holders, voting, immediate) = (subject.holders(), subject.voting(), losses.immediate());
+    let (all, in_maintenance) = (nodes(&change.next), subject.in_maintenance());
+    let mut started = &all - &in_maintenance;
+    started.retain(|node| subject.view.default.votes(*node) || is_new(subject.cluster, &change.next, *node));
+    let follows_now = transition.completes(&(&(&voting - &immediate) - &in_maintenance), &started);
+    // A leader needs no election to replace a member that has failed, so the change then repairs the keyspace.
+    if follows_now && subject.log.voting.is_some() && immediate.is_disjoint(&voting) {
+        return None;
+    }
+    let lost = |follows: bool| {
+        if follows {
+            immediate.clone()
+        } else {
+            &immediate | &losses.removed
+        }
+    };
+    // A removed node that is down is not expected to return.
+    let remaining = &(&holders - &immediate) - &(&losses.removed - &voting);
+    if let Some(missing) = subject.quorum_needing(&holders, &lost(transition.completes(&remaining, &all))) {
+        return Some(Problem::QuorumLost(missing));
+    }
+    subject
+        .current_quorum_needing(&lost(follows_now))
+        .map(Problem::Unavailable)
+}
+
+/// Assesses a new placement. The old members vote until the move is complete (S7), so it takes no quorum away.
+pub(super) fn assess_placement(subject: &Subject<'_>, rule: &PlacementRule, assessment: &mut Assessment) {
+    let Some(mut row) = subject.log.row.clone() else {
+        return;
+    };
+    // The risks of R7 are reported as such, because the administrator accepts them with the placement.
+    row.set_placement(PlacementRule {
+        accepts_one_disk: true,
+        ..rule.clone()
+    });
+    let transition = Transition::predict(subject, &row, subject.cluster);
+    if let Some(error) = transition.error {
+        return assessment.add(subject.name(), Problem::CannotFollow(error));
+    }
+    subject.compare_tolerance(subject.present, transition.end(), subject.survive(), assessment);
+    assessment.plan(subject.name(), subject.present, transition.end());
+}
+
+/// Assesses a new goal. A derived quorum system has only the risks that the goal states (G1), so it is enough that the
+/// members can meet the goal, both now and at the end of a move.
+pub(super) fn assess_goal(subject: &Subject<'_>, goal: &SurvivalGoal, assessment: &mut Assessment) {
+    let check_target = |()| match &subject.log.row {
+        Some(row) => goal.check(Transition::predict(subject, row, subject.cluster).end().members()),
+        None => Ok(()),
+    };
+    if let Err(error) = goal.check(subject.present.members()).and_then(check_target) {
+        assessment.add(subject.name(), Problem::ImpossibleGoal(error));
+    }
+}
+
+fn nodes(configuration: &Configuration) -> BTreeSet<NodeId> {
+    configuration.members().iter().map(|member| member.node).collect()
+}

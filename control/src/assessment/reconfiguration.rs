@@ -1,0 +1,105 @@
+//! Assesses an administrator's change of a log's configuration.
+
+use std::collections::BTreeSet;
+use std::slice;
+
+use quorum::goal::{SurvivalGoal, Survive};
+use quorum::{Configuration, NodeId, Voters};
+use storage::machine::{AdoptedPlacement, Keyspace};
+
+use super::readiness::{find_unready, is_new};
+use super::{Assessment, MissingQuorum, Problem, Reconfiguration, Subject, keyspace};
+use crate::mutant::{ControlMutant, mutated};
+use crate::system_chooser::SystemChooser;
+
+pub(super) fn assess(subject: &Subject<'_>, change: &Reconfiguration, assessment: &mut Assessment) {
+    let (present, next) = (subject.present, &change.next);
+    let survive = subject.survive().filter(|_| !change.ends_goal);
+    let conflict = find_goal_conflict(survive, present, next).or_else(|| find_member_conflict(subject, next));
+    if let Some(conflict) = conflict {
+        return assessment.add(subject.name(), conflict);
+    }
+    subject.compare_tolerance(present, next, survive, assessment);
+    let unready = || find_unready(present, next, &subject.voting(), &subject.in_maintenance());
+    if let Some(problem) = find_disconnection(subject, change).or_else(unready) {
+        assessment.add(subject.name(), problem);
+    }
+    if subject.log.row.is_none() && present.members() != next.members() {
+        for keyspace in subject.keyspaces() {
+            if !mutated(ControlMutant::KeyspacesUnassessed) {
+                keyspace::assess_new_members(&keyspace, change, assessment);
+            }
+        }
+    }
+}
+
+/// Checks whether the log needs a member that its peers would no longer reach.
+fn find_disconnection(subject: &Subject<'_>, change: &Reconfiguration) -> Option<Problem> {
+    let mut disconnected = subject.disconnected(&change.unreachable);
+    disconnected.retain(|node| !is_new(subject.present, &change.next, *node));
+    let voters = |nodes: &BTreeSet<NodeId>| Voters::new(slice::from_ref(&change.next), |node| nodes.contains(&node));
+    // Peers use the new addresses as soon as the change is chosen, so both configurations need their quorums.
+    let missing = |nodes: BTreeSet<NodeId>| {
+        MissingQuorum::newly(&voters(&nodes), &voters(&(&nodes - &disconnected)))
+            .or_else(|| subject.quorum_needing(&nodes, &disconnected))
+    };
+    if let Some(missing) = missing(subject.holders()) {
+        return Some(Problem::QuorumLost(missing));
+    }
+    let staying = &subject.voting() - &subject.in_maintenance();
+    missing(subject.voting())
+        .or_else(|| missing(staying))
+        .map(Problem::Unavailable)
+}
+
+/// Checks whether the leader would undo the change for the log's goal, or could no longer meet the goal.
+fn find_goal_conflict(survive: Option<Survive>, present: &Configuration, next: &Configuration) -> Option<Problem> {
+    let goal = SurvivalGoal {
+        survive: survive?,
+        home: None,
+        adapt: false,
+    };
+    if next.members() == present.members() && next.spec() != present.spec() {
+        return Some(Problem::UndoneByGoal(goal.survive));
+    }
+    // A change that keeps the quorum system does no harm to a goal that is not in force yet.
+    let is_pending = next.spec() == present.spec() && !goal.is_met_by(present);
+    (!is_pending && !goal.is_met_by(next)).then_some(Problem::BreaksGoal(goal.survive))
+}
+
+/// Checks whether a change of a keyspace conflicts with its placement, or alters a member that its leader would then
+/// restore.
+fn find_member_conflict(subject: &Subject<'_>, next: &Configuration) -> Option<Problem> {
+    let (row, present) = (subject.log.row.as_ref()?, subject.present);
+    if let Some(node) = find_outsider(Some(row), None, present, next) {
+        return Some(Problem::OutsidePlacement(node));
+    }
+    let chooser = SystemChooser::of(subject.log, &subject.view.round_trips);
+    let followed = row.target_configuration_with(next, subject.cluster, |members| chooser.system_for(next, members));
+    let followed = followed.ok()?;
+    // Incarnations are not compared, because the catalogue learns of a new incarnation only after the change.
+    let entry = |configuration: &Configuration, node| {
+        let member = configuration.member(node)?.clone();
+        Some((member.role, member.name, member.region, member.zone, member.address))
+    };
+    let mut nodes = present.members().iter().chain(next.members()).map(|member| member.node);
+    nodes
+        .find(|node| entry(present, *node) == entry(&followed, *node) && entry(next, *node) != entry(&followed, *node))
+        .map(Problem::FollowsCluster)
+}
+
+/// S6: returns a node outside the placement that the change from `present` to `next` adds. The catalogue may be ahead
+/// of the keyspace's own log or behind it, so the newer of their rules applies.
+#[must_use]
+pub fn find_outsider(
+    row: Option<&Keyspace>,
+    adopted: Option<&AdoptedPlacement>,
+    present: &Configuration,
+    next: &Configuration,
+) -> Option<NodeId> {
+    let listed = row.and_then(|row| row.placement.as_deref());
+    let rules = adopted.into_iter().map(|adopted| (adopted.version, &adopted.rule));
+    let rules = rules.chain(listed.map(|listed| (listed.version, &listed.rule)));
+    let (_, rule) = rules.max_by_key(|(version, _)| *version)?;
+    rule.outsider(present, next)
+}

@@ -1,0 +1,115 @@
+//! Which replicas of a log still exist, and which of them vote.
+
+use std::collections::BTreeSet;
+
+use quorum::goal::Survive;
+use quorum::{Configuration, Member, NodeId, Voters};
+
+use super::{Assessment, MissingQuorum, Problem, Risk, Subject, added_risks};
+use crate::mutant::{ControlMutant, mutated};
+
+impl<'a> Subject<'a> {
+    /// M1: returns the keyspaces that a change of the cluster's nodes may affect.
+    pub(super) fn keyspaces(&self) -> impl Iterator<Item = Subject<'a>> {
+        let view = self.view;
+        let logs = view.keyspaces.iter();
+        logs.filter(|log| !(log.is_deleted() && mutated(ControlMutant::DeletedUnassessed)))
+            .filter_map(move |log| Subject::of(view, log))
+    }
+
+    /// Returns the newest entry of each member of the configurations that are not retired.
+    fn members(&self) -> impl Iterator<Item = &'a Member> {
+        let mut seen = BTreeSet::new();
+        let older = self.log.configurations.iter().rev().flat_map(Configuration::members);
+        let members = self.present.members().iter().chain(older);
+        members.filter(move |member| seen.insert(member.node))
+    }
+
+    /// Returns whether the node is a voter in a configuration that is not retired.
+    pub(super) fn has_voter(&self, node: NodeId) -> bool {
+        let mut entries = self.log.configurations.iter().filter_map(|known| known.member(node));
+        entries.any(|member| member.role.votes())
+    }
+
+    /// M3: returns the members whose disks still hold the log. A node that was removed from the cluster counts only
+    /// while it votes.
+    pub(super) fn holders(&self) -> BTreeSet<NodeId> {
+        let holds = |member: &&Member| {
+            let Some(current) = self.cluster.member(member.node) else {
+                return self.log.votes(member.node);
+            };
+            let disk = self.log.row.as_ref().and_then(|row| row.disk_of(member));
+            // The view of `default` may be older than the catalogue.
+            disk.is_none_or(|disk| disk >= current.incarnation) || mutated(ControlMutant::ReplacedDiskCounted)
+        };
+        self.members().filter(holds).map(|member| member.node).collect()
+    }
+
+    /// Returns the holders that vote now. A keyspace without a leader may be about to elect one, so its members are
+    /// assumed to vote if they do in `default`.
+    pub(super) fn voting(&self) -> BTreeSet<NodeId> {
+        match self.log.voting.as_ref().or(self.view.default.voting.as_ref()) {
+            Some(voting) => &self.holders() & voting,
+            None => self.holders(),
+        }
+    }
+
+    /// V6: returns the nodes that may stop at any moment.
+    pub(super) fn in_maintenance(&self) -> BTreeSet<NodeId> {
+        self.view.permits.nodes.keys().copied().collect()
+    }
+
+    pub(super) fn voters(&self, nodes: &BTreeSet<NodeId>) -> Voters {
+        Voters::new(&self.log.configurations, |node| nodes.contains(&node))
+    }
+
+    /// Returns a quorum that `nodes` have only together with some of `lost`.
+    pub(super) fn quorum_needing(&self, nodes: &BTreeSet<NodeId>, lost: &BTreeSet<NodeId>) -> Option<MissingQuorum> {
+        MissingQuorum::newly(&self.voters(nodes), &self.voters(&(nodes - lost)))
+    }
+
+    /// Returns a quorum that the log has now, and would lack without `lost`, at once or when the nodes in maintenance
+    /// stop.
+    pub(super) fn current_quorum_needing(&self, lost: &BTreeSet<NodeId>) -> Option<MissingQuorum> {
+        let voting = self.voting();
+        self.quorum_needing(&voting, lost)
+            .or_else(|| self.quorum_needing(&(&voting - &self.in_maintenance()), lost))
+    }
+
+    /// M2: returns whether the log has no leader, and too few disks to ever elect one. No change makes that worse.
+    pub(super) fn is_lost(&self) -> bool {
+        self.log.voting.is_none() && self.voters(&self.holders()).missing_quorum().is_some()
+    }
+
+    /// Returns the members that their peers would no longer reach. A single voter needs no peer.
+    pub(super) fn disconnected(&self, unreachable: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
+        if self.members().filter(|member| self.has_voter(member.node)).count() == 1 {
+            return BTreeSet::new();
+        }
+        unreachable & &self.voting()
+    }
+
+    /// Returns the failure that the log's goal is to survive.
+    pub(super) fn survive(&self) -> Option<Survive> {
+        self.log.goal.as_ref().map(|goal| goal.survive)
+    }
+
+    /// Adds the risks that `after` has and `before` has not. `survive` is the log's goal afterwards. The goal to
+    /// survive a zone includes the decision not to survive a region.
+    pub(super) fn compare_tolerance(
+        &self,
+        before: &Configuration,
+        after: &Configuration,
+        survive: Option<Survive>,
+        assessment: &mut Assessment,
+    ) {
+        let voting = self.voting();
+        let nodes = self.members().map(|member| member.node);
+        let down: Vec<NodeId> = nodes.filter(|node| !voting.contains(node)).collect();
+        for added in added_risks(before, after, &down) {
+            if survive != Some(Survive::Zone) || !added.risk.is_accepted(&[Risk::OneRegion]) {
+                assessment.add(self.name(), Problem::Weakened(added));
+            }
+        }
+    }
+}
