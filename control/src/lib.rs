@@ -7,13 +7,19 @@
 //! | module | content |
 //! |---|---|
 //! | [`assessment`] | which logs a change affects, and what each would lose |
+//! | [`controller`], [`members`] | how a leader moves its log to the right members and quorum system |
+//! | [`replicas`] | which replicas a node starts, stops and erases |
 //! | [`system_chooser`] | the quorum system that goes with a change of members |
 //! | [`view`] | what a node knows about all logs |
 //! | [`abstention`], [`vote_check`] | which members vote now |
 
 pub mod abstention;
 pub mod assessment;
+pub mod controller;
+mod goal;
+pub mod members;
 pub mod mutant;
+pub mod replicas;
 pub mod system_chooser;
 pub mod view;
 pub mod vote_check;

@@ -13,4 +13,12 @@ paxos::mutants! {
     ReplacedDiskCounted = "replaced-disk-counted", "M3";
     /// The assessment expects a disk to vote for its own replacement.
     ReplacedDiskVotes = "replaced-disk-votes", "M3";
+    /// A leader keeps reconfiguring a keyspace that has reached its target.
+    ReconfiguredAtTarget = "reconfigured-at-target", "M4";
+    /// A leader does not publish why its log cannot reach its target.
+    BlockerUnpublished = "blocker-unpublished", "M5";
+    /// A leader does not adapt to lost nodes until `default` has recorded its last change.
+    AdaptationAwaitsCatalogue = "adaptation-awaits-catalogue", "M6";
+    /// The grace period of a keyspace's second deletion counts from its first one.
+    DeletionAgeInherited = "deletion-age-inherited", "S9";
 }

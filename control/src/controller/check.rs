@@ -1,0 +1,44 @@
+//! V7, G2: assesses a controller's change against the result of its vote check.
+
+use std::collections::BTreeSet;
+
+use quorum::NodeId;
+
+use super::{Blocker, LeaderView, MemberSource, Purpose, Reconfiguration};
+use crate::assessment::{Problem, assess_step};
+use crate::view::LogView;
+
+pub(super) fn check_change(
+    view: &LeaderView,
+    change: &Reconfiguration,
+    voting: &BTreeSet<NodeId>,
+) -> Result<(), Blocker> {
+    let voting = match change.purpose {
+        Purpose::Goal { .. } => voting - &view.in_maintenance,
+        Purpose::Members { .. } => voting.clone(),
+    };
+    let started = match &view.members {
+        MemberSource::Catalogue(catalogue) => &catalogue.cluster_voting,
+        MemberSource::Administrator | MemberSource::Unknown => &BTreeSet::new(),
+    };
+    let log = LogView {
+        voting: Some(voting),
+        ..view.to_log_view()
+    };
+    let assessment = assess_step(&log, &change.next, started, &view.in_maintenance);
+    let Some(finding) = assessment.findings.first() else {
+        return Ok(());
+    };
+    Err(match &finding.problem {
+        Problem::MemberNotReady(node) => Blocker::MembersNotReady { nodes: vec![*node] },
+        Problem::Unavailable(missing) => {
+            let members = change.next.members().iter();
+            let members = members.filter(|member| missing.unavailable.contains(&member.name));
+            let unavailable = members.map(|member| member.node).collect();
+            Blocker::NoQuorum { unavailable }
+        }
+        _ => Blocker::RequestFailed {
+            cause: finding.to_string(),
+        },
+    })
+}

@@ -1,0 +1,207 @@
+use quorum::NodeId;
+use quorum::goal::{ChangeReason, Survive};
+use storage::machine::{GoalCommand, GoalReport};
+
+use super::testing::TestCluster;
+use super::*;
+use crate::mutant;
+
+fn set_goal(cluster: &mut TestCluster, survive: Survive) {
+    cluster.own.propose(GoalCommand::Set { survive, adapt: true }.encode());
+}
+
+fn report(cluster: &TestCluster) -> GoalReport {
+    cluster.own.machine.reader().goal().expect("a goal").report.clone()
+}
+
+fn voters(cluster: &TestCluster) -> usize {
+    cluster
+        .own
+        .newest
+        .members()
+        .iter()
+        .filter(|member| member.role.votes())
+        .count()
+}
+
+fn is_idle(cluster: &mut TestCluster) -> bool {
+    (0..50).all(|_| cluster.step() == Actions::default() && !cluster.controller.is_busy())
+}
+
+fn has_adapted(cluster: &TestCluster) -> bool {
+    matches!(cluster.changes.last(), Some(Purpose::Goal { reason, .. }) if *reason == ChangeReason::NodesLost)
+}
+
+/// Asserts that `property` holds, but not with the mutant.
+fn assert_kills(killed: ControlMutant, property: impl Fn() -> bool) {
+    assert!(property());
+    mutant::set(Some(killed));
+    assert!(!property(), "{killed:?} survives");
+    mutant::set(None);
+}
+
+#[test]
+fn a_log_with_a_goal_and_a_placement_reaches_its_target_and_stays_there() {
+    assert_kills(ControlMutant::ReconfiguredAtTarget, || {
+        let mut cluster = TestCluster::new("majority", 7);
+        set_goal(&mut cluster, Survive::Zone);
+        cluster.place(&["r0", "r1"]);
+        cluster.run(5);
+        assert_eq!(voters(&cluster), 6);
+        assert!(
+            matches!(cluster.changes[0], Purpose::Members { .. }),
+            "members come before the goal"
+        );
+        assert!(cluster.row().placement.expect("placed").met);
+        assert_eq!(report(&cluster).derived_for, Some((Survive::Zone, "r0".to_owned())));
+        is_idle(&mut cluster) && cluster.controller.blocker().is_none()
+    });
+}
+
+#[test]
+fn a_placement_that_keeps_the_members_is_fenced_once() {
+    let mut cluster = TestCluster::new("majority", 3);
+    cluster.place(&["r0"]);
+    cluster.run(5);
+    assert!(cluster.row().placement.expect("placed").met);
+    assert_eq!(cluster.changes.len(), 1);
+}
+
+#[test]
+fn a_learner_that_is_down_is_the_blocker_until_it_returns() {
+    assert_kills(ControlMutant::BlockerUnpublished, || {
+        let mut cluster = TestCluster::new("majority", 3);
+        cluster.resize(4);
+        cluster.down = vec![4];
+        cluster.run(5);
+        let blocker = cluster.controller.blocker().cloned();
+        assert_eq!((cluster.own.newest.members().len(), voters(&cluster)), (4, 3));
+        cluster.down.clear();
+        cluster.run(5);
+        assert_eq!((voters(&cluster), cluster.controller.blocker()), (4, None));
+        blocker == Some(Blocker::MembersNotReady { nodes: vec![NodeId(4)] })
+    });
+}
+
+#[test]
+fn a_change_counts_neither_on_a_node_that_has_just_crashed_nor_on_one_in_maintenance() {
+    let mut cluster = TestCluster::new("majority", 5);
+    cluster.crashed = vec![2, 3];
+    cluster.resize(3);
+    cluster.run(5);
+    let unavailable = vec![NodeId(2), NodeId(3)];
+    assert_eq!(cluster.controller.blocker(), Some(&Blocker::NoQuorum { unavailable }));
+    (cluster.crashed, cluster.in_maintenance) = (vec![2], vec![3]);
+    cluster.run(5);
+    assert_eq!(voters(&cluster), 5);
+    cluster.in_maintenance.clear();
+    cluster.run(5);
+    assert_eq!(voters(&cluster), 3);
+}
+
+#[test]
+fn a_log_adapts_while_its_proposal_to_default_hangs() {
+    assert_kills(ControlMutant::AdaptationAwaitsCatalogue, || {
+        let mut cluster = TestCluster::new("majority", 6);
+        cluster.default_hangs = true;
+        set_goal(&mut cluster, Survive::Zone);
+        cluster.run(2);
+        cluster.down = vec![2];
+        cluster.run(6);
+        cluster.controller.on_catalogue_outcome(Err("no quorum".to_owned()));
+        cluster.step();
+        assert!(matches!(
+            cluster.controller.blocker(),
+            Some(Blocker::CatalogueUnavailable { .. })
+        ));
+        has_adapted(&cluster)
+    });
+}
+
+#[test]
+fn a_blocked_change_of_members_holds_up_neither_the_goal_nor_adaptation() {
+    let mut cluster = TestCluster::new("majority", 6);
+    cluster.resize(7);
+    cluster.down = vec![7];
+    set_goal(&mut cluster, Survive::Zone);
+    cluster.run(5);
+    assert!(report(&cluster).derived_for.is_some());
+    cluster.down.push(2);
+    cluster.run(7);
+    assert!(has_adapted(&cluster), "{:?}", cluster.changes);
+    assert_eq!(
+        report(&cluster).last_change.expect("reported").epoch,
+        cluster.own.newest.epoch()
+    );
+}
+
+#[test]
+fn a_new_leader_keeps_the_losses_that_its_predecessor_reported() {
+    let mut cluster = TestCluster::new("majority", 6);
+    set_goal(&mut cluster, Survive::Zone);
+    cluster.down = vec![2];
+    cluster.run(8);
+    assert_eq!(report(&cluster).lost, [NodeId(2)]);
+    cluster.controller = LogController::new(ControllerTimings::default());
+    assert!(is_idle(&mut cluster));
+}
+
+#[test]
+fn a_goal_that_has_ended_before_the_barrier_causes_no_change() {
+    let mut cluster = TestCluster::new("majority", 6);
+    set_goal(&mut cluster, Survive::Zone);
+    let barrier = cluster.run_until(|action| *action == Action::ReadBarrier);
+    assert!(cluster.controller.is_changing_for_goal());
+    cluster.own.propose(GoalCommand::End.encode());
+    cluster.perform(barrier);
+    assert!(is_idle(&mut cluster) && !cluster.controller.is_changing_for_goal());
+}
+
+#[test]
+fn a_reconfiguration_stays_the_only_one_until_the_view_shows_its_outcome() {
+    let mut cluster = TestCluster::new("majority", 6);
+    cluster.resize(7);
+    cluster.run_until(|action| matches!(action, Action::Reconfigure(_)));
+    set_goal(&mut cluster, Survive::Zone);
+    cluster.controller.step_down();
+    assert!((0..30).all(|_| cluster.step().log.is_none()));
+    cluster.controller.on_outcome(Outcome::Done);
+    assert!((0..30).all(|_| cluster.step().log.is_none()));
+}
+
+#[test]
+fn a_change_starts_over_after_a_rejected_command_or_a_lost_leadership() {
+    for steps_down in [false, true] {
+        let mut cluster = TestCluster::new("majority", 3);
+        cluster.resize(4);
+        cluster.run_until(|action| matches!(action, Action::Propose(_)));
+        if steps_down {
+            cluster.controller.step_down();
+            cluster.controller.on_outcome(Outcome::Done);
+        } else {
+            cluster.controller.on_outcome(Outcome::Failed("outdated".to_owned()));
+        }
+        assert!(matches!(cluster.run_until(|_| true).log, Some(Action::PollVoters(_))));
+    }
+}
+
+#[test]
+fn a_target_that_needs_an_administrator_is_published_without_an_attempt() {
+    for (system, nodes, survive, expected) in [
+        ("counts 6/6", 5, None, "does not fit"),
+        ("majority", 6, Some(Survive::Region), "cannot meet its goal"),
+    ] {
+        let mut cluster = TestCluster::new(system, 7);
+        if let Some(survive) = survive {
+            set_goal(&mut cluster, survive);
+        }
+        cluster.run(3);
+        cluster.resize(nodes);
+        assert!(is_idle(&mut cluster));
+        let blocker = cluster.controller.blocker().expect("blocked");
+        assert!(
+            blocker.needs_administrator() && blocker.to_string().contains(expected),
+            "{blocker}"
+        );
+    }
+}

@@ -1,0 +1,294 @@
+//! Decides which replicas of keyspaces a node starts, stops and erases, and when a deleted keyspace is purged.
+//!
+//! # The executor's contract
+//!
+//! Each process has one [`ReplicaController`].
+//!
+//! 1. When the process starts, it opens the directories for which [`opens_at_start`] holds, without waiting for
+//!    `default`.
+//! 2. It calls [`ReplicaController::step`] periodically while the state of `default` is complete, and performs the
+//!    actions in order. An action that has failed is returned again later.
+//! 3. It never waits for `default`. Each [`ReplicaAction::Propose`] and [`ReplicaAction::ReadBarrier`] gets exactly one
+//!    [`ReplicaController::on_outcome`], at the latest after a timeout. At most one of them is outstanding.
+//! 4. S7: a replica that [is left out](ReplicaController::is_left_out) serves no clients, and stops by itself once
+//!    [`replica_may_stop`](storage::machine::replica_may_stop) holds.
+
+mod deletions;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use paxos::MemberId;
+use quorum::NodeId;
+use storage::machine::{Command, Erasure, Keyspace, KeyspaceChange, Keyspaces, PlacementCommand};
+
+pub use deletions::DeletionAge;
+use deletions::DeletionTimers;
+
+/// The delays of a [`ReplicaController`].
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub struct ReplicaTimings {
+    /// The pause after a replica could not be started or erased.
+    pub retry_interval: Duration,
+    /// How long a deleted keyspace can be undeleted.
+    pub grace_period: Duration,
+    /// How often the ages of deletions are saved. A restart delays a purge by at most this time, plus the downtime.
+    pub save_interval: Duration,
+}
+
+impl Default for ReplicaTimings {
+    fn default() -> ReplicaTimings {
+        ReplicaTimings {
+            retry_interval: Duration::from_secs(5),
+            grace_period: Duration::from_secs(24 * 3600),
+            save_interval: Duration::from_secs(60),
+        }
+    }
+}
+
+/// What a node has of one keyspace.
+#[derive(Copy, Clone, Debug, Default)]
+pub struct LocalReplica<'a> {
+    /// S2: the newest identity under which this disk has joined the keyspace, according to the roster.
+    pub joined_as: Option<MemberId>,
+    /// The replica, until it has stopped completely.
+    pub running: Option<RunningReplica<'a>>,
+}
+
+/// A replica that has been started.
+#[derive(Copy, Clone, Debug)]
+pub struct RunningReplica<'a> {
+    /// The name of its keyspace.
+    pub name: &'a str,
+    /// The identity under which it runs.
+    pub member: Option<MemberId>,
+}
+
+/// The input of a step.
+#[derive(Clone, Debug)]
+pub struct ReplicaView<'a> {
+    /// The catalogue, as this node has applied it.
+    pub keyspaces: &'a Arc<Keyspaces>,
+    /// A10: whether this node's disk is trusted in the log of `default`.
+    pub is_trusted: bool,
+    /// The keyspaces that run here, or have a directory or a line in the roster, by number.
+    pub replicas: BTreeMap<u64, LocalReplica<'a>>,
+}
+
+/// What the executor must do.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ReplicaAction {
+    /// S1 to S3: examine the directory, and start the replica if [`Keyspace::participation`] allows it.
+    Start(Keyspace),
+    /// Tell the replica of the keyspace with this number to stop.
+    Stop(u64),
+    /// S8: record in the roster that `member` has left, erase the directory, and call [`ReplicaController::on_erased`].
+    Erase {
+        /// The keyspace, whose replica has stopped.
+        row: Keyspace,
+        /// This node's last identity in it.
+        member: MemberId,
+    },
+    /// Remove the purged keyspace with this number from the roster, and erase its directory.
+    Remove(u64),
+    /// Store these ages for [`ReplicaController::new`] in the next process. Losing them only delays a purge.
+    SaveDeletionAges(Vec<DeletionAge>),
+    /// Wait until this node has applied everything that `default` has committed.
+    ReadBarrier,
+    /// Propose this command in the log of `default`.
+    Propose(Bytes),
+}
+
+/// What follows for this node from one row of the catalogue. Decoding a row in every step would cost too much.
+#[derive(Clone, Debug)]
+struct ReplicaTarget {
+    member: Option<MemberId>,
+    erasure: Option<Erasure>,
+    /// Starts as false even if the erasure is reported, because a crash may have undone it.
+    is_erased: bool,
+    erase_at: Duration,
+    start_at: Duration,
+}
+
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+enum RequestState {
+    Idle,
+    Proposing,
+    AwaitingBarrier,
+    /// The catalogue in the next view is current.
+    PassedBarrier,
+}
+
+/// Keeps the replicas of one node in line with the catalogue.
+#[derive(Clone, Debug)]
+pub struct ReplicaController {
+    node: NodeId,
+    timings: ReplicaTimings,
+    /// The catalogue from which `targets` were derived.
+    keyspaces: Arc<Keyspaces>,
+    targets: BTreeMap<u64, ReplicaTarget>,
+    deletions: DeletionTimers,
+    request: RequestState,
+}
+
+/// Returns whether a starting process opens the directory that `member` has in keyspace `number`. `keyspaces` may be
+/// outdated. `joined_as` is the identity in the roster, and `has_left` whether the roster says that `member` has left.
+#[must_use]
+pub fn opens_at_start(
+    keyspaces: &Keyspaces,
+    number: u64,
+    member: Option<MemberId>,
+    joined_as: Option<MemberId>,
+    has_left: bool,
+) -> bool {
+    let row = keyspaces.catalogue.values().find(|row| row.number == number);
+    let is_deleted = row.map_or(number <= keyspaces.issued, |row| row.deleted.is_some());
+    !is_deleted && member >= joined_as && !has_left
+}
+
+impl ReplicaController {
+    /// Creates the controller of `node`. `ages` are those that an earlier process has saved.
+    #[must_use]
+    pub fn new(node: NodeId, timings: ReplicaTimings, ages: Vec<DeletionAge>) -> ReplicaController {
+        ReplicaController {
+            node,
+            timings,
+            keyspaces: Arc::default(),
+            targets: BTreeMap::new(),
+            deletions: DeletionTimers::new(ages),
+            request: RequestState::Idle,
+        }
+    }
+
+    /// Returns the actions that are due. `now` is a monotonic time.
+    pub fn step(&mut self, now: Duration, view: &ReplicaView) -> Vec<ReplicaAction> {
+        self.update_targets(view);
+        let mut actions = Vec::new();
+        for (number, replica) in &view.replicas {
+            // A higher number belongs to a keyspace that this node's catalogue does not have yet.
+            if *number <= view.keyspaces.issued && !self.targets.contains_key(number) {
+                actions.push(match replica.running {
+                    Some(_) => ReplicaAction::Stop(*number),
+                    None => ReplicaAction::Remove(*number),
+                });
+            }
+        }
+        for row in view.keyspaces.catalogue.values() {
+            actions.extend(self.step_replica(now, view, row));
+        }
+        self.deletions.advance(now, view.keyspaces);
+        let unsaved = self.deletions.take_unsaved(now, self.timings.save_interval);
+        actions.extend(unsaved.map(ReplicaAction::SaveDeletionAges));
+        actions.extend(self.next_request());
+        actions
+    }
+
+    /// Records that a [`ReplicaAction::Erase`] of the last step has succeeded.
+    pub fn on_erased(&mut self, number: u64) {
+        if let Some(target) = self.targets.get_mut(&number) {
+            target.is_erased = true;
+        }
+    }
+
+    /// Records the outcome of the request to `default`. The next view must be read after this call.
+    pub fn on_outcome(&mut self, has_succeeded: bool) {
+        self.request = match self.request {
+            RequestState::AwaitingBarrier if has_succeeded => RequestState::PassedBarrier,
+            _ => RequestState::Idle,
+        };
+    }
+
+    /// Returns whether the keyspace's newest configuration in the catalogue of the last step lacks this node.
+    #[must_use]
+    pub fn is_left_out(&self, number: u64) -> bool {
+        self.targets.get(&number).is_some_and(|target| target.member.is_none())
+    }
+
+    fn update_targets(&mut self, view: &ReplicaView) {
+        if Arc::ptr_eq(&self.keyspaces, view.keyspaces) {
+            return;
+        }
+        let mut previous = std::mem::take(&mut self.targets);
+        for row in view.keyspaces.catalogue.values() {
+            let joined_as = view.replicas.get(&row.number).and_then(|replica| replica.joined_as);
+            let target = match previous.remove(&row.number) {
+                Some(target) if self.keyspaces.catalogue.get(&row.name) == Some(row) => target,
+                _ => ReplicaTarget {
+                    member: row
+                        .newest()
+                        .and_then(|newest| newest.member(self.node).map(MemberId::of)),
+                    erasure: row.erasure(self.node, joined_as),
+                    is_erased: false,
+                    erase_at: Duration::ZERO,
+                    start_at: Duration::ZERO,
+                },
+            };
+            self.targets.insert(row.number, target);
+        }
+        self.keyspaces = view.keyspaces.clone();
+    }
+
+    fn step_replica(&mut self, now: Duration, view: &ReplicaView, row: &Keyspace) -> Option<ReplicaAction> {
+        let target = self.targets.get_mut(&row.number)?;
+        if let Some(running) = view.replicas.get(&row.number).and_then(|replica| replica.running) {
+            target.start_at = Duration::ZERO;
+            // The catalogue may lag behind the keyspace's own configuration, so only a later identity counts.
+            let must_stop = row.deleted.is_some() || target.erasure.is_some() || running.member < target.member;
+            return must_stop.then_some(ReplicaAction::Stop(row.number));
+        }
+        if let Some(Erasure { incarnation, .. }) = target.erasure
+            && !target.is_erased
+            && now >= target.erase_at
+        {
+            target.erase_at = now + self.timings.retry_interval;
+            let (row, node) = (row.clone(), self.node);
+            let member = MemberId { node, incarnation };
+            return Some(ReplicaAction::Erase { row, member });
+        }
+        // A purged keyspace occupies its name until its replica has stopped.
+        let mut running = view.replicas.values().filter_map(|replica| replica.running);
+        if row.deleted.is_some() || now < target.start_at || running.any(|running| running.name == row.name) {
+            return None;
+        }
+        // A disk becomes trusted within seconds of a start, and the node should then join without a delay.
+        if view.is_trusted {
+            target.start_at = now + self.timings.retry_interval;
+        }
+        Some(ReplicaAction::Start(row.clone()))
+    }
+
+    fn next_request(&mut self) -> Option<ReplicaAction> {
+        let command = match (self.request, self.deletions.find_expired(self.timings.grace_period)) {
+            (RequestState::Proposing | RequestState::AwaitingBarrier, _) => return None,
+            (RequestState::Idle, Some(_)) => {
+                // S9: while this node was cut off, the keyspace may have been undeleted and deleted again.
+                self.request = RequestState::AwaitingBarrier;
+                return Some(ReplicaAction::ReadBarrier);
+            }
+            (RequestState::PassedBarrier, Some(number)) => {
+                Some(Command::Keyspace(KeyspaceChange::Purge { number }).encode())
+            }
+            (_, None) => self.find_unreported_erasure().map(|report| report.encode()),
+        };
+        self.request = match command {
+            Some(_) => RequestState::Proposing,
+            None => RequestState::Idle,
+        };
+        command.map(ReplicaAction::Propose)
+    }
+
+    fn find_unreported_erasure(&self) -> Option<PlacementCommand> {
+        self.targets.iter().find_map(|(number, target)| {
+            let erasure = target.erasure?;
+            (target.is_erased && !erasure.is_reported).then_some(PlacementCommand::Erased {
+                number: *number,
+                node: self.node,
+                incarnation: erasure.incarnation,
+            })
+        })
+    }
+}

@@ -1,0 +1,159 @@
+use quorum::Incarnation;
+
+use super::*;
+use crate::controller::testing::{TestCluster, configuration};
+use crate::mutant::{self, ControlMutant};
+
+const HOUR: u64 = 3600;
+const MEMBER: MemberId = MemberId {
+    node: NodeId(4),
+    incarnation: Incarnation(1),
+};
+
+/// Node 4, which has joined the keyspace.
+struct TestNode {
+    cluster: TestCluster,
+    controller: ReplicaController,
+    is_running: bool,
+    saved: Vec<DeletionAge>,
+}
+
+impl TestNode {
+    fn new(is_running: bool) -> TestNode {
+        TestNode {
+            cluster: TestCluster::new("majority", 4),
+            controller: ReplicaController::new(MEMBER.node, ReplicaTimings::default(), Vec::new()),
+            is_running,
+            saved: Vec::new(),
+        }
+    }
+
+    fn restart(&mut self) {
+        self.controller = ReplicaController::new(MEMBER.node, ReplicaTimings::default(), self.saved.clone());
+    }
+
+    fn delete(&mut self, at: u64) {
+        self.cluster.default.change(KeyspaceChange::Delete { number: 1, at });
+    }
+
+    fn step(&mut self, second: u64) -> Vec<ReplicaAction> {
+        let replica = LocalReplica {
+            joined_as: Some(MEMBER),
+            running: self.is_running.then_some(RunningReplica {
+                name: "orders",
+                member: Some(MEMBER),
+            }),
+        };
+        let view = ReplicaView {
+            keyspaces: &self.cluster.default.machine.reader().keyspaces(),
+            is_trusted: true,
+            // The catalogue does not have number 9 yet, so no step may touch it.
+            replicas: [(1, replica), (9, LocalReplica::default())].into(),
+        };
+        let mut actions = Vec::new();
+        for action in self.controller.step(Duration::from_secs(second), &view) {
+            match action {
+                ReplicaAction::SaveDeletionAges(ages) => self.saved = ages,
+                action => actions.push(action),
+            }
+        }
+        actions
+    }
+}
+
+#[test]
+fn a_deleted_keyspace_stops_and_starts_again_when_it_is_undeleted() {
+    let mut node = TestNode::new(true);
+    assert_eq!(node.step(0), []);
+    node.delete(1);
+    assert_eq!(node.step(1), [ReplicaAction::Stop(1)]);
+    node.is_running = false;
+    assert_eq!(node.step(2), []);
+    node.cluster.default.change(KeyspaceChange::Undelete { number: 1 });
+    let start = [ReplicaAction::Start(node.cluster.row())];
+    assert_eq!(node.step(3), start);
+    assert_eq!(node.step(4), [], "a failed start is not repeated at once");
+    assert_eq!(node.step(8), start);
+}
+
+#[test]
+fn a_keyspace_is_purged_after_a_day_across_restarts_whatever_its_timestamp() {
+    for timestamp in [0, u64::MAX] {
+        let mut node = TestNode::new(false);
+        node.delete(timestamp);
+        for _ in 0..23 {
+            assert_eq!([node.step(0), node.step(HOUR)], [[], []]);
+            node.restart();
+        }
+        assert_eq!([node.step(0), node.step(HOUR - 1)], [[], []]);
+        for has_succeeded in [false, true] {
+            assert_eq!(node.step(HOUR), [ReplicaAction::ReadBarrier]);
+            assert_eq!(node.step(HOUR), []);
+            node.controller.on_outcome(has_succeeded);
+        }
+        let purge = Command::Keyspace(KeyspaceChange::Purge { number: 1 }).encode();
+        assert_eq!(node.step(HOUR), [ReplicaAction::Propose(purge)]);
+    }
+}
+
+#[test]
+fn a_second_deletion_gets_a_full_day_from_a_node_that_missed_the_undeletion() {
+    for enabled in [Some(ControlMutant::DeletionAgeInherited), None] {
+        mutant::set(enabled);
+        let mut node = TestNode::new(false);
+        node.delete(1);
+        node.step(0);
+        assert_eq!(node.step(24 * HOUR), [ReplicaAction::ReadBarrier]);
+        node.cluster.default.change(KeyspaceChange::Undelete { number: 1 });
+        node.delete(2);
+        node.controller.on_outcome(true);
+        assert_eq!(node.step(24 * HOUR).is_empty(), enabled.is_none());
+    }
+}
+
+#[test]
+fn a_purged_keyspace_stops_before_its_data_is_removed_and_its_name_is_reused() {
+    let mut node = TestNode::new(true);
+    node.delete(1);
+    node.cluster.default.change(KeyspaceChange::Purge { number: 1 });
+    let row = Keyspace::new("orders".to_owned(), 8, String::new(), configuration(1, "majority", 4));
+    node.cluster.default.change(KeyspaceChange::Create(row));
+    assert_eq!(node.step(0), [ReplicaAction::Stop(1)]);
+    node.is_running = false;
+    assert_eq!(
+        node.step(0),
+        [ReplicaAction::Remove(1), ReplicaAction::Start(node.cluster.row())]
+    );
+    let keyspaces = node.cluster.default.machine.reader().keyspaces();
+    let opens = [1, 2, 3].map(|number| opens_at_start(&keyspaces, number, Some(MEMBER), Some(MEMBER), false));
+    assert_eq!(opens, [false, true, true]);
+}
+
+#[test]
+fn a_departed_replica_is_stopped_then_erased_then_reported() {
+    let mut node = TestNode::new(true);
+    node.cluster.place(&["r0"]);
+    assert_eq!(node.step(0), []);
+    node.cluster.run(3);
+    assert_eq!(node.step(0), [ReplicaAction::Stop(1)]);
+    assert!(node.controller.is_left_out(1));
+    node.is_running = false;
+    for second in [0, 5] {
+        assert!(matches!(
+            node.step(second)[..],
+            [ReplicaAction::Erase { member: MEMBER, .. }]
+        ));
+    }
+    node.controller.on_erased(1);
+    assert_eq!(node.cluster.row().unerased(), [MEMBER.node]);
+    let Some(ReplicaAction::Propose(report)) = node.step(5).pop() else {
+        panic!("the erasure is not reported");
+    };
+    node.cluster.default.propose(report);
+    assert_eq!(node.cluster.row().unerased(), []);
+    node.restart();
+    assert!(
+        matches!(node.step(0)[..], [ReplicaAction::Erase { .. }]),
+        "a crash may have undone the erasure"
+    );
+}
