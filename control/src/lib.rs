@@ -10,16 +10,20 @@
 //! | [`controller`], [`members`] | how a leader moves its log to the right members and quorum system |
 //! | [`replicas`] | which replicas a node starts, stops and erases |
 //! | [`system_chooser`] | the quorum system that goes with a change of members |
+//! | [`serving`] | whether a node can serve a keyspace as its present replicas do |
+//! | [`auth_version`] | whether a lagging node has authorized a call with the current users |
 //! | [`view`] | what a node knows about all logs |
 //! | [`abstention`], [`vote_check`] | which members vote now |
 
 pub mod abstention;
 pub mod assessment;
+pub mod auth_version;
 pub mod controller;
 mod goal;
 pub mod members;
 pub mod mutant;
 pub mod replicas;
+pub mod serving;
 pub mod system_chooser;
 pub mod view;
 pub mod vote_check;

@@ -21,4 +21,10 @@ paxos::mutants! {
     AdaptationAwaitsCatalogue = "adaptation-awaits-catalogue", "M6";
     /// The grace period of a keyspace's second deletion counts from its first one.
     DeletionAgeInherited = "deletion-age-inherited", "S9";
+    /// The leader renews a lease for a node that has authorized the renewal with outdated users.
+    StaleUsersAccepted = "stale-users-accepted", "U3";
+    /// A node creates a replica although it lacks the keyspace's client CA.
+    TenantCaDropped = "tenant-ca-dropped", "U5";
+    /// A node that reaches no replica assumes that the keyspace has no client CA.
+    SilenceMeansNoCa = "silence-means-no-ca", "U5";
 }
