@@ -1,5 +1,6 @@
 //! One entry of `/v1/keyspaces`.
 
+use control::controller::Blocker;
 use serde::{Deserialize, Serialize};
 
 use super::{GoalStatus, MigrationStatus, NodeStatus};
@@ -28,6 +29,9 @@ pub struct KeyspaceStatus {
     /// The survival goal from which the quorum system is derived, if any.
     #[serde(default)]
     pub goal: Option<GoalStatus>,
+    /// At the leader: why the log has not reached its members or its goal, unless it is making progress.
+    #[serde(default)]
+    pub blocker: Option<Blocker>,
     /// Whether local reads are enabled, so that every node serves linearizable reads itself.
     #[serde(default)]
     pub read_everywhere: bool,
@@ -118,6 +122,7 @@ impl KeyspaceStatus {
             handed_back: status.handed_back,
             quorum_system: status.quorum_system.clone(),
             goal: status.goal.clone(),
+            blocker: status.blocker.clone(),
             read_everywhere: status.reads.everywhere,
             write_limit: status.write_limit,
             ..KeyspaceStatus::default()

@@ -16,6 +16,7 @@ mod system_chooser;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use control::controller::Blocker;
 use quorum::{Configuration, Proposal};
 use serde::{Deserialize, Serialize};
 
@@ -119,6 +120,9 @@ pub struct NodeStatus {
     /// The survival goal from which the quorum system is derived, if any.
     #[serde(default)]
     pub goal: Option<GoalStatus>,
+    /// At the leader: why the log has not reached its members or its goal, unless it is making progress.
+    #[serde(default)]
+    pub blocker: Option<Blocker>,
     /// The configurations that are not retired, oldest first: one, or two during a change.
     #[serde(default)]
     pub configurations: Vec<ConfigurationStatus>,

@@ -1,11 +1,13 @@
 //! Tracks how the keyspaces adopt a change of the cluster's members, and finds the keyspaces that are stuck.
 
 use std::collections::BTreeMap;
+use std::mem::discriminant;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
 use client::survey::availability::Availability;
 use client::survey::cluster_status::ClusterStatus;
+use control::controller::Blocker;
 use quorum::NodeId;
 use server::http::keyspaces::no_quorum_advice;
 use status::{KeyspaceStatus, Role};
@@ -16,7 +18,7 @@ use super::admin_client::list_keyspaces;
 /// is long enough for several elections.
 const UNAVAILABLE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long a keyspace may make no progress, for no known reason, before it counts as stuck.
+/// How long a keyspace may make no progress, for any other reason, before it counts as stuck.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 const NODE_DOWN_ADVICE: &str = "it is down: start it";
@@ -35,7 +37,7 @@ pub(crate) struct StuckKeyspace {
 #[derive(Default)]
 pub(crate) struct MembershipTracker {
     only: Option<String>,
-    /// The epoch and the blocker of each keyspace, and the time at which either of them last changed.
+    /// The epoch and the blocker of each keyspace, and the time at which the epoch or the kind of blocker last changed.
     progress: BTreeMap<String, (u64, MembershipBlocker, Instant)>,
 }
 
@@ -49,7 +51,8 @@ enum MembershipBlocker {
     LearnerUnavailable(String, String),
     /// A learner is catching up, which may take hours.
     CatchingUp,
-    Unknown,
+    /// The keyspace waits for what its leader has published, if anything.
+    Waiting(Option<Blocker>),
 }
 
 /// The keyspace lists of the nodes that responded, the most up-to-date first.
@@ -97,7 +100,11 @@ impl MembershipTracker {
             };
             let blocker = lists.blocker(shown, member);
             let since = match self.progress.get(&shown.name) {
-                Some((epoch, known, since)) if (*epoch, known) == (shown.epoch, &blocker) => *since,
+                Some((epoch, known, since))
+                    if (*epoch, discriminant(known)) == (shown.epoch, discriminant(&blocker)) =>
+                {
+                    *since
+                }
                 _ => now,
             };
             match blocker.stuck_reason(&shown.name, changes, now - since) {
@@ -106,7 +113,10 @@ impl MembershipTracker {
                     reason,
                     leaving: shown.leaving.clone(),
                 }),
-                None => moving.push(format!("{}: {changes}", shown.name)),
+                None => moving.push(match &blocker {
+                    MembershipBlocker::Waiting(Some(blocker)) => format!("{}: {changes} ({blocker})", shown.name),
+                    _ => format!("{}: {changes}", shown.name),
+                }),
             }
             self.progress.insert(shown.name.clone(), (shown.epoch, blocker, since));
         }
@@ -129,7 +139,8 @@ impl MembershipBlocker {
             MembershipBlocker::LearnerUnavailable(learner, why) if lasted >= UNAVAILABLE_TIMEOUT => {
                 Some(format!("{learner} must catch up in it, but {why}"))
             }
-            MembershipBlocker::Unknown if lasted >= STALL_TIMEOUT => Some(format!(
+            MembershipBlocker::Waiting(Some(blocker)) if lasted >= STALL_TIMEOUT => Some(blocker.describe(name)),
+            MembershipBlocker::Waiting(None) if lasted >= STALL_TIMEOUT => Some(format!(
                 "it has made no progress for {STALL_TIMEOUT:?} (remaining: {changes}). `synod member list --keyspace {name}` shows the members \
                  that are behind, and the leader's log shows what it is waiting for"
             )),
@@ -177,6 +188,15 @@ impl KeyspaceLists {
         if shown.blocked {
             return MembershipBlocker::System;
         }
+        let published = views().find_map(|(_, view)| view.blocker.as_ref());
+        let needed: Vec<u64> = match published {
+            Some(Blocker::MembersNotReady { nodes } | Blocker::NoQuorum { unavailable: nodes }) => {
+                nodes.iter().map(|node| node.0).collect()
+            }
+            // A leader of an older release publishes nothing.
+            None | Some(Blocker::ChangeInProgress { .. }) => shown.awaited.clone(),
+            Some(_) => Vec::new(),
+        };
         let absent = shown.awaited.iter().find_map(|learner| {
             let (name, away) = member(*learner)?;
             let unserved = views().find(|(node, view)| node == learner && !view.remote);
@@ -187,10 +207,10 @@ impl KeyspaceLists {
             };
             Some(MembershipBlocker::LearnerUnavailable(name, why))
         });
-        absent.unwrap_or(if shown.awaited.is_empty() {
-            MembershipBlocker::Unknown
-        } else {
+        absent.unwrap_or(if needed.iter().any(|node| shown.awaited.contains(node)) {
             MembershipBlocker::CatchingUp
+        } else {
+            MembershipBlocker::Waiting(published.cloned())
         })
     }
 }
@@ -236,7 +256,13 @@ mod tests {
         let awaits = |node| changed(|shown| shown.awaited = vec![node]);
         let closed = changed(|shown| shown.unserved = Some("too many files".to_owned()));
         let blocked = changed(|shown| shown.blocked = true);
+        let needs = |node| {
+            let unavailable = vec![NodeId(node)];
+            changed(|shown| shown.blocker = Some(Blocker::NoQuorum { unavailable }))
+        };
         for (views, seconds, expected) in [
+            ([awaits(4), needs(4)], 3600, None),
+            ([awaits(4), needs(2)], 60, Some("no quorum without node 2")),
             ([leaderless.clone(), leaderless.clone()], 9, None),
             ([leaderless.clone(), leaderless.clone()], 10, Some("lost-writes")),
             ([alone, leaderless.clone()], 10, Some("lost-writes")),

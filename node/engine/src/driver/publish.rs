@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use base::clock::Clock;
+use control::controller::Blocker;
 use paxos::{DiskSpace, MemberId, MemberProgress, Replica, ReplicaRole};
 use quorum::{Configuration, Member, NodeId, Phase, QuorumSystem as _};
 use settings::Settings;
@@ -55,6 +56,8 @@ pub struct StatusPublisher {
     pub scrub: Arc<ScrubProgress>,
     /// Progress of the continuous backup.
     pub backup: Arc<BackupProgress>,
+    /// What the log's controller is waiting for.
+    pub blocker: watch::Receiver<Option<Blocker>>,
     /// The disk usage.
     pub space: watch::Receiver<DiskStatus>,
     /// The level of free disk space that the core last received.
@@ -155,6 +158,7 @@ impl StatusPublisher {
             handing_over: status.handing_over.map(|node| node.0),
             draining: *self.draining.borrow(),
             backup: self.backup.status(),
+            blocker: self.blocker.borrow().clone().filter(|_| role == Role::Leader),
             scrub: self.scrub.get(),
             queues: QueueLengths {
                 queued_commands: status.queued as u64,

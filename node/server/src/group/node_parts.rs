@@ -12,7 +12,7 @@ use tokio::sync::{Semaphore, watch};
 use transport::Transport;
 
 use super::archiver::ArchiverRuntime;
-use super::{BackgroundPools, FrameRouter};
+use super::{BackgroundPools, DefaultLog, FrameRouter};
 
 /// The parts that exist once per node and are shared by all its logs. Cheap to clone.
 #[derive(Clone)]
@@ -39,6 +39,8 @@ pub struct NodeParts {
     pub in_maintenance: watch::Receiver<BTreeSet<NodeId>>,
     /// Limits how many logs change their quorum system for a survival goal at the same time.
     pub goal_changes: Arc<Semaphore>,
+    /// This node's replica of `default`; `None` for that log itself.
+    pub default: Option<DefaultLog>,
     /// Becomes true when clients must disconnect.
     pub shut: watch::Receiver<bool>,
     /// Becomes true when the node is about to stop.

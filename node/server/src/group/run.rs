@@ -8,9 +8,7 @@ use api::watch::{WatchDispatcher, WatchIntervals};
 use base::failure::{FatalError, during};
 use base::task_pool::TaskHandle;
 use control::vote_check::VoteChecks;
-use engine::driver::{
-    Applier, ApplierError, Driver, DriverExit, LogPeers, LossCounts, MessageSender, StatusPublisher,
-};
+use engine::driver::{Applier, ApplierError, Driver, DriverExit, LogPeers, LossCounts, MessageSender, StatusPublisher};
 use engine::leases;
 use engine::memory::LogMemory;
 use engine::requests::{PendingRequests, RequestInbox};
@@ -30,8 +28,8 @@ use tokio::task::{JoinHandle, JoinSet, block_in_place};
 use tracing::{Instrument, info, warn};
 use transport::InboundFrames;
 
+use super::controller::ControllerTask;
 use super::gc::GcHandle;
-use super::goal::GoalTask;
 use super::log::OpenLog;
 use super::slow_leader::SlowLeaderGuard;
 use super::{
@@ -135,6 +133,9 @@ impl GroupRun {
         let gc = gc::start(pool, sweeper, handles.swept.clone(), sweeps, guard.clone());
         let (snapshots, progress) = snapshot_manager(log, boot, reader.clone(), core.clone());
         let mut tasks = tasks(log, reader.clone(), core.clone());
+        let (blockers, blocker) = watch::channel(None);
+        let controller = ControllerTask::new(log, reader.clone(), blockers);
+        tasks.spawn(controller.run().in_current_span());
         tasks.spawn(restoring);
         tasks.spawn(clock_difference::persist(settings.data_dir.clone(), differences).in_current_span());
         let mut driver = Driver {
@@ -165,6 +166,7 @@ impl GroupRun {
                 progress,
                 scrub: log.scrub.clone(),
                 backup: handles.backup.clone(),
+                blocker,
                 space: log.space.clone(),
                 core_space: DiskSpace::Ample,
                 state: handles.current_state.clone(),
@@ -324,14 +326,6 @@ fn tasks(log: &OpenLog, reader: Reader<RocksTables>, core: mpsc::Sender<Input>) 
     let slow_leader = SlowLeaderGuard::new(node);
     let moving = home_region::run(settings.clone(), reader.clone(), requests.clone(), slow_leader, core);
     tasks.spawn(moving.in_current_span());
-    let goal = GoalTask {
-        settings: settings.clone(),
-        reader: reader.clone(),
-        requests: requests.clone(),
-        metrics: log.metrics.goal.clone(),
-        change_permits: node.goal_changes.clone(),
-    };
-    tasks.spawn(goal.run().in_current_span());
     let compacting = auto_compaction::run(
         settings.compaction,
         node.clock,

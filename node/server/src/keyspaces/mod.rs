@@ -14,17 +14,15 @@
 //! * [`FrameRouter`](crate::group::FrameRouter): routes frames from peers to their log
 //! * `data_dir`: decides when a node may join a keyspace, and creates its directory
 //! * [`KeyspaceRoster`]: the keyspaces that this disk has joined
-//! * `supervisor`: starts and stops keyspaces; `serving` runs one of them
-//! * `members`: keeps the members of a keyspace in sync with those of the cluster and with its placement
-//! * `change_filter`: rejects manual changes that conflict with that
-//! * `eraser`: erases the replicas of keyspaces that are placed elsewhere
+//! * `supervisor`: starts, stops and erases keyspaces; `serving` runs one of them
+//! * `change_filter`: rejects manual changes that conflict with the cluster's members or with a placement
+//! * `deletion_ages`: stores how long each keyspace has been deleted
 //! * [`KeyspaceDirectory`](crate::directory::KeyspaceDirectory): filled by this module; both ports look keyspaces up in it
 //! * `names`: resolves host names and ports to keyspaces
 
 mod change_filter;
 mod data_dir;
-mod eraser;
-mod members;
+mod deletion_ages;
 mod names;
 mod roster;
 mod serving;

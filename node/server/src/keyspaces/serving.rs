@@ -19,13 +19,12 @@ use tokio::task::block_in_place;
 use tokio::time::sleep;
 use tracing::info;
 
-use super::members::MemberSync;
 use super::{change_filter, data_dir};
 use crate::directory::{KeyspaceDirectory, OpenKeyspace, UnservedReason};
-use crate::group::{Group, GroupHandles, NodeParts, disk};
+use crate::group::{DefaultLog, Group, GroupHandles, NodeParts, disk};
 
 /// The delay before restarting a keyspace that has failed or could not start.
-pub(super) const RESTART_DELAY: Duration = Duration::from_secs(5);
+const RESTART_DELAY: Duration = Duration::from_secs(5);
 
 /// Builds the client and admin services of a log. The channel becomes true when the log is about to stop.
 pub(super) type ServiceFactory =
@@ -66,14 +65,16 @@ pub(super) async fn serve(
         drop(turn);
         let reason = match opened {
             Ok(mut serving) => {
-                let member_sync = shared.member_sync(&record, &serving.open);
-                let filter = change_filter::for_keyspace(record.number(), member_sync.state.clone(), &shared.default);
+                let filter = change_filter::for_keyspace(
+                    record.number(),
+                    serving.group.handles.current_state.clone(),
+                    &shared.default,
+                );
                 serving.open.requests.filter_changes(filter);
                 let retirement = serve_until_retired(&shared.directory, name, serving.open.clone(), left_out.clone());
                 let dismissal = shared.disconnect_clients_once_removed(serving.shut.clone());
                 let ended = tokio::select! {
                     ended = serving.run(&mut halt) => ended,
-                    () = member_sync.run() => Ok(()),
                     () = dismissal => Ok(()),
                     () = retirement => Ok(()),
                 };
@@ -137,19 +138,6 @@ impl KeyspaceContext {
         shut.send_replace(true);
         std::future::pending().await
     }
-
-    /// Creates the task that keeps a keyspace's members in sync with those of the cluster.
-    fn member_sync(&self, record: &KeyspaceRecord, open: &OpenKeyspace) -> MemberSync {
-        MemberSync {
-            number: record.number(),
-            name: record.name().to_owned(),
-            requests: open.requests.clone(),
-            state: open.admin_state.state.clone(),
-            default: self.default.clone(),
-            disk: self.disk,
-            timeout: self.settings.timing.request_timeout,
-        }
-    }
 }
 
 struct RunningKeyspace {
@@ -184,6 +172,12 @@ fn open(shared: &KeyspaceContext, record: &KeyspaceRecord) -> Result<RunningKeys
     let (shut, shutting) = watch::channel(false);
     let (stop, stopping) = watch::channel(false);
     let node = NodeParts {
+        default: Some(DefaultLog {
+            requests: shared.default.requests.clone(),
+            state: shared.default.current_state.clone(),
+            disk: shared.disk,
+            number: record.number(),
+        }),
         shut: shutting,
         stopping: stopping.clone(),
         ..shared.node.clone()

@@ -1,5 +1,5 @@
 //! The keyspace supervisor starts and stops the keyspaces of this node. It finds them in the data directory and in the
-//! catalogue.
+//! catalogue, and executes the decisions of a [`ReplicaController`].
 //!
 //! Existing directories are opened first. So a node serves its existing keyspaces even if `default`, which contains the
 //! catalogue, is damaged or has no quorum.
@@ -8,22 +8,23 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::clock::unix_time;
+use control::replicas::{
+    LocalReplica, ReplicaAction, ReplicaController, ReplicaTimings, ReplicaView, RunningReplica, opens_at_start,
+};
 use engine::probes::has_started;
+use engine::requests::RequestError;
 use engine::resource_limits::MAX_CONCURRENT_OPENS;
 use paxos::MemberId;
 use settings::Settings;
 use settings::keyspace::KeyspaceRecord;
-use status::Role;
-use storage::machine::{Command, Keyspace, KeyspaceChange, Keyspaces};
+use storage::machine::{Keyspace, Keyspaces};
 use tokio::sync::{Semaphore, watch};
-use tokio::task::{JoinHandle, block_in_place};
+use tokio::task::{JoinHandle, JoinSet, block_in_place};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 use tracing::{Instrument, debug, error, info, info_span, warn};
 
-use super::eraser::ReplicaEraser;
-use super::serving::{KeyspaceContext, RESTART_DELAY, ServiceFactory, serve};
-use super::{KeyspaceRoster, change_filter, data_dir};
+use super::serving::{KeyspaceContext, ServiceFactory, serve};
+use super::{KeyspaceRoster, change_filter, data_dir, deletion_ages};
 use crate::directory::{KeyspaceDirectory, UnservedReason};
 use crate::group::{GroupHandles, NodeParts};
 
@@ -33,9 +34,6 @@ const RECONCILE_INTERVAL: Duration = Duration::from_millis(200);
 /// How often the supervisor checks whether `default` has replayed its journal.
 const REPLAY_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// How long a deleted keyspace can be undeleted.
-const DELETION_GRACE_PERIOD: Duration = Duration::from_secs(24 * 3600);
-
 /// Starts, stops and erases the keyspaces of a node.
 pub struct KeyspaceSupervisor {
     shared: Arc<KeyspaceContext>,
@@ -43,18 +41,12 @@ pub struct KeyspaceSupervisor {
     /// The keyspaces that are running or being closed, by number.
     tasks: BTreeMap<u64, KeyspaceTask>,
     /// The keyspaces that are no longer served but still have a directory.
-    closed: BTreeMap<u64, KeyspaceRecord>,
-    /// The keyspaces that this node could not join, by number. Each has its catalogue entry at the last attempt, and
-    /// the time of that attempt.
-    not_joined: BTreeMap<u64, (Keyspace, Instant)>,
-    /// The last catalogue that was seen. The next field, `members`, has this node's identity in each keyspace of that
-    /// catalogue.
-    known: Arc<Keyspaces>,
-    members: BTreeMap<u64, MemberId>,
-    /// When this process learned of each keyspace's deletion.
-    deleted: BTreeMap<u64, Instant>,
-    purging: Option<JoinHandle<()>>,
-    eraser: ReplicaEraser,
+    closed: BTreeSet<u64>,
+    controller: ReplicaController,
+    /// The origin of the controller's time.
+    started: Instant,
+    /// The controller's request to `default`, if one is outstanding.
+    request: JoinSet<Result<(), RequestError>>,
 }
 
 /// The task that serves a keyspace until `halt` becomes true, or until its log no longer needs this node.
@@ -93,27 +85,24 @@ impl KeyspaceSupervisor {
         let filter = change_filter::for_cluster(shared.default.current_state.clone());
         shared.default.requests.filter_changes(filter);
         let shared = Arc::new(shared);
-        let mut keeper = KeyspaceSupervisor {
-            eraser: ReplicaEraser::new(shared.clone()),
+        let ages = deletion_ages::load(&shared.settings.data_dir);
+        let mut supervisor = KeyspaceSupervisor {
+            controller: ReplicaController::new(disk.node, ReplicaTimings::default(), ages),
             shared,
             roster,
             tasks: BTreeMap::new(),
-            closed: BTreeMap::new(),
-            not_joined: BTreeMap::new(),
-            known: Arc::default(),
-            members: BTreeMap::new(),
-            deleted: BTreeMap::new(),
-            purging: None,
+            closed: BTreeSet::new(),
+            started: Instant::now(),
+            request: JoinSet::new(),
         };
-        keeper.open_directories();
-        keeper
+        supervisor.open_directories();
+        supervisor
     }
 
     fn open_directories(&mut self) {
         // An incomplete catalogue is enough here: it only keeps directories closed until the first reconciliation.
         let stored = self.shared.default.current_state.reader(&|| false);
         let known = stored.map(|reader| reader.keyspaces()).unwrap_or_default();
-        let rows: BTreeMap<u64, &Keyspace> = known.catalogue.values().map(|row| (row.number, row)).collect();
         for record in KeyspaceRecord::load_all(&self.shared.settings.data_dir) {
             let record = match record {
                 Ok(record) => record,
@@ -123,14 +112,13 @@ impl KeyspaceSupervisor {
                 }
             };
             let number = record.number();
-            let row = rows.get(&number);
-            let is_deleted = row.map_or(number <= known.issued, |row| row.deleted.is_some());
             let member = record.member(self.shared.disk.node);
-            if is_deleted || member < self.roster.member(number) || self.roster.has_left(number, member) {
-                self.closed.insert(number, record);
-            } else {
+            let (joined_as, has_left) = (self.roster.member(number), self.roster.has_left(number, member));
+            if opens_at_start(&known, number, member, joined_as, has_left) {
                 self.shared.directory.awaited().add(record.name());
                 self.start_keyspace(record);
+            } else {
+                self.closed.insert(number);
             }
         }
     }
@@ -157,9 +145,10 @@ impl KeyspaceSupervisor {
         rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             rounds.tick().await;
+            self.collect_finished();
             // While the state of `default` is incomplete or being replaced there is no catalogue, so nothing changes.
             if let Some(known) = self.shared.default.current_state.keyspaces() {
-                self.reconcile(known);
+                self.reconcile(&known);
             }
             self.update_readiness();
             self.update_removal();
@@ -204,114 +193,94 @@ impl KeyspaceSupervisor {
         (self.shared.is_removed).send_if_modified(|was| std::mem::replace(was, is_removed) != is_removed);
     }
 
-    /// Updates `known` and `members`. Decodes only the configurations of the entries that have changed.
-    fn update_members(&mut self, known: Arc<Keyspaces>) {
-        let member = |keyspace: &Keyspace| {
-            if self.known.catalogue.get(&keyspace.name) == Some(keyspace) {
-                return self.members.get(&keyspace.number).copied();
+    /// Takes note of the replicas that have stopped, and of the outcome of the request to `default`.
+    fn collect_finished(&mut self) {
+        self.tasks.retain(|number, task| {
+            let has_stopped = task.handle.is_finished();
+            self.closed.extend(has_stopped.then_some(*number));
+            !has_stopped
+        });
+        if let Some(outcome) = self.request.try_join_next() {
+            if let Ok(Err(error)) = &outcome {
+                debug!(%error, "failed to update the catalogue, will retry");
             }
-            keyspace.newest()?.member(self.shared.disk.node).map(MemberId::of)
+            self.controller.on_outcome(matches!(outcome, Ok(Ok(()))));
+        }
+    }
+
+    /// Performs one step of the controller, and shows its result to the replicas and to clients.
+    fn reconcile(&mut self, keyspaces: &Arc<Keyspaces>) {
+        let is_trusted = self.shared.default.requests.status().trusted;
+        let numbers = self
+            .tasks
+            .keys()
+            .chain(&self.closed)
+            .copied()
+            .chain(self.roster.numbers());
+        let replicas = numbers.map(|number| {
+            let running = self.tasks.get(&number).map(|task| RunningReplica {
+                name: task.record.name(),
+                member: task.record.member(self.shared.disk.node),
+            });
+            let joined_as = self.roster.member(number);
+            (number, LocalReplica { joined_as, running })
+        });
+        let view = ReplicaView {
+            keyspaces,
+            is_trusted,
+            replicas: replicas.collect(),
         };
-        let keyspaces = known.catalogue.values();
-        self.members = keyspaces
-            .filter_map(|keyspace| Some((keyspace.number, member(keyspace)?)))
-            .collect();
-        self.known = known;
-    }
-
-    /// Brings the running keyspaces in line with the catalogue. Slow steps are finished in a later iteration.
-    fn reconcile(&mut self, known: Arc<Keyspaces>) {
-        if !Arc::ptr_eq(&self.known, &known) {
-            for keyspace in known.catalogue.values().filter(|keyspace| keyspace.placement.is_some()) {
-                if self.known.catalogue.get(&keyspace.name) != Some(keyspace) {
-                    self.eraser.update(keyspace, &self.roster);
-                }
-            }
-            self.update_members(known.clone());
+        for action in self.controller.step(self.started.elapsed(), &view) {
+            self.perform(action, is_trusted);
         }
-        self.erase_purged(&known);
-        for keyspace in known.catalogue.values() {
-            if self.eraser.is_pending(keyspace.number) && self.stop_keyspace(keyspace.number) {
-                self.closed.remove(&keyspace.number);
-                self.eraser.advance(keyspace, &mut self.roster);
-            }
-            if let Some(at) = keyspace.deleted {
-                if self.stop_keyspace(keyspace.number) {
-                    self.shared
-                        .directory
-                        .set_unserved(&keyspace.name, UnservedReason::Deleted);
-                }
-                self.purge(keyspace.number, at);
-                continue;
-            }
-            self.deleted.remove(&keyspace.number);
-            if let Some(task) = self.tasks.get(&keyspace.number) {
-                let is_left_out = !self.members.contains_key(&keyspace.number);
-                (task.left_out).send_if_modified(|was| std::mem::replace(was, is_left_out) != is_left_out);
-            }
-            if !self.is_served(keyspace.number) && self.stop_keyspace(keyspace.number) && !self.is_name_in_use(keyspace)
-            {
-                self.join_keyspace(keyspace);
-            }
+        for (number, task) in &self.tasks {
+            let is_left_out = self.controller.is_left_out(*number);
+            (task.left_out).send_if_modified(|was| std::mem::replace(was, is_left_out) != is_left_out);
         }
-    }
-
-    /// Erases the keyspaces that are no longer in the catalogue.
-    fn erase_purged(&mut self, known: &Keyspaces) {
-        let there: BTreeSet<u64> = known.catalogue.values().map(|keyspace| keyspace.number).collect();
-        let present = self.tasks.keys().chain(self.closed.keys()).copied();
-        let present = present.chain(self.roster.numbers());
-        let gone = present.filter(|number| *number <= known.issued && !there.contains(number));
-        for number in gone.collect::<BTreeSet<_>>() {
-            self.erase(number);
-        }
-        self.not_joined.retain(|number, _| there.contains(number));
-        self.deleted.retain(|number, _| there.contains(number));
-        self.eraser.retain(|number| there.contains(&number));
-        let is_served = |name: &str| self.tasks.values().any(|task| task.record.name() == name);
         let directory = &self.shared.directory;
-        directory.retain(|name| known.catalogue.contains_key(name) || is_served(name));
+        for row in keyspaces.catalogue.values() {
+            if row.deleted.is_some() && !self.tasks.contains_key(&row.number) {
+                directory.set_unserved(&row.name, UnservedReason::Deleted);
+            }
+        }
+        let is_served = |name: &str| self.tasks.values().any(|task| task.record.name() == name);
+        directory.retain(|name| keyspaces.catalogue.contains_key(name) || is_served(name));
     }
 
-    /// Returns whether the keyspace's replica is running and the catalogue has no later incarnation of this node. A
-    /// replica that was removed from the configuration stops on its own.
-    fn is_served(&self, number: u64) -> bool {
-        let is_running = |task: &&KeyspaceTask| !*task.halt.borrow() && !task.handle.is_finished();
-        let Some(task) = self.tasks.get(&number).filter(is_running) else {
-            return false;
-        };
-        // The catalogue may lag behind the keyspace's own configuration.
-        let known = self.members.get(&number);
-        known.is_none_or(|known| task.record.member(known.node) >= Some(*known))
-    }
-
-    /// Returns whether an earlier keyspace with the same name is still being closed, and so still occupies that name in
-    /// the `KeyspaceDirectory`.
-    fn is_name_in_use(&self, keyspace: &Keyspace) -> bool {
-        let mut served = self.tasks.values().map(|task| &task.record);
-        served.any(|record| record.name() == keyspace.name && record.number() != keyspace.number)
+    fn perform(&mut self, action: ReplicaAction, is_trusted: bool) {
+        let default = self.shared.default.requests.clone();
+        let timeout = self.shared.settings.timing.request_timeout;
+        match action {
+            ReplicaAction::Start(row) => self.join_keyspace(&row, is_trusted),
+            ReplicaAction::Stop(number) => {
+                if let Some(task) = self.tasks.get(&number) {
+                    task.halt.send_replace(true);
+                }
+            }
+            ReplicaAction::Erase { row, member } => self.erase_replica(&row, member),
+            ReplicaAction::Remove(number) => self.remove_purged(number),
+            ReplicaAction::SaveDeletionAges(ages) => {
+                if let Err(error) = block_in_place(|| deletion_ages::save(&self.shared.settings.data_dir, &ages)) {
+                    warn!(%error, "failed to save the ages of deleted keyspaces");
+                }
+            }
+            ReplicaAction::ReadBarrier => {
+                self.request
+                    .spawn(async move { default.read_barrier(timeout).await.map(drop) });
+            }
+            ReplicaAction::Propose(command) => {
+                self.request
+                    .spawn(async move { default.propose(command, timeout).await.map(drop) });
+            }
+        }
     }
 
     /// Finds or creates the directory of a keyspace that is not running on this node, and starts it.
-    fn join_keyspace(&mut self, keyspace: &Keyspace) {
-        let looked = self.not_joined.get(&keyspace.number);
-        if looked.is_some_and(|(row, at)| row == keyspace && at.elapsed() < RESTART_DELAY) {
-            return;
-        }
-        let trusted = self.shared.default.requests.status().trusted;
+    fn join_keyspace(&mut self, keyspace: &Keyspace, is_trusted: bool) {
         let (settings, disk) = (&self.shared.settings, self.shared.disk);
-        match block_in_place(|| data_dir::find(settings, &mut self.roster, keyspace, disk, trusted)) {
-            Ok(record) => {
-                self.not_joined.remove(&keyspace.number);
-                self.start_keyspace(record);
-            }
+        match block_in_place(|| data_dir::find(settings, &mut self.roster, keyspace, disk, is_trusted)) {
+            Ok(record) => self.start_keyspace(record),
             Err(reason) => {
-                // Delay the next attempt only if the disk is trusted. A disk becomes trusted within seconds of a start,
-                // so until then retry in every iteration.
-                if trusted {
-                    self.not_joined
-                        .insert(keyspace.number, (keyspace.clone(), Instant::now()));
-                }
                 let reason = self.placed_elsewhere(keyspace).unwrap_or(reason);
                 self.shared.directory.set_unserved(&keyspace.name, reason);
             }
@@ -324,7 +293,7 @@ impl KeyspaceSupervisor {
             &keyspace.placement.as_ref()?.rule,
             self.shared.default.requests.status(),
         );
-        if self.members.contains_key(&keyspace.number) || rule.allows(&status.member(status.node)?.region) {
+        if !self.controller.is_left_out(keyspace.number) || rule.allows(&status.member(status.node)?.region) {
             return None;
         }
         Some(UnservedReason::PlacedElsewhere {
@@ -336,30 +305,6 @@ impl KeyspaceSupervisor {
                 .map(|member| member.name.clone())
                 .collect(),
         })
-    }
-
-    /// Proposes to purge a keyspace a day after its deletion, if this node leads `default`. A failure is retried in a
-    /// later iteration.
-    fn purge(&mut self, number: u64, deleted: u64) {
-        // A wall clock may be wrong by days. So also require that, by the monotonic clock, this process has known of
-        // the deletion for a day.
-        let known = self.deleted.entry(number).or_insert_with(Instant::now).elapsed();
-        let default = &self.shared.default.requests;
-        let busy = self.purging.as_ref().is_some_and(|purging| !purging.is_finished());
-        if busy
-            || known < DELETION_GRACE_PERIOD
-            || unix_time() < Duration::from_secs(deleted) + DELETION_GRACE_PERIOD
-            || default.status().role != Role::Leader
-        {
-            return;
-        }
-        let command = Command::Keyspace(KeyspaceChange::Purge { number }).encode();
-        let (default, timeout) = (default.clone(), self.shared.settings.timing.request_timeout);
-        self.purging = Some(tokio::spawn(async move {
-            if let Err(failure) = default.propose(command, timeout).await {
-                debug!(error = %failure, number, "failed to purge deleted keyspace, will retry");
-            }
-        }));
     }
 
     fn start_keyspace(&mut self, record: KeyspaceRecord) {
@@ -384,26 +329,26 @@ impl KeyspaceSupervisor {
         self.tasks.insert(number, task);
     }
 
-    /// Tells a keyspace to stop if it is running. Returns whether it has stopped.
-    fn stop_keyspace(&mut self, number: u64) -> bool {
-        let Some(task) = self.tasks.get(&number) else {
-            return true;
-        };
-        task.halt.send_replace(true);
-        if !task.handle.is_finished() {
-            return false;
+    /// S8: erases the replica of a keyspace that is placed elsewhere.
+    fn erase_replica(&mut self, row: &Keyspace, member: MemberId) {
+        let (data_dir, keyspace, number) = (&self.shared.settings.data_dir, &row.name, row.number);
+        let erased = block_in_place(|| {
+            // The roster comes first, so that a half-erased directory is never opened.
+            self.roster.mark_left(number, member)?;
+            let had_replica = KeyspaceRecord::dir(data_dir, number).exists();
+            KeyspaceRecord::remove(data_dir, number).map(|()| had_replica)
+        });
+        match erased {
+            Ok(true) => info!(keyspace, number, "erased replica of keyspace that is placed elsewhere"),
+            Ok(false) => {}
+            Err(error) => return warn!(keyspace, %error, "failed to erase replica, will retry"),
         }
-        if let Some(task) = self.tasks.remove(&number) {
-            self.closed.insert(number, task.record);
-        }
-        true
+        self.closed.remove(&number);
+        self.controller.on_erased(number);
     }
 
     /// Erases the data of a keyspace that is no longer in the catalogue.
-    fn erase(&mut self, number: u64) {
-        if !self.stop_keyspace(number) {
-            return;
-        }
+    fn remove_purged(&mut self, number: u64) {
         self.closed.remove(&number);
         let data_dir = &self.shared.settings.data_dir;
         let erased = block_in_place(|| {

@@ -1,0 +1,151 @@
+//! Performs the controller's actions, and logs those that have changed something.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use control::controller::{Action, Outcome, Purpose, Reconfiguration};
+use engine::metrics::GoalMetrics;
+use engine::requests::{RequestError, RequestHandle};
+use paxos::{ChangeRejection, RejectionReason};
+use quorum::NodeId;
+use quorum::goal::ChangeReason;
+use status::{NodeStatus, Role};
+use storage::machine::{GoalCommand, GoalReport, KvError};
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::timeout;
+use tracing::{info, warn};
+
+use crate::group::log::OpenLog;
+
+/// How many logs of one node may change their quorum system for a goal at the same time. A loss affects all keyspaces
+/// at once, and each change fills a window of slots.
+pub const MAX_CONCURRENT_GOAL_CHANGES: usize = 8;
+
+#[derive(Debug, thiserror::Error)]
+enum ActionError {
+    #[error("the vote check got no response")]
+    NoResponse,
+    #[error(transparent)]
+    Request(#[from] RequestError),
+    #[error(transparent)]
+    Rejected(#[from] KvError),
+}
+
+pub(super) struct ActionExecutor {
+    pub(super) requests: RequestHandle,
+    default: RequestHandle,
+    metrics: GoalMetrics,
+    goal_changes: Arc<Semaphore>,
+    timeout: Duration,
+}
+
+impl ActionExecutor {
+    pub(super) fn new(log: &OpenLog) -> ActionExecutor {
+        let (requests, default) = (&log.handles.requests, log.node.default.as_ref());
+        ActionExecutor {
+            requests: requests.clone(),
+            default: default.map_or(requests, |default| &default.requests).clone(),
+            metrics: log.metrics.goal.clone(),
+            goal_changes: log.node.goal_changes.clone(),
+            timeout: log.settings.timing.request_timeout,
+        }
+    }
+
+    /// Performs an action. A change for the goal gets `permit` in its first action, and passes it on to the others.
+    pub(super) async fn perform<'a>(
+        &'a self,
+        action: Action,
+        mut permit: Option<SemaphorePermit<'a>>,
+    ) -> (Outcome, Option<SemaphorePermit<'a>>) {
+        if action == Action::ReadBarrier && permit.is_none() {
+            permit = self.goal_changes.acquire().await.ok();
+        }
+        let outcome = self.request(action).await.unwrap_or_else(|error| match error {
+            ActionError::Request(RequestError::MemberNotReady(node)) => Outcome::NotReady(vec![node]),
+            ActionError::Request(RequestError::Refused(RejectionReason::Change(ChangeRejection::Behind {
+                ..
+            }))) => Outcome::NotReady(Vec::new()),
+            error => Outcome::Failed(error.to_string()),
+        });
+        (outcome, permit)
+    }
+
+    pub(super) async fn propose_to_default(&self, command: Bytes) -> Result<(), String> {
+        let result = self.propose(&self.default, command).await;
+        result.map_err(|error| error.to_string())
+    }
+
+    async fn request(&self, action: Action) -> Result<Outcome, ActionError> {
+        match action {
+            Action::PollVoters(members) => {
+                let voting = self.requests.query_voters(&members, self.timeout).await;
+                return voting.map(Outcome::Voters).ok_or(ActionError::NoResponse);
+            }
+            Action::ReadBarrier => _ = self.requests.read_barrier(self.timeout).await?,
+            Action::Propose(command) => self.propose(&self.requests, command).await?,
+            Action::Report(report) => self.store_report(report).await?,
+            Action::Reconfigure(change) => self.reconfigure(*change).await?,
+        }
+        Ok(Outcome::Done)
+    }
+
+    async fn propose(&self, log: &RequestHandle, command: Bytes) -> Result<(), ActionError> {
+        Ok(log.propose(command, self.timeout).await?.result.map(drop)?)
+    }
+
+    async fn reconfigure(&self, change: Reconfiguration) -> Result<(), ActionError> {
+        let Reconfiguration { next, waivers, purpose } = change;
+        let (epoch, members, to) = (next.epoch(), next.members().len(), next.spec().to_string());
+        let status = self.requests.status();
+        self.requests.reconfigure(next, waivers, self.timeout).await?;
+        match purpose {
+            Purpose::Members { cluster, placement } => {
+                info!(%epoch, members, %cluster, placement, "keyspace members changed to match the cluster");
+            }
+            Purpose::Goal { reason, lost } => {
+                self.metrics.count_change(reason);
+                let from = status.newest().map(|newest| newest.configuration.system.to_string());
+                let lost = status.names_of(&numbers(&lost));
+                if reason == ChangeReason::NodesLost {
+                    warn!(%epoch, %reason, lost, from, to, "quorum system adapted to lost nodes");
+                } else {
+                    info!(%epoch, %reason, lost, from, to, "quorum system derived from the survival goal");
+                }
+                // The permit is held while the leader fills the window.
+                let is_done = |status: &NodeStatus| status.epoch >= epoch.0 || status.role != Role::Leader;
+                let _ = timeout(self.timeout, self.requests.wait_for_status(is_done)).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Stores a report in the log, and logs how it differs from the previous one.
+    async fn store_report(&self, report: GoalReport) -> Result<(), ActionError> {
+        let (status, lost, problem) = (self.requests.status(), numbers(&report.lost), report.problem.clone());
+        self.propose(&self.requests, GoalCommand::Report(report).encode())
+            .await?;
+        let previous = status.goal.as_ref();
+        let previously_lost = previous.map_or(&[][..], |goal| &goal.lost);
+        let only_in = |these: &[u64], others: &[u64]| {
+            let mut nodes = these.to_vec();
+            // A lost node that was removed is not back.
+            nodes.retain(|node| status.member(*node).is_some() && !others.contains(node));
+            (!nodes.is_empty()).then(|| status.names_of(&nodes))
+        };
+        if let Some(nodes) = only_in(&lost, previously_lost) {
+            warn!(nodes, "nodes count as lost for the survival goal");
+        }
+        if let Some(nodes) = only_in(previously_lost, &lost) {
+            info!(nodes, "nodes no longer count as lost for the survival goal");
+        }
+        if problem.is_some() && previous.is_none_or(|goal| goal.problem != problem) {
+            warn!(problem, "the survival goal cannot be met");
+        }
+        Ok(())
+    }
+}
+
+fn numbers(nodes: &[NodeId]) -> Vec<u64> {
+    nodes.iter().map(|node| node.0).collect()
+}
