@@ -109,14 +109,14 @@ impl ClusterLogs {
                 Err(_) => hearings.push(without_response(row.name.clone(), Vec::from_iter(row.newest()))),
             }
         }
-        let (served, ()) = tokio::join!(asked.join_all(), self.poll_through_peers(&mut hearings));
+        let (served, ()) = tokio::join!(asked.join_all(), self.poll_remote_voters(&mut hearings));
         hearings.extend(served);
         hearings.sort_by(|one, other| one.log.cmp(&other.log));
         hearings
     }
 
     /// Fills in the voters of the keyspaces that this node does not serve, by calling its peers one after another.
-    async fn poll_through_peers(&self, hearings: &mut [LogAvailability]) {
+    async fn poll_remote_voters(&self, hearings: &mut [LogAvailability]) {
         let status = self.default.status();
         let members = status.newest().map_or(&[][..], |newest| &newest.configuration.members);
         let connected = members.iter().filter(|member| status.votes(member.node.0));
