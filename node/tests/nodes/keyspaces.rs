@@ -7,6 +7,7 @@ mod lost_directories;
 mod memory;
 mod migration;
 mod placement_commands;
+mod purge;
 mod quorum_loss;
 pub(crate) mod raw_client;
 mod regions;
