@@ -19,6 +19,8 @@ use std::path::Path;
 use rocksdb::{DB, Env, Options, properties};
 use thiserror::Error;
 
+use crate::info_log;
+
 /// RocksDB's background writes have failed, or their status is unknown.
 #[derive(Debug, Error)]
 pub(crate) enum BackgroundError {
@@ -53,6 +55,10 @@ const POOL_THREADS: i32 = 3;
 /// The default of 4 MiB would be most of the disk space of an empty store.
 const MANIFEST_BLOCK_BYTES: usize = 64 << 10;
 
+/// The size at which a `MANIFEST` is rewritten without its history. For a database with many files, RocksDB raises this
+/// limit to six times the size of the rewritten file.
+const MAX_MANIFEST_BYTES: usize = 1 << 20;
+
 /// The size of the blocks in which a memtable allocates memory. With RocksDB's default, the first few rows would take
 /// 1 MiB. RocksDB also reports a memtable's size in whole blocks, so small blocks keep that size accurate.
 const MEMTABLE_BLOCK_BYTES: usize = 64 << 10;
@@ -67,8 +73,8 @@ pub(crate) fn set_common_options(options: &mut Options) {
     options.set_allow_concurrent_memtable_write(false);
     options.set_bytes_per_sync(1 << 20);
     options.set_max_background_jobs(2);
-    options.set_keep_log_file_num(5);
-    options.set_max_manifest_file_size(16 << 20);
+    info_log::set_limits(options);
+    options.set_max_manifest_file_size(MAX_MANIFEST_BYTES);
     options.set_stats_dump_period_sec(0);
     options.set_manifest_preallocation_size(MANIFEST_BLOCK_BYTES);
     options.set_arena_block_size(MEMTABLE_BLOCK_BYTES);

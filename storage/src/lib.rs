@@ -36,6 +36,8 @@
 mod background;
 mod deprecated;
 #[cfg(feature = "rocks")]
+mod info_log;
+#[cfg(feature = "rocks")]
 mod inspect;
 #[cfg(feature = "rocks")]
 pub mod journal;

@@ -371,6 +371,7 @@ fn open_db(
         budget.register_database(&memory, &mut options, BLOCK_CACHE_BYTES);
     }
     let db = DB::open(&options, dir).map_err(|error| open_error(dir, &error))?;
+    crate::info_log::remove_oversized(dir);
     Ok((db, memory))
 }
 

@@ -98,6 +98,7 @@ impl RocksTables {
         options.create_if_missing(create);
         options.set_error_if_exists(create);
         let db = DB::open(&options, dir).map_err(|error| open_error(dir, &error))?;
+        crate::info_log::remove_oversized(dir);
         RocksTables::from_db(db, dir, None, settings, memory)
     }
 

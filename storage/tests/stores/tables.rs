@@ -329,6 +329,31 @@ fn a_directory_is_opened_once_and_made_once() {
     assert!(RocksTables::open(&missing, false, settings).is_ok());
 }
 
+#[test]
+fn rocksdb_logs_and_option_files_do_not_accumulate() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let sizes = |prefix: &str| -> Vec<u64> {
+        let files = std::fs::read_dir(dir.path()).expect("a directory").flatten();
+        let files = files.filter(|file| file.file_name().to_string_lossy().starts_with(prefix));
+        files.map(|file| file.metadata().expect("a file").len()).collect()
+    };
+    drop(rocks(dir.path()));
+    std::fs::write(dir.path().join("LOG"), vec![b'\n'; 2 << 20]).expect("a log without a limit");
+    drop(rocks(dir.path()));
+    assert_eq!(sizes("LOG").len(), 1, "the oversized log is removed");
+
+    let tables = rocks(dir.path());
+    for round in 0..80 {
+        tables.apply(&[(vec![b'k'; 32], Some(vec![round]))]);
+        tables.durable();
+        tables.rewritten();
+    }
+    drop(tables);
+    let logs = sizes("LOG");
+    assert!(logs.len() == 5 && logs.iter().all(|size| *size < 300 << 10), "{logs:?}");
+    assert!(sizes("OPTIONS").len() <= 2 && sizes("MANIFEST").len() == 1);
+}
+
 /// This build's RocksDB uses the CPU's CRC instruction. Without it, checksums take a fifth of the total time.
 #[test]
 fn checksums_use_the_cpu_instruction() {
