@@ -1,36 +1,68 @@
-//! Reads the CPU limit of this process's cgroup, and how long the kernel has throttled it.
+//! Reads the CPU limits of this process's cgroups, and how long the kernel has throttled it.
 //!
 //! Late timers do not reliably show throttling. The kernel throttles each CPU separately, so a thread that needs almost
 //! no time often runs while the busy threads wait.
 
+use std::collections::BTreeMap;
 use std::fs::read_to_string;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// A cgroup's CPU limit and its effect so far.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
-pub(super) struct CpuLimit {
+struct CpuLimit {
     /// The limit in thousandths of a CPU.
-    pub(super) millicpus: u32,
+    millicpus: u32,
     /// The total length of the periods in which the cgroup was throttled.
     periods: Duration,
     /// The total time of throttling, summed over all CPUs.
     throttled: Duration,
 }
 
+/// The limits of this process's cgroup and of its parents, by directory. systemd slices and ECS limit only a parent.
+#[derive(Debug, Default)]
+pub(super) struct CpuLimits(BTreeMap<PathBuf, CpuLimit>);
+
+impl CpuLimits {
+    /// Returns the current values of all limits that can be read.
+    pub(super) fn read() -> CpuLimits {
+        let cgroups = read_to_string("/proc/self/cgroup").unwrap_or_default();
+        locate(&cgroups).map_or_else(CpuLimits::default, |(root, path)| CpuLimits::read_below(&root, &path))
+    }
+
+    fn read_below(root: &Path, path: &str) -> CpuLimits {
+        // That includes the root: a container may see its own cgroup there, but the host's path in `/proc`.
+        let dirs = Path::new(path).ancestors().map(|path| root.join(path));
+        CpuLimits(
+            dirs.filter_map(|dir| CpuLimit::read(&dir).map(|limit| (dir, limit)))
+                .collect(),
+        )
+    }
+
+    /// Returns the lowest limit in thousandths of a CPU.
+    pub(super) fn millicpus(&self) -> Option<u32> {
+        self.0.values().map(|limit| limit.millicpus).min()
+    }
+
+    /// Returns the longest time for which one of the cgroups has been throttled since `earlier`. Their times may
+    /// overlap, so they are not added.
+    pub(super) fn throttled_since(&self, earlier: &CpuLimits) -> Duration {
+        let limits = self.0.iter();
+        let times = limits.filter_map(|(dir, limit)| Some(limit.throttled_since(*earlier.0.get(dir)?)));
+        times.max().unwrap_or_default()
+    }
+}
+
 impl CpuLimit {
-    /// Returns the current values, or `None` if there is no limit or it cannot be read.
-    pub(super) fn read() -> Option<CpuLimit> {
-        let (root, path) = locate(&read_to_string("/proc/self/cgroup").ok()?)?;
-        // A container may see its own cgroup as the root, but the host's path in `/proc`.
-        let dir = Some(root.join(path)).filter(|dir| dir.exists()).unwrap_or(root);
+    /// Returns the values of the cgroup in `dir`, or `None` if it has no limit or cannot be read.
+    fn read(dir: &Path) -> Option<CpuLimit> {
         let read = |name: &str| read_to_string(dir.join(name)).ok();
         let version_1 = || Some(read("cpu.cfs_quota_us")? + " " + &read("cpu.cfs_period_us")?);
         parse(&read("cpu.max").or_else(version_1)?, || read("cpu.stat"))
     }
 
     /// Returns an upper bound on the time for which the process has been throttled since `earlier`.
-    pub(super) fn throttled_since(self, earlier: CpuLimit) -> Duration {
+    fn throttled_since(self, earlier: CpuLimit) -> Duration {
         let periods = self.periods.saturating_sub(earlier.periods);
         periods.min(self.throttled.saturating_sub(earlier.throttled))
     }
@@ -70,6 +102,33 @@ fn parse(limit: &str, read_stat: impl FnOnce() -> Option<String>) -> Option<CpuL
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn limits_of_parent_cgroups_apply() {
+        let root = tempfile::tempdir().unwrap();
+        let write = |path: &str, quota: &str, throttled_ms: u64| {
+            let dir = root.path().join(path);
+            std::fs::create_dir_all(&dir).unwrap();
+            std::fs::write(dir.join("cpu.max"), format!("{quota} 100000\n")).unwrap();
+            let stat = format!("nr_throttled {throttled_ms}\nthrottled_usec {}\n", throttled_ms * 1000);
+            std::fs::write(dir.join("cpu.stat"), stat).unwrap();
+        };
+        let read = |path| CpuLimits::read_below(root.path(), path);
+        write("slice/service", "max", 0);
+        assert_eq!(read("slice/service").millicpus(), None);
+        write("slice", "50000", 0);
+        write("", "200000", 0);
+        let earlier = read("slice/service");
+        assert_eq!(earlier.millicpus(), Some(500));
+        // Other processes can use up a higher limit further up.
+        write("slice", "50000", 100);
+        write("", "200000", 300);
+        assert_eq!(
+            read("slice/service").throttled_since(&earlier),
+            Duration::from_millis(300)
+        );
+        assert_eq!(read("path/on/the/host").millicpus(), Some(2000));
+    }
 
     #[test]
     fn both_cgroup_versions_are_read() {

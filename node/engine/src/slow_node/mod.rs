@@ -29,7 +29,7 @@ use tracing::{info, warn};
 use transport::{TrafficClass, Transport};
 
 use crate::metrics::SlowNodeMetrics;
-use cpu_limit::CpuLimit;
+use cpu_limit::CpuLimits;
 use delays::{DelayWindow, Sample};
 use policy::Recovery;
 use report::REPORTS_SINCE;
@@ -50,8 +50,8 @@ struct MonitorState {
     /// The journal of each log, and its totals at the last sample.
     journals: BTreeMap<ClusterId, (SyncStats, SyncTotals)>,
     window: DelayWindow,
-    /// The CPU limit at the last sample, if there is one.
-    cpu_limit: Option<CpuLimit>,
+    /// The CPU limits at the last sample.
+    cpu_limits: CpuLimits,
     recovery: Recovery,
     /// Whether the node was last logged as slow.
     logged_slow: bool,
@@ -64,7 +64,7 @@ struct MonitorState {
 
 impl MonitorState {
     fn millicpus(&self) -> u32 {
-        self.cpu_limit.map_or(u32::MAX, |limit| limit.millicpus)
+        self.cpu_limits.millicpus().unwrap_or(u32::MAX)
     }
 }
 
@@ -167,10 +167,10 @@ impl SlowNodeMonitor {
 
     /// Records the sample of an interval in which sleeps of `slept` in total took `elapsed`.
     fn record_sample(&self, slept: Duration, elapsed: Duration) {
-        let limit = CpuLimit::read();
+        let limits = CpuLimits::read();
         let mut state = self.lock();
-        let limits = limit.zip(std::mem::replace(&mut state.cpu_limit, limit));
-        let throttled = limits.map_or(Duration::ZERO, |(now, earlier)| now.throttled_since(earlier));
+        let throttled = limits.throttled_since(&state.cpu_limits);
+        state.cpu_limits = limits;
         let mut syncs = SyncTotals::default();
         for (stats, previous) in state.journals.values_mut() {
             let totals = stats.totals();
