@@ -1,17 +1,86 @@
-//! The query with which a node that is far behind checks that it has the same users and roles as the leader.
+//! U3: guarded queries, which the leader serves only if they were authorized with its own users and roles.
+//!
+//! A guarded query is the tag `u`, an [`AuthVersion`] as a little-endian 64-bit number, and the inner query. With an
+//! empty inner query, it only compares the users.
+
+use std::time::Duration;
 
 use bytes::Bytes;
+use control::auth_version::AuthVersion;
+use paxos::LeaderQuery;
+use status::NodeStatus;
 use storage::machine::auth::AuthState;
+use transport::wire::GUARDED_QUERIES_SINCE;
 
-/// The query. The leader responds with the [`version`] of its users and roles; builds up to b010ee19 do not respond.
-pub const QUERY: Bytes = Bytes::from_static(b"u");
+use crate::requests::{RequestError, RequestHandle};
 
-/// Returns a value that is equal for two states of a log only if they authorize the same calls.
+const TAG: &[u8] = b"u";
+
+/// The response to a query with an outdated version. No inner query has this response.
+const STALE: Bytes = Bytes::from_static(b"u-");
+
+/// The response to an empty inner query with the current version.
+const CURRENT: Bytes = Bytes::from_static(b"u+");
+
+/// Why a guarded query has failed.
+#[derive(Copy, Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum GuardedQueryError {
+    /// The query had no effect. The node must catch up, and authorize it again.
+    #[error("users or roles have changed")]
+    StaleUsers,
+    /// The leader has not responded.
+    #[error(transparent)]
+    Request(#[from] RequestError),
+}
+
+/// Returns whether the leader responds to guarded queries. A query is resent to the next leader, so no connected member
+/// may be too old for them either.
 #[must_use]
-pub fn version(auth: &AuthState) -> Bytes {
-    if auth.enabled {
-        Bytes::copy_from_slice(&auth.revision.to_le_bytes())
-    } else {
-        Bytes::from_static(b"off")
+pub fn is_supported(status: &NodeStatus) -> bool {
+    let members = status.members.iter();
+    members
+        .filter(|member| member.node != status.node && (member.connected || status.leader == Some(member.node)))
+        .all(|member| member.spoke >= Some(GUARDED_QUERIES_SINCE))
+}
+
+/// Sends `query` to the leader, guarded by `version` if there is one.
+///
+/// # Errors
+/// [`GuardedQueryError::StaleUsers`] if the leader has other users or roles.
+pub async fn send(
+    requests: &RequestHandle,
+    version: Option<AuthVersion>,
+    query: Bytes,
+    timeout: Duration,
+) -> Result<Bytes, GuardedQueryError> {
+    let query = match version {
+        Some(AuthVersion(version)) => [TAG, &version.to_le_bytes(), &query].concat().into(),
+        None => query,
+    };
+    let response = requests.query_leader(query, timeout).await?;
+    (response != STALE)
+        .then_some(response)
+        .ok_or(GuardedQueryError::StaleUsers)
+}
+
+/// At the leader, whose users are `auth`: checks the guard of `query`, if it has one, and passes the rest to `serve`.
+pub fn answer(
+    query: &LeaderQuery,
+    auth: &AuthState,
+    serve: impl FnOnce(&LeaderQuery) -> Option<Bytes>,
+) -> Option<Bytes> {
+    let Some(guarded) = query.text.strip_prefix(TAG) else {
+        return serve(query);
+    };
+    let (version, inner) = guarded.split_first_chunk()?;
+    if !AuthVersion(u64::from_le_bytes(*version)).is_current(auth) {
+        return Some(STALE);
     }
+    if inner.is_empty() {
+        return Some(CURRENT);
+    }
+    serve(&LeaderQuery {
+        text: query.text.slice_ref(inner),
+        ..query.clone()
+    })
 }

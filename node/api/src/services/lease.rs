@@ -3,8 +3,10 @@
 //! Grants and revocations go through the log. Only the leader knows the remaining time of a lease, so the client's node
 //! forwards keep-alives and time-to-live requests to the leader (see `leases` in `engine`).
 
+use std::future::ready;
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::pin::Pin;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use engine::leases::find_outdated_member;
@@ -18,9 +20,10 @@ use proto::etcdserverpb::{
 use storage::machine::{KvError, LeaseGrant, LeaseRevoke, Revision};
 use tonic::{Request, Response, Status, Streaming};
 
+use super::auth::StreamAuth;
 use super::open_stream::needs_leader;
 use crate::Api;
-use crate::error::{from_kv_error, from_read_failure, is_kv_error};
+use crate::error::{from_kv_error, is_kv_error};
 
 /// The maximum number of pending keep-alives on one stream. Responses keep the order of the requests.
 const MAX_PENDING_KEEP_ALIVES: usize = 1024;
@@ -63,7 +66,7 @@ impl Lease for Api {
         &self,
         request: Request<Streaming<LeaseKeepAliveRequest>>,
     ) -> Result<Response<KeepAliveStream>, Status> {
-        let mut auth = self.stream_auth_for_user(&request);
+        let auth = Arc::new(Mutex::new(self.stream_auth_for_user(&request)));
         let needs_leader = needs_leader(request.metadata());
         let (_, requests) = self.admit(request)?;
         let api = self.clone();
@@ -71,15 +74,8 @@ impl Lease for Api {
         let responses = requests.map(move |request| {
             // Capture the metrics guard, so that the stream is counted as open until it is dropped.
             let _open = &open;
-            let request = auth.check().and(request);
-            let (api, user) = (api.clone(), auth.non_root_user());
-            async move {
-                let LeaseKeepAliveRequest { id } = request?;
-                if let Some(user) = user {
-                    api.check_keep_alive(&user, id).await?;
-                }
-                api.keep_alive(id).await
-            }
+            let (api, auth) = (api.clone(), auth.clone());
+            async move { api.keep_alive(&auth, request?.id).await }
         });
         // The first failure ends the stream, as in etcd, and clients open another.
         let responses = responses.buffered(MAX_PENDING_KEEP_ALIVES);
@@ -91,9 +87,9 @@ impl Lease for Api {
         request: Request<LeaseTimeToLiveRequest>,
     ) -> Result<Response<LeaseTimeToLiveResponse>, Status> {
         let (deadline, LeaseTimeToLiveRequest { id, keys: with_keys }) = self.admit(request)?;
-        self.confirm_users_if_behind().await?;
-        let left = self.inner.leases.client.time_to_live(id, deadline).await;
-        let left = left.map_err(|failure| from_read_failure(failure, &self.status()))?;
+        let authorize = || ready(self.check_auth_unchanged());
+        let query = |version| self.inner.leases.client.time_to_live(id, version, deadline);
+        let left = self.query_with_current_users(deadline, authorize, query).await?;
         let header = Some(self.header(self.inner.store.revision()));
         let Some((granted_ttl, ttl)) = left else {
             return Ok(Response::new(LeaseTimeToLiveResponse {
@@ -164,12 +160,26 @@ impl Api {
         })
     }
 
-    async fn keep_alive(&self, id: i64) -> Result<LeaseKeepAliveResponse, Status> {
-        self.confirm_users_if_behind().await?;
+    async fn authorize_keep_alive(&self, auth: &Mutex<StreamAuth>, id: i64) -> Result<(), Status> {
+        let user = {
+            let mut auth = auth.lock().unwrap_or_else(PoisonError::into_inner);
+            auth.check()?;
+            auth.non_root_user()
+        };
+        match user {
+            Some(user) => self.check_keep_alive(&user, id).await,
+            None => Ok(()),
+        }
+    }
+
+    async fn keep_alive(&self, auth: &Mutex<StreamAuth>, id: i64) -> Result<LeaseKeepAliveResponse, Status> {
         // Build the header first, so that its revision is not newer than the renewal.
         let header = Some(self.header(self.inner.store.revision()));
-        let kept = self.inner.leases.client.keep_alive(id).await;
-        let ttl = kept.map_err(|failure| from_read_failure(failure, &self.status()))?;
+        let authorize = || self.authorize_keep_alive(auth, id);
+        let query = |version| self.inner.leases.client.keep_alive(id, version);
+        let ttl = self
+            .query_with_current_users(self.inner.default_deadline, authorize, query)
+            .await?;
         Ok(LeaseKeepAliveResponse {
             header,
             id,

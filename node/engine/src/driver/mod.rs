@@ -359,9 +359,10 @@ impl Driver {
     fn answer(&mut self, question: &LeaderQuery) {
         let inquirer = question.inquirer;
         let about_backup = || self.publisher.backup.answer(&question.text);
-        let about_users =
-            || (question.text == auth_query::QUERY).then(|| auth_query::version(&self.publisher.reader.auth()));
-        if let Some(answer) = self.leases.answer(question).or_else(about_backup).or_else(about_users) {
+        let about_leases = auth_query::answer(question, &self.publisher.reader.auth(), |query| {
+            self.leases.answer(query)
+        });
+        if let Some(answer) = about_leases.or_else(about_backup) {
             self.replica.step(self.clock.now(), Input::Told { inquirer, answer });
         } else if let Some(members) = decode_vote_check(&question.text) {
             self.vote_checks.accept(question, members, self.replica.status().chosen);

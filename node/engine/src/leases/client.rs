@@ -4,11 +4,13 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use control::auth_version::AuthVersion;
 use paxos::{RejectionReason, RenewalResult, TimeToLive, UnknownOutcome};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, sleep};
 
 use super::query::{LeaseQuery, decode_left, decode_renewals, seconds};
+use crate::auth_query::{self, GuardedQueryError};
 use crate::metrics::LeaseMetrics;
 use crate::requests::{RequestError, RequestHandle};
 
@@ -30,7 +32,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// A keep-alive request and the channel for its response.
 struct KeepAliveRequest {
     lease: i64,
-    responder: oneshot::Sender<Result<Option<i64>, RequestError>>,
+    version: Option<AuthVersion>,
+    responder: oneshot::Sender<Result<Option<i64>, GuardedQueryError>>,
 }
 
 /// Forwards keep-alives and TTL queries to the leader. Cheap to clone.
@@ -56,27 +59,39 @@ impl LeaseClient {
         }
     }
 
-    /// Renews a lease. Returns its TTL in seconds, or `None` if the lease does not exist.
+    /// Renews a lease. Returns its TTL in seconds, or `None` if the lease does not exist. With a `version`, the
+    /// leader renews it only if that version of the users is current (U3).
     ///
     /// # Errors
     /// After any [`RequestError`], the lease may or may not have been renewed.
-    pub async fn keep_alive(&self, lease: i64) -> Result<Option<i64>, RequestError> {
+    pub async fn keep_alive(&self, lease: i64, version: Option<AuthVersion>) -> Result<Option<i64>, GuardedQueryError> {
         let (responder, told) = oneshot::channel();
-        let answer = match self.waiting.try_send(KeepAliveRequest { lease, responder }) {
-            Ok(()) => told.await.unwrap_or(Err(RequestError::Stopping)),
-            Err(mpsc::error::TrySendError::Full(_)) => Err(RequestError::Refused(RejectionReason::Overloaded)),
-            Err(mpsc::error::TrySendError::Closed(_)) => Err(RequestError::Stopping),
+        let answer = match self.waiting.try_send(KeepAliveRequest {
+            lease,
+            version,
+            responder,
+        }) {
+            Ok(()) => told.await.unwrap_or(Err(RequestError::Stopping.into())),
+            Err(mpsc::error::TrySendError::Full(_)) => Err(RequestError::Refused(RejectionReason::Overloaded).into()),
+            Err(mpsc::error::TrySendError::Closed(_)) => Err(RequestError::Stopping.into()),
         };
-        self.metrics.keep_alive(&answer);
+        if answer != Err(GuardedQueryError::StaleUsers) {
+            self.metrics.keep_alive(&answer);
+        }
         answer
     }
 
     /// Returns the granted and the remaining TTL of a lease in seconds, or `None` if the lease does not exist.
-    pub async fn time_to_live(&self, lease: i64, deadline: Duration) -> Result<Option<(i64, i64)>, RequestError> {
+    pub async fn time_to_live(
+        &self,
+        lease: i64,
+        version: Option<AuthVersion>,
+        deadline: Duration,
+    ) -> Result<Option<(i64, i64)>, GuardedQueryError> {
         let end = Instant::now() + deadline.min(self.timeout);
         loop {
             let question = LeaseQuery::TimeToLive(lease).encode();
-            let answer = self.requests.query_leader(question, remaining(end)?).await?;
+            let answer = auth_query::send(&self.requests, version, question, remaining(end)?).await?;
             match decode_left(&answer) {
                 Some(TimeToLive::Left {
                     ttl,
@@ -100,37 +115,37 @@ fn remaining(end: Instant) -> Result<Duration, RequestError> {
 /// Collects the waiting keep-alives into batches and sends them to the leader.
 async fn send_batches(requests: RequestHandle, mut waiting: mpsc::Receiver<KeepAliveRequest>, timeout: Duration) {
     let room = Arc::new(Semaphore::new(MAX_IN_FLIGHT));
-    let mut batch = Vec::new();
+    let mut batch: Vec<KeepAliveRequest> = Vec::new();
     while waiting.recv_many(&mut batch, MAX_BATCH).await > 0 {
-        let Ok(place) = room.clone().acquire_owned().await else {
-            return;
-        };
-        let renewal = renew(requests.clone(), std::mem::take(&mut batch), timeout);
-        tokio::spawn(async move {
-            renewal.await;
-            drop(place);
-        });
+        // A query has one version of the users. A batch has several only just after the users have changed.
+        while let Some(version) = batch.first().map(|request| request.version) {
+            let Ok(place) = room.clone().acquire_owned().await else {
+                return;
+            };
+            let same = batch.extract_if(.., |request| request.version == version).collect();
+            let renewal = renew(requests.clone(), version, same, timeout);
+            tokio::spawn(async move {
+                renewal.await;
+                drop(place);
+            });
+        }
         sleep(BATCH_INTERVAL).await;
     }
 }
 
 /// Retries until every keep-alive in the batch is answered or the timeout expires. Several keep-alives for one lease
 /// each get a response.
-async fn renew(requests: RequestHandle, batch: Vec<KeepAliveRequest>, timeout: Duration) {
+async fn renew(requests: RequestHandle, version: Option<AuthVersion>, batch: Vec<KeepAliveRequest>, timeout: Duration) {
     let end = Instant::now() + timeout;
     let mut clients: HashMap<i64, Vec<oneshot::Sender<_>>> = HashMap::with_capacity(batch.len());
-    for KeepAliveRequest { lease, responder } in batch {
+    for KeepAliveRequest { lease, responder, .. } in batch {
         clients.entry(lease).or_default().push(responder);
     }
     while !clients.is_empty() {
         let leases: Vec<i64> = clients.keys().copied().collect();
         let answered = match remaining(end) {
-            Ok(left) => {
-                requests
-                    .query_leader(LeaseQuery::Renew(leases.clone()).encode(), left)
-                    .await
-            }
-            Err(failure) => Err(failure),
+            Ok(left) => auth_query::send(&requests, version, LeaseQuery::Renew(leases.clone()).encode(), left).await,
+            Err(failure) => Err(failure.into()),
         };
         let answer = match answered {
             Ok(answer) => decode_renewals(&answer).unwrap_or_default(),

@@ -532,3 +532,53 @@ async fn a_user_that_was_root_a_moment_ago_neither_gets_the_state_nor_changes_th
     drop((maintenance, cluster));
     fixture.stop().await;
 }
+
+/// Renews [`LEASE`] on a new stream, and returns its time to live.
+async fn renew(channel: &Channel, token: Option<&str>) -> Result<i64, Status> {
+    let requests = tokio_stream::once(LeaseKeepAliveRequest { id: LEASE });
+    let request = match token {
+        Some(token) => with_token(token, requests),
+        None => tonic::Request::new(requests),
+    };
+    let responses = LeaseClient::new(channel.clone()).lease_keep_alive(request).await?;
+    Ok(responses.into_inner().message().await?.expect("a response").ttl)
+}
+
+/// U3.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lease_is_not_renewed_with_a_permission_that_was_revoked_through_another_node() {
+    let fixture = AuthFixture::start().await;
+    fixture.write_remotely("a/1", LEASE);
+    fixture.revoke_remotely("eve", "e");
+    let renewed = renew(&fixture.channel, Some(&fixture.ann)).await;
+    assert_eq!(renewed.expect("her own permissions are unchanged"), 600);
+    fixture.revoke_remotely("ann", "a");
+    refused("a keep-alive", renew(&fixture.channel, Some(&fixture.ann)).await);
+    fixture.stop().await;
+}
+
+/// U3.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lease_queries_need_a_user_once_authentication_was_enabled_through_another_node() {
+    let fixture = AuthFixture::start().await;
+    let mut leases = LeaseClient::new(fixture.channel.clone());
+    let enable_remotely = async || {
+        fixture.node.choose_remotely(Command::Auth(AuthChange::Disable));
+        let mut kv = KvClient::new(fixture.channel.clone());
+        // The read makes the node catch up.
+        kv.range(with_token(&fixture.root, key("a"))).await.expect("a read");
+        assert_eq!(renew(&fixture.channel, None).await.expect("no user is needed"), 600);
+        let secret = Bytes::from_static(&[7; 32]);
+        fixture
+            .node
+            .choose_remotely(Command::Auth(AuthChange::Enable { secret }));
+    };
+    enable_remotely().await;
+    let rejected = renew(&fixture.channel, None).await.expect_err("a user is needed");
+    assert_eq!(rejected.message(), "etcdserver: user name is empty");
+    enable_remotely().await;
+    let left = leases.lease_time_to_live(LeaseTimeToLiveRequest { id: LEASE, keys: false });
+    assert_eq!(left.await.expect_err("a user is needed").code(), Code::InvalidArgument);
+    drop(leases);
+    fixture.stop().await;
+}

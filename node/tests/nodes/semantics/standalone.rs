@@ -17,7 +17,7 @@ use paxos::{
 };
 use quorum::{Epoch, Incarnation, Member, NodeId, Proposal, Role, SystemSpec};
 use status::{ConfigurationStatus, NodeStatus};
-use storage::machine::auth::AuthState;
+use storage::machine::auth::{AuthChange, AuthState};
 use storage::machine::watch::WatchLimits;
 use storage::machine::{
     self, Alarms, CommandResult, GuardedCommand, Page, Range, RangeSummary, ReadError, Reader, RequestLimits, Revision,
@@ -193,6 +193,19 @@ impl InstantLog {
         answer
     }
 
+    /// Returns the version of the users at a leader that has applied the commands that were chosen through other nodes.
+    fn leader_auth(&self) -> AuthState {
+        let mut auth = AuthState::clone(&self.machine.reader().auth());
+        for command in self.remote_commands.lock().expect("no panic under this lock").iter() {
+            match command {
+                machine::Command::Auth(AuthChange::Enable { .. }) => auth.enabled = true,
+                machine::Command::Auth(_) => auth.revision += 1,
+                _ => {}
+            }
+        }
+        auth
+    }
+
     /// Applies the commands that were chosen through other nodes.
     fn catch_up(&mut self) {
         let chosen = std::mem::take(&mut *self.remote_commands.lock().expect("no panic under this lock"));
@@ -233,7 +246,8 @@ async fn serve(mut inbox: RequestInbox, mut log: InstantLog, keeper: Arc<LeaseTa
                     arrived: clock.now(),
                     text: question,
                 };
-                let answer = keeper.answer(&question).expect("a question of this build");
+                let answer = engine::auth_query::answer(&question, &log.leader_auth(), |query| keeper.answer(query));
+                let answer = answer.expect("a question of this build");
                 inbox.waiters.outcome(id, Outcome::Told(answer));
             }
             Input::Read { id, .. } => {

@@ -8,10 +8,12 @@
 //! Attaching keys to a lease does not change the auth revision. A call that needs permissions on the keys of a lease is
 //! therefore checked against a list of those keys that is at least as recent as the request.
 
+use std::future::ready;
 use std::time::Duration;
 
 use bytes::Bytes;
-use engine::auth_query;
+use control::auth_version::AuthVersion;
+use engine::auth_query::{self, GuardedQueryError};
 use http::Extensions;
 use storage::machine::auth::{Access, AuthState};
 use storage::machine::{Command, GuardedCommand, KvError};
@@ -172,20 +174,51 @@ impl Api {
         self.check_auth_unchanged()
     }
 
-    /// For calls that use neither the log nor a read barrier. A node that needs a snapshot may miss changes of users and
-    /// roles for minutes, so it confirms with the leader that there were none.
+    /// For calls that need no quorum. A node that needs a snapshot may miss changes of users and roles for minutes, so
+    /// it confirms with the leader that there were none.
     pub(crate) async fn confirm_users_if_behind(&self) -> Result<(), Status> {
         if !self.status().needs_snapshot() {
             return Ok(());
         }
-        let own = auth_query::version(&self.inner.store.auth());
-        let current = self
-            .inner
-            .requests
-            .query_leader(auth_query::QUERY, self.inner.default_deadline)
-            .await;
-        let current = current.map_err(|failure| from_read_failure(failure, &self.status()))?;
-        (own == current).then_some(()).ok_or_else(state_unavailable)
+        let deadline = self.inner.default_deadline;
+        let authorize = || ready(self.check_auth_unchanged());
+        let query = |version| auth_query::send(&self.inner.requests, version, Bytes::new(), deadline);
+        self.query_with_current_users(deadline, authorize, query)
+            .await
+            .map(drop)
+    }
+
+    /// U3: runs `authorize` against the local state, and then sends `query` to the leader. If the leader has other users
+    /// or roles, this node catches up and repeats both.
+    pub(crate) async fn query_with_current_users<T, A, Q>(
+        &self,
+        deadline: Duration,
+        authorize: impl Fn() -> A,
+        query: impl Fn(Option<AuthVersion>) -> Q,
+    ) -> Result<T, Status>
+    where
+        A: Future<Output = Result<(), Status>>,
+        Q: Future<Output = Result<T, GuardedQueryError>>,
+    {
+        for attempt in 0..MAX_ATTEMPTS {
+            // The leader of an older build compares no versions, so this node must always catch up first.
+            let is_guarded = auth_query::is_supported(&self.status());
+            if attempt > 0 || !is_guarded {
+                if self.status().needs_snapshot() {
+                    return Err(state_unavailable());
+                }
+                self.read_barrier(deadline).await?;
+            }
+            // Read the version first, so that it is not newer than the users that `authorize` sees.
+            let version = AuthVersion::of(&self.inner.store.auth());
+            authorize().await?;
+            match query(is_guarded.then_some(version)).await {
+                Ok(response) => return Ok(response),
+                Err(GuardedQueryError::StaleUsers) => {}
+                Err(GuardedQueryError::Request(failure)) => return Err(from_read_failure(failure, &self.status())),
+            }
+        }
+        Err(from_kv_error(KvError::AuthMoved))
     }
 
     /// If the request has no authenticated user, confirms with a read barrier that authentication is still disabled.
