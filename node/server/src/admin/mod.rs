@@ -1,1 +1,4 @@
 //! The operations of administrators. They return typed results, which [`http`](crate::http) renders.
+
+pub mod import;
+pub mod stop_intent;
