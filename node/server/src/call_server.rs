@@ -11,6 +11,7 @@ use crate::calls::{CallRequest, CallResponse};
 use crate::cluster_logs::ClusterLogs;
 use crate::http::keyspaces::KeyspaceAdmin;
 use crate::self_join::JoinHandler;
+use crate::serving_check::ServingCheck;
 
 /// Maximum number of calls that are answered at the same time. Further ones wait in the transport's queue.
 const MAX_CONCURRENT_CALLS: usize = 32;
@@ -21,12 +22,14 @@ pub(crate) async fn run(
     logs: ClusterLogs,
     keyspaces: Arc<KeyspaceAdmin>,
     join_handler: Option<Arc<JoinHandler>>,
+    serving_check: Arc<ServingCheck>,
 ) {
     let permits = Arc::new(Semaphore::new(MAX_CONCURRENT_CALLS));
     while let Ok(permit) = permits.clone().acquire_owned().await
         && let Some(mut call) = calls.recv().await
     {
         let (logs, keyspaces, join_handler) = (logs.clone(), keyspaces.clone(), join_handler.clone());
+        let serving_check = serving_check.clone();
         tokio::spawn(async move {
             let (from, question) = (&call.from, serde_json::from_slice(&call.request));
             let answering = async {
@@ -46,6 +49,7 @@ pub(crate) async fn run(
                         CallResponse::Keyspaces(keyspaces.served_statuses(&names))
                     }
                     (Ok(CallRequest::ChangeKeyspace(request)), _) => keyspaces.serve_forwarded(request).await,
+                    (Ok(CallRequest::Serving(query)), _) => CallResponse::Serving(serving_check.report(&query).await),
                     (Err(error), _) => CallResponse::Later(format!("that node cannot decode the request: {error}")),
                 }
             };

@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use control::serving::ServingReport;
 use quorum::{Member, NodeId, Proposal};
 use serde::{Deserialize, Serialize};
 use settings::{PeerCertificateFiles, Settings};
@@ -37,6 +38,17 @@ pub(crate) enum CallRequest {
     /// Forwards the body of a `POST /v1/keyspaces`, whose sender the caller has authenticated. Sent by a node outside the
     /// keyspace's placement.
     ChangeKeyspace(serde_json::Value),
+    /// Asks how the responder serves some keyspaces, or would serve them. Sent before a move, and by a new member.
+    Serving(ServingQuery),
+}
+
+/// The content of [`CallRequest::Serving`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct ServingQuery {
+    /// The names of the keyspaces, by number.
+    pub(crate) keyspaces: BTreeMap<u64, String>,
+    /// Whether the responder must try to list the buckets to which the keyspaces are archived.
+    pub(crate) checks_backup: bool,
 }
 
 /// The response to a call.
@@ -56,6 +68,8 @@ pub(crate) enum CallResponse {
     Keyspaces(Vec<KeyspaceStatus>),
     /// The response to a forwarded request that has succeeded.
     KeyspaceChanged(serde_json::Value),
+    /// The report for each requested keyspace, by number.
+    Serving(BTreeMap<u64, ServingReport>),
     /// The request cannot be served now, for the given reason. A retry at the same node or at another node may succeed.
     Later(String),
     /// The request is rejected, for this reason. An administrator must act.

@@ -22,6 +22,7 @@ mod options;
 mod peer_port;
 mod renewal;
 mod self_join;
+mod serving_check;
 mod stop;
 mod superseded;
 
@@ -48,6 +49,7 @@ use crate::group::{
 };
 use crate::keyspaces::{KeyspaceRoster, KeyspaceSupervisor};
 use crate::maintenance::MaintenanceManager;
+use crate::serving_check::ServingCheck;
 use listeners::ServiceBuilder;
 
 pub use base::failure::FatalError;
@@ -137,6 +139,7 @@ async fn serve(settings: Arc<Settings>, start: StartOptions, stop_signal: stop::
         draining: signs.begun.clone(),
         in_maintenance: on_leave.subscribe(),
         goal_changes: Arc::new(Semaphore::new(MAX_CONCURRENT_GOAL_CHANGES)),
+        default: None,
         shut: signs.shut.clone(),
         stopping: stopping.clone(),
     };
@@ -179,6 +182,7 @@ async fn serve(settings: Arc<Settings>, start: StartOptions, stop_signal: stop::
     ));
     tokio::spawn(absence.clone().run());
     let edges = ServiceBuilder {
+        serving_check: ServingCheck::new(&settings, ports.client_tls.clone(), &node, &logs),
         drain: drain.clone(),
         transport: transport.clone(),
         renewals,

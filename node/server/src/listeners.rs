@@ -22,6 +22,7 @@ use crate::http::keyspaces::KeyspaceAdmin;
 use crate::http::{self, KeyspaceRouteSources};
 use crate::keyspaces::HostResolver;
 use crate::maintenance::{self, MaintenanceManager};
+use crate::serving_check::ServingCheck;
 use crate::{call_server, self_join};
 
 /// The listening sockets of a node. They are bound before the node sends any message.
@@ -30,7 +31,7 @@ pub(super) struct BoundPorts {
     http: TcpListener,
     /// The dedicated ports of other keyspaces, by keyspace name.
     keyspaces: Vec<(String, TcpListener)>,
-    client_tls: Option<PortTls>,
+    pub(super) client_tls: Option<PortTls>,
     http_tls: Option<PortTls>,
 }
 
@@ -61,6 +62,7 @@ pub(super) struct ServiceBuilder {
     pub(super) renewals: RenewalMetrics,
     pub(super) logs: ClusterLogs,
     pub(super) maintenance: Arc<MaintenanceManager>,
+    pub(super) serving_check: Arc<ServingCheck>,
 }
 
 impl ServiceBuilder {
@@ -102,7 +104,13 @@ impl ServiceBuilder {
             self.transport.accept_calls(),
             KeyspaceAdmin::new(pages.clone(), catalogue.clone()),
         );
-        tokio::spawn(call_server::run(calls, self.logs.clone(), keyspaces, sponsor));
+        tokio::spawn(call_server::run(
+            calls,
+            self.logs.clone(),
+            keyspaces,
+            sponsor,
+            self.serving_check.clone(),
+        ));
         let clients = Port {
             listener: ports.clients,
             tls: ports

@@ -42,6 +42,8 @@ struct TenantRecord {
 pub(super) struct KeyspaceCas {
     /// For each keyspace that requires a CA: the content of its file, or the reason why it is unavailable.
     pub(super) by_keyspace: BTreeMap<String, Result<Vec<u8>, String>>,
+    /// The keyspaces that have a file `NAME.none`.
+    pub(super) waived: BTreeSet<String>,
     /// Warnings to log: one for each file that applies to no keyspace, and one if [`TENANTS_FILE`] could not be
     /// written.
     pub(super) warnings: Vec<String>,
@@ -73,7 +75,11 @@ impl KeyspaceCaDirectory {
         let is_ca_removed = |name: &str| files.contains_key(&format!("{name}.none"));
         let is_erased = |name: &str| name == DEFAULT || names.is_some_and(|names| names.is_known_absent(name));
         record.required.retain(|name| !is_ca_removed(name) && !is_erased(name));
-        let mut found = KeyspaceCas::default();
+        let waived = files.keys().filter_map(|file| file.strip_suffix(".none"));
+        let mut found = KeyspaceCas {
+            waived: waived.map(str::to_owned).collect(),
+            ..KeyspaceCas::default()
+        };
         for name in &record.required {
             let reason = format!(
                 "{} is missing",

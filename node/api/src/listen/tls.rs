@@ -1,12 +1,13 @@
 //! TLS for TCP ports: loads and reloads certificates, performs handshakes, and explains handshake failures.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::{fmt, io};
 
 use base::clock::unix_time;
 use base::renewed;
+use control::serving::TenantCa;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{Acceptor, NoServerSessionStorage};
 use rustls::version::{TLS12, TLS13};
@@ -136,6 +137,8 @@ struct ServerConfigs {
     default_config: Arc<ServerConfig>,
     /// For each keyspace with its own CA: the configuration, or the reason why the CA cannot be used.
     keyspaces: BTreeMap<String, Result<Arc<ServerConfig>, String>>,
+    /// The keyspaces whose CA an administrator has removed.
+    waived: BTreeSet<String>,
     /// The host names in the node's certificate.
     certificate_hosts: Arc<[String]>,
     /// When the node's certificate expires, as a Unix timestamp.
@@ -227,6 +230,18 @@ impl PortTls {
         PortTls {
             keyspace_source,
             ..self.clone()
+        }
+    }
+
+    /// Returns the state of the keyspace's own CA, as it applies to new connections.
+    #[must_use]
+    pub fn tenant_ca(&self, keyspace: &str) -> TenantCa {
+        let configs = self.configs();
+        match configs.keyspaces.get(keyspace) {
+            Some(Ok(_)) => TenantCa::Loaded,
+            Some(Err(_)) => TenantCa::Unusable,
+            None if configs.waived.contains(keyspace) => TenantCa::Waived,
+            None => TenantCa::Absent,
         }
     }
 
@@ -362,6 +377,7 @@ fn build_configs(
     Ok(ServerConfigs {
         default_config,
         keyspaces: keyspaces.collect(),
+        waived: content.keyspaces.waived.clone(),
         certificate_hosts: host_names(&chain[0]).unwrap_or_default().into(),
         expires_at,
     })

@@ -48,6 +48,7 @@ use engine::metrics::BackupMetrics;
 use prometheus::Registry;
 use settings::Settings;
 use storage::journal::Journal;
+use storage::machine::PlacementBackup;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -55,7 +56,7 @@ use tracing::{Instrument, warn};
 
 use crate::group::GroupHandles;
 use default_log::DefaultLog;
-use destination::Destinations;
+use destination::{Destinations, with_timeout};
 use source::{LazyMetrics, LogSource};
 
 /// How long a stopping log may take to upload its last entries.
@@ -91,6 +92,16 @@ impl ArchiverRuntime {
             destinations: Arc::new(destinations),
             default: OnceLock::new(),
         }))
+    }
+
+    /// Lists the bucket of a log with this choice, and returns the reason if that fails.
+    pub(crate) async fn find_access_error(&self, choice: &PlacementBackup) -> Option<String> {
+        let Some(destination) = self.destinations.find(choice) else {
+            return (*choice == PlacementBackup::Cluster).then(|| "backup.url is not set".to_owned());
+        };
+        let list = async move { with_timeout(0, destination.bucket().await?.list_directories("")).await };
+        let listed = self.runtime.as_ref()?.spawn(list).await.ok()?;
+        listed.err().map(|error| error.to_string())
     }
 
     /// Starts the archiver of one log. It outlives replacements of the log's state.

@@ -1,0 +1,134 @@
+//! U5: delays the creation of a replica until the present replicas have reported whether it needs a client CA.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use control::serving::{ServingError, ServingReport, check_join};
+use paxos::MemberId;
+use quorum::Member;
+use storage::machine::Keyspace;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout_at};
+use transport::wire::SERVING_REPORTS_SINCE;
+
+use super::{REPORT_TIMEOUT, ServingCheck, by_node};
+use crate::calls::{CallRequest, CallResponse, ServingQuery};
+use crate::directory::UnservedReason;
+
+/// How long the remaining nodes may take to respond once each keyspace has the report of a replica.
+const GRACE_PERIOD: Duration = Duration::from_secs(1);
+
+/// The maximum number of keyspaces in one call.
+const MAX_BATCH: usize = 128;
+
+/// The outcome of [`check_join`] for each keyspace, by number.
+type Decisions = BTreeMap<u64, Result<(), ServingError>>;
+
+/// Polls the other nodes in the background, with one call per node for many keyspaces.
+pub(crate) struct JoinGate {
+    check: Arc<ServingCheck>,
+    /// The keyspaces for the next poll, by number.
+    queued: BTreeMap<u64, Keyspace>,
+    /// Has at most one task.
+    polls: JoinSet<Decisions>,
+    decisions: Decisions,
+}
+
+impl JoinGate {
+    pub(crate) fn new(check: Arc<ServingCheck>) -> JoinGate {
+        JoinGate {
+            check,
+            queued: BTreeMap::new(),
+            polls: JoinSet::new(),
+            decisions: Decisions::new(),
+        }
+    }
+
+    /// Checks that this node may create a replica as `member`. After a failure, the other nodes are polled again.
+    pub(crate) fn admit(&mut self, row: &Keyspace, member: MemberId) -> Result<(), UnservedReason> {
+        let initial = row
+            .genesis()
+            .and_then(|genesis| genesis.member(member.node).map(MemberId::of));
+        if initial == Some(member) || check_join(&row.name, self.check.tenant_ca(&row.name), &[]).is_ok() {
+            self.decisions.remove(&row.number);
+            return Ok(());
+        }
+        let reason = match self.decisions.get(&row.number) {
+            Some(Ok(())) => return Ok(()),
+            Some(Err(error)) => UnservedReason::Failed(error.to_string()),
+            None => UnservedReason::Opening,
+        };
+        self.queued.insert(row.number, row.clone());
+        Err(reason)
+    }
+
+    /// Finishes and starts polls. Returns the numbers of the keyspaces whose decision has changed. A permission expires
+    /// with the next call, because a keyspace can get a CA at any time. `exists` tells whether a number is in use.
+    pub(crate) fn advance(&mut self, exists: impl Fn(u64) -> bool) -> Vec<u64> {
+        self.decisions
+            .retain(|number, decision| decision.is_err() && exists(*number));
+        let mut changed = self.polls.try_join_next().and_then(Result::ok).unwrap_or_default();
+        self.queued.retain(|number, _| !changed.contains_key(number));
+        changed.retain(|number, decision| self.decisions.get(number) != Some(decision));
+        let numbers = changed.keys().copied().collect();
+        self.decisions.append(&mut changed);
+        if self.polls.is_empty() && !self.queued.is_empty() {
+            let rows = std::iter::from_fn(|| self.queued.pop_first()).take(MAX_BATCH);
+            self.polls
+                .spawn(poll(self.check.clone(), rows.map(|(_, row)| row).collect()));
+        }
+        numbers
+    }
+}
+
+async fn poll(check: Arc<ServingCheck>, rows: Vec<Keyspace>) -> Decisions {
+    let status = check.logs.default.status();
+    // A replica may be on a node that has left either the cluster or the keyspace's newest configuration.
+    let configurations = rows
+        .iter()
+        .filter_map(Keyspace::newest)
+        .chain(status.active_configurations());
+    let members = by_node(configurations.flat_map(|configuration| configuration.members().to_vec()));
+    let request = CallRequest::Serving(ServingQuery {
+        keyspaces: rows.iter().map(|row| (row.number, row.name.clone())).collect(),
+        checks_backup: false,
+    });
+    let mut calls = check
+        .logs
+        .caller
+        .call_all(&check.logs.caller.peers(members.values()), &request);
+    let mut reports: BTreeMap<u64, Vec<ServingReport>> = rows.iter().map(|row| (row.number, Vec::new())).collect();
+    let mut deadline = Instant::now() + REPORT_TIMEOUT;
+    while let Ok(Some(joined)) = timeout_at(deadline, calls.join_next()).await {
+        if let Ok((_, Ok(CallResponse::Serving(mut theirs)))) = joined {
+            for (number, known) in &mut reports {
+                known.extend(theirs.remove(number));
+            }
+        }
+        if reports
+            .values()
+            .all(|known| known.iter().any(|report| report.has_replica))
+        {
+            deadline = deadline.min(Instant::now() + GRACE_PERIOD);
+        }
+    }
+    let is_outdated = |member: &Member| {
+        let peer = status
+            .member(member.node.0)
+            .filter(|peer| peer.connected && peer.node != status.node);
+        peer.and_then(|peer| peer.spoke)
+            .is_some_and(|version| version < SERVING_REPORTS_SINCE)
+    };
+    let decide = |row: &Keyspace| {
+        let mut known = reports.remove(&row.number).unwrap_or_default();
+        if row
+            .newest()
+            .is_some_and(|newest| newest.members().iter().any(is_outdated))
+        {
+            known.push(ServingReport::of_outdated_replica());
+        }
+        (row.number, check_join(&row.name, check.tenant_ca(&row.name), &known))
+    };
+    rows.iter().map(decide).collect()
+}

@@ -1,0 +1,134 @@
+//! Reports how this node serves a keyspace, and collects the reports of other nodes for [`control::serving`].
+
+mod join_gate;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::listen::PortTls;
+use control::serving::{MoveMember, ServingError, ServingReport, TenantCa, check_move};
+use quorum::{Configuration, Member, NodeId};
+use settings::Settings;
+use settings::keyspace::KeyspaceRecord;
+use storage::machine::{Keyspace, PlacementBackup};
+use tokio::task::block_in_place;
+use tokio::time::{Instant, timeout, timeout_at};
+
+use crate::calls::{CallRequest, CallResponse, ServingQuery};
+use crate::cluster_logs::ClusterLogs;
+use crate::group::{ArchiverRuntime, NodeParts};
+pub(crate) use join_gate::JoinGate;
+
+/// How long a node waits for the reports of other nodes.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long a node may take to list a bucket for its report.
+const BUCKET_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The parts of a node that determine how it serves a keyspace.
+pub(crate) struct ServingCheck {
+    settings: Arc<Settings>,
+    client_tls: Option<PortTls>,
+    archivers: Arc<ArchiverRuntime>,
+    logs: ClusterLogs,
+}
+
+impl ServingCheck {
+    pub(crate) fn new(
+        settings: &Arc<Settings>,
+        client_tls: Option<PortTls>,
+        node: &NodeParts,
+        logs: &ClusterLogs,
+    ) -> Arc<ServingCheck> {
+        Arc::new(ServingCheck {
+            settings: settings.clone(),
+            client_tls,
+            archivers: node.archivers.clone(),
+            logs: logs.clone(),
+        })
+    }
+
+    /// Returns this node's report for each of the keyspaces, by number.
+    pub(crate) async fn report(&self, query: &ServingQuery) -> BTreeMap<u64, ServingReport> {
+        let (settings, mut reports) = (&self.settings, BTreeMap::new());
+        for (number, name) in &query.keyspaces {
+            let mut report = ServingReport {
+                has_replica: block_in_place(|| KeyspaceRecord::find(&settings.data_dir, *number)).is_some(),
+                ca: self.tenant_ca(name),
+                has_address: settings.domain.is_some() || settings.keyspace_ports.iter().any(|(own, _)| own == name),
+                backup_error: None,
+            };
+            if query.checks_backup {
+                report.backup_error = self.find_backup_error(name).await;
+            }
+            reports.insert(*number, report);
+        }
+        reports
+    }
+
+    fn tenant_ca(&self, name: &str) -> TenantCa {
+        self.client_tls
+            .as_ref()
+            .map_or(TenantCa::Absent, |tls| tls.tenant_ca(name))
+    }
+
+    async fn find_backup_error(&self, name: &str) -> Option<String> {
+        let backup = backup_of(self.logs.state.keyspaces()?.catalogue.get(name)?);
+        let error = timeout(BUCKET_TIMEOUT, self.archivers.find_access_error(&backup)).await;
+        error.unwrap_or_else(|_elapsed| Some("the bucket has not responded".to_owned()))
+    }
+
+    /// Checks that the `planned` members of a keyspace can serve it as the `present` ones do. `backup` is its
+    /// destination after the move.
+    pub(crate) async fn check_move(
+        &self,
+        row: &Keyspace,
+        present: &Configuration,
+        planned: &Configuration,
+        backup: &PlacementBackup,
+    ) -> Result<(), ServingError> {
+        let nodes = |configuration: &Configuration| -> BTreeSet<NodeId> {
+            configuration.members().iter().map(|member| member.node).collect()
+        };
+        if nodes(present) == nodes(planned) {
+            return Ok(());
+        }
+        let query = ServingQuery {
+            keyspaces: BTreeMap::from([(row.number, row.name.clone())]),
+            checks_backup: *backup == backup_of(row),
+        };
+        let status = self.logs.default.status();
+        let mut members = by_node(present.members().iter().chain(planned.members()).cloned());
+        members.retain(|node, _| status.member(node.0).is_some_and(|member| member.connected));
+        let request = CallRequest::Serving(query.clone());
+        let mut calls = self
+            .logs
+            .caller
+            .call_all(&self.logs.caller.peers(members.values()), &request);
+        let deadline = Instant::now() + REPORT_TIMEOUT;
+        let mut reports = BTreeMap::from([(self.settings.node, self.report(&query).await)]);
+        while let Ok(Some(joined)) = timeout_at(deadline, calls.join_next()).await {
+            if let Ok((peer, Ok(CallResponse::Serving(theirs)))) = joined {
+                reports.insert(peer.node, theirs);
+            }
+        }
+        let [present, planned] = [present, planned].map(|configuration| {
+            Vec::from_iter(configuration.members().iter().map(|member| MoveMember {
+                name: &member.name,
+                report: reports.get(&member.node).and_then(|theirs| theirs.get(&row.number)),
+            }))
+        });
+        check_move(&row.name, &present, &planned)
+    }
+}
+
+fn backup_of(row: &Keyspace) -> PlacementBackup {
+    let placement = row.placement.as_ref();
+    placement.map_or(PlacementBackup::Cluster, |placement| placement.rule.backup.clone())
+}
+
+/// Returns the last of `members` for each node.
+fn by_node(members: impl Iterator<Item = Member>) -> BTreeMap<NodeId, Member> {
+    members.map(|member| (member.node, member)).collect()
+}
