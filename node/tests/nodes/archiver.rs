@@ -278,6 +278,16 @@ async fn a_failing_bucket_shows_in_the_status_and_a_long_failure_leaves_a_gap() 
     cluster
         .await_status(0, "the journal is trimmed at its limit", has_lost_slots)
         .await;
+    // A segment that was read before the trim may still be retried, and would extend the first window. The archiver
+    // lists the bucket once it has given up that segment and found the journal trimmed.
+    bucket.take_requests();
+    let listing = async || {
+        bucket
+            .take_requests()
+            .into_iter()
+            .find(|request| request.contains("list-type"))
+    };
+    cluster.until("the archiver has noticed the trim", listing).await;
     bucket.set(Behaviour::Working);
     await_archived(&cluster, 0, revision).await;
     assert_eq!(window_ends(&bucket.client()).await, [before, revision]);
