@@ -186,11 +186,11 @@ fn bump_snapshot(
         &mut |_, _| Ok(()),
     )?;
     let progress = bumped_progress(header.progress, bump)?;
-    let founding = BootstrapOptions {
+    let bootstrap_options = BootstrapOptions {
         bump: progress.revision.0 - header.progress.revision.0,
         seal,
     };
-    let mut added = founding
+    let mut added = bootstrap_options
         .added_progress(header.progress)
         .map(|added| progress_row(added, true));
     let (mut composer, mut encoder) = (
@@ -211,7 +211,7 @@ fn bump_snapshot(
         &mut |key, value| {
             // Only a state without rows lacks its progress row.
             added = None;
-            let row = founding.row(key, value)?;
+            let row = bootstrap_options.row(key, value)?;
             row.and_then(|value| composer.push(key, &value))
                 .map_or(Ok(()), &mut write)
         },

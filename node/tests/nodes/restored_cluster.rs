@@ -1,7 +1,8 @@
 //! Access to a cluster that was restored from a backup.
 
 use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::process::Output;
 
 use archive::Decoder;
 use proto::etcdserverpb::auth_client::AuthClient;
@@ -16,6 +17,8 @@ use crate::etcd_semantics::auth_enabled::enable_auth;
 use crate::support::{Cluster, Member, put};
 use crate::watches::script::Watcher;
 
+const BUMP: &[&str] = &["--bump-revision", "1000", "--mark-compacted"];
+
 /// Puts a key and returns the revision of the write.
 async fn write(member: &Member, value: &str) -> i64 {
     let mut client = member.client().await.expect("it listens");
@@ -23,10 +26,23 @@ async fn write(member: &Member, value: &str) -> i64 {
     answer.header.expect("there is a header").revision
 }
 
-fn save(member: &Member, file: &Path) {
-    let endpoint = format!("127.0.0.1:{}", member.clients);
-    let saved = synod(&["snapshot", "save", text(file), "--endpoints", &endpoint]);
+/// Saves a backup of a cluster, and returns its file.
+fn save(cluster: &Cluster) -> PathBuf {
+    let file = cluster.directory.path().join("backup.snap");
+    let endpoint = format!("127.0.0.1:{}", cluster.members[0].clients);
+    let saved = synod(&["snapshot", "save", text(&file), "--endpoints", &endpoint]);
     assert!(saved.status.success(), "{}", output_text(&saved));
+    file
+}
+
+fn try_restore(member: &Member, file: &Path, flags: &[&str]) -> Output {
+    let command = ["snapshot", "restore", text(file), "--settings", text(member.settings())];
+    synod(&[&command, flags].concat())
+}
+
+fn restore(member: &Member, file: &Path, flags: &[&str]) {
+    let restored = try_restore(member, file, flags);
+    assert!(restored.status.success(), "{}", output_text(&restored));
 }
 
 fn text(path: &Path) -> &str {
@@ -37,8 +53,7 @@ fn text(path: &Path) -> &str {
 async fn revision_bump_cancels_watches_from_lost_revisions() {
     let mut old = Cluster::start(1, "majority").await;
     let saved = write(&old.members[0], "1").await;
-    let file = old.directory.path().join("backup.snap");
-    save(&old.members[0], &file);
+    let file = save(&old);
     let mut seen = saved;
     for value in 2..20 {
         seen = write(&old.members[0], &value.to_string()).await;
@@ -46,29 +61,19 @@ async fn revision_bump_cancels_watches_from_lost_revisions() {
     old.members[0].kill();
 
     let mut new = Cluster::prepare_as("other", 1, "majority");
-    let settings = text(new.members[0].settings()).to_owned();
-    let restore = [
-        "snapshot",
-        "restore",
-        text(&file),
-        "--settings",
-        &settings,
-        "-o",
-        "json",
-    ];
     for flags in [
         &["--mark-compacted"][..],
         &["--bump-revision", "1000"],
         &["--bump-revision", "9223372036854775807", "--mark-compacted"],
     ] {
-        let refused = synod(&[&restore[..], flags].concat());
+        let refused = try_restore(&new.members[0], &file, flags);
         assert!(!refused.status.success(), "{flags:?}");
         assert!(
             !new.members[0].data().exists(),
             "a rejected restore creates no directory"
         );
     }
-    let restored = synod(&[&restore[..], &["--bump-revision", "1000", "--mark-compacted"]].concat());
+    let restored = try_restore(&new.members[0], &file, &[BUMP, &["-o", "json"]].concat());
     let restored = json_output(&restored);
     let bumped = saved + 1000;
     assert_eq!(
@@ -94,21 +99,10 @@ async fn revision_bump_cancels_watches_from_lost_revisions() {
 async fn nodes_that_were_restored_differently_never_serve_together() {
     let old = Cluster::start(1, "majority").await;
     write(&old.members[0], "1").await;
-    let file = old.directory.path().join("backup.snap");
-    save(&old.members[0], &file);
+    let file = save(&old);
     let mut new = Cluster::prepare_as("other", 3, "majority");
     for member in &mut new.members {
-        let restore = [
-            "snapshot",
-            "restore",
-            text(&file),
-            "--settings",
-            text(member.settings()),
-        ];
-        let flags = ["--bump-revision", "1000", "--mark-compacted"];
-        let flags = if member.node < 3 { &flags[..] } else { &[] };
-        let restored = synod(&[&restore[..], flags].concat());
-        assert!(restored.status.success(), "{}", output_text(&restored));
+        restore(member, &file, if member.node < 3 { BUMP } else { &[] });
         member.start(false);
     }
     new.leader_among(&[0, 1]).await;
@@ -121,10 +115,7 @@ async fn nodes_that_were_restored_differently_never_serve_together() {
     // A node that was restored like the others is accepted.
     new.members[2].kill();
     std::fs::remove_dir_all(new.members[2].data()).expect("it was made");
-    let settings = text(new.members[2].settings()).to_owned();
-    let restore = ["snapshot", "restore", text(&file), "--settings", &settings];
-    let restored = synod(&[&restore[..], &["--bump-revision", "1000", "--mark-compacted"]].concat());
-    assert!(restored.status.success(), "{}", output_text(&restored));
+    restore(&new.members[2], &file, BUMP);
     new.members[2].start(false);
     assert_eq!(new.await_agreement().await[0].1, b"2");
 }
@@ -200,9 +191,7 @@ async fn no_token_can_be_signed_with_what_a_backup_holds() {
     assert!(!forgeries.contains(&token));
 
     let mut new = Cluster::prepare_as("other", 1, "majority");
-    let settings = text(new.members[0].settings()).to_owned();
-    let restored = synod(&["snapshot", "restore", text(&file), "--settings", &settings]);
-    assert!(restored.status.success(), "{}", output_text(&restored));
+    restore(&new.members[0], &file, &[]);
     let mode = std::fs::metadata(new.members[0].data()).expect("it was made").mode();
     assert_eq!(mode & 0o777, 0o700, "a data directory is accessible only to its owner");
     new.members[0].start(false);
@@ -220,11 +209,7 @@ async fn no_token_can_be_signed_with_what_a_backup_holds() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_revision_of_an_empty_backup_is_raised_on_every_member() {
     let old = Cluster::start(1, "majority").await;
-    let (file, raised) = (
-        old.directory.path().join("empty.snap"),
-        old.directory.path().join("raised.snap"),
-    );
-    save(&old.members[0], &file);
+    let (file, raised) = (save(&old), old.directory.path().join("raised.snap"));
     let status = |file: &Path| json_output(&synod(&["snapshot", "status", text(file), "-o", "json"]));
     assert_eq!(status(&file)["slot"], 0);
     let converted = synod(&[
@@ -238,16 +223,8 @@ async fn the_revision_of_an_empty_backup_is_raised_on_every_member() {
     assert_eq!(status(&raised)["revision"], 1001);
 
     let mut new = Cluster::prepare_as("other", 3, "majority");
-    for member in &mut new.members {
-        let restore = [
-            "snapshot",
-            "restore",
-            text(&file),
-            "--settings",
-            text(member.settings()),
-        ];
-        let restored = synod(&[&restore[..], &["--bump-revision=1000", "--mark-compacted"]].concat());
-        assert!(restored.status.success(), "{}", output_text(&restored));
+    for member in &new.members {
+        restore(member, &file, BUMP);
     }
     // The raised revision is in no log entry, so a member without a state must fetch it.
     std::fs::remove_dir_all(new.members[2].data().join("state")).expect("a state");
