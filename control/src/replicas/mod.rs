@@ -194,6 +194,13 @@ impl ReplicaController {
         }
     }
 
+    /// Ends the pause after a failed [`ReplicaAction::Start`], because its cause has changed.
+    pub fn retry_start(&mut self, number: u64) {
+        if let Some(target) = self.targets.get_mut(&number) {
+            target.start_at = Duration::ZERO;
+        }
+    }
+
     /// Records the outcome of the request to `default`. The next view must be read after this call.
     pub fn on_outcome(&mut self, has_succeeded: bool) {
         self.request = match self.request {

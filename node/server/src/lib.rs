@@ -47,9 +47,9 @@ use crate::directory::KeyspaceDirectory;
 use crate::group::{
     ArchiverRuntime, BackgroundPools, FrameRouter, Group, MAX_CONCURRENT_GOAL_CHANGES, NodeParts, disk,
 };
-use crate::keyspaces::{KeyspaceRoster, KeyspaceSupervisor};
+use crate::keyspaces::{KeyspaceRoster, KeyspaceSupervisor, ServingParts};
 use crate::maintenance::MaintenanceManager;
-use crate::serving_check::ServingCheck;
+use crate::serving_check::{JoinGate, ServingCheck};
 use listeners::ServiceBuilder;
 
 pub use base::failure::FatalError;
@@ -242,9 +242,15 @@ fn keyspace_supervisor(
     edges: ServiceBuilder,
 ) -> KeyspaceSupervisor {
     let directory = edges.logs.directory.clone();
+    let join_gate = JoinGate::new(edges.serving_check.clone());
     let offer = move |settings: &Settings, handles, registry, stop: &watch::Receiver<bool>| {
         edges.open_keyspace(settings, handles, registry, stop)
     };
     let (settings, handles) = (settings.clone(), default.handles.clone());
-    KeyspaceSupervisor::new(settings, me, roster, node, handles, directory, Box::new(offer))
+    let serving = ServingParts {
+        directory,
+        build_services: Box::new(offer),
+        join_gate,
+    };
+    KeyspaceSupervisor::new(settings, me, roster, node, handles, serving)
 }

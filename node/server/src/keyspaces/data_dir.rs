@@ -19,14 +19,16 @@ use crate::directory::UnservedReason;
 use crate::group::options::identity;
 
 /// Finds the keyspace's directory, or creates it if this node is a new member. `disk` is this node's identity in
-/// `default`, and `trusted` tells whether a peer has confirmed in `default` that the disk is not outdated (A10). The
-/// error is the reason why this node does not serve the keyspace.
+/// `default`, and `trusted` tells whether a peer has confirmed in `default` that the disk is not outdated (A10). U5:
+/// `admit` decides whether a new replica may be created. The error is the reason why this node does not serve the
+/// keyspace.
 pub(super) fn find(
     settings: &Settings,
     roster: &mut KeyspaceRoster,
     keyspace: &Keyspace,
     disk: MemberId,
     trusted: bool,
+    admit: impl FnOnce(MemberId) -> Result<(), UnservedReason>,
 ) -> Result<KeyspaceRecord, UnservedReason> {
     let (data_dir, name, node) = (&settings.data_dir, &keyspace.name, disk.node);
     let dir = KeyspaceRecord::dir(data_dir, keyspace.number);
@@ -77,6 +79,7 @@ pub(super) fn find(
             }
         },
         Participation::Begins(member) => {
+            admit(member)?;
             let record = record_of(keyspace, node, Some(member))?;
             create(settings, &record, &dir, member)?;
             let record = record_membership(settings, roster, record)?;
@@ -199,7 +202,7 @@ mod tests {
 
         fn find(&mut self) -> Result<KeyspaceRecord, UnservedReason> {
             let me = self.settings.member().map(MemberId::of).expect("it is a member");
-            find(&self.settings, &mut self.roster, &self.keyspace, me, true)
+            find(&self.settings, &mut self.roster, &self.keyspace, me, true, |_| Ok(()))
         }
 
         fn path(&self, name: &str) -> std::path::PathBuf {

@@ -31,3 +31,4 @@ mod supervisor;
 pub use names::HostResolver;
 pub use roster::KeyspaceRoster;
 pub use supervisor::KeyspaceSupervisor;
+pub(crate) use supervisor::ServingParts;

@@ -27,12 +27,20 @@ use super::serving::{KeyspaceContext, ServiceFactory, serve};
 use super::{KeyspaceRoster, change_filter, data_dir, deletion_ages};
 use crate::directory::{KeyspaceDirectory, UnservedReason};
 use crate::group::{GroupHandles, NodeParts};
+use crate::serving_check::JoinGate;
 
 /// How often the supervisor checks the catalogue.
 const RECONCILE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How often the supervisor checks whether `default` has replayed its journal.
 const REPLAY_POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+/// The parts through which the keyspaces of a node reach their clients.
+pub(crate) struct ServingParts {
+    pub(crate) directory: KeyspaceDirectory,
+    pub(crate) build_services: Box<ServiceFactory>,
+    pub(crate) join_gate: JoinGate,
+}
 
 /// Starts, stops and erases the keyspaces of a node.
 pub struct KeyspaceSupervisor {
@@ -43,6 +51,7 @@ pub struct KeyspaceSupervisor {
     /// The keyspaces that are no longer served but still have a directory.
     closed: BTreeSet<u64>,
     controller: ReplicaController,
+    join_gate: JoinGate,
     /// The origin of the controller's time.
     started: Instant,
     /// The controller's request to `default`, if one is outstanding.
@@ -63,22 +72,21 @@ impl KeyspaceSupervisor {
     /// keyspace `default`, and `disk` is this node's identity in that keyspace. Must be called within the tokio
     /// runtime.
     #[must_use]
-    pub fn new(
+    pub(crate) fn new(
         settings: Arc<Settings>,
         disk: MemberId,
         roster: KeyspaceRoster,
         node: NodeParts,
         default: GroupHandles,
-        directory: KeyspaceDirectory,
-        offer: Box<ServiceFactory>,
+        serving: ServingParts,
     ) -> KeyspaceSupervisor {
         let shared = KeyspaceContext {
             settings,
             node,
             default,
             disk,
-            directory,
-            build_services: offer,
+            directory: serving.directory,
+            build_services: serving.build_services,
             openings: Semaphore::new(MAX_CONCURRENT_OPENS),
             is_removed: watch::Sender::new(false),
         };
@@ -88,6 +96,7 @@ impl KeyspaceSupervisor {
         let ages = deletion_ages::load(&shared.settings.data_dir);
         let mut supervisor = KeyspaceSupervisor {
             controller: ReplicaController::new(disk.node, ReplicaTimings::default(), ages),
+            join_gate: serving.join_gate,
             shared,
             roster,
             tasks: BTreeMap::new(),
@@ -210,6 +219,9 @@ impl KeyspaceSupervisor {
 
     /// Performs one step of the controller, and shows its result to the replicas and to clients.
     fn reconcile(&mut self, keyspaces: &Arc<Keyspaces>) {
+        for number in self.join_gate.advance(keyspaces) {
+            self.controller.retry_start(number);
+        }
         let is_trusted = self.shared.default.requests.status().trusted;
         let numbers = self
             .tasks
@@ -278,7 +290,8 @@ impl KeyspaceSupervisor {
     /// Finds or creates the directory of a keyspace that is not running on this node, and starts it.
     fn join_keyspace(&mut self, keyspace: &Keyspace, is_trusted: bool) {
         let (settings, disk) = (&self.shared.settings, self.shared.disk);
-        match block_in_place(|| data_dir::find(settings, &mut self.roster, keyspace, disk, is_trusted)) {
+        let admit = |member| self.join_gate.admit(keyspace, member);
+        match block_in_place(|| data_dir::find(settings, &mut self.roster, keyspace, disk, is_trusted, admit)) {
             Ok(record) => self.start_keyspace(record),
             Err(reason) => {
                 let reason = self.placed_elsewhere(keyspace).unwrap_or(reason);

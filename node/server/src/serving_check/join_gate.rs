@@ -7,7 +7,7 @@ use std::time::Duration;
 use control::serving::{ServingError, ServingReport, check_join};
 use paxos::MemberId;
 use quorum::Member;
-use storage::machine::Keyspace;
+use storage::machine::{Keyspace, Keyspaces};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 use transport::wire::SERVING_REPORTS_SINCE;
@@ -64,8 +64,9 @@ impl JoinGate {
     }
 
     /// Finishes and starts polls. Returns the numbers of the keyspaces whose decision has changed. A permission expires
-    /// with the next call, because a keyspace can get a CA at any time. `exists` tells whether a number is in use.
-    pub(crate) fn advance(&mut self, exists: impl Fn(u64) -> bool) -> Vec<u64> {
+    /// with the next call, because a keyspace can get a CA at any time.
+    pub(crate) fn advance(&mut self, keyspaces: &Keyspaces) -> Vec<u64> {
+        let exists = |number| keyspaces.catalogue.values().any(|row| row.number == number);
         self.decisions
             .retain(|number, decision| decision.is_err() && exists(*number));
         let mut changed = self.polls.try_join_next().and_then(Result::ok).unwrap_or_default();
