@@ -8,10 +8,13 @@
 //! |---|---|
 //! | [`assessment`] | which logs a change affects, and what each would lose |
 //! | [`controller`], [`members`] | how a leader moves its log to the right members and quorum system |
+//! | [`permits`] | when a node may stop, and which keyspaces stop with it |
+//! | [`join`] | whether an empty disk is admitted, and whether a new member becomes a voter |
 //! | [`replicas`] | which replicas a node starts, stops and erases |
 //! | [`system_chooser`] | the quorum system that goes with a change of members |
 //! | [`serving`] | whether a node can serve a keyspace as its present replicas do |
 //! | [`auth_version`] | whether a lagging node has authorized a call with the current users |
+//! | [`verdict`] | whether every keyspace works, and which failures all of them survive |
 //! | [`view`] | what a node knows about all logs |
 //! | [`abstention`], [`vote_check`] | which members vote now |
 
@@ -20,10 +23,13 @@ pub mod assessment;
 pub mod auth_version;
 pub mod controller;
 mod goal;
+pub mod join;
 pub mod members;
 pub mod mutant;
+pub mod permits;
 pub mod replicas;
 pub mod serving;
 pub mod system_chooser;
+pub mod verdict;
 pub mod view;
 pub mod vote_check;

@@ -27,4 +27,14 @@ paxos::mutants! {
     TenantCaDropped = "tenant-ca-dropped", "U5";
     /// A node that reaches no replica assumes that the keyspace has no client CA.
     SilenceMeansNoCa = "silence-means-no-ca", "U5";
+    /// A node with an empty disk is admitted whatever the assessment finds.
+    JoinUnassessed = "join-unassessed", "V7";
+    /// A maintenance permit names no keyspace that it stops, except `default`.
+    StoppedKeyspaceUnnamed = "stopped-keyspace-unnamed", "V8";
+    /// The verdict covers only `default`.
+    VerdictDefaultOnly = "verdict-default-only", "M7";
+    /// The verdict uses the zones and regions in a keyspace's own configuration.
+    VerdictOldLabels = "verdict-old-labels", "M7";
+    /// The verdict counts a member whose disk was replaced.
+    VerdictOldDisks = "verdict-old-disks", "M7";
 }
