@@ -274,6 +274,29 @@ impl FollowError {
 }
 
 impl Refusal {
+    /// Returns whether the leader of `log` checks all findings itself when it is asked for the change (R5, R7).
+    #[must_use]
+    pub fn is_checked_by_leader(&self, log: &str) -> bool {
+        self.findings.iter().all(|finding| match &finding.problem {
+            _ if finding.log != log => false,
+            Problem::Weakened(added) => added.risk.has_waiver(),
+            problem => matches!(problem, Problem::MemberNotReady(_)),
+        })
+    }
+
+    /// Returns the message, followed by the options with which `command` would accept the findings.
+    #[must_use]
+    pub fn with_advice(&self, command: &str) -> String {
+        let risks: Vec<&str> = self.risks().into_iter().map(Risk::name).collect();
+        if risks.is_empty() {
+            return self.to_string();
+        }
+        format!(
+            "{self}. To accept that, use {command} with --accept-risk {}",
+            risks.join(" --accept-risk ")
+        )
+    }
+
     /// Returns whether the same request may succeed later.
     #[must_use]
     pub fn is_temporary(&self) -> bool {

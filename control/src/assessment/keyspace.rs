@@ -49,8 +49,8 @@ pub(super) fn assess_new_members(subject: &Subject<'_>, change: &Reconfiguration
     };
     let (name, losses) = (subject.name(), Losses::of(subject, change));
     if subject.log.is_deleted() {
-        if let Some(missing) = subject.quorum_needing(&subject.holders(), &losses.disks()) {
-            assessment.add(name, Problem::UndeleteLost(missing));
+        if let Some(problem) = subject.find_undelete_loss(&losses.disks()) {
+            assessment.add(name, problem);
         }
         return;
     }
@@ -92,11 +92,14 @@ fn find_quorum_loss(
     if follows_now && subject.log.voting.is_some() && immediate.is_disjoint(&voting) {
         return None;
     }
+    // M2: a keyspace that has already stopped waits for its failed members, whether or not the cluster removes them.
+    let has_stopped = subject.log.voting.is_none() && subject.voters(&voting).missing_quorum().is_some();
+    let stranded = &losses.removed & if has_stopped { &voting } else { &holders };
     let lost = |follows: bool| {
         if follows {
             immediate.clone()
         } else {
-            &immediate | &losses.removed
+            &immediate | &stranded
         }
     };
     // A removed node that is down is not expected to return.

@@ -14,7 +14,9 @@ mod keyspace;
 mod node;
 mod readiness;
 mod reconfiguration;
+mod removal;
 mod replicas;
+mod report;
 mod risk;
 mod tolerance;
 
@@ -27,7 +29,9 @@ use storage::machine::PlacementRule;
 pub use finding::{Assessment, Finding, FollowError, MissingQuorum, PlannedChange, Problem, Refusal};
 pub use following::unaccepted_risk;
 pub use readiness::{MemberVotes, assess_step};
-pub use reconfiguration::find_outsider;
+pub use reconfiguration::{find_outsider, may_affect};
+pub use removal::{LocalReplica, logs_needing_node};
+pub use report::{AssessmentReport, FindingReport, FollowingReport};
 pub use risk::Risk;
 pub use tolerance::{AddedRisk, added_risks, new_region_risk};
 

@@ -52,7 +52,7 @@ pub(super) fn assess_new_disk(default: &Subject<'_>, node: NodeId, assessment: &
     for subject in std::iter::once(default).chain(&keyspaces) {
         let lost = subject.quorum_needing(&subject.holders(), &BTreeSet::from([node]));
         let problem = if subject.log.is_deleted() {
-            lost.map(Problem::UndeleteLost)
+            subject.find_undelete_loss(&BTreeSet::from([node]))
         } else if subject.log.votes(node) {
             Some(Problem::StillRunning(node))
         } else if lost.is_some() {

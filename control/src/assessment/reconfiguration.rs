@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::slice;
 
 use quorum::goal::{SurvivalGoal, Survive};
-use quorum::{Configuration, NodeId, Voters};
+use quorum::{Configuration, Member, NodeId, Voters};
 use storage::machine::{AdoptedPlacement, Keyspace};
 
 use super::readiness::{find_unready, is_new};
@@ -33,15 +33,35 @@ pub(super) fn assess(subject: &Subject<'_>, change: &Reconfiguration, assessment
     }
 }
 
+/// Returns whether a change of `default` from `present` to `next` can have findings for this keyspace. A view may omit
+/// the other keyspaces, so that they stay idle, and so that the change does not wait for those without a leader.
+#[must_use]
+pub fn may_affect(row: &Keyspace, present: &Configuration, next: &Configuration) -> bool {
+    let listed = row.newest();
+    // The catalogue does not list the members that a move has yet to retire.
+    let is_moving = row.placement.as_ref().is_some_and(|placement| !placement.met);
+    let may_vote = |member: &Member| member.role.votes() && (is_moving || row.allows(&member.region));
+    next.member_changes(present).iter().any(|(member, _)| {
+        listed
+            .as_ref()
+            .is_none_or(|listed| listed.member(member.node).is_some())
+            || may_vote(member)
+            || present.member(member.node).is_some_and(may_vote)
+    })
+}
+
 /// Checks whether the log needs a member that its peers would no longer reach.
 fn find_disconnection(subject: &Subject<'_>, change: &Reconfiguration) -> Option<Problem> {
     let mut disconnected = subject.disconnected(&change.unreachable);
     disconnected.retain(|node| !is_new(subject.present, &change.next, *node));
+    // M3: a running process is disconnected when its replacement starts, which may be before the change is complete.
+    let mut lost = subject.voting();
+    lost.retain(|node| disconnected.contains(node) || is_new(subject.present, &change.next, *node));
     let voters = |nodes: &BTreeSet<NodeId>| Voters::new(slice::from_ref(&change.next), |node| nodes.contains(&node));
     // Peers use the new addresses as soon as the change is chosen, so both configurations need their quorums.
     let missing = |nodes: BTreeSet<NodeId>| {
         MissingQuorum::newly(&voters(&nodes), &voters(&(&nodes - &disconnected)))
-            .or_else(|| subject.quorum_needing(&nodes, &disconnected))
+            .or_else(|| subject.quorum_needing(&nodes, &lost))
     };
     if let Some(missing) = missing(subject.holders()) {
         return Some(Problem::QuorumLost(missing));

@@ -76,6 +76,16 @@ impl<'a> Subject<'a> {
             .or_else(|| self.quorum_needing(&(&voting - &self.in_maintenance()), lost))
     }
 
+    /// Checks whether a deleted keyspace could be undeleted without the disks of `lost`. A node that is down may have
+    /// lost its disk as well.
+    pub(super) fn find_undelete_loss(&self, lost: &BTreeSet<NodeId>) -> Option<Problem> {
+        if let Some(missing) = self.quorum_needing(&self.holders(), lost) {
+            return Some(Problem::UndeleteLost(missing));
+        }
+        self.quorum_needing(&(&self.voting() | lost), lost)
+            .map(Problem::Unavailable)
+    }
+
     /// M2: returns whether the log has no leader, and too few disks to ever elect one. No change makes that worse.
     pub(super) fn is_lost(&self) -> bool {
         self.log.voting.is_none() && self.voters(&self.holders()).missing_quorum().is_some()

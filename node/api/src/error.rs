@@ -87,7 +87,7 @@ pub fn from_failure(failure: RequestError, status: &NodeStatus) -> Status {
         }),
         RequestError::Refused(RejectionReason::Change(objection)) => Status::failed_precondition(objection.to_string()),
         RequestError::MemberNotReady(_) => Status::failed_precondition(format!("synod: {failure}")),
-        RequestError::FollowsCluster(_) | RequestError::OutsidePlacement(_) | RequestError::NeededByPlacement(_) => {
+        RequestError::OutsidePlacement(_) => {
             Status::failed_precondition(format!("synod: {}", failure.with_advice(status)))
         }
         RequestError::Refused(RejectionReason::NoSpace) => {

@@ -44,19 +44,26 @@ pub(crate) fn invalid_usage(command: &str, error: impl Into<Error>) -> ExitCode 
 
 fn failure_json(error: &Error) -> Value {
     let risks = error.downcast_ref().map(UnacceptedRisksError::names);
-    json!({ "step": "failed", "text": format!("{error:#}"), "risks": risks.unwrap_or_default() })
+    let mut line = json!({ "step": "failed", "text": format!("{error:#}"), "risks": risks.unwrap_or_default() });
+    if let Some(UnacceptedRisksError { keyspaces, .. }) = error.downcast_ref() {
+        line["keyspaces"] = json!(keyspaces);
+    }
+    line
 }
 
 #[cfg(test)]
 mod tests {
     use anyhow::anyhow;
+    use control::assessment::Risk;
 
     use super::*;
-    use crate::quorum::risk::RiskKind;
 
     #[test]
     fn a_rejection_lists_its_risks_in_json_and_in_the_message() {
-        let rejection = Error::new(UnacceptedRisksError(vec![RiskKind::OneZone, RiskKind::Behind]));
+        let rejection = Error::new(UnacceptedRisksError {
+            risks: vec![Risk::OneZone, Risk::Behind],
+            keyspaces: vec!["orders".to_owned()],
+        });
         let message = rejection.to_string();
         assert!(
             message.ends_with("To accept it: --accept-risk one-zone --accept-risk behind"),
@@ -64,7 +71,7 @@ mod tests {
         );
         assert_eq!(
             failure_json(&rejection.context("orders")),
-            json!({ "step": "failed", "text": format!("orders: {message}"), "risks": ["one-zone", "behind"] })
+            json!({ "step": "failed", "text": format!("orders: {message}"), "risks": ["one-zone", "behind"], "keyspaces": ["orders"] })
         );
     }
 

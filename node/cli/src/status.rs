@@ -2,6 +2,7 @@
 
 mod continuous_backup;
 mod placement;
+mod verdict;
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -9,7 +10,9 @@ use std::time::Duration;
 use clap::Args;
 use client::survey::admin::{RequestError, keyspace_of};
 use client::survey::keyspace_endpoints::KeyspaceEndpoints;
-use client::survey::keyspaces::{self, KeyspaceHealth, KeyspaceSummary};
+use client::survey::keyspaces::{self, KeyspaceSummary};
+use client::survey::verdict::{VerdictError, fetch as fetch_verdict, fetch_from};
+use control::verdict::Verdict;
 use quorum::Configuration;
 use quorum::goal::find_improvement;
 use quorum::latency::RoundTrips;
@@ -24,22 +27,26 @@ use super::quorum::cluster_status::{ClusterStatus, Endpoints};
 
 /// Shows the state of the cluster and of each node
 ///
-/// The first line says whether the cluster works and which failures it can still survive. It counts votes, so a node
-/// with a full disk counts as down. If there are keyspaces besides `default`, one line per keyspace follows. The
-/// command finds the other members at their configured addresses, and also lists nodes that do not respond.
+/// The first line says whether every keyspace works, and which failures all of them can still survive. It counts votes,
+/// so a node with a full disk counts as down. If there are keyspaces besides `default`, one line per keyspace follows.
+/// The command finds the other members at their configured addresses, and also lists nodes that do not respond.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The JSON output covers only the given endpoints; `synod quorum show -o json` has the state of the whole cluster.
+The JSON output has the status of each given endpoint, and its verdict over all keyspaces.
 
 Examples:
   synod status
+  synod status --check
   synod status --endpoints 10.1.0.1:7480,10.2.0.1:7480 -o json
 
-Exit codes: 0 at least one Synod node responded; 1 none did.")]
+Exit codes: 0 at least one Synod node responded; 1 none did, or --check has failed.")]
 pub(super) struct Arguments {
     /// Output format
     #[arg(short, long, value_enum, default_value = "table")]
     output: PrintFormat,
+    /// Exits with 0 only if every keyspace is known to work, or the one other than `default` that is selected
+    #[arg(long)]
+    check: bool,
     #[command(flatten)]
     admin: KeyspaceEndpoints,
 }
@@ -49,13 +56,14 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
     let widened = placement::with_replicas(&arguments.admin, &asked);
     let asked = widened.as_ref().map_or(asked, Endpoints::fetch_statuses);
     let answered = asked.iter().any(|(_, response)| parse_status(response).is_some());
-    match arguments.output {
+    let timeout = arguments.admin.timeout;
+    let verdict = match arguments.output {
         PrintFormat::Table => {
             let mut rows: Vec<NodeRow> = asked
                 .iter()
                 .map(|(endpoint, response)| NodeRow::new(endpoint, response))
                 .collect();
-            let (sentence, keyspaces) = overview(&asked, arguments.admin.timeout, &mut rows);
+            let (sentence, keyspaces, verdict) = overview(&asked, timeout, &mut rows);
             println!("{sentence}");
             if !keyspaces.is_empty() {
                 println!("{}", keyspace_table(keyspaces));
@@ -71,14 +79,35 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
                     Ok(_) => {}
                 }
             }
+            verdict
         }
         PrintFormat::Json => {
             let nodes: Vec<_> = asked
                 .iter()
-                .map(|(endpoint, response)| to_json(endpoint, response))
+                .map(|(endpoint, response)| to_json(endpoint, response, timeout))
                 .collect();
             println!("{:#}", serde_json::Value::Array(nodes));
+            match ClusterStatus::from_statuses(parse_statuses(&asked), Vec::new()) {
+                Ok(mut live) if arguments.check => {
+                    live.discover_members(timeout);
+                    fetch_verdict(&live, timeout)
+                }
+                _ => Err(VerdictError::NoMember),
+            }
         }
+    };
+    if arguments.check {
+        // The nodes outside a keyspace's regions give no status of it, but they judge it.
+        let outside = asked.iter().find(|(_, response)| placement::is_outside(response));
+        let verdict = verdict.or_else(|error| fetch_from(outside.ok_or(error)?.0, timeout));
+        let name = asked.first().and_then(|(endpoint, _)| keyspace_of(endpoint));
+        return match verdict::check(verdict, name) {
+            Ok(()) => ExitCode::SUCCESS,
+            Err(error) => {
+                eprintln!("synod status: {error}");
+                ExitCode::FAILURE
+            }
+        };
     }
     if answered { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
@@ -88,20 +117,25 @@ fn parse_status(response: &Result<String, RequestError>) -> Option<NodeStatus> {
     serde_json::from_str(response.as_ref().ok()?).ok()
 }
 
-/// Returns the cluster summary and one line per keyspace. Also adds rows for the members that were not among the given
-/// endpoints.
+/// Returns the endpoints at which a node has responded, with their statuses.
+fn parse_statuses(asked: &[(&str, Result<String, RequestError>)]) -> Vec<(String, NodeStatus)> {
+    let responses = asked.iter();
+    responses
+        .filter_map(|(endpoint, response)| Some(((*endpoint).to_owned(), parse_status(response)?)))
+        .collect()
+}
+
+/// Returns the cluster summary, one line per keyspace, and the verdict. Also adds rows for the members that were not
+/// among the given endpoints.
 fn overview(
     asked: &[(&str, Result<String, RequestError>)],
     timeout: Duration,
     rows: &mut Vec<NodeRow>,
-) -> (String, Vec<KeyspaceSummary>) {
-    let nodes = asked
-        .iter()
-        .filter_map(|(endpoint, response)| Some(((*endpoint).to_owned(), parse_status(response)?)));
-    let nodes: Vec<_> = nodes.collect();
+) -> (String, Vec<KeyspaceSummary>, Result<Verdict, VerdictError>) {
+    let nodes = parse_statuses(asked);
     if nodes.is_empty() {
         let nothing = "no node responds, so the state of the cluster is unknown";
-        return (nothing.to_owned(), Vec::new());
+        return (nothing.to_owned(), Vec::new(), Err(VerdictError::NoMember));
     }
     let named = nodes.len();
     match ClusterStatus::from_statuses(nodes, Vec::new()) {
@@ -127,19 +161,23 @@ fn overview(
                     ..NodeRow::without_status("-", &health)
                 }
             }));
-            let keyspaces = keyspaces::summarize_all(&live, timeout);
+            let mut keyspaces = keyspaces::summarize_all(&live, timeout);
+            let verdict = fetch_verdict(&live, timeout);
+            if let Ok(verdict) = &verdict {
+                verdict::apply(verdict, &mut keyspaces);
+            }
             (
-                now.summary()
-                    + &keyspace_warnings(&keyspaces)
+                verdict::summary(&now, verdict.as_ref(), keyspace_of(&live.nodes[0].0), &keyspaces)
                     + &placement::summary(&keyspaces)
                     + &goals(&live, &keyspaces)
                     + &reads(&live, &keyspaces)
                     + &continuous_backup::summary(&live, &keyspaces)
                     + &advice(&live, &now),
                 keyspaces,
+                verdict,
             )
         }
-        Err(error) => (error.to_string(), Vec::new()),
+        Err(error) => (error.to_string(), Vec::new(), Err(VerdictError::NoMember)),
     }
 }
 
@@ -184,26 +222,6 @@ fn reads(live: &ClusterStatus, keyspaces: &[KeyspaceSummary]) -> String {
     keyspaces.iter().filter_map(line).collect()
 }
 
-/// Returns warnings to append to the summary line. That line describes only `default`, so the warnings count the other
-/// keyspaces that are in a worse condition.
-fn keyspace_warnings(keyspaces: &[KeyspaceSummary]) -> String {
-    let Some((default, others)) = keyspaces.split_first() else {
-        return String::new();
-    };
-    let faults = [
-        (KeyspaceHealth::Unavailable, "WRITES DO NOT WORK"),
-        (KeyspaceHealth::Degraded, "NOT EVERY NODE VOTES"),
-    ];
-    let worse = faults.into_iter().filter(|(condition, _)| *condition > default.health);
-    let text = worse.map(
-        |(condition, fault)| match others.iter().filter(|line| line.health == condition).count() {
-            0 => String::new(),
-            count => format!("; {fault} in {count} of the keyspaces below"),
-        },
-    );
-    text.collect()
-}
-
 fn keyspace_table(keyspaces: Vec<KeyspaceSummary>) -> Table {
     let known = |text: String| if text.is_empty() { "-".to_owned() } else { text };
     let mut table = Builder::default();
@@ -242,10 +260,13 @@ fn keyspace_table(keyspaces: Vec<KeyspaceSummary>) -> Table {
     table
 }
 
-/// Returns a node's complete status as JSON, together with its endpoint.
-fn to_json(endpoint: &str, response: &Result<String, RequestError>) -> serde_json::Value {
+/// Returns a node's complete status as JSON, together with its endpoint and its verdict, which may be null.
+fn to_json(endpoint: &str, response: &Result<String, RequestError>, timeout: Duration) -> serde_json::Value {
     let error = match response.as_deref().map(serde_json::from_str::<serde_json::Value>) {
-        Ok(Ok(status)) => return serde_json::json!({ "endpoint": endpoint, "status": status }),
+        Ok(Ok(status)) => {
+            let verdict = fetch_from(endpoint, timeout).ok();
+            return serde_json::json!({ "endpoint": endpoint, "status": status, "verdict": verdict });
+        }
         Ok(Err(error)) => format!("the response is not JSON: {error}"),
         Err(error) => error.to_string(),
     };
@@ -305,9 +326,11 @@ impl NodeRow {
             Some(reason) if reason != Abstention::Untrusted || status.leader.is_some() => format_abstention(reason),
             _ => health,
         };
-        let health = match status.may_stop {
-            Some(epoch) => format!("removed in epoch {epoch}: may be switched off"),
-            None => health,
+        let health = match (status.may_stop, status.needed_by.as_deref()) {
+            (Some(_), Some([])) => "removed: may be switched off".to_owned(),
+            (Some(_), Some(keyspaces)) => format!("removed, but STILL NEEDED by {}", keyspaces.join(", ")),
+            (Some(_), None) => "removed".to_owned(),
+            (None, _) => health,
         };
         let health = if status.draining { "draining".to_owned() } else { health };
         let health = match (&status.snapshot_trouble, &status.catching_up) {

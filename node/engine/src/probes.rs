@@ -59,7 +59,7 @@ pub enum ProbeError {
     #[error("this node is about to stop: it is being drained")]
     Draining,
     /// The configuration with this epoch has removed the node.
-    #[error("this node was removed in epoch {0} and can be shut down")]
+    #[error("this node was removed: it is not a member in epoch {0}")]
     Removed(u64),
     /// The keyspace rejects clients during a restore or a migration; the text is [`NodeStatus::closed_reason`].
     #[error("{0}")]

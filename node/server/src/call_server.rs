@@ -7,9 +7,9 @@ use status::NodeStatus;
 use tokio::sync::{Semaphore, mpsc};
 use transport::IncomingCall;
 
+use crate::admin::keyspaces::KeyspaceAdmin;
 use crate::calls::{CallRequest, CallResponse};
 use crate::cluster_logs::ClusterLogs;
-use crate::http::keyspaces::KeyspaceAdmin;
 use crate::self_join::JoinHandler;
 use crate::serving_check::ServingCheck;
 
@@ -47,6 +47,9 @@ pub(crate) async fn run(
                     }
                     (Ok(CallRequest::Keyspaces(names)), _) => {
                         CallResponse::Keyspaces(keyspaces.served_statuses(&names))
+                    }
+                    (Ok(CallRequest::Reports(ids)), _) => {
+                        CallResponse::Reports(logs.directory.reports(&ids, &logs.default.status()))
                     }
                     (Ok(CallRequest::ChangeKeyspace(request)), _) => keyspaces.serve_forwarded(request).await,
                     (Ok(CallRequest::Serving(query)), _) => CallResponse::Serving(serving_check.report(&query).await),

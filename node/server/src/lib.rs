@@ -41,6 +41,7 @@ use tokio::sync::{Semaphore, watch};
 use tracing::{info, warn};
 use transport::wire::VersionRange;
 
+use crate::admin::assessor::ClusterAssessor;
 use crate::calls::CallClient;
 use crate::cluster_logs::ClusterLogs;
 use crate::directory::KeyspaceDirectory;
@@ -168,6 +169,10 @@ async fn serve(settings: Arc<Settings>, start: StartOptions, stop_signal: stop::
         directory: KeyspaceDirectory::default(),
         caller: CallClient::new(&settings, transport.clone()),
     };
+    tokio::spawn(admin::removal::log_until_dispensable(
+        logs.default.clone(),
+        logs.directory.clone(),
+    ));
     tokio::spawn(superseded::disconnect_when_superseded(
         logs.default.clone(),
         me,
@@ -186,6 +191,7 @@ async fn serve(settings: Arc<Settings>, start: StartOptions, stop_signal: stop::
         drain: drain.clone(),
         transport: transport.clone(),
         renewals,
+        assessor: Arc::new(ClusterAssessor(logs.clone())),
         logs,
         maintenance: absence,
     };

@@ -7,6 +7,7 @@ use api::{Api, KeyspaceResolver, KeyspaceServices};
 use base::failure::{FatalError, during};
 use engine::drain::{DrainHandle, DrainSignals};
 use engine::metrics::{ApiMetrics, NodeGauges, QuorumAnalyzer, QuorumGauges, RecentStats, RenewalMetrics};
+use engine::requests::ChangeAssessor;
 use prometheus::Registry;
 use settings::Settings;
 use storage::machine::RequestLimits;
@@ -15,10 +16,10 @@ use tokio::sync::watch;
 use tracing::error;
 use transport::Transport;
 
+use crate::admin::keyspaces::KeyspaceAdmin;
 use crate::cluster_logs::ClusterLogs;
-use crate::directory::{AdminState, OpenKeyspace, OtherKeyspaces};
+use crate::directory::{AdminState, Observer, OpenKeyspace, OtherKeyspaces};
 use crate::group::GroupHandles;
-use crate::http::keyspaces::KeyspaceAdmin;
 use crate::http::{self, KeyspaceRouteSources};
 use crate::keyspaces::HostResolver;
 use crate::maintenance::{self, MaintenanceManager};
@@ -61,6 +62,7 @@ pub(super) struct ServiceBuilder {
     pub(super) transport: Transport,
     pub(super) renewals: RenewalMetrics,
     pub(super) logs: ClusterLogs,
+    pub(super) assessor: Arc<dyn ChangeAssessor>,
     pub(super) maintenance: Arc<MaintenanceManager>,
     pub(super) serving_check: Arc<ServingCheck>,
 }
@@ -97,6 +99,7 @@ impl ServiceBuilder {
             present: handles.current_state.clone(),
             node: settings.node,
             names: names.clone(),
+            observer: Observer::new(self.logs.caller.clone()),
         };
         let sponsor = self_join::start(settings, &self.logs, &others);
         let (api, pages) = self.build_services(settings, handles, registry, Some(others));
@@ -229,6 +232,11 @@ impl ServiceBuilder {
         registry: Registry,
         others: Option<OtherKeyspaces>,
     ) -> (Api, Arc<AdminState>) {
+        let name = settings
+            .keyspace_name()
+            .unwrap_or(settings::keyspace::DEFAULT)
+            .to_owned();
+        handles.requests.set_assessor(name, Arc::downgrade(&self.assessor));
         let metrics = ApiMetrics::new(&registry);
         let identity = api::MemberIdentity {
             cluster: settings.cluster_id().0,

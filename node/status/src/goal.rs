@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use control::system_chooser::ChooserGoal;
 use quorum::goal::{SurvivalGoal, Survive};
 use quorum::latency::RoundTrips;
 use serde::{Deserialize, Serialize};
@@ -62,14 +63,7 @@ impl GoalStatus {
     /// is ignored, because the keyspace is about to get another one.
     #[must_use]
     pub fn with_home(&self, home: &str, members: &[quorum::Member]) -> SurvivalGoal {
-        let can_lead = members
-            .iter()
-            .any(|member| member.role.leads() && member.region == home);
-        SurvivalGoal {
-            survive: self.survive,
-            home: can_lead.then(|| home.to_owned()),
-            adapt: self.adapt,
-        }
+        ChooserGoal::from(self).with_home(home, members)
     }
 }
 

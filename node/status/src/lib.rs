@@ -10,6 +10,7 @@ mod keyspace;
 mod memory;
 mod migration;
 mod reads;
+mod report;
 mod summary;
 mod system_chooser;
 
@@ -129,9 +130,13 @@ pub struct NodeStatus {
     /// The initial configuration of the log.
     #[serde(default)]
     pub genesis: Option<Proposal>,
-    /// If this node was removed and can be shut down, the epoch of the configuration that removed it.
+    /// If this log no longer needs this node, an epoch without the node: that of its removal, or a later one.
     #[serde(default)]
     pub may_stop: Option<u64>,
+    /// If this node was removed from the cluster, the keyspaces that still need it. It can be shut down once there are
+    /// none. Only `/v1/status` of `default` reports this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub needed_by: Option<Vec<String>>,
     /// Whether the node has recovered from disk and takes part in the log.
     pub recovered: bool,
     /// Seconds since the process started.

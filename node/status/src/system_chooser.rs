@@ -1,172 +1,29 @@
-//! Chooses the quorum system that goes with a change of members.
-//!
-//! Weights name nodes, so they must change in the same configuration as the voters. The commands, etcd's member API,
-//! self-join and the member sync of keyspaces all use [`SystemChooser`] for that.
+//! Converts a status into the input from which quorum systems are chosen.
 
-use quorum::goal::{GoalError, SurvivalGoal, Survive};
-use quorum::latency::RoundTrips;
-use quorum::resilience::FailureDomain;
-use quorum::{Clause, Configuration, ConfigurationErrors, Member, NodeId, Proposal, SystemSpec};
+use control::system_chooser::ChooserGoal;
+pub use control::system_chooser::{MemberFitError, SystemChooser};
+use quorum::NodeId;
 
 use super::{GoalStatus, NodeStatus};
 
-/// Chooses the quorum system for the next members of one log.
-#[derive(Clone, Debug, Default)]
-pub struct SystemChooser {
-    /// The log's goal.
-    pub goal: Option<GoalStatus>,
-    /// The log's home region; empty if it has none.
-    pub home: String,
-    /// The known round trips.
-    pub round_trips: RoundTrips,
-}
-
-/// The reason why no configuration has the wanted members.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum MemberFitError {
-    /// The members cannot meet the log's goal.
-    #[error(
-        "the new members could not meet the goal to survive a {survive}: {cause}. Change the members in another order, \
-         or change or end the goal first: synod keyspace goal --help"
-    )]
-    Goal {
-        /// The goal.
-        survive: Survive,
-        /// The reason why the members cannot meet it.
-        cause: GoalError,
-    },
-    /// The log has no goal, and no weights for the new members survive what the current ones do.
-    #[error(
-        "the current weights survive the loss of a {survive}, and none for the new members would: {cause}. \
-         To accept that, choose a system that names no nodes first: synod quorum apply --system majority"
-    )]
-    Weights {
-        /// What the current weights survive.
-        survive: Survive,
-        /// The reason why the new members cannot survive it.
-        cause: GoalError,
-    },
-    /// The members are invalid, or the quorum system does not fit them.
-    #[error("{0}")]
-    Invalid(ConfigurationErrors),
-}
-
-impl From<ConfigurationErrors> for MemberFitError {
-    fn from(faults: ConfigurationErrors) -> MemberFitError {
-        MemberFitError::Invalid(faults)
+impl From<&GoalStatus> for ChooserGoal {
+    fn from(status: &GoalStatus) -> ChooserGoal {
+        ChooserGoal {
+            survive: status.survive,
+            adapt: status.adapt,
+            lost: status.lost.iter().copied().map(NodeId).collect(),
+        }
     }
 }
 
-impl SystemChooser {
-    /// Returns the chooser for the log that has this status.
+impl NodeStatus {
+    /// Returns the chooser of quorum systems for this log.
     #[must_use]
-    pub fn of(status: &NodeStatus) -> SystemChooser {
+    pub fn system_chooser(&self) -> SystemChooser {
         SystemChooser {
-            goal: status.goal.clone(),
-            home: status.home.clone(),
-            round_trips: status.round_trips(),
+            goal: self.goal.as_ref().map(ChooserGoal::from),
+            home: self.home.clone(),
+            round_trips: self.round_trips(),
         }
     }
-
-    /// Returns the configuration that follows `present` with these members.
-    ///
-    /// # Errors
-    /// Fails if the members are invalid, or if no quorum system is found for them.
-    pub fn with_members(&self, present: &Configuration, members: Vec<Member>) -> Result<Configuration, MemberFitError> {
-        let system = self.system_for(present, &members)?;
-        Ok(present.followed_by(Proposal {
-            system: system.unwrap_or_else(|| present.spec().clone()),
-            members,
-            ..present.proposal().clone()
-        })?)
-    }
-
-    /// Derives the quorum system for `members`. Returns `None` if none is derived, because the voters stay the same, or
-    /// because the log has neither a goal nor weights that name nodes.
-    ///
-    /// Without a goal, the new weights survive the same kind of loss as the current ones, and add no risk.
-    ///
-    /// # Errors
-    /// Fails if the members are invalid, or cannot survive that loss.
-    pub fn system_for(
-        &self,
-        present: &Configuration,
-        members: &[Member],
-    ) -> Result<Option<SystemSpec>, MemberFitError> {
-        let (before, after) = (voters(present.members()), voters(members));
-        let same_nodes = before.iter().map(|it| it.node).eq(after.iter().map(|it| it.node));
-        let same_places = || {
-            let mut pairs = before.iter().zip(&after);
-            pairs.all(|(old, new)| (old.role, &old.region, &old.zone) == (new.role, &new.region, &new.zone))
-        };
-        let (goal, home) = match &self.goal {
-            Some(_) if same_nodes && same_places() => return Ok(None),
-            Some(goal) => (goal.clone(), self.home.clone()),
-            None if same_nodes => return Ok(None),
-            None => match self.implied_goal(present) {
-                Some(implied) => implied,
-                None => return Ok(None),
-            },
-        };
-        let members = &self.as_judged(present, members);
-        let (survive, wanted) = (goal.survive, goal.with_home(&home, members));
-        let derive = |lost: &[NodeId]| wanted.derive(members, lost, Some(present.spec()), &self.round_trips);
-        let lost = after.iter().map(|member| member.node);
-        let lost: Vec<NodeId> = lost.filter(|node| goal.lost.contains(&node.0)).collect();
-        let derived = match derive(&lost) {
-            // The leader decides whether it can make a change that needs lost nodes (R5).
-            Err(GoalError::TooManyLost { .. }) => derive(&[]),
-            derived => derived,
-        };
-        derived.map(Some).map_err(|cause| match cause {
-            GoalError::InvalidMembers(faults) => MemberFitError::Invalid(faults),
-            cause if self.goal.is_some() => MemberFitError::Goal { survive, cause },
-            cause => MemberFitError::Weights { survive, cause },
-        })
-    }
-
-    /// Returns the goal and the home region that weights of single nodes amount to, if they meet a goal.
-    fn implied_goal(&self, present: &Configuration) -> Option<(GoalStatus, String)> {
-        let SystemSpec::Weighted { of, .. } = present.spec() else {
-            return None;
-        };
-        if !of.iter().all(|(_, clause)| matches!(clause, Clause::Node(_))) {
-            return None;
-        }
-        // Only weights with which a region already commits alone may be replaced by others of that kind.
-        let (survive, home) = match present.hazards_of(FailureDomain::Region).into_iter().next() {
-            Some(hazard) => (Survive::Zone, hazard.unit.name),
-            None => (Survive::Region, self.home.clone()),
-        };
-        let goal = SurvivalGoal {
-            survive,
-            home: None,
-            adapt: false,
-        };
-        let judged = Configuration::new(Proposal {
-            members: self.as_judged(present, present.members()),
-            ..present.proposal().clone()
-        });
-        goal.is_met_by(&judged.ok()?)
-            .then(|| (GoalStatus::new(survive, false), home))
-    }
-
-    /// Returns the members as the derivation must see them. Weights without a goal may let one zone commit alone, as
-    /// in a cluster without zone labels. That risk is accepted, so each node then counts as a zone of its own.
-    fn as_judged(&self, present: &Configuration, members: &[Member]) -> Vec<Member> {
-        let mut members = members.to_vec();
-        if self.goal.is_none() && present.risk() == Some(FailureDomain::Zone) {
-            for member in &mut members {
-                member.zone = format!("node-{}", member.node);
-            }
-        }
-        members
-    }
-}
-
-/// Returns the voting members in the order of their numbers.
-fn voters(members: &[Member]) -> Vec<&Member> {
-    let mut voters: Vec<&Member> = members.iter().filter(|member| member.role.votes()).collect();
-    voters.sort_by_key(|member| member.node);
-    voters
 }

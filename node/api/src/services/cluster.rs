@@ -4,9 +4,9 @@
 //! regions. The region is passed in the URL: `http://10.2.0.3:7400?region=eu-west-1&zone=eu-west-1b&name=eu-3`. (Peers
 //! use QUIC, but etcdctl does not accept that scheme.) If all members are in one region, that region is the default.
 //!
-//! Changes that put acknowledged writes at risk are rejected here, because etcd's API has no field for accepting the
-//! risk; `synod member` and `synod quorum apply` have options for that. Changes that depend on members that are down
-//! are rejected for every client ([`RequestHandle::reconfigure`](engine::requests::RequestHandle)).
+//! Every change is assessed (M1), and etcd's API has no field for accepting a risk. As in etcd, a change may reduce the
+//! number of failures that the log tolerates. Any other risk is rejected; `synod member` and `synod quorum apply` have
+//! options to accept it.
 //!
 //! Clients recognise etcd's errors by their exact text. An error that also exists in etcd therefore keeps etcd's text,
 //! and the suggested fix is only logged. All other errors include the suggested fix.
@@ -14,8 +14,8 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use client::survey::region::new_region_risk;
-use engine::requests::RequestError;
+use control::assessment::{Refusal, Risk};
+use engine::requests::{AssessedChange, RequestError};
 use paxos::{ChangeRejection, RejectionReason, RiskWaivers};
 use proto::etcdserverpb::cluster_server::Cluster;
 use proto::etcdserverpb::{
@@ -24,7 +24,7 @@ use proto::etcdserverpb::{
 };
 use quorum::{Configuration, Epoch, Incarnation, NodeId, Proposal, Role};
 use settings::normalize::trimmed;
-use status::{Abstention, MemberFitError, MemberStatus, NodeStatus, SystemChooser};
+use status::{Abstention, MemberFitError, MemberStatus, NodeStatus};
 use storage::machine::Revision;
 use tonic::{Request, Response, Status};
 use tracing::warn;
@@ -57,8 +57,7 @@ impl Cluster for Api {
                 if taken(&peer.address) {
                     return Err(Status::failed_precondition("etcdserver: Peer URLs already exists"));
                 }
-                let used = |node| proposal.members.iter().any(|member| member.node == node);
-                let node = (1..).map(NodeId).find(|node| !used(*node)).unwrap_or(NodeId(u64::MAX));
+                let node = unused_node(proposal, self.status().genesis.as_ref());
                 let life = Incarnation(proposal.epoch.0);
                 let role = if request.is_learner { Role::Learner } else { Role::Voter };
                 let member = peer.to_member(node, life, role, &proposal.members)?;
@@ -204,11 +203,17 @@ impl Api {
             proposal.epoch = Epoch(proposal.epoch.0 + 1);
             let output = change(&mut proposal)?;
             let next = checked_configuration(&present, proposal.members, &self.status())?;
-            let asked = self
-                .inner
-                .requests
-                .reconfigure(next.clone(), RiskWaivers::NONE, deadline);
-            let Err(failure) = asked.await else {
+            let requests = &self.inner.requests;
+            let outcome = match requests.assess_reconfiguration(&next, false, deadline).await {
+                Ok(assessed) => {
+                    admit(&assessed).map_err(|refusal| refusal_error(&refusal, kind))?;
+                    self.check_auth_unchanged()?;
+                    let deadline = give_up_at.saturating_duration_since(Instant::now());
+                    requests.reconfigure(next.clone(), RiskWaivers::NONE, deadline).await
+                }
+                Err(failure) => Err(failure),
+            };
+            let Err(failure) = outcome else {
                 return Ok((next, output));
             };
             let has_time = Instant::now() + 2 * RETRY_INTERVAL < give_up_at;
@@ -224,26 +229,20 @@ impl Api {
 /// The pause before a change is repeated because the leader has changed the weights meanwhile.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Returns the configuration that follows `present` with these members, unless it is invalid or adds a risk.
+/// Returns the configuration that follows `present` with these members, unless it is invalid.
 fn checked_configuration(
     present: &Configuration,
     members: Vec<quorum::Member>,
     status: &NodeStatus,
 ) -> Result<Configuration, Status> {
-    let next = SystemChooser::of(status).with_members(present, members);
-    let next = next.map_err(|error| match error {
+    let next = status.system_chooser().with_members(present, members);
+    next.map_err(|error| match error {
         MemberFitError::Invalid(faults) => Status::failed_precondition(format!(
             "synod: the members and the quorum system would not be valid: {faults}. Correct the request, or change both together: synod quorum \
              apply FILE"
         )),
         error => Status::failed_precondition(format!("synod: {error}")),
-    })?;
-    match new_region_risk(present, &next) {
-        Some(risk) if !status.accepts_region_risk() => Err(Status::failed_precondition(format!(
-            "synod: {risk}; if that is accepted, use `synod member` or `synod quorum apply` with --accept-risk one-region"
-        ))),
-        _ => Ok(next),
-    }
+    })
 }
 
 /// The kind of a membership change, which selects the error text if the change is rejected.
@@ -254,18 +253,55 @@ enum ChangeKind {
     Other,
 }
 
+/// Returns etcd's error for a change that needs a member that is down or behind.
+fn unready_error(kind: ChangeKind) -> Status {
+    match kind {
+        ChangeKind::Promote => {
+            Status::failed_precondition("etcdserver: can only promote a learner member which is in sync with leader")
+        }
+        ChangeKind::Add | ChangeKind::Other => Status::unavailable("etcdserver: unhealthy cluster"),
+    }
+}
+
+/// Decides whether a client that cannot name risks may make the change.
+fn admit(assessed: &AssessedChange) -> Result<(), Refusal> {
+    let mut outages = assessed.risks_judged_by_client();
+    outages.retain(|risk| *risk != Risk::OneRegion);
+    assessed.admit(&outages)
+}
+
+fn refusal_error(refusal: &Refusal, kind: ChangeKind) -> Status {
+    let advised = refusal.with_advice("`synod member` or `synod quorum apply`");
+    warn!(reason = %advised, "membership change failed");
+    if refusal.is_temporary() {
+        return unready_error(kind);
+    }
+    Status::failed_precondition(format!("synod: {advised}"))
+}
+
+/// Returns the number for a member that is added in the epoch of `next`. It is above all numbers that this function has
+/// returned before, because clients repeat a removal by number.
+///
+/// No list of removed members exists. But a member's incarnation is the epoch in which it joined, and since then it has
+/// taken at least two epochs to add and remove each node with a higher number.
+fn unused_node(next: &Proposal, genesis: Option<&Proposal>) -> NodeId {
+    let known = next
+        .members
+        .iter()
+        .chain(genesis.iter().flat_map(|genesis| &genesis.members));
+    let highest = known.map(|member| {
+        let epochs_since = (next.epoch.0 - 1).saturating_sub(member.incarnation.0);
+        member.node.0.saturating_add(epochs_since / 2)
+    });
+    NodeId(highest.max().unwrap_or(0).saturating_add(1))
+}
+
 /// Converts the failure of a membership change to the matching etcd error. If etcd has no such error, the message gives
 /// the reason and a suggested fix.
 fn change_error(failure: RequestError, kind: ChangeKind, status: &NodeStatus) -> Status {
     let advised = failure.with_advice(status);
     warn!(reason = %advised, "membership change failed");
     let own = format!("synod: {advised}");
-    let unready = || match kind {
-        ChangeKind::Promote => {
-            Status::failed_precondition("etcdserver: can only promote a learner member which is in sync with leader")
-        }
-        ChangeKind::Add | ChangeKind::Other => Status::unavailable("etcdserver: unhealthy cluster"),
-    };
     // Clients retry when they get one of etcd's errors. Retrying is pointless if the cause is permanent, so such causes
     // get Synod's own error text.
     let is_permanent = |node: NodeId| {
@@ -281,13 +317,13 @@ fn change_error(failure: RequestError, kind: ChangeKind, status: &NodeStatus) ->
         .all(|member| !member.voter || status.votes(member.node));
     match failure {
         RequestError::MemberNotReady(node) if is_permanent(node) => Status::failed_precondition(own),
-        RequestError::MemberNotReady(_) => unready(),
+        RequestError::MemberNotReady(_) => unready_error(kind),
         RequestError::Refused(RejectionReason::Change(objection)) => match objection {
             ChangeRejection::Behind { .. } if kind == ChangeKind::Add && all_vote => Status::failed_precondition(
                 "synod: every write would wait for the new voter, which has not started. Add it with --learner, write its join document \
                  (synod member join NAME), start it, and then promote it",
             ),
-            ChangeRejection::Behind { .. } => unready(),
+            ChangeRejection::Behind { .. } => unready_error(kind),
             ChangeRejection::Pending { .. } | ChangeRejection::Unsettled { .. } => Status::unavailable(own),
             _ => Status::failed_precondition(own),
         },
@@ -422,6 +458,36 @@ mod tests {
         assert!(has_started(&newcomer, &status));
         status.members[0].started = Some(false);
         assert!(!has_started(&newcomer, &status), "an earlier member had that number");
+    }
+
+    /// Tries every sequence of `depth` additions, removals, replacements and other changes.
+    fn assert_numbers_grow(present: &Proposal, genesis: &Proposal, highest: NodeId, depth: u32) {
+        let mut next = present.clone();
+        next.epoch.0 += 1;
+        let (node, incarnation) = (unused_node(&next, Some(genesis)), Incarnation(next.epoch.0));
+        assert!(node > highest, "{node} is reused after {present:?}");
+        let Some(depth) = depth.checked_sub(1) else { return };
+        assert_numbers_grow(&next, genesis, highest, depth);
+        for index in 0..next.members.len() {
+            let mut changed = next.clone();
+            changed.members[index].incarnation = incarnation;
+            assert_numbers_grow(&changed, genesis, highest, depth);
+            changed.members.remove(index);
+            assert_numbers_grow(&changed, genesis, highest, depth);
+        }
+        next.members.push(quorum::Member {
+            node,
+            incarnation,
+            ..genesis.members[0].clone()
+        });
+        assert_numbers_grow(&next, genesis, node, depth);
+    }
+
+    #[test]
+    fn the_number_of_a_removed_member_is_not_reused() {
+        let genesis = r#"{"member":[{"node":1,"name":"n1","region":"r","address":"h:1"}]}"#;
+        let genesis: Proposal = serde_json::from_str(genesis).expect("a proposal");
+        assert_numbers_grow(&genesis, &genesis, NodeId(1), 8);
     }
 
     #[test]

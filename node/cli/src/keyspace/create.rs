@@ -5,7 +5,8 @@ use clap::Args;
 use client::survey::availability::Availability;
 use client::survey::cluster_status::ClusterStatus;
 use client::survey::placement::{allows, describe_regions};
-use client::survey::region::{commits_alone, new_region_risk};
+use client::survey::region::commits_alone;
+use control::assessment::new_region_risk;
 use quorum::goal::{SurvivalGoal, Survive};
 use quorum::latency::RoundTrips;
 use quorum::planner::plan_for_home;
@@ -303,6 +304,8 @@ impl<'a> KeyspaceSpec<'a> {
             after: wanted,
             round_trips: &round_trips,
             down: &Availability::evaluate(live).unavailable(),
+            assessment: None,
+            accept: self.accept,
         };
         self.print("info", comparison.table_with_titles(["default", self.name]).trim_end());
         if let regions @ [_, ..] = self.placement.regions() {
@@ -329,7 +332,7 @@ impl<'a> KeyspaceSpec<'a> {
             self.print("info", &text);
         }
         // The dry run of a migration must reject everything that the real run would reject.
-        check_risks(&comparison, self.accept, self.dry_run && !self.for_restore)
+        check_risks(&comparison, self.dry_run && !self.for_restore)
     }
 }
 

@@ -8,6 +8,7 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use client::survey::admin::{AdminCredentials, keyspace_of};
 use client::survey::availability::Availability;
 use client::survey::cluster_status::{ClusterStatus, Endpoints};
+use control::assessment::{AddedRisk, Risk};
 use quorum::goal::{SurvivalGoal, Survive};
 use quorum::resilience::FailureDomain;
 use quorum::{Configuration, NodeId, Proposal};
@@ -22,7 +23,7 @@ use crate::PrintFormat;
 use crate::output::print_step;
 use crate::quorum::apply::check_risks;
 use crate::quorum::comparison::ConfigComparison;
-use crate::quorum::risk::{AddedRisk, RiskKind, UnacceptedRisksError};
+use crate::quorum::risk::{RiskKind, UnacceptedRisksError};
 
 /// How long a command waits for the leader to put the goal in force.
 const IN_FORCE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -135,16 +136,18 @@ impl GoalRequest<'_> {
         let live = nodes.live(self.name)?;
         let (before, after) = (live.newest(), self.derive(&live)?);
         if !before.is_same(&after) {
+            let mut accept = self.accept.to_vec();
+            accept.extend(live.most_current().accepts_region_risk().then_some(RiskKind::OneRegion));
             let comparison = ConfigComparison {
                 before,
                 after: &after,
                 round_trips: &live.round_trips(),
                 down: &Availability::evaluate(&live).unavailable(),
+                assessment: None,
+                accept: &accept,
             };
             comparison.print(self.output, false);
-            let mut accept = self.accept.to_vec();
-            accept.extend(live.most_current().accepts_region_risk().then_some(RiskKind::OneRegion));
-            check_risks(&comparison, &accept, self.dry_run)?;
+            check_risks(&comparison, self.dry_run)?;
         }
         self.check_region_risk(&live, &after)?;
         if self.goal.home.is_none() && live.most_current().home.is_empty() {
@@ -201,27 +204,31 @@ impl GoalRequest<'_> {
     /// system that is derived now, `after`, has no such region: a later move or change of members asks nobody.
     pub(super) fn check_region_risk(&self, live: &ClusterStatus, after: &Configuration) -> Result<()> {
         let has_risk = |of: &Configuration| !of.hazards_of(FailureDomain::Region).is_empty();
-        let risk = AddedRisk {
+        let added = AddedRisk {
             description:
                 "with the goal to survive a zone, one region may come to commit alone when the members or the \
                           home change. Losing it could then lose acknowledged writes"
                     .to_owned(),
-            kind: RiskKind::OneRegion,
+            risk: Risk::OneRegion,
         };
         // If `after` has the risk, the comparison has reported it.
         let is_known = live.most_current().accepts_region_risk() || has_risk(live.newest()) || has_risk(after);
-        if self.goal.survive != Survive::Zone || is_known || risk.is_accepted(self.accept) {
+        if self.goal.survive != Survive::Zone || is_known || added.risk.is_accepted(&RiskKind::to_risks(self.accept)) {
             return Ok(());
         }
         let text = format!(
             "RISK: {}\n      to accept it, add --accept-risk one-region",
-            risk.description
+            added.description
         );
         print_step(self.output, "risk", &text);
         if self.dry_run {
             return Ok(());
         }
-        Err(UnacceptedRisksError(vec![risk.kind]).into())
+        Err(UnacceptedRisksError {
+            risks: vec![added.risk],
+            keyspaces: vec![self.name.to_owned()],
+        }
+        .into())
     }
 }
 

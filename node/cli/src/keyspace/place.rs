@@ -10,12 +10,12 @@ use clap::{ArgGroup, Args};
 use client::survey::availability::Availability;
 use client::survey::cluster_status::ClusterStatus;
 use client::survey::placement::describe_regions;
+use control::assessment::{AssessmentReport, Risk};
 use quorum::goal::Survive;
 use quorum::{Configuration, Proposal};
 use serde::Deserialize;
 use serde_json::json;
 use server::http::keyspaces::KeyspaceRequest;
-use server::http::reconfigure::ChangeRisk;
 use settings::parse_duration;
 use status::{KeyspaceStatus, PlacementStatus};
 
@@ -79,6 +79,8 @@ struct PlaceResponse {
     present: Proposal,
     planned: Proposal,
     version: u64,
+    /// Older nodes send none.
+    assessment: Option<AssessmentReport>,
 }
 
 impl PlaceArgs {
@@ -89,7 +91,7 @@ impl PlaceArgs {
         let before = Configuration::new(plan.present)?;
         let after = before.followed_by(plan.planned)?;
         if !before.is_same(&after) {
-            self.preview(&nodes, &live, [&before, &after], output)?;
+            self.preview(&nodes, &live, [&before, &after], plan.assessment.as_ref(), output)?;
         }
         if self.dry_run {
             let members: Vec<&str> = after.members().iter().map(|member| member.name.as_str()).collect();
@@ -122,9 +124,9 @@ impl PlaceArgs {
 
     fn send(&self, nodes: &KeyspaceClient<'_>, dry_run: bool) -> Result<PlaceResponse> {
         let choice = self.placement.choice();
-        let mut accept = RiskKind::to_request(&self.accept);
-        // New replicas always catch up before they vote.
-        accept.retain(|risk| *risk != ChangeRisk::Behind);
+        let mut accept = RiskKind::to_risks(&self.accept);
+        // A placement stores only these risks, and older nodes know no others.
+        accept.retain(|risk| matches!(risk, Risk::OneDisk | Risk::OneZone));
         let response = nodes.request_with_retries(&KeyspaceRequest::Place {
             name: self.name.clone(),
             regions: choice.regions.unwrap_or_default(),
@@ -143,15 +145,9 @@ impl PlaceArgs {
         nodes: &KeyspaceClient<'_>,
         live: &ClusterStatus,
         [before, after]: [&Configuration; 2],
+        assessment: Option<&AssessmentReport>,
         output: PrintFormat,
     ) -> Result<()> {
-        let comparison = ConfigComparison {
-            before,
-            after,
-            round_trips: &live.round_trips(),
-            down: &Availability::evaluate(live).unavailable(),
-        };
-        comparison.print(output, false);
         // Whoever set the goal to survive a zone has accepted that one region may commit alone.
         let goal = nodes.find(&self.name).and_then(|shown| shown.goal);
         let mut accept = self.accept.clone();
@@ -159,7 +155,16 @@ impl PlaceArgs {
             goal.filter(|goal| goal.survive == Survive::Zone)
                 .map(|_| RiskKind::OneRegion),
         );
-        check_risks(&comparison, &accept, self.dry_run)
+        let comparison = ConfigComparison {
+            before,
+            after,
+            round_trips: &live.round_trips(),
+            down: &Availability::evaluate(live).unavailable(),
+            assessment,
+            accept: &accept,
+        };
+        comparison.print(output, false);
+        check_risks(&comparison, self.dry_run)
     }
 }
 

@@ -1,5 +1,6 @@
 //! `synod quorum apply`: changes a cluster's configuration.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -8,15 +9,17 @@ use anyhow::{Result, anyhow, bail};
 use clap::Args;
 use client::survey::admin::AdminCredentials;
 use client::survey::keyspace_endpoints::KeyspaceEndpoints;
+use control::assessment::Risk;
 use quorum::{ChangeObstacle, Configuration};
 
 use settings::{document, parse_duration, text};
 use status::GoalStatus;
 
 use super::availability::Availability;
+use super::change_client::fetch_assessment;
 use super::cluster_status::ClusterStatus;
 use super::comparison::ConfigComparison;
-use super::risk::{AddedRisk, RiskKind, UnacceptedRisksError};
+use super::risk::{RiskKind, UnacceptedRisksError};
 use super::show::activation_status;
 use super::steps::Reconfiguration;
 use super::target::target_with_chooser;
@@ -32,7 +35,7 @@ cluster assigns epochs and incarnations itself. New voters join as learners, and
 up. If the keyspace has a survival goal, a file without `system` keeps it, and the system is derived for the new \
 members. --system, or a file with another `system`, ends the goal.
 
-A change is rejected if losing one disk, zone or region could then lose acknowledged writes or stop the cluster. To \
+A change is rejected if losing one disk, zone or region could then lose acknowledged writes or stop a keyspace. To \
 accept such a risk, pass the name from the error message, such as --accept-risk one-zone. The cluster stays \
 available during the change. Ctrl-C does not roll the change back, and running the command again resumes it.
 
@@ -150,18 +153,22 @@ fn change(
         }
     } else {
         let round_trips = live.round_trips();
+        let assessment = fetch_assessment(live, &common.admin, &common.operator, after, ends_goal)?;
+        let mut accept = common.accept.clone();
+        // A node's assessment already takes the goal of each keyspace into account.
+        if assessment.is_none() && live.most_current().accepts_region_risk() && !ends_goal {
+            accept.push(RiskKind::OneRegion);
+        }
         let comparison = ConfigComparison {
             before,
             after,
             round_trips: &round_trips,
             down: &Availability::evaluate(live).unavailable(),
+            assessment: assessment.as_ref(),
+            accept: &accept,
         };
         comparison.print(output, dry_run);
-        let mut accept = common.accept.clone();
-        if live.most_current().accepts_region_risk() && !ends_goal {
-            accept.push(RiskKind::OneRegion);
-        }
-        check_risks(&comparison, &accept, dry_run)?;
+        check_risks(&comparison, dry_run)?;
     }
     if dry_run {
         return Ok(());
@@ -180,25 +187,24 @@ fn change(
 
 /// Fails if the change is invalid, or has risks that are not accepted. New voters are not an obstacle, because they
 /// join as learners first.
-pub(crate) fn check_risks(change: &ConfigComparison<'_>, accept: &[RiskKind], dry_run: bool) -> Result<()> {
+pub(crate) fn check_risks(change: &ConfigComparison<'_>, dry_run: bool) -> Result<()> {
     for obstacle in change.after.obstacles(change.before) {
         if !matches!(obstacle, ChangeObstacle::Risk { .. } | ChangeObstacle::Unready { .. }) {
             bail!("rejected: {obstacle}");
         }
     }
-    let open = change.dangers().into_iter();
-    let open: Vec<AddedRisk> = open.filter(|danger| !danger.is_accepted(accept)).collect();
+    let open = change.open_findings();
+    if let Some(finding) = open.iter().find(|finding| finding.accept_risk.is_none()) {
+        bail!("rejected: {}", finding.reason);
+    }
     if open.is_empty() || dry_run {
         return Ok(());
     }
-    // List only the risks that are not already implied by an earlier risk in the list.
-    let mut names: Vec<RiskKind> = Vec::new();
-    for danger in &open {
-        if !danger.is_accepted(&names) {
-            names.push(danger.kind);
-        }
-    }
-    Err(UnacceptedRisksError(names).into())
+    let keyspaces: BTreeSet<&String> = open.iter().flat_map(|finding| &finding.keyspaces).collect();
+    bail!(UnacceptedRisksError {
+        risks: Risk::covering(open.iter().filter_map(|finding| finding.accept_risk)),
+        keyspaces: keyspaces.into_iter().cloned().collect(),
+    })
 }
 
 /// Returns the name and the TOML text of the requested configuration.

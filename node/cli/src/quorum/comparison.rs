@@ -2,6 +2,7 @@
 
 use std::fmt::Write;
 
+use control::assessment::{AssessmentReport, FindingReport, FollowingReport, added_risks};
 use quorum::latency::{LatencyPrediction, RoundTrips};
 use quorum::resilience::FailureDomain;
 use quorum::{ChangeObstacle, Configuration, NodeId, NodeSet, Phase, QuorumSystem};
@@ -11,7 +12,7 @@ use tabled::settings::Style;
 
 use super::describe;
 use super::estimate::predict;
-use super::risk::{AddedRisk, added_risks};
+use super::risk::{RiskKind, describe_keyspaces};
 use crate::PrintFormat;
 
 /// The configurations before and after a change.
@@ -21,6 +22,10 @@ pub(crate) struct ConfigComparison<'a> {
     pub(crate) round_trips: &'a RoundTrips,
     /// The nodes that are unreachable or do not vote.
     pub(crate) down: &'a [NodeId],
+    /// A node's assessment of the change. Without one, only the two configurations are compared.
+    pub(crate) assessment: Option<&'a AssessmentReport>,
+    /// The risks that the administrator accepts.
+    pub(crate) accept: &'a [RiskKind],
 }
 
 impl ConfigComparison<'_> {
@@ -107,13 +112,26 @@ impl ConfigComparison<'_> {
         for refusal in self.hard_obstacles() {
             writeln!(out, "REFUSED: {refusal}")?;
         }
-        for AddedRisk {
-            description: sentence,
-            kind: name,
-        } in self.dangers()
-        {
-            writeln!(out, "RISK: {sentence}")?;
-            writeln!(out, "      to accept it, add --accept-risk {}", name.name())?;
+        self.write_assessment(out)
+    }
+
+    fn write_assessment(&self, out: &mut String) -> std::fmt::Result {
+        for FollowingReport { keyspaces, changes } in self.following() {
+            writeln!(
+                out,
+                "as a result, {}{}",
+                changes.join(", "),
+                describe_keyspaces(keyspaces)
+            )?;
+        }
+        for finding in self.findings() {
+            let text = format!("{}{}", finding.reason, describe_keyspaces(&finding.keyspaces));
+            match finding.accept_risk {
+                _ if self.is_accepted(&finding) => writeln!(out, "RISK: {text}\n      accepted")?,
+                _ if finding.temporary => writeln!(out, "must wait: {}", finding.reason)?,
+                Some(risk) => writeln!(out, "RISK: {text}\n      to accept it, add --accept-risk {risk}")?,
+                None => writeln!(out, "REFUSED: {text}")?,
+            }
         }
         Ok(())
     }
@@ -126,9 +144,35 @@ impl ConfigComparison<'_> {
         obstacles
     }
 
-    /// Returns the risks that must be accepted with `--accept-risk`.
-    pub(crate) fn dangers(&self) -> Vec<AddedRisk> {
-        added_risks(self.before, self.after, self.down)
+    /// Returns the findings that prevent the change. The command waits for the temporary ones to end.
+    pub(crate) fn open_findings(&self) -> Vec<FindingReport> {
+        let mut findings = self.findings();
+        findings.retain(|finding| !finding.temporary && !self.is_accepted(finding));
+        findings
+    }
+
+    fn findings(&self) -> Vec<FindingReport> {
+        if let Some(assessment) = self.assessment {
+            return assessment.findings.clone();
+        }
+        let added = added_risks(self.before, self.after, self.down).into_iter();
+        let findings = added.map(|added| FindingReport {
+            keyspaces: Vec::new(),
+            reason: added.description,
+            accept_risk: Some(added.risk),
+            temporary: false,
+        });
+        findings.collect()
+    }
+
+    fn following(&self) -> &[FollowingReport] {
+        self.assessment.map_or(&[], |assessment| &assessment.following)
+    }
+
+    fn is_accepted(&self, finding: &FindingReport) -> bool {
+        finding
+            .accept_risk
+            .is_some_and(|risk| risk.is_accepted(&RiskKind::to_risks(self.accept)))
     }
 
     fn new_voter_names(&self) -> Vec<String> {
@@ -170,8 +214,15 @@ impl ConfigComparison<'_> {
         let hard_obstacles = self.hard_obstacles().into_iter();
         let hard_obstacles =
             hard_obstacles.map(|refusal| json!({ "reason": refusal.to_string(), "accept_risk": null }));
-        let dangers = self.dangers().into_iter();
-        let dangers = dangers.map(|danger| json!({ "reason": danger.description, "accept_risk": danger.kind.name() }));
+        let findings = self.findings();
+        let to_json = |finding: &FindingReport| {
+            json!({
+                "reason": finding.reason,
+                "accept_risk": finding.accept_risk,
+                "accepted": self.is_accepted(finding),
+                "keyspaces": finding.keyspaces,
+            })
+        };
         let side = |configuration: &Configuration| {
             let mut side = describe::to_json(configuration);
             side["epoch"] = json!(configuration.epoch());
@@ -183,7 +234,9 @@ impl ConfigComparison<'_> {
             "after": side(self.after),
             "fates": fates.collect::<Vec<_>>(),
             "must_catch_up": self.new_voter_names(),
-            "obstacles": hard_obstacles.chain(dangers).collect::<Vec<_>>(),
+            "obstacles": hard_obstacles.chain(findings.iter().filter(|it| !it.temporary).map(to_json)).collect::<Vec<_>>(),
+            "waits_for": findings.iter().filter(|it| it.temporary).map(to_json).collect::<Vec<_>>(),
+            "following": self.following(),
         })
     }
 }
@@ -275,6 +328,8 @@ mod tests {
             after: &after,
             round_trips: &round_trips,
             down: &[],
+            assessment: None,
+            accept: &[],
         };
         let text = comparison.table();
         let squeezed = text.split_whitespace().collect::<Vec<_>>().join(" ").replace("│ ", "");
@@ -291,6 +346,15 @@ mod tests {
         ] {
             assert!(squeezed.contains(part), "{part} is missing in\n{squeezed}");
         }
+        let accepted = ConfigComparison {
+            accept: &[RiskKind::OneDisk],
+            ..comparison
+        }
+        .table();
+        assert!(
+            accepted.contains("RISK: ") && !accepted.contains("--accept-risk"),
+            "{accepted}"
+        );
         let json = comparison.json();
         assert_eq!(json["after"]["predictions"][0]["commit_ms"], 0.9);
         assert_eq!(json["obstacles"][0]["accept_risk"], "one-zone");
@@ -307,6 +371,8 @@ mod tests {
             after: &after,
             round_trips: &RoundTrips::default(),
             down: &[],
+            assessment: None,
+            accept: &[],
         };
         let text = comparison.table();
         assert!(

@@ -2,6 +2,7 @@
 
 use std::fmt::Write;
 
+use control::assessment::added_risks;
 use quorum::Proposal;
 use quorum::planner::{ChoiceReason, FailureCounts, Plan, PlanChoice, PlanRequest};
 use quorum::resilience::FailureDomain;
@@ -11,7 +12,6 @@ use tabled::settings::Style;
 
 use super::comparison::format_millis;
 use super::plan::PlanInput;
-use super::risk::added_risks;
 use crate::keyspace::reads;
 
 /// The failure domains, in the order in which they are printed.
@@ -273,6 +273,6 @@ fn risks(ground: &PlanInput, best: &PlanChoice) -> Vec<String> {
     };
     added_risks(now, &after, &[])
         .iter()
-        .map(|danger| danger.kind.name())
+        .map(|added| added.risk.to_string())
         .collect()
 }

@@ -8,13 +8,14 @@ use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, bail};
-use client::survey::admin::{AdminCredentials, post, split_keyspace};
+use client::survey::admin::{AdminCredentials, split_keyspace};
 use indicatif::ProgressBar;
 use quorum::{Configuration, Member};
 use serde_json::{Value, json};
 use server::http::reconfigure::{ChangeRequest, ChangeResponse};
 use status::NodeStatus;
 
+use super::change_client;
 use super::cluster_status::{ClusterStatus, Endpoints};
 use super::risk::RiskKind;
 use crate::PrintFormat;
@@ -22,8 +23,8 @@ use crate::keyspace::{MembershipTracker, StuckKeyspace};
 
 /// How often the nodes are polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(150);
-/// Timeout for the response to a change request. It is longer than the node's own timeout.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
+/// The pause before a rejected change is requested again. Each request polls the keyspaces that it affects.
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// After a lost response, how long to watch for the change before requesting it again.
 const LOST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -250,17 +251,12 @@ impl Reconfiguration<'_> {
         };
         let request = ChangeRequest {
             configuration: configuration.proposal().clone(),
-            accept: RiskKind::to_request(self.accept),
+            accept: RiskKind::to_risks(self.accept),
             end_goal: self.ends_goal,
+            strict: true,
+            dry_run: false,
         };
-        let request = serde_json::to_string(&request)?;
-        let response = match post(endpoint, "/v1/reconfigure", &request, self.operator, REQUEST_TIMEOUT) {
-            Ok((_, body)) => serde_json::from_str::<ChangeResponse>(&body)
-                .map_err(|_| anyhow!("unexpected response from {endpoint}: {}", body.trim()))?,
-            Err(error) => ChangeResponse::Unknown {
-                reason: error.to_string(),
-            },
-        };
+        let response = change_client::send(endpoint, request, self.operator)?;
         let epoch = configuration.epoch();
         match response {
             ChangeResponse::Chosen { epoch, slot, from_slot } => {
@@ -276,7 +272,7 @@ impl Reconfiguration<'_> {
             }
             ChangeResponse::Refused { reason, again: true } => {
                 reporter.waiting(&format!("epoch {epoch} has to wait: {reason}"));
-                std::thread::sleep(POLL_INTERVAL);
+                std::thread::sleep(RETRY_INTERVAL);
                 Ok(false)
             }
             ChangeResponse::Refused { reason, again: false } => {
@@ -287,6 +283,9 @@ impl Reconfiguration<'_> {
                 } else {
                     Err(anyhow!("epoch {epoch} is rejected: {reason}"))
                 }
+            }
+            ChangeResponse::Assessed(_) => {
+                bail!("unexpected response from {endpoint}: it has only assessed the change")
             }
             ChangeResponse::Unknown { reason } => {
                 reporter.waiting(&format!(

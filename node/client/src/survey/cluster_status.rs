@@ -291,7 +291,7 @@ impl ClusterStatus {
     pub fn system_chooser(&self) -> SystemChooser {
         SystemChooser {
             round_trips: self.round_trips(),
-            ..SystemChooser::of(self.most_current())
+            ..self.most_current().system_chooser()
         }
     }
 

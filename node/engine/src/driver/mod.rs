@@ -536,10 +536,10 @@ impl Driver {
             }
             Event::InForce { epoch } => info!(%epoch, "new configuration is in effect"),
             Event::ConfigurationRetired { epoch, left } => {
-                info!(%epoch, ?left, "previous configuration retired, removed nodes can be shut down");
+                info!(%epoch, ?left, "previous configuration retired");
             }
             Event::MayStop { epoch } => {
-                warn!(%epoch, "this node was removed from the configuration and can be shut down")
+                warn!(%epoch, "this node was removed from the configuration of this log")
             }
             Event::LeftOut { epoch } => {
                 info!(%epoch, "stepping down: the current configuration does not allow this node to lead")

@@ -135,6 +135,7 @@ impl StatusPublisher {
                 })
                 .collect(),
             may_stop: status.may_stop.map(|epoch| epoch.0),
+            needed_by: None,
             trusted: status.trusted,
             reluctance: status.reluctance,
             goal: self.reader.goal().map(|record| goal_status(&record, &home)),

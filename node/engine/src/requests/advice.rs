@@ -10,15 +10,14 @@ impl RequestError {
     #[must_use]
     pub fn with_advice(self, status: &NodeStatus) -> String {
         let next = match self {
-            RequestError::MemberNotReady(node) => return format!("{self}. {}", status.wait_advice(node.0)),
-            RequestError::FollowsCluster(_) => {
-                "Make the change without --keyspace, and all keyspaces follow. To restrict one to regions: synod keyspace place"
+            RequestError::MemberNotReady(node) => {
+                return format!(
+                    "{self} (--accept-risk behind makes the change anyway). {}",
+                    status.wait_advice(node.0)
+                );
             }
             RequestError::StateIncomplete => "Try again, or use another node",
             RequestError::OutsidePlacement(_) => "To add the node's region: synod keyspace place",
-            RequestError::NeededByPlacement(_) => {
-                "`synod keyspace list` shows the regions of each keyspace. Add another node there first, move the keyspace (synod keyspace place), or delete it"
-            }
             RequestError::Refused(RejectionReason::Change(objection)) => advice_for(objection),
             RequestError::Refused(RejectionReason::NoLeader | RejectionReason::NoQuorum) => {
                 "Bring back the nodes that `synod status` names. If their disks are lost, see `synod recover`"

@@ -1,10 +1,9 @@
-//! Checks a configuration change against rules that the core does not know, before it is proposed.
+//! S6: checks every configuration change of a keyspace against the placement in its own log, whoever requests it.
 
 use std::time::Duration;
 
 use paxos::{ChangeRejection, RejectionReason};
-use quorum::{Configuration, Member};
-use status::NodeStatus;
+use quorum::{Configuration, Member, NodeId};
 use tokio::time::timeout;
 
 use super::{RequestError, RequestHandle};
@@ -12,35 +11,31 @@ use super::{RequestError, RequestHandle};
 /// How long a node waits to learn of the configuration that a change is meant to follow.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Takes the status, the newest and the proposed configuration, and returns the reason to reject the change, if any.
-type Check = dyn Fn(&NodeStatus, &Configuration, &Configuration) -> Option<RequestError> + Send + Sync;
+/// Takes the newest and the proposed configuration, and returns a new member that is outside the placement, if any.
+type FindOutsider = dyn Fn(&Configuration, &Configuration) -> Option<NodeId> + Send + Sync;
 
-/// A check of a log's configuration changes.
-pub struct ChangeFilter {
-    check: Box<Check>,
-    awaits_state: bool,
+/// The check of a keyspace's configuration changes against its placement.
+pub struct ChangeFilter(Box<FindOutsider>);
+
+impl RequestHandle {
+    /// Waits briefly until this node knows the configuration that `next` is meant to follow.
+    pub(super) async fn wait_for_predecessor(&self, next: &Configuration, deadline: Duration) {
+        let is_known = self.wait_for_status(|status| {
+            let newest = status.newest().map(|newest| newest.configuration.epoch.0);
+            newest.is_some_and(|newest| newest + 1 >= next.epoch().0)
+        });
+        // After a timeout, the caller rejects the change because of its epoch.
+        let _ = timeout(deadline.min(CATCH_UP_TIMEOUT), is_known).await;
+    }
 }
 
 impl ChangeFilter {
-    /// Creates a filter that uses whatever this node knows.
-    pub fn local(
-        check: impl Fn(&NodeStatus, &Configuration, &Configuration) -> Option<RequestError> + Send + Sync + 'static,
-    ) -> ChangeFilter {
-        ChangeFilter {
-            check: Box::new(check),
-            awaits_state: false,
-        }
-    }
-
-    /// S6: creates a filter that, for a change that adds a member, sees every command that was chosen before the
+    /// Creates a filter. For a change that adds a member, `find_outsider` sees every command that was chosen before the
     /// configuration that the change follows.
-    pub fn with_current_state(
-        check: impl Fn(&NodeStatus, &Configuration, &Configuration) -> Option<RequestError> + Send + Sync + 'static,
+    pub fn new(
+        find_outsider: impl Fn(&Configuration, &Configuration) -> Option<NodeId> + Send + Sync + 'static,
     ) -> ChangeFilter {
-        ChangeFilter {
-            awaits_state: true,
-            ..ChangeFilter::local(check)
-        }
+        ChangeFilter(Box::new(find_outsider))
     }
 
     pub(super) async fn check(
@@ -49,26 +44,18 @@ impl ChangeFilter {
         next: &Configuration,
         deadline: Duration,
     ) -> Result<(), RequestError> {
-        let has_predecessor = |status: &NodeStatus| {
-            let newest = status.newest().map(|newest| newest.configuration.epoch.0);
-            newest.is_some_and(|newest| newest + 1 >= next.epoch().0)
-        };
-        if self.awaits_state {
-            // If the wait times out, the change is rejected below.
-            let _ = timeout(deadline.min(CATCH_UP_TIMEOUT), log.wait_for_status(has_predecessor)).await;
-        }
+        log.wait_for_predecessor(next, deadline).await;
         let status = log.status();
         let Some(newest) = status.active_configurations().pop() else {
-            let unknown = RequestError::Refused(RejectionReason::NoLeader);
-            return if self.awaits_state { Err(unknown) } else { Ok(()) };
+            return Err(RequestError::Refused(RejectionReason::NoLeader));
         };
-        let verdict = || (self.check)(&status, &newest, next).map_or(Ok(()), Err);
+        let verdict = || (self.0)(&newest, next).map_or(Ok(()), |node| Err(RequestError::OutsidePlacement(node)));
         verdict()?;
         let is_new = |member: &Member| newest.index_of(member.node, member.incarnation).is_none();
-        if !self.awaits_state || !next.members().iter().any(is_new) {
+        if !next.members().iter().any(is_new) {
             return Ok(());
         }
-        if !has_predecessor(&status) {
+        if newest.epoch().0 + 1 < next.epoch().0 {
             let newest = newest.epoch();
             return Err(RequestError::Refused(RejectionReason::Change(ChangeRejection::Epoch {
                 newest,

@@ -13,15 +13,9 @@ pub enum RequestError {
     /// The configuration change was not executed, because the new configuration needs the given member, which is
     /// behind, down or not voting.
     MemberNotReady(NodeId),
-    /// The configuration change was not executed, because it alters the given node's membership in one keyspace only. A
-    /// keyspace copies its members from the cluster, so the change would be undone at once.
-    FollowsCluster(NodeId),
     /// The configuration change was not executed, because it adds the given node, which is outside the keyspace's
     /// placement (S6).
     OutsidePlacement(NodeId),
-    /// The configuration change was not executed, because the given node is the last one in the regions of a placed
-    /// keyspace that may lead.
-    NeededByPlacement(NodeId),
     /// The configuration change was not executed, because this node has no complete state to check it against.
     StateIncomplete,
     /// The request may or may not have been executed.
@@ -61,17 +55,8 @@ impl fmt::Display for RequestError {
                     "not done: the cluster would need node {node}, which has not caught up with the leader, or does not vote"
                 );
             }
-            RequestError::FollowsCluster(node) => {
-                return write!(
-                    f,
-                    "not done: every keyspace has the members of the cluster, so this change of node {node} would be undone at once"
-                );
-            }
             RequestError::OutsidePlacement(node) => {
                 return write!(f, "not done: node {node} is outside the regions in which this keyspace is placed");
-            }
-            RequestError::NeededByPlacement(node) => {
-                return write!(f, "not done: without node {node}, a keyspace would have no possible leader in its regions");
             }
             RequestError::StateIncomplete => "not done: this node does not know the keyspaces until it has caught up",
             RequestError::Unknown(UnknownOutcome::LeaderChanged) => "outcome unknown: the leader changed while it had the request",

@@ -18,6 +18,7 @@
 //! outcome, the client must decide.
 
 mod advice;
+mod assessor;
 mod change_filter;
 mod error;
 mod readiness;
@@ -35,6 +36,8 @@ use storage::machine::CommandResult;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::{Instant, timeout_at};
 
+use assessor::AssessorLink;
+pub use assessor::{AssessedChange, AssessmentFuture, ChangeAssessor};
 pub use change_filter::ChangeFilter;
 pub use error::RequestError;
 pub(crate) use readiness::decode_vote_check;
@@ -67,6 +70,7 @@ struct RequestHandleInner {
     early: Semaphore,
     status: watch::Sender<Arc<NodeStatus>>,
     change_filter: OnceLock<ChangeFilter>,
+    assessor: OnceLock<AssessorLink>,
 }
 
 /// Everything that is needed to queue an input. One lock protects it all, so that inputs are queued in the order of
@@ -157,6 +161,7 @@ pub fn open(clock: Clock, capacity: usize, status: NodeStatus) -> (RequestHandle
         early: Semaphore::new(capacity),
         status,
         change_filter: OnceLock::new(),
+        assessor: OnceLock::new(),
     });
     (RequestHandle { shared }, inbox)
 }

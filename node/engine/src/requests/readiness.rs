@@ -1,19 +1,10 @@
-//! Checks that the members on which a new configuration depends are running and voting.
-//!
-//! The core rejects a change only if the new configuration could not commit anything (R5). That check alone would allow
-//! promoting a learner that has never started, and the next node failure would then stop the cluster. So, as in etcd, a
-//! learner must catch up before it is promoted, and a new node may be added directly as a voter only while all voters
-//! are voting. Only the leader has this information, so other nodes query the leader.
-//!
-//! The core also treats every member that responds as available. So this module additionally rejects a change that
-//! needs a member that is not voting or is in maintenance (V6).
+//! Asks a log's leader which members vote now, and how far they are behind. Only the leader has this information.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use paxos::MemberId;
-use quorum::{Configuration, Member, NodeId, Phase, Proposal, Role, Voters};
-use status::{NodeStatus, short_of_votes};
+use control::assessment::MemberVotes;
+use quorum::{Configuration, NodeId};
 
 use super::{RequestError, RequestHandle};
 
@@ -32,56 +23,24 @@ impl RequestHandle {
         deadline: Duration,
     ) -> Result<(), RequestError> {
         let status = self.status();
-        let Some(newest) = status.newest() else {
+        let Some(present) = status.active_configurations().pop() else {
             return Ok(());
         };
-        let silent = self
-            .find_silent_voters(&status, next, deadline.min(LEADER_TIMEOUT))
-            .await;
-        if let Some(node) = needed_abstainer(&status, &newest.configuration, next, &silent) {
-            return Err(RequestError::MemberNotReady(node));
-        }
-        let role = |node: NodeId| {
-            let mut members = newest.configuration.members.iter();
-            members.find(|member| member.node == node).map(|member| member.role)
+        let nodes: Vec<NodeId> = present.members().iter().map(|member| member.node).collect();
+        let lag = self.query_lag(&nodes, deadline.min(LEADER_TIMEOUT)).await;
+        let lag = nodes.iter().zip(lag).filter_map(|(node, lag)| Some((*node, lag?)));
+        let votes = MemberVotes {
+            lag: lag.filter(|(node, _)| status.abstention(node.0).is_none()).collect(),
+            in_maintenance: nodes
+                .into_iter()
+                .filter(|node| status.is_in_maintenance(node.0))
+                .collect(),
         };
-        let voters = || next.members().iter().filter(|member| member.role.votes());
-        let with = |wanted: fn(Option<Role>) -> bool| {
-            let found = voters().map(|member| member.node);
-            found.filter(|node| wanted(role(*node))).collect::<Vec<_>>()
-        };
-        let promoted = with(|role| role == Some(Role::Learner));
-        let adds_voter = !with(|role| role.is_none()).is_empty();
-        let present = if adds_voter {
-            with(|role| role.is_some_and(Role::votes))
-        } else {
-            Vec::new()
-        };
-        if promoted.is_empty() && present.is_empty() {
-            return Ok(());
+        // If the change needs a node that is not a member yet, the core rejects it (R5), with better advice.
+        match votes.find_unready(&present, next) {
+            Some(node) if present.member(node).is_some() => Err(RequestError::MemberNotReady(node)),
+            _ => Ok(()),
         }
-        let asked: Vec<NodeId> = promoted.iter().chain(&present).copied().collect();
-        let behind = self.query_lag(&asked, deadline.min(LEADER_TIMEOUT)).await;
-        for (index, (node, behind)) in asked.into_iter().zip(behind).enumerate() {
-            let most = if index < promoted.len() { next.alpha() } else { u64::MAX };
-            if behind.is_none_or(|behind| behind > most) || status.is_in_maintenance(node.0) {
-                return Err(RequestError::MemberNotReady(node));
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns the voters of `next` that appear to vote, but do not respond to the leader now. A node that has crashed
-    /// appears to vote for another election timeout.
-    async fn find_silent_voters(&self, status: &NodeStatus, next: &Configuration, timeout: Duration) -> Vec<NodeId> {
-        let voters = next.members().iter().filter(|member| member.role.votes());
-        let mut nodes: Vec<NodeId> = voters
-            .map(|member| member.node)
-            .filter(|node| status.votes(node.0))
-            .collect();
-        let voting = self.query_voters(&nodes, timeout).await;
-        nodes.retain(|node| voting.as_ref().is_some_and(|voting| !voting.contains(node)));
-        nodes
     }
 
     /// Asks the leader which of `members` can vote now. Returns `None` if no leader responds.
@@ -110,48 +69,6 @@ impl RequestHandle {
     }
 }
 
-/// Checks whether `next` needs a member that is `silent`, not voting or in maintenance, and returns it if so. That
-/// is the case if `next` cannot commit without these members, has no other possible leader, or cannot elect a leader
-/// without them although the current configuration, `present`, can.
-fn needed_abstainer(
-    status: &NodeStatus,
-    present: &Proposal,
-    next: &Configuration,
-    silent: &[NodeId],
-) -> Option<NodeId> {
-    let stays = |member: &Member| {
-        present
-            .members
-            .iter()
-            .any(|known| MemberId::of(known) == MemberId::of(member))
-    };
-    let abstains = |member: &Member| {
-        stays(member)
-            && (silent.contains(&member.node)
-                || status.abstention(member.node.0).is_some()
-                || status.is_in_maintenance(member.node.0))
-    };
-    let mut voters = next.members().iter().filter(|member| member.role.votes());
-    let abstainer = voters.find(|member| abstains(member))?;
-    let answers = |member: &Member| stays(member) && (status.votes(member.node.0) || abstains(member));
-    let elects = |present: Configuration| {
-        let stays = |node: NodeId| status.votes(node.0) && !status.is_in_maintenance(node.0) && !silent.contains(&node);
-        Voters::new(&[present], stays).has_quorum(Phase::One)
-    };
-    // As in the core, a new member or incarnation is assumed to be available for elections, because it cannot start
-    // before the change.
-    let is_needed = short_of_votes(next, Phase::Two, answers, abstains)
-        || short_of_votes(next, Phase::One, |member| answers(member) || !stays(member), abstains)
-            && Configuration::new(present.clone()).is_ok_and(elects);
-    let leaders = || {
-        next.members()
-            .iter()
-            .filter(|member| member.role.leads() && answers(member))
-    };
-    let only_leader = leaders().next().filter(|_| leaders().all(abstains));
-    only_leader.or(is_needed.then_some(abstainer)).map(|member| member.node)
-}
-
 /// Decodes the members from a vote check. Returns `None` for other queries.
 pub(crate) fn decode_vote_check(question: &[u8]) -> Option<Vec<NodeId>> {
     serde_json::from_slice(question.strip_prefix(VOTE_CHECK_TAG)?).ok()
@@ -161,8 +78,8 @@ pub(crate) fn decode_vote_check(question: &[u8]) -> Option<Vec<NodeId>> {
 mod tests {
     use base::clock::Clock;
     use paxos::{Input, Outcome, RiskWaivers, Slot};
-    use quorum::Epoch;
-    use status::{Abstention, ConfigurationStatus, MemberStatus};
+    use quorum::{Epoch, Proposal};
+    use status::{Abstention, ConfigurationStatus, MemberStatus, NodeStatus};
 
     use super::super::{ConfigChange, RequestInbox, open};
     use super::*;

@@ -2,3 +2,8 @@
 
 pub mod import;
 pub mod stop_intent;
+
+pub(crate) mod assessor;
+pub(crate) mod keyspaces;
+pub(crate) mod reconfigure;
+pub(crate) mod removal;

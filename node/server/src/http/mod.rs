@@ -5,6 +5,7 @@
 //! * `/health`: whether requests succeed, as in etcd. It fails without a leader; `?serializable=true` checks local
 //!   reads only.
 //! * `/metrics`, `/version`, `/v1/status`.
+//! * `/v1/verdict`: whether every keyspace works, and which failures all of them survive.
 //! * `/console/`: the console and its API (`console`).
 //! * `POST /v1/reconfigure`: changes the configuration ([`reconfigure`]).
 //! * `/v1/backup`: downloads a backup of the log.
@@ -121,7 +122,9 @@ fn router(pages: Arc<AdminState>, has_tls: bool) -> Router {
         &pages,
     );
     let of_the_node = drain.merge(console::router(&pages, has_tls)).with_state(pages.clone());
-    log_routes(pages).merge(of_the_node)
+    log_routes(pages.clone())
+        .merge(of_the_node)
+        .route("/v1/verdict", get(verdict).with_state(pages))
 }
 
 /// Returns the routes that every log has.
@@ -160,7 +163,10 @@ struct StatusResponse<'a> {
 
 async fn status(State(pages): State<Arc<AdminState>>) -> Response {
     run_blocking(move || {
-        let node = pages.requests.status();
+        let mut node = pages.requests.status();
+        if let Some(others) = pages.others.as_ref().filter(|_| node.may_stop.is_some()) {
+            Arc::make_mut(&mut node).needed_by = Some(crate::admin::removal::needed_by(&node, &others.directory));
+        }
         Json(StatusResponse {
             node: &node,
             recent: pages.recent.summary(),
@@ -172,19 +178,28 @@ async fn status(State(pages): State<Arc<AdminState>>) -> Response {
     .await
 }
 
+async fn verdict(State(pages): State<Arc<AdminState>>) -> Response {
+    match pages.verdict().await {
+        Ok(verdict) => Json(verdict).into_response(),
+        Err(error) => (StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n")).into_response(),
+    }
+}
+
 async fn metrics(State(pages): State<Arc<AdminState>>, headers: HeaderMap) -> Response {
     let open = wants_openmetrics(&headers);
-    run_blocking(move || exposition(&pages.with_others(pages.gather()), open)).await
+    let verdict = pages.verdict().await.ok();
+    run_blocking(move || exposition(&pages.with_others(pages.gather(), verdict.as_ref()), open)).await
 }
 
 /// Serves the metrics together with their etcd names.
 async fn metrics_with_etcd_names(State(pages): State<Arc<AdminState>>, headers: HeaderMap) -> Response {
     let open = wants_openmetrics(&headers);
+    let verdict = pages.verdict().await.ok();
     let all = move || {
         let own = pages.gather();
         // Only `default` gets etcd's names, because an etcd has a single keyspace.
         let renamed = etcd::with_etcd_names(&own);
-        let mut families = pages.with_others(own);
+        let mut families = pages.with_others(own, verdict.as_ref());
         families.extend(renamed);
         exposition(&families, open)
     };
@@ -329,6 +344,7 @@ mod tests {
                 present: Arc::default(),
                 node: quorum::NodeId(3),
                 names: Arc::new(api::DefaultKeyspaceResolver),
+                observer: Arc::default(),
             }),
         })
     }
@@ -374,6 +390,7 @@ mod tests {
             ("/v1/copy", "503", "this node is starting"),
             ("/v1/migration", "503", "this node is starting"),
             ("/v1/backup", "403", "by its address"),
+            ("/v1/verdict", "503", "cannot judge the cluster"),
             ("/v1/cluster", "503", "has not read its disk yet"),
             ("/console/v3/kv/range", "403", "by its address"),
         ] {

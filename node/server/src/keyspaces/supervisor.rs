@@ -24,7 +24,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 use tracing::{Instrument, debug, error, info, info_span, warn};
 
 use super::serving::{KeyspaceContext, ServiceFactory, serve};
-use super::{KeyspaceRoster, change_filter, data_dir, deletion_ages};
+use super::{KeyspaceRoster, data_dir, deletion_ages};
 use crate::directory::{KeyspaceDirectory, UnservedReason};
 use crate::group::{GroupHandles, NodeParts};
 use crate::serving_check::JoinGate;
@@ -90,8 +90,6 @@ impl KeyspaceSupervisor {
             openings: Semaphore::new(MAX_CONCURRENT_OPENS),
             is_removed: watch::Sender::new(false),
         };
-        let filter = change_filter::for_cluster(shared.default.current_state.clone());
-        shared.default.requests.filter_changes(filter);
         let shared = Arc::new(shared);
         let ages = deletion_ages::load(&shared.settings.data_dir);
         let mut supervisor = KeyspaceSupervisor {

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use control::assessment::Risk;
 use quorum::planner::plan_for_home;
-use quorum::resilience::FailureDomain;
-use quorum::{ChangeObstacle, Configuration, Member, Proposal, SystemSpec};
+use quorum::{Configuration, Member, Proposal, SystemSpec};
 use status::{MemberFitError, SystemChooser};
 use storage::machine::{Keyspace, PlacementRule};
 
@@ -42,7 +42,8 @@ impl MovePlanner<'_> {
             let advice = format!("change or end that goal first: synod keyspace goal {name} --help");
             if requested.is_some() {
                 return Err(refused(format!(
-                    "the quorum system of {name} is derived from its goal ({goal}). Omit --system, or {advice}"
+                    "the quorum system of {name} is derived from its goal (survive a {}). Omit --system, or {advice}",
+                    goal.survive
                 )));
             }
             return self.target(rule).map_err(|fault| match fault {
@@ -95,36 +96,15 @@ impl MovePlanner<'_> {
         (voters(&kept) == voters(members) && kept.risk() == members.risk() && !is_for_old_home).then_some(kept)
     }
 
-    /// R7: checks that the leader may accept the risks of the planned configuration.
-    pub(super) fn check_risks(&self, rule: &PlacementRule, planned: &Configuration) -> Result<(), KeyspaceError> {
-        let (unit, risk) = match unaccepted_risk(&self.placed(rule), self.present, planned, self.cluster) {
-            None => return Ok(()),
-            Some(FailureDomain::Node) => ("disk", "one-disk"),
-            Some(_) => ("zone", "one-zone"),
-        };
-        Err(KeyspaceError::permanent(format!(
-            "in these regions, the loss of one {unit} could lose acknowledged writes of {}. Add a region, or --accept-risk {risk}",
-            self.row.name
-        )))
+    /// R7: returns the risks that the keyspace's leader accepts under `rule`.
+    pub(super) fn waived_risks(&self, rule: &PlacementRule) -> Vec<Risk> {
+        let waivers = self.placed(rule).waivers(self.cluster);
+        let risks = [
+            waivers.one_disk.then_some(Risk::OneDisk),
+            waivers.one_zone.then_some(Risk::OneZone),
+        ];
+        risks.into_iter().flatten().collect()
     }
-}
-
-/// Returns the risk of a change from `present` to `wanted` that the keyspace's leader would not accept, if there is one.
-pub(super) fn unaccepted_risk(
-    row: &Keyspace,
-    present: &Configuration,
-    wanted: &Configuration,
-    cluster: &Configuration,
-) -> Option<FailureDomain> {
-    let accepted = row.waivers(cluster);
-    let is_accepted = |domain| accepted.one_disk || (domain != FailureDomain::Node && accepted.one_zone);
-    wanted
-        .obstacles(present)
-        .into_iter()
-        .find_map(|obstacle| match obstacle {
-            ChangeObstacle::Risk { domain, .. } if !is_accepted(domain) => Some(domain),
-            _ => None,
-        })
 }
 
 fn voters(configuration: &Configuration) -> BTreeSet<u64> {

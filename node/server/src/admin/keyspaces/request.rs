@@ -3,13 +3,13 @@
 use std::num::NonZeroU32;
 
 use clap::ValueEnum;
+use control::assessment::Risk;
 use quorum::Proposal;
 use quorum::goal::Survive;
 use serde::{Deserialize, Serialize};
 use storage::machine::PlacementBackup;
 
 use super::InitialPlacement;
-use crate::http::reconfigure::ChangeRisk;
 
 /// An administrator's request to change a keyspace.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -56,7 +56,7 @@ pub enum KeyspaceRequest {
         system: Option<String>,
         /// The accepted risks.
         #[serde(default)]
-        accept: Vec<ChangeRisk>,
+        accept: Vec<Risk>,
         /// Where the keyspace is archived. It must be given if the keyspace is archived and gets other regions.
         #[serde(default)]
         backup: Option<PlacementBackup>,

@@ -1,22 +1,17 @@
-//! The error responses of the keyspace routes. Each message includes a suggested fix.
+//! The errors of keyspace requests. Each message includes a suggested fix.
 
-use axum::Json;
-use axum::http::StatusCode;
-use axum::response::{IntoResponse, Response};
 use engine::requests::RequestError;
 use paxos::{RejectionReason, UnknownOutcome};
-use serde_json::json;
 use settings::keyspace::DEFAULT;
 use storage::machine::KvError;
-use tracing::info;
 
 use crate::directory::LookupError;
 
 /// The rejection of a keyspace request.
-pub(super) struct KeyspaceError {
+pub(crate) struct KeyspaceError {
     /// Whether the same request may succeed later or on another node.
-    pub(super) retryable: bool,
-    pub(super) reason: String,
+    pub(crate) retryable: bool,
+    pub(crate) reason: String,
 }
 
 /// Returns the suggested fix for a keyspace whose log has no quorum.
@@ -100,19 +95,5 @@ impl From<KvError> for KeyspaceError {
         KeyspaceError::permanent(format!(
             "another administrator has changed this keyspace meanwhile ({objection}): see `synod keyspace list`"
         ))
-    }
-}
-
-impl IntoResponse for KeyspaceError {
-    fn into_response(self) -> Response {
-        let KeyspaceError { retryable, reason } = self;
-        info!(%reason, "keyspace change rejected");
-        let code = if retryable {
-            StatusCode::SERVICE_UNAVAILABLE
-        } else {
-            StatusCode::CONFLICT
-        };
-        let answer = json!({ "outcome": "refused", "reason": reason, "again": retryable });
-        (code, Json(answer)).into_response()
     }
 }

@@ -1,5 +1,6 @@
 //! Sets and ends the survival goal of a keyspace.
 
+use control::assessment::Change;
 use engine::requests::RequestHandle;
 use quorum::goal::{SurvivalGoal, Survive};
 use storage::machine::{GoalCommand, KeyspaceChange};
@@ -50,7 +51,12 @@ impl KeyspaceAdmin {
             check_home(members, home)?;
         }
         let goal = SurvivalGoal { survive, home, adapt };
-        goal.check(members).map_err(KeyspaceError::permanent)?;
+        let change = Change::SetGoal {
+            log: name.to_owned(),
+            goal: goal.clone(),
+        };
+        let assessment = log.assess(change).await.map_err(KeyspaceError::temporary)?;
+        assessment.admit(&[]).map_err(KeyspaceError::permanent)?;
         if dry_run {
             return Ok(());
         }

@@ -1,51 +1,42 @@
 //! The list of keyspaces, as this node sees them.
 
-use std::sync::Arc;
-
-use axum::Json;
-use axum::extract::State;
-use axum::http::StatusCode;
+use control::assessment::unaccepted_risk;
 use quorum::{Configuration, Member};
 use settings::keyspace::DEFAULT;
 use status::{KeyspaceStatus, MemberFitError, PlacementStatus, SystemChooser};
 use storage::machine::{Keyspace, PlacementBackup};
 
-use super::move_plan::unaccepted_risk;
-use super::{KeyspaceAdmin, NO_CATALOGUE};
-
-pub(super) async fn list(
-    State(admin): State<Arc<KeyspaceAdmin>>,
-) -> Result<Json<Vec<KeyspaceStatus>>, (StatusCode, &'static str)> {
-    let known = admin
-        .wait_for_catalogue()
-        .await
-        .map_err(|_| (StatusCode::SERVICE_UNAVAILABLE, NO_CATALOGUE))?;
-    let elsewhere = known
-        .catalogue
-        .values()
-        .filter(|row| row.deleted.is_none() && admin.is_remote(row));
-    let mut reported = admin.remote_statuses(&elsewhere.collect::<Vec<_>>()).await;
-    let status = admin.pages.requests.status();
-    let newest = status.newest().map(|newest| &newest.configuration);
-    let default = KeyspaceStatus {
-        name: DEFAULT.to_owned(),
-        epoch: newest.map_or(0, |newest| newest.epoch.0),
-        members: names(newest.map_or(&[][..], |newest| &newest.members)),
-        ..KeyspaceStatus::of(&status)
-    };
-    let cluster = newest.filter(|_| !known.catalogue.is_empty());
-    let cluster = cluster.and_then(|newest| Configuration::new(newest.clone()).ok());
-    let rows = known.catalogue.values().map(|row| {
-        let local = admin.show(row, cluster.as_ref());
-        match reported.remove(&row.number) {
-            Some(reported) => merge(local, reported),
-            None => local,
-        }
-    });
-    Ok(Json(std::iter::once(default).chain(rows).collect()))
-}
+use super::{KeyspaceAdmin, KeyspaceError};
 
 impl KeyspaceAdmin {
+    /// Returns the statuses of all keyspaces, starting with `default`.
+    pub(crate) async fn list(&self) -> Result<Vec<KeyspaceStatus>, KeyspaceError> {
+        let known = self.wait_for_catalogue().await?;
+        let elsewhere = known
+            .catalogue
+            .values()
+            .filter(|row| row.deleted.is_none() && self.is_remote(row));
+        let mut reported = self.remote_statuses(&elsewhere.collect::<Vec<_>>()).await;
+        let status = self.pages.requests.status();
+        let newest = status.newest().map(|newest| &newest.configuration);
+        let default = KeyspaceStatus {
+            name: DEFAULT.to_owned(),
+            epoch: newest.map_or(0, |newest| newest.epoch.0),
+            members: names(newest.map_or(&[][..], |newest| &newest.members)),
+            ..KeyspaceStatus::of(&status)
+        };
+        let cluster = newest.filter(|_| !known.catalogue.is_empty());
+        let cluster = cluster.and_then(|newest| Configuration::new(newest.clone()).ok());
+        let rows = known.catalogue.values().map(|row| {
+            let local = self.show(row, cluster.as_ref());
+            match reported.remove(&row.number) {
+                Some(reported) => merge(local, reported),
+                None => local,
+            }
+        });
+        Ok(std::iter::once(default).chain(rows).collect())
+    }
+
     /// Returns the statuses of those of these keyspaces that this node serves.
     pub(crate) fn served_statuses(&self, names: &[String]) -> Vec<KeyspaceStatus> {
         let (known, cluster) = (
@@ -87,7 +78,7 @@ impl KeyspaceAdmin {
             ..here
         };
         if let (Some(newest), Some(cluster), None) = (&newest, cluster, row.deleted) {
-            let chooser = status.map(|status| SystemChooser::of(&status)).unwrap_or_default();
+            let chooser = status.map(|status| status.system_chooser()).unwrap_or_default();
             add_pending_changes(&mut shown, row, newest, cluster, &chooser);
         }
         shown

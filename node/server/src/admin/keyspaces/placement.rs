@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use backup::BucketUrl;
+use control::assessment::{Change, Risk};
 use engine::peer_versions;
 use quorum::{Configuration, Member};
 use serde::{Deserialize, Serialize};
@@ -15,7 +16,6 @@ use transport::wire::PLACEMENT_SINCE;
 use super::home::check_home;
 use super::move_plan::MovePlanner;
 use super::{KeyspaceAdmin, KeyspaceError, catalogue_entry};
-use crate::http::reconfigure::{ChangeRisk, waivers};
 
 /// The placement of a new keyspace.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -33,7 +33,7 @@ pub(super) struct PlaceRequest {
     pub(super) regions: Vec<String>,
     pub(super) home: Option<String>,
     pub(super) system: Option<String>,
-    pub(super) accept: Vec<ChangeRisk>,
+    pub(super) accept: Vec<Risk>,
     pub(super) backup: Option<PlacementBackup>,
     pub(super) dry_run: bool,
 }
@@ -66,12 +66,21 @@ impl KeyspaceAdmin {
             chooser: SystemChooser {
                 home: rule.home.clone().unwrap_or_else(|| status.home.clone()),
                 round_trips: cluster_status.round_trips(),
-                ..SystemChooser::of(&status)
+                ..status.system_chooser()
             },
         };
         let planned = planner.choose_system(&mut rule, request.system.as_deref())?;
+        let change = Change::Place {
+            log: name.to_owned(),
+            rule: rule.clone(),
+        };
+        let assessment = log.assess(change).await.map_err(KeyspaceError::temporary)?;
         if !request.dry_run {
-            planner.check_risks(&rule, &planned)?;
+            let accepted = [planner.waived_risks(&rule), assessment.risks_judged_by_client(name)].concat();
+            assessment.admit(&accepted).map_err(|refusal| KeyspaceError {
+                retryable: refusal.is_temporary(),
+                reason: refusal.with_advice("`synod keyspace place`"),
+            })?;
         }
         let mut version = row.placement.as_ref().map_or(0, |placed| placed.version);
         if !request.dry_run && !is_in_place(row, &rule) {
@@ -83,7 +92,12 @@ impl KeyspaceAdmin {
         } else if let (false, Some(region)) = (request.dry_run, rule.home) {
             self.write(name, &log, KeyspaceChange::Home { region }).await?;
         }
-        Ok(json!({ "present": present.proposal(), "planned": planned.proposal(), "version": version }))
+        Ok(json!({
+            "present": present.proposal(),
+            "planned": planned.proposal(),
+            "version": version,
+            "assessment": assessment.report(name),
+        }))
     }
 
     /// Returns the rule for a new keyspace, or `None` if it needs none.
@@ -148,7 +162,7 @@ impl KeyspaceAdmin {
         let regions = check_regions(&request.regions, cluster)?;
         let previous = row.placement.as_deref();
         let same = previous.filter(|placed| placed.rule.regions == regions);
-        let accepted = waivers(&request.accept);
+        let accepted = Risk::waivers(&request.accept);
         let mut rule = PlacementRule {
             backup: self.choose_backup(request.backup.clone(), previous.map(|placed| &placed.rule), &regions)?,
             regions,

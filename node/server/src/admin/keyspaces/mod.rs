@@ -1,11 +1,9 @@
-//! The admin routes for keyspaces.
+//! Lists and changes keyspaces.
 //!
-//! * `GET /v1/keyspaces` lists the keyspaces and their state ([`KeyspaceStatus`](status::KeyspaceStatus)).
-//! * `POST /v1/keyspaces` takes an idempotent [`KeyspaceRequest`]. `home` creates and moves, `reads` switches local
-//!   reads, `goal` sets survival goals, `limit` sets write rate limits, `placement` and `move_plan` set placements, and
-//!   `deletion` deletes, undeletes and purges.
+//! * `home` creates and moves, `reads` switches local reads, `goal` sets survival goals, `limit` sets write rate limits,
+//!   `placement` and `move_plan` set placements, and `deletion` deletes, undeletes and purges.
 //! * `remote` calls a replica if the keyspace is placed on other nodes.
-//! * `error` builds the error responses.
+//! * `error` builds the errors.
 
 mod deletion;
 mod error;
@@ -22,10 +20,6 @@ mod request;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::State;
-use axum::response::{IntoResponse, Response};
-use axum::routing::{get, post};
-use axum::{Json, Router, middleware};
 use quorum::NodeId;
 use serde_json::{Value, json};
 use storage::machine::{Command, Keyspace, KeyspaceChange, Keyspaces, KvError};
@@ -40,10 +34,9 @@ use engine::peer_versions::{self, VersionError};
 use engine::requests::{RequestError, RequestHandle};
 use settings::keyspace::DEFAULT;
 
-use super::admin_auth;
 use crate::calls::CallClient;
 use crate::directory::{AdminState, KeyspaceDirectory, LookupError, UnservedReason};
-use error::KeyspaceError;
+pub(crate) use error::KeyspaceError;
 use placement::PlaceRequest;
 use remote::RemoteStatuses;
 
@@ -77,25 +70,6 @@ pub(crate) struct KeyspaceAdmin {
     remote: RemoteStatuses,
 }
 
-pub(super) fn router(pages: Arc<AdminState>, catalogue: KeyspaceRouteSources) -> Router {
-    let admit = middleware::from_fn_with_state(pages.clone(), admin_auth::authenticate);
-    Router::new()
-        .route("/v1/keyspaces", post(change))
-        .route_layer(admit)
-        .route("/v1/keyspaces", get(listing::list))
-        .with_state(KeyspaceAdmin::new(pages, catalogue))
-}
-
-async fn change(State(admin): State<Arc<KeyspaceAdmin>>, Json(request): Json<KeyspaceRequest>) -> Response {
-    match admin.execute_or_forward(request).await {
-        Ok(mut response) => {
-            response["outcome"] = json!("done");
-            Json(response).into_response()
-        }
-        Err(refused) => refused.into_response(),
-    }
-}
-
 impl KeyspaceAdmin {
     /// Creates the state of the routes. `pages` is the admin state of `default`.
     pub(crate) fn new(pages: Arc<AdminState>, catalogue: KeyspaceRouteSources) -> Arc<KeyspaceAdmin> {
@@ -109,7 +83,7 @@ impl KeyspaceAdmin {
 
     /// Executes a request, at a replica if it needs one and this node has none. If no replica responds, this node
     /// handles the request as it does for any keyspace that it does not serve.
-    async fn execute_or_forward(&self, request: KeyspaceRequest) -> Result<Value, KeyspaceError> {
+    pub(crate) async fn execute_or_forward(&self, request: KeyspaceRequest) -> Result<Value, KeyspaceError> {
         let known = self.wait_for_catalogue().await?;
         let row = request.needed_replica().and_then(|name| known.catalogue.get(name));
         if let Some(row) = row.filter(|row| self.is_remote(row))

@@ -1,0 +1,109 @@
+//! Connects a log to the assessment of administrators' changes, which needs the other logs of the cluster.
+
+use std::collections::BTreeSet;
+use std::pin::Pin;
+use std::sync::Weak;
+use std::time::Duration;
+
+use control::assessment::{Assessment, AssessmentReport, Change, Reconfiguration, Refusal, Risk};
+use paxos::RejectionReason;
+use quorum::Configuration;
+
+use super::{RequestError, RequestHandle};
+
+/// The result of [`ChangeAssessor::assess`].
+pub type AssessmentFuture<'a> = Pin<Box<dyn Future<Output = Result<Assessment, RequestError>> + Send + 'a>>;
+
+/// Assesses changes with a fresh view of the cluster.
+pub trait ChangeAssessor: Send + Sync {
+    /// Polls the logs that the change may affect, and assesses it.
+    fn assess(&self, change: Change) -> AssessmentFuture<'_>;
+}
+
+/// A log's link to the assessor. The link is weak, because the assessor has the handles of all logs.
+pub(super) struct AssessorLink {
+    log: String,
+    assessor: Weak<dyn ChangeAssessor>,
+}
+
+/// The assessment of a change of one log's configuration.
+pub struct AssessedChange {
+    log: String,
+    assessment: Assessment,
+}
+
+impl RequestHandle {
+    /// Sets the assessor. `log` is the name of this log's keyspace.
+    pub fn set_assessor(&self, log: String, assessor: Weak<dyn ChangeAssessor>) {
+        // The result can be ignored, because the assessor is set only once, before the log is served.
+        let _ = self.shared.assessor.set(AssessorLink { log, assessor });
+    }
+
+    /// Assesses a change.
+    ///
+    /// # Errors
+    /// Fails if this node cannot build a view of the cluster.
+    pub async fn assess(&self, change: Change) -> Result<Assessment, RequestError> {
+        let assessor = self.shared.assessor.get().and_then(|link| link.assessor.upgrade());
+        assessor.ok_or(RequestError::StateIncomplete)?.assess(change).await
+    }
+
+    /// M1: assesses an administrator's change of this log's configuration.
+    ///
+    /// # Errors
+    /// Fails if the log has no quorum, if `next` does not follow the newest configuration, or as
+    /// [`RequestHandle::assess`].
+    pub async fn assess_reconfiguration(
+        &self,
+        next: &Configuration,
+        ends_goal: bool,
+        deadline: Duration,
+    ) -> Result<AssessedChange, RequestError> {
+        let log = self
+            .shared
+            .assessor
+            .get()
+            .ok_or(RequestError::StateIncomplete)?
+            .log
+            .clone();
+        self.read_barrier(deadline).await.map_err(|error| match error {
+            RequestError::Refused(_) => error,
+            // Nothing has been proposed, so the outcome is known.
+            _ => RequestError::Refused(RejectionReason::NoLeader),
+        })?;
+        self.wait_for_predecessor(next, deadline).await;
+        let change = Change::Reconfigure(Reconfiguration {
+            log: log.clone(),
+            next: next.clone(),
+            ends_goal,
+            unreachable: BTreeSet::new(),
+        });
+        let assessment = self.assess(change).await?;
+        Ok(AssessedChange { log, assessment })
+    }
+}
+
+impl AssessedChange {
+    /// Returns the assessment as clients get it.
+    #[must_use]
+    pub fn report(&self) -> AssessmentReport {
+        self.assessment.report(&self.log)
+    }
+
+    /// See [`Assessment::risks_judged_by_client`].
+    #[must_use]
+    pub fn risks_judged_by_client(&self) -> Vec<Risk> {
+        self.assessment.risks_judged_by_client(&self.log)
+    }
+
+    /// Decides whether the change may be passed to [`RequestHandle::reconfigure`], with the waivers for `accepted`.
+    ///
+    /// # Errors
+    /// Returns the findings that are not accepted, unless that call checks them all. Clients know its errors.
+    pub fn admit(&self, accepted: &[Risk]) -> Result<(), Refusal> {
+        match self.assessment.admit(accepted) {
+            Err(refusal) if refusal.is_checked_by_leader(&self.log) => Ok(()),
+            decision => decision,
+        }
+    }
+}
