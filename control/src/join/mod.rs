@@ -22,7 +22,7 @@ pub use promotion::{PromotionError, PromotionPlan, UnsafePromotionError, promote
 
 use crate::assessment::{Change, Problem, Refusal, assess};
 use crate::mutant::{ControlMutant, mutated};
-use crate::view::ClusterView;
+use crate::view::{ClusterView, LogView};
 use history::MAX_REPLACEMENTS;
 
 /// The request of a node with an empty disk.
@@ -62,6 +62,12 @@ pub enum JoinError {
     /// Only deleted keyspaces need the node's earlier disk.
     #[error("{0}. An undelete needs the earlier disk of this node, so mount its volume if that still exists")]
     DiskNeededToUndelete(Refusal),
+    /// Only deleted keyspaces need the node's earlier disk, and some only while other nodes are down.
+    #[error(
+        "{0}. Until a deleted keyspace is purged, an undelete may need the earlier disk of this node. Mount its volume, \
+         bring the other nodes back, or erase the keyspace: synod keyspace purge"
+    )]
+    DiskMayBeNeededToUndelete(Refusal),
     /// The node has no vote, but `default` lacks a quorum for the change.
     #[error("{0}. A change of members could stop its writes")]
     NoQuorum(Refusal),
@@ -102,6 +108,7 @@ impl JoinError {
         match self {
             JoinError::DiskNeeded(refusal, _)
             | JoinError::DiskNeededToUndelete(refusal)
+            | JoinError::DiskMayBeNeededToUndelete(refusal)
             | JoinError::NoQuorum(refusal) => Some(refusal),
             _ => None,
         }
@@ -110,14 +117,16 @@ impl JoinError {
     /// Selects the advice that goes with a refusal.
     fn of(refusal: Refusal, view: &ClusterView, node: NodeId) -> JoinError {
         let problems = || refusal.findings.iter().map(|finding| &finding.problem);
-        let had_vote = (refusal.findings.iter())
-            .filter_map(|finding| view.log(&finding.log))
+        let logs = || refusal.findings.iter().filter_map(|finding| view.log(&finding.log));
+        let had_vote = logs()
             .flat_map(|log| &log.configurations)
             .any(|known| known.member(node).is_some_and(|member| member.role.votes()));
         if problems().any(|problem| matches!(problem, Problem::StillRunning(_))) {
             JoinError::StillRunning(node)
         } else if problems().all(|problem| matches!(problem, Problem::UndeleteLost(_))) {
             JoinError::DiskNeededToUndelete(refusal)
+        } else if logs().all(LogView::is_deleted) {
+            JoinError::DiskMayBeNeededToUndelete(refusal)
         } else if had_vote {
             JoinError::DiskNeeded(refusal, node)
         } else {

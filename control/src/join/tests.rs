@@ -97,6 +97,9 @@ fn a_keyspace_without_a_leader_keeps_out_only_its_voters() {
 fn a_deleted_keyspace_keeps_the_disks_for_its_undelete() {
     let mut view = with_orders(cluster("majority", "aaabb"), "majority", "a");
     delete_orders(&mut view);
+    for advice in ["orders", "bring the other nodes back", "synod keyspace purge"] {
+        assert_outcome(join(&without(&view, &[1]), 2), Some(advice));
+    }
     for node in [2, 2, 4, 5] {
         view.default.configurations = vec![join(&view, node).expect("two copies remain").next];
     }

@@ -18,7 +18,7 @@ use std::collections::BTreeSet;
 
 use paxos::Slot;
 use quorum::NodeId;
-use storage::machine::{MaintenancePermits, PermitChange, PermitKind};
+use storage::machine::{Keyspace, MaintenancePermits, PermitChange, PermitKind};
 
 pub(crate) use expiry::awaited_log;
 pub use expiry::{EndReason, PermitTimers, ReturnDecision, decide_return};
@@ -68,7 +68,8 @@ pub enum PermitDecision {
 }
 
 impl PermitRequest {
-    /// Decides the request. A refusal stays valid if the view lacks keyspaces, but a grant needs all of them (V3).
+    /// Decides the request. A refusal stays valid if the view lacks keyspaces, but a grant needs all that the node
+    /// [may hold](may_hold) (V3).
     #[must_use]
     pub fn decide(&self, view: &ClusterView, observations: &NodeObservations) -> PermitDecision {
         if let Some(decision) = self.decide_without_poll(&view.permits, observations) {
@@ -110,6 +111,13 @@ impl PermitRequest {
     fn grant(&self, permits: &MaintenancePermits) -> PermitDecision {
         PermitDecision::Grant(permits.grant(self.node, self.seconds, self.kind))
     }
+}
+
+/// M2: returns whether the node may have a replica of the keyspace. Other keyspaces have no effect on its permit or its
+/// new disk, so a caller need not wait for their leaders.
+#[must_use]
+pub fn may_hold(row: &Keyspace, node: NodeId) -> bool {
+    row.copies().any(|holder| holder == node) || row.newest().is_some_and(|newest| newest.member(node).is_some())
 }
 
 /// V8: returns the logs in which the node is a voter, and which cannot commit or cannot elect a leader while it and all

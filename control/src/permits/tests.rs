@@ -105,6 +105,15 @@ fn a_keyspace_without_a_leader_blocks_only_its_running_voters() {
 }
 
 #[test]
+fn a_keyspace_is_polled_for_its_members_and_for_those_that_are_leaving() {
+    let view = with_orders(cluster("majority", "aabc"), "majority", "a");
+    let mut row = view.keyspaces[0].row.clone().expect("a keyspace");
+    let earlier = cluster("majority", "aab").default.configurations.remove(0);
+    row.record_disks(&earlier, &view.default.configurations[0]);
+    assert_eq!([2, 3, 4].map(|node| may_hold(&row, NodeId(node))), [true, true, false]);
+}
+
+#[test]
 fn a_removed_node_is_told_which_keyspace_still_needs_it() {
     let mut view = with_orders(cluster("majority", "bbbaa"), "majority", "a");
     view.default = cluster("majority", "bbba").default;

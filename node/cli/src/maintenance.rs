@@ -8,7 +8,7 @@ use clap::{Args, Subcommand};
 use client::survey::admin::{AdminCredentials, request, split_keyspace};
 use client::survey::cluster_status::Endpoints;
 use serde_json::Value;
-use server::maintenance::routes::{PATH, PermitRequest, PermitStatus, RESPONSE_TIMEOUT};
+use server::http::maintenance::{PATH, PermitRequest, PermitStatus, RESPONSE_TIMEOUT};
 use settings::parse_duration;
 use tabled::builder::Builder;
 use tabled::settings::Style;
@@ -21,6 +21,9 @@ use crate::output::exit_code;
 /// A node gets a maintenance permit if every keyspace keeps its quorums without that node and without the nodes that
 /// are already down or in maintenance. The permit ends when the node has restarted and caught up, or when it expires.
 /// `synod drain --wait` requests a permit automatically.
+///
+/// If a keyspace needs the node even while all other nodes run, waiting would not help. The permit is then granted,
+/// with a warning that names the keyspace.
 #[derive(Debug, Args)]
 #[command(
     args_conflicts_with_subcommands = true,
@@ -56,6 +59,9 @@ enum Command {
         /// Grants the permit even if a keyspace would lose its quorum
         #[arg(long, alias = "anyway")]
         force: bool,
+        /// Output format
+        #[arg(short, long, value_enum, default_value = "table")]
+        output: PrintFormat,
         #[command(flatten)]
         about: NodeArgs,
     },
@@ -86,7 +92,12 @@ fn parse_node_name(text: &str) -> Result<String> {
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
     let done = match &arguments.command {
         None => list(arguments),
-        Some(Command::Request { time, force, about }) => request_permit(about, *time, *force),
+        Some(Command::Request {
+            time,
+            force,
+            output,
+            about,
+        }) => request_permit(about, *time, *force, *output),
         Some(Command::End(about)) => end_permit(about),
     };
     exit_code("maintenance", done.map(|message| println!("{message}")))
@@ -97,23 +108,23 @@ fn list(arguments: &Arguments) -> Result<String> {
     if arguments.json || arguments.output == PrintFormat::Json {
         return Ok(format!("{page:#}"));
     }
-    let leaves: Vec<PermitStatus> = serde_json::from_value(page["leaves"].clone()).context("invalid response")?;
-    if leaves.is_empty() {
+    let permits: Vec<PermitStatus> = serde_json::from_value(page["leaves"].clone()).context("invalid response")?;
+    if permits.is_empty() {
         return Ok("no node is in maintenance".to_owned());
     }
     let mut table = Builder::default();
     table.push_record(["node", "permit", "time left"]);
-    for leave in leaves {
+    for permit in permits {
         table.push_record([
-            leave.node,
-            leave.kind.name().to_owned(),
-            format_seconds(leave.seconds_left),
+            permit.node,
+            permit.kind.name().to_owned(),
+            format_seconds(permit.seconds_left),
         ]);
     }
     Ok(table.build().with(Style::sharp()).to_string())
 }
 
-fn request_permit(about: &NodeArgs, time: Duration, force: bool) -> Result<String> {
+fn request_permit(about: &NodeArgs, time: Duration, force: bool, output: PrintFormat) -> Result<String> {
     let asked = PermitRequest {
         node: about.node.clone(),
         seconds: time.as_secs(),
@@ -122,11 +133,29 @@ fn request_permit(about: &NodeArgs, time: Duration, force: bool) -> Result<Strin
     };
     let json = serde_json::to_string(&asked)?;
     let response = send_request(&about.admin, &about.operator, "POST", PATH, &json)?;
-    let leave: PermitStatus = serde_json::from_value(response).context("invalid response")?;
+    if output == PrintFormat::Json {
+        return Ok(format!("{response:#}"));
+    }
+    let permit: PermitStatus = serde_json::from_value(response).context("invalid response")?;
+    if let Some(warning) = outage_warning(&permit.node, &permit.stops.unwrap_or_default()) {
+        eprintln!("synod maintenance: {warning}");
+    }
     Ok(format!(
         "{} is in maintenance for {}",
-        leave.node,
-        format_seconds(leave.seconds_left)
+        permit.node,
+        format_seconds(permit.seconds_left)
+    ))
+}
+
+/// Returns the warning about the keyspaces that stop with a node, if there are any.
+pub(super) fn outage_warning(node: &str, keyspaces: &[String]) -> Option<String> {
+    let subject = match keyspaces {
+        [] => return None,
+        [keyspace] => format!("the keyspace {keyspace} has"),
+        _ => format!("the keyspaces {} have", keyspaces.join(", ")),
+    };
+    Some(format!(
+        "warning: while {node} is stopped, {subject} no quorum for writes or elections"
     ))
 }
 

@@ -49,7 +49,7 @@ pub(crate) struct ClusterLogs {
 
 /// This node has no complete state of `default`.
 #[derive(Copy, Clone, Debug, thiserror::Error)]
-#[error("this node does not know the keyspaces and the maintenance permits until it has caught up")]
+#[error("this node does not know the maintenance permits and the keyspaces until it has caught up")]
 pub(crate) struct ViewError;
 
 /// What one peer reports about the keyspaces that it serves.
@@ -69,7 +69,25 @@ impl ClusterLogs {
     pub(crate) async fn view_of(&self, is_selected: impl Fn(&Keyspace) -> bool) -> Result<ClusterView, ViewError> {
         let has_leader = self.default.read_barrier(LEADER_TIMEOUT).await.is_ok();
         // V4: the permits are read before the voters, so a node whose permit has ended since then still counts as away.
-        let (permits, known) = self.state.permits().zip(self.state.keyspaces()).ok_or(ViewError)?;
+        let permits = self.state.permits().ok_or(ViewError)?;
+        let (default, keyspaces) = tokio::join!(
+            poll_voters(&self.default, has_leader.then_some(LEADER_TIMEOUT)),
+            self.poll_keyspaces(is_selected),
+        );
+        Ok(ClusterView {
+            default,
+            keyspaces: keyspaces?,
+            permits: Arc::unwrap_or_clone(permits),
+            round_trips: self.default.status().round_trips(),
+        })
+    }
+
+    /// Polls the selected keyspaces of this node's copy of the catalogue. The result is sorted by name.
+    pub(crate) async fn poll_keyspaces(
+        &self,
+        is_selected: impl Fn(&Keyspace) -> bool,
+    ) -> Result<Vec<LogView>, ViewError> {
+        let known = self.state.keyspaces().ok_or(ViewError)?;
         let (mut keyspaces, mut served, mut remote) = (Vec::new(), JoinSet::new(), BTreeMap::new());
         for row in known.catalogue.values().filter(|row| is_selected(row)) {
             match self.directory.open(&row.name) {
@@ -78,19 +96,13 @@ impl ClusterLogs {
                 Err(_) => _ = remote.insert(row.name.clone(), listed_view(row)),
             }
         }
-        let (default, served, _) = tokio::join!(
-            poll_voters(&self.default, has_leader.then_some(LEADER_TIMEOUT)),
+        let (served, _) = tokio::join!(
             served.join_all(),
             timeout(REMOTE_TIMEOUT, self.poll_through_peers(&mut remote)),
         );
         keyspaces.extend(served.into_iter().chain(remote.into_values()));
         keyspaces.sort_by(|one, other| one.name().cmp(other.name()));
-        Ok(ClusterView {
-            default,
-            keyspaces,
-            permits: Arc::unwrap_or_clone(permits),
-            round_trips: self.default.status().round_trips(),
-        })
+        Ok(keyspaces)
     }
 
     /// Polls the voters of the keyspaces in `names` on behalf of a peer that does not serve them. Skips the keyspaces

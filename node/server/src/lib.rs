@@ -17,7 +17,7 @@ pub mod group;
 pub mod http;
 pub mod keyspaces;
 mod listeners;
-pub mod maintenance;
+mod maintenance;
 mod options;
 mod peer_port;
 mod renewal;

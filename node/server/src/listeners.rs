@@ -22,7 +22,7 @@ use crate::directory::{AdminState, Observer, OpenKeyspace, OtherKeyspaces};
 use crate::group::GroupHandles;
 use crate::http::{self, KeyspaceRouteSources};
 use crate::keyspaces::HostResolver;
-use crate::maintenance::{self, MaintenanceManager};
+use crate::maintenance::MaintenanceManager;
 use crate::serving_check::ServingCheck;
 use crate::{call_server, self_join};
 
@@ -152,7 +152,7 @@ impl ServiceBuilder {
             }
             empty.send_replace(true);
         });
-        let leaves = maintenance::routes::router(self.maintenance, &pages);
+        let leaves = http::maintenance::router(self.maintenance, &pages);
         let pages = tokio::spawn(http::serve(pages, catalogue, leaves, operators, stopping.clone()));
         async move {
             if let Err(panic) = clients.await {

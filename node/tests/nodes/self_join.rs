@@ -2,6 +2,7 @@
 
 mod availability;
 mod identities;
+mod keyspaces;
 
 use status::NodeStatus;
 

@@ -43,7 +43,7 @@ pub(super) fn decide(departure: &DrainingNode<'_>, own: NodeStatus, kind: Permit
     let served = listed
         .iter()
         .filter(|row| row.name != DEFAULT && row.deleted.is_none() && row.unserved.is_none());
-    let mut hearings = Vec::new();
+    let mut availabilities = Vec::new();
     for log in [DEFAULT].into_iter().chain(served.map(|row| row.name.as_str())) {
         let pages = if log == DEFAULT {
             String::new()
@@ -54,13 +54,13 @@ pub(super) fn decide(departure: &DrainingNode<'_>, own: NodeStatus, kind: Permit
         let view = leader_status(&live, &own, &pages).unwrap_or(own);
         let members = view.members.iter().map(|member| member.node);
         let heard = members.filter(|node| view.votes(*node) && !away.contains(node));
-        hearings.push(LogAvailability {
+        availabilities.push(LogAvailability {
             log: log.to_owned(),
             configurations: view.active_configurations(),
             heard: view.can_commit().then(|| heard.map(NodeId).collect()),
         });
     }
-    Ok(match MaintenancePermits::default().check(NodeId(me), &hearings) {
+    Ok(match MaintenancePermits::default().check(NodeId(me), &availabilities) {
         Ok(()) => PermitDecision::Granted,
         Err(reason) => PermitDecision::Wait(reason.to_string()),
     })

@@ -46,6 +46,8 @@ const RESPONSE_GRACE_PERIOD: Duration = Duration::from_secs(5);
 /// With --wait, the command first waits for a maintenance permit, which is granted when every keyspace keeps its
 /// quorums without the node. It is therefore safe to restart all nodes at once. The wait ends early if the whole
 /// cluster is being stopped or uninstalled from Kubernetes.
+///
+/// The command warns about the keyspaces that have no quorum while the node is stopped.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -107,6 +109,7 @@ fn prepare_stop(arguments: &Arguments) -> Result<&'static str> {
         started_at: Instant::now(),
         max_wait: arguments.wait.unwrap_or_default(),
         granted_until: Instant::now().into(),
+        stops: None.into(),
     };
     if arguments.force {
         departure.record_forced_permit();
@@ -114,13 +117,16 @@ fn prepare_stop(arguments: &Arguments) -> Result<&'static str> {
         if let Err(reason) = drain(arguments, &endpoint, &operator) {
             eprintln!("synod drain: {reason:#}");
         }
+        departure.warn_about_outage();
         // Announce the forced stop last. The announcement ends any `synod drain --wait` that is in progress, and the
         // supervisor then stops the node.
         shutdown::announce(&departure, StopIntent::Force)?;
         return Ok("the node may be stopped without a maintenance permit");
     }
     if arguments.wait.is_none() {
-        return drain(arguments, &endpoint, &operator);
+        let drained = drain(arguments, &endpoint, &operator);
+        departure.warn_about_outage();
+        return drained;
     }
     let mut watch = ShutdownDetector::new(Supervisor::detect(), arguments.cluster_stop_after);
     let has_permit = departure.wait_for(PermitKind::Granted, &mut watch);
@@ -129,6 +135,7 @@ fn prepare_stop(arguments: &Arguments) -> Result<&'static str> {
         // V5: confirm the permit again, because other nodes may have failed during the drain.
         departure.wait_for(PermitKind::Taken, &mut watch);
     }
+    departure.warn_about_outage();
     drained
 }
 

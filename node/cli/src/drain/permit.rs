@@ -1,18 +1,19 @@
 //! `synod drain --wait`: waits for a maintenance permit, which confirms that the cluster keeps its quorums without the
 //! node.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow};
 use client::survey::admin::{AdminCredentials, request};
 use serde_json::Value;
-use server::maintenance::routes::{PATH, PermitRequest, PermitStatus, RESPONSE_TIMEOUT};
+use server::http::maintenance::{PATH, PermitRequest, PermitStatus, RESPONSE_TIMEOUT, StopPreview};
 use status::NodeStatus;
 use storage::machine::PermitKind;
 
 use super::shutdown::ShutdownDetector;
 use super::{RESPONSE_GRACE_PERIOD, legacy};
+use crate::maintenance::outage_warning;
 
 /// The duration of the requested permit. It covers the drain, the stop, a reboot or a new pod, and catching up.
 const PERMIT_DURATION: Duration = Duration::from_secs(600);
@@ -33,6 +34,8 @@ pub(super) struct DrainingNode<'a> {
     /// The latest expiry of any permit that the node has held during this drain. An administrator may have requested
     /// more than [`PERMIT_DURATION`].
     pub(super) granted_until: Cell<Instant>,
+    /// The keyspaces that stop with the node, if the response to the last request for a permit has named them.
+    pub(super) stops: RefCell<Option<Vec<String>>>,
 }
 
 /// The response to a request for a permit.
@@ -83,10 +86,32 @@ impl DrainingNode<'_> {
         let _ = self.request_permit(PermitKind::Forced);
     }
 
+    /// V8: prints which keyspaces stop with the node. Without a permit that names them, the node is asked for a preview.
+    pub(super) fn warn_about_outage(&self) {
+        match self.stops.take().map_or_else(|| self.preview_stop(), Ok) {
+            Ok(stops) => {
+                if let Some(warning) = outage_warning("this node", &stops) {
+                    eprintln!("synod drain: {warning}");
+                }
+            }
+            Err(reason) => eprintln!("synod drain: cannot tell which keyspaces need this node: {reason:#}"),
+        }
+    }
+
+    fn preview_stop(&self) -> Result<Vec<String>> {
+        let path = format!("{PATH}/{}", self.status("")?.node);
+        match request("GET", self.endpoint, &path, "", self.operator, RESPONSE_TIMEOUT)? {
+            (200, body) => Ok(serde_json::from_str::<StopPreview>(&body)?.stops),
+            (404 | 405, _) => Err(anyhow!("it runs an older version")),
+            (code, body) => Err(anyhow!("{}: HTTP status {code}: {}", self.endpoint, body.trim())),
+        }
+    }
+
     fn request_permit(&self, kind: PermitKind) -> Result<PermitDecision> {
+        self.stops.take();
         let status = self.status("")?;
-        if status.may_stop.is_some() {
-            return Ok(PermitDecision::Granted);
+        if let Some(decision) = decide_for_removed_node(&status) {
+            return Ok(decision);
         }
         let asked = PermitRequest {
             node: status.node.to_string(),
@@ -104,6 +129,8 @@ impl DrainingNode<'_> {
             RESPONSE_TIMEOUT + RESPONSE_GRACE_PERIOD,
         )?;
         let response: Value = serde_json::from_str(&body).unwrap_or_default();
+        self.stops
+            .replace(serde_json::from_value(response["stops"].clone()).ok());
         match (code, response["reason"].as_str()) {
             // A node that is not a member needs no permit.
             (200, _) | (404, Some(_)) => Ok(PermitDecision::Granted),
@@ -118,11 +145,11 @@ impl DrainingNode<'_> {
     fn permit_duration(&self, status: &NodeStatus) -> Duration {
         let fetch = self.fetch(PATH).ok().flatten().unwrap_or_default();
         let mut fetch: Value = serde_json::from_str(&fetch).unwrap_or_default();
-        let leaves = fetch.get_mut("leaves").map(Value::take).unwrap_or_default();
-        let leaves: Vec<PermitStatus> = serde_json::from_value(leaves).unwrap_or_default();
+        let permits = fetch.get_mut("leaves").map(Value::take).unwrap_or_default();
+        let permits: Vec<PermitStatus> = serde_json::from_value(permits).unwrap_or_default();
         let name = status.member(status.node).map_or(&status.name, |me| &me.name);
         let now = Instant::now();
-        if let Some(own) = leaves.iter().find(|leave| leave.node == *name) {
+        if let Some(own) = permits.iter().find(|permit| permit.node == *name) {
             let until = now + Duration::from_secs(own.seconds_left);
             self.granted_until.set(self.granted_until.get().max(until));
         }
@@ -142,5 +169,40 @@ impl DrainingNode<'_> {
     pub(super) fn status(&self, log: &str) -> Result<NodeStatus> {
         let fetch = self.fetch(&format!("{log}/v1/status"))?.unwrap_or_default();
         serde_json::from_str(&fetch).with_context(|| format!("{}: invalid status response", self.endpoint))
+    }
+}
+
+/// A node that has left the cluster gets no permit, and may stop once it has left its keyspaces too. Returns `None` for
+/// a member.
+fn decide_for_removed_node(status: &NodeStatus) -> Option<PermitDecision> {
+    status.may_stop?;
+    Some(match status.needed_by.as_deref().unwrap_or_default() {
+        [] => PermitDecision::Granted,
+        keyspaces => PermitDecision::Wait(format!(
+            "this node has left the cluster, but is still a member of {}",
+            keyspaces.join(", ")
+        )),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_removed_node_waits_for_the_keyspaces_that_still_have_it() {
+        let decide = |may_stop, needed_by| {
+            decide_for_removed_node(&NodeStatus {
+                may_stop,
+                needed_by,
+                ..NodeStatus::default()
+            })
+        };
+        assert!(decide(None, None).is_none());
+        for needed_by in [None, Some(Vec::new())] {
+            assert!(matches!(decide(Some(2), needed_by), Some(PermitDecision::Granted)));
+        }
+        let decision = decide(Some(2), Some(vec!["orders".to_owned()]));
+        assert!(matches!(decision, Some(PermitDecision::Wait(reason)) if reason.contains("orders")));
     }
 }

@@ -12,7 +12,7 @@
 //! * `/v1/migration`: restores a backup, or migrates from etcd ([`import`]).
 //! * `POST /v1/drain`: drains this node ([`drain`]).
 //! * `/v1/log-level`: the log level of this process ([`log_level`]).
-//! * `/v1/maintenance`: the nodes that may stop ([`maintenance`](crate::maintenance::routes)).
+//! * `/v1/maintenance`: the nodes that may stop ([`maintenance`]).
 //! * `/v1/keyspaces`: lists and changes keyspaces ([`keyspaces`]).
 //! * `/keyspaces/NAME/…`: the routes of one keyspace (`dispatch`).
 //!
@@ -26,6 +26,7 @@ pub mod drain;
 pub mod import;
 pub mod keyspaces;
 pub mod log_level;
+pub mod maintenance;
 pub mod reconfigure;
 #[cfg(test)]
 mod reference_tests;

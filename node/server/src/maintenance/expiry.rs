@@ -2,17 +2,18 @@
 //! logs and the metrics.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
+use control::permits::{EndReason, ReturnDecision, decide_return, may_hold};
 use paxos::Slot;
 use quorum::NodeId;
 use status::Role;
-use storage::machine::{LogAvailability, MaintenancePermit, MaintenancePermits};
+use storage::machine::MaintenancePermit;
 use tokio::time::sleep;
 use tracing::info;
 
-use super::{MaintenanceManager, PermitError, PermitTimers};
+use super::{MaintenanceManager, PermitError};
 
 /// How often the permits are checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -23,21 +24,22 @@ const WAITER_TIMEOUT: Duration = Duration::from_secs(60);
 impl MaintenanceManager {
     /// Runs until the runtime shuts down.
     pub(crate) async fn run(self: Arc<Self>) {
-        let news = async {
+        let publishing = async {
             loop {
                 self.note_start_before_snapshot();
                 self.publish();
                 sleep(POLL_INTERVAL).await;
             }
         };
-        let ends = async {
+        let ending = async {
+            let mut reported = None;
             loop {
                 // A failed step is retried in the next iteration.
-                let _ = self.end_finished_permits().await;
+                let _ = self.end_finished_permits(&mut reported).await;
                 sleep(POLL_INTERVAL).await;
             }
         };
-        tokio::join!(news, ends);
+        tokio::join!(publishing, ending);
     }
 
     /// Records the start slot early if this process begins by fetching a snapshot. Normally the first linearizable read
@@ -50,81 +52,74 @@ impl MaintenanceManager {
         }
     }
 
-    async fn end_finished_permits(&self) -> Result<(), PermitError> {
-        if self.start_slot.get().is_none() {
+    /// `reported` is the keyspace that was last logged as keeping this node's permit active.
+    async fn end_finished_permits(&self, reported: &mut Option<String>) -> Result<(), PermitError> {
+        let Some(start_slot) = self.start_slot.get().copied() else {
             return self.read_permits().await.map(drop);
-        }
-        let leaves = self.cached_permits().unwrap_or_default();
-        let status = self.logs.default.status();
-        for (node, leave) in leaves.nodes.iter().filter(|_| status.role == Role::Leader) {
-            if status.member(node.0).is_none() {
-                self.end(leaves.end(*node), "the node is no longer a member").await?;
-            } else if self.remaining(*node, leave).is_zero() {
-                self.end(leaves.end(*node), "the permit expired").await?;
+        };
+        let (permits, status) = (self.cached_permits()?, self.logs.default.status());
+        if status.role == Role::Leader {
+            let expired =
+                lock(&self.timers).expired(self.clock.now(), &permits, |node| status.member(node.0).is_some());
+            for (change, reason) in expired {
+                self.end(change, reason).await?;
             }
         }
-        let back = self.end_used_permit(&leaves);
-        if back.is_none() {
+        // A poll wakes every keyspace, so it is made only for a permit that could end.
+        if permits.end_after_restart(self.logs.me, start_slot).is_none() {
             return Ok(());
         }
-        let hearings = self.logs.poll_all().await;
-        match self.logs.first_without_own_vote(&hearings) {
-            None => self.end(back, "the node is back").await?,
-            Some(LogAvailability { log, .. }) => {
-                if self.times().awaited_log.replace(log.clone()).as_ref() != Some(log) {
-                    info!(
-                        keyspace = log,
-                        "maintenance permit stays active until this node votes in every keyspace"
-                    );
-                }
+        let view = self.logs.view_of(|row| may_hold(row, self.logs.me)).await?;
+        match decide_return(&view, self.logs.me, start_slot) {
+            Some(ReturnDecision::End(change)) => self.end(change, EndReason::Returned).await?,
+            Some(ReturnDecision::Wait(keyspace)) if reported.as_ref() != Some(&keyspace) => {
+                info!(
+                    keyspace,
+                    "maintenance permit stays active until this node votes in every keyspace"
+                );
+                *reported = Some(keyspace);
             }
+            _ => {}
         }
         Ok(())
     }
 
     /// Returns the remaining time of a permit, counted from when this process learned of it.
-    pub(super) fn remaining(&self, node: NodeId, leave: &MaintenancePermit) -> Duration {
-        let mut times = self.times();
-        let learned = times.learned.entry(node).or_insert((0, Instant::now()));
-        if learned.0 < leave.granted {
-            *learned = (leave.granted, Instant::now());
-        }
-        Duration::from_secs(leave.seconds).saturating_sub(learned.1.elapsed())
+    pub(crate) fn remaining(&self, node: NodeId, permit: &MaintenancePermit) -> Duration {
+        lock(&self.timers).remaining(self.clock.now(), node, permit)
     }
 
     /// Records whether a request for a permit was granted, for the wait metric.
     pub(super) fn record_outcome(&self, node: NodeId, is_granted: bool) {
-        let (refused, now) = (&mut self.times().refused, Instant::now());
+        let (mut rejections, now) = (lock(&self.rejections), self.clock.now());
         if is_granted {
-            refused.remove(&node);
+            rejections.remove(&node);
         } else {
-            refused.entry(node).or_insert((now, now)).1 = now;
+            rejections.entry(node).or_insert((now, now)).1 = now;
         }
     }
 
     /// Starts the timers of new permits, and publishes the permits to the logs and the metrics.
     pub(super) fn publish(&self) {
-        let Some(leaves) = self.cached_permits() else { return };
-        for (node, leave) in &leaves.nodes {
-            self.remaining(*node, leave);
-        }
-        let nodes: BTreeSet<NodeId> = leaves.nodes.keys().copied().collect();
+        // The lock is held throughout, so that a concurrent call cannot publish an older list afterwards.
+        let mut timers = lock(&self.timers);
+        let Ok(permits) = self.cached_permits() else { return };
+        timers.observe(self.clock.now(), &permits);
+        let nodes: BTreeSet<NodeId> = permits.nodes.keys().copied().collect();
         self.in_maintenance
-            .send_if_modified(|told| std::mem::replace(told, nodes.clone()) != nodes);
-        self.metrics.update(&leaves, self.longest_wait(&leaves));
+            .send_if_modified(|published| std::mem::replace(published, nodes.clone()) != nodes);
+        self.metrics.update(&permits, self.longest_wait());
     }
 
-    /// Returns the longest current wait for a permit. Also forgets the nodes that neither have a permit nor wait for
-    /// one.
-    fn longest_wait(&self, leaves: &MaintenancePermits) -> Duration {
-        let mut times = self.times();
-        times.learned.retain(|node, _| leaves.nodes.contains_key(node));
-        times.refused.retain(|_, (_, last)| last.elapsed() < WAITER_TIMEOUT);
-        let waits = times.refused.values().map(|(first, last)| *last - *first);
+    /// Returns the longest current wait for a permit, and forgets the nodes that no longer wait.
+    fn longest_wait(&self) -> Duration {
+        let (mut rejections, now) = (lock(&self.rejections), self.clock.now());
+        rejections.retain(|_, (_, last)| now.since(*last) < WAITER_TIMEOUT);
+        let waits = rejections.values().map(|(first, last)| last.since(*first));
         waits.max().unwrap_or_default()
     }
+}
 
-    fn times(&self) -> MutexGuard<'_, PermitTimers> {
-        self.times.lock().unwrap_or_else(PoisonError::into_inner)
-    }
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

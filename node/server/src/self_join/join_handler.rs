@@ -1,14 +1,14 @@
 //! The serving side of self-join: handles a join request, and makes the membership change for it.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use base::clock::Clock;
+use control::join::{self, Admission, JoinError, JoinRequest, MemberHistory};
+use control::permits::may_hold;
 use engine::requests::RequestError;
-use paxos::{MemberId, RiskWaivers};
-use quorum::{Configuration, ConfigurationErrors, Member, NodeId, Role};
-use status::NodeStatus;
-use storage::machine::LogAvailability;
+use paxos::RiskWaivers;
+use quorum::{Member, NodeId};
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 use transport::Identity;
@@ -16,12 +16,6 @@ use transport::Identity;
 use crate::calls::{CallResponse, JoinGrant};
 use crate::cluster_logs::ClusterLogs;
 use crate::directory::OtherKeyspaces;
-use crate::maintenance::MissingQuorumError;
-
-/// How often one node may get a new identity within [`REPLACEMENT_WINDOW`]. A node that needs more replacements has a
-/// fault that a new identity does not repair.
-const MAX_REPLACEMENTS: usize = 3;
-const REPLACEMENT_WINDOW: Duration = Duration::from_secs(24 * 3600);
 
 /// Interval at which the members are checked for changes.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -32,60 +26,37 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for handling a whole request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The reason why a joining node is not admitted now. A retry may succeed.
+/// The reason why a join request fails.
 #[derive(Debug, thiserror::Error)]
-enum RetryableJoinError {
-    #[error("that node is starting")]
-    Starting,
-    #[error("that node reaches no leader of {0}")]
-    NoLeader(String),
-    #[error("a process of node {0} runs, or has stopped only just now")]
-    StillRunning(NodeId),
-    #[error(
-        "{0}, so the earlier disk of this node may be needed. If its volume is not mounted, mount it. Otherwise bring the other nodes back, or \
-         accept that writes may stop until this node runs: synod member replace {1}"
-    )]
-    DiskNeeded(MissingQuorumError, NodeId),
-    #[error("{0}, so a change of members could stop its writes")]
-    NoQuorum(MissingQuorumError),
-    #[error("the leaders have not answered in time")]
-    Timeout,
-    #[error(transparent)]
-    Change(#[from] RequestError),
-}
-
-/// The reason why a joining node is not admitted until an administrator acts.
-#[derive(Debug, thiserror::Error)]
-enum FatalJoinError {
+enum JoinRequestError {
     #[error("its settings are those of node {node} in {region}, and its certificate is that of {certificate}")]
     WrongCertificate {
         node: NodeId,
         region: String,
         certificate: Identity,
     },
-    #[error("the certificate of {name} is that of node {node}, which is {owner}: give it one with a free number")]
-    NumberTaken { name: String, node: NodeId, owner: String },
-    #[error("{0} is not a member yet, and does not know its address: set self_join.address")]
-    NoAddress(String),
-    #[error("{0}")]
-    InvalidMembers(ConfigurationErrors),
     #[error("{0}")]
     HostNameTaken(String),
-    #[error(
-        "{0} has got {MAX_REPLACEMENTS} new identities within a day. Make sure that its disk keeps its data, then: synod member replace {0}"
-    )]
-    TooOften(String),
+    #[error(transparent)]
+    Refused(#[from] JoinError),
+    #[error("the leaders have not answered in time")]
+    Timeout,
+    #[error(transparent)]
+    Change(#[from] RequestError),
 }
 
-impl From<RetryableJoinError> for CallResponse {
-    fn from(reason: RetryableJoinError) -> CallResponse {
-        CallResponse::Later(reason.to_string())
-    }
-}
-
-impl From<FatalJoinError> for CallResponse {
-    fn from(reason: FatalJoinError) -> CallResponse {
-        CallResponse::Never(reason.to_string())
+impl From<JoinRequestError> for CallResponse {
+    fn from(error: JoinRequestError) -> CallResponse {
+        let is_retryable = match &error {
+            JoinRequestError::WrongCertificate { .. } | JoinRequestError::HostNameTaken(_) => false,
+            JoinRequestError::Refused(error) => error.is_retryable(),
+            JoinRequestError::Timeout | JoinRequestError::Change(_) => true,
+        };
+        if is_retryable {
+            CallResponse::Later(error.to_string())
+        } else {
+            CallResponse::Never(error.to_string())
+        }
     }
 }
 
@@ -94,6 +65,7 @@ pub(crate) struct JoinHandler {
     logs: ClusterLogs,
     /// Knows the host names of keyspaces.
     others: OtherKeyspaces,
+    clock: Clock,
     history: Mutex<MemberHistory>,
     /// Held while a join request is handled.
     admitting: tokio::sync::Mutex<()>,
@@ -104,6 +76,7 @@ impl JoinHandler {
         JoinHandler {
             logs,
             others,
+            clock: Clock::start(),
             history: Mutex::default(),
             admitting: tokio::sync::Mutex::default(),
         }
@@ -119,14 +92,17 @@ impl JoinHandler {
 
     fn updated_history(&self) -> MutexGuard<'_, MemberHistory> {
         let mut history = self.history.lock().unwrap_or_else(PoisonError::into_inner);
-        history.update(&self.logs.default.status(), Instant::now());
+        let status = self.logs.default.status();
+        let members = status.newest().map_or(&[][..], |newest| &newest.configuration.members);
+        let has_started = |node: NodeId| status.member(node.0).is_some_and(|member| member.started == Some(true));
+        history.update(self.clock.now(), members, status.is_current(), has_started);
         history
     }
 
     /// Handles a join request from a node that has called with the certificate of `from`.
     pub(crate) async fn admit(&self, from: &Identity, joiner: Member) -> CallResponse {
         if (joiner.node, &joiner.region) != (from.node, &from.region) {
-            return CallResponse::from(FatalJoinError::WrongCertificate {
+            return CallResponse::from(JoinRequestError::WrongCertificate {
                 node: joiner.node,
                 region: joiner.region,
                 certificate: from.clone(),
@@ -134,215 +110,32 @@ impl JoinHandler {
         }
         match timeout(REQUEST_TIMEOUT, self.change_members(joiner)).await {
             Ok(Ok(admission)) => CallResponse::Admitted(Box::new(admission)),
-            Ok(Err(refusal)) => refusal,
-            Err(_elapsed) => RetryableJoinError::Timeout.into(),
+            Ok(Err(error)) => error.into(),
+            Err(_elapsed) => JoinRequestError::Timeout.into(),
         }
     }
 
-    async fn change_members(&self, joiner: Member) -> Result<JoinGrant, CallResponse> {
+    async fn change_members(&self, member: Member) -> Result<JoinGrant, JoinRequestError> {
         let _admitting = self.admitting.lock().await;
-        let (node, name) = (joiner.node, joiner.name.clone());
-        let hearings = self.logs.poll_all().await;
+        let (node, name) = (member.node, member.name.clone());
+        let view = self.logs.view_of(|row| may_hold(row, node)).await;
+        let view = view.map_err(|_incomplete| JoinError::Starting)?;
         let status = self.logs.default.status();
-        // Base the change on the configuration whose voters were polled. If that configuration is outdated, the change
-        // has no effect (R2).
-        let (Some(present), Some(genesis)) = (hearings[0].configurations.last(), status.genesis.clone()) else {
-            return Err(RetryableJoinError::Starting.into());
-        };
-        if status.member(node.0).is_some_and(|member| member.connected) {
-            return Err(RetryableJoinError::StillRunning(node).into());
-        }
-        check_dispensable(node, &hearings, &status)?;
-        let next = with_new_incarnation(present, joiner)?;
+        let genesis = status.genesis.clone().ok_or(JoinError::Starting)?;
+        let is_connected = status.member(node.0).is_some_and(|known| known.connected);
+        let request = JoinRequest { member, is_connected };
+        let Admission { next, is_new } = join::admit(&view, &request, &self.updated_history())?;
         if let Some(reason) = self.others.host_name_conflict(next.members()) {
-            return Err(FatalJoinError::HostNameTaken(reason).into());
+            return Err(JoinRequestError::HostNameTaken(reason));
         }
-        let (is_used_up, is_new) = {
-            let history = self.updated_history();
-            (history.is_replaced_too_often(node), !history.has_run.contains(&node))
-        };
-        if is_used_up {
-            return Err(FatalJoinError::TooOften(name).into());
-        }
-        let is_new = Some(is_new || present.member(node).is_none());
         let introduced = next.proposal().clone();
-        let changed = self
-            .logs
-            .default
-            .reconfigure(next, RiskWaivers::NONE, CHANGE_TIMEOUT)
-            .await;
-        let changed = changed.map_err(RetryableJoinError::Change)?;
-        warn!(%node, name, epoch = %changed.epoch, "self-join: assigned a new identity to a node with an empty disk");
+        let change = self.logs.default.reconfigure(next, RiskWaivers::NONE, CHANGE_TIMEOUT);
+        let epoch = change.await?.epoch;
+        warn!(%node, name, %epoch, "self-join: assigned a new identity to a node with an empty disk");
         Ok(JoinGrant {
             genesis,
             introduced,
-            is_new,
+            is_new: Some(is_new),
         })
-    }
-}
-
-/// V7: checks that every log keeps its quorums without the joining node. Neither of the node's disks can be relied on:
-/// the old one may only be unmounted, and the new one may never start. `hearings` starts with `default`, in which the
-/// change needs a phase 1 quorum (R3) even if it only adds a learner.
-fn check_dispensable(
-    node: NodeId,
-    hearings: &[LogAvailability],
-    status: &NodeStatus,
-) -> Result<(), RetryableJoinError> {
-    for (index, hearing) in hearings.iter().enumerate() {
-        let voters = hearing.voters();
-        let voters = voters.ok_or_else(|| RetryableJoinError::NoLeader(hearing.log.clone()))?;
-        if hearing.is_reachable(node) {
-            return Err(RetryableJoinError::StillRunning(node));
-        }
-        // V6: a node in maintenance may stop at any moment.
-        let on_leave = status.members.iter().filter(|member| member.on_leave);
-        let voters = on_leave.fold(voters, |voters, member| voters.without(NodeId(member.node)));
-        let had_vote = voters.unavailable().iter().any(|member| member.node == node);
-        match MissingQuorumError::check(&hearing.log, &voters) {
-            Err(missing) if had_vote => return Err(RetryableJoinError::DiskNeeded(missing, node)),
-            Err(missing) if index == 0 => return Err(RetryableJoinError::NoQuorum(missing)),
-            _ => {}
-        }
-    }
-    Ok(())
-}
-
-/// Returns the configuration that gives the joining node a new incarnation. An existing member keeps its role, and a
-/// new node is added as a learner.
-fn with_new_incarnation(present: &Configuration, joiner: Member) -> Result<Configuration, FatalJoinError> {
-    let node = joiner.node;
-    let mut proposal = present.proposal().clone();
-    let incarnation = present.next_incarnation(node);
-    match proposal.members.iter_mut().find(|member| member.node == node) {
-        Some(member) if member.name == joiner.name => member.incarnation = incarnation,
-        Some(member) => {
-            return Err(FatalJoinError::NumberTaken {
-                name: joiner.name,
-                node,
-                owner: member.name.clone(),
-            });
-        }
-        None if joiner.address.is_empty() => return Err(FatalJoinError::NoAddress(joiner.name)),
-        None => proposal.members.push(Member {
-            incarnation,
-            role: Role::Learner,
-            ..joiner
-        }),
-    }
-    present.followed_by(proposal).map_err(FatalJoinError::InvalidMembers)
-}
-
-/// The membership changes that this process has observed, whoever made them.
-#[derive(Default)]
-struct MemberHistory {
-    /// The members at the last update. Empty while this node is catching up, so that old changes from the log are not
-    /// counted as recent.
-    members: Vec<MemberId>,
-    replacements: BTreeMap<NodeId, Vec<Instant>>,
-    /// The members that have been started at least once, under any incarnation.
-    has_run: BTreeSet<NodeId>,
-}
-
-impl MemberHistory {
-    fn update(&mut self, status: &NodeStatus, now: Instant) {
-        let started = status.members.iter().filter(|member| member.started == Some(true));
-        self.has_run.extend(started.map(|member| NodeId(member.node)));
-        self.has_run.retain(|node| status.member(node.0).is_some());
-
-        let newest = status.newest().filter(|_| status.is_current());
-        let members = newest.iter().flat_map(|newest| &newest.configuration.members);
-        let before = std::mem::replace(&mut self.members, members.map(MemberId::of).collect());
-        for member in &self.members {
-            if before.iter().any(|known| known.node == member.node && known != member) {
-                self.replacements.entry(member.node).or_default().push(now);
-            }
-        }
-        self.replacements.retain(|_, times| {
-            times.retain(|at| now - *at < REPLACEMENT_WINDOW);
-            !times.is_empty()
-        });
-    }
-
-    fn is_replaced_too_often(&self, node: NodeId) -> bool {
-        let times = self.replacements.get(&node);
-        times.is_some_and(|times| times.len() >= MAX_REPLACEMENTS)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Returns the poll result of a log with five voters, of which those in `heard` respond.
-    fn hearing(log: &str, system: &str, heard: &[u64]) -> LogAvailability {
-        let mut text = format!("system = \"{system}\"\n");
-        for node in 1..=5 {
-            text += &format!("[[member]]\nnode = {node}\nname = \"n{node}\"\nregion = \"r\"\naddress = \"h:{node}\"\n");
-        }
-        LogAvailability {
-            log: log.to_owned(),
-            configurations: vec![toml::from_str(&text).expect("safe")],
-            heard: Some(heard.iter().copied().map(NodeId).collect()),
-        }
-    }
-
-    #[test]
-    fn an_empty_disk_is_admitted_only_if_every_log_commits_and_elects_without_it() {
-        let check = |node, default: (&str, &[u64]), orders: (&str, &[u64])| {
-            let hearings = [
-                hearing("default", default.0, default.1),
-                hearing("orders", orders.0, orders.1),
-            ];
-            check_dispensable(NodeId(node), &hearings, &NodeStatus::default()).map_err(|reason| reason.to_string())
-        };
-        let (three, four) = (&[1, 2, 3][..], &[1, 2, 3, 4][..]);
-        assert_eq!(check(5, ("counts 4/2", four), ("majority", three)), Ok(()));
-        assert_eq!(check(6, ("majority", three), ("counts 4/2", three)), Ok(()));
-        for (node, default, orders, reason) in [
-            (
-                5,
-                ("counts 4/2", three),
-                ("majority", three),
-                "default has no quorum of phase 1 without n4, n5",
-            ),
-            (
-                5,
-                ("majority", four),
-                ("majority", &[1, 2][..]),
-                "orders has no quorum of phase 2 without n3, n4, n5",
-            ),
-            (
-                5,
-                ("counts 5/1", four),
-                ("majority", four),
-                "default has no quorum of phase 1 without n5",
-            ),
-            (6, ("counts 4/2", three), ("majority", three), "could stop its writes"),
-            (4, ("majority", three), ("majority", four), "a process of node 4 runs"),
-        ] {
-            let refused = check(node, default, orders).expect_err(reason);
-            assert!(refused.contains(reason), "{refused}");
-        }
-    }
-
-    #[test]
-    fn an_admission_does_not_count_on_a_node_in_maintenance() {
-        let hearings = [
-            hearing("default", "majority", &[1, 2, 3, 4]),
-            hearing("orders", "counts 4/2", &[1, 2, 3, 4]),
-        ];
-        let mut status = NodeStatus::default();
-        assert!(check_dispensable(NodeId(5), &hearings, &status).is_ok());
-        status.members.push(status::MemberStatus {
-            node: 2,
-            on_leave: true,
-            ..Default::default()
-        });
-        let refused = check_dispensable(NodeId(5), &hearings, &status);
-        assert!(
-            matches!(refused, Err(RetryableJoinError::DiskNeeded(..))),
-            "{refused:?}"
-        );
     }
 }

@@ -14,8 +14,7 @@
 //! same member (A6). If a response is lost, the retry makes another membership change. Each change goes through all of
 //! the leader's checks, with no risk waived. Keyspaces update their members automatically (S4).
 //!
-//! The joining node may die at any step and never come back. So no step is taken unless every log can commit and elect
-//! a leader without that node (V7).
+//! [`control::join`] decides about admission and promotion, and this module executes those decisions.
 //!
 //! * [`joiner`]: the node that requests an identity
 //! * [`bootstrap`]: whether an initial member with an empty disk has run before
@@ -29,6 +28,8 @@ mod promotion;
 
 use std::sync::Arc;
 
+use control::join::target_role;
+use paxos::MemberId;
 use settings::Settings;
 
 use crate::cluster_logs::ClusterLogs;
@@ -38,11 +39,14 @@ pub(crate) use join_handler::JoinHandler;
 /// If self-join is enabled, starts the task that promotes this node to a voter, and returns the handler for other
 /// nodes' join requests. Must be called within the tokio runtime.
 pub(crate) fn start(settings: &Settings, logs: &ClusterLogs, others: &OtherKeyspaces) -> Option<Arc<JoinHandler>> {
-    if settings.self_join.as_ref()?.promotes {
+    if settings.self_join.as_ref()?.promotes
+        && let Some(member) = settings.member()
+    {
         tokio::spawn(promotion::run(
             logs.clone(),
             settings.data_dir.clone(),
-            promotion::target_role(settings),
+            MemberId::of(member),
+            target_role(&settings.genesis, member.node),
         ));
     }
     let join_handler = Arc::new(JoinHandler::new(logs.clone(), others.clone()));

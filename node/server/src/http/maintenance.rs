@@ -1,0 +1,186 @@
+//! `/v1/maintenance` and its old name `/v1/absence`, on the admin port.
+//!
+//! * `GET` lists the permits ([`PermitStatus`]), for any client
+//! * `POST` requests a permit ([`PermitRequest`])
+//! * `GET /v1/maintenance/NAME` tells which keyspaces would stop with a node ([`StopPreview`])
+//! * `DELETE /v1/maintenance/NAME` ends a permit
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use control::permits;
+use quorum::NodeId;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use status::MemberStatus;
+use storage::machine::{MaintenancePermits, PermitKind};
+use tokio::time::timeout;
+
+use super::{drain, require_admin};
+use crate::directory::AdminState;
+use crate::maintenance::{MAX_PERMIT_SECONDS, MaintenanceManager, PermitError};
+
+/// The old path of these routes, which nodes of every version serve.
+pub const PATH: &str = "/v1/absence";
+
+/// The current name of [`PATH`]. The CLI calls the old path, because nodes of every version serve it.
+const STANDARD_PATH: &str = "/v1/maintenance";
+
+/// The time within which a node responds to a request for a permit.
+pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// A request for a maintenance permit.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PermitRequest {
+    /// The name or number of the node that is to stop.
+    pub node: String,
+    /// How long the node may be down, in seconds.
+    pub seconds: u64,
+    /// Whether to grant the permit even if a log needs the node. Also accepted as `force`.
+    #[serde(default, alias = "force")]
+    pub anyway: bool,
+    /// Whether the node will stop without renewing the permit first.
+    #[serde(default)]
+    pub taken: bool,
+}
+
+/// An active maintenance permit.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct PermitStatus {
+    /// The name of the node.
+    pub node: String,
+    /// The remaining time of the permit.
+    pub seconds_left: u64,
+    /// How the permit was obtained, and so whether it can still be withdrawn.
+    pub kind: PermitKind,
+    /// As [`StopPreview::stops`]. Only the response to a request has this field, and older builds omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stops: Option<Vec<String>>,
+}
+
+/// The effect of stopping a node now.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct StopPreview {
+    /// The node's keyspaces that cannot commit or cannot elect a leader while it and the nodes in maintenance are
+    /// stopped.
+    pub stops: Vec<String>,
+}
+
+pub(crate) fn router(manager: Arc<MaintenanceManager>, admin_state: &Arc<AdminState>) -> Router {
+    let routes = |path: &str| {
+        let restricted = Router::new()
+            .route(path, post(request_permit))
+            .route(&format!("{path}/{{node}}"), get(preview_stop).delete(end));
+        require_admin(restricted, admin_state).route(path, get(list))
+    };
+    let router = routes(STANDARD_PATH).merge(routes(PATH)).with_state(manager);
+    router.merge(drain::intent_router(admin_state))
+}
+
+async fn list(State(manager): State<Arc<MaintenanceManager>>) -> Result<Json<Value>, PermitError> {
+    let (permits, members) = (manager.list().await?, manager.members());
+    let statuses = members
+        .iter()
+        .filter_map(|member| permit_status(&manager, &permits, member));
+    Ok(Json(json!({ "leaves": Vec::from_iter(statuses) })))
+}
+
+async fn request_permit(
+    State(manager): State<Arc<MaintenanceManager>>,
+    Json(request): Json<PermitRequest>,
+) -> Result<Json<PermitStatus>, PermitError> {
+    let seconds = request.seconds;
+    if !(1..=MAX_PERMIT_SECONDS).contains(&seconds) {
+        return Err(PermitError::InvalidDuration(seconds));
+    }
+    let kind = match (request.anyway, request.taken) {
+        (true, _) => PermitKind::Forced,
+        (false, true) => PermitKind::Taken,
+        (false, false) => PermitKind::Granted,
+    };
+    let member = find_member(&manager, &request.node)?;
+    let node = NodeId(member.node);
+    let granted = timeout(
+        RESPONSE_TIMEOUT,
+        manager.grant(permits::PermitRequest { node, seconds, kind }),
+    )
+    .await;
+    let stops = Some(granted.map_err(|_elapsed| PermitError::Timeout)??);
+    let permits = manager.cached_permits()?;
+    let status = permit_status(&manager, &permits, &member).ok_or(PermitError::Ended)?;
+    Ok(Json(PermitStatus { stops, ..status }))
+}
+
+async fn preview_stop(
+    State(manager): State<Arc<MaintenanceManager>>,
+    Path(node): Path<String>,
+) -> Result<Json<StopPreview>, PermitError> {
+    // This node may have left the cluster, and still be a member of keyspaces.
+    let node = match node.parse().map(NodeId) {
+        Ok(node) if node == manager.me() => node,
+        _ => NodeId(find_member(&manager, &node)?.node),
+    };
+    let stops = manager.preview_stop(node).await?;
+    Ok(Json(StopPreview { stops }))
+}
+
+async fn end(
+    State(manager): State<Arc<MaintenanceManager>>,
+    Path(node): Path<String>,
+) -> Result<Json<Value>, PermitError> {
+    let member = find_member(&manager, &node)?;
+    manager.cancel(NodeId(member.node)).await?;
+    Ok(Json(json!({ "outcome": "done" })))
+}
+
+/// Returns the member with this name or number.
+fn find_member(manager: &MaintenanceManager, node: &str) -> Result<MemberStatus, PermitError> {
+    let members = manager.members();
+    if members.is_empty() {
+        return Err(PermitError::Starting);
+    }
+    let found = members
+        .iter()
+        .find(|member| member.name == node || node.parse() == Ok(member.node));
+    found.cloned().ok_or_else(|| PermitError::UnknownNode {
+        node: node.to_owned(),
+        members: members.iter().map(|member| member.name.clone()).collect(),
+    })
+}
+
+fn permit_status(
+    manager: &MaintenanceManager,
+    permits: &MaintenancePermits,
+    member: &MemberStatus,
+) -> Option<PermitStatus> {
+    let node = NodeId(member.node);
+    let permit = permits.nodes.get(&node)?;
+    Some(PermitStatus {
+        node: member.name.clone(),
+        seconds_left: manager.remaining(node, permit).as_secs_f64().round() as u64,
+        kind: permit.kind,
+        stops: None,
+    })
+}
+
+impl IntoResponse for PermitError {
+    fn into_response(self) -> Response {
+        let (code, again) = match &self {
+            PermitError::InvalidDuration(_) => (StatusCode::BAD_REQUEST, false),
+            PermitError::UnknownNode { .. } => (StatusCode::NOT_FOUND, false),
+            PermitError::Unsupported(_) => (StatusCode::NOT_IMPLEMENTED, true),
+            _ => (StatusCode::CONFLICT, true),
+        };
+        let mut body = json!({ "outcome": "refused", "reason": self.to_string(), "again": again });
+        if let PermitError::Refused(refusal) | PermitError::Withdrawn(refusal) = self {
+            body["keyspaces"] = refusal.findings.into_iter().map(|finding| finding.log).collect();
+        }
+        (code, Json(body)).into_response()
+    }
+}
