@@ -92,6 +92,7 @@ impl ServiceBuilder {
             present: handles.current_state.clone(),
             node: settings.node,
             caller: Some(self.logs.caller.clone()),
+            serving_check: Some(self.serving_check.clone()),
             has_backup_url: settings.backup.url.is_some(),
         };
         let others = OtherKeyspaces {

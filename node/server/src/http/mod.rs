@@ -367,6 +367,7 @@ mod tests {
             present: Arc::default(),
             node: quorum::NodeId(3),
             caller: None,
+            serving_check: None,
             has_backup_url: false,
         };
         let server = tokio::spawn(serve(pages, catalogue, Router::new(), listener.into(), stopped));

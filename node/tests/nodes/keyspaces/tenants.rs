@@ -9,7 +9,7 @@ use tonic::Status;
 
 use super::raw_client::{CallOutcome, Protocol, RawClient, tls_client_config, with_tls};
 use super::retry_until_ok;
-use crate::support::admin::run_ok;
+use crate::support::admin::{run_failing, run_ok};
 use crate::support::{Cluster, free_port};
 
 /// A node, a client certified by the cluster's CA, and a client certified by the tenant's CA.
@@ -73,9 +73,10 @@ impl TenantFixture {
     }
 }
 
-async fn start() -> TenantFixture {
+/// Prepares `count` nodes, of which the first has TLS and reads its keyspace CAs from `tenants`.
+fn prepare(count: u64) -> TenantFixture {
     let settings = "[client_tls]\ntrusted_ca_file = \"certs/ca.pem\"\n";
-    let (mut cluster, port) = (Cluster::prepare_with(1, "majority", &[], settings), free_port());
+    let (mut cluster, port) = (Cluster::prepare_with(count, "majority", &[], settings), free_port());
     let directory = cluster.directory.path().to_owned();
     let (certs, tenants) = (directory.join("certs"), directory.join("tenants"));
     let tenant = CertificateAuthority::create("tenant", 30).expect("a CA");
@@ -109,12 +110,18 @@ async fn start() -> TenantFixture {
         arguments.extend(["--set", setting].map(str::to_owned));
     }
     cluster.members[0].arguments = arguments;
+    TenantFixture { cluster, port, clients }
+}
+
+async fn start() -> TenantFixture {
+    let mut fixture = prepare(1);
+    let cluster = &mut fixture.cluster;
     cluster.members[0].start(true);
     cluster.leader().await;
     for name in ["orders", "linked", "lifted", "misspelt"] {
-        run_ok(&cluster, &["keyspace", "create", name, "--home", "region-1"]).await;
+        run_ok(cluster, &["keyspace", "create", name, "--home", "region-1"]).await;
     }
-    TenantFixture { cluster, port, clients }
+    fixture
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -180,4 +187,68 @@ async fn a_tenant_ca_opens_no_other_keyspace_and_its_loss_opens_none() {
     scene.restart().await;
     scene.await_served("orders", CLUSTER_CLIENT_ONLY).await;
     scene.cluster.await_message(0, "keyspace_ca_dir is no longer set").await;
+}
+
+/// U5.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_keyspace_moves_only_to_nodes_that_have_its_ca() {
+    let mut fixture = prepare(3);
+    let cluster = &mut fixture.cluster;
+    let [first, others] = ["tenants", "others"].map(|name| cluster.directory.path().join(name));
+    fs::rename(&first, &others).expect("renamed");
+    fs::create_dir(&first).expect("a directory");
+    let tls = with_tls(cluster);
+    for member in &mut cluster.members[1..] {
+        member.arguments.clone_from(&tls);
+        member
+            .arguments
+            .push(format!("--set=client_tls.keyspace_ca_dir={}", others.display()));
+    }
+    cluster.members[1]
+        .arguments
+        .push("--set=listen.domain=synod.example".to_owned());
+    cluster.members.iter_mut().for_each(|member| member.start(true));
+    cluster.leader().await;
+    let command = |verb, region, more: &[&'static str]| {
+        let mut command = vec!["keyspace", verb, "orders", "--home", region, "--regions", region];
+        for risk in [
+            "one-region",
+            "one-region-stops",
+            "one-node-stops",
+            "one-zone",
+            "one-disk",
+        ] {
+            command.extend(["--accept-risk", risk]);
+        }
+        [&command, more].concat()
+    };
+    run_ok(cluster, &command("create", "region-2", &[])).await;
+    let is_connected = |status: &status::NodeStatus| {
+        [1, 3]
+            .iter()
+            .all(|node| status.member(*node).is_some_and(|member| member.connected))
+    };
+    cluster
+        .await_status(1, "the replica reaches all nodes", is_connected)
+        .await;
+    for flags in [&["--dry-run"][..], &[]] {
+        let refusal = run_failing(cluster, &command("place", "region-1", flags)).await;
+        assert!(refusal.contains("client CA, which is not loaded on n1"), "{refusal}");
+    }
+    let refusal = run_failing(cluster, &command("place", "region-3", &[])).await;
+    assert!(refusal.contains("set listen.domain"), "{refusal}");
+
+    // A node that is down escapes that check, like one that is added or gets a new disk later.
+    cluster.members[0].stop();
+    cluster.leader_among(&[1, 2]).await;
+    run_ok(cluster, &command("place", "region-1", &["--wait=0s"])).await;
+    cluster.members[0].start(false);
+    cluster
+        .await_message(0, "client CA, which is not loaded on this node")
+        .await;
+    assert!(!cluster.members[0].data().join("keyspaces/1").exists());
+    assert_eq!(fixture.by_name("orders").await, NO_CLIENT);
+
+    fs::copy(others.join("orders.pem"), first.join("orders.pem")).expect("copied");
+    fixture.await_served("orders", TENANT_CLIENT_ONLY).await;
 }

@@ -36,6 +36,7 @@ use settings::keyspace::DEFAULT;
 
 use crate::calls::CallClient;
 use crate::directory::{AdminState, KeyspaceDirectory, LookupError, UnservedReason};
+use crate::serving_check::ServingCheck;
 pub(crate) use error::KeyspaceError;
 use placement::PlaceRequest;
 use remote::RemoteStatuses;
@@ -58,6 +59,8 @@ pub struct KeyspaceRouteSources {
     pub node: NodeId,
     /// Calls the replicas of keyspaces that are placed elsewhere; `None` in tests without a transport.
     pub(crate) caller: Option<CallClient>,
+    /// Checks that the nodes of a new placement can serve the keyspace; `None` in tests without a transport.
+    pub(crate) serving_check: Option<Arc<ServingCheck>>,
     /// Whether this node's settings have a backup URL.
     pub has_backup_url: bool,
 }

@@ -70,6 +70,10 @@ impl KeyspaceAdmin {
             },
         };
         let planned = planner.choose_system(&mut rule, request.system.as_deref())?;
+        if let Some(serving_check) = &self.catalogue.serving_check {
+            let checked = serving_check.check_move(row, &present, &planned, &rule.backup).await;
+            checked.map_err(KeyspaceError::permanent)?;
+        }
         let change = Change::Place {
             log: name.to_owned(),
             rule: rule.clone(),
