@@ -15,6 +15,9 @@ use crate::mutant::{ControlMutant, mutated};
 struct Losses {
     /// The nodes that leave the cluster. They vote until the keyspace has followed, if it can.
     removed: BTreeSet<NodeId>,
+    /// The removed nodes that the keyspace loses unless it follows. M2: if it has no quorum already, it does not become
+    /// worse by the removal of the nodes that have failed.
+    stranded: BTreeSet<NodeId>,
     /// M3: the nodes that get new disks. The old process is disconnected as soon as the new one starts.
     replaced: BTreeSet<NodeId>,
     /// The nodes that their peers would no longer reach.
@@ -26,15 +29,23 @@ impl Losses {
         let mut replaced = subject.holders();
         replaced
             .retain(|node| is_new(subject.cluster, &change.next, *node) && !mutated(ControlMutant::ReplacedDiskVotes));
+        let removed = &(&nodes(subject.cluster) - &nodes(&change.next)) & &subject.holders();
+        let voting = subject.voting();
+        let has_stopped = subject.log.voting.is_none() && subject.voters(&voting).missing_quorum().is_some();
         Losses {
-            removed: &(&nodes(subject.cluster) - &nodes(&change.next)) & &subject.holders(),
+            stranded: if has_stopped {
+                &removed & &voting
+            } else {
+                removed.clone()
+            },
+            removed,
             replaced,
             disconnected: subject.disconnected(&change.unreachable),
         }
     }
 
     fn disks(&self) -> BTreeSet<NodeId> {
-        &self.removed | &self.replaced
+        &self.stranded | &self.replaced
     }
 
     fn immediate(&self) -> BTreeSet<NodeId> {
@@ -92,14 +103,11 @@ fn find_quorum_loss(
     if follows_now && subject.log.voting.is_some() && immediate.is_disjoint(&voting) {
         return None;
     }
-    // M2: a keyspace that has already stopped waits for its failed members, whether or not the cluster removes them.
-    let has_stopped = subject.log.voting.is_none() && subject.voters(&voting).missing_quorum().is_some();
-    let stranded = &losses.removed & if has_stopped { &voting } else { &holders };
     let lost = |follows: bool| {
         if follows {
             immediate.clone()
         } else {
-            &immediate | &stranded
+            &immediate | &losses.stranded
         }
     };
     // A removed node that is down is not expected to return.

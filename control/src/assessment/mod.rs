@@ -18,6 +18,8 @@ mod removal;
 mod replicas;
 mod report;
 mod risk;
+#[cfg(test)]
+mod tests;
 mod tolerance;
 
 use std::collections::BTreeSet;

@@ -32,6 +32,9 @@ struct CliFailure {
     /// The values for `--accept-risk` that would let the change pass.
     #[serde(default)]
     risks: Vec<String>,
+    /// The keyspaces that have these risks.
+    #[serde(default)]
+    keyspaces: Vec<String>,
 }
 
 impl CliRunner<'_> {
@@ -153,6 +156,7 @@ impl CliFailure {
         serde_json::from_str(stdout.lines().last().unwrap_or_default()).unwrap_or_else(|_| CliFailure {
             text: stderr.to_owned(),
             risks: Vec::new(),
+            keyspaces: Vec::new(),
         })
     }
 
@@ -165,8 +169,13 @@ impl CliFailure {
             );
         }
         let risks = self.risks.join(", ");
-        let message =
-            format!("the change adds a risk. Choose another quorum system or goal, or add to acceptRisks: {risks}");
+        let affected = match &self.keyspaces[..] {
+            [] => String::new(),
+            keyspaces => format!(" for {}", keyspaces.join(", ")),
+        };
+        let message = format!(
+            "the change adds a risk{affected}. Choose another quorum system or goal, or add to acceptRisks: {risks}"
+        );
         StatusNote::new(Reason::NeedsDecision, message)
     }
 }
@@ -212,6 +221,9 @@ mod tests {
         let note = CliFailure::parse(stdout, "").into_note();
         assert_eq!(note.reason, Reason::NeedsDecision);
         assert!(note.message.ends_with("acceptRisks: one-zone, behind"), "{note:?}");
+        let stdout = r#"{"step":"failed","text":"","risks":["no-quorum"],"keyspaces":["mail","orders"]}"#;
+        let note = CliFailure::parse(stdout, "").into_note();
+        assert!(note.message.contains("a risk for mail, orders."), "{note:?}");
 
         for (stdout, stderr) in [
             (r#"{"step":"failed","text":"no node responds","risks":[]}"#, "ignored"),

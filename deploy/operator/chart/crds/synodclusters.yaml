@@ -82,10 +82,10 @@ spec:
                     acceptRisks:
                       description: The risks that a change may introduce, as values of the flag --accept-risk.
                       type: array
-                      maxItems: 7
+                      maxItems: 9
                       items:
                         type: string
-                        enum: [behind, one-disk, one-zone, one-region, one-node-stops, one-zone-stops, one-region-stops]
+                        enum: [behind, one-disk, one-zone, one-region, one-node-stops, one-zone-stops, one-region-stops, no-quorum, keyspace-stuck]
                 regions:
                   description: All regions, in upgrade order. The nodes of an unlisted region are removed from the cluster.
                   type: array

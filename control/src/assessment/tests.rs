@@ -1,0 +1,384 @@
+use quorum::goal::Survive;
+use quorum::latency::RoundTrips;
+use quorum::{Incarnation, Member, Proposal, Role};
+use storage::machine::{GoalRecord, Keyspace, MaintenancePermit, MaintenancePermits, PermitKind};
+
+use super::*;
+use crate::mutant::{self, ControlMutant};
+
+/// A cluster with one node for each letter, which is its region. Each node has its own zone.
+struct Cluster(ClusterView);
+
+fn running(configuration: Configuration) -> LogView {
+    LogView {
+        voting: Some(configuration.members().iter().map(|member| member.node).collect()),
+        configurations: vec![configuration],
+        ..LogView::default()
+    }
+}
+
+fn rule(regions: &str) -> PlacementRule {
+    PlacementRule {
+        regions: regions.chars().map(String::from).collect(),
+        ..PlacementRule::default()
+    }
+}
+
+impl Cluster {
+    fn new(regions: &str) -> Cluster {
+        let mut text = String::new();
+        for (node, region) in (1..).zip(regions.chars()) {
+            text += &format!(
+                "[[member]]\nnode = {node}\nname = \"n{node}\"\nregion = \"{region}\"\nzone = \"z{node}\"\naddress = \"h:{node}\"\n"
+            );
+        }
+        Cluster(ClusterView {
+            default: running(toml::from_str(&text).expect("valid")),
+            keyspaces: Vec::new(),
+            permits: MaintenancePermits::default(),
+            round_trips: RoundTrips::default(),
+        })
+    }
+
+    fn present(&self) -> &Configuration {
+        &self.0.default.configurations[0]
+    }
+
+    fn with(mut self, name: &str, regions: &str, system: &str) -> Cluster {
+        let mut proposal = self.present().proposal().clone();
+        proposal.members.retain(|member| rule(regions).allows(&member.region));
+        proposal.system = system.parse().expect("a system");
+        let genesis = Configuration::new(proposal).expect("valid");
+        let mut row = Keyspace::new(name.to_owned(), 1, String::new(), genesis.clone());
+        row.record_disks(&genesis, self.present());
+        row.set_placement(rule(regions));
+        row.placement.as_mut().expect("just set").met = true;
+        self.0.keyspaces.push(LogView {
+            row: Some(row),
+            ..running(genesis)
+        });
+        self
+    }
+
+    fn with_orders(self, regions: &str) -> Cluster {
+        self.with("orders", regions, "majority")
+    }
+
+    fn leaderless(mut self) -> Cluster {
+        self.0.keyspaces[0].voting = None;
+        self
+    }
+
+    fn deleted(mut self) -> Cluster {
+        self.0.keyspaces[0].row.as_mut().expect("a keyspace").deleted = Some(1);
+        self.leaderless()
+    }
+
+    fn down(mut self, node: u64) -> Cluster {
+        let logs = self.0.keyspaces.iter_mut().chain([&mut self.0.default]);
+        for voting in logs.filter_map(|log| log.voting.as_mut()) {
+            voting.remove(&NodeId(node));
+        }
+        self
+    }
+
+    /// Changes `default`. The keyspaces do not follow.
+    fn after(mut self, edit: impl Fn(&mut Proposal)) -> Cluster {
+        self.0.default = running(self.next(edit));
+        self
+    }
+
+    fn next(&self, edit: impl Fn(&mut Proposal)) -> Configuration {
+        let mut proposal = self.present().proposal().clone();
+        edit(&mut proposal);
+        self.present().followed_by(proposal).expect("valid")
+    }
+
+    /// Also checks that the keyspaces that a node does not poll have no findings.
+    fn assess(&self, edit: impl Fn(&mut Proposal)) -> Assessment {
+        let next = self.next(edit);
+        let assessment = assess(&self.0, &Change::reconfigure("default", next.clone()));
+        for finding in &assessment.findings {
+            let row = self.0.log(&finding.log).expect("a log").row.as_ref();
+            assert!(
+                row.is_none_or(|row| may_affect(row, self.present(), &next)),
+                "{finding}"
+            );
+        }
+        assessment
+    }
+
+    fn risks(&self, edit: impl Fn(&mut Proposal)) -> String {
+        summary(&self.assess(edit))
+    }
+
+    fn risks_of(&self, change: &Change) -> String {
+        summary(&assess(&self.0, change))
+    }
+}
+
+fn summary(assessment: &Assessment) -> String {
+    let describe = |finding: &Finding| format!("{} {}", finding.log, finding.risk().map_or("refused", Risk::name));
+    Vec::from_iter(assessment.findings.iter().map(describe)).join(", ")
+}
+
+fn update(node: u64, edit: impl Fn(&mut Member)) -> impl Fn(&mut Proposal) {
+    move |proposal| {
+        edit(
+            proposal
+                .members
+                .iter_mut()
+                .find(|member| member.node.0 == node)
+                .expect("a member"),
+        )
+    }
+}
+
+fn remove(node: u64) -> impl Fn(&mut Proposal) {
+    move |proposal| proposal.members.retain(|member| member.node.0 != node)
+}
+
+fn replace(node: u64) -> impl Fn(&mut Proposal) {
+    update(node, |member| {
+        member.incarnation = Incarnation(member.incarnation.0 + 10)
+    })
+}
+
+/// Checks the findings, and that each of the mutants changes them.
+#[track_caller]
+fn assert_kills(mutants: &[ControlMutant], risks: impl Fn() -> String, expected: &str) {
+    assert_eq!(risks(), expected);
+    for bug in mutants {
+        mutant::set(Some(*bug));
+        let mutated = risks();
+        mutant::set(None);
+        assert_ne!(mutated, expected, "{bug:?} survives");
+    }
+}
+
+#[test]
+fn a_disk_does_not_vote_for_its_own_replacement() {
+    let cluster = Cluster::new("aabbc").with_orders("a").with("users", "b", "majority");
+    let mutants = [ControlMutant::KeyspacesUnassessed, ControlMutant::ReplacedDiskVotes];
+    assert_kills(&mutants, || cluster.risks(replace(2)), "orders no-quorum");
+    assert_eq!(cluster.risks(replace(5)), "");
+    // The disk of a stopped node may be intact, so that the keyspace would recover without the change.
+    assert_eq!(cluster.down(2).leaderless().risks(replace(2)), "orders no-quorum");
+    assert_eq!(Cluster::new("ab").risks(replace(2)), "default no-quorum");
+}
+
+#[test]
+fn a_leader_may_replace_a_failed_disk_that_elections_need() {
+    let cluster = Cluster::new("abc").with("orders", "", "counts 3/1");
+    assert_eq!(cluster.risks(replace(3)), "orders no-quorum");
+    assert_eq!(cluster.down(3).risks(replace(3)), "");
+}
+
+#[test]
+fn a_change_waits_for_the_members_that_a_keyspace_needs() {
+    let cluster = Cluster::new("aaabbcc").with_orders("a").down(1);
+    assert_eq!(cluster.risks(replace(2)), "orders behind");
+    assert!(
+        cluster
+            .assess(replace(2))
+            .admit(&[])
+            .is_err_and(|refusal| refusal.is_temporary())
+    );
+    assert_eq!(cluster.risks(remove(2)), "orders behind, orders one-node-stops");
+    assert_eq!(cluster.risks(replace(1)), "");
+    assert_eq!(cluster.risks(remove(1)), "");
+
+    let mut cluster = Cluster::new("aaabbcc").with_orders("a");
+    let permit = MaintenancePermit {
+        granted: 1,
+        seconds: 60,
+        kind: PermitKind::Taken,
+    };
+    cluster.0.permits.nodes.insert(NodeId(1), permit);
+    assert_eq!(cluster.risks(replace(2)), "orders behind");
+}
+
+#[test]
+fn a_removal_that_a_keyspace_cannot_follow_needs_its_risk_accepted() {
+    let assessment = Cluster::new("aabbcc").with_orders("a").assess(remove(2));
+    assert_eq!(summary(&assessment), "orders no-quorum, orders keyspace-stuck");
+    let refusal = assessment
+        .admit(&[Risk::OneDisk, Risk::Behind])
+        .expect_err("not covered");
+    assert!(refusal.to_string().contains("synod keyspace place orders"), "{refusal}");
+    assert_eq!((refusal.risks(), refusal.is_temporary()), (vec![Risk::NoQuorum], false));
+    assert!(!refusal.is_checked_by_leader("default"));
+    assert_eq!(assessment.admit(&[Risk::NoQuorum]), Ok(()));
+}
+
+#[test]
+fn a_keyspace_follows_once_its_placement_accepts_the_risk() {
+    let mut cluster = Cluster::new("aabbcc").with_orders("a");
+    let row = cluster.0.keyspaces[0].row.as_mut().expect("a keyspace");
+    row.set_placement(PlacementRule {
+        accepts_one_disk: true,
+        ..rule("a")
+    });
+    assert_eq!(cluster.risks(remove(2)), "orders one-disk");
+}
+
+#[test]
+fn a_keyspace_that_could_not_meet_its_goal_is_a_finding() {
+    let mut cluster = Cluster::new("aabcde").with_orders("bcd");
+    cluster.0.keyspaces[0].goal = Some(GoalRecord::new(Survive::Region, false));
+    assert_eq!(cluster.risks(remove(3)), "orders keyspace-stuck");
+}
+
+#[test]
+fn a_region_label_that_moves_a_replica_out_is_assessed() {
+    let relabel = || update(1, |member| member.region = "d".to_owned());
+    let assessment = Cluster::new("aaabc").with_orders("a").assess(relabel());
+    assert_eq!(summary(&assessment), "orders one-node-stops");
+    assert_eq!(assessment.report("default").following[0].changes, ["n1 leaves"]);
+    assert_eq!(
+        Cluster::new("aabbc").with_orders("a").risks(relabel()),
+        "orders keyspace-stuck"
+    );
+}
+
+#[test]
+fn a_zone_label_that_weakens_only_a_keyspace_is_assessed() {
+    let cluster = Cluster::new("aaaabbbcc").with_orders("a");
+    assert_eq!(
+        cluster.risks(update(1, |member| member.zone = "z2".to_owned())),
+        "orders one-zone-stops"
+    );
+    assert_eq!(cluster.risks(update(1, |member| member.zone = "new".to_owned())), "");
+}
+
+#[test]
+fn a_deleted_keyspace_is_judged_by_the_disks_that_still_hold_it() {
+    let cluster = || Cluster::new("aaabbcc").with_orders("a").deleted();
+    assert_eq!(cluster().risks(replace(1)), "");
+    assert_eq!(cluster().down(2).risks(replace(1)), "orders behind");
+    assert_eq!(cluster().after(remove(1)).risks(remove(2)), "orders no-quorum");
+
+    let cluster = cluster().after(replace(1)).down(2);
+    let mutants = [ControlMutant::DeletedUnassessed, ControlMutant::ReplacedDiskCounted];
+    assert_kills(&mutants, || cluster.risks(replace(2)), "orders no-quorum");
+    assert_kills(
+        &mutants,
+        || cluster.risks_of(&Change::ReplaceDisk(NodeId(2))),
+        "orders no-quorum",
+    );
+    assert_eq!(cluster.risks(replace(1)), "");
+    assert_eq!(cluster.risks_of(&Change::Stop(NodeId(3))), "");
+}
+
+#[test]
+fn a_keyspace_that_is_not_made_worse_blocks_no_repair() {
+    let stopped = Cluster::new("aabbccdd").with_orders("a").down(1).leaderless().down(3);
+    let join = Change::ReplaceDisk(NodeId(3));
+    assert_kills(&[ControlMutant::UnaffectedAssessed], || stopped.risks_of(&join), "");
+    assert_eq!(stopped.risks(replace(3)), "");
+    assert_eq!(stopped.risks(remove(3)), "");
+
+    let stuck = Cluster::new("aabbccdd").with_orders("a").after(remove(1));
+    assert_eq!(stuck.down(3).risks(replace(3)), "");
+    let lost = Cluster::new("aabbccdd").with_orders("a").after(replace(1)).leaderless();
+    assert_eq!(lost.down(2).risks(replace(2)), "");
+    let without_home = Cluster::new("abc")
+        .with("orders", "", "counts 3/1")
+        .down(1)
+        .leaderless();
+    assert_eq!(without_home.risks(remove(1)), "");
+    assert_eq!(without_home.deleted().risks(remove(1)), "");
+}
+
+#[test]
+fn a_member_does_not_count_at_an_address_that_does_not_work() {
+    let risks = |cluster: Cluster, unreachable: &[u64]| {
+        cluster.risks_of(&Change::Reconfigure(Reconfiguration {
+            log: "default".to_owned(),
+            next: cluster.next(update(1, |member| member.address = "other:1".to_owned())),
+            ends_goal: false,
+            unreachable: unreachable.iter().copied().map(NodeId).collect(),
+        }))
+    };
+    assert_eq!(risks(Cluster::new("a").with_orders("a"), &[1]), "");
+    assert_eq!(risks(Cluster::new("ab"), &[]), "");
+    assert_eq!(risks(Cluster::new("ab"), &[1]), "default no-quorum");
+    assert_eq!(risks(Cluster::new("abc"), &[1]), "");
+    assert_eq!(risks(Cluster::new("abc"), &[1, 2]), "default no-quorum");
+    assert_eq!(risks(Cluster::new("abc").down(2), &[1, 2]), "default behind");
+    assert_eq!(risks(Cluster::new("aab").with_orders("a"), &[1]), "orders no-quorum");
+    assert_eq!(
+        risks(Cluster::new("aab").with_orders("a").down(1).leaderless(), &[1]),
+        ""
+    );
+}
+
+#[test]
+fn accepting_a_future_outage_does_not_permit_an_immediate_one() {
+    let acceptor = |node| update(node, |member| member.role = Role::Acceptor);
+    let cluster = Cluster::new("abc").after(acceptor(3)).down(2);
+    assert_eq!(cluster.risks(acceptor(1)), "default one-node-stops, default behind");
+}
+
+#[test]
+fn an_older_client_accepts_only_the_risks_that_it_has_seen() {
+    let admit = |assessment: &Assessment| assessment.admit(&assessment.risks_judged_by_client("default"));
+    let shared = Cluster::new("abc").with_orders("").assess(remove(3));
+    assert_eq!(shared.report("default").findings[0].keyspaces, ["default", "orders"]);
+    assert_eq!(admit(&shared), Ok(()));
+    assert!(admit(&Cluster::new("aaabbcc").with_orders("a").assess(remove(3))).is_err());
+    assert!(admit(&Cluster::new("ab").assess(remove(2))).is_err());
+}
+
+#[test]
+fn a_stop_names_every_log_that_needs_the_node() {
+    let cluster = Cluster::new("aabbc").with_orders("a").with("users", "ac", "majority");
+    let stop = Change::Stop(NodeId(1));
+    assert_eq!(cluster.risks_of(&stop), "orders one-node-stops");
+    assert_eq!(
+        cluster.down(2).leaderless().risks_of(&stop),
+        "orders refused, users refused"
+    );
+}
+
+#[test]
+fn placements_and_goals_affect_only_their_keyspace() {
+    let cluster = Cluster::new("aabbc").with_orders("").with("users", "c", "majority");
+    let log = || "orders".to_owned();
+    let place = |regions| {
+        cluster.risks_of(&Change::Place {
+            log: log(),
+            rule: rule(regions),
+        })
+    };
+    assert_eq!(place("abc"), "");
+    assert_eq!(place("a"), "orders one-region, orders one-node-stops");
+    assert_eq!(place("c"), "orders one-disk, orders one-node-stops");
+
+    let goal = SurvivalGoal {
+        survive: Survive::Region,
+        home: None,
+        adapt: false,
+    };
+    let set_goal = Change::SetGoal { log: log(), goal };
+    assert_eq!(cluster.risks_of(&set_goal), "");
+    let mut moving = cluster;
+    moving.0.keyspaces[0]
+        .row
+        .as_mut()
+        .expect("a keyspace")
+        .set_placement(rule("ab"));
+    assert_eq!(moving.risks_of(&set_goal), "orders refused");
+}
+
+#[test]
+fn a_change_that_the_leader_would_undo_is_refused() {
+    let mut cluster = Cluster::new("abcde").with_orders("");
+    assert_eq!(
+        cluster.risks_of(&Change::reconfigure("orders", cluster.next(remove(5)))),
+        "orders refused"
+    );
+    cluster.0.default.goal = Some(GoalRecord::new(Survive::Region, false));
+    let set_system = |proposal: &mut Proposal| proposal.system = "counts 4/2".parse().expect("a system");
+    assert_eq!(cluster.risks(set_system), "default refused");
+}
