@@ -170,6 +170,7 @@ fn overview(
                 verdict::summary(&now, verdict.as_ref(), keyspace_of(&live.nodes[0].0), &keyspaces)
                     + &placement::summary(&keyspaces)
                     + &goals(&live, &keyspaces)
+                    + &blockers(&keyspaces)
                     + &reads(&live, &keyspaces)
                     + &continuous_backup::summary(&live, &keyspaces)
                     + &advice(&live, &now),
@@ -209,6 +210,12 @@ fn goals(live: &ClusterStatus, keyspaces: &[KeyspaceSummary]) -> String {
         return text.map_or(String::new(), |text| format!("\ngoal: {text}"));
     }
     let line = |line: &KeyspaceSummary| Some(format!("\ngoal of {}: {}", line.name, line.goal.as_ref()?));
+    keyspaces.iter().filter_map(line).collect()
+}
+
+/// Returns one extra line for each keyspace whose leader cannot finish a change.
+fn blockers(keyspaces: &[KeyspaceSummary]) -> String {
+    let line = |line: &KeyspaceSummary| Some(format!("\npending in {}: {}", line.name, line.blocker.as_ref()?));
     keyspaces.iter().filter_map(line).collect()
 }
 

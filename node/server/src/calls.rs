@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use control::serving::ServingReport;
+use control::verdict::ReplicaReport;
 use quorum::{Member, NodeId, Proposal};
 use serde::{Deserialize, Serialize};
 use settings::{PeerCertificateFiles, Settings};
@@ -35,6 +36,8 @@ pub(crate) enum CallRequest {
     IsSuperseded(u64),
     /// Asks for the statuses of these keyspaces. Sent by a node outside their placements.
     Keyspaces(Vec<String>),
+    /// Asks for the health of the logs with these IDs. Sent by a node without a current replica of them.
+    Reports(BTreeSet<u64>),
     /// Forwards the body of a `POST /v1/keyspaces`, whose sender the caller has authenticated. Sent by a node outside the
     /// keyspace's placement.
     ChangeKeyspace(serde_json::Value),
@@ -66,6 +69,8 @@ pub(crate) enum CallResponse {
     IsSuperseded(bool),
     /// The statuses of those requested keyspaces that the responder serves.
     Keyspaces(Vec<KeyspaceStatus>),
+    /// The health of those requested logs of which the responder has a current replica.
+    Reports(BTreeMap<u64, ReplicaReport>),
     /// The response to a forwarded request that has succeeded.
     KeyspaceChanged(serde_json::Value),
     /// The report for each requested keyspace, by number.

@@ -90,11 +90,11 @@ pub struct PlacementStatus {
     pub regions: Vec<String>,
     /// The version, which every change of the placement increments.
     pub version: u64,
-    /// Whether the keyspace's members have come to meet this version.
+    /// Whether the keyspace's members have come to meet this version, and are still in its regions.
     pub met: bool,
     /// Where the keyspace is archived: `cluster`, `none`, or a URL.
     pub backup: String,
-    /// The names of the nodes that have left the keyspace, and have not erased their replicas yet.
+    /// The names of the nodes that have left the keyspace or its regions, and have not erased their replicas yet.
     pub unerased: Vec<String>,
 }
 

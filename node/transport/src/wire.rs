@@ -31,7 +31,7 @@ pub const MAGIC: [u8; 4] = *b"SYND";
 /// | 9 | keyspaces |
 /// | 10 | vote status, and restores into a keyspace |
 /// | 11 | survival goals, placement, and the delay reports that detect slow nodes |
-/// | 12 | lease queries that name their users (U3), and reports on how a node serves a keyspace (U5) |
+/// | 12 | lease queries that name their users (U3), and reports on how a keyspace is served (U5) and on its health (M7) |
 pub const VERSIONS: VersionRange = VersionRange { oldest: 5, newest: 12 };
 /// The first version with relayed messages.
 pub const RELAYS_SINCE: u16 = 7;

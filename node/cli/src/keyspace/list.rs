@@ -3,7 +3,8 @@
 use anyhow::Result;
 use clap::Args;
 use client::survey::cluster_status::Endpoints;
-use client::survey::placement;
+use client::survey::{placement, verdict};
+use control::verdict::Compliance;
 use serde_json::json;
 use status::KeyspaceStatus;
 use tabled::builder::Builder;
@@ -35,9 +36,13 @@ impl ListArgs {
             "revision",
             "",
         ]);
+        let has_goals = all.iter().any(|shown| shown.goal.is_some());
+        let mut endpoints = self.admin.endpoints.iter().filter(|_| has_goals);
+        let verdict = endpoints.find_map(|endpoint| verdict::fetch_from(endpoint, self.admin.timeout).ok());
         for shown in all {
+            let goal = verdict.as_ref().and_then(|verdict| verdict.keyspace(&shown.name)?.goal);
             let known = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
-            let notes = notes(&shown);
+            let notes = notes(&shown, goal);
             table.push_record([
                 shown.name,
                 known(Some(shown.home).filter(|home| !home.is_empty())),
@@ -54,7 +59,7 @@ impl ListArgs {
 }
 
 /// Returns the notes column: everything unusual about a keyspace.
-fn notes(shown: &KeyspaceStatus) -> String {
+fn notes(shown: &KeyspaceStatus, goal_compliance: Option<Compliance>) -> String {
     if shown.deleted.is_some() {
         return "deleted".to_owned();
     }
@@ -63,6 +68,7 @@ fn notes(shown: &KeyspaceStatus) -> String {
         (!shown.has_working_leader()).then_some(text)
     });
     let changes = shown.following.iter().map(|left| format!("membership change: {left}"));
+    let blocker = shown.blocker.as_ref().filter(|_| !shown.blocked);
     let restoring = shown.restoring.then(|| match &shown.take_over {
         Some(take_over) => take_over.to_string(),
         None => "being restored; if the restore was interrupted, run it again".to_owned(),
@@ -72,6 +78,7 @@ fn notes(shown: &KeyspaceStatus) -> String {
         let state = match (&goal.problem, goal.in_force) {
             (Some(_), _) => " (CANNOT BE MET)",
             (None, false) => " (not in force yet)",
+            (None, true) if goal_compliance == Some(Compliance::Unmet) => " (NOT MET)",
             (None, true) => "",
         };
         let heading = if lost.is_empty() { "" } else { "; LOST nodes: " };
@@ -91,6 +98,7 @@ fn notes(shown: &KeyspaceStatus) -> String {
         .chain(restoring)
         .chain(shown.handed_back.then(|| "rolled back to etcd".to_owned()))
         .chain(changes)
+        .chain(blocker.map(|blocker| blocker.describe(&shown.name)))
         .collect::<Vec<_>>()
         .join("; ")
 }

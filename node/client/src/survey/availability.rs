@@ -2,12 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use control::verdict::{State, Verdict};
 use quorum::resilience::FailureDomain;
 use quorum::{Configuration, Member, NodeId, Phase, Voters};
 use serde_json::{Value, json};
 use status::{Abstention, CORRUPT, MigrationStatus, NO_SPACE, NodeStatus, short_of_votes};
 
 use super::cluster_status::ClusterStatus;
+use super::verdict::{abbreviate, describe_failure};
 
 /// The availability of a cluster, as seen by the leader or, without a leader, by the node that reaches the most
 /// members.
@@ -36,6 +38,9 @@ pub struct Availability {
 
 /// A removed node accepts no writes, and does not know whether the members do.
 const ONLY_REMOVED_NODES: &str = "only removed nodes responded: ask a current member";
+
+const CAN_ELECT: &str = "a new leader can be elected";
+const CANNOT_ELECT: &str = "NO LEADER CAN BE ELECTED";
 
 impl Availability {
     /// Evaluates the responses of the nodes.
@@ -201,7 +206,7 @@ impl Availability {
     /// do not vote.
     pub(crate) fn short_summary(&self) -> String {
         let mut parts = vec![self.writes()];
-        parts.extend((!self.can_elect()).then(|| "NO LEADER CAN BE ELECTED".to_owned()));
+        parts.extend((!self.can_elect()).then(|| CANNOT_ELECT.to_owned()));
         parts.extend(self.abstentions());
         parts.join("; ")
     }
@@ -209,12 +214,52 @@ impl Availability {
     /// Returns the summary line: whether writes and elections work, which failures the cluster can still survive, and
     /// which nodes are unavailable.
     pub fn summary(&self) -> String {
-        let writes = self.writes();
-        let elections = if self.can_elect() {
-            "a new leader can be elected"
-        } else {
-            "NO LEADER CAN BE ELECTED"
+        let elections = if self.can_elect() { CAN_ELECT } else { CANNOT_ELECT };
+        let slack = self.slack_condition() + &describe_slack(self.min_slack());
+        format!("{}; {elections}; {slack}; {}", self.writes(), self.describe_nodes())
+    }
+
+    /// Returns the summary line for the keyspaces in `verdict`, of which this log is the first.
+    pub fn summary_with(&self, verdict: &Verdict) -> String {
+        let has_others = verdict.keyspaces.len() > 1;
+        if self.write_blocker.is_some() {
+            let has_stopped = has_others && verdict.state == State::Stopped;
+            let others = has_stopped.then(|| format!("; {}", verdict.summary));
+            // The tolerance of this log says nothing about the others.
+            let own = if has_others && self.min_slack().is_some_and(|(nodes, _)| nodes > 0) {
+                format!("{}; {}", self.writes(), self.describe_nodes())
+            } else {
+                self.summary()
+            };
+            return own + &others.unwrap_or_default();
+        }
+        if let Some(failure) = describe_failure(verdict) {
+            return format!("{failure}; {}", self.describe_nodes());
+        }
+        let stuck = verdict.keyspaces.iter().filter(|it| it.can_elect == Some(false));
+        let stuck: Vec<String> = stuck.map(|keyspace| keyspace.name.clone()).collect();
+        let elections = match (self.can_elect(), stuck.is_empty()) {
+            (true, true) => CAN_ELECT.to_owned(),
+            (true, false) => format!("{CANNOT_ELECT} in {}", abbreviate(&stuck)),
+            (false, _) => CANNOT_ELECT.to_owned(),
         };
+        // The nodes' own statuses may show a failure that the verdict's node has not noticed yet.
+        let least = verdict.tolerance.zip(self.min_slack());
+        let least = least.map(|(all, (nodes, regions))| (all.nodes.min(nodes), all.regions.min(regions)));
+        let mut slack = match least {
+            Some((1.., _)) if has_others => self.unresponsive_condition(),
+            Some((1.., _)) => self.slack_condition(),
+            _ => String::new(),
+        };
+        slack += &describe_slack(least);
+        if least != self.min_slack() && !verdict.weakest.is_empty() {
+            slack += &format!(" (limited by {})", abbreviate(&verdict.weakest));
+        }
+        format!("{}; {elections}; {slack}; {}", self.writes(), self.describe_nodes())
+    }
+
+    /// Lists the nodes that are unavailable, by reason.
+    fn describe_nodes(&self) -> String {
         let mut unavailable = Vec::from_iter(self.list_members("down:", |node| self.down.contains(&node)));
         if self.write_blocker.is_some() {
             let heading = "never started under a new identity (`synod member join` writes the join document):";
@@ -231,12 +276,7 @@ impl Availability {
             unavailable.push("no node is down".to_owned());
         }
         unavailable.extend(self.list_members("in maintenance:", |node| self.in_maintenance.contains(&node)));
-        format!(
-            "{writes}; {elections}; {}{}; {}",
-            self.slack_condition(),
-            self.describe_slack(),
-            unavailable.join("; ")
-        )
+        unavailable.join("; ")
     }
 
     /// Returns how many nodes and how many regions can be lost with both phases keeping a quorum.
@@ -253,38 +293,23 @@ impl Availability {
     fn slack_condition(&self) -> String {
         let mut worst = self.clone();
         worst.down.extend(&self.unresponsive);
-        if worst.describe_slack() == self.describe_slack() {
+        if worst.min_slack() == self.min_slack() {
             return String::new();
         }
-        let names = self.list_members("if", |node| self.unresponsive.contains(&node));
-        match names {
-            Some(name) if self.unresponsive.len() == 1 => format!("{name} is up, "),
-            _ => "if the nodes that did not respond are up, ".to_owned(),
-        }
+        self.unresponsive_condition()
     }
 
-    /// Describes the remaining fault tolerance for the summary line.
-    fn describe_slack(&self) -> String {
-        match self.min_slack() {
-            None => "too many quorums to compute the survivable losses".to_owned(),
-            Some((0, _)) => "no further node may be lost".to_owned(),
-            Some((nodes, 0)) => format!("any {} may still be lost, but no region", pluralize(nodes, "node")),
-            Some((nodes, regions)) => format!(
-                "any {} or any {} may still be lost",
-                pluralize(nodes, "node"),
-                pluralize(regions, "region")
-            ),
+    fn unresponsive_condition(&self) -> String {
+        match self.list_members("if", |node| self.unresponsive.contains(&node)) {
+            None => String::new(),
+            Some(name) if self.unresponsive.len() == 1 => format!("{name} is up, "),
+            Some(_) => "if the nodes that did not respond are up, ".to_owned(),
         }
     }
 
     /// Describes the remaining fault tolerance for a table cell.
     pub fn survives(&self) -> String {
-        match self.min_slack() {
-            None => "too many to count".to_owned(),
-            Some((0, _)) => "nothing".to_owned(),
-            Some((nodes, 0)) => format!("any {}", pluralize(nodes, "node")),
-            Some((nodes, regions)) => format!("any {}, any {}", pluralize(nodes, "node"), pluralize(regions, "region")),
-        }
+        describe_tolerance(self.min_slack())
     }
 
     /// Returns the availability as JSON. A slack is `null` if there are too many quorums to count, and -1 if there is
@@ -327,6 +352,30 @@ fn abstaining(live: &ClusterStatus) -> BTreeMap<NodeId, Abstention> {
         *known = reason.min(*known);
     }
     abstaining
+}
+
+/// Describes how many nodes and regions may fail, for the summary line.
+fn describe_slack(slack: Option<(u32, u32)>) -> String {
+    match slack {
+        None => "too many quorums to compute the survivable losses".to_owned(),
+        Some((0, _)) => "no further node may be lost".to_owned(),
+        Some((nodes, 0)) => format!("any {} may still be lost, but no region", pluralize(nodes, "node")),
+        Some((nodes, regions)) => format!(
+            "any {} or any {} may still be lost",
+            pluralize(nodes, "node"),
+            pluralize(regions, "region")
+        ),
+    }
+}
+
+/// Describes how many nodes and regions may fail, for a table cell.
+pub fn describe_tolerance(slack: Option<(u32, u32)>) -> String {
+    match slack {
+        None => "too many to count".to_owned(),
+        Some((0, _)) => "nothing".to_owned(),
+        Some((nodes, 0)) => format!("any {}", pluralize(nodes, "node")),
+        Some((nodes, regions)) => format!("any {}, any {}", pluralize(nodes, "node"), pluralize(regions, "region")),
+    }
 }
 
 fn pluralize(count: u32, what: &str) -> String {

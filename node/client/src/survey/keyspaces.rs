@@ -41,6 +41,8 @@ pub struct KeyspaceSummary {
     pub backup: Option<BackupStatus>,
     /// The regions, the state of a move and the unerased copies, if the keyspace has a placement.
     pub placement: Option<String>,
+    /// What keeps the leader from reaching the keyspace's members, placement or goal.
+    pub blocker: Option<String>,
 }
 
 /// The health of a keyspace, ordered from best to worst.
@@ -175,6 +177,7 @@ impl KeyspaceSummary {
             goal: None,
             backup: None,
             placement: None,
+            blocker: None,
         }
     }
 }
@@ -232,6 +235,7 @@ fn summary_from_status(
         reads: status.reads_everywhere(),
         goal: status.describe_goal(),
         backup: status.backup.clone(),
+        blocker: status.blocker.as_ref().map(|blocker| blocker.describe(name)),
         ..KeyspaceSummary::unavailable(name, &status.home, String::new())
     };
     status

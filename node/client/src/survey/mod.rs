@@ -4,6 +4,7 @@
 //! * [`keyspace_endpoints`]: endpoints for commands that act on one keyspace
 //! * [`admin`]: requests to a node's admin port
 //! * [`keyspaces`]: a summary of each keyspace
+//! * [`verdict`]: the verdict over all keyspaces
 //! * [`placement`]: the regions that a keyspace is restricted to
 //! * [`availability`]: whether writes and elections work with the members that currently vote
 //! * [`estimate`]: commit and election latency, predicted from measured round trips
@@ -21,3 +22,4 @@ pub mod keyspaces;
 pub mod placement;
 pub mod reads;
 pub mod region;
+pub mod verdict;

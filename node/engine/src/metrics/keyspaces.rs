@@ -101,7 +101,7 @@ fn of_keyspace(own: &MetricFamily, keyspace: &str, summed: &[&str]) -> Vec<Metri
 }
 
 /// Merges a family into `page`, which is sorted by name and may contain each family only once.
-fn merge_family(page: &mut Vec<MetricFamily>, mut family: MetricFamily) {
+pub(super) fn merge_family(page: &mut Vec<MetricFamily>, mut family: MetricFamily) {
     if family.get_metric().is_empty() {
         // A family without series is invalid in the exposition format.
         return;

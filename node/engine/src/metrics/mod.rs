@@ -17,6 +17,7 @@
 //! * [`etcd`]: the same metrics under etcd's names, on the client port
 //! * [`keyspaces`]: the metrics of other keyspaces in the node's `/metrics`
 //! * [`placement`]: the moves of keyspaces to their regions
+//! * [`verdict`]: whether each keyspace works, and what it survives
 //! * [`GoalMetrics`]: changes of the quorum system for a survival goal
 //! * [`GcMetrics`]: old versions removed after compactions
 //! * [`store_writes`]: the latency of writes to the store
@@ -52,6 +53,7 @@ mod slow_node;
 mod snapshots;
 mod sums;
 mod throttle;
+pub mod verdict;
 mod watches;
 mod writes;
 

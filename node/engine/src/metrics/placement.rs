@@ -3,6 +3,7 @@
 //! They come from the catalogue, so every node exports them, with or without a replica. A Prometheus that scrapes only
 //! one region then still sees a move that is stuck, or a copy on a node that is down.
 
+use control::verdict::Residency;
 use prometheus::proto::{MetricFamily, MetricType};
 use status::NodeStatus;
 use storage::machine::Keyspace;
@@ -12,21 +13,18 @@ use super::sums::{family, gauge_of};
 /// Adds the placement metrics of the keyspaces in `catalogue` to `page`, which is sorted by name. `cluster` is the status
 /// of `default`.
 pub fn add<'a>(page: &mut Vec<MetricFamily>, catalogue: impl Iterator<Item = &'a Keyspace>, cluster: &NodeStatus) {
+    let Some(cluster) = cluster.newest() else { return };
     let (mut regions, mut met, mut unerased) = (Vec::new(), Vec::new(), Vec::new());
     for keyspace in catalogue.filter(|keyspace| keyspace.deleted.is_none()) {
-        let Some(placement) = &keyspace.placement else {
+        let residency = Residency::of(keyspace, &cluster.configuration.members);
+        let (Some(placement), Some(residency)) = (&keyspace.placement, residency) else {
             continue;
         };
         let label = || ("keyspace", keyspace.name.clone());
         let names: Vec<&str> = placement.rule.regions.iter().map(String::as_str).collect();
         regions.push(gauge_of(vec![label(), ("regions", names.join(","))], 1.0));
-        met.push(gauge_of(vec![label()], f64::from(placement.met)));
-        // A node that was removed from the cluster never reports that it has erased its copy.
-        let copies = keyspace
-            .unerased()
-            .into_iter()
-            .filter(|node| cluster.member(node.0).is_some());
-        unerased.push(gauge_of(vec![label()], copies.count() as f64));
+        met.push(gauge_of(vec![label()], f64::from(residency.is_met)));
+        unerased.push(gauge_of(vec![label()], residency.unerased.len() as f64));
     }
     if met.is_empty() {
         // A family without series is invalid in the exposition format.
@@ -40,7 +38,7 @@ pub fn add<'a>(page: &mut Vec<MetricFamily>, catalogue: impl Iterator<Item = &'a
         ),
         (
             "synod_placement_met",
-            "Whether the move to the keyspace's placement has finished; no series without a placement.",
+            "Whether the move to the keyspace's placement has finished, and its members are still inside it; no series without a placement.",
             met,
         ),
         (

@@ -2,6 +2,7 @@
 
 mod admin_state;
 mod host_names;
+mod observer;
 mod other_keyspaces;
 
 use std::collections::BTreeMap;
@@ -16,6 +17,7 @@ use tracing::error;
 
 pub use admin_state::AdminState;
 pub use host_names::has_host_name;
+pub(crate) use observer::Observer;
 pub use other_keyspaces::OtherKeyspaces;
 
 /// A keyspace that this node serves. Cheap to clone.

@@ -4,13 +4,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use api::KeyspaceResolver;
+use control::verdict::Verdict;
 use engine::current_state::StateHandle;
-use engine::metrics::{keyspaces, placement};
+use engine::metrics::{keyspaces, placement, verdict};
 use prometheus::proto::MetricFamily;
 use quorum::{Member, NodeId};
 use storage::machine::Keyspace;
 
-use super::{AdminState, KeyspaceDirectory, KeyspaceEntry, UnservedReason, has_host_name};
+use super::{AdminState, KeyspaceDirectory, KeyspaceEntry, Observer, UnservedReason, has_host_name};
 
 /// The time budget of one scrape for computing fault tolerance, which is slow for large quorum systems. Results are
 /// cached, so the next scrape continues with the remaining keyspaces. The rest of the scrape does not count, because
@@ -28,6 +29,8 @@ pub struct OtherKeyspaces {
     pub node: NodeId,
     /// Resolves host names to keyspaces and nodes.
     pub names: Arc<dyn KeyspaceResolver>,
+    /// Collects the input of the verdict.
+    pub(crate) observer: Arc<Observer>,
 }
 
 /// The state of one keyspace on this node.
@@ -132,7 +135,10 @@ impl AdminState {
     }
 
     /// Returns the log's own metrics, plus those of the other keyspaces if the log is `default`.
-    pub(crate) fn with_others(&self, mut own: Vec<MetricFamily>) -> Vec<MetricFamily> {
+    pub(crate) fn with_others(&self, mut own: Vec<MetricFamily>, verdict: Option<&Verdict>) -> Vec<MetricFamily> {
+        if let Some(verdict) = verdict {
+            verdict::add(&mut own, verdict);
+        }
         if let Some(others) = &self.others {
             others.gather(&mut own);
             let known = others.present.keyspaces().unwrap_or_default();

@@ -175,7 +175,7 @@ async fn a_node_that_has_lost_a_keyspace_is_unavailable_there_until_it_is_replac
         &cluster,
         "a new leader can be elected",
         &[
-            "any 1 node",
+            "no further node may be lost (limited by orders)",
             "no node is down; NOT EVERY NODE VOTES in 1 of the keyspaces",
         ],
     )

@@ -1,9 +1,10 @@
 //! The list of keyspaces, as this node sees them.
 
-use control::assessment::unaccepted_risk;
+use control::members;
+use control::verdict::{Compliance, Residency};
 use quorum::{Configuration, Member};
 use settings::keyspace::DEFAULT;
-use status::{KeyspaceStatus, MemberFitError, PlacementStatus, SystemChooser};
+use status::{KeyspaceStatus, PlacementStatus, SystemChooser};
 use storage::machine::{Keyspace, PlacementBackup};
 
 use super::{KeyspaceAdmin, KeyspaceError};
@@ -112,15 +113,23 @@ fn names(members: &[Member]) -> Vec<String> {
 /// Returns the status of a keyspace's placement. It omits the replicas of nodes that were removed from the cluster.
 fn placement_status(row: &Keyspace, cluster: Option<&Configuration>) -> Option<PlacementStatus> {
     let placed = row.placement.as_deref()?;
-    let unerased = row.unerased().into_iter().filter_map(|node| match cluster {
-        Some(cluster) => cluster.member(node).map(|member| member.name.clone()),
-        // A node that is starting does not know the names yet.
-        None => Some(format!("node {node}")),
+    let residency = match cluster {
+        Some(cluster) => Residency::of(row, cluster.members())?,
+        // A node that is starting knows neither labels nor names, so it cannot confirm the placement.
+        None => Residency {
+            is_met: false,
+            unerased: row.unerased(),
+            erased: Compliance::Unknown,
+        },
+    };
+    let unerased = residency.unerased.iter().map(|node| {
+        let member = cluster.and_then(|cluster| cluster.member(*node));
+        member.map_or_else(|| format!("node {node}"), |member| member.name.clone())
     });
     Some(PlacementStatus {
         regions: placed.rule.regions.iter().cloned().collect(),
         version: placed.version,
-        met: placed.met,
+        met: residency.is_met,
         backup: match &placed.rule.backup {
             PlacementBackup::Cluster => "cluster".to_owned(),
             PlacementBackup::None => "none".to_owned(),
@@ -141,41 +150,19 @@ fn add_pending_changes(
     let leaving = newest.members().iter();
     let leaving = leaving.filter(|member| cluster.member(member.node).is_none());
     shown.leaving = leaving.map(|member| member.name.clone()).collect();
-    let wanted = match row.target_configuration_with(newest, cluster, |members| chooser.system_for(newest, members)) {
-        Ok(wanted) if wanted.is_same(newest) => return,
-        Ok(wanted) => wanted,
-        Err(MemberFitError::Goal { survive, cause }) => {
-            shown.blocked = true;
-            shown.following = Some(format!(
-                "the members of the cluster cannot meet its goal to survive a {survive}: {cause}. Add members, or change or end the \
-                 goal: synod keyspace goal {} --none",
-                shown.name
-            ));
+    let target = match members::target(row, newest, cluster, chooser) {
+        Ok(target) if target.is_same(newest) => return,
+        Ok(target) => target,
+        Err(blocker) => {
+            shown.blocked = blocker.needs_administrator();
+            shown.following = Some(blocker.describe(&shown.name));
             return;
         }
-        Err(_) => return mark_blocked(shown, newest, "does not fit the members of the cluster"),
     };
-    if let Some(domain) = unaccepted_risk(row, newest, &wanted, cluster) {
-        return mark_blocked(shown, newest, &format!("could then lose writes with one {domain}"));
-    }
-    let voters = wanted.new_voters(newest).into_iter();
-    let awaited = voters.filter(|member| {
-        let is_replaced_voter = newest.member(member.node).is_some_and(|present| present.role.votes());
-        is_replaced_voter || newest.index_of(member.node, member.incarnation).is_some()
-    });
-    shown.awaited = awaited.map(|member| member.node.0).collect();
-    let told = wanted.member_changes(newest).into_iter().map(|(member, fates)| {
+    shown.awaited = members::awaited(newest, &target).iter().map(|node| node.0).collect();
+    let changes = target.member_changes(newest).into_iter().map(|(member, fates)| {
         let fates: Vec<String> = fates.iter().map(ToString::to_string).collect();
         format!("{} {}", member.name, fates.join(" and "))
     });
-    shown.following = Some(told.collect::<Vec<_>>().join(", "));
-}
-
-fn mark_blocked(shown: &mut KeyspaceStatus, newest: &Configuration, fault: &str) {
-    shown.blocked = true;
-    shown.following = Some(format!(
-        "its quorum system {} {fault}. Choose another, such as majority: synod quorum apply --keyspace {} --system majority",
-        newest.spec(),
-        shown.name
-    ));
+    shown.following = Some(changes.collect::<Vec<_>>().join(", "));
 }

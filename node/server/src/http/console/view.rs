@@ -8,6 +8,7 @@ use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use client::survey::availability::Availability;
 use client::survey::cluster_status::ClusterStatus;
+use control::verdict::Verdict;
 use engine::metrics::LastCommit;
 use quorum::local_reads::LocalReadModel;
 use quorum::{Member, NodeId, Role as Part};
@@ -28,6 +29,8 @@ struct ClusterResponse {
     cluster: String,
     /// The node that responds.
     node: u64,
+    /// The state of all keyspaces; `None` while this node cannot judge them.
+    verdict: Option<Verdict>,
     /// Whether writes and elections work, the losses that the cluster can still survive, and the nodes that are down.
     now: Value,
     /// The reason why writes do not work, if any.
@@ -171,7 +174,7 @@ impl ClusterSurvey {
         newest.and_then(|status| status.leader).map(NodeId)
     }
 
-    fn view(self, pages: &AdminState) -> ClusterResponse {
+    fn view(self, pages: &AdminState, verdict: Option<Verdict>) -> ClusterResponse {
         let now = Availability::evaluate(&self.live);
         let own = &self.pages[0].status;
         let regions = self.regions();
@@ -198,6 +201,7 @@ impl ClusterSurvey {
         ClusterResponse {
             cluster: own.cluster.clone(),
             node: own.node,
+            verdict,
             no_writes: now.write_blocker,
             blocking_alarms: if own.can_commit() && !own.restoring && !own.handed_back {
                 own.alarms.clone()
@@ -252,13 +256,14 @@ pub(super) async fn cluster(
     State(pages): State<Arc<AdminState>>,
     Extension(console): Extension<Arc<ConsoleState>>,
 ) -> Response {
-    let scene = match ClusterSurvey::collect(&pages, &console).await {
-        Ok(scene) => scene,
+    let (survey, verdict) = tokio::join!(ClusterSurvey::collect(&pages, &console), pages.verdict());
+    let survey = match survey {
+        Ok(survey) => survey,
         Err(reason) => return (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")).into_response(),
     };
     // Computing the fault tolerance of a large quorum system is slow.
     let asked = pages.clone();
-    let view = move || scene.view(&asked);
+    let view = move || survey.view(&asked, verdict.ok());
     match console.compute.run(view).await {
         Ok(view) => Json(view).into_response(),
         Err(unanswered) => unanswered.into_response(),

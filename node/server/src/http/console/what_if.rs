@@ -10,6 +10,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
+use control::verdict::{ToleranceCache, Verdict, judge};
 use quorum::planner::{FailureCounts, OutageReport, PlanError, PlanRequest, outage, plan};
 use quorum::{NodeId, SystemSpec};
 use serde::{Deserialize, Serialize};
@@ -50,6 +51,8 @@ struct WhatIfResponse {
     systems: Vec<SystemRow>,
     /// The reason why the planner has no recommendation.
     no_plan: Option<String>,
+    /// The state that all keyspaces would be in; `None` while this node cannot judge them.
+    verdict: Option<Verdict>,
 }
 
 #[derive(Serialize)]
@@ -97,7 +100,16 @@ pub(super) async fn answer(
         Ok(survey) => survey,
         Err(reason) => return (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")).into_response(),
     };
-    match console.compute.run(move || compare(&survey, &question)).await {
+    let observation = pages.observe().await.ok();
+    let respond = move || {
+        let verdict = observation.map(|mut observation| {
+            observation.assumed_down = question.gone.iter().copied().map(NodeId).collect();
+            // This thread has a low priority, so it must not lock the cache that scrapes use.
+            judge(&observation, &mut ToleranceCache::default())
+        });
+        compare(&survey, &question, verdict)
+    };
+    match console.compute.run(respond).await {
         Ok(answer) => Json(answer).into_response(),
         Err(unanswered) => unanswered.into_response(),
     }
@@ -119,7 +131,7 @@ impl IntoResponse for ComputeError {
     }
 }
 
-fn compare(survey: &ClusterSurvey, question: &WhatIfRequest) -> WhatIfResponse {
+fn compare(survey: &ClusterSurvey, question: &WhatIfRequest, verdict: Option<Verdict>) -> WhatIfResponse {
     let input = PlannerInput::new(survey);
     let gone: Vec<NodeId> = question.gone.iter().copied().map(NodeId).collect();
     let members = &input.least.members;
@@ -147,7 +159,11 @@ fn compare(survey: &ClusterSurvey, question: &WhatIfRequest) -> WhatIfResponse {
             Err(reason) => no_plan = Some(reason.to_string()),
         }
     }
-    WhatIfResponse { systems: rows, no_plan }
+    WhatIfResponse {
+        systems: rows,
+        no_plan,
+        verdict,
+    }
 }
 
 /// Two versions of the planner's input for the cluster. Unknown round-trip times are zero in `least`, and infinite in

@@ -233,6 +233,15 @@ impl Keyspace {
         nodes
     }
 
+    /// Returns the current and former members that have not reported that their replicas are erased.
+    pub fn copies(&self) -> impl Iterator<Item = NodeId> {
+        self.disks.iter().filter_map(|(node, (incarnation, _))| {
+            let departed = self.placement.as_ref().and_then(|placed| placed.departed.get(node));
+            let is_erased = departed.is_some_and(|left| left.is_erased && left.incarnation.0 == *incarnation);
+            (!is_erased).then_some(NodeId(*node))
+        })
+    }
+
     /// Returns the quorum system that was requested with the placement, if the change from `own` to `members` is the
     /// change of voters that it was meant for.
     pub(super) fn requested_system(&self, own: &Configuration, members: &[Member]) -> Option<SystemSpec> {

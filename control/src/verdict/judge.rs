@@ -1,0 +1,205 @@
+//! Derives the verdict from an observation.
+
+use quorum::goal::Survive;
+use quorum::resilience::FailureDomain;
+use quorum::{Configuration, Member, NodeId, NodeSet, Phase, QuorumSystem, Voters};
+
+use super::cause::{Causes, summary};
+use super::tolerance::units;
+use super::{
+    Compliance, KeyspaceVerdict, LogObservation, Observation, Reason, ReplicaReport, Residency, State, Tolerance,
+    ToleranceCache, Verdict,
+};
+use crate::abstention::Abstention;
+use crate::mutant::{ControlMutant, mutated};
+use crate::view::DEFAULT_KEYSPACE;
+
+/// M7: judges every keyspace, and the cluster by the weakest of them.
+#[must_use]
+pub fn judge(observation: &Observation, cache: &mut ToleranceCache) -> Verdict {
+    let logs = observation.logs.iter();
+    let logs = logs.filter(|log| log.row.is_none() || !mutated(ControlMutant::VerdictDefaultOnly));
+    let judged = logs.map(|log| ObservedLog::new(observation, log, cache).judge(cache));
+    let (keyspaces, causes): (Vec<KeyspaceVerdict>, Vec<Causes>) = judged.unzip();
+    let states = keyspaces.iter().map(|keyspace| keyspace.state);
+    let state = states.max().unwrap_or(State::Unknown);
+    let (mut count, mut all_causes) = (0, Causes::default());
+    for (keyspace, causes) in keyspaces.iter().zip(&causes) {
+        if keyspace.state == state {
+            count += 1;
+            all_causes.add(causes);
+        }
+    }
+    let tolerance = Tolerance::least(keyspaces.iter().map(|keyspace| keyspace.tolerance));
+    let is_down = |node| !observation.connected.contains(node) || observation.assumed_down.contains(node);
+    let down = observation.members.iter().filter(|member| is_down(&member.node));
+    let cause = all_causes.describe(&observation.members);
+    Verdict {
+        state,
+        summary: summary(state, count, keyspaces.len(), &cause),
+        tolerance,
+        weakest: tolerance.map(|least| weakest(&keyspaces, least)).unwrap_or_default(),
+        down: down.map(|member| member.name.clone()).collect(),
+        keyspaces,
+    }
+}
+
+/// Returns the keyspaces that have the `least` tolerance for a kind of failure of which `default` tolerates more.
+fn weakest(keyspaces: &[KeyspaceVerdict], least: Tolerance) -> Vec<String> {
+    let has_least =
+        |keyspace: &KeyspaceVerdict, domain| keyspace.tolerance.is_some_and(|own| own.of(domain) == least.of(domain));
+    let weakest = keyspaces.iter().filter(|keyspace| {
+        let mut domains = FailureDomain::ALL.into_iter();
+        domains.any(|domain| has_least(keyspace, domain) && !has_least(&keyspaces[0], domain))
+    });
+    weakest.map(|keyspace| keyspace.name.clone()).collect()
+}
+
+/// One log of an observation.
+struct ObservedLog<'a> {
+    observation: &'a Observation,
+    log: &'a LogObservation,
+    /// The report, if its configurations are valid.
+    report: Option<&'a ReplicaReport>,
+    /// The reported configurations, or else the newest one in the catalogue.
+    configurations: Vec<Configuration>,
+}
+
+impl<'a> ObservedLog<'a> {
+    fn new(observation: &'a Observation, log: &'a LogObservation, cache: &mut ToleranceCache) -> ObservedLog<'a> {
+        let proposals = log.report.iter().flat_map(|report| &report.configurations);
+        let reported: Option<Vec<Configuration>> = proposals.map(|proposal| cache.validate(proposal)).collect();
+        let reported = reported.filter(|configurations| !configurations.is_empty());
+        ObservedLog {
+            observation,
+            log,
+            report: log.report.as_ref().filter(|_| reported.is_some()),
+            configurations: reported.unwrap_or_else(|| log.row.iter().filter_map(|row| row.newest()).collect()),
+        }
+    }
+
+    fn judge(&self, cache: &mut ToleranceCache) -> (KeyspaceVerdict, Causes) {
+        let (cluster, row) = (&self.observation.members, self.log.row.as_ref());
+        let voters = self.voters(|_| true);
+        let reason = self.reason(&voters);
+        let causes = reason.map(|reason| self.causes(reason, &voters)).unwrap_or_default();
+        let tolerances = voters.iter().filter(|_| reason.is_none());
+        let tolerance = Tolerance::least(tolerances.map(|(known, voting)| cache.tolerance(known, voting, cluster)));
+        let reported = voters.iter().filter(|_| self.report.is_some());
+        let voting =
+            reported.flat_map(|(known, voting)| voting.iter().map(|index| known.members()[usize::from(index)].node));
+        let can_elect = voters.has_quorum(Phase::One)
+            && voters
+                .iter()
+                .all(|(known, voting)| !voting.is_disjoint(known.leaders()));
+        let residency = row.and_then(|row| Residency::of(row, cluster));
+        let verdict = KeyspaceVerdict {
+            name: row.map_or(DEFAULT_KEYSPACE, |row| &row.name).to_owned(),
+            state: reason.map_or(State::Working, Reason::state),
+            reason,
+            cause: reason.map(|_| causes.describe(cluster)),
+            tolerance,
+            can_elect: (self.report.is_some() || !can_elect).then_some(can_elect),
+            voting: voting.collect(),
+            goal: match self.report.zip(self.configurations.last()) {
+                Some((report, newest)) => report.survive.map(|survive| self.goal(survive, newest, cache)),
+                None => Some(Compliance::Unknown),
+            },
+            placement: residency.as_ref().map(|residency| residency.is_met.into()),
+            erased: residency.map(|residency| residency.erased),
+        };
+        (verdict, causes)
+    }
+
+    fn is_connected(&self, node: NodeId) -> bool {
+        let connected = self
+            .report
+            .map_or(&self.observation.connected, |report| &report.connected);
+        connected.contains(&node) && !self.observation.assumed_down.contains(&node)
+    }
+
+    /// Returns the node's entry in `default`.
+    fn current(&self, node: NodeId) -> Option<&Member> {
+        self.observation.members.iter().find(|member| member.node == node)
+    }
+
+    /// M7: returns whether the node's replica is on a disk that the cluster has replaced.
+    fn has_lost_disk(&self, node: NodeId) -> bool {
+        let member = self.configurations.iter().rev().find_map(|known| known.member(node));
+        let disk = member.and_then(|member| self.log.row.as_ref()?.disk_of(member));
+        let disks = disk.zip(self.current(node));
+        disks.is_some_and(|(disk, current)| disk < current.incarnation) && !mutated(ControlMutant::VerdictOldDisks)
+    }
+
+    fn abstention(&self, node: NodeId) -> Option<Abstention> {
+        let reported = match self.report {
+            Some(report) => report.abstaining.get(&node).copied(),
+            None => self.log.unserved.contains(&node).then_some(Abstention::Unserved),
+        };
+        reported.or_else(|| self.has_lost_disk(node).then_some(Abstention::Replaced))
+    }
+
+    /// Returns the connected voters, without those whose abstention `excludes` them.
+    fn voters(&self, excludes: impl Fn(Abstention) -> bool) -> Voters {
+        Voters::new(&self.configurations, |node| {
+            self.is_connected(node) && !self.abstention(node).is_some_and(&excludes)
+        })
+    }
+
+    fn reason(&self, voters: &Voters) -> Option<Reason> {
+        let committers = self.voters(Abstention::blocks_commits);
+        let Some(report) = self.report else {
+            // A leader may still be running, which needs no quorum of phase 1.
+            let may_work = committers.has_quorum(Phase::Two);
+            return Some(if may_work { Reason::NoReport } else { Reason::NoQuorum });
+        };
+        let assumed_down = &self.observation.assumed_down;
+        let has_quorums = voters.missing_quorum().is_none();
+        match report.leader {
+            Some(leader) if assumed_down.contains(&leader) && has_quorums => report.rejects,
+            Some(leader) if self.is_connected(leader) && committers.has_quorum(Phase::Two) => report.rejects,
+            Some(leader) if self.is_connected(leader) && assumed_down.is_empty() => Some(Reason::Unconfirmed),
+            _ if has_quorums => Some(Reason::NoLeader),
+            _ => Some(Reason::NoQuorum),
+        }
+    }
+
+    fn causes(&self, reason: Reason, voters: &Voters) -> Causes {
+        let mut causes = Causes::default();
+        if reason != Reason::NoQuorum {
+            causes.others.insert(reason.to_string());
+            return causes;
+        }
+        for member in voters.unavailable() {
+            let name = &self.current(member.node).unwrap_or(member).name;
+            if !self.is_connected(member.node) {
+                causes.down.insert(member.node, name.clone());
+                continue;
+            }
+            let abstention = self
+                .abstention(member.node)
+                .filter(|_| !self.has_lost_disk(member.node));
+            causes.others.insert(match abstention {
+                Some(abstention) => format!("{name} does not vote ({abstention})"),
+                None => format!("the disk of {name} was replaced"),
+            });
+        }
+        causes
+    }
+
+    /// Returns whether the disks that the cluster still has survive the goal's failure, without losing a write.
+    fn goal(&self, survive: Survive, newest: &Configuration, cache: &mut ToleranceCache) -> Compliance {
+        let (cluster, domain) = (&self.observation.members, survive.domain());
+        let has_disk = |index: &u8| {
+            let node = newest.members()[usize::from(*index)].node;
+            self.current(node).is_some() && !self.has_lost_disk(node)
+        };
+        let holders: NodeSet = newest.universe().iter().filter(has_disk).collect();
+        let mut units = units(newest, domain, cluster).into_iter();
+        if units.any(|unit| newest.is_quorum(Phase::Two, unit)) {
+            return Compliance::Unmet;
+        }
+        let tolerance = cache.tolerance(newest, holders, cluster);
+        tolerance.map_or(Compliance::Unknown, |tolerance| (tolerance.of(domain) > 0).into())
+    }
+}

@@ -1,0 +1,188 @@
+//! M7: whether every keyspace works, and which further failures all of them survive.
+//!
+//! `synod status`, the console, the metrics and the operator all show this one [`Verdict`]. It uses the labels and disks
+//! that the nodes have in `default` now, because a keyspace's own configuration may be unable to follow them. The field
+//! names are those of `GET /v1/verdict`.
+
+mod cause;
+mod judge;
+mod observation;
+mod residency;
+#[cfg(test)]
+mod tests;
+mod tolerance;
+
+use std::collections::BTreeSet;
+
+use quorum::NodeId;
+use serde::{Deserialize, Serialize};
+
+pub use judge::judge;
+pub use observation::{LogObservation, Observation, ReplicaReport};
+pub use residency::Residency;
+pub use tolerance::{Tolerance, ToleranceCache};
+
+/// The state of the whole cluster, as one node sees it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Verdict {
+    /// The worst state of any keyspace.
+    pub state: State,
+    /// One sentence with the number of keyspaces in that state, and the cause.
+    pub summary: String,
+    /// The failures that every keyspace survives; `None` unless all work, and their tolerances are known.
+    pub tolerance: Option<Tolerance>,
+    /// The keyspaces that make `tolerance` lower than that of `default`.
+    pub weakest: Vec<String>,
+    /// The names of the cluster's members that the node does not reach.
+    pub down: Vec<String>,
+    /// All keyspaces that are not deleted, starting with `default`.
+    pub keyspaces: Vec<KeyspaceVerdict>,
+}
+
+/// The state of one keyspace.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyspaceVerdict {
+    /// The keyspace's name.
+    pub name: String,
+    /// Whether it accepts writes.
+    pub state: State,
+    /// Why it is not known to work.
+    pub reason: Option<Reason>,
+    /// The reason as text, with the nodes or regions that it lacks.
+    pub cause: Option<String>,
+    /// The failures that it survives; `None` if it does not work, or has too many quorums to count.
+    pub tolerance: Option<Tolerance>,
+    /// Whether it could elect a new leader, if that is known.
+    pub can_elect: Option<bool>,
+    /// The voters that are known to vote now.
+    pub voting: BTreeSet<NodeId>,
+    /// Whether it would meet its survival goal with all nodes running; `None` if it is known to have no goal.
+    pub goal: Option<Compliance>,
+    /// Whether all its members are in its regions; `None` without a placement.
+    pub placement: Option<Compliance>,
+    /// Whether all other copies are erased; `None` without a placement.
+    pub erased: Option<Compliance>,
+}
+
+/// Whether writes work, ordered from best to worst.
+#[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum State {
+    /// A leader commits.
+    Working,
+    /// The node cannot tell.
+    Unknown,
+    /// Writes fail at the nodes that this node reaches.
+    Stopped,
+}
+
+/// Whether a requirement holds.
+#[derive(Copy, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Compliance {
+    /// It holds.
+    Met,
+    /// It does not hold.
+    Unmet,
+    /// The node cannot tell.
+    Unknown,
+}
+
+/// Why a keyspace is not known to work.
+#[derive(Copy, Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[serde(rename_all = "snake_case")]
+pub enum Reason {
+    /// Too few members vote to commit, or to elect the leader that it lacks.
+    #[error("too few nodes vote")]
+    NoQuorum,
+    /// Enough members vote, as during an election.
+    #[error("no leader has a quorum")]
+    NoLeader,
+    /// The alarm `NOSPACE` blocks writes that add data.
+    #[error("the alarm NOSPACE is raised")]
+    NoSpace,
+    /// The alarm `CORRUPT` blocks all writes.
+    #[error("the alarm CORRUPT is raised")]
+    Corrupt,
+    /// A restore has not finished.
+    #[error("a backup is being restored")]
+    Restoring,
+    /// A migration was rolled back.
+    #[error("clients are sent back to etcd")]
+    RolledBack,
+    /// The replicas are starting, run an older release, or have not responded in time.
+    #[error("no replica has reported its state")]
+    NoReport,
+    /// The leader's last heartbeat contradicts the connections of the reporting replica.
+    #[error("the leader's quorum is not confirmed")]
+    Unconfirmed,
+    /// A reason that only a newer release knows.
+    #[serde(other)]
+    #[error("this release does not know the reason")]
+    Other,
+}
+
+impl Verdict {
+    /// Returns the verdict for the keyspace with this name.
+    #[must_use]
+    pub fn keyspace(&self, name: &str) -> Option<&KeyspaceVerdict> {
+        self.keyspaces.iter().find(|keyspace| keyspace.name == name)
+    }
+
+    /// Returns the verdict as if the cluster had only the keyspace with this name.
+    #[must_use]
+    pub fn only(&self, name: &str) -> Option<Verdict> {
+        let keyspace = self.keyspace(name)?;
+        Some(Verdict {
+            state: keyspace.state,
+            summary: cause::summary(keyspace.state, 1, 1, keyspace.cause.as_deref().unwrap_or_default()),
+            tolerance: keyspace.tolerance,
+            weakest: Vec::new(),
+            down: self.down.clone(),
+            keyspaces: vec![keyspace.clone()],
+        })
+    }
+}
+
+impl State {
+    /// Returns the name in JSON and in metrics.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            State::Working => "working",
+            State::Unknown => "unknown",
+            State::Stopped => "stopped",
+        }
+    }
+}
+
+impl Reason {
+    /// Returns the name in JSON and in metrics.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Reason::NoQuorum => "no_quorum",
+            Reason::NoLeader => "no_leader",
+            Reason::NoSpace => "no_space",
+            Reason::Corrupt => "corrupt",
+            Reason::Restoring => "restoring",
+            Reason::RolledBack => "rolled_back",
+            Reason::NoReport => "no_report",
+            Reason::Unconfirmed => "unconfirmed",
+            Reason::Other => "other",
+        }
+    }
+
+    fn state(self) -> State {
+        match self {
+            Reason::NoReport | Reason::Unconfirmed => State::Unknown,
+            _ => State::Stopped,
+        }
+    }
+}
+
+impl From<bool> for Compliance {
+    fn from(holds: bool) -> Compliance {
+        if holds { Compliance::Met } else { Compliance::Unmet }
+    }
+}

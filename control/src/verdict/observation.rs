@@ -1,0 +1,60 @@
+//! The input of a verdict. Collecting it needs no quorum, and sends no message in any log.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorum::goal::Survive;
+use quorum::{Member, NodeId, Proposal};
+use serde::{Deserialize, Serialize};
+use storage::machine::Keyspace;
+
+use super::Reason;
+use crate::abstention::Abstention;
+use crate::mutant::{ControlMutant, mutated};
+
+/// What one node knows about the health of all logs.
+#[derive(Clone, Debug)]
+pub struct Observation {
+    /// The members of `default`, with their current labels and disks.
+    pub members: Vec<Member>,
+    /// The nodes that the observer reaches, including itself.
+    pub connected: BTreeSet<NodeId>,
+    /// The nodes whose failure is simulated.
+    pub assumed_down: BTreeSet<NodeId>,
+    /// All logs that are not deleted, starting with `default`.
+    pub logs: Vec<LogObservation>,
+}
+
+/// What one node knows about the health of a log.
+#[derive(Clone, Debug, Default)]
+pub struct LogObservation {
+    /// The entry in the catalogue; `None` for `default`.
+    pub row: Option<Keyspace>,
+    /// The report of the observer's replica, or else of another one.
+    pub report: Option<ReplicaReport>,
+    /// The nodes that were asked for a report, and have no current replica.
+    pub unserved: BTreeSet<NodeId>,
+}
+
+/// A replica's view of its log. Nodes of different releases exchange it as JSON.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplicaReport {
+    /// The configurations that are not retired, oldest first.
+    pub configurations: Vec<Proposal>,
+    /// The nodes that the replica reaches, including its own.
+    pub connected: BTreeSet<NodeId>,
+    /// The connected members that do not vote.
+    pub abstaining: BTreeMap<NodeId, Abstention>,
+    /// The leader, if there is one that can commit.
+    pub leader: Option<NodeId>,
+    /// The reason why the log rejects writes even if it can commit.
+    pub rejects: Option<Reason>,
+    /// The survival goal.
+    pub survive: Option<Survive>,
+}
+
+/// M7: returns the entry with the member's current labels. A node that has left the cluster keeps its last ones.
+pub(super) fn relabeled<'a>(member: &'a Member, cluster: &'a [Member]) -> &'a Member {
+    let current = cluster.iter().find(|current| current.node == member.node);
+    let current = current.filter(|_| !mutated(ControlMutant::VerdictOldLabels));
+    current.unwrap_or(member)
+}

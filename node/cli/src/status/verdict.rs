@@ -1,0 +1,114 @@
+//! What `synod status` does with the verdict over all keyspaces.
+
+use anyhow::{Context as _, Result, anyhow, ensure};
+use client::survey::availability::{Availability, describe_tolerance};
+use client::survey::keyspaces::{KeyspaceHealth, KeyspaceSummary};
+use client::survey::verdict::VerdictError;
+use control::verdict::{Compliance, State, Verdict};
+
+const GOAL_UNMET: &str = "NOT MET with the nodes' current labels and disks";
+
+/// Returns the first line, for all keyspaces or for the one with this name. `availability` is that of `default` or of the
+/// named keyspace.
+pub(super) fn summary(
+    availability: &Availability,
+    verdict: Result<&Verdict, &VerdictError>,
+    name: Option<&str>,
+    rows: &[KeyspaceSummary],
+) -> String {
+    let degraded = count_worse(rows, KeyspaceHealth::Degraded, "NOT EVERY NODE VOTES");
+    let verdict = match verdict {
+        Ok(verdict) => name.map_or_else(|| Some(verdict.clone()), |name| verdict.only(name)),
+        Err(_) if rows.is_empty() => None,
+        Err(error) => {
+            let stopped = count_worse(rows, KeyspaceHealth::Unavailable, "WRITES DO NOT WORK");
+            let own = availability.summary();
+            return format!("{own}{stopped}{degraded}; this tolerance is only that of default: {error}");
+        }
+    };
+    let Some(verdict) = verdict else {
+        return availability.summary();
+    };
+    let line = availability.summary_with(&verdict) + &degraded;
+    match verdict.keyspaces.as_slice() {
+        [only] if only.goal == Some(Compliance::Unmet) => format!("{line}; the goal is {GOAL_UNMET}"),
+        _ => line,
+    }
+}
+
+/// Counts the keyspaces with this health, if it is worse than that of `default`.
+fn count_worse(rows: &[KeyspaceSummary], health: KeyspaceHealth, fault: &str) -> String {
+    match rows
+        .iter()
+        .filter(|row| row.health == health && health > rows[0].health)
+        .count()
+    {
+        0 => String::new(),
+        count => format!("; {fault} in {count} of the keyspaces below"),
+    }
+}
+
+/// Checks that every keyspace works, or the one with this name.
+pub(super) fn check(verdict: Result<Verdict, VerdictError>, name: Option<&str>) -> Result<()> {
+    let verdict = verdict.map_err(|error| anyhow!("it is unknown whether writes work: {error}"))?;
+    let verdict = match name {
+        Some(name) => verdict
+            .only(name)
+            .with_context(|| format!("there is no keyspace {name}"))?,
+        None => verdict,
+    };
+    ensure!(verdict.state == State::Working, "{}", verdict.summary);
+    Ok(())
+}
+
+/// Makes the rows of the table follow the verdict. A row keeps a replica's details if they agree with it.
+pub(super) fn apply(verdict: &Verdict, rows: &mut [KeyspaceSummary]) {
+    for row in rows {
+        let Some(keyspace) = verdict.keyspace(&row.name) else {
+            continue;
+        };
+        let is_unavailable = row.health == KeyspaceHealth::Unavailable;
+        let has_details = !row.survives.is_empty();
+        let cause = keyspace.cause.as_deref().unwrap_or_default();
+        match keyspace.state {
+            State::Working if has_details && !is_unavailable => {}
+            State::Stopped if has_details && is_unavailable => {}
+            State::Working => (row.health, row.state) = (KeyspaceHealth::Healthy, "writes work".to_owned()),
+            State::Unknown => row.state = format!("UNKNOWN ({cause})"),
+            State::Stopped => {
+                (row.health, row.state) = (KeyspaceHealth::Unavailable, format!("WRITES DO NOT WORK ({cause})"));
+            }
+        }
+        row.survives = match keyspace.state {
+            State::Working => describe_tolerance(keyspace.tolerance.map(|it| (it.nodes, it.regions))),
+            State::Unknown => "unknown".to_owned(),
+            State::Stopped => "nothing".to_owned(),
+        };
+        if keyspace.goal == Some(Compliance::Unmet) {
+            let goal = row.goal.take().map_or(String::new(), |goal| goal + "; ");
+            row.goal = Some(goal + GOAL_UNMET);
+        }
+        if let (Some(placement), Some(Compliance::Unknown)) = (&mut row.placement, keyspace.erased) {
+            *placement += "; a node that was removed from the cluster may still have a copy";
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_check_fails_unless_the_keyspaces_are_known_to_work() {
+        let verdict = || {
+            let keyspaces = [("a", "working"), ("b", "unknown")]
+                .map(|(name, state)| serde_json::json!({ "name": name, "state": state, "voting": [] }));
+            let verdict = serde_json::json!({ "state": "unknown", "summary": "", "weakest": [], "down": [], "keyspaces": keyspaces });
+            serde_json::from_value(verdict).map_err(VerdictError::from)
+        };
+        let passed = [Some("a"), Some("b"), Some("c"), None].map(|name| check(verdict(), name).is_ok());
+        assert_eq!(passed, [true, false, false, false]);
+        let error = check(Err(VerdictError::Unsupported), None).expect_err("no verdict");
+        assert!(error.to_string().contains("older release"), "{error}");
+    }
+}

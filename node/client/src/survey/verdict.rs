@@ -1,0 +1,72 @@
+//! Fetches the verdict over all keyspaces, and describes it.
+
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use control::verdict::{State, Verdict};
+
+use super::admin::{RequestError, get, split_keyspace};
+use super::cluster_status::ClusterStatus;
+
+/// The summary line names at most this many keyspaces.
+const MAX_NAMES: usize = 3;
+
+/// The reason why there is no verdict.
+#[derive(Debug, thiserror::Error)]
+pub enum VerdictError {
+    /// No node was available to ask.
+    #[error("no member of a cluster responds")]
+    NoMember,
+    /// The node does not have the route.
+    #[error("the nodes run an older release, which gives no verdict over all keyspaces")]
+    Unsupported,
+    /// The request has failed.
+    #[error(transparent)]
+    Request(RequestError),
+    /// The response is not a verdict.
+    #[error("invalid verdict: {0}")]
+    Invalid(#[from] serde_json::Error),
+}
+
+/// Returns the verdict of the node at `endpoint`.
+pub fn fetch_from(endpoint: &str, timeout: Duration) -> Result<Verdict, VerdictError> {
+    match get(split_keyspace(endpoint).0, "/v1/verdict", timeout) {
+        Ok(text) => Ok(serde_json::from_str(&text)?),
+        Err(RequestError::Status { code: 404, .. }) => Err(VerdictError::Unsupported),
+        Err(error) => Err(VerdictError::Request(error)),
+    }
+}
+
+/// Returns the verdict of the best informed node that gives one. That node has a leader, and reaches the most members.
+pub fn fetch(live: &ClusterStatus, timeout: Duration) -> Result<Verdict, VerdictError> {
+    let mut nodes: Vec<_> = live.nodes.iter().collect();
+    nodes.sort_by_key(|(_, status)| {
+        let is_leader = status.leader == Some(status.node);
+        Reverse((status.can_commit(), status.connected_nodes().len(), is_leader))
+    });
+    let mut last_error = VerdictError::NoMember;
+    for (endpoint, _) in nodes {
+        match fetch_from(endpoint, timeout) {
+            Ok(verdict) => return Ok(verdict),
+            Err(error) => last_error = error,
+        }
+    }
+    Err(last_error)
+}
+
+/// Describes the keyspaces that are not known to work, if there are any.
+pub(super) fn describe_failure(verdict: &Verdict) -> Option<String> {
+    match verdict.state {
+        State::Working => None,
+        State::Unknown => Some(format!("UNKNOWN whether all writes work ({})", verdict.summary)),
+        State::Stopped => Some(format!("WRITES DO NOT WORK ({})", verdict.summary)),
+    }
+}
+
+/// Lists the first few names, and counts the others.
+pub(super) fn abbreviate(names: &[String]) -> String {
+    match names.split_at_checked(MAX_NAMES) {
+        Some((first, others)) if !others.is_empty() => format!("{} and {} more", first.join(", "), others.len()),
+        _ => names.join(", "),
+    }
+}

@@ -1,0 +1,199 @@
+//! Collects the input of the verdict, on demand and without a quorum.
+//!
+//! A local replica is judged by its published status. For the other keyspaces, the nearest replicas send their reports
+//! in batches. Vote status reports would not be enough: they lack the leader, the alarms and pending configurations.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use control::verdict::{LogObservation, Observation, ReplicaReport, ToleranceCache, Verdict, judge};
+use quorum::NodeId;
+use status::NodeStatus;
+use storage::machine::Keyspace;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout_at};
+use transport::PeerAddress;
+
+use super::{AdminState, KeyspaceDirectory};
+use crate::calls::{CallClient, CallRequest, CallResponse};
+
+/// The first wire version that answers [`CallRequest::Reports`].
+const REPORTS_SINCE: u16 = 12;
+
+/// The timeout for one call, which takes about three round trips, and for all attempts together.
+const CALL_TIMEOUT: Duration = Duration::from_millis(1200);
+const TOTAL_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long reports are reused. This limits the calls that clients of the admin port can cause.
+const REPORT_MAX_AGE: Duration = Duration::from_millis(400);
+
+/// The number of keyspaces in a call times the number of nodes. It keeps a response below the limit of a call.
+const MEMBERS_PER_CALL: usize = 1000;
+
+/// This node does not know the cluster's members and keyspaces.
+#[derive(Debug, thiserror::Error)]
+#[error("this node is starting, catching up or removed, and cannot judge the cluster: try again, or use another node")]
+pub(crate) struct NoVerdictError;
+
+/// The state that successive verdicts share.
+#[derive(Default)]
+pub(crate) struct Observer {
+    /// `None` in tests without a transport.
+    caller: Option<CallClient>,
+    fetched: tokio::sync::Mutex<Option<(Instant, RemoteLogs)>>,
+    tolerances: Mutex<ToleranceCache>,
+}
+
+/// What other nodes have responded, by the ID of the log.
+type RemoteLogs = BTreeMap<u64, RemoteLog>;
+
+#[derive(Clone, Default)]
+struct RemoteLog {
+    report: Option<ReplicaReport>,
+    unserved: BTreeSet<NodeId>,
+}
+
+impl KeyspaceDirectory {
+    /// Returns the reports of the local replicas of these logs. `cluster` is the status of `default`.
+    pub(crate) fn reports(&self, logs: &BTreeSet<u64>, cluster: &NodeStatus) -> BTreeMap<u64, ReplicaReport> {
+        let statuses = self.all().into_values().flatten().map(|open| open.requests.status());
+        statuses
+            .filter(|status| logs.contains(&status.cluster_id))
+            .filter_map(|status| Some((status.cluster_id, status.replica_report(cluster)?)))
+            .collect()
+    }
+}
+
+impl AdminState {
+    /// Observes all logs. Only the admin state of `default` can do that.
+    pub(crate) async fn observe(&self) -> Result<Observation, NoVerdictError> {
+        let others = self.others.as_ref().ok_or(NoVerdictError)?;
+        let known = others.present.keyspaces().ok_or(NoVerdictError)?;
+        let status = self.requests.status();
+        let report = status.replica_report(&status).ok_or(NoVerdictError)?;
+        let members = report.configurations.last().ok_or(NoVerdictError)?.members.clone();
+        let rows = || known.catalogue.values().filter(|row| row.deleted.is_none());
+        let mut local = others.directory.reports(&rows().map(|row| row.id).collect(), &status);
+        let missing: Vec<&Keyspace> = rows().filter(|row| !local.contains_key(&row.id)).collect();
+        let mut remote = others.observer.remote_logs(&missing, &status).await;
+        let mut logs = vec![LogObservation {
+            report: Some(report),
+            ..LogObservation::default()
+        }];
+        for row in rows() {
+            let RemoteLog { report, unserved } = remote.remove(&row.id).unwrap_or_default();
+            logs.push(LogObservation {
+                row: Some(row.clone()),
+                report: local.remove(&row.id).or(report),
+                unserved,
+            });
+        }
+        Ok(Observation {
+            members,
+            connected: status.connected_nodes(),
+            assumed_down: BTreeSet::new(),
+            logs,
+        })
+    }
+
+    /// Returns this node's verdict.
+    pub(crate) async fn verdict(&self) -> Result<Verdict, NoVerdictError> {
+        let observation = self.observe().await?;
+        let observer = self.others.as_ref().ok_or(NoVerdictError)?.observer.clone();
+        // The first analysis of a large quorum system is slow.
+        let judged = tokio::task::spawn_blocking(move || {
+            let mut tolerances = observer.tolerances.lock().unwrap_or_else(PoisonError::into_inner);
+            judge(&observation, &mut tolerances)
+        });
+        judged.await.map_err(|_| NoVerdictError)
+    }
+}
+
+impl Observer {
+    pub(crate) fn new(caller: CallClient) -> Arc<Observer> {
+        Arc::new(Observer {
+            caller: Some(caller),
+            ..Observer::default()
+        })
+    }
+
+    /// Returns recent responses about keyspaces of which this node has no current replica.
+    async fn remote_logs(&self, rows: &[&Keyspace], cluster: &NodeStatus) -> RemoteLogs {
+        let Some(caller) = self.caller.as_ref().filter(|_| !rows.is_empty()) else {
+            return RemoteLogs::new();
+        };
+        let mut fetched = self.fetched.lock().await;
+        if let Some((at, logs)) = &*fetched
+            && at.elapsed() < REPORT_MAX_AGE
+            && rows.iter().all(|row| logs.contains_key(&row.id))
+        {
+            return logs.clone();
+        }
+        let logs = fetch(caller, rows, cluster).await;
+        *fetched = Some((Instant::now(), logs.clone()));
+        logs
+    }
+}
+
+/// Asks one replica of each keyspace after another, until one of them knows a leader.
+async fn fetch(caller: &CallClient, rows: &[&Keyspace], cluster: &NodeStatus) -> RemoteLogs {
+    let (mut logs, mut unasked) = (RemoteLogs::new(), BTreeMap::new());
+    for row in rows {
+        logs.entry(row.id).or_default().unserved.insert(NodeId(cluster.node));
+        unasked.insert(row.id, replicas(caller, row, cluster));
+    }
+    let deadline = Instant::now() + TOTAL_TIMEOUT;
+    let logs_per_call = MEMBERS_PER_CALL.div_ceil(cluster.members.len().max(1));
+    while Instant::now() < deadline && unasked.values().any(|replicas| !replicas.is_empty()) {
+        let mut batches = BTreeMap::new();
+        for (id, replicas) in &mut unasked {
+            if let Some(replica) = replicas.pop() {
+                batches.entry(replica.node).or_insert((replica, Vec::new())).1.push(*id);
+            }
+        }
+        let (mut calls, call_deadline) = (JoinSet::new(), deadline.min(Instant::now() + CALL_TIMEOUT));
+        for (replica, ids) in batches.values() {
+            for ids in ids.chunks(logs_per_call) {
+                let (caller, replica, ids) = (caller.clone(), replica.clone(), ids.to_vec());
+                calls.spawn(async move {
+                    let request = CallRequest::Reports(ids.iter().copied().collect());
+                    match timeout_at(call_deadline, caller.call(&replica, &request)).await {
+                        Ok(Ok(CallResponse::Reports(reports))) => Some((replica.node, ids, reports)),
+                        _ => None,
+                    }
+                });
+            }
+        }
+        for (node, ids, mut reports) in calls.join_all().await.into_iter().flatten() {
+            for id in ids {
+                let log = logs.entry(id).or_default();
+                let Some(report) = reports.remove(&id) else {
+                    log.unserved.insert(node);
+                    continue;
+                };
+                if report.leader.is_some() {
+                    unasked.remove(&id);
+                }
+                log.report = Some(report);
+            }
+        }
+    }
+    logs
+}
+
+/// Returns the connected members of a keyspace that can send a report. The nearest one is last.
+fn replicas(caller: &CallClient, row: &Keyspace, cluster: &NodeStatus) -> Vec<PeerAddress> {
+    let (Some(newest), Some(current)) = (row.newest(), cluster.newest()) else {
+        return Vec::new();
+    };
+    let members = current.configuration.members.iter();
+    let members = members.filter(|member| newest.member(member.node).is_some());
+    let connected = members.filter_map(|member| {
+        let status = cluster.member(member.node.0)?;
+        (status.wire_version? >= REPORTS_SINCE).then_some((status.round_trip_ms.unwrap_or(f64::MAX), member))
+    });
+    let mut connected: Vec<_> = connected.collect();
+    connected.sort_by(|(one, _), (other, _)| other.total_cmp(one));
+    caller.peers(connected.into_iter().map(|(_, member)| member))
+}
