@@ -4,13 +4,14 @@ use anyhow::{Context, Result};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 use plan::health::{self, Condition};
+use plan::verdict::cluster_health;
 use plan::{Reason, SharedState, Spec, StatusNote, Step};
 use serde_json::{Value, json};
 use tracing::info;
 
 use crate::command::CliRunner;
 use crate::resource::{CLUSTER, Resource};
-use crate::view::{ClusterView, first_expiry};
+use crate::view::{ClusterView, first_expiry, read_verdict};
 use crate::workload::WorkloadSnapshot;
 use crate::{Operator, PollRate};
 
@@ -162,7 +163,9 @@ async fn cluster_status(
     let now = Timestamp::now().as_second();
     let backup = operator.workload.last_backup().await?;
     let backed_up = backup.map(|last| health::backed_up(last.map(|last| now - last.as_second())));
-    let ClusterView { synod, nodes, .. } = match view {
+    let ClusterView {
+        synod, nodes, listed, ..
+    } = match view {
         Ok(view) => view,
         Err(reason) => {
             let ready = Condition::new("Ready", false, "NoAnswer", format!("{reason:#}"));
@@ -173,7 +176,8 @@ async fn cluster_status(
         }
     };
     let mut conditions = vec![health::ready(&synod.default)];
-    conditions.extend(health::resilience(synod).into_iter().chain(backed_up));
+    let (spare, of_keyspaces) = cluster_health(read_verdict(nodes).await.as_ref(), synod, listed);
+    conditions.extend(of_keyspaces.into_iter().chain(backed_up));
     conditions.extend(health::continuous_backup(synod));
     if let Some(expiry) = first_expiry(nodes).await {
         conditions.push(health::certificates_valid(
@@ -182,6 +186,6 @@ async fn cluster_status(
         ));
     }
     let (leader, goal) = (synod.default.leader_name(), synod.default.describe_goal());
-    let status = json!({ "spare": health::spare(synod), "leader": leader, "goal": goal });
+    let status = json!({ "spare": spare, "leader": leader, "goal": goal });
     Ok((status, conditions))
 }

@@ -4,13 +4,14 @@ use anyhow::Result;
 use kube::ResourceExt;
 use plan::health::Condition;
 use plan::keyspace::{self, KeyspaceContext, KeyspaceListing, Owners, Step};
+use plan::verdict::{Verdict, keyspace_health};
 use plan::{ClusterState, PlacementState, Reason, StatusNote};
 use serde_json::json;
 
 use crate::command::CliRunner;
 use crate::nodes::{Node, StoredValue};
 use crate::resource::{KEYSPACE, Resource};
-use crate::view::ClusterView;
+use crate::view::{ClusterView, read_verdict};
 use crate::{Operator, PollRate, cluster};
 
 /// The name of the key that holds the [`Owners`].
@@ -28,6 +29,7 @@ struct KeyspaceReconciler<'a> {
     backup_urls: Vec<String>,
     synod: ClusterState,
     listed: Vec<KeyspaceListing>,
+    verdict: Option<Verdict>,
     nodes: Vec<Node>,
     owners: StoredValue<Owners>,
 }
@@ -124,6 +126,7 @@ impl<'a> KeyspaceReconciler<'a> {
             owners: view.stored?,
             synod: view.synod,
             listed: view.listed,
+            verdict: read_verdict(&view.nodes).await,
             nodes: view.nodes,
         })
     }
@@ -229,7 +232,10 @@ impl<'a> KeyspaceReconciler<'a> {
                 note.as_ref().map_or("", |note| &note.message),
             )
         };
-        let mut conditions = vec![summary.map_or_else(absent, |summary| summary.ready)];
+        let mut conditions = match summary.zip(listed) {
+            Some((summary, listed)) => keyspace_health(self.verdict.as_ref(), listed, summary.ready),
+            None => vec![absent()],
+        };
         conditions.extend(listed.and_then(|listed| listed.placed(planned.spec.placement().as_ref())));
         resource.report(status, conditions, note.as_slice()).await
     }

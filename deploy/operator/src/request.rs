@@ -32,6 +32,11 @@ pub(crate) async fn list_keyspaces(address: SocketAddr) -> Result<NodeResponse> 
     send(address, Method::GET, "/v1/keyspaces", String::new(), None, LIST_TIMEOUT).await
 }
 
+/// Requests the verdict, for which the node may also have to ask other regions.
+pub(crate) async fn get_verdict(address: SocketAddr) -> Result<NodeResponse> {
+    send(address, Method::GET, "/v1/verdict", String::new(), None, LIST_TIMEOUT).await
+}
+
 pub(crate) async fn post(address: SocketAddr, path: &str, body: &Value, token: Option<&str>) -> Result<NodeResponse> {
     send(address, Method::POST, path, body.to_string(), token, REQUEST_TIMEOUT).await
 }

@@ -97,7 +97,7 @@ impl Resource {
 
     /// Serializes a condition, and keeps its `lastTransitionTime` if its status is unchanged.
     fn condition_json(&self, condition: &Condition) -> Value {
-        let holds = if condition.holds { "True" } else { "False" };
+        let holds = condition.status();
         let mut before = self.object.data["status"]["conditions"]
             .as_array()
             .into_iter()

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context, Result};
 use http::StatusCode;
 use plan::keyspace::KeyspaceListing;
+use plan::verdict::Verdict;
 use plan::{BackupState, ClusterState, GoalState, KeyspaceState};
 use quorum::{Configuration, NodeId, Proposal};
 use serde::Deserialize;
@@ -14,7 +15,7 @@ use tokio::task::JoinSet;
 
 use crate::Operator;
 use crate::nodes::{Node, StoredValue};
-use crate::request::{get, list_keyspaces};
+use crate::request::{get, get_verdict, list_keyspaces};
 
 /// The responses of a node that does not serve a keyspace: it is not open, not known yet, or placed in other regions.
 const NOT_SERVED: [StatusCode; 3] = [
@@ -150,6 +151,16 @@ async fn permits(node: &Node) -> Result<Vec<String>> {
         .filter_map(|permit| permit["node"].as_str())
         .map(str::to_owned)
         .collect())
+}
+
+/// Returns the verdict of the first of these nodes that gives one.
+pub(crate) async fn read_verdict(nodes: &[Node]) -> Option<Verdict> {
+    for node in nodes {
+        if let Ok(verdict) = get_verdict(node.http).await.and_then(|response| response.json()) {
+            return Some(verdict);
+        }
+    }
+    None
 }
 
 /// Returns the earliest expiry of these nodes' certificates, as a Unix timestamp.

@@ -53,7 +53,7 @@ def install(world: World) -> str:
     world.shell(block("cat >cluster.yaml"))
     world.all_ready()
     world.settle()
-    for kind in ("CanElect", "SurvivesRegion", "CertificatesValid"):
+    for kind in ("KeyspacesReady", "CanElect", "SurvivesRegion", "CertificatesValid"):
         world.condition("eu-west-1", kind, True)
     world.condition("ap-northeast-1", "BackedUp", False, "Never")
     assert len(world.created_since(0)) == 9, world.created_since(0)

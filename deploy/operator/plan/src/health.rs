@@ -16,13 +16,17 @@ const MAX_BACKUP_LAG: f64 = 300.0;
 /// validity means that renewal is not working.
 const MIN_CERTIFICATE_VALIDITY: i64 = 21 * 24 * HOUR;
 
+pub(crate) const CANNOT_ELECT: &str = "could not elect a new leader";
+pub(crate) const NEEDS_REGION: &str = "may become unavailable if a region fails";
+
 /// A condition in a resource's status.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Condition {
     /// The condition's `type`.
     pub kind: &'static str,
-    /// The condition's `status`.
+    /// Whether the condition is known to be true.
     pub holds: bool,
+    is_known: bool,
     /// A machine-readable reason.
     pub reason: String,
     /// A human-readable message.
@@ -36,8 +40,27 @@ impl Condition {
         Condition {
             kind,
             holds,
+            is_known: true,
             reason,
             message,
+        }
+    }
+
+    /// Creates a condition that may be true or false.
+    pub fn unknown(kind: &'static str, reason: &str, message: impl Into<String>) -> Condition {
+        Condition {
+            is_known: false,
+            ..Condition::new(kind, false, reason, message)
+        }
+    }
+
+    /// Returns the condition's `status`.
+    #[must_use]
+    pub fn status(&self) -> &'static str {
+        match (self.is_known, self.holds) {
+            (false, _) => "Unknown",
+            (true, true) => "True",
+            (true, false) => "False",
         }
     }
 }
@@ -89,7 +112,7 @@ pub(crate) fn ready_elsewhere(listed: &KeyspaceListing) -> Condition {
     Condition::new("Ready", holds, reason, message)
 }
 
-/// Returns the conditions `CanElect` and `SurvivesRegion`, which must hold for every keyspace.
+/// Returns the conditions `CanElect` and `SurvivesRegion` for this region's keyspaces, if the nodes give no verdict.
 #[must_use]
 pub fn resilience(synod: &ClusterState) -> [Condition; 2] {
     let stuck = synod
@@ -103,17 +126,12 @@ pub fn resilience(synod: &ClusterState) -> [Condition; 2] {
         None => Condition::new(kind, true, "AllKeyspaces", ""),
     };
     [
-        condition("CanElect", stuck, "NoQuorum", "could not elect a new leader"),
-        condition(
-            "SurvivesRegion",
-            exposed,
-            "NoReserve",
-            "may become unavailable if a region fails",
-        ),
+        condition("CanElect", stuck, "NoQuorum", CANNOT_ELECT),
+        condition("SurvivesRegion", exposed, "NoReserve", NEEDS_REGION),
     ]
 }
 
-/// Returns how many more arbitrary nodes every keyspace can lose, or `None` if a keyspace has no quorum.
+/// Returns how many more arbitrary nodes this region's keyspaces can lose, or `None` if one has no quorum.
 #[must_use]
 pub fn spare(synod: &ClusterState) -> Option<u32> {
     synod

@@ -5,8 +5,8 @@
 //! [`Step`]s. Planning is stateless, so an operator may crash between any two steps. The operators of all regions
 //! coordinate through the [`SharedState`], a key in Synod that is updated by compare-and-swap.
 //!
-//! [`keyspace`] does the same for `SynodKeyspace`s, [`may_evict`] decides for the webhook, and [`health`] computes the
-//! conditions.
+//! [`keyspace`] does the same for `SynodKeyspace`s, [`may_evict`] decides for the webhook, and [`health`] and
+//! [`verdict`] compute the conditions.
 //!
 //! This crate has no I/O, no clocks and no Kubernetes types. No step bootstraps a cluster, recovers a lost quorum or
 //! deletes a claim.
@@ -23,6 +23,7 @@ mod planner;
 mod restarts;
 mod shared_state;
 mod spec;
+pub mod verdict;
 mod workload;
 
 pub use cluster::{BackupState, ClusterState, KeyspaceState};

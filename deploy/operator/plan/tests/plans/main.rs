@@ -4,6 +4,7 @@ mod cases;
 mod goals;
 mod keyspaces;
 mod placements;
+mod verdicts;
 mod world;
 mod worlds;
 
