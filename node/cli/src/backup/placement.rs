@@ -259,12 +259,6 @@ impl RestorePlacement {
                 system: archived.configuration.spec().clone(),
                 ..before.proposal().clone()
             })?;
-            let comparison = ConfigComparison {
-                before,
-                after: &after,
-                round_trips: &live.round_trips(),
-                down: &Availability::evaluate(live).unavailable(),
-            };
             // On the same members, the system has only the risks that an administrator has accepted before.
             let is_accepted = has_same_placement(before, &archived.configuration);
             let accept = if is_accepted {
@@ -272,7 +266,15 @@ impl RestorePlacement {
             } else {
                 &self.accept
             };
-            check_risks(&comparison, accept, false)?;
+            let comparison = ConfigComparison {
+                before,
+                after: &after,
+                round_trips: &live.round_trips(),
+                down: &Availability::evaluate(live).unavailable(),
+                assessment: None,
+                accept,
+            };
+            check_risks(&comparison, false)?;
             Ok(after)
         };
         let setting = format!("quorum system '{}'", archived.configuration.spec());
