@@ -15,6 +15,14 @@ fn top_level_modules_have_no_import_cycles() {
     }
 }
 
+/// `http` only parses requests and renders responses, so no other part of the server may depend on it.
+#[test]
+fn only_the_listeners_import_the_http_module() {
+    let mut imports = imports(&Path::new(env!("CARGO_MANIFEST_DIR")).join("server/src"));
+    imports.retain(|name, imported| name != "http" && imported.contains("http"));
+    assert_eq!(Vec::from_iter(imports.into_keys()), ["listeners"]);
+}
+
 #[test]
 fn a_cycle_is_detected() {
     let dir = tempfile::tempdir().expect("a directory");
