@@ -29,14 +29,18 @@ const MODULE_ALIASES: [(&str, &str, &str); 6] = [
         "builds current_state drain driver guard leases metrics peer_versions present requests scrub shares snapshots throttle",
     ),
     ("", "archive::", "recover"),
-    ("", "server::", "absence group http keyspaces maintenance self_join"),
+    (
+        "",
+        "server::",
+        "absence admin directory group http keyspaces maintenance self_join",
+    ),
     ("api::", "api::services::", "cluster"),
     ("api::", "api::reads::", "readers"),
 ];
 
 /// The old and the current path of renamed modules, so that existing filters keep working. The first match is used, so a
 /// submodule is listed before its parent.
-const RENAMED_MODULES: [(&str, &str); 20] = [
+const RENAMED_MODULES: &[(&str, &str)] = &[
     ("node_api::edge::serve", "node_api::serve"),
     ("node_engine::builds", "node_engine::peer_versions"),
     ("node_engine::driver::old", "node_engine::driver::old_slots"),
@@ -46,18 +50,25 @@ const RENAMED_MODULES: [(&str, &str); 20] = [
     ("node_server::absence", "node_server::maintenance"),
     ("node_server::edges", "node_server::listeners"),
     ("node_server::group::compacting", "node_server::group::auto_compaction"),
+    ("node_server::group::goal", "node_server::group::controller"),
     ("node_server::group::lending", "node_server::group::local_reads"),
     ("node_server::group::moving", "node_server::group::home_region"),
     ("node_server::group::sweeping", "node_server::group::gc"),
     ("node_server::group::switch", "node_server::group::frame_router"),
-    ("node_server::http::copy", "node_server::http::import"),
+    ("node_server::http::copy", "node_server::admin::import"),
+    ("node_server::http::directory", "node_server::directory"),
+    ("node_server::http::import", "node_server::admin::import"),
     (
         "node_server::http::keyspaces::refused",
-        "node_server::http::keyspaces::error",
+        "node_server::admin::keyspaces::error",
     ),
+    ("node_server::http::keyspaces", "node_server::admin::keyspaces"),
     ("node_server::http::operators", "node_server::http::admin_auth"),
+    ("node_server::http::reconfigure", "node_server::admin::reconfigure"),
+    ("node_server::keyspaces::eraser", "node_server::keyspaces::supervisor"),
     ("node_server::keyspaces::folder", "node_server::keyspaces::data_dir"),
     ("node_server::keyspaces::keeper", "node_server::keyspaces::supervisor"),
+    ("node_server::keyspaces::members", "node_server::group::controller"),
     ("node_server::self_join::applicant", "node_server::self_join::joiner"),
     (
         "node_server::self_join::sponsor",
