@@ -179,3 +179,30 @@ fn without_adapting_only_the_goal_changes_the_system() {
     assert_eq!(log.changes, [(60, ChangeReason::Goal)]);
     assert!(log.configuration.is_phase2_quorum(set("cd")));
 }
+
+#[test]
+fn returned_nodes_count_early_if_the_next_loss_would_stop_the_log() {
+    // `b` fails after, during and before the outage of the second region.
+    for outages in [["cd", "", "b"], ["cd", "bcd", "b"], ["b", "bcd", "b"]] {
+        for survive in [Survive::Zone, Survive::Region] {
+            let mut log = Log::new(goal(survive));
+            for stopped in outages {
+                log.run(9, stopped);
+            }
+            for up in ["acd", "ace", "ade", "cde"] {
+                let system = log.configuration.spec();
+                assert!(log.works_with(up), "{survive}, {outages:?}: {up} in {system}");
+            }
+        }
+    }
+}
+
+#[test]
+fn an_unstable_node_that_is_not_needed_keeps_its_delay_while_another_is_lost() {
+    let mut log = Log::new(goal(Survive::Zone));
+    for _ in 0..10 {
+        log.run(10, "cd");
+        log.run(10, "c");
+    }
+    assert_eq!(log.changes, [(5, ChangeReason::NodesLost)]);
+}

@@ -100,7 +100,12 @@ impl GoalController {
             self.tracker.observe(now, &voters);
         }
         self.is_tracking = goal.adapt;
-        let Some(change) = self.decide(goal, configuration, round_trips)? else {
+        let mut change = self.decide(goal, configuration, round_trips)?;
+        let planned = change.as_ref().map_or(configuration, |change| &change.configuration);
+        if goal.adapt && self.count_returning_nodes(now, planned) {
+            change = self.decide(goal, configuration, round_trips)?;
+        }
+        let Some(change) = change else {
             self.due_since = None;
             return Ok(None);
         };
@@ -132,6 +137,24 @@ impl GoalController {
         } else {
             Vec::new()
         }
+    }
+
+    /// G3: ends the delay of the lost nodes that vote again, if `planned` would not survive the loss of one more node.
+    /// The delay only avoids needless changes, and must not cost availability. Returns whether any node is back.
+    fn count_returning_nodes(&mut self, now: Duration, planned: &Configuration) -> bool {
+        let (lost, returning) = (self.tracker.lost(), self.tracker.returning(now));
+        let is_up = |(_, member): &(u8, &Member)| !lost.contains(&member.node) || returning.contains(&member.node);
+        let up: NodeSet = (0..)
+            .zip(planned.members())
+            .filter(is_up)
+            .map(|(index, _)| index)
+            .collect();
+        let is_needed = |index: u8| planned.missing_quorum(up.minus(NodeSet::single(index))).is_some();
+        let are_back = !returning.is_empty() && up.iter().any(is_needed);
+        if are_back {
+            self.tracker.mark_back(now, &returning);
+        }
+        are_back
     }
 
     fn decide(

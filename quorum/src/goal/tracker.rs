@@ -59,6 +59,12 @@ impl NodeHistory {
         self.contradicted_since = None;
     }
 
+    fn mark_back(&mut self, now: Duration) {
+        self.is_lost = false;
+        self.contradicted_since = None;
+        self.returned_at = Some(now);
+    }
+
     fn observe(&mut self, now: Duration, presence: Presence, timings: &AdaptTimings) {
         let opposite = if self.is_lost {
             Presence::Voting
@@ -73,9 +79,7 @@ impl NodeHistory {
         if !self.is_lost && elapsed >= timings.lost_after {
             self.mark_lost(now, timings);
         } else if self.is_lost && elapsed >= self.back_after {
-            self.is_lost = false;
-            self.contradicted_since = None;
-            self.returned_at = Some(now);
+            self.mark_back(now);
         }
     }
 }
@@ -125,6 +129,21 @@ impl FailureTracker {
     pub(super) fn lost(&self) -> Vec<NodeId> {
         let lost = self.nodes.iter().filter(|(_, history)| history.is_lost);
         lost.map(|(node, _)| *node).collect()
+    }
+
+    /// Returns the lost nodes that have been voting for as long as it takes to be lost.
+    pub(super) fn returning(&self, now: Duration) -> Vec<NodeId> {
+        let is_steady = |since: Duration| now.saturating_sub(since) >= self.timings.lost_after;
+        let mut lost = self.lost();
+        lost.retain(|node| self.nodes[node].contradicted_since.is_some_and(is_steady));
+        lost
+    }
+
+    /// Counts `nodes` as back before their delay has ended.
+    pub(super) fn mark_back(&mut self, now: Duration, nodes: &[NodeId]) {
+        for (_, history) in self.nodes.iter_mut().filter(|(node, _)| nodes.contains(node)) {
+            history.mark_back(now);
+        }
     }
 
     /// Returns whether a node will change between lost and back within `lost_after`, if nothing else happens.
