@@ -143,6 +143,16 @@ impl Replica {
         self.cx.has_space() && self.watermarks.is_trusted(&self.cx)
     }
 
+    /// E11: returns whether this acceptor would now promise the slots from `first` on to its leader's successor.
+    pub(crate) fn would_promise(&self, first: Slot) -> bool {
+        self.may_vote() && !self.cannot_serve(first) && self.can_promise_at_once()
+    }
+
+    /// E11: returns whether this acceptor, having promised, would vote for a new value in `slot`.
+    pub(crate) fn would_vote(&self, slot: Slot) -> bool {
+        !self.cx.is_backlogged() && (slot <= self.cx.log.chosen() || self.may_hold(self.acceptor.promised, slot))
+    }
+
     /// C3: returns whether `slot` is missing from both this node's journal and its state. Such a node must not promise:
     /// its promise would report the slot as chosen, and the candidate would wait to fetch the value (L7), although the
     /// value may survive only as votes on other nodes.

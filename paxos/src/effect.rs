@@ -159,7 +159,7 @@ pub enum Input {
     HandOver {
         /// The request ID, from [`RequestId::non_command`].
         id: RequestId,
-        /// The target node, or `None` for the best available one.
+        /// The target node, [`PREFERRED_SUCCESSOR`](crate::PREFERRED_SUCCESSOR), or `None` for the best available one.
         to: Option<NodeId>,
     },
     /// Sets this node's reluctance, which delays its campaigns relative to other nodes. A node with 0 campaigns first.

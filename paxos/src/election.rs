@@ -17,7 +17,7 @@ use core::time::Duration;
 
 use quorum::{NodeId, Phase};
 
-use self::failover::{Failover, MAX_RELUCTANCE};
+use self::failover::Failover;
 use self::pre_vote::PreVote;
 use crate::ballot::{Ballot, Slot};
 use crate::candidacy::Candidacy;
@@ -165,7 +165,7 @@ impl Election {
         let effective_timeout = cx.effective_timeout();
         let mut jitter = cx.rng.up_to(effective_timeout * (1 << self.failures.min(4)));
         wrong!(NoBackOff => jitter = Duration::ZERO);
-        let reluctance = effective_timeout * cx.options.reluctance.min(MAX_RELUCTANCE) / 2;
+        let reluctance = effective_timeout * cx.wait_steps() / 2;
         self.timeout_at = cx.now + effective_timeout + reluctance + jitter;
     }
 

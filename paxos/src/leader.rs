@@ -485,13 +485,14 @@ impl Replica {
             leader_cx.advance_transfer();
             leader_cx.leading.announce_chosen(leader_cx.cx);
         }
+        self.check_stall();
+        self.request_successor_votes();
     }
 
     pub(crate) fn tick_leader(&mut self) {
         if self.cx.now < self.leader_deadline() {
             return;
         }
-        self.check_stall();
         if let Some(mut leader_cx) = self.leader_context() {
             leader_cx.leading.schedule_heartbeat(leader_cx.cx);
             leader_cx.check_health();

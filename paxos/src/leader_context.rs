@@ -16,6 +16,7 @@ use crate::reads::ReadTracker;
 use crate::reconfiguration::Reconfiguration;
 use crate::replica::Replica;
 use crate::staleness::Freshness;
+use crate::transfer::FollowerTransferState;
 use crate::trimming::LogTrimmer;
 use crate::watermark::Watermarks;
 
@@ -25,6 +26,7 @@ pub(crate) struct LeaderContext<'a> {
     pub(crate) cx: &'a mut Context,
     pub(crate) acceptor: &'a Acceptor,
     pub(crate) election: &'a mut Election,
+    pub(crate) succession: &'a mut FollowerTransferState,
     pub(crate) watermarks: &'a Watermarks,
     pub(crate) leases: &'a mut LeaseState,
     pub(crate) freshness: &'a mut Freshness,
@@ -45,6 +47,7 @@ impl Replica {
             cx: &mut self.cx,
             acceptor: &self.acceptor,
             election: &mut self.election,
+            succession: &mut self.succession,
             watermarks: &self.watermarks,
             leases: &mut self.leases,
             freshness: &mut self.freshness,

@@ -303,7 +303,12 @@ impl Replica {
 
     /// Returns whether this node could lead if it were asked to.
     fn can_take_over(&self) -> bool {
-        self.can_campaign() && !self.cx.is_stalled() && self.leases.free_at <= self.cx.now
+        self.can_campaign() && self.can_promise_at_once()
+    }
+
+    /// Returns whether neither a stalled disk nor a lease from before the restart (D4) would delay a promise.
+    pub(crate) fn can_promise_at_once(&self) -> bool {
+        !self.cx.is_stalled() && self.leases.free_at <= self.cx.now
     }
 }
 

@@ -149,7 +149,7 @@ pub use queries::{LeaderQuery, QueryOrigin};
 pub use replica::{Replica, WakeReason};
 pub use status::{MemberProgress, ReplicaRole, Status};
 pub use time::Time;
-pub use transfer::TransferRejection;
+pub use transfer::{MAINTENANCE_RELUCTANCE, PREFERRED_SUCCESSOR, TransferRejection};
 pub use value::{Batch, Command, CommandId, MalformedBatchError, Value};
 pub use watermark::DiskWatermark;
 

@@ -117,7 +117,8 @@ messages! {
 /// and whether the sender can still catch up from the receiver's log.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Canvass {
-    /// The number of this pre-vote among the sender's attempts, possibly with the flag [`Canvass::PORT_CLOSED`].
+    /// The number of this pre-vote among the sender's attempts, possibly with the flag [`Canvass::PORT_CLOSED`] or
+    /// the tag of a [`TransferStep`].
     pub attempt: u64,
     /// The sender's chosen prefix.
     pub chosen: Slot,
@@ -134,6 +135,37 @@ impl Canvass {
     #[must_use]
     pub fn reports_closed_port(&self) -> bool {
         self.attempt & Self::PORT_CLOSED != 0
+    }
+}
+
+/// E11: a step of the pre-vote before a leadership transfer, as a tag in the `attempt` of a [`Canvass`] or a
+/// [`CanvassReply`]. An older build echoes the tag as part of the number.
+#[derive(Copy, Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum TransferStep {
+    /// The leader asks its successor to poll the members.
+    Request = 1,
+    /// Asks whether the receiver would vote.
+    Poll = 2,
+    /// The sender would promise. With `granted`, it would also vote for a new value.
+    Vote = 3,
+    /// The successor passes on the vote of the member in `others`.
+    Report = 4,
+}
+
+impl TransferStep {
+    const SHIFT: u32 = 60;
+
+    /// Returns the step with which `attempt` is tagged, or `None` for the pre-vote of an election.
+    #[must_use]
+    pub fn of(attempt: u64) -> Option<TransferStep> {
+        let steps = [Self::Request, Self::Poll, Self::Vote, Self::Report];
+        steps.into_iter().find(|step| *step as u64 == attempt >> Self::SHIFT)
+    }
+
+    /// Returns `attempt` with the tag of this step in place of its own.
+    pub(crate) fn tag(self, attempt: u64) -> u64 {
+        ((self as u64) << Self::SHIFT) | (attempt % (1 << Self::SHIFT))
     }
 }
 

@@ -444,4 +444,14 @@ mutants! {
     JoiningNodeRetired = "joining-node-retired", "R6";
     /// The log is retained for a snapshot's receiver as long as it repeats the same request.
     StalledReaderRetained = "stalled-reader-retained", "C4";
+    /// A leader transfers leadership as soon as a phase-1 quorum answers its heartbeats.
+    TransferWithoutPreVote = "transfer-without-pre-vote", "E11";
+    /// A member answers a successor's pre-vote without writing to its disk.
+    PreVoteSkipsDisk = "pre-vote-skips-disk", "E11";
+    /// A successor's pre-vote needs no phase-2 quorum.
+    SuccessorCannotCommit = "successor-cannot-commit", "E11";
+    /// A failed transfer is forgotten if it has ended the leader's term.
+    BackoffEndsWithTerm = "backoff-ends-with-term", "E12";
+    /// An automatic transfer may go to a member that is at least as reluctant as the leader.
+    ReluctantSuccessorPreferred = "reluctant-successor-preferred", "E13";
 }

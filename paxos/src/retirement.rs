@@ -135,14 +135,14 @@ impl LeaderContext<'_> {
         if !self.cx.is_excluded() {
             return false;
         }
-        let successor = self.leading.best_successor(self.cx, u32::MAX);
+        let successor = self.best_successor();
         if self.leading.transfer.is_in_progress() {
             return true;
         }
         let tried = core::mem::replace(&mut self.leading.removals.transfer_attempted, true);
         match successor {
             Some(successor) if !tried => {
-                self.begin_transfer(successor, Vec::new());
+                self.begin_forced_transfer(successor);
                 true
             }
             _ => false,

@@ -100,11 +100,11 @@ impl Replica {
         }
     }
 
-    /// E5: steps down if the leader's disk has stalled and another node can be elected without it.
+    /// E5: steps down if the leader's disk has stalled and another node has won a pre-vote without it (E11).
     pub(crate) fn check_stall(&mut self) {
-        if let Some(leading) = self.role.leading()
-            && self.cx.is_stalled()
-            && leading.best_successor(&self.cx, u32::MAX).is_some()
+        if self.cx.is_stalled()
+            && let Some(mut leader_cx) = self.leader_context()
+            && leader_cx.transfer_for_stall()
         {
             self.cx.event(Event::Stalled {
                 since: self.cx.write_age(),

@@ -1,10 +1,10 @@
 //! Leadership transfer (rule E4).
 //!
-//! The leader continues until its successor has nearly caught up. It then stops proposing, waits until all its
-//! proposals are chosen, releases its leases, and asks the successor to campaign immediately. The successor skips the
-//! pre-vote, and shows the acceptors that the leases they granted are released. Commands that arrive meanwhile wait in
-//! the queue and go to the next leader. If the successor does not take over in time, the leader continues as before,
-//! since it never gave up its ballot.
+//! The leader continues until its successor has won a pre-vote (E11, in `pre_vote`) and has nearly caught up. It then
+//! stops proposing, waits until all its proposals are chosen, releases its leases, and asks the successor to campaign
+//! immediately. The successor shows the acceptors that the leases they granted are released. Commands that arrive
+//! meanwhile wait in the queue and go to the next leader. If the successor does not take over in time, the leader
+//! continues as before, since it never gave up its ballot.
 //!
 //! The leader waits one election timeout for the successor. If it then continues, it uses only leases obtained by later
 //! heartbeats. The successor's `Prepare`s identify the released leases by ballot and last heartbeat, so a late
@@ -12,15 +12,21 @@
 //!
 //! The safety of the log depends on none of this. The successor's ballot goes through phase 1 like any other.
 
+mod backoff;
+mod pre_vote;
+mod successor;
+
 use alloc::vec;
 use alloc::vec::Vec;
 use core::fmt;
 use core::time::Duration;
 
-use quorum::{NodeId, Phase};
+use quorum::NodeId;
 
+use self::backoff::TransferBackoff;
+use self::pre_vote::SuccessorVotes;
+pub use self::successor::{MAINTENANCE_RELUCTANCE, PREFERRED_SUCCESSOR};
 use crate::ballot::{Ballot, Slot};
-use crate::configurations::may_lead;
 use crate::context::Context;
 use crate::effect::{Outcome, Output, RequestId};
 use crate::election::Role;
@@ -29,12 +35,12 @@ use crate::leader::LeaderState;
 use crate::leader_context::LeaderContext;
 use crate::lease::LeaseRelease;
 use crate::message::{self, MemberId, Message};
-use crate::mutant::{Mutant, mutated};
+use crate::mutant::{Mutant, mutated, wrong};
 use crate::replica::Replica;
 use crate::time::Time;
 
-/// After this many failed transfers, the backoff before an automatic transfer stops doubling.
-const MAX_BACKOFF_DOUBLINGS: u32 = 6;
+/// For how many election timeouts a pre-vote waits for the leader's own vote: two writes of a disk that almost stalls.
+const OWN_VOTE_TIMEOUTS: u32 = 4;
 
 /// Why a leadership transfer was rejected or failed.
 #[derive(Copy, Clone, PartialEq, Eq, Hash, Debug)]
@@ -62,7 +68,7 @@ pub enum TransferRejection {
     TimedOut,
     /// Another node became the leader.
     Overtaken,
-    /// Too few nodes are reachable to elect another leader.
+    /// Too few nodes are reachable, and able to vote, for another leader to be elected and to commit.
     NoQuorum,
 }
 
@@ -82,7 +88,9 @@ impl fmt::Display for TransferRejection {
             TransferRejection::NoneFit => "no other member can lead now",
             TransferRejection::TimedOut => "the target did not take over in time",
             TransferRejection::Overtaken => "another node has become the leader",
-            TransferRejection::NoQuorum => "too few nodes are reachable to elect another leader",
+            TransferRejection::NoQuorum => {
+                "too few nodes are reachable to elect another leader, or their disks are full or stalled"
+            }
         })
     }
 }
@@ -93,12 +101,23 @@ pub(crate) struct LeadershipTransfer {
     current: Option<ActiveTransfer>,
     /// The last heartbeat round whose lease was released.
     released_round: u64,
-    failback: FailbackTimer,
+    /// Since when a node with a lower reluctance than the leader's has been able to lead. The target is picked only
+    /// when the transfer is due, because jitter changes which of two equally good members is nearer.
+    failback_since: Option<Time>,
 }
 
 impl LeadershipTransfer {
     pub(crate) fn is_in_progress(&self) -> bool {
         self.current.is_some()
+    }
+
+    /// E11: returns the successor and its votes, while its pre-vote is in progress.
+    fn pending_votes(&mut self) -> Option<(MemberId, &mut SuccessorVotes)> {
+        let handing = self
+            .current
+            .as_mut()
+            .filter(|handing| handing.stage == TransferStage::PreVote)?;
+        Some((handing.to, handing.votes.as_mut()?))
     }
 
     /// E4: returns the last heartbeat round whose lease must no longer be used.
@@ -107,7 +126,7 @@ impl LeadershipTransfer {
     }
 }
 
-/// E4: the state of a leadership transfer at a node that is not the leader.
+/// E4: the state of leadership transfers that a node keeps while it is not the leader.
 #[derive(Clone, Hash, Debug, Default)]
 pub(crate) struct FollowerTransferState {
     /// The leader's request that this node take over: the released leases, and the slot that this node's chosen prefix
@@ -115,6 +134,7 @@ pub(crate) struct FollowerTransferState {
     requested: Option<(LeaseRelease, Slot)>,
     /// The transfer that this node started before it stepped down.
     outgoing: Option<OutgoingTransfer>,
+    backoff: TransferBackoff,
 }
 
 /// A leadership transfer in progress at the leader.
@@ -126,10 +146,29 @@ struct ActiveTransfer {
     began: Time,
     until: Time,
     stage: TransferStage,
+    /// E11: the successor's pre-vote. `None` if the transfer needs none.
+    votes: Option<SuccessorVotes>,
+}
+
+impl ActiveTransfer {
+    /// Returns whether the pre-vote may only be waiting for the leader's disk, whose slowness is a reason to transfer.
+    fn awaits_own_disk(&self, cx: &Context) -> bool {
+        let lacks_own = |votes: &SuccessorVotes| votes.has_voted(self.to) && !votes.has_voted(cx.me());
+        self.stage == TransferStage::PreVote
+            && self.votes.as_ref().is_some_and(lacks_own)
+            && !cx.is_stalled()
+            && cx.now.since(self.began) < cx.effective_timeout() * OWN_VOTE_TIMEOUTS
+    }
+
+    fn lacks_votes(&self, cx: &Context) -> bool {
+        self.votes.as_ref().is_some_and(|votes| !votes.is_won(cx, self.to))
+    }
 }
 
 #[derive(Copy, Clone, PartialEq, Eq, Hash, Debug)]
 enum TransferStage {
+    /// E11: the successor collects votes, and the leader continues to propose.
+    PreVote,
     /// The successor is catching up, and the leader continues to propose.
     CatchingUp,
     /// The leader has stopped proposing, and waits until its proposals are chosen.
@@ -147,96 +186,19 @@ struct OutgoingTransfer {
     began: Time,
 }
 
-/// Tracks how long a node with a lower reluctance than the leader's has been able to lead. The target is picked only
-/// when the transfer is due, because jitter changes which of two equally good members is nearer.
-#[derive(Copy, Clone, Hash, Debug, Default)]
-struct FailbackTimer {
-    since: Option<Time>,
-    failures: u32,
-}
-
-/// The sort key of a possible successor. The lowest is the best.
-#[derive(Copy, Clone, PartialEq, Eq, PartialOrd, Ord)]
-struct SuccessorRank {
-    /// V6: whether the member is in maintenance, and so may stop at any moment.
-    in_maintenance: bool,
-    reluctance: u32,
-    /// Whether the member is more than one window behind.
-    lagging: bool,
-    round_trip: Duration,
-    member: MemberId,
-}
-
 impl LeaderState {
     /// E4: returns whether the leader has stopped proposing because of a transfer.
     pub(crate) fn has_drained(&self) -> bool {
         self.transfer
             .current
             .as_ref()
-            .is_some_and(|handing| handing.stage != TransferStage::CatchingUp)
+            .is_some_and(|handing| matches!(handing.stage, TransferStage::Draining | TransferStage::Released(_)))
     }
 
     /// E4: returns whether the leader has released its leases for a transfer that is still in progress.
     pub(crate) fn has_released(&self) -> bool {
         let stage = self.transfer.current.as_ref().map(|handing| handing.stage);
         matches!(stage, Some(TransferStage::Released(_)))
-    }
-
-    /// Checks that `node` can take over the leadership.
-    fn check_successor(&self, cx: &Context, node: NodeId) -> Result<MemberId, TransferRejection> {
-        let member = cx.configurations.newest().member(node);
-        let member = MemberId::of(member.ok_or(TransferRejection::NoSuchMember)?);
-        if member == cx.me() {
-            return Err(TransferRejection::AlreadyLeads);
-        }
-        if !may_lead(cx.configurations.newest(), member) {
-            return Err(TransferRejection::CannotLead);
-        }
-        let follower = self.followers.get(member).ok_or(TransferRejection::Unheard)?;
-        if !self.is_responsive(cx, member) {
-            return Err(TransferRejection::Unheard);
-        }
-        follower.contact.reluctance().ok_or(TransferRejection::Unfit)?;
-        if follower.chosen() < cx.log.trimmed() {
-            return Err(TransferRejection::Behind);
-        }
-        if !self.could_elect_another(cx) {
-            return Err(TransferRejection::NoQuorum);
-        }
-        Ok(member)
-    }
-
-    /// Returns whether the reachable members could elect another leader. This node does not count while its disk is
-    /// stalled, because it could not promise.
-    fn could_elect_another(&self, cx: &Context) -> bool {
-        let own = Some(cx.me()).filter(|_| !cx.is_stalled());
-        self.reaches_quorum(cx, Phase::One, own)
-    }
-
-    /// Returns the best successor with a reluctance under `below`. It prefers members that are not in maintenance, then
-    /// low reluctance, then members that have caught up, then the nearest.
-    pub(crate) fn best_successor(&self, cx: &Context, below: u32) -> Option<MemberId> {
-        self.successors(cx, below)
-            .into_iter()
-            .min()
-            .map(|candidate| candidate.member)
-    }
-
-    /// Returns the members that could lead now and are less reluctant than `below`.
-    fn successors(&self, cx: &Context, below: u32) -> Vec<SuccessorRank> {
-        let able = self.followers.iter().filter_map(|(member, follower)| {
-            let reluctance = follower.contact.reluctance().filter(|fit| *fit < below)?;
-            let near = follower.is_caught_up(cx);
-            let member = self.check_successor(cx, member.node).ok()?;
-            Some(SuccessorRank {
-                in_maintenance: cx.in_maintenance.contains(&member.node),
-                reluctance,
-                lagging: !near,
-                round_trip: cx.round_trip(member.node),
-                member,
-            })
-        });
-        able.collect()
     }
 
     /// Asks the successor to campaign, if the leases are released. The request may be repeated.
@@ -252,9 +214,11 @@ impl LeaderState {
 
 impl Context {
     /// Reports a failed transfer, and responds to its requests.
-    fn fail_transfer(&mut self, to: Option<NodeId>, wishes: Vec<RequestId>, reason: TransferRejection) {
-        self.event(Event::HandOverFailed { to, reason });
-        for id in wishes {
+    fn fail_transfer(&mut self, to: Option<NodeId>, requests: Vec<RequestId>, reason: TransferRejection) {
+        if to != Some(PREFERRED_SUCCESSOR) {
+            self.event(Event::HandOverFailed { to, reason });
+        }
+        for id in requests {
             self.output(Output::Answer(id, Outcome::Stays(reason)));
         }
     }
@@ -276,6 +240,11 @@ impl FollowerTransferState {
             return;
         };
         let took: Duration = cx.now.since(began);
+        if ballot.is_some_and(|ballot| ballot.leader == to) || mutated(Mutant::BackoffEndsWithTerm) {
+            self.backoff.record_success(to);
+        } else {
+            self.backoff.record_failure(cx, to);
+        }
         match ballot {
             Some(ballot) if ballot.leader == to => {
                 cx.event(Event::HandedOver { to, took });
@@ -293,7 +262,7 @@ impl LeaderContext<'_> {
     /// Joins the transfer in progress, starts a new one, or rejects the request.
     fn request_transfer(&mut self, id: RequestId, to: Option<NodeId>) {
         if let Some(handing) = &mut self.leading.transfer.current
-            && to.is_none_or(|to| to == handing.to.node)
+            && to.is_none_or(|to| to == handing.to.node || to == PREFERRED_SUCCESSOR)
         {
             // The requested transfer is already in progress.
             handing.requests.push(id);
@@ -301,12 +270,14 @@ impl LeaderContext<'_> {
         }
         let verdict = match to {
             _ if self.leading.transfer.is_in_progress() => Err(TransferRejection::Busy),
+            Some(PREFERRED_SUCCESSOR) => {
+                let mut below = self.cx.options.reluctance;
+                wrong!(ReluctantSuccessorPreferred => below = u32::MAX);
+                self.due_successor(below).ok_or(TransferRejection::NoneFit)
+            }
             Some(node) => self.leading.check_successor(self.cx, node),
             None if !self.leading.could_elect_another(self.cx) => Err(TransferRejection::NoQuorum),
-            None => self
-                .leading
-                .best_successor(self.cx, u32::MAX)
-                .ok_or(TransferRejection::NoneFit),
+            None => self.best_successor().ok_or(TransferRejection::NoneFit),
         };
         match verdict {
             Ok(successor) => self.begin_transfer(successor, vec![id]),
@@ -314,20 +285,43 @@ impl LeaderContext<'_> {
         }
     }
 
-    pub(crate) fn begin_transfer(&mut self, to: MemberId, wishes: Vec<RequestId>) {
-        let lent = self.read_leases.granted_for(self.cx).unwrap_or_default();
-        let (now, until) = (self.cx.now, self.cx.now + lent + self.cx.effective_timeout());
+    /// Starts a voluntary transfer, which needs the successor's pre-vote (E11).
+    fn begin_transfer(&mut self, to: MemberId, requests: Vec<RequestId>) {
+        wrong!(TransferWithoutPreVote => return self.start_transfer(to, requests, None));
+        let votes = SuccessorVotes::new(self.cx, self.leading.ballot(), self.leading.heartbeat.round());
+        self.start_transfer(to, requests, Some(votes));
+    }
+
+    /// R8: starts the transfer of a leader that must step down whatever a pre-vote would show.
+    pub(crate) fn begin_forced_transfer(&mut self, to: MemberId) {
+        self.start_transfer(to, Vec::new(), None);
+    }
+
+    fn start_transfer(&mut self, to: MemberId, requests: Vec<RequestId>, votes: Option<SuccessorVotes>) {
         self.leading.transfer.current = Some(ActiveTransfer {
             to,
-            requests: wishes,
-            began: now,
-            until,
-            stage: TransferStage::CatchingUp,
+            requests,
+            began: self.cx.now,
+            until: self.cx.now + self.cx.effective_timeout(),
+            stage: TransferStage::PreVote,
+            votes,
         });
         self.cx.event(Event::HandingOver { to: to.node });
         // The successor's response reports how far it has caught up.
         self.send_heartbeats();
         self.advance_transfer();
+    }
+
+    /// E5: starts a transfer away from this leader, whose disk has stalled. Returns whether a successor has won its
+    /// pre-vote, so that the leader may step down even if its disk keeps it from finishing the transfer.
+    pub(crate) fn transfer_for_stall(&mut self) -> bool {
+        if let Some(handing) = &self.leading.transfer.current {
+            return handing.stage != TransferStage::PreVote && self.leading.could_elect_another(self.cx);
+        }
+        if let Some(successor) = self.due_successor(u32::MAX) {
+            self.begin_transfer(successor, Vec::new());
+        }
+        false
     }
 
     /// E4: moves the transfer to its next stage, if possible.
@@ -345,10 +339,20 @@ impl LeaderContext<'_> {
         // D13: writes continue until the read leases have expired.
         let lends = self.read_leases.granted_for(self.cx).is_some() && !mutated(Mutant::HandedOverLending);
         match stage {
+            TransferStage::PreVote if !handing.lacks_votes(self.cx) => self.await_catch_up(),
             TransferStage::CatchingUp if follower.is_caught_up(self.cx) && !lends => self.stop_proposing(),
             TransferStage::Draining if self.leading.is_idle() => self.release(),
             _ => {}
         }
+    }
+
+    fn await_catch_up(&mut self) {
+        let lent = self.read_leases.granted_for(self.cx).unwrap_or_default();
+        if let Some(handing) = &mut self.leading.transfer.current {
+            handing.until = self.cx.now + lent + self.cx.effective_timeout();
+            handing.stage = TransferStage::CatchingUp;
+        }
+        self.advance_transfer();
     }
 
     fn stop_proposing(&mut self) {
@@ -366,7 +370,9 @@ impl LeaderContext<'_> {
     /// E4: releases the leases, and asks the successor to campaign. From now on no read uses a lease from an earlier
     /// heartbeat, even if the transfer fails, because acceptors may promise the successor's ballot at any time.
     pub(crate) fn release(&mut self) {
-        if !self.leading.could_elect_another(self.cx) {
+        // E11: a configuration may have been chosen since the pre-vote.
+        let current = self.leading.transfer.current.as_ref();
+        if current.is_some_and(|handing| handing.lacks_votes(self.cx)) || !self.leading.could_elect_another(self.cx) {
             return self.abort_transfer(TransferRejection::NoQuorum);
         }
         let until = self.cx.now + self.cx.effective_timeout();
@@ -385,8 +391,8 @@ impl LeaderContext<'_> {
         let Some(handing) = self.leading.transfer.current.take() else {
             return;
         };
-        self.leading.transfer.failback.since = None;
-        self.leading.transfer.failback.failures += 1;
+        self.leading.transfer.failback_since = None;
+        self.succession.backoff.record_failure(self.cx, handing.to.node);
         self.cx.fail_transfer(Some(handing.to.node), handing.requests, reason);
         // Request leases again.
         self.send_heartbeats();
@@ -396,12 +402,12 @@ impl LeaderContext<'_> {
     /// automatic transfer.
     pub(crate) fn tick_transfer(&mut self) {
         match &self.leading.transfer.current {
-            Some(handing) if handing.until <= self.cx.now => {
-                let nearing = handing.stage == TransferStage::CatchingUp;
-                self.abort_transfer(if nearing {
-                    TransferRejection::Behind
-                } else {
-                    TransferRejection::TimedOut
+            Some(handing) if handing.until <= self.cx.now && !handing.awaits_own_disk(self.cx) => {
+                let has_responded = handing.votes.as_ref().is_some_and(|votes| votes.has_voted(handing.to));
+                self.abort_transfer(match handing.stage {
+                    TransferStage::PreVote if has_responded => TransferRejection::NoQuorum,
+                    TransferStage::CatchingUp => TransferRejection::Behind,
+                    _ => TransferRejection::TimedOut,
                 });
             }
             Some(_) => self.leading.ask_successor(self.cx),
@@ -416,21 +422,16 @@ impl LeaderContext<'_> {
         if self.cx.options.reluctance == 0 {
             return;
         }
-        let candidates = self.leading.successors(self.cx, self.cx.options.reluctance);
-        let near = candidates
-            .iter()
-            .filter(|candidate| !candidate.lagging && !candidate.in_maintenance);
-        let (fit, best) = (!candidates.is_empty(), near.min().map(|candidate| candidate.member));
-        let now = self.cx.now;
-        let preferred = &mut self.leading.transfer.failback;
-        if !fit {
-            preferred.since = None;
+        let ranks = self.successors(self.cx.options.reluctance, rest);
+        let since = &mut self.leading.transfer.failback_since;
+        if ranks.is_empty() {
+            *since = None;
             return;
         }
-        let since = *preferred.since.get_or_insert(now);
-        let rested = now.since(since) >= rest * (1 << preferred.failures.min(MAX_BACKOFF_DOUBLINGS));
-        if let Some(best) = best.filter(|_| rested) {
-            self.begin_transfer(best, Vec::new());
+        let is_due = self.cx.now.since(*since.get_or_insert(self.cx.now)) >= rest;
+        let best = ranks.iter().filter(|rank| !rank.lagging && !rank.backs_off).min();
+        if let Some(best) = best.filter(|_| is_due) {
+            self.begin_transfer(best.member, Vec::new());
         }
     }
 }
@@ -471,7 +472,7 @@ impl Replica {
             && !self.cx.is_stalled()
         {
             self.succession.requested = None;
-            // Skip the pre-vote, because the leader itself requested the campaign.
+            // E1 does not apply, because the leader itself requested the campaign.
             self.campaign(Some(release));
         }
     }

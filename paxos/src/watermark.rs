@@ -248,15 +248,17 @@ impl Watermarks {
         let due = self
             .persisted_at
             .is_none_or(|persisted_at| cx.now.since(persisted_at) >= PERSIST_INTERVAL);
-        if !due || !self.dirty {
-            return None;
-        }
+        (due && self.dirty).then(|| self.record(cx))
+    }
+
+    /// Returns a record of the peers' watermarks.
+    pub(crate) fn record(&mut self, cx: &Context) -> Record {
         self.peers.retain(|member, _| !cx.is_forgotten_by_mutant(*member));
         self.prune(|member| cx.needs_watermark(member));
         self.dirty = false;
         self.persisted_at = Some(cx.now);
         let peers = self.peers.iter().map(|(member, extent)| (*member, *extent));
-        Some(Record::Heard(peers.collect()))
+        Record::Heard(peers.collect())
     }
 
     /// Keeps the watermarks that are needed, and the [`MAX_FORMER_MEMBERS`] most advanced of the others. All nodes use

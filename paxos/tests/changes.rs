@@ -3,57 +3,13 @@
 //! Each test plays commands of the `stage` crate. With the feature `mutants`, it plays them again without the rule under
 //! test, and they must then fail.
 
+mod scenario;
+
 use paxos::mutant::Mutant;
 use paxos::{Ballot, Envelope, Message, ReplicaRole, Slot, Time, message};
 use quorum::{Epoch, Incarnation, NodeId};
+use scenario::{check, play, recovers, split, status};
 use stage::Cluster;
-
-/// Plays commands that are separated by semicolons, and returns their transcript.
-fn play(cluster: &mut Cluster, commands: &str) -> String {
-    for command in commands.split(';').map(str::trim) {
-        if let Err(error) = cluster.play(command) {
-            panic!("{command}: {error}\n{}", cluster.transcript().join("\n"));
-        }
-    }
-    let transcript = cluster.transcript().join("\n");
-    println!("> {commands}\n{transcript}");
-    transcript
-}
-
-/// Cuts all links between two groups of nodes.
-fn split(cluster: &mut Cluster, left: &[u64], right: &[u64]) {
-    for (a, b) in left.iter().flat_map(|a| right.iter().map(move |b| (a, b))) {
-        play(cluster, &format!("cut {a}->{b}; cut {b}->{a}"));
-    }
-}
-
-/// Returns whether a write through `node` succeeds after half a minute without further faults.
-fn recovers(cluster: &mut Cluster, node: u64) -> bool {
-    play(cluster, &format!("run 30s {node} 1000; propose {node} probe; deliver")).contains("probe is done")
-}
-
-fn status(cluster: &mut Cluster, node: u64) -> paxos::Status {
-    cluster.node(node).replica.as_ref().expect("the node runs").status()
-}
-
-/// Runs `scenario` on a cluster that node 1 leads. It must return true and violate no invariant, unless `mutant` is
-/// enabled.
-fn check(setup: &str, mutant: Mutant, scenario: impl Fn(&mut Cluster) -> bool) {
-    let run = || {
-        let mut cluster = Cluster::expecting_violations(setup.parse().expect("a valid setup"), None);
-        play(&mut cluster, "quietly elect 1; run 1s 1 1000");
-        let holds = scenario(&mut cluster);
-        println!("violations: {:?}", cluster.checker.violations());
-        holds && cluster.checker.violations().is_empty()
-    };
-    assert!(run(), "rule {} does not hold", mutant.rule());
-    #[cfg(feature = "mutants")]
-    {
-        paxos::mutant::set(Some(mutant));
-        assert!(!run(), "the mutant {} survives", mutant.name());
-        paxos::mutant::set(None);
-    }
-}
 
 #[test]
 fn a_configuration_ahead_of_the_recorded_prefix_needs_its_own_promises() {
@@ -96,7 +52,7 @@ fn no_witness_learns_a_change_before_its_leader() {
 #[test]
 fn a_new_disk_does_not_repeat_a_ballot_that_only_the_old_disk_knew() {
     check("3 majority alpha 2", Mutant::IncarnationsShareBallots, |cluster| {
-        play(cluster, "hand-over 1 3; deliver 1->3; drop 3->*");
+        play(cluster, "hand-over 1 3; pre-vote; deliver 1->3; drop 3->*");
         let old = status(cluster, 3).promised;
         play(
             cluster,

@@ -17,9 +17,13 @@ use crate::ballot::Ballot;
 use crate::context::Context;
 use crate::mutant::{Mutant, mutated};
 use crate::time::Time;
+use crate::transfer::MAINTENANCE_RELUCTANCE;
 
 /// The reluctance above which a node waits no longer.
-pub(super) const MAX_RELUCTANCE: u32 = 16;
+const MAX_RELUCTANCE: u32 = 16;
+
+/// How much longer a node that may stop soon waits. It follows the remote nodes closely, in case only it can lead.
+const STOPPING_WAIT_STEPS: u32 = 5;
 
 /// For this many election timeouts, a node remembers a false hint, and which leader it has lost.
 const MEMORY_TIMEOUTS: u32 = 10;
@@ -47,6 +51,13 @@ impl Hash for Failover {
 }
 
 impl Context {
+    /// E2, E8: returns the number of steps by which this node's reluctance delays its campaigns.
+    pub(super) fn wait_steps(&self) -> u32 {
+        let reluctance = self.options.reluctance;
+        let stopping = u32::from(reluctance >= MAINTENANCE_RELUCTANCE) * STOPPING_WAIT_STEPS;
+        (reluctance % MAINTENANCE_RELUCTANCE + stopping).min(MAX_RELUCTANCE)
+    }
+
     /// E9: returns the silence after which a member grants a pre-vote that reports a closed port. It is slightly longer
     /// than the interval between heartbeats.
     pub(super) fn hinted_grant_silence(&self) -> Duration {
@@ -174,7 +185,7 @@ impl Failover {
             return Some(Duration::ZERO);
         }
         let reluctance_step = cx.options.election_timeout / if self.hinted_at.is_some() { 20 } else { 10 };
-        Some(reluctance_step * cx.options.reluctance.min(MAX_RELUCTANCE) + cx.succession_delay(ballot.leader))
+        Some(reluctance_step * cx.wait_steps() + cx.succession_delay(ballot.leader))
     }
 
     /// Returns when the first attempt is due. Without a hint, the wait includes one more heartbeat interval, so that

@@ -13,7 +13,7 @@ use quorum::Phase;
 use super::Role;
 use crate::ballot::Slot;
 use crate::event::Event;
-use crate::message::{self, Canvass, MemberId, Message};
+use crate::message::{self, Canvass, MemberId, Message, TransferStep};
 use crate::mutant::{Mutant, mutated, wrong};
 use crate::replica::Replica;
 use crate::time::Time;
@@ -92,7 +92,7 @@ impl Replica {
         self.send_pre_vote(attempt, denied);
     }
 
-    fn send_pre_vote(&mut self, attempt: u64, peers: Vec<MemberId>) {
+    pub(crate) fn send_pre_vote(&mut self, attempt: u64, peers: Vec<MemberId>) {
         let chosen = self.cx.log.chosen();
         for peer in peers {
             let Some(remembered) = self.watermarks.report_for(&self.cx, peer) else {
@@ -109,6 +109,9 @@ impl Replica {
 
     pub(crate) fn on_pre_vote(&mut self, from: MemberId, request: Canvass) {
         self.watermarks.on_remembered(&mut self.cx, from, request.remembered);
+        if TransferStep::of(request.attempt).is_some() {
+            return self.on_transfer_pre_vote(from, request.attempt, request.chosen);
+        }
         // The request carries the sender's chosen prefix, so a node without a leader still finds out that it is behind.
         if !mutated(Mutant::CanvassUntold) {
             self.cx.log.raise_known(request.chosen);
@@ -181,17 +184,19 @@ impl Replica {
     }
 
     pub(crate) fn on_pre_vote_reply(&mut self, from: MemberId, reply: message::CanvassReply) {
+        self.watermarks.on_remembered(&mut self.cx, from, reply.remembered);
+        self.election.highest = self.election.highest.max(reply.promised);
+        if let Some(step) = TransferStep::of(reply.attempt) {
+            return self.on_transfer_pre_vote_reply(from, step, &reply);
+        }
         let message::CanvassReply {
             attempt,
             granted,
-            promised,
             chosen,
-            remembered,
             others,
+            ..
         } = reply;
-        self.watermarks.on_remembered(&mut self.cx, from, remembered);
         self.watermarks.merge_all(&self.cx, others);
-        self.election.highest = self.election.highest.max(promised);
         // The peer may know of more chosen slots. Those slots may contain a newer configuration, which may be the only
         // one that can still elect a leader if too many members of the previous one are gone (R6).
         self.cx.log.raise_known(chosen);

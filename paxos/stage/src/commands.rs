@@ -66,6 +66,7 @@ late N TEXT                     the same, but its deadline has passed when N rec
 read N                          a client of N
 load N COUNT                    COUNT commands, one after the other, everything delivered, nothing shown
 hand-over N [TO]                transfers leadership from N to TO, or to the best successor
+pre-vote                        delivers the messages of pre-votes, and no others
 change N SYSTEM of MEMBERS      a configuration change at N; `3/2` is node 3 with its second disk, `4?` a learner, `4-` an acceptor;
                                 `forced` at the end accepts every risk
 
@@ -88,6 +89,14 @@ impl Cluster {
                 self.steps.truncate(shown);
             }
             ["show"] => self.show(),
+            ["pre-vote"] => {
+                let is_pre_vote =
+                    |each: &Envelope| matches!(each.message, Message::Canvass(_) | Message::CanvassReply(_));
+                while let Some(at) = self.network.iter().position(is_pre_vote) {
+                    let envelope = self.network.remove(at);
+                    self.deliver(envelope);
+                }
+            }
             ["deliver"] => self.deliver_all(),
             [verb @ ("deliver-one" | "deliver-copy"), link, ref message @ ..] => {
                 let at = self.pick(link, message)?;

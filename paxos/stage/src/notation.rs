@@ -1,5 +1,6 @@
 //! Describes nodes, ballots, values and messages for scripts, scenario diagrams and the explorer's paths.
 
+use paxos::message::TransferStep;
 use paxos::{Ballot, Command, LeaseRelease, Message, Slot, SnapshotId, Value, Vote, message};
 use quorum::NodeId;
 
@@ -64,6 +65,12 @@ impl Notation {
     pub fn message(self, message: &Message) -> String {
         let b = |ballot: Ballot| self.ballot(ballot);
         match message {
+            Message::Canvass(it) if TransferStep::of(it.attempt).is_some() => "Canvass for a transfer".to_owned(),
+            Message::CanvassReply(it) if TransferStep::of(it.attempt).is_some() => {
+                let voter = it.others.first().map(|(member, _)| format!("node {} ", member.node.0));
+                let ability = if it.granted { "vote" } else { "only promise" };
+                format!("CanvassReply: {}would {ability}", voter.unwrap_or_default())
+            }
             Message::Canvass(it) if it.reports_closed_port() => format!("Canvass, port closed{}", prefix(it.chosen)),
             Message::Canvass(it) => format!("Canvass{}", prefix(it.chosen)),
             Message::CanvassReply(it) if it.granted => format!("CanvassReply: granted{}", prefix(it.chosen)),

@@ -124,7 +124,8 @@ impl TlaTrace {
         }
         self.advance_prefix(host, prefix);
         let asks_again = matches!(write.then.first(), Some(first) if matches!(first.message, Message::Prepare(_)));
-        if write.records.is_empty() && (then.is_empty() || asks_again) {
+        let is_empty = write.records.iter().all(|record| matches!(record, Record::Heard(_)));
+        if is_empty && (then.is_empty() || asks_again) {
             return;
         }
         self.queued[host.index()].insert(write.id);

@@ -1,15 +1,15 @@
 //! Mutants of leader election and of flow control.
 
-use super::ExpectedResult::{Stuck, Survives};
+use super::ExpectedResult::{Elsewhere, Stuck, Survives};
 use super::{CatalogueEntry, Chapter};
-use crate::verification::checker::Property::Bounds;
+use crate::verification::checker::Property::{Bounds, Liveness};
 
 const LIVENESS_ONLY: &str = "Rules with an E decide only which node leads when. Scripts of the core test this one.";
 
 pub(super) const LEADERSHIP: Chapter = Chapter {
     title: "Leader election",
     introduction: "These rules cannot be broken unsafely, and that is worth showing: without any of them, the safety checkers find \
-no violation in millions of events. Only stability and speed suffer. The first two are about other rules; one of them leaves a member behind, the other does no harm. A later one stops the whole cluster. Four more things that look like mistakes \
+no violation in millions of events. Only stability and speed suffer. The first two are about other rules; one of them leaves a member behind, the other does no harm. Several later ones stop the whole cluster. Four more things that look like mistakes \
 need no mutant, because the real protocol does them: a promise may be given twice to the same ballot, a torn tail that was never acknowledged \
 may be cut off, phase 1 is done once for all slots, and quorums of the same phase need not meet.",
     entries: &[
@@ -65,6 +65,41 @@ reliable.",
             change: "All followers start their first pre-vote after the same silence.",
             outcome: LIVENESS_ONLY,
             expected: Survives(&[]),
+        },
+        CatalogueEntry {
+            name: "transfer-without-pre-vote",
+            title: "Heartbeats taken for votes",
+            change: "A leader transfers leadership as soon as a phase-1 quorum answers its heartbeats.",
+            outcome: "A member with a full disk answers too. The successor deposes the leader, and cannot win.",
+            expected: Stuck,
+        },
+        CatalogueEntry {
+            name: "pre-vote-skips-disk",
+            title: "A pre-vote from memory",
+            change: "A member answers a successor's pre-vote without writing to its disk.",
+            outcome: "An idle disk that hangs is noticed only after the leader is deposed.",
+            expected: Elsewhere(Liveness),
+        },
+        CatalogueEntry {
+            name: "successor-cannot-commit",
+            title: "A successor that can only win",
+            change: "A successor's pre-vote needs no phase-2 quorum.",
+            outcome: "A leader that commits is replaced by one that cannot.",
+            expected: Stuck,
+        },
+        CatalogueEntry {
+            name: "backoff-ends-with-term",
+            title: "A backoff for one term",
+            change: "A failed transfer is forgotten if it has ended the leader's term.",
+            outcome: "The leader is elected again, and repeats the outage after every failback delay.",
+            expected: Elsewhere(Liveness),
+        },
+        CatalogueEntry {
+            name: "reluctant-successor-preferred",
+            title: "Transfers against the ranking",
+            change: "An automatic transfer may go to a member that is at least as reluctant as the leader.",
+            outcome: "Drained or slow nodes pass leadership back and forth for ever.",
+            expected: Stuck,
         },
         CatalogueEntry {
             name: "hint-believed",
