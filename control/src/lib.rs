@@ -8,6 +8,7 @@
 //! |---|---|
 //! | [`assessment`] | which logs a change affects, and what each would lose |
 //! | [`controller`], [`members`] | how a leader moves its log to the right members and quorum system |
+//! | [`leadership`] | how reluctant a node is to lead, and when a leader gives way |
 //! | [`permits`] | when a node may stop, and which keyspaces stop with it |
 //! | [`join`] | whether an empty disk is admitted, and whether a new member becomes a voter |
 //! | [`replicas`] | which replicas a node starts, stops and erases |
@@ -24,6 +25,7 @@ pub mod auth_version;
 pub mod controller;
 mod goal;
 pub mod join;
+pub mod leadership;
 pub mod members;
 pub mod mutant;
 pub mod permits;
