@@ -36,6 +36,8 @@ pub enum RandomStream {
     Placements,
     /// The search over transitions.
     Transitions,
+    /// Drains, slow nodes and home regions.
+    Leadership,
 }
 
 /// A xoshiro256++ generator, seeded with SplitMix64.

@@ -58,6 +58,8 @@ pub struct Plan {
     pub(crate) drift: u64,
     /// The settings of leader leases and leadership transfers.
     pub(crate) leader_leases: LeaderLeasePlan,
+    /// Whether the nodes run the leadership controller, with drains, slow nodes and a moving home region (E13).
+    pub(crate) controls_leadership: bool,
     /// The settings of local reads, if they are enabled.
     pub(crate) local_reads: Option<LocalReadPlan>,
     /// The settings of the clients that hold leases, if there are any.
@@ -215,6 +217,7 @@ impl Plan {
                 random.magnitude(4_000, 40_000)
             },
             drift: *random.pick(&[0, 100, 1_000, 10_000]),
+            controls_leadership: [3, 7, 11].contains(&(seed % 16)),
             leader_leases: LeaderLeasePlan::default(),
             local_reads: None,
             client_leases: None,
@@ -248,6 +251,9 @@ impl Plan {
             self.faults.every.remove(&FaultKind::OldDisk);
             // They were also found without client leases, local reads and goals.
             (self.client_leases, self.local_reads, self.goals) = (None, None, None);
+        }
+        if let Some(mutant) = mutant {
+            self.controls_leadership = matches!(mutant.rule(), "E11" | "E12" | "E13");
         }
         if mutant.is_some_and(|mutant| mutant.rule() != "E6") {
             self.tuning.max_backlog_bytes = UNLIMITED_BACKLOG;

@@ -101,6 +101,8 @@ pub(crate) enum Event {
     ClientTimeout { client: usize, op: OpId, abandons: bool },
     /// A fault begins.
     Fault(FaultKind),
+    /// A node steps its leadership controller.
+    Leadership { host: NodeIndex },
     /// A process restarts.
     Restart { host: NodeIndex },
     /// A paused process resumes.

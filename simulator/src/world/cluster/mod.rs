@@ -10,6 +10,7 @@
 //! - [`leader_leases`]: leader leases and leadership transfers.
 //! - [`admin`], [`goals`]: configuration changes, and survival goals.
 //! - [`transitions`]: faults at the steps of changes and elections.
+//! - [`leadership`]: drains, slow nodes and home regions.
 //! - [`reports`]: checks of the nodes' verdicts about changes.
 //! - [`liveness`]: the recovery phase, in which the healed nodes must make progress.
 //!
@@ -23,6 +24,7 @@ pub(crate) mod event;
 mod faults;
 mod goals;
 mod leader_leases;
+mod leadership;
 pub(crate) mod lease_clients;
 mod lifecycle;
 mod liveness;
@@ -43,6 +45,7 @@ use std::time::Duration;
 use paxos::{Input, MemberId, Slot};
 use quorum::{Incarnation, NodeSet};
 
+use self::leadership::LeadershipState;
 use self::reports::ChangeFacts;
 pub(crate) use self::transitions::Visit;
 use self::transitions::message_filters::MessageFilters;
@@ -106,6 +109,7 @@ pub(crate) struct Cluster {
     /// The node whose outputs were performed last.
     last_active: Option<NodeIndex>,
     change_facts: ChangeFacts,
+    leadership: LeadershipState,
     nodes: Vec<Node>,
     clients: Vec<Client>,
     holders: Vec<LeaseClient>,
@@ -206,6 +210,7 @@ impl Cluster {
             filters: MessageFilters::default(),
             last_active: None,
             change_facts: ChangeFacts::default(),
+            leadership: LeadershipState::new(plan.seed),
             clients: Vec::new(),
             holders: Vec::new(),
             leases: ClientLeases::default(),
@@ -249,6 +254,7 @@ impl Cluster {
             self.start(host)?;
         }
         self.begin_load();
+        self.start_leadership();
         let mut visits = Vec::new();
         if let Some(branches) = self.plan.branches.clone() {
             visits = self.run_transitions(&branches)?;
@@ -259,6 +265,7 @@ impl Cluster {
         }
         self.run_no_quorum_phase()?;
         self.run_recovery_phase()?;
+        self.check_leadership()?;
         Ok(RunSummary {
             hash: self.trace.hash(),
             events: self.trace.events(),
@@ -327,6 +334,7 @@ impl Cluster {
             }
             Event::ClientTimeout { client, op, abandons } => self.on_client_timeout(client, op, abandons),
             Event::Fault(kind) => self.inject_fault(kind),
+            Event::Leadership { host } => self.step_leadership(host),
             Event::Restart { host } => self.restart(host),
             Event::Resume { host } | Event::RestoreDiskSpeed { host } | Event::FreeDiskSpace { host }
                 if self.keeps_faults(host) =>
