@@ -3,19 +3,17 @@
 //! If a node just stops, requests from load balancers fail until the balancers notice. A drain lets them notice first:
 //! the node fails `/readyz`, transfers leadership (E4) and keeps serving clients for a while. Then it accepts no new
 //! clients and finishes the open requests. The node keeps voting until it is stopped, and only a restart ends a drain.
+//! Until then its reluctance keeps leadership away from it in every log (E13).
 
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use status::Role;
 use tokio::sync::watch;
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 use tracing::{info, warn};
 
 use crate::requests::RequestHandle;
-
-/// How often a drained node checks whether the others have elected it leader again.
-const LEADERSHIP_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The timeout for a leadership transfer.
 pub const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -86,7 +84,6 @@ impl DrainHandle {
         let (linger, end) = (now + timeouts.linger, now + timeouts.timeout);
         if !self.begun.send_replace(true) {
             info!(linger = ?timeouts.linger, timeout = ?timeouts.timeout, "drain started");
-            tokio::spawn(avoid_leadership(requests.clone()));
         }
         give_up_leadership(requests).await;
         sleep(linger.saturating_duration_since(Instant::now())).await;
@@ -118,18 +115,6 @@ pub async fn give_up_leadership(requests: &RequestHandle) {
     match requests.transfer_leadership(None, TRANSFER_TIMEOUT).await {
         Ok(to) => info!(%to, "leadership transferred before shutdown"),
         Err(stayed) => info!(reason = %stayed, "leadership transfer before shutdown failed"),
-    }
-}
-
-/// Transfers leadership whenever a drained node is elected again. Runs until the runtime shuts down.
-pub async fn avoid_leadership(requests: RequestHandle) {
-    let mut rounds = interval(LEADERSHIP_CHECK_INTERVAL);
-    rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    // Skip the immediate tick: the drain itself does the first transfer.
-    rounds.tick().await;
-    loop {
-        rounds.tick().await;
-        give_up_leadership(&requests).await;
     }
 }
 

@@ -24,9 +24,6 @@ pub const DEFAULT: &str = "default";
 /// The subdirectory of the data directory that contains the directories and records of keyspaces.
 pub const KEYSPACES_DIR: &str = "keyspaces";
 
-/// The reluctance that is added for nodes outside the home region.
-const REMOTE_RELUCTANCE: u32 = 4;
-
 /// The identity of a keyspace other than `default`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyspaceIdentity {
@@ -314,33 +311,6 @@ impl Settings {
         let mut members = self.genesis.members().iter();
         let first = members.find(|member| member.role.leads() && member.region == home);
         self.keyspace.is_some() && first.is_some_and(|first| first.node == self.node)
-    }
-
-    /// Returns this node's reluctance in a keyspace with the home region `home`. Nodes in the home region have a
-    /// reluctance of 0, regardless of their `reluctance` setting.
-    #[must_use]
-    pub fn reluctance_at(&self, home: &str) -> u32 {
-        self.reluctance_in(self.member().map_or("", |member| &member.region), home)
-    }
-
-    /// Returns this node's reluctance, given that it is in `region`. The region is a parameter because it may have
-    /// changed since the node became a member.
-    #[must_use]
-    pub fn reluctance_in(&self, region: &str, home: &str) -> u32 {
-        reluctance_for(self.reluctance, region, home)
-    }
-}
-
-/// Returns the reluctance of a node in `region` whose `reluctance` setting is `configured`, in a keyspace with the home
-/// region `home`.
-#[must_use]
-pub fn reluctance_for(configured: u32, region: &str, home: &str) -> u32 {
-    if home.is_empty() {
-        configured
-    } else if region == home {
-        0
-    } else {
-        REMOTE_RELUCTANCE.saturating_add(configured)
     }
 }
 

@@ -52,7 +52,18 @@ const RENAMED_MODULES: &[(&str, &str)] = &[
     ("node_server::group::compacting", "node_server::group::auto_compaction"),
     ("node_server::group::goal", "node_server::group::controller"),
     ("node_server::group::lending", "node_server::group::local_reads"),
-    ("node_server::group::moving", "node_server::group::home_region"),
+    (
+        "node_server::group::home_region",
+        "node_server::group::controller::leadership",
+    ),
+    (
+        "node_server::group::moving",
+        "node_server::group::controller::leadership",
+    ),
+    (
+        "node_server::group::slow_leader",
+        "node_server::group::controller::leadership",
+    ),
     ("node_server::group::sweeping", "node_server::group::gc"),
     ("node_server::group::switch", "node_server::group::frame_router"),
     ("node_server::http::copy", "node_server::admin::import"),

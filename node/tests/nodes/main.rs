@@ -30,6 +30,7 @@ mod join_documents;
 mod keyspaces;
 mod large_values;
 mod leader_killed;
+mod leader_ranking;
 mod leadership_transfer;
 mod long_absence;
 mod lossy_links;

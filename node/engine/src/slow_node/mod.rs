@@ -57,6 +57,8 @@ struct MonitorState {
     logged_slow: bool,
     /// Whether there is a sample that has not been reported yet.
     report_due: bool,
+    /// Whether this node sends no more reports.
+    reports_stopped: bool,
     /// The last report of each peer, and when it arrived.
     peers: BTreeMap<NodeId, (DelayReport, Instant)>,
     metrics: Option<SlowNodeMetrics>,
@@ -129,6 +131,11 @@ impl SlowNodeMonitor {
         Some(replacement)
     }
 
+    /// Stops this node's reports, so that no slow peer counts on a drained node as its replacement.
+    pub fn stop_reports(&self) {
+        self.lock().reports_stopped = true;
+    }
+
     /// Counts a leadership transfer that this node made because it is slow.
     pub fn count_transfer(&self) {
         if let Some(metrics) = &self.lock().metrics {
@@ -147,7 +154,7 @@ impl SlowNodeMonitor {
     /// Sends this node's report to `peers` if there is a new sample. `cluster` is the log ID of `default`.
     pub(crate) fn send_report(&self, cluster: ClusterId, reluctance: u32, peers: &[NodeId], transport: &Transport) {
         let mut state = self.lock();
-        let is_due = std::mem::take(&mut state.report_due);
+        let is_due = std::mem::take(&mut state.report_due) && !state.reports_stopped;
         let Some(peak) = state.window.peak().filter(|_| is_due) else {
             return;
         };

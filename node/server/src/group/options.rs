@@ -4,6 +4,7 @@ use std::hash::{BuildHasher, Hasher, RandomState};
 use std::time::Duration;
 
 use base::clock::unix_time;
+use control::leadership::base_reluctance;
 use paxos::{MemberId, Options};
 use settings::Settings;
 use settings::restored::RESTORE_EPOCH;
@@ -41,6 +42,7 @@ pub(crate) fn identity(settings: &Settings, me: MemberId) -> Identity {
 /// Returns the core's options for a log whose home region is `home`.
 pub(super) fn options(settings: &Settings, me: MemberId, boot: u64, home: &str) -> Options {
     let (timing, limits) = (&settings.timing, &settings.limits);
+    let region = settings.member().map_or("", |member| &member.region);
     Options {
         cluster: settings.cluster_id(),
         me,
@@ -50,7 +52,7 @@ pub(super) fn options(settings: &Settings, me: MemberId, boot: u64, home: &str) 
         heartbeat_interval: heartbeat_interval(settings),
         heartbeats_together: true,
         election_timeout: timing.election_timeout,
-        reluctance: settings.reluctance_at(home),
+        reluctance: base_reluctance(settings.reluctance, region, home),
         founds: settings.is_first_leader(home),
         lease: settings.lease,
         lending: super::local_reads::options(settings),

@@ -31,10 +31,7 @@ use transport::InboundFrames;
 use super::controller::ControllerTask;
 use super::gc::GcHandle;
 use super::log::OpenLog;
-use super::slow_leader::SlowLeaderGuard;
-use super::{
-    auto_compaction, canary, clock_difference, gc, home_region, local_reads, options, replay, reserve, state_flusher,
-};
+use super::{auto_compaction, canary, clock_difference, gc, local_reads, options, replay, reserve, state_flusher};
 
 /// The capacity of the channel from the helper threads to the core. They block when it is full.
 const CORE_CHANNEL_CAPACITY: usize = 4096;
@@ -134,7 +131,7 @@ impl GroupRun {
         let (snapshots, progress) = snapshot_manager(log, boot, reader.clone(), core.clone());
         let mut tasks = tasks(log, reader.clone(), core.clone());
         let (blockers, blocker) = watch::channel(None);
-        let controller = ControllerTask::new(log, reader.clone(), blockers);
+        let controller = ControllerTask::new(log, reader.clone(), core.clone(), blockers);
         tasks.spawn(controller.run().in_current_span());
         tasks.spawn(restoring);
         tasks.spawn(clock_difference::persist(settings.data_dir.clone(), differences).in_current_span());
@@ -322,10 +319,7 @@ fn tasks(log: &OpenLog, reader: Reader<RocksTables>, core: mpsc::Sender<Input>) 
     );
     tasks.spawn(reserve.in_current_span());
     tasks.spawn(forward_maintenance(node.in_maintenance.clone(), core.clone()));
-    tasks.spawn(local_reads::run(settings.clone(), reader.clone(), core.clone()).in_current_span());
-    let slow_leader = SlowLeaderGuard::new(node);
-    let moving = home_region::run(settings.clone(), reader.clone(), requests.clone(), slow_leader, core);
-    tasks.spawn(moving.in_current_span());
+    tasks.spawn(local_reads::run(settings.clone(), reader.clone(), core).in_current_span());
     let compacting = auto_compaction::run(
         settings.compaction,
         node.clock,

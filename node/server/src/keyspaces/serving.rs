@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use api::listen::stopped;
 use base::failure::FatalError;
-use engine::drain::{avoid_leadership, give_up_leadership};
+use engine::drain::give_up_leadership;
 use engine::requests::RequestHandle;
 use engine::resource_limits::{MAX_CONCURRENT_OPENS, check_keyspace_limits, count_entries};
 use paxos::MemberId;
@@ -199,14 +199,7 @@ fn open(shared: &KeyspaceContext, record: &KeyspaceRecord) -> Result<RunningKeys
 impl RunningKeyspace {
     /// Resolves when the keyspace fails, or after `halt` has become true and leadership was transferred.
     async fn run(&mut self, halt: &mut watch::Receiver<bool>) -> Result<(), FatalError> {
-        let (requests, mut draining) = (self.open.requests.clone(), self.node.draining.clone());
-        let drained = async {
-            if draining.wait_for(|draining| *draining).await.is_ok() {
-                give_up_leadership(&requests).await;
-                avoid_leadership(requests.clone()).await;
-            }
-            std::future::pending::<()>().await;
-        };
+        let requests = self.open.requests.clone();
         let (node, shut) = (self.node.shut.clone(), self.shut.clone());
         let emptied = async {
             // When the node disconnects its clients, disconnect those of this keyspace too. The log keeps running.
@@ -216,7 +209,6 @@ impl RunningKeyspace {
         };
         tokio::select! {
             ended = self.group.wait() => return ended,
-            () = drained => {}
             () = emptied => {}
             _ = halt.wait_for(|halt| *halt) => {}
         }

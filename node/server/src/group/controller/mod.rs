@@ -1,8 +1,10 @@
 //! The task that executes a log's [`LogController`]. It makes no decision of its own.
 //!
+//! * `leadership`: the first part of each step, which followers run too
 //! * `view`: builds the controller's input
 //! * `requests`: performs its actions
 
+mod leadership;
 mod requests;
 mod view;
 
@@ -11,15 +13,17 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use control::controller::{Actions, Blocker, ControllerTimings, LeaderView, LogController, MemberSource};
+use paxos::Input;
 use quorum::{Epoch, Member};
 use status::Role;
 use storage::machine::Reader;
 use storage::tables::RocksTables;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until};
 use tracing::{debug, info, warn};
 
 use super::log::OpenLog;
+use leadership::LeadershipExecutor;
 use requests::ActionExecutor;
 pub use requests::MAX_CONCURRENT_GOAL_CHANGES;
 pub use view::DefaultLog;
@@ -34,6 +38,7 @@ const GOAL_INTERVAL: Duration = Duration::from_millis(250);
 type Request<'a, T> = Option<Pin<Box<dyn Future<Output = T> + Send + 'a>>>;
 
 pub(super) struct ControllerTask {
+    leadership: LeadershipExecutor,
     views: ViewBuilder,
     executor: ActionExecutor,
     blocker: watch::Sender<Option<Blocker>>,
@@ -43,9 +48,11 @@ impl ControllerTask {
     pub(super) fn new(
         log: &OpenLog,
         reader: Reader<RocksTables>,
+        core: mpsc::Sender<Input>,
         blocker: watch::Sender<Option<Blocker>>,
     ) -> ControllerTask {
         ControllerTask {
+            leadership: LeadershipExecutor::new(log, reader.clone(), core),
             views: ViewBuilder::new(log, reader),
             executor: ActionExecutor::new(log),
             blocker,
@@ -58,7 +65,13 @@ impl ControllerTask {
         let mut controller = LogController::new(timings);
         let (mut log_request, mut catalogue_request): (Request<_>, Request<_>) = (None, None);
         let (mut permit, mut warned_epochs) = (None, None);
+        let (leadership, mut leadership_controller) = (&self.leadership, self.leadership.new_controller());
+        let mut leadership_request: Request<()> = None;
+        let mut drain: Request<()> = Some(Box::pin(leadership.await_drain()));
         loop {
+            if let Some(actions) = leadership.step(&mut leadership_controller, started.elapsed()).await {
+                leadership_request.get_or_insert_with(|| Box::pin(leadership.perform(actions)));
+            }
             let (status, now) = (executor.requests.status(), Instant::now());
             let step = |view: &LeaderView| {
                 let actions = controller.step(now - started, view);
@@ -92,6 +105,8 @@ impl ControllerTask {
                     permit = held;
                 }
                 result = complete(&mut catalogue_request) => controller.on_catalogue_outcome(result),
+                () = complete(&mut drain) => {}
+                () = drive(&mut leadership_request) => {}
                 () = sleep_until(now + interval) => {}
             }
         }
@@ -106,6 +121,12 @@ async fn complete<T>(request: &mut Request<'_, T>) -> T {
     let output = future.await;
     *request = None;
     output
+}
+
+/// Runs the request, but never resolves, so that a rejected request is not repeated before the next step is due.
+async fn drive(request: &mut Request<'_, ()>) {
+    complete(request).await;
+    pending::<()>().await;
 }
 
 /// Passes the blocker on to the status, and logs it, if it has changed.
