@@ -1,8 +1,10 @@
 //! Keyspaces that are placed in some regions, through the admin API.
 
+mod member_changes;
 mod moves;
 mod refusals;
 mod residency;
+mod verdict;
 
 use serde_json::{Value, json};
 use status::KeyspaceStatus;
