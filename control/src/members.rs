@@ -42,6 +42,13 @@ pub fn awaited(present: &Configuration, target: &Configuration) -> Vec<NodeId> {
     new_voters.filter(is_member).map(|member| member.node).collect()
 }
 
+/// Returns the command that records `present` in the catalogue, if that has only older configurations. New members
+/// start only once they find themselves there.
+pub(crate) fn introduction(row: &Keyspace, present: &Configuration) -> Option<Bytes> {
+    let is_missing = row.newest().is_none_or(|known| known.epoch() < present.epoch());
+    is_missing.then(|| Command::Keyspace(KeyspaceChange::introduce(row.number, present.clone())).encode())
+}
+
 fn blocker_for(present: &Configuration, error: MemberFitError) -> Blocker {
     match error {
         MemberFitError::Goal { survive, cause } => Blocker::GoalUnmet {
@@ -127,12 +134,10 @@ impl MemberPlan {
 
     fn new(view: &LeaderView, catalogue: &CatalogueView) -> Result<MemberPlan, Blocker> {
         let (present, row, cluster) = (view.present, catalogue.row, catalogue.cluster);
-        let mut plan = MemberPlan::default();
-        if row.newest().is_none_or(|known| known.epoch() < present.epoch()) {
-            // New members start only once they find themselves in the catalogue.
-            let change = KeyspaceChange::introduce(row.number, present.clone());
-            plan.catalogue = Some(Command::Keyspace(change).encode());
-        }
+        let mut plan = MemberPlan {
+            catalogue: introduction(row, present),
+            ..MemberPlan::default()
+        };
         if row.needs_adoption(catalogue.adopted) {
             // The placement may bring a new home, from which a goal derives the quorum system.
             plan.adoption = Some(row.follow_command(cluster.epoch()));

@@ -20,7 +20,8 @@
 //!
 //! 1. While the node leads and reaches a phase-2 quorum, it calls [`LogController::step`] periodically and after each
 //!    outcome. Otherwise it calls [`LogController::step_down`]: a leader without a quorum may be the one that is cut
-//!    off. Under a goal, the period must be well below `lost_after`.
+//!    off. Under a goal, the period must be well below `lost_after`. While a keyspace has no leader that can commit,
+//!    its replicas call [`LogController::step_follower`] in place of `step_down`.
 //! 2. It reads the applied state for a view after it has reported the last outcome. The rest of a view may be stale.
 //! 3. It starts the [`Actions`], and keeps stepping while they run. Each gets exactly one outcome, at the latest after
 //!    a timeout, even if the node no longer leads. At most one request to each of the two logs is outstanding.
@@ -38,8 +39,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorum::Epoch;
-use storage::machine::SystemChange;
+use quorum::{Configuration, Epoch};
+use storage::machine::{Keyspace, SystemChange};
 
 pub use blocker::Blocker;
 pub use interface::{
@@ -47,7 +48,7 @@ pub use interface::{
 };
 
 use crate::goal::{GoalPlan, GoalPlanner};
-use crate::members::{MemberPlan, MemberPlanner, awaited};
+use crate::members::{MemberPlan, MemberPlanner, awaited, introduction};
 use crate::mutant::{ControlMutant, mutated};
 
 /// The tasks, in order of priority.
@@ -150,6 +151,14 @@ impl LogController {
         let failure = self.failures.values().next().cloned();
         self.blocker = member_plan.blocker.or(failure).or(goal_blocker);
         actions
+    }
+
+    /// Steps down, and returns an [`Actions::catalogue`] if the catalogue lacks `present`, the newest configuration that
+    /// this replica knows to be chosen. The election of the next leader may need the members that it adds.
+    pub fn step_follower(&mut self, now: Duration, present: &Configuration, row: &Keyspace) -> Option<Bytes> {
+        let command = self.step_catalogue(now, introduction(row, present).as_ref());
+        self.step_down();
+        command
     }
 
     /// Ends the observation of the members, and abandons the change in progress.

@@ -205,3 +205,27 @@ fn a_target_that_needs_an_administrator_is_published_without_an_attempt() {
         );
     }
 }
+
+#[test]
+fn a_follower_records_a_configuration_whose_leader_has_failed() {
+    let mut cluster = TestCluster::new("majority", 3);
+    cluster.resize(4);
+    let change = cluster.run_until(|action| matches!(action, Action::Reconfigure(_)));
+    cluster.perform(change);
+    let (present, row, at) = (cluster.own.newest.clone(), cluster.row(), Duration::from_secs);
+    let mut follower = LogController::new(ControllerTimings::default());
+    assert!(follower.step_follower(at(0), &present, &row).is_some());
+    assert_eq!(
+        follower.step_follower(at(1), &present, &row),
+        None,
+        "one is outstanding"
+    );
+    follower.on_catalogue_outcome(Err("no quorum".to_owned()));
+    assert_eq!(follower.step_follower(at(2), &present, &row), None, "it pauses");
+    cluster
+        .default
+        .propose(follower.step_follower(at(3), &present, &row).expect("a retry"));
+    follower.on_catalogue_outcome(Ok(()));
+    assert_eq!(cluster.row().newest().as_ref(), Some(&present));
+    assert!((4..9).all(|second| follower.step_follower(at(second), &present, &cluster.row()).is_none()));
+}
