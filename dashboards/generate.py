@@ -21,7 +21,7 @@ DEFAULT = 'keyspace=""'
 CHOSEN = 'keyspace=~"$keyspace"'
 # Prometheus has `up` also for a node that is down, so such a node stays in the dashboard's variables and timelines.
 TARGETS = f'up{{job="synod",{CHOICES}}}'
-KEYSPACES = 'label_values(synod_keyspace_served{cluster=~"$cluster"}, keyspace)'
+KEYSPACES = 'label_values({__name__=~"synod_keyspace_state|synod_keyspace_served",cluster=~"$cluster"}, keyspace)'
 # In summaries: the log that an alert is about.
 LOG = "{{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }}"
 SERIES = {

@@ -134,21 +134,21 @@ def expectations(displays: dict[tuple[str, str], Json], nodes: list[str]) -> Ite
     def panel(phase: str, title: str) -> Any:
         return next(display["panels"][title] for (when, _), display in displays.items() if when == phase and title in display["panels"])
 
-    number, no_data, no_quorum = r"[\d.]+[^(]*", r"no data \(orange\)", r"no quorum \(red\)"
+    number, no_data, stopped, unknown = r"[\d.]+[^(]*", r"no data \(orange\)", r"stopped \(red\)", r"unknown \(orange\)"
     working, no_leader, no_commits = r"working \(green\)", r"no active leader \(red\)", r"no commits \(orange\)"
     some, served, none = rf"{number} \(.+\)", rf"(?!0 ){number} \(.+\)", r"0 \(green\)"
     some_state = rf"{working}|failing \(red\)"
     stats = {
         # In the phases healthy, failover, no quorum, all down, recovered.
-        "Writes": (working, working, r"stopped \(red\)", no_data, working),
+        "Writes": (working, working, stopped, no_data, working),
         "Nodes down": (none, r"2 \(red\)", r"3 \(red\)", r"5 \(red\)", none),
         "Leader's region": (r"us-east-1 \(green\)", r"(eu-west-1|ap-northeast-1) \(green\)", no_leader, no_leader, r"[\w-]+ \(green\)"),
         "Critical alerts": (none, some, r"[1-9]\d* \(red\)", some, none),
         "Requests": (served, served, r"0 req/s .*", no_data, served),
         "Consensus latency, p99": (some, some, no_commits, no_commits, some),
         "Refused proposals": (some, some, rf"{number} \(red\)", no_data, some),
-        "Node failures that commits survive": (r"2 \(green\)", r"0 \(orange\)", no_quorum, no_data, r"2 \(green\)"),
-        "Region failures survived": (r"1 \(green\)", r"0 \(orange\)", no_quorum, no_data, r"1 \(green\)"),
+        "Node failures that all keyspaces survive": (r"2 \(green\)", r"0 \(orange\)", stopped, unknown, r"2 \(green\)"),
+        "Region failures that all keyspaces survive": (r"1 \(green\)", r"0 \(orange\)", stopped, unknown, r"1 \(green\)"),
         "Nodes counted as lost": (*[r"not adapting \(.+\)"] * 3, no_data, r"not adapting \(.+\)"),
         "Continuous backup": (working, working, some_state, no_data, working),
         "Configuration": (*[r"\d+: majority \(green\)"] * 3, no_data, r"\d+: majority \(green\)"),

@@ -142,6 +142,126 @@ tests:
         exp_samples:
           - value: 1
             labels: '{}'
+  - name: SynodKeyspaceStopped fires
+    interval: 1m
+    input_series:
+      - series: "synod_keyspace_state{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",state=\"stopped\",reason=\"no_quorum\"}"
+        values: "1x30"
+      - series: "synod_keyspace_state{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n2\",state=\"unknown\",reason=\"no_report\"}"
+        values: "1x30"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodKeyspaceStopped",alertstate="firing"}) > bool 0 or vector(0)'
+        eval_time: 16m
+        exp_samples:
+          - value: 1
+            labels: '{}'
+  - name: SynodKeyspaceStopped silent
+    interval: 1m
+    input_series:
+      - series: "synod_keyspace_state{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",state=\"stopped\",reason=\"no_quorum\"}"
+        values: "1x30"
+      - series: "synod_keyspace_state{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n2\",state=\"working\",reason=\"none\"}"
+        values: "1x30"
+      - series: "synod_keyspace_state{job=\"synod\",cluster=\"c\",region=\"eu\",node=\"n3\",state=\"stopped\",reason=\"restoring\"}"
+        values: "1x30"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodKeyspaceStopped",alertstate="firing"}) > bool 0 or vector(0)'
+        eval_time: 16m
+        exp_samples:
+          - value: 0
+            labels: '{}'
+  - name: SynodKeyspaceStopped fires beside a keyspace that is well
+    interval: 1m
+    input_series:
+      - series: "synod_keyspace_state{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",state=\"stopped\",reason=\"no_quorum\"}"
+        values: "1x30"
+      - series: "synod_keyspace_state{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n2\",state=\"unknown\",reason=\"no_report\"}"
+        values: "1x30"
+      - series: "synod_keyspace_state{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",state=\"stopped\",reason=\"no_quorum\",keyspace=\"orders\"}"
+        values: "1x30"
+      - series: "synod_keyspace_state{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n2\",state=\"working\",reason=\"none\",keyspace=\"orders\"}"
+        values: "1x30"
+      - series: "synod_keyspace_state{job=\"synod\",cluster=\"c\",region=\"eu\",node=\"n3\",state=\"stopped\",reason=\"restoring\",keyspace=\"orders\"}"
+        values: "1x30"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodKeyspaceStopped",alertstate="firing",keyspace=""}) > bool 0 unless on () ALERTS{alertname="SynodKeyspaceStopped",alertstate="firing",keyspace="orders"} or vector(0)'
+        eval_time: 16m
+        exp_samples:
+          - value: 1
+            labels: '{}'
+  - name: SynodKeyspaceStopped fires for a keyspace alone
+    interval: 1m
+    input_series:
+      - series: "synod_keyspace_state{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",state=\"stopped\",reason=\"no_quorum\"}"
+        values: "1x30"
+      - series: "synod_keyspace_state{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n2\",state=\"working\",reason=\"none\"}"
+        values: "1x30"
+      - series: "synod_keyspace_state{job=\"synod\",cluster=\"c\",region=\"eu\",node=\"n3\",state=\"stopped\",reason=\"restoring\"}"
+        values: "1x30"
+      - series: "synod_keyspace_state{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",state=\"stopped\",reason=\"no_quorum\",keyspace=\"orders\"}"
+        values: "1x30"
+      - series: "synod_keyspace_state{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n2\",state=\"unknown\",reason=\"no_report\",keyspace=\"orders\"}"
+        values: "1x30"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodKeyspaceStopped",alertstate="firing",keyspace="orders"}) > bool 0 unless on () ALERTS{alertname="SynodKeyspaceStopped",alertstate="firing",keyspace=""} or vector(0)'
+        eval_time: 16m
+        exp_samples:
+          - value: 1
+            labels: '{}'
+  - name: SynodKeyspaceUnknown fires
+    interval: 1m
+    input_series:
+      - series: "synod_keyspace_state{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",state=\"unknown\",reason=\"no_report\"}"
+        values: "1x60"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodKeyspaceUnknown",alertstate="firing"}) > bool 0 or vector(0)'
+        eval_time: 31m
+        exp_samples:
+          - value: 1
+            labels: '{}'
+  - name: SynodKeyspaceUnknown silent
+    interval: 1m
+    input_series:
+      - series: "synod_keyspace_state{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",state=\"unknown\",reason=\"no_report\"}"
+        values: "1x60"
+      - series: "synod_quorum_available{job=\"synod\",cluster=\"c\",region=\"eu\",node=\"n3\",phase=\"2\"}"
+        values: "1x60"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodKeyspaceUnknown",alertstate="firing"}) > bool 0 or vector(0)'
+        eval_time: 31m
+        exp_samples:
+          - value: 0
+            labels: '{}'
+  - name: SynodKeyspaceUnknown fires beside a keyspace that is well
+    interval: 1m
+    input_series:
+      - series: "synod_keyspace_state{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",state=\"unknown\",reason=\"no_report\"}"
+        values: "1x60"
+      - series: "synod_keyspace_state{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",state=\"unknown\",reason=\"no_report\",keyspace=\"orders\"}"
+        values: "1x60"
+      - series: "synod_quorum_available{job=\"synod\",cluster=\"c\",region=\"eu\",node=\"n3\",phase=\"2\",keyspace=\"orders\"}"
+        values: "1x60"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodKeyspaceUnknown",alertstate="firing",keyspace=""}) > bool 0 unless on () ALERTS{alertname="SynodKeyspaceUnknown",alertstate="firing",keyspace="orders"} or vector(0)'
+        eval_time: 31m
+        exp_samples:
+          - value: 1
+            labels: '{}'
+  - name: SynodKeyspaceUnknown fires for a keyspace alone
+    interval: 1m
+    input_series:
+      - series: "synod_keyspace_state{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",state=\"unknown\",reason=\"no_report\"}"
+        values: "1x60"
+      - series: "synod_quorum_available{job=\"synod\",cluster=\"c\",region=\"eu\",node=\"n3\",phase=\"2\"}"
+        values: "1x60"
+      - series: "synod_keyspace_state{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",state=\"unknown\",reason=\"no_report\",keyspace=\"orders\"}"
+        values: "1x60"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodKeyspaceUnknown",alertstate="firing",keyspace="orders"}) > bool 0 unless on () ALERTS{alertname="SynodKeyspaceUnknown",alertstate="firing",keyspace=""} or vector(0)'
+        eval_time: 31m
+        exp_samples:
+          - value: 1
+            labels: '{}'
   - name: SynodElectionsStopped fires
     interval: 1m
     input_series:
@@ -1002,6 +1122,78 @@ tests:
         values: "0x60"
     promql_expr_test:
       - expr: 'count(ALERTS{alertname="SynodGoalNotInForce",alertstate="firing",keyspace="orders"}) > bool 0 unless on () ALERTS{alertname="SynodGoalNotInForce",alertstate="firing",keyspace=""} or vector(0)'
+        eval_time: 31m
+        exp_samples:
+          - value: 1
+            labels: '{}'
+  - name: SynodGoalNotMet fires
+    interval: 1m
+    input_series:
+      - series: "synod_goal_met{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "0x60"
+      - series: "synod_keyspace_state{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",state=\"working\",reason=\"none\"}"
+        values: "1x60"
+      - series: "synod_goal_met{job=\"synod\",cluster=\"c\",region=\"eu\",node=\"n3\"}"
+        values: "1x60"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodGoalNotMet",alertstate="firing"}) > bool 0 or vector(0)'
+        eval_time: 31m
+        exp_samples:
+          - value: 1
+            labels: '{}'
+  - name: SynodGoalNotMet silent
+    interval: 1m
+    input_series:
+      - series: "synod_goal_met{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "1x20 0x12 1x28"
+      - series: "synod_keyspace_state{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",state=\"working\",reason=\"none\"}"
+        values: "1x60"
+      - series: "synod_goal_met{job=\"synod\",cluster=\"c\",region=\"eu\",node=\"n3\"}"
+        values: "0x60"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodGoalNotMet",alertstate="firing"}) > bool 0 or vector(0)'
+        eval_time: 31m
+        exp_samples:
+          - value: 0
+            labels: '{}'
+  - name: SynodGoalNotMet fires beside a keyspace that is well
+    interval: 1m
+    input_series:
+      - series: "synod_goal_met{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "0x60"
+      - series: "synod_keyspace_state{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",state=\"working\",reason=\"none\"}"
+        values: "1x60"
+      - series: "synod_goal_met{job=\"synod\",cluster=\"c\",region=\"eu\",node=\"n3\"}"
+        values: "1x60"
+      - series: "synod_goal_met{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",keyspace=\"orders\"}"
+        values: "1x20 0x12 1x28"
+      - series: "synod_keyspace_state{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",state=\"working\",reason=\"none\",keyspace=\"orders\"}"
+        values: "1x60"
+      - series: "synod_goal_met{job=\"synod\",cluster=\"c\",region=\"eu\",node=\"n3\",keyspace=\"orders\"}"
+        values: "0x60"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodGoalNotMet",alertstate="firing",keyspace=""}) > bool 0 unless on () ALERTS{alertname="SynodGoalNotMet",alertstate="firing",keyspace="orders"} or vector(0)'
+        eval_time: 31m
+        exp_samples:
+          - value: 1
+            labels: '{}'
+  - name: SynodGoalNotMet fires for a keyspace alone
+    interval: 1m
+    input_series:
+      - series: "synod_goal_met{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "1x20 0x12 1x28"
+      - series: "synod_keyspace_state{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",state=\"working\",reason=\"none\"}"
+        values: "1x60"
+      - series: "synod_goal_met{job=\"synod\",cluster=\"c\",region=\"eu\",node=\"n3\"}"
+        values: "0x60"
+      - series: "synod_goal_met{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",keyspace=\"orders\"}"
+        values: "0x60"
+      - series: "synod_keyspace_state{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",state=\"working\",reason=\"none\",keyspace=\"orders\"}"
+        values: "1x60"
+      - series: "synod_goal_met{job=\"synod\",cluster=\"c\",region=\"eu\",node=\"n3\",keyspace=\"orders\"}"
+        values: "1x60"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodGoalNotMet",alertstate="firing",keyspace="orders"}) > bool 0 unless on () ALERTS{alertname="SynodGoalNotMet",alertstate="firing",keyspace=""} or vector(0)'
         eval_time: 31m
         exp_samples:
           - value: 1

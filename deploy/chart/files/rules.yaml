@@ -74,6 +74,22 @@ groups:
         annotations:
           summary: "No node in {{ $labels.region }} has a leader of {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }}."
           runbook_url: https://synod.example.com/runbooks/SynodNoLeader.md
+      - alert: SynodKeyspaceStopped
+        expr: "group by (cluster, keyspace) (synod_keyspace_state{reason=~\"no_quorum|no_leader\"}) unless on (cluster, keyspace) synod_keyspace_state{state=\"working\"} unless on (cluster, keyspace) synod_quorum_available{phase=\"2\"}"
+        for: 30s
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} has stopped: too few of its replicas are reachable, or they have no leader."
+          runbook_url: https://synod.example.com/runbooks/SynodKeyspaceStopped.md
+      - alert: SynodKeyspaceUnknown
+        expr: "group by (cluster, keyspace) (synod_keyspace_state{state=\"unknown\"}) unless on (cluster, keyspace) synod_keyspace_state{state!=\"unknown\"} unless on (cluster, keyspace) synod_quorum_available{phase=\"2\"}"
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "No node can tell whether {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} works."
+          runbook_url: https://synod.example.com/runbooks/SynodKeyspaceUnknown.md
       - alert: SynodElectionsStopped
         expr: "max by (cluster, keyspace) (synod_quorum_reachable{phase=\"1\"}) == 0 and on (cluster, keyspace) max by (cluster, keyspace) (synod_leader_known) == 1"
         for: 1m
@@ -170,6 +186,14 @@ groups:
         annotations:
           summary: "The quorum system of {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} was not derived from its survival goal, and may survive less."
           runbook_url: https://synod.example.com/runbooks/SynodGoalNotInForce.md
+      - alert: SynodGoalNotMet
+        expr: "max by (cluster, keyspace) (synod_goal_met and on (cluster, region, node, keyspace) synod_keyspace_state{state=\"working\"}) == 0 unless on (cluster, keyspace) max by (cluster, keyspace) (synod_goal_in_force) == 0"
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} does not meet its survival goal with the nodes' current labels and disks."
+          runbook_url: https://synod.example.com/runbooks/SynodGoalNotMet.md
       - alert: SynodNodeSlow
         expr: "synod_node_slow == 1"
         for: 15m

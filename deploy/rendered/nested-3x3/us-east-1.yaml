@@ -656,6 +656,28 @@ spec:
       for: 30s
       labels:
         severity: critical
+    - alert: SynodKeyspaceStopped
+      annotations:
+        runbook_url: https://synod.example.com/runbooks/SynodKeyspaceStopped.md
+        summary: '{{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster
+          }} has stopped: too few of its replicas are reachable, or they have no leader.'
+      expr: group by (cluster, keyspace) (synod_keyspace_state{reason=~"no_quorum|no_leader"})
+        unless on (cluster, keyspace) synod_keyspace_state{state="working"} unless
+        on (cluster, keyspace) synod_quorum_available{phase="2"}
+      for: 30s
+      labels:
+        severity: critical
+    - alert: SynodKeyspaceUnknown
+      annotations:
+        runbook_url: https://synod.example.com/runbooks/SynodKeyspaceUnknown.md
+        summary: No node can tell whether {{ with $labels.keyspace }}keyspace {{ .
+          }} of {{ end }}{{ $labels.cluster }} works.
+      expr: group by (cluster, keyspace) (synod_keyspace_state{state="unknown"}) unless
+        on (cluster, keyspace) synod_keyspace_state{state!="unknown"} unless on (cluster,
+        keyspace) synod_quorum_available{phase="2"}
+      for: 15m
+      labels:
+        severity: warning
     - alert: SynodElectionsStopped
       annotations:
         runbook_url: https://synod.example.com/runbooks/SynodElectionsStopped.md
@@ -789,6 +811,17 @@ spec:
           and may survive less.
       expr: max by (cluster, keyspace) (synod_goal_in_force and on (cluster, region,
         node, keyspace) synod_leader_known == 1) == 0
+      for: 15m
+      labels:
+        severity: warning
+    - alert: SynodGoalNotMet
+      annotations:
+        runbook_url: https://synod.example.com/runbooks/SynodGoalNotMet.md
+        summary: '{{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster
+          }} does not meet its survival goal with the nodes'' current labels and disks.'
+      expr: max by (cluster, keyspace) (synod_goal_met and on (cluster, region, node,
+        keyspace) synod_keyspace_state{state="working"}) == 0 unless on (cluster,
+        keyspace) max by (cluster, keyspace) (synod_goal_in_force) == 0
       for: 15m
       labels:
         severity: warning
