@@ -218,9 +218,9 @@ test("each keyspace shows its own keys to its own users, and a full disk is name
     assert.equal(await page.locator(".versions").count(), 0);
 
     if (await node.fill()) {
-      await says(page, "Writes have stopped.");
+      await says(page, "2 of 2 keyspaces have stopped: alone does not vote");
       await says(page, "alone does not vote: its disk is full.");
-      await page.locator("#keyspaces tbody tr", { hasText: "orders" }).getByText("DISK FULL on alone").waitFor();
+      await page.locator("#keyspaces tbody tr", { hasText: "orders" }).getByText("its disk is full").waitFor();
     }
     await page.context().close();
   } finally {
@@ -258,8 +258,6 @@ test("keyspaces are listed with their leaders, once there are others than defaul
   await row.getByText("writes work").waitFor();
   await row.getByText(/^eu-west-1-[12]$/).waitFor();
   assert.equal(await row.getByRole("link").getAttribute("href"), "/keyspaces/orders/v1/status");
-  await page.locator("#keyspaces").scrollIntoViewIfNeeded();
-  await picture(page, "keyspaces");
   // Without writes, a read far from home would not wait at all.
   const far = page.locator("#reads tbody tr", { hasText: "orders" }).locator('td[data-name="ap-northeast-1"]');
   await far.getByText(/^read 0\.0 ms, write \d+ ms$/).waitFor();
@@ -288,7 +286,8 @@ test("a keyspace in other regions says where it is, and shows its keys only ther
   const cells = (await placement.locator("td").allTextContents()).slice(1);
   assert.deepEqual(cells, ["ap-northeast-1 and eu-west-1", "eu-west-1-1, eu-west-1-2 and ap-northeast-1", "none"]);
   const row = page.locator("#keyspaces tbody tr", { hasText: "orders" });
-  await row.locator("td.good", { hasText: "writes work" }).getByText("only in ap-northeast-1 and eu-west-1").waitFor();
+  await row.locator("td.good", { hasText: "writes work" }).waitFor();
+  await row.getByText("only in ap-northeast-1 and eu-west-1").waitFor();
   await says(page, "The cluster is healthy.");
   await says(page, "Without continuous backup: orders.");
   await page.locator("#keyspace").selectOption("orders");
@@ -299,6 +298,20 @@ test("a keyspace in other regions says where it is, and shows its keys only ther
   await replica.locator("#keyspace").selectOption("orders");
   await says(replica, "No key has this prefix.");
   await replica.context().close();
+});
+
+test("the summary and the simulation cover a keyspace without a local replica, and the table has a filter", async () => {
+  const page = await open(demo.page(0));
+  await says(page, "Any 1 node can still fail. This is limited by orders.");
+  await region(page, "eu-west-1").click({ position: { x: 40, y: 8 } });
+  await says(page, "Writes stop in 1 of 2 keyspaces.");
+  const rows = page.locator("#keyspaces tbody tr");
+  assert.match(await rows.first().textContent(), /^orders.*would stop/);
+  await picture(page, "keyspaces", { fullPage: true, clip: { x: 0, y: 0, width: WINDOW.width, height: 1200 } });
+  await page.getByLabel("Filter").fill("DEF work");
+  await says(page, "The filter matches 1 of 2 keyspaces.");
+  assert.match(await rows.textContent(), /^default/);
+  await page.context().close();
 });
 
 test("dead nodes are named, and a node that is alone says so", async () => {
@@ -314,7 +327,7 @@ test("dead nodes are named, and a node that is alone says so", async () => {
   await page.locator("#placement").getByText("ap-northeast-1 has not erased its copy").waitFor();
   demo.kill(2);
   demo.kill(3);
-  await says(page, "Writes have stopped.");
+  await says(page, /^[12] of 2 keyspaces ha(s|ve) stopped: eu-west-1 .* down\.$/);
   demo.kill(1);
   await says(page, "This node is isolated.");
   demo.kill(0);

@@ -23,7 +23,7 @@ const drawn = new WeakMap();
 
 /**
  * Replaces the contents of `root` if `from` has changed, so that reading, selecting and typing are not disturbed. An element with
- * `data-stay` keeps the focus, and unfolded elements stay unfolded.
+ * `data-stay` keeps the focus, unfolded elements stay unfolded, and a table keeps its scroll position.
  */
 export function draw(root, from, make) {
   const signature = JSON.stringify(from);
@@ -31,7 +31,9 @@ export function draw(root, from, make) {
   drawn.set(root, signature);
   const stay = root.contains(document.activeElement) ? document.activeElement.dataset.stay : undefined;
   const open = [...root.querySelectorAll("details[open] > summary")].map((summary) => summary.textContent);
+  const { scrollLeft = 0, scrollTop = 0 } = root.querySelector(".wide") ?? {};
   root.replaceChildren(...[make()].flat().filter(Boolean));
+  root.querySelector(".wide")?.scrollTo(scrollLeft, scrollTop);
   for (const summary of root.querySelectorAll("summary")) summary.parentNode.open = open.includes(summary.textContent);
   if (stay) [...root.querySelectorAll("[data-stay]")].find((element) => element.dataset.stay === stay)?.focus({ preventScroll: true });
 }
@@ -39,7 +41,7 @@ export function draw(root, from, make) {
 /** Creates a table with one row of column headings. It scrolls by itself if it is wider than the window. */
 export function table(label, heads, rows) {
   const head = html("thead", null, html("tr", null, ...heads.map((text) => html("th", { scope: "col" }, text))));
-  return html("div", { class: "wide", tabindex: 0, role: "region", "aria-label": label }, html("table", null, head, html("tbody", null, rows)));
+  return html("div", { class: "wide", tabindex: 0, "data-stay": label, role: "region", "aria-label": label }, html("table", null, head, html("tbody", null, rows)));
 }
 
 /** Shows a shell command. A click copies it to the clipboard, if the browser allows that. */

@@ -8,6 +8,9 @@ const CAUSES = { goal: "derived from the goal", nodes_lost: "adapted to lost nod
 
 const names = (view, nodes) => list(nodes.map((node) => view.members.find((member) => member.node === node)?.name ?? `node ${node}`));
 
+const UNMET = "not met with the nodes' current labels and disks";
+const unmetGoals = (view) => (view.verdict?.keyspaces ?? []).filter(({ goal }) => goal === "unmet").map(({ name }) => name);
+
 /** Returns the severity and the state of a goal in a few words. */
 function state(view, { problem, in_force, lost }) {
   const missing = lost.length > 0 && `${names(view, lost)} ${lost.length === 1 ? "counts" : "count"} as lost`;
@@ -20,10 +23,13 @@ function state(view, { problem, in_force, lost }) {
 export function goalWarnings(view) {
   const troubled = view.protection.filter(({ goal }) => goal && (goal.problem || goal.lost.length));
   const texts = troubled.map(({ goal }) => state(view, goal)[1]);
-  return [...new Set(texts)].map((text) => {
+  const title = "Writes work, but a survival goal needs attention.";
+  const warnings = [...new Set(texts)].map((text) => {
     const keyspaces = troubled.filter((_, index) => texts[index] === text).map(({ keyspace }) => keyspace);
-    return { title: "Writes work, but a survival goal needs attention.", text: `Survival goal of ${list(keyspaces, 3)}: ${text}.` };
+    return { title, text: `Survival goal of ${list(keyspaces, 3)}: ${text}.` };
   });
+  const unmet = unmetGoals(view);
+  return unmet.length ? [{ title, text: `Survival goal of ${list(unmet, 3)}: ${UNMET}.` }, ...warnings] : warnings;
 }
 
 function lastChange(change) {
@@ -34,7 +40,7 @@ function lastChange(change) {
 
 function row(view, { keyspace, home, goal }) {
   const cell = (label, value, kind) => html("td", { "data-name": label, class: kind }, value);
-  const [kind, text] = state(view, goal);
+  const [kind, text] = goal.in_force && unmetGoals(view).includes(keyspace) ? ["bad", UNMET] : state(view, goal);
   return html(
     "tr", null,
     html("th", { scope: "row" }, keyspace, home ? html("small", null, `home: ${home}`) : null),

@@ -1,67 +1,78 @@
-// The table of keyspaces: the leader of each, whether writes work, and its fault tolerance.
+// The table of keyspaces: the verdict on each, with failures first.
 
 import { draw, html, table } from "./dom.js";
-import { regionsOf, remote } from "./placement.js";
-import { capital, rate, size, spare } from "./words.js";
+import { regionsOf } from "./placement.js";
+import { count, rate, size, spare } from "./words.js";
 
-/** Returns how many more nodes and regions can fail without either phase losing its quorum. */
-export function least({ phase1, phase2 }) {
-  const of = (kind) => Math.max(0, Math.min(phase1[kind] ?? 0, phase2[kind] ?? 0));
-  return { nodes: of("node"), regions: of("region") };
+const HEADS = ["keyspace", "state", "tolerates losing", "goal", "placement", "leader", "writes", "data"];
+const SEVERITIES = ["bad", "warn", "good"];
+
+/** Returns the severity, the state in a word or two, and the details. */
+function stateOf(verdict, local, simulated) {
+  if (verdict.state === "stopped") return ["bad", "stopped", verdict.cause];
+  if (simulated?.state === "stopped") return ["bad", "would stop", "in the simulation"];
+  if (verdict.state !== "working") return ["warn", "unknown", verdict.cause];
+  const remarks = [local?.failed && local.unserved, local?.take_over, ...(local?.abstentions ?? [])].filter(Boolean);
+  return [remarks.length ? "warn" : "good", "writes work", remarks.join("; ")];
 }
 
-/** Whether clients can write, in a few words. */
-function state({ unserved, no_writes, take_over, abstentions }) {
-  if (unserved) return ["warn", unserved];
-  const text = [no_writes ? capital(no_writes) : (take_over ?? "writes work"), ...abstentions].join("; ");
-  return [no_writes ? "bad" : abstentions.length || take_over ? "warn" : "good", text];
+function toleranceOf({ state, tolerance, can_elect }) {
+  if (state === "stopped") return [null, "–"];
+  if (!tolerance) return ["warn", "unknown"];
+  if (!can_elect) return ["bad", "nothing", "no leader could be elected"];
+  return tolerance.nodes ? [null, ...spare(tolerance).split(", ")] : ["warn", "nothing"];
 }
 
-/** The state of a keyspace that this node has no replica of, as a replica reports it. */
-function remoteState({ unserved, leader, leader_lacks_quorum }) {
-  if (unserved) return ["warn", "no replica responds"];
-  return leader === null || leader_lacks_quorum ? ["bad", "no leader with a quorum"] : ["good", "writes work"];
+function goalOf({ goal }, listed) {
+  if (!goal) return [null, "–"];
+  return [goal === "met" ? null : "warn", goal === "unmet" ? "not met" : goal, listed?.goal && `survive a ${listed.goal.survive}`];
 }
 
-/** Completes a keyspace's row with what a replica reports. */
-function completed(view, keyspace, { home, led_from, leader, quorum_system }) {
-  return { ...keyspace, home, led_from, leader: view.members.find((member) => member.node === leader)?.name, system: quorum_system };
+function placementOf({ placement, erased }, listed) {
+  if (!placement) return [null, "all nodes"];
+  const regions = listed?.placement?.regions.length ? `only in ${regionsOf(listed)}` : null;
+  if (placement !== "met") return ["warn", "not met", regions];
+  if (erased === "unmet") return ["warn", "copies remain", regions];
+  return [null, erased === "met" ? "met" : "met, erasure unknown", regions];
 }
 
-function survives(left) {
-  if (!left) return ["", "–"];
-  if (left.phase1.node === -1) return ["bad", "no leader could be elected"];
-  const more = spare(least(left));
-  return more ? ["", more] : ["warn", "nothing"];
+function leaderOf(view, { state }, local, listed) {
+  const leader = view.members.find((member) => (listed?.remote ? member.node === listed.leader : member.name === local?.leader));
+  if (!leader || state !== "working") return [null, "–"];
+  const home = local?.home || listed?.home;
+  return home && home !== leader.region ? ["warn", leader.name, `home: ${home}`] : [null, leader.name, leader.region];
 }
 
-function row(view, local) {
-  const listed = remote(view, local.name);
-  const keyspace = listed ? completed(view, local, listed) : local;
-  const { name, home, leader, led_from } = keyspace;
+/** Returns the contents of a keyspace's row. `local` is this node's view of it, and `listed` its entry in `/v1/keyspaces`. */
+function describe(view, verdict, [local, listed, simulated]) {
+  const served = local && !local.unserved;
+  const cells = [
+    stateOf(verdict, local, simulated), toleranceOf(verdict), goalOf(verdict, listed), placementOf(verdict, listed), leaderOf(view, verdict, local, listed),
+    [null, served ? rate(local.writes_per_second) : "–"], [null, served ? size(local.store_bytes) : "–"],
+  ];
+  const worst = SEVERITIES.findIndex((severity) => cells.some(([own]) => own === severity));
+  const rank = verdict.state === "stopped" ? -1 : SEVERITIES.indexOf(cells[0][0]) * SEVERITIES.length + worst;
+  return { name: verdict.name, system: local?.system || listed?.quorum_system, served, cells, rank };
+}
+
+function row({ name, system, served, cells }) {
   const page = name === "default" ? "/v1/status" : `/keyspaces/${name}/v1/status`;
-  const cell = (label, value, kind) => html("td", { "data-name": label, class: kind || null }, value);
-  const away = home && led_from && led_from !== home;
-  const [kind, text] = listed ? remoteState(listed) : state(keyspace);
-  const [worry, left] = survives(keyspace.may_still_be_lost);
-  return html(
-    "tr", null,
-    html("th", { scope: "row" }, listed ? name : html("a", { href: page }, name), html("small", null, keyspace.system)),
-    cell("state", listed ? html("div", null, text, html("small", null, `only in ${regionsOf(listed)}`)) : text, kind),
-    cell("home", home || "–"),
-    cell("leader region", led_from ?? "–", away ? "warn" : null),
-    cell("leader", leader ?? "–"),
-    cell("writes", keyspace.unserved ? "–" : rate(keyspace.writes_per_second)),
-    cell("data", keyspace.unserved ? "–" : size(keyspace.store_bytes)),
-    cell("tolerates losing", left, worry),
-  );
+  const cell = ([severity, text, detail], index) =>
+    html("td", { "data-name": HEADS[index + 1], class: severity }, html("div", null, html("span", null, text), detail ? html("small", null, detail) : null));
+  return html("tr", null, html("th", { scope: "row" }, served ? html("a", { href: page }, name) : name, html("small", { title: system }, system)), cells.map(cell));
 }
 
-const HEADS = ["keyspace", "state", "home", "leader region", "leader", "writes", "data", "tolerates losing"];
-
-/** Draws the table of keyspaces. It is hidden while `default` is the only keyspace. */
-export function showKeyspaces(section, root, view) {
-  section.hidden = !view.keyspaces.length;
-  const rows = view.keyspaces.map((keyspace) => row(view, keyspace));
-  draw(root, rows.map((line) => line.textContent), () => table("Keyspaces", HEADS, rows));
+/** Draws the keyspaces that contain every word of `filter`. The table is hidden while `default` is the only keyspace. */
+export function showKeyspaces(section, root, { view, simulated }, filter) {
+  const verdicts = view.verdict?.keyspaces ?? [];
+  section.hidden = verdicts.length < 2;
+  const sources = [view.keyspaces, view.listed, simulated?.keyspaces ?? []].map((all) => new Map(all.map((keyspace) => [keyspace.name, keyspace])));
+  const all = verdicts.map((verdict) => describe(view, verdict, sources.map((source) => source.get(verdict.name))));
+  const words = filter.toLowerCase().split(/\s+/);
+  const textOf = ({ name, system, cells }) => [name, system, ...cells.flatMap((cell) => cell.slice(1))].join(" ").toLowerCase();
+  const shown = all.filter((keyspace) => words.every((word) => textOf(keyspace).includes(word))).sort((one, other) => one.rank - other.rank);
+  draw(root, [shown, all.length], () => [
+    shown.length > 0 && table("Keyspaces", HEADS, shown.map(row)),
+    html("p", { class: "quiet" }, shown.length < all.length ? `The filter matches ${shown.length} of ${all.length} keyspaces.` : `${count(all.length, "keyspace")}, failures first.`),
+  ]);
 }

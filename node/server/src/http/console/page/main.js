@@ -38,14 +38,14 @@ let before = null;
 
 function show() {
   const told = answer?.systems[0]?.told;
-  const scene = { view, gone, told, before, answer };
+  const scene = { view, gone, told, before, answer, simulated: gone.size ? answer?.verdict : null };
   const name = view.members.find((member) => member.node === view.node)?.name;
   draw(element("asked"), [view.cluster, name], () => [html("b", null, view.cluster), ` as seen from ${name ?? "this node"}`]);
   showMap(element("chart"), element("legend"), scene, leaveOut);
   showOutage(element("outage"), scene, () => leaveOut([]));
   showWaits(element("waits"), scene);
   showSystems(element("systems"), scene);
-  showKeyspaces(element("keyspaces"), element("keyspace-list"), view);
+  showKeyspaces(element("keyspaces"), element("keyspace-list"), scene, element("filter").value);
   showPlacement(element("placement"), element("placement-list"), view);
   showGoals(element("goal-list"), view);
   showBackup(element("backup-list"), view);
@@ -72,7 +72,8 @@ const about = (trip) => trip && Math.round(Math.log(trip) * 10);
 async function askWhatIf() {
   const down = view.members.filter((member) => !votes(member)).map((member) => member.node);
   const question = { gone: [...new Set([...gone, ...down])], ...wanted };
-  const ground = [question, view.epoch, view.leader, view.next_system, view.round_trips_ms.map((row) => row.map(about))];
+  const keyspaces = gone.size && [view.verdict, listed.map(({ leader, epoch }) => [leader, epoch])];
+  const ground = [question, keyspaces, view.epoch, view.leader, view.next_system, view.round_trips_ms.map((row) => row.map(about))];
   const signature = JSON.stringify(ground);
   if (signature === asked) return;
   asked = signature;
@@ -89,12 +90,14 @@ async function askWhatIf() {
   }
 }
 
-/** Fetches the keyspace list for the next poll. The page does not wait for it, because the node may have to ask other regions. */
+/** Fetches the keyspace list. The page does not wait for it, because the node may have to ask other regions. */
 async function listKeyspaces() {
   if (listing) return;
   listing = true;
   listed = await get("/v1/keyspaces").catch(() => listed);
   listing = false;
+  view.listed = listed;
+  show();
 }
 
 async function poll() {
@@ -123,6 +126,7 @@ element("best").addEventListener("click", () => {
   wanted.best = true;
   if (view) askWhatIf();
 });
+element("filter").addEventListener("input", () => view && show());
 new ResizeObserver(() => view && show()).observe(element("chart"));
 
 for (;;) {

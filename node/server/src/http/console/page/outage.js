@@ -10,6 +10,23 @@ function names(view, gone) {
   return list([...whole, ...single.map((member) => member.name)]);
 }
 
+/** Describes the simulated verdict of a cluster with several keyspaces. */
+function keyspaceLines(simulated) {
+  if (!simulated) return [["warn", "This node cannot tell which keyspaces would stop."]];
+  const { keyspaces, tolerance } = simulated;
+  const named = (matches) => keyspaces.filter(matches).map(({ name }) => name);
+  const [stopped, unknown] = ["stopped", "unknown"].map((wanted) => named(({ state }) => state === wanted));
+  const stuck = named(({ state, can_elect }) => state === "working" && !can_elect);
+  return [
+    stopped.length > 0 && ["bad", `Writes stop in ${stopped.length} of ${keyspaces.length} keyspaces.`],
+    stopped.length > 0 && ["", `That affects ${list(stopped, 5)}. Acknowledged data is kept on the disks of the missing nodes.`],
+    simulated.state === "working" && ["good", `Writes continue in all ${keyspaces.length} keyspaces.`],
+    unknown.length > 0 && ["warn", `The effect on ${list(unknown, 3)} is unknown.`],
+    stuck.length > 0 && ["warn", `No new leader could be elected in ${list(stuck, 3)}.`],
+    tolerance && ["", tolerance.nodes ? `${capital(spare(tolerance))} could fail as well.` : "No other node could fail."],
+  ].filter(Boolean);
+}
+
 function lines(view, gone, told, before) {
   const name = (node) => view.members.find((member) => member.node === node)?.name ?? "another node";
   const lost = gone.has(view.leader);
@@ -29,11 +46,11 @@ function lines(view, gone, told, before) {
   ];
 }
 
-export function showOutage(root, { view, gone, told, before }, back) {
-  const adapts = view.protection[0].goal?.adapt;
-  draw(root, [[...gone], told, view.leader, adapts], () => {
+export function showOutage(root, { view, gone, told, before, simulated }, back) {
+  const adapts = [...view.protection, ...view.listed].some(({ goal }) => goal?.adapt);
+  draw(root, [[...gone], told, simulated, view.leader, adapts], () => {
     if (!gone.size || !told) return [];
-    const said = lines(view, gone, told, before).filter(([, text]) => text);
+    const said = view.keyspaces.length ? keyspaceLines(simulated) : lines(view, gone, told, before).filter(([, text]) => text);
     return html(
       "div", { class: "card outage" },
       html("h2", null, `Without ${names(view, gone)}`),

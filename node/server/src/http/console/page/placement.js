@@ -27,7 +27,7 @@ function state({ placement: { met, unerased }, following, blocked }) {
 export function placementWarnings(view) {
   const named = (keyspaces) => list(keyspaces.map(({ name }) => name), 3);
   const stuck = placed(view).filter(({ placement, blocked }) => !placement.met && blocked);
-  const copied = placed(view).filter(({ placement }) => placement.met && placement.unerased.length);
+  const copied = placed(view).filter(({ placement }) => placement.unerased.length);
   const nodes = list([...new Set(copied.flatMap(({ placement }) => placement.unerased))], 4);
   return [
     stuck.length > 0 && { title: "Writes work, but a move is blocked.", text: `The move of ${named(stuck)} is blocked: ${stuck[0].following}` },

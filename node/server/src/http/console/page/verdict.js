@@ -3,7 +3,6 @@
 import { backupWarnings } from "./backup.js";
 import { draw, html } from "./dom.js";
 import { goalWarnings } from "./goals.js";
-import { least } from "./keyspaces.js";
 import { placementWarnings } from "./placement.js";
 import { absence, capital, count, list, span, spare, votes } from "./words.js";
 
@@ -15,8 +14,7 @@ export function assessHealth(view) {
   const away = view.members.filter((member) => !votes(member));
   const reasons = away.map((member) => `${member.name} ${absence(member)}.`).join(" ");
   const reached = others.filter((member) => member.up);
-  const { elections, may_still_be_lost: left } = view.now;
-  const more = spare(least(left));
+  const { verdict } = view;
   if (others.length && !reached.length) {
     return {
       level: "bad",
@@ -24,32 +22,36 @@ export function assessHealth(view) {
       text: `It reaches none of the other ${count(others.length, "node")}, so it cannot tell whether they work. Open the console of another node, and check the network of this one.`,
     };
   }
+  if (verdict?.state === "stopped" && verdict.keyspaces.length > 1) {
+    const working = verdict.keyspaces.filter(({ state }) => state === "working").length;
+    const remedy = view.blocking_alarms.length ? alarm(view).text : view.no_writes && advice(view);
+    const text = [working > 0 && `Writes work in ${count(working, "keyspace")}.`, reasons, remedy].filter(Boolean).join(" ");
+    return { level: "bad", title: `${verdict.summary}.`, text };
+  }
   if (view.no_writes && view.blocking_alarms.length) return alarm(view);
   if (view.no_writes) {
     const text = [`${capital(view.no_writes)}.`, advice(view), reasons, "Acknowledged data is safe."].filter(Boolean).join(" ");
     return { level: "bad", title: "Writes have stopped.", text };
   }
-  const stopped = view.keyspaces.filter((keyspace) => keyspace.no_writes);
-  if (stopped.length) {
-    const why = stopped.map((keyspace) => `In ${keyspace.name}: ${[keyspace.no_writes, ...keyspace.abstentions].join("; ")}.`);
-    return { level: "bad", title: `Writes have stopped in ${list(stopped.map((keyspace) => keyspace.name))}.`, text: `${why.join(" ")} The keyspace default works.` };
-  }
-  if (!elections) {
+  if (!verdict) return { level: "warn", title: "The state of the cluster is unknown.", text: "This node is catching up, or was removed. Open the console of another node." };
+  if (verdict.state !== "working") return { level: verdict.state === "stopped" ? "bad" : "warn", title: `${capital(verdict.summary)}.`, text: reasons };
+  const stuck = verdict.keyspaces.filter(({ can_elect }) => !can_elect).map(({ name }) => name);
+  if (stuck.length) {
     return {
       level: "bad",
-      title: "Writes work, but a new leader could not be elected.",
+      title: `Writes work, but a new leader could not be elected${verdict.keyspaces.length > 1 ? ` in ${list(stuck, 3)}` : ""}.`,
       text: `If the leader fails now, writes stop until ${names(away) || "more nodes"} ${away.length === 1 ? "is" : "are"} back. ${reasons}`,
     };
   }
+  if (!verdict.tolerance) return { level: "warn", title: "Writes work.", text: `There are too many quorums to count the tolerated failures. ${reasons}` };
+  const more = spare(verdict.tolerance);
+  const limit = verdict.weakest.length ? ` This is limited by ${list(verdict.weakest, 3)}.` : "";
   const may = more ? `${capital(more)}, can still fail.`.replace(/^(Any \d+ \w+), can/, "$1 can") : "No further failure is tolerated.";
-  if (away.length) return { level: "warn", title: `Writes work without ${names(away)}.`, text: `${may} ${reasons}` };
+  if (away.length) return { level: "warn", title: `Writes work without ${names(away)}.`, text: `${may}${limit} ${reasons}` };
   const weakened = view.keyspaces.filter((keyspace) => keyspace.abstentions.length || keyspace.failed);
-  if (weakened.length) {
-    const why = weakened.map((keyspace) => `In ${keyspace.name}: ${keyspace.failed ? "NOT SERVED by this node" : keyspace.abstentions.join("; ")}.`);
-    return { level: "warn", title: `Not every node votes in ${list(weakened.map((keyspace) => keyspace.name))}.`, text: `${why.join(" ")} The keyspace default works.` };
-  }
-  if (!more) return { level: "warn", title: "Writes work.", text: "But the loss of a single node may stop them." };
-  return { level: "good", title: "The cluster is healthy.", text: may };
+  if (weakened.length) return { level: "warn", title: `Not every node votes in ${list(weakened.map(({ name }) => name), 3)}.`, text: may + limit };
+  if (!more) return { level: "warn", title: "Writes work.", text: `But the loss of a single node may stop them.${limit}` };
+  return { level: "good", title: "The cluster is healthy.", text: may + limit };
 }
 
 /** Returns what to expect or to do while writes do not work, if there is anything to add to the reason. */
@@ -71,17 +73,15 @@ function alarm({ no_writes: reason, blocking_alarms: alarms }) {
   };
 }
 
-/** The failures that each phase tolerates, as a small table. */
-function table({ phase1, phase2 }) {
-  const cell = (value) => html("td", { class: value === 0 ? "warn" : null }, String(value ?? "?"));
-  const cells = (phase) => (phase.node === -1 ? [html("td", { class: "bad", colspan: 3 }, "impossible")] : [phase.node, phase.zone, phase.region].map(cell));
-  const row = (name, phase) => html("tr", null, html("th", { scope: "row" }, name), ...cells(phase));
+/** The failures that every keyspace tolerates, as a small table. */
+function table({ tolerance, keyspaces }) {
+  const kinds = ["nodes", "zones", "regions"];
   return html(
     "table",
     { class: "spare" },
-    html("caption", null, "Further failures tolerated"),
-    html("thead", null, html("tr", null, html("td"), ...["nodes", "zones", "regions"].map((name) => html("th", { scope: "col" }, name)))),
-    html("tbody", null, row("for writes", phase2), row("for elections", phase1)),
+    html("caption", null, keyspaces.length > 1 ? `All ${keyspaces.length} keyspaces tolerate losing` : "Further failures tolerated"),
+    html("thead", null, html("tr", null, kinds.map((kind) => html("th", { scope: "col" }, kind)))),
+    html("tbody", null, html("tr", null, kinds.map((kind) => html("td", { class: tolerance[kind] ? null : "warn" }, String(tolerance[kind]))))),
   );
 }
 
@@ -103,9 +103,9 @@ export function showVerdict(root, view) {
   const { level, title, text } = health.level === "good" && warnings.length ? { ...health, level: "warn", title: warnings[0].title } : health;
   const notes = warnings.map((warning) => html("p", { class: "warn" }, warning.text));
   document.title = `${level === "good" ? "" : "● "}${view.cluster} – Synod`;
-  draw(root, [level, title, text, warnings, view.now.may_still_be_lost, view.next_system], () => [
+  draw(root, [level, title, text, warnings, view.verdict?.tolerance, view.keyspaces.length, view.next_system], () => [
     html("div", { class: `say ${level}` }, html("h1", null, title), html("p", null, text), notes, change(view), level === "bad" && elsewhere(view)),
-    table(view.now.may_still_be_lost),
+    view.verdict?.tolerance && table(view.verdict),
   ]);
 }
 
