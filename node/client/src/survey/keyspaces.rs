@@ -124,8 +124,11 @@ fn summarize(name: &str, reports: &[KeyspaceReport<'_>], timeout: Duration) -> K
         None => summarize_replicas(name, &inside, timeout),
     };
     let newest = reports.iter().max_by_key(|report| report.node.applied);
+    let placement = newest.and_then(|report| describe_placement(&report.status, line.backup.is_some()));
+    let names_blocker = placement.is_some() && newest.is_some_and(|report| report.status.blocked);
     KeyspaceSummary {
-        placement: newest.and_then(|report| describe_placement(&report.status, line.backup.is_some())),
+        placement,
+        blocker: line.blocker.filter(|_| !names_blocker),
         ..line
     }
 }

@@ -59,10 +59,16 @@ async fn no_node_outside_the_regions_has_or_receives_the_data() {
     );
     assert_eq!(regions.place(3, &["eu"]).await, version, "a repetition changes nothing");
     assert_eq!(regions.holders(), [1, 2, 3, 9]);
-    let metrics = regions.cluster.members[6].get("/metrics").await.expect("a response");
+    let is_judged = |page: &String| page.contains(r#"synod_keyspace_tolerance{keyspace="orders",scope="node"} 1"#);
+    let scrape = async || regions.cluster.members[6].get("/metrics").await.filter(is_judged);
+    let metrics = regions.cluster.until("all replicas vote", scrape).await;
     assert_eq!(
         Vec::from_iter(metrics.lines().filter(|line| line.contains("orders"))),
         [
+            r#"synod_keyspace_state{keyspace="orders",reason="none",state="working"} 1"#,
+            r#"synod_keyspace_tolerance{keyspace="orders",scope="node"} 1"#,
+            r#"synod_keyspace_tolerance{keyspace="orders",scope="zone"} 1"#,
+            r#"synod_keyspace_tolerance{keyspace="orders",scope="region"} 0"#,
             r#"synod_placement_info{keyspace="orders",regions="eu"} 1"#,
             r#"synod_placement_met{keyspace="orders"} 1"#,
             r#"synod_placement_unerased_copies{keyspace="orders"} 1"#,
