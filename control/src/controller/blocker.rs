@@ -1,7 +1,7 @@
 //! M5: the reason why a log has not reached its target.
 
 use quorum::goal::Survive;
-use quorum::{Epoch, NodeId};
+use quorum::{Epoch, NodeId, SystemSpec};
 use serde::{Deserialize, Serialize};
 
 /// What the leader of a log is waiting for. The text completes a sentence about the keyspace.
@@ -91,6 +91,9 @@ impl Blocker {
             Blocker::GoalUnmet { .. } => {
                 format!("{self}. Add members, or change or end the goal: synod keyspace goal {keyspace} --none")
             }
+            Blocker::UnacceptedRisk { system, .. } if *system == SystemSpec::Majority.to_string() => format!(
+                "{self}. Add nodes in its regions, or choose other regions or accept the risk: synod keyspace place {keyspace}"
+            ),
             Blocker::SystemMismatch { .. } | Blocker::UnacceptedRisk { .. } => format!(
                 "{self}. Choose another, such as majority: synod quorum apply --keyspace {keyspace} --system majority"
             ),

@@ -34,8 +34,14 @@ pub(super) fn check_change(
         Problem::Unavailable(missing) => {
             let members = change.next.members().iter();
             let members = members.filter(|member| missing.unavailable.contains(&member.name));
-            let unavailable = members.map(|member| member.node).collect();
-            Blocker::NoQuorum { unavailable }
+            let nodes: Vec<NodeId> = members.map(|member| member.node).collect();
+            // Waiting for learners is a normal part of a move.
+            let is_learner = |node: &NodeId| view.present.member(*node).is_some_and(|member| !member.role.votes());
+            if nodes.iter().all(is_learner) {
+                Blocker::MembersNotReady { nodes }
+            } else {
+                Blocker::NoQuorum { unavailable: nodes }
+            }
         }
         _ => Blocker::RequestFailed {
             cause: finding.to_string(),

@@ -229,3 +229,22 @@ fn a_follower_records_a_configuration_whose_leader_has_failed() {
     assert_eq!(cluster.row().newest().as_ref(), Some(&present));
     assert!((4..9).all(|second| follower.step_follower(at(second), &present, &cluster.row()).is_none()));
 }
+
+#[test]
+fn a_move_waits_for_its_learners_and_for_the_acceptance_of_a_risk() {
+    let mut cluster = TestCluster::new("majority", 3);
+    cluster.resize(7);
+    cluster.place(&["r2"]);
+    cluster.run(3);
+    let reason = cluster
+        .controller
+        .blocker()
+        .expect("r2 has one node")
+        .describe("orders");
+    assert!(reason.contains("lose writes with one node. Add nodes"), "{reason}");
+    cluster.down = vec![4, 5];
+    cluster.place(&["r1"]);
+    cluster.run(3);
+    let nodes = vec![NodeId(4), NodeId(5)];
+    assert_eq!(cluster.controller.blocker(), Some(&Blocker::MembersNotReady { nodes }));
+}

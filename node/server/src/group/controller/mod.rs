@@ -83,8 +83,12 @@ impl ControllerTask {
             let leads = status.role == Role::Leader && status.healthy;
             let actions = leads.then(|| self.views.with_view(&status, step)).flatten();
             let actions = actions.unwrap_or_else(|| {
-                controller.step_down();
-                Actions::default()
+                let Some((present, row)) = self.views.find_leaderless(&status) else {
+                    controller.step_down();
+                    return Actions::default();
+                };
+                let catalogue = controller.step_follower(now - started, present, &row);
+                Actions { log: None, catalogue }
             });
             publish(&self.blocker, controller.blocker(), self.views.keyspace_name());
             permit.take_if(|_| !controller.is_changing_for_goal());

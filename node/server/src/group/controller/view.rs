@@ -13,7 +13,7 @@ use paxos::MemberId;
 use quorum::{Configuration, NodeId};
 use settings::Settings;
 use status::{MemberStatus, NodeStatus};
-use storage::machine::Reader;
+use storage::machine::{Keyspace, Reader};
 use storage::tables::RocksTables;
 
 use crate::group::log::OpenLog;
@@ -53,6 +53,15 @@ impl ViewBuilder {
 
     pub(super) fn keyspace_name(&self) -> &str {
         self.settings.keyspace_name().unwrap_or(DEFAULT_KEYSPACE)
+    }
+
+    /// Returns the newest configuration and the row of a keyspace that has no leader that can commit.
+    pub(super) fn find_leaderless(&mut self, status: &NodeStatus) -> Option<(&Configuration, Keyspace)> {
+        let default = self.default.as_ref().filter(|_| !status.can_commit())?;
+        let keyspaces = default.state.keyspaces()?;
+        let row = keyspaces.catalogue.get(self.keyspace_name());
+        let row = row.filter(|row| row.number == default.number)?;
+        Some((newest(&mut self.present, status)?, row.clone()))
     }
 
     /// Calls `step` with the view of the leader that has this status, unless the status lacks a configuration.
