@@ -30,7 +30,7 @@ enum OutputFormat {
 /// Injects faults into real clusters on this machine, and checks their clients' histories.
 ///
 /// Each round starts a cluster in three regions behind a relay, with clients of the etcd API. For two minutes it then
-/// kills and pauses processes, partitions and degrades the network, slows and wipes disks, and changes quorums, members
+/// kills and pauses processes, partitions and degrades the network, slows, fills and wipes disks, and changes quorums, members
 /// and leader. After that all faults stop. The cluster must recover, and the clients' histories must be linearizable.
 #[derive(Debug, Parser)]
 #[command(
@@ -42,6 +42,7 @@ Examples:
   synod-chaos --minutes 10                 fresh clusters for ten minutes
   synod-chaos --seed 17 --rounds 1         the plan of seed 17: the same faults in the same order
   synod-chaos --quorum-changes 100         nine nodes, with a kill -9 during each change
+  synod-chaos --verdicts 200               ten keyspaces must survive what the cluster says they survive
   synod-chaos --minutes 60 -o json
 
 Exit codes: 0 no violation; 1 a violation, with the path of its history; 2 the test could not run; 130 interrupted."
@@ -66,12 +67,16 @@ pub(crate) struct Arguments {
     /// Enable local reads in all rounds, instead of half of them
     #[arg(long)]
     read_everywhere: bool,
-    /// Move the clients' keyspace between regions in all rounds, which then have no drills and no survival goal
+    /// Move the clients' keyspace between regions in all rounds
     #[arg(long)]
     placements: bool,
     /// Instead of the other faults, make this many quorum changes on nine nodes, and kill a node during each
     #[arg(long, value_name = "N", conflicts_with_all = ["minutes", "placements"])]
     quorum_changes: Option<NonZeroU64>,
+    /// Instead of the other faults, cause this many failures that the cluster's verdict or a permit allows, between
+    /// random administrative commands
+    #[arg(long, value_name = "N", conflicts_with_all = ["minutes", "placements", "quorum_changes"])]
+    verdicts: Option<NonZeroU64>,
     /// The output format
     #[arg(short, long, value_name = "FORMAT", default_value = "text")]
     output: OutputFormat,
@@ -122,6 +127,9 @@ impl Arguments {
             }
             if let Some(changes) = self.quorum_changes {
                 plan.enable_quorum_changes(changes.get());
+            }
+            if let Some(failures) = self.verdicts {
+                plan.enable_verdicts(failures.get());
             }
             eprintln!(
                 "round {}, seed {}: {} nodes, {}, leases {}, {} clients{}{}",

@@ -61,7 +61,11 @@ async fn run_client(
             let outcome = match sabotage {
                 None => link.request(&job.request).await,
                 Some(sabotage) => {
-                    let outcome = link.request(&sabotage.replace_request(&job.request)).await;
+                    let disk_fault = cluster.process(node).disk_fault;
+                    let outcome = link.request(&sabotage.replace_request(&job.request, disk_fault)).await;
+                    if let KvOutcome::Refused(reason) = &outcome {
+                        sabotage.after_rejection(&job.request, reason, cluster).await;
+                    }
                     sabotage.after_operation(&job, &outcome, &mut link, &mut random).await;
                     outcome
                 }

@@ -21,8 +21,8 @@ use tonic::codegen::http::Request;
 use tonic::codegen::http::request::Builder;
 use transport::Identity;
 
-use crate::node_process::{NodeProcess, NodeState, first_port, free_ports, isolate_environment};
-use crate::plan::{CLUSTER, KEYSPACE, MIGRATED_KEYSPACE, REGIONS, RoundPlan, TENANTS};
+use crate::node_process::{DiskFault, NodeProcess, NodeState, first_port, free_ports, isolate_environment};
+use crate::plan::{CLUSTER, DOMAIN, KEYSPACE, MIGRATED_KEYSPACE, REGIONS, RoundPlan, TENANTS};
 use crate::process::ProcessSpawner;
 
 const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
@@ -91,18 +91,18 @@ impl Cluster {
     }
 
     /// Starts a node's process.
-    pub(crate) fn boot(&self, node: NodeId, bootstrap: bool, sync_delay: Option<Duration>) -> anyhow::Result<()> {
+    pub(crate) fn boot(&self, node: NodeId, bootstrap: bool, disk_fault: Option<DiskFault>) -> anyhow::Result<()> {
         self.process(node)
-            .start(&self.spawner, &self.synod, bootstrap, sync_delay)
+            .start(&self.spawner, &self.synod, bootstrap, disk_fault)
     }
 
     /// Restarts a node that is down. Does nothing if the node is in another state, for example because it was removed.
-    pub(crate) fn restart(&self, node: NodeId, sync_delay: Option<Duration>) -> anyhow::Result<()> {
+    pub(crate) fn restart(&self, node: NodeId, disk_fault: Option<DiskFault>) -> anyhow::Result<()> {
         let mut process = self.process(node);
         if process.state != NodeState::Down {
             return Ok(());
         }
-        process.start(&self.spawner, &self.synod, false, sync_delay)
+        process.start(&self.spawner, &self.synod, false, disk_fault)
     }
 
     /// Returns all nodes that are in one of these states.
@@ -193,14 +193,12 @@ impl Cluster {
             let create = ["keyspace", "create", name, "--home", RoundPlan::region(node)];
             let how = ["--system", "majority", "--accept-risk", "one-zone"];
             let mut arguments: Vec<String> = create.into_iter().chain(how).map(str::to_owned).collect();
-            if self.plan.placements && name == KEYSPACE && self.plan.seed.is_multiple_of(2) {
+            if name == KEYSPACE && self.plan.starts_placed() {
                 arguments.extend(["--regions".to_owned(), REGIONS[..2].join(",")]);
                 // Two regions may have only two nodes.
                 arguments.extend(["--accept-risk", "one-node-stops"].map(str::to_owned));
-                self.synod_at_startup(&arguments).await?;
-            } else {
-                self.synod(&arguments, STARTUP_TIMEOUT).await?;
             }
+            self.synod_at_startup(&arguments).await?;
         }
         Ok(())
     }
@@ -213,13 +211,18 @@ impl Cluster {
         if let Some(survive) = self.plan.goal {
             let mut arguments = self.plan.goal_command(survive, RoundPlan::region(NodeId(1)));
             arguments.push("--adapt".to_owned());
-            self.synod_at_startup(&arguments).await?;
+            if !self.plan.starts_placed() {
+                self.synod_at_startup(&arguments).await?;
+            } else if let Err(error) = self.synod(&arguments, STARTUP_TIMEOUT).await {
+                // Two regions may be unable to meet the goal. The administrator requests it again after later moves.
+                eprintln!("  the round starts without its goal: {error:#}");
+            }
         }
         Ok(())
     }
 
     /// Repeats a command that is rejected until the receiving node has connected to all other nodes.
-    async fn synod_at_startup(&self, arguments: &[String]) -> anyhow::Result<()> {
+    pub(crate) async fn synod_at_startup(&self, arguments: &[String]) -> anyhow::Result<()> {
         let begun = Instant::now();
         while let Err(reason) = self.synod(arguments, STARTUP_TIMEOUT).await {
             if begun.elapsed() > STARTUP_TIMEOUT {
@@ -318,6 +321,11 @@ impl Drop for Cluster {
     }
 }
 
+/// Splits a command line at its spaces.
+pub(crate) fn split_arguments(command: &str) -> Vec<String> {
+    command.split_whitespace().map(str::to_owned).collect()
+}
+
 /// Returns the status of the healthy leader with the highest ballot.
 pub(crate) fn leader(statuses: &[NodeStatus]) -> Option<&NodeStatus> {
     let leaders = statuses
@@ -390,6 +398,8 @@ fn settings(
         ]);
         let ports: Vec<String> = ports.map(|(name, port)| format!("{name}=127.0.0.1:{port}")).collect();
         format!("keyspaces = \"{}\"\n", ports.join(","))
+    } else if plan.verdicts.is_some() {
+        format!("domain = \"{DOMAIN}\"\n")
     } else {
         String::new()
     };

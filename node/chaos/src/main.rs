@@ -16,6 +16,7 @@
 //! | [`tenant_history`] | the keys that a tenant must find, before and after a restore |
 //! | [`node_monitor`] | checks that no process exits by itself, and that equal slots have equal states |
 //! | [`status_check`] | checks that `synod status` reports when writes do not work |
+//! | [`promise`] | the failures that the cluster says it survives |
 //! | [`round`] | the phases of a round: faults, recovery, final checks |
 //! | [`sabotage`] | deliberate faults that the checks must detect |
 //! | [`report`], [`arguments`] | the output and the command line |
@@ -33,6 +34,7 @@ mod node_monitor;
 mod node_process;
 mod plan;
 mod process;
+mod promise;
 mod report;
 mod round;
 mod sabotage;

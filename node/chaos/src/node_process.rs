@@ -40,6 +40,35 @@ impl NodeState {
     pub(crate) const MEMBERS: [NodeState; 4] = [NodeState::Up, NodeState::Paused, NodeState::Stopping, NodeState::Down];
 }
 
+/// A fault of a node's disk. It is injected through the node's settings, so it lasts as long as the process.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub(crate) enum DiskFault {
+    /// Each sync takes this much longer.
+    Slow(Duration),
+    /// Each sync takes this much longer, which is several election timeouts.
+    Hanging(Duration),
+    /// The reserve is larger than the free space.
+    Full { reserve_bytes: u64 },
+}
+
+impl DiskFault {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            DiskFault::Slow(_) => "slow disk",
+            DiskFault::Hanging(_) => "hanging disk",
+            DiskFault::Full { .. } => "full disk",
+        }
+    }
+
+    /// Returns the argument of `synod start --set`.
+    pub(crate) fn setting(self) -> String {
+        match self {
+            DiskFault::Slow(delay) | DiskFault::Hanging(delay) => format!("sync_delay={}ms", delay.as_millis()),
+            DiskFault::Full { reserve_bytes } => format!("storage.reserve_bytes={reserve_bytes}"),
+        }
+    }
+}
+
 pub(crate) struct NodeProcess {
     pub(crate) node: NodeId,
     pub(crate) state: NodeState,
@@ -52,6 +81,8 @@ pub(crate) struct NodeProcess {
     /// Whether self-join is enabled: the node requests a new incarnation when its disk is empty, and admits other nodes
     /// that do so.
     pub(crate) self_join: bool,
+    /// The fault with which the last process was started.
+    pub(crate) disk_fault: Option<DiskFault>,
     child: Option<Child>,
 }
 
@@ -109,6 +140,7 @@ impl NodeProcess {
             join: None,
             clock_rate,
             self_join: false,
+            disk_fault: None,
             child: None,
         }
     }
@@ -125,13 +157,13 @@ impl NodeProcess {
         self.settings.with_extension("log")
     }
 
-    /// Starts the process. `bootstrap` is for an initial member's empty disk, and `sync_delay` slows its disk down.
+    /// Starts the process. `bootstrap` is for an initial member's empty disk.
     pub(crate) fn start(
         &mut self,
         spawner: &ProcessSpawner,
         synod: &Path,
         bootstrap: bool,
-        sync_delay: Option<Duration>,
+        disk_fault: Option<DiskFault>,
     ) -> anyhow::Result<()> {
         let failed = || format!("cannot start node {}", self.node);
         let log = fs::OpenOptions::new().create(true).append(true).open(self.log());
@@ -148,9 +180,10 @@ impl NodeProcess {
         if self.self_join {
             command.args(["--set", "self_join.role=voter"]);
         }
-        if let Some(delay) = sync_delay {
-            command.args(["--set", &format!("sync_delay={}ms", delay.as_millis())]);
+        if let Some(disk_fault) = disk_fault {
+            command.args(["--set", &disk_fault.setting()]);
         }
+        self.disk_fault = disk_fault;
         command.args(["--set", &format!("clock_rate_ppm={}", self.clock_rate)]);
         isolate_environment(&mut command);
         command
@@ -168,6 +201,15 @@ impl NodeProcess {
         let up = matches!(self.state, NodeState::Up | NodeState::Paused);
         if up {
             self.kill();
+        }
+        up
+    }
+
+    /// Kills the process if it is up, and keeps other tasks from restarting it. Returns whether it was up.
+    pub(crate) fn reserve(&mut self) -> bool {
+        let up = self.kill_if_up();
+        if up {
+            self.state = NodeState::Reserved;
         }
         up
     }

@@ -18,6 +18,8 @@ pub(crate) const TENANTS: [&str; 2] = ["billing", "stock"];
 pub(crate) const MIGRATED_KEYSPACE: &str = "ledger";
 /// The name of every cluster.
 pub(crate) const CLUSTER: &str = "chaos";
+/// The domain of the keyspaces' host names in the verdict drill.
+pub(crate) const DOMAIN: &str = "chaos.test";
 pub(crate) const REGIONS: [&str; 3] = ["east", "west", "south"];
 /// The number of nodes that are not initial members, and may be added.
 const SPARE_NODES: u64 = 2;
@@ -43,12 +45,16 @@ pub(crate) struct RoundPlan {
     pub(crate) in_keyspace: bool,
     /// Whether the clients' keyspace has local reads most of the time.
     pub(crate) read_everywhere: bool,
-    /// The first survival goal of the clients' keyspace, which adapts. Each node then has a zone of its own.
+    /// The first survival goal of the clients' keyspace, which adapts.
     pub(crate) goal: Option<Survive>,
     /// Whether the administrator moves the clients' keyspace between regions.
     pub(crate) placements: bool,
     /// The number of changes, if the round consists only of the quorum change drill.
     pub(crate) quorum_changes: Option<u64>,
+    /// The number of failures, if the round consists only of the verdict drill.
+    pub(crate) verdicts: Option<u64>,
+    /// For each region, whether its nodes share one zone, in rounds with zone labels.
+    shared_zones: [bool; REGIONS.len()],
     round_trips: [[Duration; REGIONS.len()]; REGIONS.len()],
     reluctance: [u32; REGIONS.len()],
 }
@@ -82,15 +88,33 @@ impl RoundPlan {
             }),
             placements: false,
             quorum_changes: None,
+            verdicts: None,
             round_trips,
             reluctance: [0, 1, 2].map(|region| if random.chance(500) { region } else { 0 }),
+            shared_zones: REGIONS.map(|_| random.chance(400)),
         }
     }
 
-    /// Makes the clients use a keyspace whose placement changes. Few regions cannot meet a survival goal, so the round
-    /// has none.
+    /// Makes the clients use a keyspace whose placement changes.
     pub(crate) fn enable_placements(&mut self) {
-        (self.placements, self.in_keyspace, self.goal) = (true, true, None);
+        (self.placements, self.in_keyspace) = (true, true);
+    }
+
+    /// Returns whether the clients' keyspace is created with a placement.
+    pub(crate) fn starts_placed(&self) -> bool {
+        self.placements && self.seed.is_multiple_of(2)
+    }
+
+    /// Makes the round a drill of verdicts, with two nodes in each region and no clients.
+    pub(crate) fn enable_verdicts(&mut self, failures: u64) {
+        (self.verdicts, self.in_keyspace, self.goal) = (Some(failures), false, None);
+        (self.initial_members, self.clients, self.system) = (6, 0, "majority".to_owned());
+        self.shared_zones = [false, false, true];
+    }
+
+    /// Returns whether the cluster has keyspaces besides `default`.
+    pub(crate) fn has_keyspaces(&self) -> bool {
+        self.in_keyspace || self.verdicts.is_some()
     }
 
     /// Makes the round a drill of quorum changes in `default`, with three nodes and two clients in each region.
@@ -111,6 +135,7 @@ impl RoundPlan {
             self.placements.then(|| " --placements".to_owned()),
             self.quorum_changes
                 .map(|changes| format!(" --quorum-changes {changes}")),
+            self.verdicts.map(|failures| format!(" --verdicts {failures}")),
         ];
         flags.into_iter().flatten().collect()
     }
@@ -138,10 +163,16 @@ impl RoundPlan {
         if self.in_keyspace { KEYSPACE } else { "default" }
     }
 
-    /// Returns a node's zone: one of its own in rounds with a goal, and otherwise its region.
+    /// Returns a node's initial zone. In rounds without goals, that is its region.
     pub(crate) fn zone(&self, node: NodeId) -> String {
-        let own = self.goal.map(|_| format!("zone-{node}"));
-        own.unwrap_or_else(|| RoundPlan::region(node).to_owned())
+        let region = RoundPlan::region(node);
+        if self.goal.is_none() && self.verdicts.is_none() {
+            region.to_owned()
+        } else if self.shared_zones[RoundPlan::region_index(node)] {
+            format!("{region}-1")
+        } else {
+            format!("{region}-{}", node.0.div_ceil(REGIONS.len() as u64))
+        }
     }
 
     /// Returns all nodes, including the spare ones.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::faults::AttemptCounts;
+use crate::faults::{AttemptCounts, PromiseCounts};
 use crate::key_history::{OperationStats, Violation};
 use crate::plan::RoundPlan;
 
@@ -23,6 +23,7 @@ pub(crate) struct RoundResult {
     pub(crate) watch_counts: BTreeMap<&'static str, u64>,
     pub(crate) faults: BTreeMap<&'static str, u64>,
     pub(crate) changes: BTreeMap<&'static str, AttemptCounts>,
+    pub(crate) promises: BTreeMap<&'static str, PromiseCounts>,
     /// The numbers of datagrams between nodes that were forwarded and dropped.
     pub(crate) traffic: (u64, u64),
     pub(crate) length: Duration,
@@ -38,6 +39,7 @@ pub(crate) struct ChaosReport {
     watch_counts: BTreeMap<&'static str, u64>,
     faults: BTreeMap<&'static str, u64>,
     changes: BTreeMap<&'static str, AttemptCounts>,
+    promises: BTreeMap<&'static str, PromiseCounts>,
     traffic: (u64, u64),
     length: Duration,
     interrupted: bool,
@@ -66,6 +68,9 @@ impl ChaosReport {
             sum.done += tries.done;
             sum.failed += tries.failed;
         }
+        for (kind, counts) in round.promises {
+            self.promises.entry(kind).or_default().merge(counts);
+        }
         self.traffic.0 += round.traffic.0;
         self.traffic.1 += round.traffic.1;
         self.length += round.length;
@@ -82,7 +87,7 @@ impl ChaosReport {
     }
 
     pub(crate) fn operations(&self) -> u64 {
-        self.tally.done()
+        self.tally.done() + self.promises.values().map(|counts| counts.kept).sum::<u64>()
     }
 
     pub(crate) fn to_json(&self) -> Value {
@@ -96,33 +101,21 @@ impl ChaosReport {
             "seconds": self.length.as_secs_f64(),
             "interrupted": self.interrupted,
             "operations": self.tally.operations,
-            "operations_done": self.tally.done(),
+            "operations_done": self.operations(),
             "keys_judged": self.tally.keys,
             "keys_undecided": self.tally.undecided,
             "longest_outage_ms": self.tally.longest_outage.as_secs_f64() * 1e3,
             "watches_and_leases": self.watch_counts,
             "faults": self.faults,
             "changes": self.changes,
+            "promises": self.promises,
             "datagrams": { "passed": self.traffic.0, "dropped": self.traffic.1 },
             "violations": self.violations,
             "failed": failed,
         })
     }
-}
 
-impl fmt::Display for ChaosReport {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let faults: u64 = self.faults.values().sum();
-        writeln!(
-            f,
-            "{} rounds, {} of them with leases, {:.0} s; {} operations done, {faults} faults, {} violations{}",
-            self.seeds.len(),
-            self.leases,
-            self.length.as_secs_f64(),
-            self.tally.done(),
-            self.violations.len(),
-            if self.interrupted { "; interrupted" } else { "" }
-        )?;
+    fn write_client_results(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "\n{:>10} {:>9} {:>9}  operation", "done", "refused", "unknown")?;
         for (kind, ends) in &self.tally.operations {
             writeln!(f, "{:>10} {:>9} {:>9}  {kind}", ends.done, ends.refused, ends.unknown)?;
@@ -136,10 +129,6 @@ impl fmt::Display for ChaosReport {
                 writeln!(f, "{count:>10}  {kind}")?;
             }
         }
-        writeln!(f, "\n{:>10} {:>9}  change", "done", "given up")?;
-        for (kind, tries) in &self.changes {
-            writeln!(f, "{:>10} {:>9}  {kind}", tries.done, tries.failed)?;
-        }
         let total = self.traffic.0 + self.traffic.1;
         writeln!(
             f,
@@ -149,7 +138,46 @@ impl fmt::Display for ChaosReport {
             self.tally.undecided,
             self.tally.longest_outage.as_secs_f64(),
             self.traffic.1,
+        )
+    }
+
+    fn write_promises(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut total = PromiseCounts::default();
+        self.promises.values().for_each(|counts| total.merge(*counts));
+        writeln!(f, "\n  failures      kept    broken not given  promises by")?;
+        for (kind, counts) in self.promises.iter().chain([(&"total", &total)]) {
+            writeln!(
+                f,
+                "{:>10} {:>9} {:>9} {:>9}  {kind}",
+                counts.failures, counts.kept, counts.broken, counts.not_given
+            )?;
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Display for ChaosReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let faults: u64 = self.faults.values().sum();
+        writeln!(
+            f,
+            "{} rounds, {} of them with leases, {:.0} s; {} operations done, {faults} faults, {} violations{}",
+            self.seeds.len(),
+            self.leases,
+            self.length.as_secs_f64(),
+            self.operations(),
+            self.violations.len(),
+            if self.interrupted { "; interrupted" } else { "" }
         )?;
+        writeln!(f, "\n{:>10} {:>9}  change", "done", "given up")?;
+        for (kind, tries) in &self.changes {
+            writeln!(f, "{:>10} {:>9}  {kind}", tries.done, tries.failed)?;
+        }
+        if self.promises.is_empty() {
+            self.write_client_results(f)?;
+        } else {
+            self.write_promises(f)?;
+        }
         for violation in &self.violations {
             let text = violation.to_string();
             let lines: Vec<&str> = text.lines().collect();

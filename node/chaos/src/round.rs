@@ -52,54 +52,26 @@ pub(crate) async fn run_round(config: RoundConfig<'_>) -> anyhow::Result<RoundRe
     cluster.create_keyspaces().await?;
     cluster.enable_features().await?;
     let score = Arc::new(FaultCounters::default());
-    let (storm_over, over) = watch::channel(false);
+    let (fault_phase_over, over) = watch::channel(false);
     let (round_over, ended) = watch::channel(false);
     let looking = tokio::spawn(node_monitor::run(cluster.clone(), history.clone(), ended));
-    let mut random = Random::new(config.plan.seed, RandomStream::Workload);
-    let mut clients = client::start(&history, &cluster, &mut random, config.sabotage);
     let watches = Arc::new(WatchHistory::new(history.clone()));
-    let (let_go, forgotten) = watch::channel(false);
-    let mut random = Random::new(config.plan.seed, RandomStream::Leases);
-    let mut holders = lease_client::start(&watches, &cluster, &mut random, config.sabotage, &forgotten);
-    let mut random = Random::new(config.plan.seed, RandomStream::Watches);
-    let mut watchers = watcher::start(&watches, &cluster, &mut random, config.sabotage);
     let context = FaultContext {
         cluster: cluster.clone(),
         history: history.clone(),
         counters: score.clone(),
         over,
     };
-    let checking_status = tokio::spawn(status_check::run(cluster.clone(), history.clone()));
-    let faults = run_fault_phase(&config, &context).await?;
-    storm_over.send_replace(true);
-    checking_status.abort();
-    let interrupted = *config.interrupted.borrow();
-    if !interrupted && !history.has_violation() {
-        await_recovery(faults, &context).await?;
-        if !history.has_violation() {
-            history.finish();
-            await_clients(&history, &mut clients, "keys were not read").await;
-            let_go.send_replace(true);
-            await_clients(&history, &mut holders, "clients did not release their leases").await;
-        }
-        if !history.has_violation() {
-            await_lease_expiry(&context).await;
-        }
-        if !history.has_violation()
-            && let Some((revision, content)) = compare(&context, &watches).await
-        {
-            watches.set_final_revision(revision);
-            await_clients(&history, &mut watchers, "not all events were delivered").await;
-            watches.check(&content);
-        }
+    if config.plan.verdicts.is_some() {
+        run_drills(&config, &context).await?;
+    } else {
+        run_with_clients(&config, &context, &watches, fault_phase_over).await?;
     }
     round_over.send_replace(true);
-    for mut group in [clients, holders, watchers] {
-        group.shutdown().await;
-    }
     // A panic of the task has already been printed.
     let _ = looking.await;
     let (tally, violations) = history.close();
+    let interrupted = *config.interrupted.borrow();
     Ok(RoundResult {
         plan: config.plan,
         tally,
@@ -107,10 +79,56 @@ pub(crate) async fn run_round(config: RoundConfig<'_>) -> anyhow::Result<RoundRe
         watch_counts: watches.counts(),
         faults: score.faults(),
         changes: score.changes(),
+        promises: score.promises(),
         traffic: cluster.traffic(),
         length: begun.elapsed(),
         interrupted,
     })
+}
+
+/// Starts the clients, runs the fault phase and the recovery phase, and makes the final checks.
+async fn run_with_clients(
+    config: &RoundConfig<'_>,
+    context: &FaultContext,
+    watches: &Arc<WatchHistory>,
+    fault_phase_over: watch::Sender<bool>,
+) -> anyhow::Result<()> {
+    let (cluster, history) = (&context.cluster, &context.history);
+    let mut random = Random::new(config.plan.seed, RandomStream::Workload);
+    let mut clients = client::start(history, cluster, &mut random, config.sabotage);
+    let (let_go, forgotten) = watch::channel(false);
+    let mut random = Random::new(config.plan.seed, RandomStream::Leases);
+    let mut holders = lease_client::start(watches, cluster, &mut random, config.sabotage, &forgotten);
+    let mut random = Random::new(config.plan.seed, RandomStream::Watches);
+    let mut watchers = watcher::start(watches, cluster, &mut random, config.sabotage);
+    let checking_status = tokio::spawn(status_check::run(cluster.clone(), history.clone()));
+    let faults = run_fault_phase(config, context).await?;
+    fault_phase_over.send_replace(true);
+    checking_status.abort();
+    let interrupted = *config.interrupted.borrow();
+    if !interrupted && !history.has_violation() {
+        await_recovery(faults, context).await?;
+        if !history.has_violation() {
+            history.finish();
+            await_clients(history, &mut clients, "keys were not read").await;
+            let_go.send_replace(true);
+            await_clients(history, &mut holders, "clients did not release their leases").await;
+        }
+        if !history.has_violation() {
+            await_lease_expiry(context).await;
+        }
+        if !history.has_violation()
+            && let Some((revision, content)) = compare(context, watches).await
+        {
+            watches.set_final_revision(revision);
+            await_clients(history, &mut watchers, "not all events were delivered").await;
+            watches.check(&content);
+        }
+    }
+    for mut group in [clients, holders, watchers] {
+        group.shutdown().await;
+    }
+    Ok(())
 }
 
 /// Runs the drills and the concurrent faults. Returns the tasks that still have to finish their changes.
@@ -121,8 +139,8 @@ async fn run_fault_phase(config: &RoundConfig<'_>, context: &FaultContext) -> an
         context.history.measure(false);
         return Ok(Vec::new());
     }
-    // The drills expect every node to have the clients' keyspace, and only one deliberate bug targets their checks.
-    if !config.plan.placements && config.sabotage.is_none_or(|bug| bug == DeliberateBug::ForcedLeave) {
+    // Only one deliberate bug targets the checks of the drills.
+    if config.sabotage.is_none_or(|bug| bug == DeliberateBug::ForcedLeave) {
         run_drills(config, context).await?;
     }
     context.history.measure(true);
@@ -158,7 +176,14 @@ fn start_faults(context: &FaultContext, seed: u64, sabotage: Option<DeliberateBu
     let lives = ProcessFaults {
         context: context.clone(),
         random: Random::new(seed, RandomStream::Process),
+        sabotage,
     };
+    if matches!(
+        sabotage,
+        Some(DeliberateBug::FullDiskWrite | DeliberateBug::HangingDiskRead)
+    ) {
+        return vec![tokio::spawn(lives.run())];
+    }
     let operator = Administrator::new(context.clone(), Random::new(seed, RandomStream::Operator), sabotage);
     let mut injectors = vec![
         tokio::spawn(async move {

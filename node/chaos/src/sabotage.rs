@@ -4,9 +4,11 @@
 use clap::ValueEnum;
 use simulator::random::Random;
 
+use crate::cluster::Cluster;
 use crate::key_history::OpenOperation;
+use crate::node_process::{DiskFault, NodeState};
 use crate::watch_history::WatchEvent;
-use crate::wire::{Connection, KvOutcome, KvRequest, KvResponse, ResponseBody};
+use crate::wire::{Connection, KvOutcome, KvRequest, KvResponse, NO_SPACE, ResponseBody};
 
 /// A bug that is injected on purpose, to verify that the checks detect it.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, ValueEnum)]
@@ -35,19 +37,29 @@ pub(crate) enum DeliberateBug {
     LostTenantKey,
     /// The backup for the rollback to etcd is taken before writes stop; needs an odd seed, and etcd
     EarlyBackup,
-    /// Nodes get a maintenance permit although the log needs them
+    /// Nodes get a maintenance permit although the log needs them; also with --verdicts
     ForcedLeave,
     /// Nodes outside the placement keep the keyspace's directory; needs --placements
     KeptReplica,
     /// A region is partitioned for good during a quorum change; needs --quorum-changes
     IsolatedRegion,
+    /// A write that was rejected because of a full disk is applied
+    FullDiskWrite,
+    /// A node whose disk hangs answers reads from its own state
+    HangingDiskRead,
+    /// The verdict on `default` is given for all keyspaces; needs --verdicts
+    DefaultOnlyVerdict,
 }
 
 impl DeliberateBug {
     /// Returns the request to send instead of the recorded one.
-    pub(crate) fn replace_request(self, ask: &KvRequest) -> KvRequest {
-        match (self, ask) {
-            (DeliberateBug::StaleRead, KvRequest::Get { key, .. }) => KvRequest::Get {
+    pub(crate) fn replace_request(self, ask: &KvRequest, disk_fault: Option<DiskFault>) -> KvRequest {
+        let is_stale = matches!(
+            (self, disk_fault),
+            (DeliberateBug::StaleRead, _) | (DeliberateBug::HangingDiskRead, Some(DiskFault::Hanging(_)))
+        );
+        match ask {
+            KvRequest::Get { key, .. } if is_stale => KvRequest::Get {
                 key: key.clone(),
                 stale: true,
             },
@@ -81,6 +93,18 @@ impl DeliberateBug {
                 .await;
             }
             _ => {}
+        }
+    }
+
+    /// Injects the fault after a request has been rejected for this reason.
+    pub(crate) async fn after_rejection(self, request: &KvRequest, reason: &str, cluster: &Cluster) {
+        if self == DeliberateBug::FullDiskWrite && reason.ends_with(NO_SPACE) {
+            let mut nodes = cluster.nodes_in(&[NodeState::Up]).into_iter();
+            if let Some(node) = nodes.find(|node| cluster.process(*node).disk_fault.is_none())
+                && let Some(mut connection) = Connection::open(node.0, cluster.port(node)).await
+            {
+                connection.request(request).await;
+            }
         }
     }
 

@@ -68,6 +68,17 @@ fn writes_resume_after_a_kill_during_each_quorum_change() {
 }
 
 #[test]
+fn keyspaces_survive_the_failures_that_the_cluster_allows() {
+    let _alone = serialize_tests();
+    let (output, report) = run(&["--verdicts", "5", "--seed", "2"]);
+    assert!(output.status.success(), "{report:#}");
+    let promises = report["promises"].as_object().expect("a map");
+    let total = |field: &str| -> u64 { promises.values().filter_map(|counts| counts[field].as_u64()).sum() };
+    assert_eq!((total("failures"), total("broken")), (5, 0), "{report:#}");
+    assert!(total("kept") > 5, "{report:#}");
+}
+
+#[test]
 fn every_sabotage_is_detected_and_reported() {
     let _alone = serialize_tests();
     for (kind, properties) in [
@@ -106,6 +117,18 @@ fn every_sabotage_is_detected_and_reported() {
         ("early-backup", &["a migration loses no acknowledged write"]),
         ("kept-replica", &["no node outside the placement has the keyspace"]),
         ("isolated-region", &["writes resume without an administrator"]),
+        (
+            "full-disk-write",
+            &["linearizable", "appends happen once", "revisions agree with one order"],
+        ),
+        (
+            "hanging-disk-read",
+            &["answers are not older than what was seen before"],
+        ),
+        (
+            "default-only-verdict",
+            &["a keyspace survives what it was promised to survive"],
+        ),
     ] {
         // Only rounds with an odd seed have keyspaces other than `default`.
         let seed = if matches!(kind, "lost-tenant-key" | "early-backup") {
@@ -121,6 +144,9 @@ fn every_sabotage_is_detected_and_reported() {
         let round: &[&str] = match kind {
             "kept-replica" => &["--minutes", "0.005", "--placements"],
             "isolated-region" => &["--quorum-changes", "1"],
+            "default-only-verdict" => &["--verdicts", "50"],
+            // A round ends at its first violation, and only the clients of one node can cause these.
+            "full-disk-write" | "hanging-disk-read" => &["--minutes", "2"],
             _ => &["--minutes", "0.5"],
         };
         let (output, report) = run(&[round, &["--seed", seed, "--rounds", "1", "--sabotage", kind]].concat());

@@ -1,19 +1,20 @@
 //! Simulates an administrator who uses Synod's own commands to change the quorum system, the members and the leader
 //! while the other faults are being injected.
 //!
-//! Most changes are allowed to fail: if a command gives up, the next change starts from the nodes' current
-//! configuration. The exception is the repair of a lost disk or directory. Until that node has rejoined with a new
-//! incarnation, no other change is made and no other disk is lost, because the quorum systems used here survive only
-//! one such loss.
+//! The administrator asks for changes whether or not they are safe, and the cluster must reject the unsafe ones. If a
+//! command gives up, the next change starts from the nodes' current configuration. Only the repair of a lost disk or
+//! directory is repeated until it succeeds.
 
-use std::time::Duration;
+mod random_commands;
+
+use std::time::{Duration, Instant};
 
 use quorum::{Member, NodeId, Proposal, Role};
 use simulator::random::Random;
 use status::NodeStatus;
 
 use super::FaultContext;
-use crate::cluster::leader;
+use crate::cluster::{leader, split_arguments};
 use crate::node_process::NodeState;
 use crate::plan::{REGIONS, RoundPlan, systems};
 use crate::sabotage::DeliberateBug;
@@ -22,6 +23,8 @@ use crate::sabotage::DeliberateBug;
 const CHANGE_TIMEOUT: &str = "20s";
 /// The timeout of a command's process. It is longer than `CHANGE_TIMEOUT`, so that the command can give up first.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(40);
+/// The time that the cluster gets to notice a killed node, and to elect other leaders.
+const FAILOVER_TIME: Duration = Duration::from_secs(4);
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 /// Changes the cluster with administrative commands.
@@ -35,6 +38,8 @@ pub(crate) struct Administrator {
     lost_directories: Option<NodeId>,
     /// A node that is being removed, and the last epoch in which it was a member.
     leaving: Option<(NodeId, u64)>,
+    /// The risk that the next commands accept.
+    accepted_risk: Option<&'static str>,
 }
 
 impl Administrator {
@@ -46,6 +51,7 @@ impl Administrator {
             lost_disk: None,
             lost_directories: None,
             leaving: None,
+            accepted_risk: Some("one-zone"),
         }
     }
 
@@ -146,24 +152,11 @@ impl Administrator {
             55..75 if learner.is_none() => self.add().await?,
             75..87 if voters > 3 => {
                 let node = self.random.pick(&newest.members).node;
-                if leaders_without(&newest, node) > 1 && self.context.goals_can_spare(&newest, node) {
-                    self.remove(node, newest.epoch.0).await;
-                }
+                self.remove(node, newest.epoch.0).await;
             }
             _ if is_flexible => {
                 let node = self.random.pick(&newest.members).node;
-                if !self.may_lose(&newest, node).await {
-                    return Ok(());
-                }
-                self.context.record_fault("a disk lost", &format!("node {node}"));
-                {
-                    let mut process = self.context.cluster.process(node);
-                    process.kill();
-                    process.state = NodeState::Reserved;
-                    process.wipe();
-                }
-                self.lost_disk = Some(node);
-                self.replace_disk(node).await?;
+                self.lose_disk(node).await?;
             }
             _ => {
                 let arguments = ["quorum", "apply", "--system", "majority"].map(str::to_owned);
@@ -178,8 +171,7 @@ impl Administrator {
         if self.context.cluster.plan.read_everywhere && self.random.chance(100) {
             self.toggle_local_reads().await;
         }
-        // A removal with an unknown outcome could still take the only node of the new regions.
-        if self.context.cluster.plan.placements && self.leaving.is_none() && self.random.chance(500) {
+        if self.context.cluster.plan.placements && self.random.chance(500) {
             self.context.change_placement(&mut self.random).await;
         }
     }
@@ -188,7 +180,7 @@ impl Administrator {
         let node = self.random.pick(&newest.members).node;
         match self.random.below(100) {
             0..20 => self.context.unmount(&mut self.random).await?,
-            20..70 if self.may_lose(newest, node).await => {
+            20..70 if self.reserve_if_replaceable(node).await? => {
                 self.lost_directories = Some(node);
                 self.context.lose_directories(node, &mut self.random).await?;
             }
@@ -197,12 +189,35 @@ impl Administrator {
         Ok(())
     }
 
-    /// Returns whether all logs survive the loss of this node's data.
-    async fn may_lose(&self, newest: &Proposal, node: NodeId) -> bool {
-        leaders_without(newest, node) > 0
-            && self.context.have_keyspaces_followed(newest).await
-            && self.context.placement_can_lose(node).await
-            && self.context.cluster.process(node).state == NodeState::Up
+    /// Kills a node, and asks the cluster whether its disk can be replaced. If so, the node stays reserved; otherwise it
+    /// restarts. The kill comes first, so that a running move cannot make the node necessary after the answer.
+    async fn reserve_if_replaceable(&self, node: NodeId) -> anyhow::Result<bool> {
+        if !self.context.cluster.process(node).reserve() {
+            return Ok(false);
+        }
+        self.context
+            .history
+            .note(&format!("stopped for a replacement: node {node}"));
+        let arguments = split_arguments(&format!("member replace n{node} --dry-run"));
+        let begun = Instant::now();
+        while begun.elapsed() < FAILOVER_TIME {
+            tokio::time::sleep(FAILOVER_TIME / 4).await;
+            if self.reconfigure("a replacement assessed", arguments.clone()).await {
+                return Ok(true);
+            }
+        }
+        self.context.cluster.boot(node, false, None).map(|()| false)
+    }
+
+    /// Wipes and replaces a node's disk, unless the cluster says that a keyspace needs it.
+    async fn lose_disk(&mut self, node: NodeId) -> anyhow::Result<()> {
+        if !self.reserve_if_replaceable(node).await? {
+            return Ok(());
+        }
+        self.context.record_fault("a disk lost", &format!("node {node}"));
+        self.context.cluster.process(node).wipe();
+        self.lost_disk = Some(node);
+        self.replace_disk(node).await
     }
 
     /// Turns a random voter into an acceptor, or an acceptor into a voter.
@@ -371,21 +386,8 @@ impl Administrator {
 
     /// Runs a command that changes the configuration. Returns whether it reports the change as complete.
     async fn reconfigure(&self, kind: &'static str, mut arguments: Vec<String>) -> bool {
-        let how = [
-            "--wait",
-            CHANGE_TIMEOUT,
-            "--timeout",
-            "700ms",
-            "--accept-risk",
-            "one-zone",
-        ];
-        arguments.extend(how.map(str::to_owned));
+        arguments.extend(["--wait", CHANGE_TIMEOUT, "--timeout", "700ms"].map(str::to_owned));
+        arguments.extend(self.accepted_risk.map(|risk| format!("--accept-risk={risk}")));
         self.context.command(kind, &arguments, COMMAND_TIMEOUT).await
     }
-}
-
-/// Returns the number of members other than `node` that may lead.
-fn leaders_without(newest: &Proposal, node: NodeId) -> usize {
-    let others = newest.members.iter().filter(|member| member.node != node);
-    others.filter(|member| member.role.leads()).count()
 }

@@ -12,9 +12,9 @@ use crate::node_process::NodeState;
 
 impl FaultContext {
     /// Returns whether all keyspaces have adopted the members of the cluster's `newest` configuration, and meet
-    /// their placements. Only then is a keyspace on all nodes sure to survive the loss of one node.
+    /// their placements.
     pub(super) async fn have_keyspaces_followed(&self, newest: &Proposal) -> bool {
-        if !self.cluster.plan.in_keyspace {
+        if !self.cluster.plan.has_keyspaces() {
             return true;
         }
         let list = self.cluster.keyspaces().await;
@@ -32,13 +32,17 @@ impl FaultContext {
         default.epoch == newest.epoch.0
     }
 
-    /// Deletes the directory of one keyspace on a node, or all of `keyspaces/`.
+    /// Deletes the directory of one keyspace on a reserved node, or all of `keyspaces/`, and restarts the node.
     pub(super) async fn lose_directories(&self, node: NodeId, random: &mut Random) -> anyhow::Result<()> {
         let list = self.cluster.keyspaces().await;
         let one = (list.len() > 1 && random.chance(500)).then(|| random.pick(&list[1..]));
         let which = one.map_or("all keyspaces", |shown| &shown.name);
         self.record_fault("folders lost", &format!("node {node}, {which}"));
-        self.cluster.process(node).lose_keyspaces(one.map(|shown| shown.number));
+        {
+            let mut process = self.cluster.process(node);
+            process.state = NodeState::Down;
+            process.lose_keyspaces(one.map(|shown| shown.number));
+        }
         self.cluster.restart(node, None)
     }
 

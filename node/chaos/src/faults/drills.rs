@@ -7,8 +7,8 @@
 
 mod adapting;
 mod quorum_changes;
+mod verdicts;
 
-use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use quorum::NodeId;
@@ -21,6 +21,7 @@ use super::FaultContext;
 use crate::cluster::leader;
 use crate::key_history::Violation;
 use crate::node_process::NodeState;
+use crate::promise::Verdict;
 use crate::sabotage::DeliberateBug;
 use crate::wire::{Connection, KvOutcome, KvRequest};
 
@@ -38,9 +39,6 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(6);
 /// members.
 const SETTLING_TIME: Duration = Duration::from_millis(1500);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
-
-/// The maximum number of new incarnations that self-join grants to one node within a day.
-const MAX_IDENTITIES_PER_DAY: usize = 3;
 
 /// A bandwidth at which heartbeats get through, but a snapshot takes a long time.
 const THROTTLED_BANDWIDTH: Bandwidth = Bandwidth {
@@ -103,16 +101,10 @@ impl Drills {
             if let Some(changes) = self.context.cluster.plan.quorum_changes {
                 return self.change_quorums(changes).await;
             }
-            if self.sabotage.is_none() {
-                self.self_join(&nodes).await?;
+            if let Some(failures) = self.context.cluster.plan.verdicts {
+                return self.check_verdicts(failures).await;
             }
-            // Use another node, because each node gets only three identities per day.
-            nodes.reverse();
-            self.maintenance_during_snapshot(&nodes).await?;
-            if self.sabotage.is_none() && self.context.cluster.plan.goal.is_some() {
-                self.successive_losses(&nodes).await?;
-            }
-            Ok(())
+            self.check_automatic_actions(&nodes).await
         };
         match drills.await {
             Ok(()) => {}
@@ -122,13 +114,53 @@ impl Drills {
         Ok(())
     }
 
-    /// Wipes the disk of `nodes[0]`, and kills its self-join at each step.
-    async fn self_join(&mut self, nodes: &[NodeId]) -> Result<(), DrillError> {
+    async fn check_automatic_actions(&mut self, nodes: &[NodeId]) -> Result<(), DrillError> {
+        self.await_votes().await?;
+        let replicas = self.context.running_replicas().await;
+        if replicas.len() < 3 {
+            // The keyspace was created with the risk that one node stops it, so only another node may lose its disk.
+            for node in nodes.iter().filter(|node| !replicas.contains(node)) {
+                self.interrupt_admission(&with_first(nodes, *node)).await?;
+            }
+            return Ok(());
+        }
+        // Self-join grants a node three incarnations per day, so each drill wipes another node.
+        let behind = *self.random.pick(&replicas);
+        let nodes = with_first(nodes, behind);
+        if self.sabotage.is_none() {
+            self.await_tolerance(nodes[1]).await?;
+            self.interrupt_admission(&with_first(&nodes, nodes[1])).await?;
+            self.await_tolerance(nodes[2]).await?;
+            self.wipe(nodes[2]);
+            self.interrupt_join(nodes[2], &[JoinStep::CreatingDirectory, JoinStep::Serving])
+                .await?;
+        }
+        self.await_tolerance(behind).await?;
+        self.maintenance_during_snapshot(&nodes).await?;
+        let keyspace = self.context.cluster.client_keyspace().await;
+        if self.sabotage.is_none() && keyspace.is_some_and(|keyspace| keyspace.goal.is_some()) {
+            self.successive_losses(replicas).await?;
+        }
+        Ok(())
+    }
+
+    async fn await_tolerance(&self, observer: NodeId) -> Result<(), DrillError> {
+        self.await_verdict(observer, "any node may fail", Verdict::tolerates_a_node)
+            .await
+            .map(drop)
+    }
+
+    fn wipe(&self, node: NodeId) {
+        let mut process = self.context.cluster.process(node);
+        process.kill();
+        process.wipe();
+    }
+
+    /// Wipes the disk of `nodes[0]`, and kills its self-join after its admission and during a request.
+    async fn interrupt_admission(&mut self, nodes: &[NodeId]) -> Result<(), DrillError> {
         let cluster = self.context.cluster.clone();
         let (joiner, dead) = (nodes[0], nodes[1]);
-        self.await_votes().await?;
-
-        let mut identities = BTreeSet::from([self.incarnation(joiner).await]);
+        let incarnation = self.incarnation(joiner).await;
 
         // Make the first join attempt while another node is down, under a leader that was elected without that node's
         // promise.
@@ -138,35 +170,30 @@ impl Drills {
             cluster.process(dead).kill();
             self.move_leader(nodes[3]).await;
         }
-        {
-            let mut process = cluster.process(joiner);
-            process.kill();
-            process.wipe();
-        }
-        let mut is_admitted = false;
+        self.wipe(joiner);
         // The two stopped nodes may have left a keyspace without a leader, so check that the cluster still commits.
         if spares_two && self.commits(true).await {
-            is_admitted = self.kill_joiner_at(joiner, JoinStep::Admitted).await?;
+            self.kill_joiner_at(joiner, JoinStep::Admitted).await?;
         }
         cluster.restart(dead, None)?;
         self.check_commits("the return of a node").await?;
-
-        for step in [JoinStep::Asking, JoinStep::Admitted, JoinStep::CreatingDirectory] {
-            // Each attempt may use up one of the node's incarnations for the day. Keep the last one for the final,
-            // successful start.
-            identities.insert(self.incarnation(joiner).await);
-            let has_spare_identity = identities.len() < MAX_IDENTITIES_PER_DAY;
-            if has_spare_identity && (step != JoinStep::Admitted || !is_admitted) {
-                self.kill_joiner_at(joiner, step).await?;
-            }
+        if self.incarnation(joiner).await == incarnation {
+            self.kill_joiner_at(joiner, JoinStep::Admitted).await?;
         }
-        self.kill_joiner_at(joiner, JoinStep::Serving).await?;
-        cluster.restart(joiner, None)?;
+        self.interrupt_join(joiner, &[JoinStep::Asking]).await
+    }
+
+    /// Kills the self-join of a wiped node at each of these steps, and then lets it finish.
+    async fn interrupt_join(&mut self, node: NodeId, steps: &[JoinStep]) -> Result<(), DrillError> {
+        for step in steps {
+            self.kill_joiner_at(node, *step).await?;
+        }
+        self.context.cluster.restart(node, None)?;
         self.await_votes().await
     }
 
-    /// Starts a node that has lost its disk, and kills it at this step. Returns whether it reached the step.
-    async fn kill_joiner_at(&mut self, node: NodeId, step: JoinStep) -> Result<bool, DrillError> {
+    /// Starts a node that has lost its disk, and kills it at this step.
+    async fn kill_joiner_at(&mut self, node: NodeId, step: JoinStep) -> Result<(), DrillError> {
         let cluster = self.context.cluster.clone();
         let before = self.incarnation(node).await;
         let asking = self.random.duration_between(Duration::ZERO, Duration::from_millis(60));
@@ -201,8 +228,7 @@ impl Drills {
             "self-join killed while it waits"
         };
         self.context.record_fault(kind, &format!("node {node}"));
-        self.check_commits(kind).await?;
-        Ok(is_reached)
+        self.check_commits(kind).await
     }
 
     /// Wipes the disk of `nodes[0]`, and requests maintenance permits for the others while it fetches a snapshot.
@@ -211,10 +237,10 @@ impl Drills {
             .flat_map(|_| self.random.next_u64().to_le_bytes())
             .collect();
         let (cluster, behind) = (&self.context.cluster, nodes[0]);
-        self.await_votes().await?;
+        let replicas = self.context.running_replicas().await.len();
         self.move_leader(nodes[1]).await;
         let are_trimmed =
-            |statuses: &[NodeStatus]| statuses.len() == nodes.len() && statuses.iter().all(|status| status.trimmed > 0);
+            |statuses: &[NodeStatus]| statuses.len() == replicas && statuses.iter().all(|status| status.trimmed > 0);
         if !self.await_statuses(are_trimmed).await {
             self.context
                 .history
@@ -223,11 +249,7 @@ impl Drills {
         }
         self.set_ballast(Some(&ballast)).await?;
 
-        {
-            let mut process = cluster.process(behind);
-            process.kill();
-            process.wipe();
-        }
+        self.wipe(behind);
         self.throttle(behind, Some(THROTTLED_BANDWIDTH));
         cluster.restart(behind, None)?;
         // Wait until the node is fetching a snapshot. `catching_up` cannot show this, because it is set only after the
@@ -253,22 +275,13 @@ impl Drills {
                 .command("leave during a snapshot", &ask, RECOVERY_TIMEOUT)
                 .await
             {
-                // Once the node has installed the snapshot, the quorum may legitimately depend on that node. Stop
-                // throttling its link then, so that it can keep up with the clients' writes.
-                if !cluster.client_statuses().await.iter().any(is_fetching) {
-                    self.throttle(behind, None);
-                }
-                // The node may have caught up in `default` while it still fetches the clients' keyspace. The quorum of
-                // `default` may then legitimately depend on the throttled link, so check that log after the throttling.
-                let checks_default = cluster.statuses().await.iter().any(is_fetching);
                 cluster.process(node).kill();
                 stopped.push(node);
-                self.check_commits_in(checks_default, &format!("stopping node {node} for maintenance"))
+                self.check_commits(&format!("stopping node {node} for maintenance"))
                     .await?;
             }
         }
         self.throttle(behind, None);
-        self.check_commits("stopping every node that has a permit").await?;
         for node in stopped {
             cluster.restart(node, None)?;
         }
@@ -377,18 +390,19 @@ impl Drills {
     /// Waits until all nodes vote in all logs, and none is in maintenance.
     async fn await_votes(&self) -> Result<(), DrillError> {
         let (cluster, begun) = (&self.context.cluster, Instant::now());
-        let all_vote = |statuses: &[NodeStatus]| {
+        let all_vote = |statuses: &[NodeStatus], replicas: usize| {
             let votes = |status: &NodeStatus| status.votes(status.node) && status.is_current();
             let is_whole = leader(statuses).is_some_and(|leader| {
                 let is_back = |node| leader.votes(node) && !leader.is_in_maintenance(node);
                 !leader.is_changing() && leader.members.iter().all(|member| is_back(member.node))
             });
-            is_whole && statuses.len() as u64 == cluster.plan.initial_members && statuses.iter().all(votes)
+            is_whole && statuses.len() == replicas && statuses.iter().all(votes)
         };
         loop {
             let statuses = cluster.statuses().await;
-            if all_vote(&statuses)
-                && all_vote(&cluster.client_statuses().await)
+            let replicas = self.context.running_replicas().await.len();
+            if all_vote(&statuses, cluster.plan.initial_members as usize)
+                && all_vote(&cluster.client_statuses().await, replicas)
                 && let Some(newest) = statuses[0].newest()
                 && self.context.have_keyspaces_followed(&newest.configuration).await
             {
@@ -401,4 +415,11 @@ impl Drills {
             sleep(20 * POLL_INTERVAL).await;
         }
     }
+}
+
+/// Returns the nodes in their order, but with `first` at the front.
+fn with_first(nodes: &[NodeId], first: NodeId) -> Vec<NodeId> {
+    let mut nodes = nodes.to_vec();
+    nodes.sort_by_key(|node| *node != first);
+    nodes
 }

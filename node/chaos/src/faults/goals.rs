@@ -1,9 +1,8 @@
-//! Survival goals in a round: sets and changes the goal of the clients' keyspace, and checks members against it.
+//! Survival goals in a round: sets and changes the goal of the clients' keyspace.
 
 use std::time::Duration;
 
-use quorum::goal::{SurvivalGoal, Survive};
-use quorum::{NodeId, Proposal};
+use quorum::goal::Survive;
 use simulator::random::Random;
 
 use super::FaultContext;
@@ -27,18 +26,5 @@ impl FaultContext {
     pub(super) async fn has_goal_in_default(&self) -> bool {
         let statuses = self.cluster.statuses().await;
         !statuses.is_empty() && statuses.iter().all(|status| status.goal.is_some())
-    }
-
-    /// Returns whether the other members could meet every goal of this round. Otherwise a keyspace would rightly refuse
-    /// to let the node go.
-    pub(super) fn goals_can_spare(&self, newest: &Proposal, node: NodeId) -> bool {
-        let hardest = SurvivalGoal {
-            survive: Survive::Region,
-            home: None,
-            adapt: false,
-        };
-        let mut others = newest.members.clone();
-        others.retain(|member| member.node != node);
-        self.cluster.plan.goal.is_none() || hardest.check(&others).is_ok()
     }
 }

@@ -39,11 +39,31 @@ pub(crate) struct FaultContext {
     pub(crate) over: watch::Receiver<bool>,
 }
 
-/// The numbers of faults and of administrative changes, by kind.
+/// The numbers of faults, administrative changes and checked promises, by kind.
 #[derive(Default)]
 pub(crate) struct FaultCounters {
     faults: Mutex<BTreeMap<&'static str, u64>>,
     changes: Mutex<BTreeMap<&'static str, AttemptCounts>>,
+    promises: Mutex<BTreeMap<&'static str, PromiseCounts>>,
+}
+
+/// The results of the verdict drill. A promise is that one keyspace survives one failure.
+#[derive(Copy, Clone, Debug, Default, PartialEq, Eq, serde::Serialize)]
+pub(crate) struct PromiseCounts {
+    pub(crate) failures: u64,
+    pub(crate) kept: u64,
+    pub(crate) broken: u64,
+    /// How often a keyspace was not promised to survive, and so was not checked.
+    pub(crate) not_given: u64,
+}
+
+impl PromiseCounts {
+    pub(crate) fn merge(&mut self, other: PromiseCounts) {
+        self.failures += other.failures;
+        self.kept += other.kept;
+        self.broken += other.broken;
+        self.not_given += other.not_given;
+    }
 }
 
 /// The numbers of attempts that succeeded, and that failed or had an unknown outcome.
@@ -64,6 +84,15 @@ impl FaultCounters {
         let tries = changes.entry(kind).or_default();
         tries.done += u64::from(done);
         tries.failed += u64::from(!done);
+    }
+
+    pub(crate) fn count_promises(&self, kind: &'static str, counts: PromiseCounts) {
+        let mut promises = self.promises.lock().unwrap_or_else(PoisonError::into_inner);
+        promises.entry(kind).or_default().merge(counts);
+    }
+
+    pub(crate) fn promises(&self) -> BTreeMap<&'static str, PromiseCounts> {
+        self.promises.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     pub(crate) fn faults(&self) -> BTreeMap<&'static str, u64> {

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use quorum::{NodeId, Voters};
+use quorum::NodeId;
 use simulator::random::Random;
 use status::{KeyspaceStatus, PlacementStatus};
 
 use super::FaultContext;
-use crate::cluster::leader;
+use crate::cluster::split_arguments;
 use crate::key_history::Violation;
 use crate::node_process::NodeState;
 use crate::plan::{KEYSPACE, REGIONS, RoundPlan};
@@ -37,27 +37,20 @@ impl FaultContext {
             None => "--all-nodes".to_owned(),
         };
         let risks = "--accept-risk one-disk --accept-risk one-zone --accept-risk one-region";
-        let command = format!("keyspace place {KEYSPACE} {target} --system majority {risks} --timeout 700ms");
-        let arguments: Vec<String> = command.split(' ').map(str::to_owned).collect();
-        self.command("another placement", &arguments, COMMAND_TIMEOUT).await;
-    }
-
-    /// Returns whether the clients' keyspace survives the loss of this node's data. A placement may leave it with fewer
-    /// voters than the cluster.
-    pub(super) async fn placement_can_lose(&self, node: NodeId) -> bool {
-        if !self.cluster.plan.placements {
-            return true;
+        let mut has_goal = self
+            .cluster
+            .client_keyspace()
+            .await
+            .is_some_and(|shown| shown.goal.is_some());
+        // The cluster rejects regions that cannot meet the goal, so some moves end the goal first.
+        if has_goal && random.chance(300) {
+            let arguments = split_arguments(&format!("keyspace goal {KEYSPACE} --none --timeout 700ms"));
+            has_goal = !self.command("a goal ended", &arguments, COMMAND_TIMEOUT).await;
         }
-        let statuses = self.cluster.client_statuses().await;
-        leader(&statuses).is_some_and(|leader| {
-            let configurations = leader.active_configurations();
-            let stays = |other: NodeId| other != node && leader.votes(other.0);
-            Voters::new(&configurations, stays).missing_quorum().is_none()
-                && configurations.iter().all(|configuration| {
-                    let mut members = configuration.members().iter();
-                    members.any(|member| member.role.leads() && stays(member.node))
-                })
-        })
+        let system = if has_goal { "" } else { "--system majority" };
+        let command = format!("keyspace place {KEYSPACE} {target} {system} {risks} --timeout 700ms");
+        self.command("another placement", &split_arguments(&command), COMMAND_TIMEOUT)
+            .await;
     }
 
     /// Waits until the clients' keyspace is in fewer than all regions, and the other nodes have reported that they have

@@ -1,4 +1,4 @@
-//! Process faults: kills, graceful stops, pauses, slow disks and clock drift.
+//! Process faults: kills, graceful stops, pauses, clock drift, and slow, hanging and full disks.
 
 use std::time::Duration;
 
@@ -7,15 +7,19 @@ use simulator::random::Random;
 
 use super::FaultContext;
 use crate::cluster::leader;
-use crate::node_process::NodeState;
+use crate::node_process::{DiskFault, NodeState};
+use crate::sabotage::DeliberateBug;
 
 /// How long a node may take to stop before it is killed.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
+/// The largest value of `storage.reserve_bytes`.
+const MAX_RESERVE_BYTES: u64 = 1 << 40;
 
 /// Kills, pauses and restarts processes.
 pub(crate) struct ProcessFaults {
     pub(crate) context: FaultContext,
     pub(crate) random: Random,
+    pub(crate) sabotage: Option<DeliberateBug>,
 }
 
 impl ProcessFaults {
@@ -35,11 +39,13 @@ impl ProcessFaults {
 
     async fn inject(&mut self) -> anyhow::Result<()> {
         let millis = Duration::from_millis;
-        let kind = self.random.below(100);
+        let kind = self.random.below(124);
         let Some(victim) = self.victim(kind.is_multiple_of(2)).await else {
             return Ok(());
         };
         match kind {
+            _ if self.sabotage == Some(DeliberateBug::FullDiskWrite) => self.fill_disk(victim).await,
+            _ if self.sabotage == Some(DeliberateBug::HangingDiskRead) => self.hang_disk(victim).await,
             0..35 => {
                 let mut victims = vec![victim];
                 if self.random.chance(150) {
@@ -80,18 +86,50 @@ impl ProcessFaults {
                 drop(process);
                 self.restore_all()
             }
-            _ => {
-                let delay = self.random.duration_between(millis(5), millis(120));
-                self.context
-                    .record_fault("slow disk", &format!("node {victim}, {delay:?} more for each sync"));
-                self.context.cluster.process(victim).kill_if_up();
-                self.context.cluster.restart(victim, Some(delay))?;
-                let length = self.random.duration_between(millis(500), millis(5000));
-                self.context.sleep(length).await;
-                self.context.cluster.process(victim).kill_if_up();
-                self.restore_all()
+            93..100 => {
+                let delay = self.random.duration_between(millis(5), millis(700));
+                self.run_with_disk_fault(victim, DiskFault::Slow(delay)).await
             }
+            100..112 => self.hang_disk(victim).await,
+            _ => self.fill_disk(victim).await,
         }
+    }
+
+    async fn hang_disk(&mut self, node: NodeId) -> anyhow::Result<()> {
+        let delay = self
+            .random
+            .duration_between(Duration::from_secs(2), Duration::from_secs(6));
+        self.run_with_disk_fault(node, DiskFault::Hanging(delay)).await
+    }
+
+    async fn fill_disk(&mut self, node: NodeId) -> anyhow::Result<()> {
+        // A node that has more than half of its reserve left still votes when a quorum needs it.
+        let percent_left = *self.random.pick(&[25, 75]);
+        let Some(status) = self.context.cluster.status(node).await else {
+            return Ok(());
+        };
+        let reserve_bytes = (status.disk.free_bytes / percent_left * 100).min(MAX_RESERVE_BYTES);
+        if reserve_bytes <= status.disk.free_bytes {
+            self.context
+                .history
+                .note("skipping a full disk: no reserve exceeds the free space");
+            return Ok(());
+        }
+        self.run_with_disk_fault(node, DiskFault::Full { reserve_bytes }).await
+    }
+
+    /// Restarts a node with a faulty disk, and a few seconds later with a healthy one.
+    async fn run_with_disk_fault(&mut self, node: NodeId, disk_fault: DiskFault) -> anyhow::Result<()> {
+        self.context
+            .record_fault(disk_fault.name(), &format!("node {node}, {}", disk_fault.setting()));
+        self.context.cluster.process(node).kill_if_up();
+        self.context.cluster.restart(node, Some(disk_fault))?;
+        let length = self
+            .random
+            .duration_between(Duration::from_secs(3), Duration::from_secs(8));
+        self.context.sleep(length).await;
+        self.context.cluster.process(node).kill_if_up();
+        self.restore_all()
     }
 
     /// Stops a node with SIGTERM, and kills it if it does not exit in time.

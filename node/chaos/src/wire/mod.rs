@@ -22,6 +22,8 @@ pub(crate) use watch::{WatchSpec, WatchStream, WatchUpdate};
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_millis(1500);
 /// How long a client waits for a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(300);
+/// etcd's error for a write that is rejected because a disk is full.
+pub(crate) const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
 
 /// A key-value request.
 #[derive(Clone, Debug, PartialEq)]
@@ -95,7 +97,13 @@ pub(crate) struct Connection {
 impl Connection {
     /// Connects to a node. Returns `None` if it does not accept the connection in time.
     pub(crate) async fn open(node: u64, port: u16) -> Option<Connection> {
+        Connection::open_with_authority(node, port, "127.0.0.1").await
+    }
+
+    /// Connects to a node, and selects a keyspace by its host name. The name is sent, but never resolved.
+    pub(crate) async fn open_with_authority(node: u64, port: u16, host: &str) -> Option<Connection> {
         let endpoint = Endpoint::from_shared(format!("http://127.0.0.1:{port}")).ok()?;
+        let endpoint = endpoint.origin(format!("http://{host}:{port}").parse().ok()?);
         let connected =
             tokio::time::timeout(CONNECT_TIMEOUT, endpoint.connect_timeout(CONNECT_TIMEOUT).connect()).await;
         let channel = connected.ok()?.ok()?;
@@ -200,7 +208,7 @@ fn outcome(status: &Status) -> KvOutcome {
         "etcdserver: no leader",
         "etcdserver: no quorum",
         "etcdserver: leader changed",
-        "etcdserver: mvcc: database space exceeded",
+        NO_SPACE,
     ];
     let text = status.message();
     let refused = match status.code() {
