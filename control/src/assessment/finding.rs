@@ -284,6 +284,15 @@ impl Refusal {
         })
     }
 
+    /// Returns a member for which the changed log itself has to wait.
+    #[must_use]
+    pub fn unready_member(&self) -> Option<NodeId> {
+        self.findings.iter().find_map(|finding| match finding.problem {
+            Problem::MemberNotReady(node) => Some(node),
+            _ => None,
+        })
+    }
+
     /// Returns the message, followed by the options with which `command` would accept the findings.
     #[must_use]
     pub fn with_advice(&self, command: &str) -> String {

@@ -87,8 +87,10 @@ impl<'a> Transition<'a> {
     /// V7: returns whether the leader can make all changes with the votes of these members. New members count once they
     /// are added, if they are in `started`.
     pub(super) fn completes(&self, voting: &BTreeSet<NodeId>, started: &BTreeSet<NodeId>) -> bool {
-        let can_begin =
-            self.subject.voters(voting).has_quorum(Phase::Two) && self.leaders().any(|node| voting.contains(&node));
+        let voters = self.subject.voters(voting);
+        let can_begin = voters.has_quorum(Phase::Two)
+            && (self.subject.log.voting.is_some() || voters.has_quorum(Phase::One))
+            && self.leaders().any(|node| voting.contains(&node));
         let (mut present, mut voting) = (self.subject.present, voting.clone());
         for next in &self.steps {
             if find_step_problem(present, next, &voting, started, &BTreeSet::new()).is_some() {

@@ -15,9 +15,6 @@ use crate::mutant::{ControlMutant, mutated};
 struct Losses {
     /// The nodes that leave the cluster. They vote until the keyspace has followed, if it can.
     removed: BTreeSet<NodeId>,
-    /// The removed nodes that the keyspace loses unless it follows. M2: if it has no quorum already, it does not become
-    /// worse by the removal of the nodes that have failed.
-    stranded: BTreeSet<NodeId>,
     /// M3: the nodes that get new disks. The old process is disconnected as soon as the new one starts.
     replaced: BTreeSet<NodeId>,
     /// The nodes that their peers would no longer reach.
@@ -29,23 +26,15 @@ impl Losses {
         let mut replaced = subject.holders();
         replaced
             .retain(|node| is_new(subject.cluster, &change.next, *node) && !mutated(ControlMutant::ReplacedDiskVotes));
-        let removed = &(&nodes(subject.cluster) - &nodes(&change.next)) & &subject.holders();
-        let voting = subject.voting();
-        let has_stopped = subject.log.voting.is_none() && subject.voters(&voting).missing_quorum().is_some();
         Losses {
-            stranded: if has_stopped {
-                &removed & &voting
-            } else {
-                removed.clone()
-            },
-            removed,
+            removed: &(&nodes(subject.cluster) - &nodes(&change.next)) & &subject.holders(),
             replaced,
             disconnected: subject.disconnected(&change.unreachable),
         }
     }
 
     fn disks(&self) -> BTreeSet<NodeId> {
-        &self.stranded | &self.replaced
+        &self.removed | &self.replaced
     }
 
     fn immediate(&self) -> BTreeSet<NodeId> {
@@ -107,7 +96,7 @@ fn find_quorum_loss(
         if follows {
             immediate.clone()
         } else {
-            &immediate | &losses.stranded
+            &immediate | &losses.removed
         }
     };
     // A removed node that is down is not expected to return.

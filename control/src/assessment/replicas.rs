@@ -45,6 +45,13 @@ impl<'a> Subject<'a> {
         self.members().filter(holds).map(|member| member.node).collect()
     }
 
+    /// Adds the members that have left the cluster, if there is no leader to tell whether they still vote.
+    fn with_removed(&self, nodes: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
+        let members = self.members().map(|member| member.node);
+        let removed = members.filter(|node| self.log.voting.is_none() && self.cluster.member(*node).is_none());
+        removed.chain(nodes.iter().copied()).collect()
+    }
+
     /// Returns the holders that vote now. A keyspace without a leader may be about to elect one, so its members are
     /// assumed to vote if they do in `default`.
     pub(super) fn voting(&self) -> BTreeSet<NodeId> {
@@ -63,9 +70,13 @@ impl<'a> Subject<'a> {
         Voters::new(&self.log.configurations, |node| nodes.contains(&node))
     }
 
-    /// Returns a quorum that `nodes` have only together with some of `lost`.
+    /// Returns a quorum that `nodes` have only together with some of `lost`. Removed members may complete the
+    /// quorum now, but cannot be relied on afterwards.
     pub(super) fn quorum_needing(&self, nodes: &BTreeSet<NodeId>, lost: &BTreeSet<NodeId>) -> Option<MissingQuorum> {
-        MissingQuorum::newly(&self.voters(nodes), &self.voters(&(nodes - lost)))
+        if !nodes.intersection(lost).any(|node| self.has_voter(*node)) {
+            return None;
+        }
+        MissingQuorum::newly(&self.voters(&self.with_removed(nodes)), &self.voters(&(nodes - lost)))
     }
 
     /// Returns a quorum that the log has now, and would lack without `lost`, at once or when the nodes in maintenance
@@ -88,7 +99,11 @@ impl<'a> Subject<'a> {
 
     /// M2: returns whether the log has no leader, and too few disks to ever elect one. No change makes that worse.
     pub(super) fn is_lost(&self) -> bool {
-        self.log.voting.is_none() && self.voters(&self.holders()).missing_quorum().is_some()
+        self.log.voting.is_none()
+            && self
+                .voters(&self.with_removed(&self.holders()))
+                .missing_quorum()
+                .is_some()
     }
 
     /// Returns the members that their peers would no longer reach. A single voter needs no peer.

@@ -282,12 +282,27 @@ fn a_keyspace_that_is_not_made_worse_blocks_no_repair() {
     assert_eq!(stuck.down(3).risks(replace(3)), "");
     let lost = Cluster::new("aabbccdd").with_orders("a").after(replace(1)).leaderless();
     assert_eq!(lost.down(2).risks(replace(2)), "");
+}
+
+#[test]
+fn a_removed_node_may_still_hold_a_keyspace_without_a_leader() {
+    let cluster = Cluster::new("aabbccdd").with_orders("a").after(remove(1)).leaderless();
+    assert_eq!(cluster.risks(replace(2)), "orders no-quorum, orders keyspace-stuck");
+    assert_eq!(cluster.risks(replace(3)), "");
+    assert_eq!(
+        cluster.down(2).risks_of(&Change::ReplaceDisk(NodeId(2))),
+        "orders no-quorum"
+    );
+}
+
+#[test]
+fn a_failed_node_that_a_keyspace_needs_may_return() {
     let without_home = Cluster::new("abc")
         .with("orders", "", "counts 3/1")
         .down(1)
         .leaderless();
-    assert_eq!(without_home.risks(remove(1)), "");
-    assert_eq!(without_home.deleted().risks(remove(1)), "");
+    assert_eq!(without_home.risks(remove(1)), "orders no-quorum");
+    assert_eq!(without_home.deleted().risks(remove(1)), "orders no-quorum");
 }
 
 #[test]

@@ -206,7 +206,7 @@ impl Api {
             let requests = &self.inner.requests;
             let outcome = match requests.assess_reconfiguration(&next, false, deadline).await {
                 Ok(assessed) => {
-                    admit(&assessed).map_err(|refusal| refusal_error(&refusal, kind))?;
+                    admit(&assessed).map_err(|refusal| refusal_error(&refusal, kind, &self.status()))?;
                     self.check_auth_unchanged()?;
                     let deadline = give_up_at.saturating_duration_since(Instant::now());
                     requests.reconfigure(next.clone(), RiskWaivers::NONE, deadline).await
@@ -270,7 +270,10 @@ fn admit(assessed: &AssessedChange) -> Result<(), Refusal> {
     assessed.admit(&outages)
 }
 
-fn refusal_error(refusal: &Refusal, kind: ChangeKind) -> Status {
+fn refusal_error(refusal: &Refusal, kind: ChangeKind, status: &NodeStatus) -> Status {
+    if let Some(node) = refusal.unready_member() {
+        return change_error(RequestError::MemberNotReady(node), kind, status);
+    }
     let advised = refusal.with_advice("`synod member` or `synod quorum apply`");
     warn!(reason = %advised, "membership change failed");
     if refusal.is_temporary() {
@@ -285,13 +288,15 @@ fn refusal_error(refusal: &Refusal, kind: ChangeKind) -> Status {
 /// No list of removed members exists. But a member's incarnation is the epoch in which it joined, and since then it has
 /// taken at least two epochs to add and remove each node with a higher number.
 fn unused_node(next: &Proposal, genesis: Option<&Proposal>) -> NodeId {
-    let known = next
-        .members
-        .iter()
-        .chain(genesis.iter().flat_map(|genesis| &genesis.members));
-    let highest = known.map(|member| {
-        let epochs_since = (next.epoch.0 - 1).saturating_sub(member.incarnation.0);
-        member.node.0.saturating_add(epochs_since / 2)
+    let highest = genesis.into_iter().chain([next]).flat_map(|known| {
+        known.members.iter().map(move |member| {
+            // An initial member may have any incarnation.
+            let joined = member.incarnation.0.min(known.epoch.0);
+            member
+                .node
+                .0
+                .saturating_add((next.epoch.0 - 1).saturating_sub(joined) / 2)
+        })
     });
     NodeId(highest.max().unwrap_or(0).saturating_add(1))
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::pin::Pin;
-use std::sync::Weak;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use control::assessment::{Assessment, AssessmentReport, Change, Reconfiguration, Refusal, Risk};
@@ -16,6 +16,9 @@ pub type AssessmentFuture<'a> = Pin<Box<dyn Future<Output = Result<Assessment, R
 
 /// Assesses changes with a fresh view of the cluster.
 pub trait ChangeAssessor: Send + Sync {
+    /// Returns whether this node has the complete state that a view needs.
+    fn has_state(&self) -> bool;
+
     /// Polls the logs that the change may affect, and assesses it.
     fn assess(&self, change: Change) -> AssessmentFuture<'_>;
 }
@@ -39,13 +42,20 @@ impl RequestHandle {
         let _ = self.shared.assessor.set(AssessorLink { log, assessor });
     }
 
+    /// Returns the name of this log and the assessor, if that can assess changes now.
+    fn assessor(&self) -> Result<(String, Arc<dyn ChangeAssessor>), RequestError> {
+        let link = self.shared.assessor.get().ok_or(RequestError::StateIncomplete)?;
+        let assessor = link.assessor.upgrade().filter(|assessor| assessor.has_state());
+        Ok((link.log.clone(), assessor.ok_or(RequestError::StateIncomplete)?))
+    }
+
     /// Assesses a change.
     ///
     /// # Errors
     /// Fails if this node cannot build a view of the cluster.
     pub async fn assess(&self, change: Change) -> Result<Assessment, RequestError> {
-        let assessor = self.shared.assessor.get().and_then(|link| link.assessor.upgrade());
-        assessor.ok_or(RequestError::StateIncomplete)?.assess(change).await
+        let (_, assessor) = self.assessor()?;
+        assessor.assess(change).await
     }
 
     /// M1: assesses an administrator's change of this log's configuration.
@@ -59,13 +69,7 @@ impl RequestHandle {
         ends_goal: bool,
         deadline: Duration,
     ) -> Result<AssessedChange, RequestError> {
-        let log = self
-            .shared
-            .assessor
-            .get()
-            .ok_or(RequestError::StateIncomplete)?
-            .log
-            .clone();
+        let (log, assessor) = self.assessor()?;
         self.read_barrier(deadline).await.map_err(|error| match error {
             RequestError::Refused(_) => error,
             // Nothing has been proposed, so the outcome is known.
@@ -78,7 +82,7 @@ impl RequestHandle {
             ends_goal,
             unreachable: BTreeSet::new(),
         });
-        let assessment = self.assess(change).await?;
+        let assessment = assessor.assess(change).await?;
         Ok(AssessedChange { log, assessment })
     }
 }

@@ -22,6 +22,10 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) struct ClusterAssessor(pub(crate) ClusterLogs);
 
 impl ChangeAssessor for ClusterAssessor {
+    fn has_state(&self) -> bool {
+        self.0.state.keyspaces().is_some()
+    }
+
     fn assess(&self, change: Change) -> AssessmentFuture<'_> {
         Box::pin(self.poll_and_assess(change))
     }

@@ -205,8 +205,12 @@ async fn assess_and_change(state: &AdminState, request: ChangeRequest) -> Change
         "a `synod` CLI of the nodes' version"
     };
     if let Err(refusal) = assessed.admit(&accepted) {
+        let mut reason = refusal.with_advice(command);
+        if let Some(node) = refusal.unready_member() {
+            reason = format!("{reason}. {}", requests.status().wait_advice(node.0));
+        }
         return ChangeResponse::Refused {
-            reason: refusal.with_advice(command),
+            reason,
             again: refusal.is_temporary(),
         };
     }

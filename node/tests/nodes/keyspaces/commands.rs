@@ -106,7 +106,8 @@ async fn urls_and_home_of_a_keyspace_follow_the_cluster() {
     assert_eq!(urls(&cluster, ports[0]).await, [&url, "https://balancer.example", &url]);
 
     // The quorum system names the node that is being removed.
-    let told = run_failing(&cluster, &words("member remove n3 --accept-risk one-node-stops")).await;
+    let removal = words("member remove n3 --accept-risk one-node-stops --accept-risk keyspace-stuck");
+    let told = run_failing(&cluster, &removal).await;
     assert!(told.contains("synod quorum apply --keyspace orders --system"), "{told}");
     run_ok(
         &cluster,

@@ -53,7 +53,7 @@ async fn a_keyspace_without_its_home_blocks_nothing_and_its_home_cannot_continue
     let at_second = |words: &'static str| words.split(' ').chain(["--endpoints", &second]).collect::<Vec<_>>();
 
     let moving = at_second("keyspace move orders --home region-2");
-    let removing = at_second("member remove n1 --accept-risk one-node-stops");
+    let removing = at_second("member remove n1 --accept-risk one-node-stops --accept-risk no-quorum");
     let (moved, removed) = tokio::join!(run_failing(&cluster, &moving), run_failing(&cluster, &removing));
     for told in [&moved, &removed] {
         let way_out = "synod keyspace delete orders --accept-risk lost-writes";
