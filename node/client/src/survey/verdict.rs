@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use control::verdict::{State, Verdict};
+use settings::keyspace::DEFAULT;
 
 use super::admin::{RequestError, get, split_keyspace};
 use super::cluster_status::ClusterStatus;
@@ -56,9 +57,12 @@ pub fn fetch(live: &ClusterStatus, timeout: Duration) -> Result<Verdict, Verdict
 
 /// Describes the keyspaces that are not known to work, if there are any.
 pub(super) fn describe_failure(verdict: &Verdict) -> Option<String> {
+    let default_works = verdict.keyspace(DEFAULT).is_some_and(|it| it.state == State::Working);
     match verdict.state {
         State::Working => None,
-        State::Unknown => Some(format!("UNKNOWN whether all writes work ({})", verdict.summary)),
+        // Replicas of an older release send no reports, and upgrade scripts wait for the first two words.
+        State::Unknown if default_works => Some(format!("writes work in default, but {}", verdict.summary)),
+        State::Unknown => Some(format!("UNKNOWN whether writes work ({})", verdict.summary)),
         State::Stopped => Some(format!("WRITES DO NOT WORK ({})", verdict.summary)),
     }
 }
@@ -68,5 +72,27 @@ pub(super) fn abbreviate(names: &[String]) -> String {
     match names.split_at_checked(MAX_NAMES) {
         Some((first, others)) if !others.is_empty() => format!("{} and {} more", first.join(", "), others.len()),
         _ => names.join(", "),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_line_starts_with_writes_work_only_if_default_works_and_nothing_has_stopped() {
+        for (default, state, expected) in [
+            ("working", "unknown", "writes work in default, but SUMMARY"),
+            ("unknown", "unknown", "UNKNOWN whether writes work (SUMMARY)"),
+            ("working", "stopped", "WRITES DO NOT WORK (SUMMARY)"),
+        ] {
+            let keyspaces = [json!({ "name": "default", "state": default, "voting": [] })];
+            let verdict =
+                json!({ "state": state, "summary": "SUMMARY", "weakest": [], "down": [], "keyspaces": keyspaces });
+            let verdict: Verdict = serde_json::from_value(verdict).expect("a verdict");
+            assert_eq!(describe_failure(&verdict).as_deref(), Some(expected));
+        }
     }
 }
