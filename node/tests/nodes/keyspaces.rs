@@ -170,7 +170,7 @@ async fn a_keyspace_has_its_own_keys_home_and_life_cycle() {
     let told = run_ok(&cluster, &["status"]).await;
     let line = told
         .lines()
-        .find(|line| line.contains("orders"))
+        .find(|line| line.starts_with("│ orders"))
         .expect("it has a line");
     assert!(line.contains("region-2") && line.contains("writes work"), "{told}");
 
