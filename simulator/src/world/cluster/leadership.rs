@@ -216,8 +216,9 @@ impl Cluster {
             (is_linked || *host == candidate) && !self.nodes[host.index()].disk.low
         };
         let voters: NodeSet = self.live_members().filter(votes).map(|host| host.0).collect();
+        let ledger = self.oracle.ledger();
         ensure!(
-            self.can_make_progress(voters),
+            ledger.unretired().any(|each| ledger.could_make_progress(each, voters)),
             Liveness,
             "{candidate} deposes the leader, although only {voters:?} can vote for it"
         );
