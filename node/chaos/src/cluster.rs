@@ -26,6 +26,8 @@ use crate::plan::{CLUSTER, DOMAIN, KEYSPACE, MIGRATED_KEYSPACE, REGIONS, RoundPl
 use crate::process::ProcessSpawner;
 
 const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
+/// A node asks its peers about the keyspaces that are placed elsewhere.
+const LISTING_TIMEOUT: Duration = Duration::from_secs(4);
 const MAX_PAGE_BYTES: usize = 16 << 20;
 /// The time within which a cluster must elect its first leader, even on a busy machine.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(120);
@@ -155,6 +157,14 @@ impl Cluster {
         self.statuses_at(&format!("/keyspaces/{keyspace}/v1/status")).await
     }
 
+    /// Returns the status of a listed keyspace from its leader, if that node still leads and is healthy.
+    pub(crate) async fn leader_status(&self, keyspace: &KeyspaceStatus) -> Option<NodeStatus> {
+        let port = self.process(NodeId(keyspace.leader?)).ports.http;
+        let request = Request::get(format!("/keyspaces/{}/v1/status", keyspace.name));
+        let status: NodeStatus = request_json(port, request, String::new(), LISTING_TIMEOUT).await?;
+        (status.role == Role::Leader && status.healthy).then_some(status)
+    }
+
     async fn statuses_at(&self, page: &str) -> Vec<NodeStatus> {
         let mut answers = Vec::new();
         for port in self.http_ports() {
@@ -181,7 +191,7 @@ impl Cluster {
     /// Returns the keyspaces as this node lists them, or `None` if it does not respond.
     pub(crate) async fn keyspaces_at(&self, node: NodeId) -> Option<Vec<KeyspaceStatus>> {
         let port = self.process(node).ports.http;
-        get_json(port, "/v1/keyspaces").await
+        request_json(port, Request::get("/v1/keyspaces"), String::new(), LISTING_TIMEOUT).await
     }
 
     /// Creates the keyspaces of the clients and tenants, each with a different home region, if the plan has them.

@@ -178,10 +178,7 @@ fn start_faults(context: &FaultContext, seed: u64, sabotage: Option<DeliberateBu
         random: Random::new(seed, RandomStream::Process),
         sabotage,
     };
-    if matches!(
-        sabotage,
-        Some(DeliberateBug::FullDiskWrite | DeliberateBug::HangingDiskRead)
-    ) {
+    if sabotage.is_some_and(DeliberateBug::needs_disk_fault) {
         return vec![tokio::spawn(lives.run())];
     }
     let operator = Administrator::new(context.clone(), Random::new(seed, RandomStream::Operator), sabotage);

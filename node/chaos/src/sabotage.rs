@@ -52,6 +52,11 @@ pub(crate) enum DeliberateBug {
 }
 
 impl DeliberateBug {
+    /// Returns whether the bug needs a faulty disk, which is then the round's only fault.
+    pub(crate) fn needs_disk_fault(self) -> bool {
+        matches!(self, DeliberateBug::FullDiskWrite | DeliberateBug::HangingDiskRead)
+    }
+
     /// Returns the request to send instead of the recorded one.
     pub(crate) fn replace_request(self, ask: &KvRequest, disk_fault: Option<DiskFault>) -> KvRequest {
         let is_stale = matches!(

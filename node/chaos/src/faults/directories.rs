@@ -7,7 +7,6 @@ use quorum::{NodeId, Proposal};
 use simulator::random::Random;
 
 use super::FaultContext;
-use crate::cluster::leader;
 use crate::node_process::NodeState;
 
 impl FaultContext {
@@ -22,8 +21,11 @@ impl FaultContext {
             return false;
         };
         for shown in others.iter().filter(|shown| shown.deleted.is_none()) {
-            let statuses = self.cluster.statuses_in(&shown.name).await;
-            let settled = leader(&statuses).filter(|leader| !leader.is_changing());
+            let settled = self
+                .cluster
+                .leader_status(shown)
+                .await
+                .filter(|leader| !leader.is_changing());
             let is_moving = shown.placement.as_ref().is_some_and(|placed| !placed.met);
             if is_moving || shown.following.is_some() || settled.is_none_or(|leader| leader.epoch != shown.epoch) {
                 return false;

@@ -32,8 +32,8 @@ const AUTOMATIC_RECOVERY: &str = "a node recovers by itself";
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(20);
 /// The timeout for a node to vote again, and for a command.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
-/// The timeout for a joining node to reach its next step. Exceeding it is not a violation, because the cluster may be
-/// right to reject the node.
+/// The timeout for a joining node to reach its next step while another node is down. Exceeding it is not a violation,
+/// because the cluster may be right to reject the node.
 const STEP_TIMEOUT: Duration = Duration::from_secs(6);
 /// How long to wait for the consequences of an action: a reconfiguration takes effect, and the keyspaces adopt the new
 /// members.
@@ -203,7 +203,7 @@ impl Drills {
             // The node does not listen on its ports yet.
             process.state = NodeState::Reserved;
         }
-        let timeout = if step == JoinStep::Serving {
+        let timeout = if cluster.nodes_in(&[NodeState::Down]).is_empty() {
             RECOVERY_TIMEOUT
         } else {
             STEP_TIMEOUT

@@ -124,6 +124,10 @@ impl ProcessFaults {
             .record_fault(disk_fault.name(), &format!("node {node}, {}", disk_fault.setting()));
         self.context.cluster.process(node).kill_if_up();
         self.context.cluster.restart(node, Some(disk_fault))?;
+        // These deliberate bugs act only while the disk is faulty.
+        while self.sabotage.is_some_and(DeliberateBug::needs_disk_fault) && !self.context.is_over() {
+            self.context.sleep(Duration::from_secs(1)).await;
+        }
         let length = self
             .random
             .duration_between(Duration::from_secs(3), Duration::from_secs(8));

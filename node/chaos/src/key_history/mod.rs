@@ -250,6 +250,10 @@ impl KeyHistory {
         let at = self.now();
         let mut inner = self.lock();
         inner.line(&json!({ "at_us": at, "event": what }));
+        if let Some(file) = &mut inner.file {
+            // A round without clients would take minutes to fill the buffer.
+            let _ = file.flush();
+        }
     }
 
     /// Starts or stops measuring outages, which are periods in which no client gets a response.

@@ -26,7 +26,7 @@ const CHANGES_FINISH: &str = "an admitted change finishes, and stops no keyspace
 
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The time after which a goal that adapts has counted a stopped node as lost.
-const ADAPTATION_TIME: Duration = Duration::from_secs(5);
+const ADAPTATION_TIME: Duration = Duration::from_secs(7);
 const MAX_PERMITS: usize = 3;
 /// The drill gives up after this many attempts in a row in which the cluster promises nothing.
 const MAX_ATTEMPTS: u32 = 50;
@@ -54,7 +54,7 @@ impl Drills {
         let mut inventory = self.await_inventory().await?;
         let (mut done, mut attempts) = (0, 0);
         while done < count && !self.context.history.has_violation() {
-            if self.sabotage.is_none() && (done == 0 || self.random.chance(600)) {
+            if self.sabotage.is_none() && (done == 0 || self.random.chance(500)) {
                 match timeout(RECOVERY_TIMEOUT, administrator.run_random_command()).await {
                     Ok(result) => result?,
                     Err(_) => return Err(self.describe_unfinished_change().await),
@@ -122,10 +122,11 @@ impl Drills {
             stopped.extend(&failure.nodes);
             self.check_survivors(&failure, inventory, &verdict).await?;
             failures += u64::from(!failure.survivors.is_empty());
-            if failure.survivors.len() < inventory.keyspaces.len() {
+            // A further failure is slow, because the verdict must first notice this one.
+            if failure.survivors.len() < inventory.keyspaces.len() || self.random.chance(750) {
                 break;
             }
-            if self.random.chance(100) {
+            if self.random.chance(300) {
                 sleep(ADAPTATION_TIME).await;
             }
         }
