@@ -1,6 +1,7 @@
 //! Which replicas of a log still exist, and which of them vote.
 
 use std::collections::BTreeSet;
+use std::slice;
 
 use quorum::goal::Survive;
 use quorum::{Configuration, Member, NodeId, Voters};
@@ -45,11 +46,14 @@ impl<'a> Subject<'a> {
         self.members().filter(holds).map(|member| member.node).collect()
     }
 
-    /// Adds the members that have left the cluster, if there is no leader to tell whether they still vote.
-    fn with_removed(&self, nodes: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
-        let members = self.members().map(|member| member.node);
-        let removed = members.filter(|node| self.log.voting.is_none() && self.cluster.member(*node).is_none());
-        removed.chain(nodes.iter().copied()).collect()
+    /// Returns the voters that the log has at best with these nodes. Unless a leader says otherwise, the members that
+    /// have left the cluster may still vote, and all earlier configurations may be retired.
+    fn best_case(&self, nodes: &BTreeSet<NodeId>) -> Voters {
+        if self.log.voting.is_some() {
+            return self.voters(nodes);
+        }
+        let may_vote = |node| nodes.contains(&node) || self.cluster.member(node).is_none();
+        Voters::new(slice::from_ref(self.present), may_vote)
     }
 
     /// Returns the holders that vote now. A keyspace without a leader may be about to elect one, so its members are
@@ -67,7 +71,10 @@ impl<'a> Subject<'a> {
     }
 
     pub(super) fn voters(&self, nodes: &BTreeSet<NodeId>) -> Voters {
-        Voters::new(&self.log.configurations, |node| nodes.contains(&node))
+        // R6: a replica that is behind may list older configurations, but all except the last two are retired.
+        let mut configurations = self.log.configurations.clone();
+        configurations.retain(|known| known.epoch().0 + 1 >= self.present.epoch().0);
+        Voters::new(&configurations, |node| nodes.contains(&node))
     }
 
     /// Returns a quorum that `nodes` have only together with some of `lost`. Removed members may complete the
@@ -76,7 +83,7 @@ impl<'a> Subject<'a> {
         if !nodes.intersection(lost).any(|node| self.has_voter(*node)) {
             return None;
         }
-        MissingQuorum::newly(&self.voters(&self.with_removed(nodes)), &self.voters(&(nodes - lost)))
+        MissingQuorum::newly(&self.best_case(nodes), &self.voters(&(nodes - lost)))
     }
 
     /// Returns a quorum that the log has now, and would lack without `lost`, at once or when the nodes in maintenance
@@ -99,11 +106,7 @@ impl<'a> Subject<'a> {
 
     /// M2: returns whether the log has no leader, and too few disks to ever elect one. No change makes that worse.
     pub(super) fn is_lost(&self) -> bool {
-        self.log.voting.is_none()
-            && self
-                .voters(&self.with_removed(&self.holders()))
-                .missing_quorum()
-                .is_some()
+        self.log.voting.is_none() && self.best_case(&self.holders()).missing_quorum().is_some()
     }
 
     /// Returns the members that their peers would no longer reach. A single voter needs no peer.

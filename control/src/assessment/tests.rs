@@ -296,6 +296,18 @@ fn a_removed_node_may_still_hold_a_keyspace_without_a_leader() {
 }
 
 #[test]
+fn the_outdated_configuration_of_a_replica_does_not_make_a_keyspace_lost() {
+    let cluster = Cluster::new("aaabc").with_orders("a");
+    let genesis = cluster.0.keyspaces[0].configurations[0].clone();
+    let replaced = Cluster::new("aaabc").after(replace(1)).after(replace(2));
+    let mut cluster = replaced.with_orders("a").leaderless();
+    cluster.0.keyspaces[0].configurations.insert(0, genesis);
+    assert_eq!(cluster.risks_of(&Change::Stop(NodeId(1))), "orders refused");
+    assert_eq!(cluster.risks(replace(1)), "");
+    assert_eq!(cluster.down(2).risks(replace(1)), "orders behind");
+}
+
+#[test]
 fn a_failed_node_that_a_keyspace_needs_may_return() {
     let without_home = Cluster::new("abc")
         .with("orders", "", "counts 3/1")

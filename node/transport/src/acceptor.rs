@@ -117,7 +117,8 @@ fn verify_peer(shared: &SharedState, connection: &Connection) -> Result<NodeId, 
             "it is {identity} and this is {own}"
         )));
     }
-    if identity.node == own.node {
+    // A node calls itself to test a new peer address.
+    if identity.node == own.node && !call::is_call(connection) {
         return Err(PeerRejection::WrongIdentity(format!(
             "it presents the certificate of {identity}, which is this node"
         )));

@@ -69,6 +69,16 @@ async fn a_change_that_stops_a_placed_keyspace_needs_its_risk_accepted() {
     let reason = response["reason"].as_str().unwrap_or_default();
     assert!(reason.ends_with("--accept-risk one-node-stops"), "{response}");
 
+    // Another name for an address that works is no risk, even at the node that assesses the change.
+    let alias = proposal.members[0].address.replace("127.0.0.1", "localhost");
+    let first = cluster.members[0].http;
+    let update = format!("member update n1 --address {alias} --dry-run --endpoints 127.0.0.1:{first}");
+    let shown = run_ok(cluster, &words(&update)).await;
+    assert!(
+        shown.contains("(keyspace orders)") && !shown.contains("RISK"),
+        "{shown}"
+    );
+
     // After an emergency removal, the node is needed until the keyspace can follow.
     let removal = "member remove n2 --accept-risk one-node-stops --accept-risk no-quorum";
     let told = run_failing(cluster, &words(removal)).await;
