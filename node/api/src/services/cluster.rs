@@ -57,7 +57,8 @@ impl Cluster for Api {
                 if taken(&peer.address) {
                     return Err(Status::failed_precondition("etcdserver: Peer URLs already exists"));
                 }
-                let node = unused_node(proposal, self.status().genesis.as_ref());
+                let used = |node| proposal.members.iter().any(|member| member.node == node);
+                let node = (1..).map(NodeId).find(|node| !used(*node)).unwrap_or(NodeId(u64::MAX));
                 let life = Incarnation(proposal.epoch.0);
                 let role = if request.is_learner { Role::Learner } else { Role::Voter };
                 let member = peer.to_member(node, life, role, &proposal.members)?;
@@ -282,25 +283,6 @@ fn refusal_error(refusal: &Refusal, kind: ChangeKind, status: &NodeStatus) -> St
     Status::failed_precondition(format!("synod: {advised}"))
 }
 
-/// Returns the number for a member that is added in the epoch of `next`. It is above all numbers that this function has
-/// returned before, because clients repeat a removal by number.
-///
-/// No list of removed members exists. But a member's incarnation is the epoch in which it joined, and since then it has
-/// taken at least two epochs to add and remove each node with a higher number.
-fn unused_node(next: &Proposal, genesis: Option<&Proposal>) -> NodeId {
-    let highest = genesis.into_iter().chain([next]).flat_map(|known| {
-        known.members.iter().map(move |member| {
-            // An initial member may have any incarnation.
-            let joined = member.incarnation.0.min(known.epoch.0);
-            member
-                .node
-                .0
-                .saturating_add((next.epoch.0 - 1).saturating_sub(joined) / 2)
-        })
-    });
-    NodeId(highest.max().unwrap_or(0).saturating_add(1))
-}
-
 /// Converts the failure of a membership change to the matching etcd error. If etcd has no such error, the message gives
 /// the reason and a suggested fix.
 fn change_error(failure: RequestError, kind: ChangeKind, status: &NodeStatus) -> Status {
@@ -463,36 +445,6 @@ mod tests {
         assert!(has_started(&newcomer, &status));
         status.members[0].started = Some(false);
         assert!(!has_started(&newcomer, &status), "an earlier member had that number");
-    }
-
-    /// Tries every sequence of `depth` additions, removals, replacements and other changes.
-    fn assert_numbers_grow(present: &Proposal, genesis: &Proposal, highest: NodeId, depth: u32) {
-        let mut next = present.clone();
-        next.epoch.0 += 1;
-        let (node, incarnation) = (unused_node(&next, Some(genesis)), Incarnation(next.epoch.0));
-        assert!(node > highest, "{node} is reused after {present:?}");
-        let Some(depth) = depth.checked_sub(1) else { return };
-        assert_numbers_grow(&next, genesis, highest, depth);
-        for index in 0..next.members.len() {
-            let mut changed = next.clone();
-            changed.members[index].incarnation = incarnation;
-            assert_numbers_grow(&changed, genesis, highest, depth);
-            changed.members.remove(index);
-            assert_numbers_grow(&changed, genesis, highest, depth);
-        }
-        next.members.push(quorum::Member {
-            node,
-            incarnation,
-            ..genesis.members[0].clone()
-        });
-        assert_numbers_grow(&next, genesis, node, depth);
-    }
-
-    #[test]
-    fn the_number_of_a_removed_member_is_not_reused() {
-        let genesis = r#"{"member":[{"node":1,"name":"n1","region":"r","address":"h:1"}]}"#;
-        let genesis: Proposal = serde_json::from_str(genesis).expect("a proposal");
-        assert_numbers_grow(&genesis, &genesis, NodeId(1), 8);
     }
 
     #[test]
