@@ -23,7 +23,7 @@ struct Losses {
 
 impl Losses {
     fn of(subject: &Subject<'_>, change: &Reconfiguration) -> Losses {
-        let mut replaced = subject.holders();
+        let mut replaced = &subject.holders() | &subject.possible_holders();
         replaced
             .retain(|node| is_new(subject.cluster, &change.next, *node) && !mutated(ControlMutant::ReplacedDiskVotes));
         Losses {

@@ -46,6 +46,14 @@ impl<'a> Subject<'a> {
         self.members().filter(holds).map(|member| member.node).collect()
     }
 
+    /// Returns the members that have left the cluster and may still vote, because no leader says otherwise.
+    pub(super) fn possible_holders(&self) -> BTreeSet<NodeId> {
+        let nodes = self.members().map(|member| member.node);
+        nodes
+            .filter(|node| self.log.voting.is_none() && self.cluster.member(*node).is_none())
+            .collect()
+    }
+
     /// Returns the voters that the log has at best with these nodes. Unless a leader says otherwise, the members that
     /// have left the cluster may still vote, and all earlier configurations may be retired.
     fn best_case(&self, nodes: &BTreeSet<NodeId>) -> Voters {
@@ -80,7 +88,10 @@ impl<'a> Subject<'a> {
     /// Returns a quorum that `nodes` have only together with some of `lost`. Removed members may complete the
     /// quorum now, but cannot be relied on afterwards.
     pub(super) fn quorum_needing(&self, nodes: &BTreeSet<NodeId>, lost: &BTreeSet<NodeId>) -> Option<MissingQuorum> {
-        if !nodes.intersection(lost).any(|node| self.has_voter(*node)) {
+        if !(nodes | &self.possible_holders())
+            .intersection(lost)
+            .any(|node| self.has_voter(*node))
+        {
             return None;
         }
         MissingQuorum::newly(&self.best_case(nodes), &self.voters(&(nodes - lost)))

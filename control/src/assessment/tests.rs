@@ -296,6 +296,24 @@ fn a_removed_node_may_still_hold_a_keyspace_without_a_leader() {
 }
 
 #[test]
+fn adding_a_removed_node_again_replaces_the_disk_that_a_keyspace_still_needs() {
+    let cluster = Cluster::new("aabbccdd").with_orders("a");
+    let returning = quorum::Member {
+        incarnation: Incarnation(9),
+        role: quorum::Role::Learner,
+        ..cluster.0.default.configurations[0].members()[0].clone()
+    };
+    let add = |proposal: &mut Proposal| proposal.members.push(returning.clone());
+    let cluster = cluster.after(remove(1)).leaderless();
+    assert!(
+        cluster.risks(add).contains("orders no-quorum"),
+        "{}",
+        cluster.risks(add)
+    );
+    assert_eq!(cluster.deleted().risks(add), "orders no-quorum");
+}
+
+#[test]
 fn the_outdated_configuration_of_a_replica_does_not_make_a_keyspace_lost() {
     let cluster = Cluster::new("aaabc").with_orders("a");
     let genesis = cluster.0.keyspaces[0].configurations[0].clone();

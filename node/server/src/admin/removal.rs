@@ -19,7 +19,7 @@ pub(crate) fn needed_by(default: &NodeStatus, directory: &KeyspaceDirectory) -> 
     let keyspaces = directory.all().into_iter().filter_map(|(log, entry)| {
         let is_retired = match entry {
             Ok(open) => open.requests.status().may_stop.is_some(),
-            Err(UnservedReason::Opening) => false,
+            Err(UnservedReason::Opening | UnservedReason::Leaving) => false,
             Err(_) => return None,
         };
         Some(LocalReplica { log, is_retired })

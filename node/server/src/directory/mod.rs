@@ -48,6 +48,9 @@ pub enum UnservedReason {
     /// This node is not a member; other nodes serve the keyspace.
     #[error("this node is not among its members")]
     NotMember,
+    /// This node is no longer a member, but its replica votes until the previous configuration is retired (S7).
+    #[error("this node is not among its members")]
+    Leaving,
     /// The keyspace is placed in other regions than this node's.
     #[error("it is placed in {}, on the nodes {}", .regions.join(", "), .nodes.join(", "))]
     PlacedElsewhere {

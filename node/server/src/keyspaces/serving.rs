@@ -111,7 +111,7 @@ async fn serve_until_retired(
     left_out: watch::Receiver<bool>,
 ) {
     let set_served =
-        |is_served: bool| directory.put(name, is_served.then(|| open.clone()).ok_or(UnservedReason::NotMember));
+        |is_served: bool| directory.put(name, is_served.then(|| open.clone()).ok_or(UnservedReason::Leaving));
     wait_until_retired(&open.requests, left_out, set_served).await;
 }
 

@@ -96,7 +96,8 @@ impl Keyspace {
                 ..member.clone()
             };
         };
-        let is_same_disk = self.disks.get(&member.node.0) == Some(&(present.incarnation.0, member.incarnation.0));
+        // The catalogue may already have a newer disk than the configuration of `default` that the caller has.
+        let is_same_disk = self.disk_of(present) >= Some(member.incarnation);
         Member {
             incarnation: if is_same_disk { present.incarnation } else { later },
             client_url: present.client_url.clone(),
@@ -216,6 +217,8 @@ mod tests {
         keyspace.admit(&followed, Some(&replaced));
         let again = keyspace.target_configuration(&followed, &replaced).expect("safe");
         assert!(again.is_same(&followed), "{again:?}");
+        let from_stale_view = keyspace.target_configuration(&followed, &cluster).expect("safe");
+        assert!(from_stale_view.is_same(&followed), "{from_stale_view:?}");
     }
 
     #[test]
