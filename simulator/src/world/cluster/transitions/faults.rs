@@ -31,7 +31,7 @@ impl Cluster {
     pub(super) fn inject_step_fault(&mut self, target: NodeIndex, random: &mut Random) -> CheckResult {
         let (all, now) = (NodeSet::first(self.nodes.len() as u8), self.now);
         let some = NodeSet::from_bits(random.next_u64()) & all;
-        match random.below(34) {
+        match random.below(37) {
             0..5 => {
                 let kind = *random.pick(FAULT_KINDS);
                 self.trace
@@ -71,12 +71,23 @@ impl Cluster {
                     return self.change_member(target, random);
                 }
             }
+            31..34 => return self.cut_power(*random.pick(&[all, all, some | target.set()])),
             _ => {
                 self.trace.line(|| format!("{now:?} all links heal"));
                 self.filters.clear();
             }
         }
         Ok(())
+    }
+
+    /// Restarts these machines at the same moment, so that no process or message remembers what their disks lack.
+    fn cut_power(&mut self, machines: NodeSet) -> CheckResult {
+        for host in machines.iter().map(NodeIndex) {
+            self.tally.faults.hit(Fault::Crash);
+            self.crash(host)?;
+            NodeIndex::all(self.nodes.len()).for_each(|peer| self.network.reset(host, peer));
+        }
+        machines.iter().try_for_each(|host| self.restart(NodeIndex(host)))
     }
 
     /// Returns `target` and as few other nodes as it needs to make progress in some configuration that it knows.
