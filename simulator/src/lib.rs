@@ -40,6 +40,7 @@ pub use mutant::{
     MUTANTS, Mutant, MutantKill, MutantResult, RecordedKill, book, book_file, entries, record, recorded,
 };
 pub use paxos::MUTANTS_ENABLED;
+pub use plan::keyspaces::ControlFeature;
 pub use plan::reduction::{ParseReductionError, Reduction};
 pub use plan::shrink::{ShrunkFailure, shrink};
 pub use plan::swarm::Plan;

@@ -1,47 +1,31 @@
-//! Whole runs with keyspaces, in which nodes lose disks and directories, and are removed and added again, and
-//! in which placements change.
+//! Whole runs of the control plane: members, labels, goals, placements, permits, self-join and deletion, while nodes
+//! lose their disks and get old ones back.
 
-use simulator::{CoveragePoint, Plan, RunCounters, run};
+use simulator::{ControlFeature, CoveragePoint, Plan, RunCounters, run};
 
-/// The number of seeds in the smoke test. `simulate --keyspaces --seeds 0..60` runs the same ones.
-const SMOKE_SEEDS: u64 = 60;
-/// The same for `simulate --placements`.
-const PLACEMENT_SEEDS: u64 = 30;
+/// The number of seeds in the smoke test. `simulate --keyspaces --seeds 0..120` runs the same ones.
+const SMOKE_SEEDS: u64 = 120;
 
 #[test]
 fn seeds_with_keyspaces_pass_and_hit_the_coverage_points() {
     let mut tally = RunCounters::default();
+    let mut has_adapted_with_local_reads = false;
     for seed in 0..SMOKE_SEEDS {
-        match run(&Plan::new(seed).with_keyspaces()) {
-            Ok(summary) => tally.merge(&summary.tally),
-            Err(failure) => panic!("{failure}"),
-        }
+        let summary = run(&Plan::new(seed).with_keyspaces()).unwrap_or_else(|failure| panic!("{failure}"));
+        let has = |point| summary.tally.coverage.get(point) > 0;
+        has_adapted_with_local_reads |= has(CoveragePoint::AdaptedToLoss) && has(CoveragePoint::LocalRead);
+        tally.merge(&summary.tally);
     }
-    // This coverage point is too rare for the smoke test: it needs a lagging leader just after another leader has made
-    // a change. The mutant of the corresponding rule covers it with a recorded seed.
-    let rare = [CoveragePoint::FollowRefused];
+    assert!(has_adapted_with_local_reads, "no run adapted with local reads");
+    // A run that loses its cluster checks no recovery, so that must stay an exception.
+    assert!(tally.coverage.get(CoveragePoint::ClusterLost) <= SMOKE_SEEDS / 20);
+    // A refusal to follow needs a lagging leader just after another leader has made a change. The mutant of that rule
+    // covers it with a recorded seed.
+    let rare = [CoveragePoint::FollowRefused, CoveragePoint::ClusterLost];
     for seen in CoveragePoint::OF_KEYSPACES.iter().filter(|seen| !rare.contains(seen)) {
         assert!(
             tally.coverage.get(*seen) > 0,
             "in {SMOKE_SEEDS} seeds it never happened that {}",
-            seen.name()
-        );
-    }
-}
-
-#[test]
-fn seeds_with_placements_pass_and_hit_the_coverage_points() {
-    let mut tally = RunCounters::default();
-    for seed in 0..PLACEMENT_SEEDS {
-        match run(&Plan::new(seed).with_placements()) {
-            Ok(summary) => tally.merge(&summary.tally),
-            Err(failure) => panic!("{failure}"),
-        }
-    }
-    for seen in CoveragePoint::OF_PLACEMENTS {
-        assert!(
-            tally.coverage.get(*seen) > 0,
-            "in {PLACEMENT_SEEDS} seeds it never happened that {}",
             seen.name()
         );
     }
@@ -61,7 +45,7 @@ fn a_seed_with_keyspaces_that_once_failed_holds() {
 /// and campaigned with a ballot below the previous leader's. Its erased incarnation had already used that ballot (L1).
 #[test]
 fn ballots_do_not_go_back_after_a_move_to_new_voters() {
-    if let Err(failure) = run(&Plan::new(5_677).with_placements()) {
+    if let Err(failure) = run(&Plan::new(5_677).with_keyspaces_and(&[ControlFeature::Placements])) {
         panic!("{failure}");
     }
 }

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, bail};
 use clap::Args;
-use simulator::{Mutant, Plan, Property, Reduction};
+use simulator::{ControlFeature, Mutant, Plan, Property, Reduction};
 
 /// Options that modify the plan of a seed.
 #[derive(Args, Clone)]
@@ -10,7 +10,7 @@ pub(super) struct PlanOptions {
     /// Enable this mutant on every node.
     #[arg(long, value_name = "NAME", value_parser = parse_mutant)]
     mutant: Option<Mutant>,
-    /// Give the nodes several keyspaces, each with a log of its own.
+    /// Give the nodes several keyspaces, each with a log of its own, and run the control plane.
     #[arg(long)]
     keyspaces: bool,
     /// Like --keyspaces, and change their placements in all runs.
@@ -19,8 +19,8 @@ pub(super) struct PlanOptions {
     /// Enable local reads in all runs, instead of a quarter of them.
     #[arg(long)]
     read_everywhere: bool,
-    /// Set survival goals in all runs whose nodes can meet one.
-    #[arg(long, conflicts_with_all = ["keyspaces", "placements"])]
+    /// Like --keyspaces, and set survival goals in all runs.
+    #[arg(long)]
     goals: bool,
     /// Check only the property whose name starts with this prefix (for example I1).
     #[arg(long, value_name = "PROPERTY", value_parser = parse_property)]
@@ -37,12 +37,15 @@ impl PlanOptions {
     /// Returns the plan of `seed` with these options applied.
     pub(super) fn plan(&self, seed: u64) -> Plan {
         let plan = Plan::new(seed).with_mutant(self.mutant);
-        let plan = if self.placements {
-            plan.with_placements()
-        } else if self.keyspaces {
-            plan.with_keyspaces()
-        } else if self.mutant.is_none() && !self.goals {
-            plan.with_occasional_placements()
+        let required = [
+            self.placements.then_some(ControlFeature::Placements),
+            self.goals.then_some(ControlFeature::Goals),
+        ];
+        let required = Vec::from_iter(required.into_iter().flatten());
+        let plan = if self.keyspaces || !required.is_empty() {
+            plan.with_keyspaces_and(&required)
+        } else if self.mutant.is_none() {
+            plan.with_occasional_keyspaces()
         } else {
             plan
         };
@@ -51,7 +54,6 @@ impl PlanOptions {
         } else {
             plan
         };
-        let plan = if self.goals { plan.with_goals() } else { plan };
         let plan = plan.reduced(&self.reduce);
         let plan = self.only.into_iter().fold(plan, Plan::checking_only);
         self.ignore.iter().fold(plan, |plan, ignored| plan.ignoring(*ignored))

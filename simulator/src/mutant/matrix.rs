@@ -225,7 +225,9 @@ impl CatalogueEntry {
                 }
             }
             row.hits += Mutant::hits();
-            if self.violated_property().is_none() && !matches!(mutant, Mutant::Core(_) | Mutant::Store(_)) {
+            if self.violated_property().is_none()
+                && !matches!(mutant, Mutant::Core(_) | Mutant::Store(_) | Mutant::Control(_))
+            {
                 // The simulator's own mutants are active in every run, and have no hit counter.
                 row.hits += 1;
             }

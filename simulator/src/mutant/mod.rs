@@ -17,6 +17,7 @@ pub use catalogue::{
 pub use error::CatalogueError;
 pub use matrix::{MutantKill, MutantResult, RecordedKill, record, recorded};
 
+use control::mutant::ControlMutant;
 use storage::machine::mutant::StorageMutant;
 
 /// A deliberate bug that is enabled on every node of a run.
@@ -71,6 +72,8 @@ pub enum Mutant {
     Core(paxos::mutant::Mutant),
     /// A mutant of the state machine.
     Store(StorageMutant),
+    /// A mutant of the control plane.
+    Control(ControlMutant),
 }
 
 /// The mutants that the simulator itself implements, each with its name and the rule that it breaks.
@@ -111,12 +114,13 @@ impl Mutant {
         let inner = paxos::MUTANTS_ENABLED.then(|| {
             let core = paxos::mutant::Mutant::ALL.iter().copied().map(Mutant::Core);
             core.chain(StorageMutant::ALL.iter().copied().map(Mutant::Store))
+                .chain(ControlMutant::ALL.iter().copied().map(Mutant::Control))
         });
         let border = MUTANTS.iter().map(|(_, mutant, _)| *mutant);
         border.chain(inner.into_iter().flatten())
     }
 
-    /// Enables this mutant, or none, in the core and the state machine on the current thread.
+    /// Enables this mutant, or none, in the core, the state machine and the control plane on the current thread.
     pub(crate) fn enable(mutant: Option<Mutant>) {
         #[cfg(feature = "mutants")]
         {
@@ -128,18 +132,22 @@ impl Mutant {
                 Some(Mutant::Store(slip)) => Some(slip),
                 _ => None,
             });
+            control::mutant::set(match mutant {
+                Some(Mutant::Control(control)) => Some(control),
+                _ => None,
+            });
         }
         #[cfg(not(feature = "mutants"))]
         assert!(
-            !matches!(mutant, Some(Mutant::Core(_) | Mutant::Store(_))),
-            "build the simulator with `--features mutants` to use mutants of the core or the state machine"
+            !matches!(mutant, Some(Mutant::Core(_) | Mutant::Store(_) | Mutant::Control(_))),
+            "build the simulator with `--features mutants` to use this mutant"
         );
     }
 
     /// Returns how often the mutated code has run on this thread since the last [`enable`](Mutant::enable).
     pub(crate) fn hits() -> u64 {
         #[cfg(feature = "mutants")]
-        let hits = paxos::mutant::hits() + storage::machine::mutant::hits();
+        let hits = paxos::mutant::hits() + storage::machine::mutant::hits() + control::mutant::hits();
         #[cfg(not(feature = "mutants"))]
         let hits = 0;
         hits
@@ -151,6 +159,7 @@ impl Mutant {
         match self {
             Mutant::Core(core) => core.name(),
             Mutant::Store(slip) => slip.name(),
+            Mutant::Control(control) => control.name(),
             border => border.table_entry().map_or("?", |(name, ..)| name),
         }
     }
@@ -168,6 +177,7 @@ impl Mutant {
         match self {
             Mutant::Core(core) => core.rule(),
             Mutant::Store(slip) => slip.rule(),
+            Mutant::Control(control) => control.rule(),
             border => border.table_entry().map_or("?", |(.., rule)| rule),
         }
     }

@@ -69,6 +69,14 @@ counted! {
     }
 }
 
+impl FaultKind {
+    /// Returns whether the fault loses or corrupts data that was synced.
+    pub(crate) fn loses_synced_data(self) -> bool {
+        use FaultKind::{BitRot, LostState, OldDisk, OldState, Wipe};
+        matches!(self, BitRot | Wipe | OldState | LostState | OldDisk)
+    }
+}
+
 /// Decides when faults occur, and gives each its own random stream.
 pub(crate) struct FaultScheduler {
     streams: Vec<Random>,

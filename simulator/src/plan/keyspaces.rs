@@ -1,92 +1,178 @@
-//! The part of a plan that concerns keyspaces and their placement.
+//! The part of a plan that concerns keyspaces and the control plane.
 
 use std::collections::BTreeSet;
 
-use quorum::{Configuration, SystemSpec};
+use control::controller::ControllerTimings;
+use control::replicas::ReplicaTimings;
+use quorum::goal::AdaptTimings;
+use quorum::{Configuration, Epoch, Member, Proposal, SystemSpec};
 
 use crate::mutant::Mutant;
-use crate::plan::membership::members;
+use crate::plan::fault_scheduler::FaultKind;
+use crate::plan::membership::{configuration, members};
 use crate::plan::swarm::Plan;
 use crate::random::{Random, RandomStream};
 
-/// Lower seeds have placements only on request, because tests rely on them as a fixed sample that reaches rare events.
-const FIRST_SEED_WITH_PLACEMENTS: u64 = 2_000;
-/// In a run with keyspaces, a seed has placements if `seed % 4` is one of these values. No seed of a regression test
-/// with keyspaces has such a remainder.
-const RESIDUES_WITH_KEYSPACES: [u64; 2] = [2, 3];
-/// In a run without options, a seed has keyspaces with placements if `seed % 16` is this value. No seed of a regression
-/// test has this remainder.
-const RESIDUE_WITHOUT_OPTIONS: u64 = 7;
+/// In a run without options, a seed has keyspaces if `seed % 8` is this value.
+const RESIDUE_WITH_KEYSPACES: u64 = 7;
 /// In a run with keyspaces, nodes are often removed while they are down if `seed % 5` is this value.
 const RESIDUE_WITH_OFFLINE_REMOVALS: u64 = 4;
-/// Such a run has at least this many events, so that the removal completes during the faults.
-const OFFLINE_REMOVAL_EVENTS: u64 = 30_000;
-/// For the same reason, faults of one kind are on average at least this many election timeouts apart.
+/// In such a run, faults of one kind are on average at least this many election timeouts apart, so that the removal
+/// completes during the faults.
 const OFFLINE_REMOVAL_FAULT_TIMEOUTS: u32 = 128;
+/// The minimum length of the fault phase. One command and its consequences take about a thousand events.
+const MIN_EVENTS: u64 = 30_000;
+/// The largest window in most runs, because every change of a configuration fills one.
+const SMALL_WINDOW: u32 = 8;
 
-/// How the administrator and the leaders of a run use placements (S5 to S8). Times are in rounds of the supervisors.
-#[derive(Copy, Clone, Debug)]
-pub(crate) struct PlacementPlan {
-    /// The mean time between two placements of a keyspace.
-    pub(crate) placement_interval: u64,
-    /// The mean time that a leader waits before its next step of a move.
-    pub(crate) step_interval: u64,
+/// A feature of the control plane that a run may use.
+#[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ControlFeature {
+    /// Members are added, removed, promoted, demoted and replaced.
+    Members,
+    /// Members get other regions and zones.
+    Labels,
+    /// Logs get other quorum systems.
+    Systems,
+    /// Keyspaces are placed in regions.
+    Placements,
+    /// Logs get survival goals and home regions.
+    Goals,
+    /// Keyspaces are deleted, undeleted and purged.
+    Deletion,
+    /// Nodes request maintenance permits, and restart.
+    Permits,
+    /// Nodes with empty disks join and promote themselves.
+    SelfJoin,
 }
 
-impl PlacementPlan {
-    /// Generates the settings of a run with keyspaces, if its seed has placements.
-    fn for_plan(plan: &Plan) -> Option<PlacementPlan> {
-        let is_drawn = plan.seed >= FIRST_SEED_WITH_PLACEMENTS && RESIDUES_WITH_KEYSPACES.contains(&(plan.seed % 4));
-        (is_drawn && plan.mutant.is_none()).then(|| PlacementPlan::draw(plan))
-    }
+impl ControlFeature {
+    /// All features.
+    pub const ALL: &[ControlFeature] = &[
+        ControlFeature::Members,
+        ControlFeature::Labels,
+        ControlFeature::Systems,
+        ControlFeature::Placements,
+        ControlFeature::Goals,
+        ControlFeature::Deletion,
+        ControlFeature::Permits,
+        ControlFeature::SelfJoin,
+    ];
 
-    fn draw(plan: &Plan) -> PlacementPlan {
-        let random = &mut Random::new(plan.seed, RandomStream::Placements);
-        PlacementPlan {
-            placement_interval: random.magnitude(8, 64),
-            step_interval: random.between(1, 4),
+    /// Returns the features of the runs that test a mutant, or `None` if it needs no keyspaces.
+    pub(super) fn for_mutant(mutant: Mutant) -> Option<&'static [ControlFeature]> {
+        use ControlFeature::{Goals, Members, Permits, Placements};
+        match mutant.rule() {
+            "S5" | "S6" | "S7" | "S8" => Some(&[Placements]),
+            rule if rule.starts_with('S') => Some(&[Members]),
+            rule if rule.starts_with('G') => Some(&[Goals, Permits]),
+            rule if rule.starts_with(['M', 'V']) => Some(ControlFeature::ALL),
+            _ => None,
+        }
+    }
+}
+
+/// How a run uses the control plane. Intervals are means, in rounds of the controllers.
+#[derive(Clone, Debug)]
+pub(crate) struct ControlPlan {
+    /// The time between two commands of the administrator.
+    pub(crate) command_interval: u64,
+    /// The time between two steps of a leader.
+    pub(crate) step_interval: u64,
+    pub(crate) controller_timings: ControllerTimings,
+    pub(crate) replica_timings: ReplicaTimings,
+}
+
+impl ControlPlan {
+    pub(crate) fn draw(plan: &Plan) -> ControlPlan {
+        let random = &mut Random::new(plan.seed, RandomStream::Goals);
+        let timeout = plan.tuning.election_timeout;
+        let back_after = timeout * random.magnitude(1, 8) as u32;
+        ControlPlan {
+            command_interval: random.magnitude(2, 32),
+            step_interval: *random.pick(&[1, 1, 2, 3]),
+            controller_timings: ControllerTimings {
+                adapt: AdaptTimings {
+                    lost_after: timeout * random.between(1, 3) as u32,
+                    back_after,
+                    longest_back_after: back_after * 4,
+                },
+                step_interval: plan.tuning.heartbeat_interval,
+                retry_interval: timeout,
+                transfer_wait: timeout * 3,
+            },
+            replica_timings: ReplicaTimings {
+                retry_interval: timeout,
+                grace_period: timeout * random.magnitude(16, 1024) as u32,
+                save_interval: timeout * 4,
+            },
         }
     }
 }
 
 impl Plan {
-    /// Adds keyspaces to the plan, each with its own log. For some seeds, their placements change.
+    /// Adds keyspaces, each with its own log. A third of the seeds use all features of the control plane, and the others
+    /// a random selection.
     #[must_use]
-    pub fn with_keyspaces(mut self) -> Plan {
-        self.keyspaces = 1 + self.seed as usize % 2;
-        self.placements = self.placements.or_else(|| PlacementPlan::for_plan(&self));
-        let mut proposal = self.configuration.proposal().clone();
-        proposal.system = SystemSpec::Majority;
-        if self.placements.is_some() && self.regions().len() == 1 {
-            // A placement needs regions to choose from.
-            proposal.members = members(self.nodes(), 2);
-        }
-        self.configuration = Configuration::new(proposal).expect("a majority is valid for any members");
-        if self.has_offline_removals() {
-            self.events = self.events.max(OFFLINE_REMOVAL_EVENTS);
-            for mean in self.faults.every.values_mut() {
-                *mean = (*mean).max(self.tuning.election_timeout * OFFLINE_REMOVAL_FAULT_TIMEOUTS);
-            }
-        }
-        // Disk faults and membership changes affect all logs together, so they are injected for the whole machine.
-        self.without_disk_loss()
+    pub fn with_keyspaces(self) -> Plan {
+        self.with_keyspaces_and(&[])
     }
 
-    /// Adds keyspaces whose placements change, whatever the seed.
+    /// Like [`Plan::with_keyspaces`], but the selection includes `required`.
     #[must_use]
-    pub fn with_placements(mut self) -> Plan {
-        self.placements = Some(PlacementPlan::draw(&self));
-        self.with_keyspaces()
+    pub fn with_keyspaces_and(self, required: &[ControlFeature]) -> Plan {
+        let random = &mut Random::new(!self.seed, RandomStream::Goals);
+        let mut features = ControlFeature::ALL.to_vec();
+        features.retain(|feature| random.chance(500) || self.seed.is_multiple_of(3) || required.contains(feature));
+        self.with_control_plane(&features)
     }
 
-    /// Adds keyspaces whose placements change, for one seed in sixteen.
+    /// Adds keyspaces for one seed in eight.
     #[must_use]
-    pub fn with_occasional_placements(self) -> Plan {
-        if self.seed >= FIRST_SEED_WITH_PLACEMENTS && self.seed % 16 == RESIDUE_WITHOUT_OPTIONS {
-            self.with_placements()
+    pub fn with_occasional_keyspaces(self) -> Plan {
+        if self.seed % 8 == RESIDUE_WITH_KEYSPACES {
+            self.with_keyspaces()
         } else {
             self
         }
+    }
+
+    /// Adds keyspaces, and uses exactly these features of the control plane.
+    pub(super) fn with_control_plane(mut self, features: &[ControlFeature]) -> Plan {
+        let random = &mut Random::new(self.seed, RandomStream::Placements);
+        (self.keyspaces, self.features) = (random.between(1, 2) as usize, features.to_vec());
+        let window = self.configuration.proposal().alpha;
+        let window = if random.chance(900) {
+            window.min(SMALL_WINDOW)
+        } else {
+            window
+        };
+        let regions = match self.regions().len() {
+            // Placements and goals need regions to choose from.
+            1 if random.chance(800) => 3,
+            regions => regions,
+        };
+        self.configuration = draw_genesis(random, members(self.nodes(), regions), window);
+        self.events = self.events.max(MIN_EVENTS);
+        // With more load or more faults, few commands would finish.
+        self.load.think = (self.load.think).max(self.tuning.heartbeat_interval * self.load.clients as u32);
+        self.load.timeout = self.load.timeout.max(self.tuning.election_timeout * 4);
+        let (factor, has_offline_removals) = (*random.pick(&[1, 4, 16]), self.has_offline_removals());
+        for mean in self.faults.every.values_mut() {
+            *mean *= factor;
+            if has_offline_removals {
+                *mean = (*mean).max(self.tuning.election_timeout * OFFLINE_REMOVAL_FAULT_TIMEOUTS);
+            }
+        }
+        // Disk losses and membership changes affect all logs together, so they are injected for the whole machine.
+        (self.faults.every).retain(|kind, _| !kind.loses_synced_data() && *kind != FaultKind::Change);
+        // The reference store does not know which commands of the control plane need no user.
+        self.client_leases.iter_mut().for_each(|leases| leases.users = false);
+        self
+    }
+
+    pub(crate) fn uses(&self, feature: ControlFeature) -> bool {
+        self.features.contains(&feature)
     }
 
     /// Returns whether nodes are often removed while they are down, and then start from an old disk (S3).
@@ -99,15 +185,21 @@ impl Plan {
     pub(crate) fn for_log(&self, log: usize) -> Plan {
         let mut plan = self.clone();
         plan.seed = self.seed.wrapping_add((log as u64) << 40);
-        if log > 0 && self.placements.is_some() {
-            plan.placed_genesis = plan.draw_placed_genesis();
+        if log > 0 {
+            let random = &mut Random::new(!plan.seed, RandomStream::Placements);
+            let Proposal { alpha, mut members, .. } = self.configuration.proposal().clone();
+            let regions = self.draw_regions(random);
+            if self.uses(ControlFeature::Placements) && !regions.is_empty() {
+                members.retain(|member| regions.contains(&member.region));
+            }
+            plan.keyspace_genesis = Some(draw_genesis(random, members, alpha));
         }
         plan
     }
 
     /// Returns the first configuration of this plan's log.
     pub(crate) fn genesis(&self) -> &Configuration {
-        self.placed_genesis.as_ref().unwrap_or(&self.configuration)
+        self.keyspace_genesis.as_ref().unwrap_or(&self.configuration)
     }
 
     /// Draws the regions of a placement. The set is empty for all nodes.
@@ -117,17 +209,23 @@ impl Plan {
         if chosen == all { BTreeSet::new() } else { chosen }
     }
 
-    /// Draws the first configuration of a keyspace that is created with a placement, or `None` if it starts on all
-    /// nodes.
-    fn draw_placed_genesis(&self) -> Option<Configuration> {
-        let regions = self.draw_regions(&mut Random::new(!self.seed, RandomStream::Placements));
-        let mut proposal = self.configuration.proposal().clone();
-        proposal.members.retain(|member| regions.contains(&member.region));
-        (!regions.is_empty()).then(|| Configuration::new(proposal).expect("a majority is valid for any members"))
-    }
-
     fn regions(&self) -> BTreeSet<String> {
         let members = self.configuration.members().iter();
         members.map(|member| member.region.clone()).collect()
     }
+}
+
+/// Draws the first configuration of a log. Most have majorities, because few other systems of so few nodes can lose a
+/// disk.
+fn draw_genesis(random: &mut Random, members: Vec<Member>, alpha: u32) -> Configuration {
+    if random.chance(400) {
+        return configuration(random, &members, alpha);
+    }
+    let proposal = Proposal {
+        epoch: Epoch(1),
+        alpha,
+        system: SystemSpec::Majority,
+        members,
+    };
+    Configuration::new(proposal).expect("a majority is valid for any members")
 }

@@ -9,14 +9,12 @@
 //! | [`leader_leases`], [`client_leases`] | leader leases and leadership transfers; client leases |
 //! | [`local_reads`] | local reads |
 //! | [`keyspaces`] | keyspaces and their placements |
-//! | [`goals`] | survival goals |
 //! | [`transitions`] | small clusters with faults at the steps of changes and elections |
 //! | [`reduction`], [`shrink`](mod@shrink) | removes parts of a plan, and searches for the smallest plan that still fails |
 
 pub(crate) mod client_leases;
 pub(crate) mod fault_scheduler;
 pub(crate) mod focus;
-pub(crate) mod goals;
 pub(crate) mod keyspaces;
 pub(crate) mod leader_leases;
 pub(crate) mod local_reads;

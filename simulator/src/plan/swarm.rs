@@ -13,8 +13,7 @@ use crate::mutant::Mutant;
 use crate::plan::client_leases::ClientLeasePlan;
 use crate::plan::fault_scheduler::FaultKind;
 use crate::plan::focus::FaultFocus;
-use crate::plan::goals::GoalPlan;
-use crate::plan::keyspaces::PlacementPlan;
+use crate::plan::keyspaces::ControlFeature;
 use crate::plan::leader_leases::LeaderLeasePlan;
 use crate::plan::local_reads::LocalReadPlan;
 use crate::plan::membership::{configuration, members};
@@ -43,8 +42,8 @@ pub struct Plan {
     pub(crate) omitted: BTreeSet<u64>,
     /// The first configuration of the cluster, which has all nodes.
     pub(crate) configuration: Configuration,
-    /// The first configuration of this log, if it is a keyspace that is created with a placement.
-    pub(crate) placed_genesis: Option<Configuration>,
+    /// The first configuration of this log, if it is that of a keyspace.
+    pub(crate) keyspace_genesis: Option<Configuration>,
     /// One-way delays by sender and receiver.
     pub(crate) delays: Vec<Vec<Duration>>,
     pub(crate) network: NetworkProfile,
@@ -64,12 +63,10 @@ pub struct Plan {
     pub(crate) local_reads: Option<LocalReadPlan>,
     /// The settings of the clients that hold leases, if there are any.
     pub(crate) client_leases: Option<ClientLeasePlan>,
-    /// The settings of survival goals, if the administrator sets any.
-    pub(crate) goals: Option<GoalPlan>,
     /// The number of keyspaces besides `default`, each with its own log.
     pub(crate) keyspaces: usize,
-    /// The settings of placements, if the administrator places the keyspaces.
-    pub(crate) placements: Option<PlacementPlan>,
+    /// The features of the control plane that a run with keyspaces uses.
+    pub(crate) features: Vec<ControlFeature>,
     /// Whether a disk may be rolled back while a message from the time of the restored contents is still in flight.
     /// Rule A10 assumes that this does not happen.
     pub(crate) restores_despite_old_messages: bool,
@@ -204,7 +201,7 @@ impl Plan {
             branches: None,
             omitted: BTreeSet::new(),
             configuration,
-            placed_genesis: None,
+            keyspace_genesis: None,
             delays,
             network: network_profile(random, jitter, election_timeout),
             disk,
@@ -222,9 +219,8 @@ impl Plan {
             leader_leases: LeaderLeasePlan::default(),
             local_reads: None,
             client_leases: None,
-            goals: None,
             keyspaces: 0,
-            placements: None,
+            features: Vec::new(),
             restores_despite_old_messages: false,
         };
         let backlog = &mut Random::new(seed, RandomStream::Backlog);
@@ -233,7 +229,6 @@ impl Plan {
         // If clocks drift beyond their bound, client leases may legitimately expire early (K1).
         plan.client_leases = ClientLeasePlan::new(seed, election_timeout).filter(|_| !plan.leader_leases.excess_drift);
         plan.local_reads = LocalReadPlan::for_plan(&plan);
-        plan.goals = GoalPlan::for_plan(&plan);
         if [8, 14].contains(&(seed % 16)) {
             FaultFocus::UnknownOutcomes.apply(&mut plan);
         }
@@ -250,8 +245,8 @@ impl Plan {
         if mutant.is_some() {
             // The recorded seeds were also found without disk rollbacks.
             self.faults.every.remove(&FaultKind::OldDisk);
-            // They were also found without client leases, local reads and goals.
-            (self.client_leases, self.local_reads, self.goals) = (None, None, None);
+            // They were also found without client leases and local reads.
+            (self.client_leases, self.local_reads) = (None, None);
         }
         if let Some(mutant) = mutant {
             self.controls_leadership = matches!(mutant.rule(), "E11" | "E12" | "E13");
@@ -263,16 +258,10 @@ impl Plan {
             favour.apply(&mut self);
         }
         self.mutant = mutant;
-        if mutant.is_some_and(|mutant| matches!(mutant.rule(), "S5" | "S6" | "S7" | "S8")) {
-            return self.with_placements();
+        match mutant.and_then(ControlFeature::for_mutant) {
+            Some(features) => self.with_control_plane(features),
+            None => self,
         }
-        if mutant.is_some_and(|mutant| mutant.rule().starts_with('S')) {
-            return self.with_keyspaces();
-        }
-        if mutant.is_some_and(|mutant| mutant.rule().starts_with('G')) {
-            return self.with_goals();
-        }
-        self
     }
 
     /// Disables all checks except this property's. This shows what the check detects when no other check fails first.
@@ -292,17 +281,9 @@ impl Plan {
     /// Disables the faults that lose synced data, because the TLA+ model has no such disks.
     #[must_use]
     pub(crate) fn without_disk_loss(mut self) -> Plan {
-        for kind in [
-            FaultKind::BitRot,
-            FaultKind::Wipe,
-            FaultKind::OldState,
-            FaultKind::LostState,
-            FaultKind::OldDisk,
-        ] {
-            self.faults.every.remove(&kind);
-        }
+        self.faults.every.retain(|kind, _| !kind.loses_synced_data());
         self.faults.every.remove(&FaultKind::Change);
-        (self.client_leases, self.goals) = (None, None);
+        self.client_leases = None;
         // The model has no snapshots either, so never trim a slot that a member may need.
         (self.tuning.max_log_slots, self.tuning.max_log_bytes) = (u64::MAX, u64::MAX);
         self

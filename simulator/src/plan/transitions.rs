@@ -85,7 +85,6 @@ impl Plan {
             leader_leases: LeaderLeasePlan::default(),
             local_reads: None,
             client_leases: random.chance(100).then(|| ClientLeasePlan::focused(ELECTION_TIMEOUT)),
-            goals: None,
             ..base
         };
         if plan.keeps_majorities() {

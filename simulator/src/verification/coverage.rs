@@ -236,12 +236,8 @@ counted! {
         AdaptedToLoss = "the weights were adapted to lost nodes",
         /// A leader changed the weights because lost nodes were back.
         AdaptedToReturn = "the weights were adapted to returned nodes",
-        /// A new leader found that its predecessor had adapted the weights to its loss.
-        LeaderCountedAsLost = "a leader inherited weights in which it counts as lost",
         /// The members changed, and the system was derived from the goal in the same change.
         MembersChangedUnderGoal = "the members changed under a survival goal",
-        /// A node was restarted with a maintenance permit while a goal was set.
-        MaintenanceUnderGoal = "a node was in maintenance under a survival goal",
         /// A configuration was retired.
         Retired = "a configuration was retired",
         /// A node that was no longer needed was shut down.
@@ -308,6 +304,30 @@ counted! {
         ReplicaErased = "a retired replica was erased",
         /// S8: a node that had erased its replica joined the keyspace again.
         ErasedNodeReturned = "a node returned to a keyspace that it had erased",
+        /// M1: a change of the cluster was refused only because of a keyspace.
+        RefusedForKeyspace = "a change was refused for a keyspace",
+        /// The administrator accepted that a log stops or cannot follow.
+        RiskAccepted = "a change was forced",
+        /// A member got another region or zone.
+        Relabelled = "a member was relabelled",
+        /// M5: a leader published a blocker that needs an administrator.
+        BlockerPublished = "a leader asked for an administrator",
+        /// V7: a node with an empty disk was admitted.
+        SelfJoined = "a node joined by itself",
+        /// V7: a new member promoted itself.
+        SelfPromoted = "a node promoted itself",
+        /// V3: a maintenance permit was refused.
+        PermitRefused = "a permit was refused",
+        /// V5: a node returned its permit after a restart.
+        PermitReturned = "a permit was returned",
+        /// A deleted keyspace was undeleted.
+        Undeleted = "a keyspace was undeleted",
+        /// S9: a node found that a deleted keyspace is due to be purged.
+        GracePeriodEnded = "the grace period of a deletion ended",
+        /// A node erased its replica of a purged keyspace.
+        PurgedReplicaErased = "a purged replica was erased",
+        /// `default` lost a quorum by an exception from M1, so the run had no recovery phase.
+        ClusterLost = "the cluster was lost to an accepted or unknowable risk",
     }
 }
 
@@ -344,18 +364,12 @@ counted! {
 }
 
 impl CoveragePoint {
-    /// The coverage points that only runs with survival goals can hit.
-    pub const OF_GOALS: &[CoveragePoint] = &[
+    /// The coverage points that only runs with several keyspaces can hit.
+    pub const OF_KEYSPACES: &[CoveragePoint] = &[
         CoveragePoint::GoalApplied,
         CoveragePoint::AdaptedToLoss,
         CoveragePoint::AdaptedToReturn,
-        CoveragePoint::LeaderCountedAsLost,
         CoveragePoint::MembersChangedUnderGoal,
-        CoveragePoint::MaintenanceUnderGoal,
-    ];
-
-    /// The coverage points that only runs with placements can hit.
-    pub const OF_PLACEMENTS: &[CoveragePoint] = &[
         CoveragePoint::CreatedWithPlacement,
         CoveragePoint::PlacedInOtherRegions,
         CoveragePoint::PlacedOnAllNodes,
@@ -366,10 +380,6 @@ impl CoveragePoint {
         CoveragePoint::ReplicaStopped,
         CoveragePoint::ReplicaErased,
         CoveragePoint::ErasedNodeReturned,
-    ];
-
-    /// The coverage points that only runs with several keyspaces can hit.
-    pub const OF_KEYSPACES: &[CoveragePoint] = &[
         CoveragePoint::KeyspaceJoined,
         CoveragePoint::KeyspaceRejoined,
         CoveragePoint::DiskReplaced,
@@ -377,6 +387,18 @@ impl CoveragePoint {
         CoveragePoint::DiskUnproven,
         CoveragePoint::MembersFollowed,
         CoveragePoint::FollowRefused,
+        CoveragePoint::RefusedForKeyspace,
+        CoveragePoint::RiskAccepted,
+        CoveragePoint::Relabelled,
+        CoveragePoint::BlockerPublished,
+        CoveragePoint::SelfJoined,
+        CoveragePoint::SelfPromoted,
+        CoveragePoint::PermitRefused,
+        CoveragePoint::PermitReturned,
+        CoveragePoint::Undeleted,
+        CoveragePoint::GracePeriodEnded,
+        CoveragePoint::PurgedReplicaErased,
+        CoveragePoint::ClusterLost,
     ];
 }
 

@@ -177,6 +177,13 @@ impl Ledger {
         sets.any(|set| old.is_phase2(set) && new.can_make_progress(all.minus(set)))
     }
 
+    /// Returns whether some nodes can elect `host` before slot `from`, but are no phase-1 quorum from there on.
+    pub(crate) fn needs_other_promises(&self, host: NodeIndex, from: Slot) -> bool {
+        let (old, new) = (self.quorums(Slot(from.0 - 1)), self.quorums(from));
+        let mut sets = (0..1 << self.nodes).map(|bits| NodeSet::from_bits(bits) | host.set());
+        old.leaders.contains(host.0) && sets.any(|set| old.is_phase1(set) && !new.is_phase1(set))
+    }
+
     /// Returns the quorums of the initial configuration.
     pub(crate) fn genesis(&self) -> &QuorumTable {
         &self.governing[0].quorums
@@ -302,8 +309,17 @@ impl Ledger {
         made || self.requested.iter().any(|(requested, _)| requested == configuration)
     }
 
-    /// Returns whether these nodes contain quorums of every configuration that is active or may still be chosen.
-    pub(crate) fn can_make_progress(&self, hosts: NodeSet) -> bool {
+    /// Returns the configurations that are active or may still be chosen.
+    pub(crate) fn possible(&self) -> impl Iterator<Item = &Configuration> {
+        self.possible_quorums().map(|(configuration, _)| configuration)
+    }
+
+    /// Returns whether these nodes contain a phase-2 quorum of any possible configuration.
+    pub(crate) fn could_commit(&self, hosts: NodeSet) -> bool {
+        self.possible_quorums().any(|(_, quorums)| quorums.is_phase2(hosts))
+    }
+
+    fn possible_quorums(&self) -> impl Iterator<Item = (&Configuration, &QuorumTable)> {
         let newest = self.newest().epoch();
         let last = self
             .governing
@@ -312,10 +328,14 @@ impl Ledger {
         let pending = self
             .requested
             .iter()
-            .filter(|(requested, _)| requested.epoch() > newest);
-        let mut all = last
-            .map(|each| (&each.configuration, &each.quorums))
-            .chain(pending.map(|(requested, quorums)| (requested, quorums)));
+            .filter(move |(requested, _)| requested.epoch() > newest);
+        last.map(|each| (&each.configuration, &each.quorums))
+            .chain(pending.map(|(requested, quorums)| (requested, quorums)))
+    }
+
+    /// Returns whether these nodes contain quorums of every possible configuration.
+    pub(crate) fn can_make_progress(&self, hosts: NodeSet) -> bool {
+        let mut all = self.possible_quorums();
         all.all(|(configuration, quorums)| quorums.can_make_progress(hosts & self.current_members(configuration)))
     }
 

@@ -9,9 +9,9 @@ use bytes::Bytes;
 use paxos::{Ballot, CommandId, Slot};
 use quorum::NodeId;
 use storage::machine::{
-    Command, CommandResult, Compare, CompareResult, CompareTarget, DeleteRange, DeleteRangeReply, KeyValue, KvError,
-    LeaseExpire, LeaseGrant, LeaseRevoke, LeaseTerm, Op, OpReply, OpResult, PlacementCommand, Put, PutReply, Range,
-    RangeReply, Reply, Revision, SortOrder, SortTarget, Txn, TxnReply,
+    Command, CommandResult, Compare, CompareResult, CompareTarget, DeleteRange, DeleteRangeReply, GoalCommand,
+    KeyValue, KvError, LeaseExpire, LeaseGrant, LeaseRevoke, LeaseTerm, Op, OpReply, OpResult, PlacementCommand, Put,
+    PutReply, Range, RangeReply, Reply, Revision, SortOrder, SortTarget, Txn, TxnReply,
 };
 
 use crate::verification::reference_keyspace::ReferenceKeyspace;
@@ -103,6 +103,8 @@ impl ReferenceStore {
         let result = if let Ok(command) = Command::decode(payload) {
             let allowed = self.users.authorize(command);
             allowed.and_then(|command| self.command(&command, slot))
+        } else if GoalCommand::decode(payload).is_some() {
+            Ok(Reply::Keyspace(None))
         } else {
             self.keyspace.place(slot, PlacementCommand::decode(payload)?)
         };
@@ -262,6 +264,7 @@ impl ReferenceStore {
                 Reply::Compact
             }
             Command::Auth(change) => return self.users.change(change).map(|()| Reply::Auth),
+            Command::Leave(_) => return Ok(Reply::Keyspace(None)),
             Command::Keyspace(change) => return self.keyspace.change(change),
             _ => return self.lease(command, slot),
         };

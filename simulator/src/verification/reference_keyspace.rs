@@ -1,5 +1,4 @@
-//! The part of the reference store that tracks what a keyspace follows (S4, S5). It keeps no catalogue of keyspaces to
-//! validate changes against, because the simulated supervisor requests only valid changes.
+//! The part of the reference store that tracks what a keyspace follows (S4, S5). It keeps no catalogue of keyspaces.
 
 use paxos::Slot;
 use quorum::Epoch;

@@ -8,8 +8,8 @@ use paxos::{Batch, CommandId, Configurations, Entry, Slot, Value};
 use quorum::{Configuration, NodeId};
 use storage::machine::watch::WatchHub;
 use storage::machine::{
-    AdoptedPlacement, CommandResult, GarbageCollector, GcLimits, Keyspaces, Lease, LeaseEvent, Reader, Revision,
-    StateMachine as Store,
+    AdoptedPlacement, CommandResult, GarbageCollector, GcLimits, GoalRecord, Keyspaces, Lease, LeaseEvent,
+    MaintenancePermits, Reader, Revision, StateMachine as Store,
 };
 use storage::tables::Tables;
 
@@ -153,6 +153,14 @@ impl SimulatedStateMachine {
     /// Returns the placement that this log has adopted.
     pub(crate) fn placement(&self) -> Option<Arc<AdoptedPlacement>> {
         self.reader.placement()
+    }
+
+    pub(crate) fn goal(&self) -> Option<Arc<GoalRecord>> {
+        self.reader.goal()
+    }
+
+    pub(crate) fn permits(&self) -> Arc<MaintenancePermits> {
+        self.reader.maintenance_permits()
     }
 
     /// Returns the underlying tables.

@@ -8,6 +8,7 @@ use quorum::{Configuration, Incarnation};
 use crate::verification::coverage::CrashPoint;
 use crate::world::client::InFlightOperation;
 use crate::world::clock::{Clock, TrueTime};
+use crate::world::cluster::control_requests::ControlRequests;
 use crate::world::cluster::event::NodeEvent;
 use crate::world::cluster::lease_clients::PendingTask;
 use crate::world::cluster::snapshots::SnapshotTransfers;
@@ -87,6 +88,7 @@ pub(crate) struct Process {
     /// and keyspaces.
     pub(crate) lessor: Lessor,
     pub(crate) tasks: BTreeMap<u64, PendingTask>,
+    pub(crate) control: ControlRequests,
     pub(crate) transfers: SnapshotTransfers,
     /// Whether the process believes that its disk has free space.
     pub(crate) may_write: bool,

@@ -5,6 +5,7 @@
 mod changes;
 mod client_leases;
 mod clients;
+mod control_plane;
 mod durability;
 mod goals;
 mod keyspaces;
@@ -98,6 +99,7 @@ pub const CATALOGUE: &[Chapter] = &[
     restores::MIGRATION,
     maintenance::MAINTENANCE,
     goals::GOALS,
+    control_plane::CONTROL_PLANE,
 ];
 
 /// Returns all entries, in the order of the chapters.

@@ -30,8 +30,8 @@ pub(crate) fn on_proposed(
     Ok(())
 }
 
-/// Checks a configuration that has taken effect.
-pub(crate) fn on_installed(configuration: &Configuration, survive: Survive) -> CheckResult {
+/// Checks that a configuration meets a goal.
+pub(crate) fn check_met(configuration: &Configuration, survive: Survive) -> CheckResult {
     let (epoch, system, members) = (configuration.epoch(), configuration.spec(), configuration.members());
     let those = |which: &dyn Fn(&Member) -> bool| -> NodeSet {
         let matching = (0..).zip(members).filter(|(_, member)| which(member));

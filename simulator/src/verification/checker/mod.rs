@@ -9,6 +9,7 @@ pub(crate) mod acknowledged;
 pub(crate) mod adoption;
 pub(crate) mod agreement;
 pub(crate) mod applied;
+pub(crate) mod assessment;
 pub(crate) mod ballots;
 pub(crate) mod bounds;
 pub(crate) mod chosen_stays;
@@ -115,6 +116,14 @@ counted! {
         Goal = "G1 the survival goal holds",
         /// G2: a change for a survival goal needs only members that vote now.
         GoalChange = "G2 a change for a goal has its quorums",
+        /// M1, V8: no admitted change takes a quorum from a log that is not purged, unless it names that risk.
+        QuorumKept = "M1 admitted changes keep all quorums",
+        /// M2: every refusal names a log that the change affects.
+        RefusalJustified = "M2 a refusal names an affected log",
+        /// M4: after the faults, ballots and epochs stop changing while the controllers keep running.
+        Stable = "M4 ballots and epochs stop changing",
+        /// M5: each log reaches its target, or publishes a blocker whose remedy lets it.
+        TargetReached = "M5 each log reaches its target",
     }
 }
 

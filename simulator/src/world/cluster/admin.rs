@@ -32,7 +32,7 @@ impl Cluster {
         else {
             return Ok(());
         };
-        let configuration = self.random_configuration(host, &newest, random);
+        let configuration = self.random_configuration(&newest, random);
         let Some(configuration) = configuration.filter(|next| self.could_survive_damage(next)) else {
             return Ok(());
         };
@@ -52,7 +52,7 @@ impl Cluster {
     }
 
     /// Returns whether the nodes with intact disks could make progress in this configuration.
-    pub(crate) fn could_survive_damage(&self, configuration: &Configuration) -> bool {
+    pub(super) fn could_survive_damage(&self, configuration: &Configuration) -> bool {
         let whole = self.nodes_where(|node| !node.is_damaged() && !node.shut_down);
         self.oracle.ledger().could_make_progress(configuration, whole)
     }
@@ -109,13 +109,8 @@ impl Cluster {
         }
     }
 
-    /// Returns a random configuration that may follow `newest`. Under a goal, only its members are random.
-    fn random_configuration(
-        &mut self,
-        host: NodeIndex,
-        newest: &Configuration,
-        random: &mut Random,
-    ) -> Option<Configuration> {
+    /// Returns a random configuration that may follow `newest`.
+    fn random_configuration(&self, newest: &Configuration, random: &mut Random) -> Option<Configuration> {
         let mut members: Vec<Member> = newest.members().to_vec();
         if self.plan.targets_transitions() && random.chance(250) {
             // The old and the new quorums often do not intersect after such a change.
@@ -132,9 +127,6 @@ impl Cluster {
         let voters = members.iter().filter(|member| member.role.votes()).count();
         if !members.iter().any(|member| member.role.leads()) {
             return None;
-        }
-        if self.goals.is_set() {
-            return self.derive_for_members(host, newest, members);
         }
         let system = if random.chance(300) || self.plan.keeps_majorities() {
             newest.spec().clone()

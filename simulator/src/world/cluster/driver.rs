@@ -17,6 +17,7 @@ use crate::world::clock::TrueTime;
 use crate::world::disk::DiskJob;
 
 use super::Cluster;
+use super::control_requests::VOTE_CHECK;
 use super::event::{Event, NodeEvent};
 
 impl Cluster {
@@ -82,6 +83,7 @@ impl Cluster {
             NodeEvent::ConnectionLost { peer } => self.step(host, Input::Broken { node: peer.node() }),
             NodeEvent::PortClosed { peer } => self.on_port_closed(host, peer),
             NodeEvent::Task(wish) => self.on_task(host, wish),
+            NodeEvent::AnswerVoteChecks => self.answer_vote_checks(host),
             NodeEvent::CheckLeases => self.check_leases(host),
             NodeEvent::SetLocalReads { everywhere } => self.set_local_reads(host, everywhere),
         }
@@ -344,6 +346,10 @@ impl Cluster {
                     .line(|| format!("               {host} answers request {}: {outcome:?}", id.0));
                 self.on_answer(host, id, outcome)
             }
+            Output::Question(question) if question.text == VOTE_CHECK => {
+                self.accept_vote_check(host, &question);
+                Ok(())
+            }
             Output::Question(question) => {
                 self.answer_question(host, &question);
                 Ok(())
@@ -402,7 +408,11 @@ impl Cluster {
         self.trace
             .mix(id.0 << 2 | u64::from(matches!(outcome, Outcome::Read(_))));
         let told = matches!(outcome, Outcome::HandedOver(_) | Outcome::Stays(_));
-        if told || self.deliver_change_outcome(host, id, &outcome) || self.deliver_task_outcome(host, id, &outcome)? {
+        if told
+            || self.deliver_control_outcome(host, id, &outcome)
+            || self.deliver_change_outcome(host, id, &outcome)
+            || self.deliver_task_outcome(host, id, &outcome)?
+        {
             return Ok(());
         }
         if let Outcome::Read(slot) = outcome

@@ -59,6 +59,8 @@ pub(crate) enum NodeEvent {
     Task(TaskRequest),
     /// The process checks for expired client leases.
     CheckLeases,
+    /// The leader looks for vote checks that it can answer.
+    AnswerVoteChecks,
     /// The process learns from its state whether local reads are enabled.
     SetLocalReads { everywhere: bool },
 }
@@ -71,17 +73,6 @@ pub(crate) enum LinkChange {
     Degrade(Vec<(NodeIndex, NodeIndex)>),
     Improve(Vec<(NodeIndex, NodeIndex)>),
     Clog((NodeIndex, NodeIndex), TrueTime),
-}
-
-/// An event of a run with survival goals.
-#[derive(Copy, Clone, Debug)]
-pub(crate) enum GoalEvent {
-    /// The administrator sets a goal, changes the members, or begins maintenance.
-    Administer,
-    /// Every leader checks whether its quorum system should change.
-    Follow,
-    /// The maintenance permit ends.
-    EndMaintenance,
 }
 
 /// An entry of the schedule.
@@ -117,6 +108,4 @@ pub(crate) enum Event {
     ShutDown { host: NodeIndex },
     /// A node that was added again starts with an empty disk.
     Rejoin { host: NodeIndex },
-    /// An event of survival goals.
-    Goal(GoalEvent),
 }

@@ -1,6 +1,8 @@
 //! Runs [`LeadershipController`] on every node, while nodes are drained, slow or in maintenance and the home region
 //! moves. Two checks follow the recovery phase: leadership comes to rest (E13), and no leader gives way to a successor
 //! that lacks a quorum (E11).
+//!
+//! With keyspaces, the home region is in the log, and drains, permits and removals are those of the whole node.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,7 +10,9 @@ use std::time::Duration;
 use control::leadership::{LeadershipController, LeadershipView, NodeCondition, Speed, base_reluctance};
 use paxos::{Input, PREFERRED_SUCCESSOR, ReplicaRole, RequestId, Status};
 use quorum::NodeSet;
+use storage::machine::{Command, KeyspaceChange};
 
+use super::control_requests::LogRequest;
 use super::event::Event;
 use super::{Cluster, RunPhase};
 use crate::node_index::NodeIndex;
@@ -42,7 +46,7 @@ impl LeadershipState {
 
 impl Cluster {
     fn controls_leadership(&self) -> bool {
-        self.plan.controls_leadership && self.plan.keyspaces == 0 && !self.plan.targets_transitions()
+        (self.plan.controls_leadership || self.plan.keyspaces > 0) && !self.plan.targets_transitions()
     }
 
     /// Starts the controllers, if the plan has them.
@@ -62,7 +66,7 @@ impl Cluster {
         Some(self.nodes[host.index()].process.as_ref()?.replica.status())
     }
 
-    fn condition(&mut self, host: NodeIndex) -> Option<&mut NodeCondition> {
+    pub(crate) fn condition(&mut self, host: NodeIndex) -> Option<&mut NodeCondition> {
         let (_, condition) = self.leadership.processes.get_mut(&self.nodes[host.index()].boot()?)?;
         Some(condition)
     }
@@ -71,7 +75,7 @@ impl Cluster {
     pub(super) fn step_leadership(&mut self, host: NodeIndex) -> CheckResult {
         let interval = self.plan.tuning.election_timeout;
         self.schedule_in(interval, Event::Leadership { host });
-        if self.phase == RunPhase::Faults && self.leadership.random.chance(100) {
+        if self.phase == RunPhase::Faults && self.plan.controls_leadership && self.leadership.random.chance(100) {
             self.change_condition(host);
         }
         let node = &self.nodes[host.index()];
@@ -79,6 +83,9 @@ impl Cluster {
             return Ok(());
         };
         let LeadershipState { home, processes, .. } = &mut self.leadership;
+        if let Some(process) = node.process.as_ref().filter(|_| self.plan.keyspaces > 0) {
+            home.clone_from(&process.machine.keyspaces().home);
+        }
         let start = || (LeadershipController::new(interval, home), NodeCondition::default());
         let (controller, condition) = processes.entry(boot).or_insert_with(start);
         let (me, entries) = (
@@ -96,16 +103,13 @@ impl Cluster {
                 .iter()
                 .flat_map(|(_, configuration)| configuration.members())
                 .collect(),
-            is_default: false,
+            is_default: self.plan.keyspaces > 0 && self.plan.keyspace_genesis.is_none(),
         };
         let actions = controller.step(self.now.since(TrueTime::START), &view);
-        if let Some(region) = view
+        let new_home = view
             .replacement_home()
             .filter(|_| actions.reassign_home)
-            .map(str::to_owned)
-        {
-            *home = region;
-        }
+            .map(str::to_owned);
         if let Some(reluctance) = actions.reluctance {
             self.step(host, Input::Reluctance(reluctance));
         }
@@ -113,7 +117,16 @@ impl Cluster {
             let (id, to) = (RequestId::non_command(0), Some(PREFERRED_SUCCESSOR));
             self.step(host, Input::HandOver { id, to });
         }
-        self.drain(host)
+        self.drain(host)?;
+        match new_home {
+            Some(region) if self.plan.keyspaces > 0 => {
+                let command = Command::Keyspace(KeyspaceChange::Home { region });
+                self.submit(host, LogRequest::Propose(command.encode()))?;
+            }
+            Some(region) => self.leadership.home = region,
+            None => {}
+        }
+        Ok(())
     }
 
     /// Changes the condition of a node, or the home region.

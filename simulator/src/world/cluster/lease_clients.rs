@@ -24,6 +24,7 @@ use crate::world::clock::TrueTime;
 use crate::world::users;
 use crate::world::workload::OpId;
 
+use super::control_requests::LogResponse;
 use super::event::{Event, NodeEvent};
 use super::{Cluster, RunPhase};
 
@@ -65,8 +66,8 @@ pub(crate) enum TaskRequest {
     },
     /// Adds or removes a user, or enables or disables authentication.
     ChangeAuth(AuthChange),
-    /// A command from the keyspace supervisor or the administrator. They later look up the result by `number`.
-    Keyspace {
+    /// A command of the control plane, which later looks up the result by `number`.
+    Control {
         number: u64,
         payload: Bytes,
     },
@@ -159,7 +160,7 @@ impl Cluster {
             }),
             TaskRequest::Revoke { id } => Command::LeaseRevoke(LeaseRevoke { id: *id }),
             TaskRequest::ChangeAuth(change) => Command::Auth(change.clone()),
-            TaskRequest::Keyspace { payload, .. } => {
+            TaskRequest::Control { payload, .. } => {
                 if self.process(host).is_some() {
                     self.propose_task(host, payload.clone(), PendingTask { request, begun });
                 }
@@ -299,8 +300,11 @@ impl Cluster {
             boot,
             sequence: id.0,
         };
-        if let TaskRequest::Keyspace { number, .. } = request {
-            self.change_results.insert(number, false);
+        if let TaskRequest::Control { number, .. } = request {
+            process
+                .control
+                .responses
+                .insert(number, LogResponse::Answered(outcome.clone()));
         }
         match (request, outcome) {
             (TaskRequest::KeepAlive { id, ttl, sent }, Outcome::Told(answer)) => match &answer[..] {
@@ -333,15 +337,20 @@ impl Cluster {
         };
         let slot = self.oracle.effect(id);
         let held = slot.map(|slot| self.holders()(slot)).unwrap_or_default();
-        if let TaskRequest::Keyspace { number, .. } = request {
-            self.change_results.insert(number, told.result.is_ok());
+        if let TaskRequest::Control { number, .. } = request {
+            if let Some(process) = self.process(host) {
+                process
+                    .control
+                    .responses
+                    .insert(number, LogResponse::Applied(told.result.clone()));
+            }
             if told.result == Err(KvError::KeyspaceAhead) {
                 self.tally.coverage.hit(CoveragePoint::FollowRefused);
             }
             // Omit the reply's content from the comparison, because the reference store keeps no catalogue of
-            // keyspaces. So it cannot know either that a delayed creation finds the keyspace placed elsewhere.
+            // keyspaces and no permits. So it cannot know either whether a keyspace exists.
             let result = match &told.result {
-                Ok(_) | Err(KvError::KeyspaceExists) => Ok(Reply::Keyspace(None)),
+                Ok(_) | Err(KvError::KeyspaceExists | KvError::KeyspaceNotFound) => Ok(Reply::Keyspace(None)),
                 failed => failed.clone(),
             };
             let told = CommandResult {

@@ -18,6 +18,7 @@ use crate::world::machine::SimulatedStateMachine;
 use crate::world::node::Process;
 use crate::world::store::JournalContents;
 
+use super::control_requests::ControlRequests;
 use super::event::{Event, NodeEvent};
 use super::snapshots::SnapshotTransfers;
 use super::{Cluster, RunPhase};
@@ -135,6 +136,7 @@ impl Cluster {
             changes: BTreeSet::new(),
             lessor,
             tasks: BTreeMap::new(),
+            control: ControlRequests::default(),
             transfers: SnapshotTransfers::default(),
             may_write: true,
             wake: TrueTime(u64::MAX),

@@ -14,8 +14,7 @@ use paxos::Slot;
 use quorum::NodeSet;
 
 use crate::node_index::NodeIndex;
-use crate::plan::fault_scheduler::FaultKind;
-use crate::verification::checker::{CheckResult, ensure};
+use crate::verification::checker::{CheckResult, Violation, ensure};
 use crate::verification::coverage::CoveragePoint;
 use crate::verification::linearizable;
 use crate::world::client::{Client, InFlightOperation};
@@ -33,6 +32,13 @@ const MAX_SEARCH_STEPS: u64 = 30_000;
 const MAX_RECOVERY_EVENTS: u64 = 300_000;
 /// The number of election timeouts that recovery may take, in addition to the longest fault and request.
 const RECOVERY_ELECTION_TIMEOUTS: u32 = 200;
+
+/// The phase in which the running nodes contain no phase-2 quorum.
+pub(crate) struct NoQuorumPhase {
+    leases_end: TrueTime,
+    /// The time and the event at which the phase ends, once its check has begun.
+    limit: Option<(TrueTime, u64)>,
+}
 
 impl Cluster {
     /// Heals a live set and checks that it makes progress.
@@ -147,46 +153,47 @@ impl Cluster {
         farthest * 4 * chunks as u32
     }
 
-    /// In some runs, stops enough nodes that the rest contain no phase-2 quorum, and keeps the cluster running like
-    /// that for a while.
-    pub(super) fn run_no_quorum_phase(&mut self) -> CheckResult {
-        if self.plan.faults.every.contains_key(&FaultKind::Change) || self.goals.is_set() {
-            // Skip this phase, because a configuration change could alter the quorums during it.
-            return Ok(());
+    /// In some runs, stops enough nodes that the rest contain no phase-2 quorum of any possible configuration.
+    pub(crate) fn begin_no_quorum_phase(&mut self) -> Result<Option<NoQuorumPhase>, Violation> {
+        if self.plan.targets_transitions() {
+            // Recovery must begin directly after a step.
+            return Ok(None);
         }
         let mut few = self.nodes_where(|node| !node.is_damaged());
         let mut order: Vec<u8> = (0..self.nodes.len() as u8).collect();
         self.random.faults.shuffle(&mut order);
         for host in order {
-            if self.oracle.ledger().genesis().is_phase2(few) {
+            if self.oracle.ledger().could_commit(few) {
                 few = few.minus(NodeSet::single(host));
             }
         }
         if few.is_empty() || !self.random.faults.chance(200) {
-            return Ok(());
+            return Ok(None);
         }
         self.tally.coverage.hit(CoveragePoint::NoQuorumPhase);
         // A process that resumes now may still receive confirmations that were sent before this phase, so operations
         // may still complete for now.
         self.ops_before_no_quorum = u64::MAX;
         self.stop_faults(RunPhase::NoQuorum, few)?;
-        if let Some(lease) = self.plan.leader_leases.lease {
-            // Wait until existing leases have expired. On the slowest clock they last longer than their nominal
-            // duration.
-            let over = self.now + lease.duration * 3 / 2;
-            while self.now < over {
-                self.next()?;
-            }
+        // On the slowest clock, leases last longer than their nominal duration.
+        let lease = self.plan.leader_leases.lease.map(|lease| lease.duration * 3 / 2);
+        Ok(Some(NoQuorumPhase {
+            leases_end: self.now + lease.unwrap_or_default(),
+            limit: None,
+        }))
+    }
+
+    /// Returns whether the no-quorum phase goes on. Its check begins once the existing leases have expired.
+    pub(crate) fn continues(&mut self, phase: &mut NoQuorumPhase) -> bool {
+        if self.now < phase.leases_end {
+            return true;
         }
-        self.ops_before_no_quorum = self.ops;
-        let limit = (
-            self.now + self.plan.tuning.election_timeout * NO_QUORUM_ELECTION_TIMEOUTS,
-            self.trace.events() + MAX_NO_QUORUM_EVENTS,
-        );
-        while self.now < limit.0 && self.trace.events() < limit.1 {
-            self.next()?;
-        }
-        Ok(())
+        let (end, last_event) = *phase.limit.get_or_insert_with(|| {
+            self.ops_before_no_quorum = self.ops;
+            let end = self.now + self.plan.tuning.election_timeout * NO_QUORUM_ELECTION_TIMEOUTS;
+            (end, self.trace.events() + MAX_NO_QUORUM_EVENTS)
+        });
+        self.now < end && self.trace.events() < last_event
     }
 
     /// Checks that an operation that began in the no-quorum phase does not complete in it.

@@ -5,10 +5,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use paxos::{Input, MemberId, RequestId, RiskWaivers};
-use quorum::{Configuration, NodeSet};
-use storage::machine::{AdoptedPlacement, Keyspaces};
+use paxos::{Input, MemberId, Status, Time};
+use quorum::{Configuration, NodeId, NodeSet};
+use storage::machine::{AdoptedPlacement, GoalRecord, Keyspaces, MaintenancePermits};
 
 use crate::node_index::NodeIndex;
 use crate::verification::checker::placement::Adoption;
@@ -18,7 +17,6 @@ use crate::verification::ledger::Ledger;
 use crate::world::clock::TrueTime;
 use crate::world::node::DiskCopy;
 
-use super::lease_clients::TaskRequest;
 use super::{Cluster, RunPhase};
 
 /// The state of one log's running process, as visible to the other components of its node.
@@ -26,17 +24,32 @@ pub(crate) struct ProcessView {
     pub(crate) boot: u64,
     /// Whether the process is the leader and is in contact with a phase-2 quorum.
     pub(crate) leads: bool,
-    pub(crate) newest: Configuration,
-    /// Whether the previous configuration is not retired yet.
-    pub(crate) changing: bool,
-    /// R6: whether the process was told that it is no longer a member and may stop.
-    pub(crate) dismissed: bool,
-    /// A10: whether peers have confirmed that the disk was not rolled back.
-    pub(crate) trusted: bool,
+    /// The time on the process's clock.
+    pub(crate) now: Duration,
+    pub(crate) status: Status,
     /// Whether the state has applied every slot that the process knows to be chosen.
     pub(crate) has_applied_all: bool,
     pub(crate) keyspaces: Arc<Keyspaces>,
     pub(crate) placement: Option<Arc<AdoptedPlacement>>,
+    pub(crate) goal: Option<Arc<GoalRecord>>,
+    pub(crate) permits: Arc<MaintenancePermits>,
+}
+
+impl ProcessView {
+    pub(crate) fn newest(&self) -> &Configuration {
+        self.status.configurations.newest()
+    }
+
+    /// Returns whether the previous configuration is not retired yet.
+    pub(crate) fn is_changing(&self) -> bool {
+        self.status.configurations.entries().len() > 1
+    }
+
+    /// At a leader: returns whether a member has responded within this time.
+    pub(crate) fn has_heard(&self, node: NodeId, within: Duration) -> bool {
+        let mut members = self.status.members.iter();
+        members.any(|progress| progress.member.node == node && progress.heard < within)
+    }
 }
 
 impl Cluster {
@@ -76,14 +89,36 @@ impl Cluster {
         Some(ProcessView {
             boot: process.boot,
             leads: process.leads.is_some() && status.healthy,
-            newest: status.configurations.newest().clone(),
-            changing: status.configurations.entries().len() > 1,
-            dismissed: status.may_stop.is_some(),
-            trusted: status.trusted,
+            now: process.clock.read(self.now).since(Time::ZERO),
             has_applied_all: process.machine.applied() >= status.chosen,
             keyspaces: process.machine.keyspaces(),
             placement: process.machine.placement(),
+            goal: process.machine.goal(),
+            permits: process.machine.permits(),
+            status,
         })
+    }
+
+    /// Returns the nodes that believe that they lead.
+    pub(crate) fn leaders(&self) -> impl Iterator<Item = NodeIndex> {
+        NodeIndex::all(self.nodes.len()).filter(|host| self.nodes[host.index()].leads())
+    }
+
+    /// Returns the newest configuration that any running process knows.
+    pub(crate) fn newest_known(&self) -> Option<&Configuration> {
+        let processes = self.nodes.iter().filter_map(|node| node.process.as_ref());
+        let known = processes.map(|process| process.replica.configuration());
+        known.max_by_key(|configuration| configuration.epoch())
+    }
+
+    /// Returns whether a node's replica runs, or is about to be restarted after a crash.
+    pub(crate) fn is_open(&self, host: NodeIndex) -> bool {
+        !self.is_lost(host) && !self.nodes[host.index()].shut_down
+    }
+
+    /// Returns whether a node's data for this log is lost or outdated.
+    pub(crate) fn is_damaged(&self, host: NodeIndex) -> bool {
+        self.nodes[host.index()].cannot_run()
     }
 
     /// Returns the node's member ID in this log.
@@ -130,57 +165,9 @@ impl Cluster {
         self.oracle.filter(verdict)
     }
 
-    // ---- requests ----
-
-    /// Makes a node propose the command of a keyspace change, whose result is stored under `number`.
-    pub(crate) fn propose_keyspace_change(&mut self, host: NodeIndex, number: u64, payload: Bytes) -> CheckResult {
-        self.on_task(host, TaskRequest::Keyspace { number, payload });
-        self.drain(host)
-    }
-
-    /// Takes the result of the keyspace change `number`: whether it was applied, or `None` while it is pending.
-    pub(crate) fn take_change_result(&mut self, number: u64) -> Option<bool> {
-        self.change_results.remove(&number)
-    }
-
-    /// Makes a node request a configuration change. Returns the ID of the request.
-    pub(crate) fn reconfigure(
-        &mut self,
-        host: NodeIndex,
-        configuration: Configuration,
-        waivers: RiskWaivers,
-    ) -> Result<RequestId, Violation> {
-        let (now, timeout) = (self.now, self.plan.load.timeout);
-        self.tally.faults.hit(Fault::Change);
-        self.oracle.on_change_requested(&configuration);
-        let boot = self.nodes[host.index()].boot().unwrap_or_default();
-        let id = self.oracle.on_request(boot, None);
-        self.trace
-            .line(|| format!("{now:?} {host} asks for {:?}", configuration.proposal()));
-        if let Some(process) = self.process(host) {
-            process.changes.insert(id.0);
-            let input = Input::Reconfigure {
-                id,
-                configuration,
-                waivers,
-                deadline: process.clock.read(now) + timeout,
-            };
-            self.step(host, input);
-        }
-        self.drain(host)?;
-        Ok(id)
-    }
-
-    /// Returns whether this process is still waiting for the outcome of a configuration change.
-    pub(crate) fn awaits(&self, host: NodeIndex, boot: u64, id: RequestId) -> bool {
-        let process = self.nodes[host.index()].process.as_ref();
-        process.is_some_and(|process| process.boot == boot && process.changes.contains(&id.0))
-    }
-
-    /// Makes a leader transfer leadership to any other node.
-    pub(crate) fn transfer_leadership(&mut self, host: NodeIndex) -> CheckResult {
-        let id = RequestId::non_command(0);
-        self.step(host, Input::HandOver { id, to: None });
+    /// V6: tells a running process which nodes have a maintenance permit.
+    pub(crate) fn announce_permits(&mut self, host: NodeIndex, nodes: Vec<NodeId>) -> CheckResult {
+        self.step(host, Input::OnLeave(nodes));
         self.drain(host)
     }
 
@@ -208,10 +195,10 @@ impl Cluster {
 
     // ---- faults ----
 
-    /// Returns whether the log can tolerate the loss of this node's disk. Besides its votes, the node would lose the
-    /// watermarks that it remembers for other nodes' disks.
-    pub(crate) fn can_lose(&self, host: NodeIndex) -> bool {
-        self.can_spare(host) && self.may_forget(host)
+    /// Returns whether a node may start with an empty disk now. It would accept another node's undetected rollback, which
+    /// is outside the fault model, and it might complete a quorum in the phase that must have none.
+    pub(crate) fn may_start_empty(&self, host: NodeIndex) -> bool {
+        self.may_forget(host) && self.phase != RunPhase::NoQuorum
     }
 
     /// A10: returns whether this node may lose the disk watermarks that it remembers. It may not while another member

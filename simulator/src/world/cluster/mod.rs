@@ -8,7 +8,7 @@
 //! - [`requests`], [`lease_clients`]: the clients' operations and leases.
 //! - [`faults`], [`network`], [`disks`], [`port_hints`]: fault injection.
 //! - [`leader_leases`]: leader leases and leadership transfers.
-//! - [`admin`], [`goals`]: configuration changes, and survival goals.
+//! - [`admin`], [`control_requests`]: random configuration changes, and the requests of the control plane.
 //! - [`transitions`]: faults at the steps of changes and elections.
 //! - [`leadership`]: drains, slow nodes and home regions.
 //! - [`reports`]: checks of the nodes' verdicts about changes.
@@ -18,11 +18,11 @@
 
 mod admin;
 mod applier;
+pub(crate) mod control_requests;
 mod disks;
 mod driver;
 pub(crate) mod event;
 mod faults;
-mod goals;
 mod leader_leases;
 mod leadership;
 pub(crate) mod lease_clients;
@@ -39,7 +39,7 @@ mod requests;
 pub(crate) mod snapshots;
 mod transitions;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use paxos::{Input, MemberId, Slot};
@@ -73,7 +73,6 @@ use crate::world::tables::SimulatedTables;
 use crate::world::watcher::Watchers;
 
 use event::{Event, NodeEvent};
-use goals::GoalState;
 use lease_clients::LeaseClient;
 
 /// One random stream for each subsystem.
@@ -117,7 +116,6 @@ pub(crate) struct Cluster {
     /// The last lease ID that was used. The next field, `task_count`, counts the commands proposed for `TaskRequest`s.
     last_lease_id: i64,
     task_count: u64,
-    goals: GoalState,
     oracle: Oracle,
     random: RandomStreams,
     fault_scheduler: FaultScheduler,
@@ -144,8 +142,6 @@ pub(crate) struct Cluster {
     seen: VecDeque<(TrueTime, Slot)>,
     /// The highest slot that any node was told to apply.
     shown: Slot,
-    /// Whether each finished keyspace change was applied, by request number.
-    change_results: BTreeMap<u64, bool>,
     /// Only with a mutant: the time at which a resuming process last read its clock.
     read_early: Option<TrueTime>,
 }
@@ -216,7 +212,6 @@ impl Cluster {
             leases: ClientLeases::default(),
             last_lease_id: 0,
             task_count: 0,
-            goals: GoalState::new(plan.seed),
             oracle: Oracle::new(&plan),
             random: RandomStreams {
                 disk: stream(RandomStream::Disk),
@@ -241,7 +236,6 @@ impl Cluster {
             spec: None,
             seen: VecDeque::new(),
             shown: Slot::ZERO,
-            change_results: BTreeMap::new(),
             read_early: None,
             plan,
         }
@@ -254,7 +248,6 @@ impl Cluster {
             self.start(host)?;
         }
         self.begin_load();
-        self.start_leadership();
         let mut visits = Vec::new();
         if let Some(branches) = self.plan.branches.clone() {
             visits = self.run_transitions(&branches)?;
@@ -263,7 +256,11 @@ impl Cluster {
                 self.next()?;
             }
         }
-        self.run_no_quorum_phase()?;
+        if let Some(mut phase) = self.begin_no_quorum_phase()? {
+            while self.continues(&mut phase) {
+                self.next()?;
+            }
+        }
         self.run_recovery_phase()?;
         self.check_leadership()?;
         Ok(RunSummary {
@@ -278,7 +275,7 @@ impl Cluster {
         })
     }
 
-    /// Starts the clients and the faults.
+    /// Starts the clients, the faults and the leadership controllers.
     fn begin_load(&mut self) {
         for client in 0..self.plan.load.clients {
             let host = self.random_host();
@@ -287,7 +284,7 @@ impl Cluster {
         }
         self.start_lease_clients();
         self.start_faults();
-        self.start_goals();
+        self.start_leadership();
     }
 
     /// Updates the trace for the TLA+ model, if one was requested.
@@ -314,9 +311,6 @@ impl Cluster {
         self.dispatch(event)?;
         if self.plan.client_leases.is_some() {
             self.check_expiries()?;
-        }
-        if self.goals.is_set() {
-            self.check_goals()?;
         }
         Ok(())
     }
@@ -354,7 +348,6 @@ impl Cluster {
             Event::ShutDown { host } if self.nodes[host.index()].shut_down => self.crash(host),
             Event::ShutDown { .. } => Ok(()),
             Event::Rejoin { host } => self.rejoin(host),
-            Event::Goal(event) => self.on_goal_event(event),
         }
     }
 

@@ -1,157 +1,174 @@
-//! The simulated administrator of a cluster with keyspaces, who replaces members that lost their disk, and occasionally
-//! removes a member and adds it again.
+//! The simulated administrator, who creates the keyspaces, runs random commands, and repairs what the cluster reports.
+//! The commands are not checked here: the control plane has to refuse the harmful ones.
 
-use paxos::{RequestId, RiskWaivers};
-use quorum::{Configuration, Incarnation, Member, Role};
+use std::collections::BTreeSet;
 
+use control::controller::Blocker;
+use quorum::goal::Survive;
+use quorum::{Role, SystemSpec};
+use storage::machine::{Command, Keyspace, KeyspaceChange, PlacementCommand};
+
+use super::commands::{AdminCommand, CommandKind, MemberEdit};
+use super::operations::{Actor, Operation};
+use super::placements::placement_rule;
+use super::{DEFAULT_LOG, MultiLogCluster, catalogue_row, keyspace_name};
 use crate::node_index::NodeIndex;
+use crate::plan::keyspaces::ControlFeature;
+use crate::plan::membership;
 use crate::verification::checker::CheckResult;
+use crate::verification::coverage::CoveragePoint;
+use crate::world::cluster::control_requests::LogRequest;
 use crate::world::cluster::logs::ProcessView;
 
-use super::{DEFAULT_LOG, MultiLogCluster};
-
-/// A configuration change that a node is working on.
-pub(super) struct PendingChange {
-    host: NodeIndex,
-    boot: u64,
-    id: RequestId,
-}
+/// The mean number of rounds before the administrator looks for something to repair.
+const REPAIR_INTERVAL_ROUNDS: u64 = 8;
+/// The share of the commands that are forced, per mille.
+const FORCED_PER_MILLE: u32 = 100;
 
 impl MultiLogCluster {
-    pub(super) fn manage_members(&mut self) -> CheckResult {
-        for host in self.hosts() {
-            if self.logs[DEFAULT_LOG].is_lost(host) {
-                // All logs of a node share one process and one disk.
-                self.lose_keyspaces(host)?;
-            }
-            self.replace_disk(host)?;
+    pub(super) fn administer(&mut self) -> CheckResult {
+        if self.operations.contains_key(&Actor::Administrator) {
+            return Ok(());
         }
-        for log in 0..self.logs.len() {
-            self.change_members(log)?;
-        }
-        Ok(())
-    }
-
-    /// If the node's incarnation differs from the one in the configuration of `default`, gives the node an empty disk
-    /// for all logs and starts it as that incarnation.
-    fn replace_disk(&mut self, host: NodeIndex) -> CheckResult {
-        let default = &self.logs[DEFAULT_LOG];
-        let newest = default.ledger().newest().clone();
-        let Some(member) = newest.member(host.node()) else {
+        let Some((host, default)) = self.leader(DEFAULT_LOG) else {
             return Ok(());
         };
-        let is_other = member.incarnation != default.id(host).incarnation;
-        if !is_other || !self.logs.iter().all(|log| log.may_forget(host)) || !self.may_lose_keyspaces(host) {
+        if (default.keyspaces.issued as usize) < self.plan.keyspaces {
+            return self.create_keyspace(host, default.keyspaces.issued as usize + 1);
+        }
+        let (command, is_forced) = if self.is_recovering || self.random.below(REPAIR_INTERVAL_ROUNDS) == 0 {
+            let repairs = self.repairs(&default);
+            ((!repairs.is_empty()).then(|| self.random.pick(&repairs).clone()), false)
+        } else if let Some(command) = self.queued_command.take() {
+            (Some(command), false)
+        } else if self.random.below(self.control.command_interval) == 0 {
+            (self.draw_command(&default), self.random.chance(FORCED_PER_MILLE))
+        } else {
             return Ok(());
-        }
-        self.lose_keyspaces(host)?;
-        self.copies.remove(&host);
-        let life = member.incarnation;
-        self.in_log(DEFAULT_LOG, |default| default.start_as(host, life, newest))
+        };
+        let Some(command) = command else { return Ok(()) };
+        self.begin_operation(
+            Actor::Administrator,
+            self.all_hosts(),
+            Operation::Admin { command, is_forced },
+        )
     }
 
-    /// Returns whether every keyspace in which the node participates can tolerate the loss of the node's data.
-    fn may_lose_keyspaces(&self, host: NodeIndex) -> bool {
-        let mut others = self.logs[DEFAULT_LOG + 1..].iter();
-        others.all(|log| log.is_lost(host) || log.can_lose(host))
+    /// Proposes the next keyspace, which thus gets the index of its log as its number. A repetition has no effect.
+    fn create_keyspace(&mut self, host: NodeIndex, log: usize) -> CheckResult {
+        let genesis = self.logs[log].genesis();
+        let is_placed = genesis.members().len() < self.plan.nodes();
+        let rule = placement_rule(genesis.members().iter().map(|member| member.region.clone()).collect());
+        let keyspace = Keyspace::new(keyspace_name(log).to_owned(), log as u64, String::new(), genesis);
+        let payload = if is_placed {
+            self.tally.coverage.hit(CoveragePoint::CreatedWithPlacement);
+            PlacementCommand::Create { keyspace, rule }.encode()
+        } else {
+            Command::Keyspace(KeyspaceChange::Create(keyspace)).encode()
+        };
+        self.submit(DEFAULT_LOG, host, LogRequest::Propose(payload)).map(drop)
     }
 
-    pub(super) fn lose_keyspaces(&mut self, host: NodeIndex) -> CheckResult {
-        for log in DEFAULT_LOG + 1..self.logs.len() {
-            self.rosters[log][host.index()] = None;
-            if !self.logs[log].is_lost(host) {
-                self.in_log(log, |cluster| cluster.lose_directory(host))?;
+    fn draw_command(&mut self, default: &ProcessView) -> Option<AdminCommand> {
+        let random = &mut self.random.fork();
+        let host = NodeIndex(random.index(self.plan.nodes()) as u8);
+        let (log, keyspace) = (random.index(self.logs.len()), 1 + random.index(self.plan.keyspaces));
+        let region = random.pick(self.plan.configuration.members()).region.clone();
+        let feature = self.plan.features.get(random.index(self.plan.features.len().max(1)))?;
+        Some(match feature {
+            ControlFeature::Members | ControlFeature::SelfJoin => {
+                let edit = match (default.newest().member(host.node()), random.below(8)) {
+                    (None, _) => MemberEdit::Add,
+                    (Some(member), 0..6) if member.role != Role::Voter => MemberEdit::SetRole(Role::Voter),
+                    (_, 0) => MemberEdit::SetRole(*random.pick(&[Role::Learner, Role::Acceptor])),
+                    (_, 1..5) => MemberEdit::ReplaceDisk,
+                    _ => MemberEdit::Remove,
+                };
+                CommandKind::Member(host, edit).of(DEFAULT_LOG)
             }
-        }
-        Ok(())
-    }
-
-    /// Returns whether some member of a log has lost its data for that log, including its promises.
-    pub(super) fn has_member_without_data(&self, log: usize) -> bool {
-        let cluster = &self.logs[log];
-        let mut members = cluster.ledger().newest().members().iter();
-        members.any(|member| {
-            let host = NodeIndex::of(member.node);
-            cluster.is_lost(host) || cluster.id(host).incarnation != member.incarnation
+            ControlFeature::Labels => {
+                let zone = format!("z{}", random.below(3));
+                CommandKind::Member(host, MemberEdit::Relabel { region, zone }).of(DEFAULT_LOG)
+            }
+            ControlFeature::Systems => {
+                let (_, own) = self.leader(log)?;
+                let voters = own.newest().members().iter().filter(|member| member.role.votes());
+                CommandKind::SetSystem(membership::system(random, voters.count() as u32)).of(log)
+            }
+            ControlFeature::Placements => self.draw_placement(&catalogue_row(keyspace, &default.keyspaces)?),
+            ControlFeature::Goals => match random.below(8) {
+                0 => CommandKind::EndGoal.of(log),
+                1 | 2 => CommandKind::SetHome(region).of(log),
+                _ => {
+                    let (survive, adapt) = (*random.pick(&[Survive::Zone, Survive::Region]), random.chance(850));
+                    CommandKind::SetGoal { survive, adapt }.of(log)
+                }
+            },
+            ControlFeature::Deletion => match catalogue_row(keyspace, &default.keyspaces)?.deleted {
+                None => random.chance(500).then_some(CommandKind::Delete)?.of(keyspace),
+                Some(_) if random.chance(100) => CommandKind::Purge.of(keyspace),
+                Some(_) => CommandKind::Undelete.of(keyspace),
+            },
+            ControlFeature::Permits => return None,
         })
     }
 
-    /// Requests the next change towards the target members of a log.
-    fn change_members(&mut self, log: usize) -> CheckResult {
-        if let Some(asked) = self.pending_changes.get(&log) {
-            if self.logs[log].awaits(asked.host, asked.boot, asked.id) {
-                return Ok(());
+    /// Returns the commands that the state of the cluster calls for.
+    fn repairs(&mut self, default: &ProcessView) -> Vec<AdminCommand> {
+        let mut repairs = Vec::new();
+        for log in 0..self.logs.len() {
+            let row = catalogue_row(log, &default.keyspaces);
+            let is_deleted = row.as_ref().is_some_and(|row| row.deleted.is_some());
+            if self.is_recovering && row.is_some() && self.is_beyond_repair(log) {
+                repairs.push(
+                    if is_deleted {
+                        CommandKind::Purge
+                    } else {
+                        CommandKind::Delete
+                    }
+                    .of(log),
+                );
+            } else if self.is_recovering && is_deleted {
+                repairs.push(CommandKind::Undelete.of(log));
             }
-            self.pending_changes.remove(&log);
+            let replace = |host| CommandKind::Member(host, MemberEdit::ReplaceDisk).of(log);
+            repairs.extend(
+                self.hosts()
+                    .filter(|host| self.needs_replacement(log, *host))
+                    .map(replace),
+            );
+            if let Some(blocker) = self.blocker(log).filter(|blocker| blocker.needs_administrator()) {
+                repairs.extend(remedies(blocker).into_iter().map(|kind| kind.of(log)));
+                self.tally.coverage.hit(CoveragePoint::BlockerPublished);
+            }
         }
-        let views = self.hosts().filter_map(|host| Some((host, self.logs[log].view(host)?)));
-        let Some((host, view)) = views.into_iter().find(|(_, view)| view.leads && !view.changing) else {
-            return Ok(());
-        };
-        let Some(target_configuration) = self.target_configuration(log, &view) else {
-            return Ok(());
-        };
-        let Ok(next) = view.newest.next_step_towards(&target_configuration) else {
-            return Ok(());
-        };
-        if next.is_same(&view.newest) {
-            return Ok(());
-        }
-        if log != DEFAULT_LOG && self.plan.placements.is_some() && !self.admits_manual_change(&view, &next) {
-            return Ok(());
-        }
-        // The simulated nodes cannot move to other zones, so waive the checks against depending on one disk or one
-        // zone.
-        let waivers = RiskWaivers {
-            behind: false,
-            one_disk: true,
-            one_zone: true,
-        };
-        let (boot, id) = (
-            view.boot,
-            self.in_log(log, |cluster| cluster.reconfigure(host, next, waivers))?,
-        );
-        self.pending_changes.insert(log, PendingChange { host, boot, id });
-        Ok(())
+        repairs
     }
 
-    /// Returns the configuration that the administrator wants a log to reach. Keyspaces copy the members of `default`
-    /// automatically, so the administrator only needs to replace a member that lost the keyspace's directory.
-    fn target_configuration(&self, log: usize, view: &ProcessView) -> Option<Configuration> {
-        let newest = &view.newest;
-        let later = Incarnation(newest.epoch().0 + 1);
-        let present = |member: &Member| {
-            let host = NodeIndex::of(member.node);
-            let stays = self.wanted.contains(host.0) || log != DEFAULT_LOG;
-            let cluster = &self.logs[log];
-            let is_same = member.incarnation == cluster.id(host).incarnation;
-            // A keyspace automatically replaces a member that lost its whole disk.
-            let begun = log == DEFAULT_LOG || self.rosters[log][host.index()].is_some();
-            // S6: a member outside the placement cannot be replaced. It is about to leave anyway.
-            let is_inside = (view.placement.as_ref()).is_none_or(|adopted| adopted.rule.allows(&member.region));
-            let replaced = cluster.is_lost(host) && is_same && begun && is_inside;
-            stays.then(|| Member {
-                incarnation: if replaced { later } else { member.incarnation },
-                role: if log == DEFAULT_LOG { Role::Voter } else { member.role },
-                ..member.clone()
-            })
+    /// Returns whether a member of a log reports that its data is lost, and will not be replaced automatically.
+    fn needs_replacement(&self, log: usize, host: NodeIndex) -> bool {
+        let (cluster, machine) = (&self.logs[log], &self.machines[host.index()]);
+        let is_automatic = match log {
+            DEFAULT_LOG => self.plan.uses(ControlFeature::SelfJoin) && !machine.is_join_rejected,
+            _ => machine.roster[log].is_none(),
         };
-        let mut proposal = newest.proposal().clone();
-        proposal.members = newest.members().iter().filter_map(present).collect();
-        if log == DEFAULT_LOG {
-            let absent = self.plan.configuration.members().iter();
-            let absent = absent.filter(|member| newest.member(member.node).is_none());
-            let absent = absent.filter(|member| self.wanted.contains(NodeIndex::of(member.node).0));
-            // A re-added node gets an empty disk, so wait until every keyspace has removed its old incarnation.
-            let absent = absent.filter(|member| {
-                let mut keyspaces = self.logs[DEFAULT_LOG + 1..].iter();
-                keyspaces.all(|log| log.ledger().newest().member(member.node).is_none())
-            });
-            proposal.members.extend(absent.map(|member| Member {
-                incarnation: later,
-                ..member.clone()
-            }));
-        }
-        newest.followed_by(proposal).ok()
+        let is_member = |own: ProcessView| {
+            own.newest()
+                .index_of(host.node(), cluster.id(host).incarnation)
+                .is_some()
+        };
+        cluster.is_lost(host) && !is_automatic && self.leader(log).is_some_and(|(_, own)| is_member(own))
+    }
+}
+
+/// Returns the commands that can remove a blocker.
+fn remedies(blocker: &Blocker) -> Vec<CommandKind> {
+    match blocker {
+        Blocker::GoalUnmet { .. } => vec![CommandKind::EndGoal],
+        _ => vec![
+            CommandKind::EndGoal,
+            CommandKind::SetSystem(SystemSpec::Majority),
+            CommandKind::Place(BTreeSet::new()),
+        ],
     }
 }

@@ -1,153 +1,198 @@
-//! Faults that affect all logs of a machine together, and the loss of a single keyspace's directory.
+//! What all logs of a node share: its power, its disk, and the process that runs the controllers.
 
-use paxos::MemberId;
-use quorum::NodeSet;
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
+use control::assessment::{LocalReplica, logs_needing_node};
+use control::join::MemberHistory;
+use control::permits::PermitTimers;
+use control::replicas::DeletionAge;
+use paxos::{MemberId, Slot, Time};
+use quorum::{Configuration, NodeId};
+use storage::machine::Keyspaces;
+
+use super::faults::WholeDiskCopy;
+use super::replicas::ReplicaExecutor;
+use super::{DEFAULT_LOG, MultiLogCluster, keyspace_name};
 use crate::node_index::NodeIndex;
-use crate::random::Random;
-use crate::verification::checker::{CheckResult, Violation};
-use crate::world::cluster::Cluster;
-use crate::world::node::DiskCopy;
+use crate::plan::keyspaces::ControlFeature;
+use crate::verification::checker::CheckResult;
+use crate::world::clock::TrueTime;
+use crate::world::cluster::logs::ProcessView;
 
-use super::{DEFAULT_LOG, MultiLogCluster};
+/// The mean age of the members and of the catalogue that a node's keyspaces see, in rounds.
+const MEMBERS_LAG_ROUNDS: u64 = 8;
+const CATALOGUE_LAG_ROUNDS: u64 = 3;
+/// The mean number of rounds between the admission of a new disk and its start.
+const PROVISIONING_ROUNDS: u64 = 4;
 
-/// A copy of a machine's whole disk. For each log, it has the log's data and the member ID with which the node had
-/// joined that log.
-pub(super) struct WholeDiskCopy(Vec<(Option<DiskCopy>, Option<MemberId>)>);
+#[derive(Default)]
+pub(super) struct Machine {
+    pub(super) power: Power,
+    /// S2: for each log, the identity with which this disk has joined it. `default` has no entry.
+    pub(super) roster: Vec<Option<MemberId>>,
+    pub(super) deletion_ages: Vec<DeletionAge>,
+    pub(super) is_promotion_due: bool,
+    /// Whether self-join has told the node to wait for an administrator.
+    pub(super) is_join_rejected: bool,
+    pub(super) copy: Option<WholeDiskCopy>,
+    pub(super) process: NodeProcess,
+}
 
-/// The mean number of supervisor rounds between two machine crashes. The following constants give the same interval for
-/// the other faults.
-const CRASH_INTERVAL_ROUNDS: u64 = 40;
-const COPY_INTERVAL_ROUNDS: u64 = 30;
-const ROLLBACK_INTERVAL_ROUNDS: u64 = 60;
-const DISK_LOSS_INTERVAL_ROUNDS: u64 = 150;
-const DIRECTORY_LOSS_INTERVAL_ROUNDS: u64 = 100;
-const REMOVAL_INTERVAL_ROUNDS: u64 = 150;
+#[derive(Copy, Clone, Default)]
+pub(super) enum Power {
+    #[default]
+    On,
+    DrainingUntil(TrueTime),
+    OffUntil(TrueTime),
+}
+
+/// The state that is lost when the process of `default` exits.
+#[derive(Default)]
+pub(super) struct NodeProcess {
+    boot: u64,
+    pub(super) replicas: Option<ReplicaExecutor>,
+    pub(super) permit_timers: PermitTimers,
+    pub(super) history: MemberHistory,
+    pub(super) start_slot: Option<Slot>,
+    pub(super) published: PublishedCluster,
+}
+
+/// What a node's keyspaces know from its replica of `default`. The parts are delayed independently.
+#[derive(Clone, Default)]
+pub(super) struct PublishedCluster {
+    pub(super) cluster: Option<Configuration>,
+    pub(super) may_stop: bool,
+    pub(super) keyspaces: Arc<Keyspaces>,
+    pub(super) in_maintenance: BTreeSet<NodeId>,
+}
+
+impl Machine {
+    pub(super) fn is_off(&self) -> bool {
+        matches!(self.power, Power::OffUntil(_))
+    }
+}
 
 impl MultiLogCluster {
-    pub(super) fn inject_machine_faults(&mut self) -> CheckResult {
-        let random = &mut self.random.fork();
-        let host = NodeIndex(random.index(self.plan.nodes()) as u8);
-        if random.below(CRASH_INTERVAL_ROUNDS) == 0 {
-            self.crash_machine(host)?;
-        }
-        // S3 matters for a copy that predates the keyspace.
-        let keeps_copy = self.plan.has_offline_removals() && self.copies.contains_key(&host);
-        if random.below(COPY_INTERVAL_ROUNDS) == 0 && !keeps_copy {
-            self.copy(host);
-        }
-        if random.below(ROLLBACK_INTERVAL_ROUNDS) == 0 {
-            self.roll_back(host)?;
-        }
-        if random.below(DISK_LOSS_INTERVAL_ROUNDS) == 0
-            && self.logs.iter().all(|log| self.survives_disk_loss(log, host))
-        {
-            if !self.logs[DEFAULT_LOG].is_lost(host) {
-                self.in_log(DEFAULT_LOG, |default| default.lose_directory(host))?;
-            }
+    /// Runs one round of everything that exists once per node.
+    pub(super) fn run_machine(&mut self, host: NodeIndex) -> CheckResult {
+        self.switch_power(host)?;
+        if self.logs[DEFAULT_LOG].is_lost(host) {
             self.lose_keyspaces(host)?;
         }
-        if random.below(DIRECTORY_LOSS_INTERVAL_ROUNDS) == 0 {
-            self.lose_directory(host, random)?;
+        if self.random.below(PROVISIONING_ROUNDS) == 0 {
+            self.install_new_disk(host)?;
         }
-        if random.below(REMOVAL_INTERVAL_ROUNDS) == 0 {
-            self.toggle_membership(host);
+        if self.plan.uses(ControlFeature::SelfJoin) {
+            self.run_self_join(host)?;
         }
-        self.advance_offline_removal(host, random)
-    }
-
-    pub(super) fn crash_machine(&mut self, host: NodeIndex) -> CheckResult {
-        for log in 0..self.logs.len() {
-            self.in_log(log, |cluster| cluster.crash_machine(host))?;
+        let Some(default) = self.logs[DEFAULT_LOG].view(host) else {
+            return Ok(());
+        };
+        self.observe_cluster(host, &default);
+        self.run_replica_controller(host, &default)?;
+        if self.plan.uses(ControlFeature::Permits) {
+            self.run_maintenance(host, &default)?;
+        }
+        if default.status.may_stop.is_some() && self.random.below(PROVISIONING_ROUNDS) == 0 {
+            self.decommission(host)?;
         }
         Ok(())
     }
 
-    /// Returns whether a log can tolerate the loss of a node's whole disk.
-    fn survives_disk_loss(&self, log: &Cluster, host: NodeIndex) -> bool {
-        // A small placement may need a member that has not started yet, and that could not start on another disk (S1).
-        let has_nothing_to_lose = log.is_lost(host) && (self.plan.placements.is_none() || log.can_spare(host));
-        has_nothing_to_lose || log.can_lose(host)
-    }
-
-    pub(super) fn copy(&mut self, host: NodeIndex) {
-        if self.logs[DEFAULT_LOG].is_lost(host) {
-            return;
-        }
-        let disks = (0..self.logs.len()).map(|log| {
-            let record = self.rosters[log][host.index()];
-            (self.logs[log].copy_disk(host), record)
+    /// Destroys the disk of a removed node as soon as the node reports that no log needs it.
+    fn decommission(&mut self, host: NodeIndex) -> CheckResult {
+        let open = (0..self.logs.len()).filter(|log| self.logs[*log].is_open(host));
+        let replicas = open.map(|log| LocalReplica {
+            log: keyspace_name(log).to_owned(),
+            is_retired: (self.logs[log].view(host)).is_some_and(|own| own.status.may_stop.is_some()),
         });
-        let copy = WholeDiskCopy(disks.collect());
-        self.copies.insert(host, copy);
-    }
-
-    /// Rolls a whole disk back to its saved copy. A10 covers only rollbacks that peers can detect, so this happens only
-    /// if every peer can detect the rollback, both in the log of `default` and in each other log that the copy
-    /// contains. Returns whether it happened.
-    pub(super) fn roll_back(&mut self, host: NodeIndex) -> Result<bool, Violation> {
-        let Some(WholeDiskCopy(disks)) = self.copies.get(&host) else {
-            return Ok(false);
-        };
-        let may = self
-            .logs
-            .iter()
-            .zip(disks)
-            .enumerate()
-            .all(|(number, (log, (disk, record)))| {
-                let is_same = *record == self.rosters[number][host.index()];
-                let noticed = disk
-                    .as_ref()
-                    .is_none_or(|disk| is_same && log.detects_rollback(host, disk));
-                noticed && self.survives_disk_loss(log, host)
-            });
-        if !may || disks[DEFAULT_LOG].0.is_none() {
-            return Ok(false);
-        }
-        let Some(WholeDiskCopy(disks)) = self.copies.remove(&host) else {
-            return Ok(false);
-        };
-        for (log, (disk, record)) in disks.into_iter().enumerate() {
-            self.rosters[log][host.index()] = record;
-            match disk {
-                Some(disk) => self.in_log(log, |cluster| cluster.roll_back_to(host, disk))?,
-                None if self.logs[log].is_lost(host) => {}
-                None => self.in_log(log, |cluster| cluster.lose_directory(host))?,
-            }
-        }
-        Ok(true)
-    }
-
-    /// Erases the directory of one keyspace, but keeps the node's record that it had joined the keyspace (S2).
-    fn lose_directory(&mut self, host: NodeIndex, random: &mut Random) -> CheckResult {
-        let log = DEFAULT_LOG + 1 + random.index(self.logs.len() - 1);
-        let cluster = &self.logs[log];
-        if cluster.is_lost(host) || !cluster.can_lose(host) {
+        if !logs_needing_node(replicas).is_empty() {
             return Ok(());
         }
-        self.in_log(log, |cluster| cluster.lose_directory(host))
+        self.log_control(|| format!("{host} is decommissioned"));
+        self.in_log(DEFAULT_LOG, |default| default.lose_directory(host))?;
+        self.lose_keyspaces(host)
     }
 
-    /// Returns whether the administrator may remove a node from the cluster now. Real nodes refuse a removal that leaves
-    /// a placement without a leader, so in a run with placements each region keeps a node.
-    pub(super) fn may_remove(&self, host: NodeIndex) -> bool {
-        let members = self.plan.configuration.members();
-        let region = &members[host.index()].region;
-        let shares_region = members.iter().filter(|member| member.region == *region).count() > 1;
-        self.plan.nodes() > 3
-            && self.wanted == NodeSet::first(self.plan.nodes() as u8)
-            && (self.plan.placements.is_none() || shares_region)
-            && self.logs.iter().all(|log| log.can_lose(host))
+    fn observe_cluster(&mut self, host: NodeIndex, default: &ProcessView) {
+        let process = &mut self.machines[host.index()].process;
+        if process.boot != default.boot {
+            *process = NodeProcess {
+                boot: default.boot,
+                ..NodeProcess::default()
+            };
+        }
+        let (published, status) = (&mut process.published, &default.status);
+        if published.cluster.is_none() || self.random.below(MEMBERS_LAG_ROUNDS) == 0 {
+            (published.cluster, published.may_stop) = (Some(default.newest().clone()), status.may_stop.is_some());
+        }
+        if self.random.below(CATALOGUE_LAG_ROUNDS) == 0 {
+            published.keyspaces = default.keyspaces.clone();
+        }
+        published.in_maintenance = default.permits.nodes.keys().copied().collect();
+        let has_started = |node| status.remembered.iter().any(|member| member.node == node);
+        let (now, is_current) = (
+            Time::ZERO + default.now,
+            status.healthy && status.chosen >= status.known,
+        );
+        (process.history).update(now, default.newest().members(), is_current, has_started);
     }
 
-    /// Changes the wanted members: if all nodes are wanted, marks `host` for removal, and otherwise marks all nodes as
-    /// wanted again.
-    fn toggle_membership(&mut self, host: NodeIndex) {
-        let all = NodeSet::first(self.plan.nodes() as u8);
-        self.wanted = if self.may_remove(host) {
-            all.minus(host.set())
-        } else {
-            all
+    fn switch_power(&mut self, host: NodeIndex) -> CheckResult {
+        match self.machines[host.index()].power {
+            Power::DrainingUntil(end) if self.now >= end || self.is_recovering => {
+                let downtime = self.random.exponential(self.plan.faults.mean_duration);
+                self.power_off(host, self.now + downtime)
+            }
+            Power::OffUntil(end) if self.now >= end || self.is_recovering => self.power_on(host),
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn power_off(&mut self, host: NodeIndex, until: TrueTime) -> CheckResult {
+        self.log_control(|| format!("{host} is switched off"));
+        self.machines[host.index()].power = Power::OffUntil(until);
+        (0..self.logs.len()).try_for_each(|log| self.in_log(log, |cluster| cluster.stop_replica(host)))
+    }
+
+    pub(super) fn power_on(&mut self, host: NodeIndex) -> CheckResult {
+        self.machines[host.index()].power = Power::On;
+        self.in_log(DEFAULT_LOG, |default| default.reopen_replica(host))
+    }
+
+    /// Returns the configuration that gives a machine a new disk, if some node knows one. It stands for the join
+    /// document.
+    pub(super) fn admission_of(&self, host: NodeIndex) -> Option<Configuration> {
+        let default = &self.logs[DEFAULT_LOG];
+        let newest = default.newest_known()?;
+        (newest.member(host.node())?.incarnation > default.id(host).incarnation).then(|| newest.clone())
+    }
+
+    /// Starts a machine with the empty disk that the cluster has admitted. Its old disk is destroyed.
+    fn install_new_disk(&mut self, host: NodeIndex) -> CheckResult {
+        let Some(admission) = self.admission_of(host) else {
+            return Ok(());
         };
+        if !self.logs.iter().all(|log| log.may_start_empty(host)) {
+            return Ok(());
+        }
+        self.log_control(|| format!("{host} starts with a new disk"));
+        self.lose_keyspaces(host)?;
+        let machine = &mut self.machines[host.index()];
+        (machine.power, machine.copy, machine.is_join_rejected) = (Power::On, None, false);
+        let incarnation = admission.member(host.node()).expect("the node is admitted").incarnation;
+        self.in_log(DEFAULT_LOG, |default| default.start_as(host, incarnation, admission))
+    }
+
+    pub(super) fn lose_keyspaces(&mut self, host: NodeIndex) -> CheckResult {
+        self.machines[host.index()].deletion_ages.clear();
+        for log in self.keyspace_logs() {
+            self.machines[host.index()].roster[log] = None;
+            if !self.logs[log].is_lost(host) {
+                self.in_log(log, |cluster| cluster.lose_directory(host))?;
+            }
+        }
+        Ok(())
     }
 }

@@ -1,35 +1,41 @@
 //! Nodes with several keyspaces: one [`Cluster`] per log, on the same machines and with a shared time.
 //!
 //! The first log belongs to the `default` keyspace. Its state contains the catalogue of keyspaces, and its members are
-//! the members of the cluster. The logs are coordinated by the same code as on a real node. That code decides whether a
-//! node joins a keyspace (S1 to S3), how a keyspace's members are changed to match the cluster's and its placement (S4
-//! to S6), and when a replica stops and is erased (S7, S8).
+//! the members of the cluster. Every decision about members, leaders and replicas is made by the crate [`control`], from
+//! what one node can know. The modules here only execute those decisions.
 //!
-//! | module | content |
+//! | modules | content |
 //! |---|---|
-//! | `supervisor` | how each node coordinates its logs |
-//! | `departures` | how a node stops and erases a replica |
-//! | `admin` | removes members, and adds them again with a new disk |
-//! | `placements` | places keyspaces, and adds members to them by hand |
-//! | `machines` | faults of a whole machine, or of one keyspace's directory |
-//! | `offline_removal` | a node is removed while it is down, and then starts from an old disk |
+//! | `controllers`, `replicas`, `maintenance`, `self_join` | the executors |
+//! | `admin`, `commands`, `placements` | the administrator |
+//! | `operations`, `polling` | requests that need a view of all logs |
+//! | `machines`, `faults`, `offline_removal` | what the logs of a node share, and the faults of that |
+//! | `damage`, `recovery` | the checks that quorums are kept, and that all logs settle at their targets |
 
 mod admin;
-mod departures;
+mod commands;
+mod controllers;
+mod damage;
+mod faults;
 mod machines;
+mod maintenance;
 mod offline_removal;
+mod operations;
 mod placements;
-mod supervisor;
+mod polling;
+mod recovery;
+mod replicas;
+mod self_join;
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::ops::Range;
 
-use bytes::Bytes;
-use paxos::MemberId;
+use quorum::latency::RoundTrips;
 use quorum::{Configuration, NodeSet};
-use storage::machine::Keyspace;
+use storage::machine::{Keyspace, Keyspaces};
 
 use crate::node_index::NodeIndex;
+use crate::plan::keyspaces::{ControlFeature, ControlPlan};
 use crate::plan::swarm::Plan;
 use crate::random::{Random, RandomStream};
 use crate::verification::checker::keyspaces::KeyspaceMembershipChecker;
@@ -38,50 +44,57 @@ use crate::verification::checker::{CheckResult, Violation};
 use crate::verification::coverage::RunCounters;
 use crate::verification::trace::Trace;
 use crate::world::clock::TrueTime;
+use crate::world::cluster::control_requests::{LogRequest, LogResponse, RequestHandle};
+use crate::world::cluster::logs::ProcessView;
 use crate::world::cluster::{Cluster, RunSummary};
 
-use admin::PendingChange;
-use machines::WholeDiskCopy;
+use commands::AdminCommand;
+use controllers::LogExecutor;
+use machines::Machine;
 use offline_removal::OfflineRemoval;
-use placements::PlacementAdmin;
-use supervisor::PendingStep;
+use operations::{Actor, RunningOperation};
+use placements::DelayedChange;
 
-/// The index of the log of `default`.
+/// The index of the log of `default`. The index of every other log is the number of its keyspace.
 const DEFAULT_LOG: usize = 0;
 
-/// The maximum number of events for each stage of the recovery phase.
-const MAX_RECOVERY_EVENTS: u64 = 600_000;
+fn keyspace_name(log: usize) -> &'static str {
+    [control::view::DEFAULT_KEYSPACE, "k1", "k2"][log]
+}
+
+fn catalogue_row(log: usize, keyspaces: &Keyspaces) -> Option<Keyspace> {
+    keyspaces.catalogue.get(keyspace_name(log)).cloned()
+}
+
+/// What the checkers remember about one log.
+#[derive(Default)]
+struct LogRecord {
+    followed: KeyspaceMembershipChecker,
+    placement: PlacementChecker,
+    /// The nodes that have ever started a replica of the keyspace.
+    started: NodeSet,
+    /// Whether a disk was declared lost, or was lost after a decision had counted on it, and is not replaced yet.
+    is_at_risk: bool,
+    /// Whether the administrator has accepted that the log loses its quorum, or cannot follow the members.
+    is_sacrificed: bool,
+}
 
 /// A simulated cluster with several logs.
 pub(crate) struct MultiLogCluster {
     plan: Plan,
+    control: ControlPlan,
     logs: Vec<Cluster>,
-    /// S2: for each log and node, the member ID with which the node joined the log. A real node stores this in its
-    /// roster, the record of the keyspaces that it has joined. `default` has no entries.
-    rosters: Vec<Vec<Option<MemberId>>>,
-    /// For each keyspace's leader, the step of a membership change whose result it is waiting for.
-    steps: BTreeMap<(usize, NodeIndex), PendingStep>,
-    /// For each node, the boot number of its process for `default`, and the configuration in the status that this
-    /// process last published.
-    published: BTreeMap<NodeIndex, (u64, Configuration)>,
-    /// For each keyspace and node, the catalogue row that the node would use as that keyspace's leader.
-    delayed_rows: BTreeMap<(usize, NodeIndex), Keyspace>,
-    followed: Vec<KeyspaceMembershipChecker>,
-    placement_checkers: Vec<PlacementChecker>,
-    placement_admins: Vec<PlacementAdmin>,
-    /// S7: for each stopped replica, the boot number of the process for `default` that stopped it.
-    stopped: BTreeMap<(usize, NodeIndex), u64>,
-    /// The nodes that should be members.
-    wanted: NodeSet,
-    /// The administrator's pending change in each log.
-    pending_changes: BTreeMap<usize, PendingChange>,
-    copies: BTreeMap<NodeIndex, WholeDiskCopy>,
+    records: Vec<LogRecord>,
+    machines: Vec<Machine>,
+    executors: BTreeMap<(usize, NodeIndex), LogExecutor>,
+    operations: BTreeMap<Actor, RunningOperation>,
+    /// The administrator's next command, instead of a random one.
+    queued_command: Option<AdminCommand>,
+    delayed_changes: BTreeMap<usize, DelayedChange>,
     offline_removal: Option<OfflineRemoval>,
-    /// The number of the most recent keyspace change request, over all logs.
-    last_request_number: u64,
     random: Random,
     now: TrueTime,
-    /// The time at which the supervisors and the administrator next run.
+    /// The time at which the controllers and the administrator next run.
     next_round: TrueTime,
     is_recovering: bool,
     /// The log that the last trace line was about.
@@ -95,21 +108,20 @@ impl MultiLogCluster {
     pub(crate) fn new(plan: &Plan, lines_from: u64) -> MultiLogCluster {
         let logs = 0..=plan.keyspaces;
         let cluster = |log| Cluster::new(plan.for_log(log), u64::MAX);
+        let machine = |_| Machine {
+            roster: vec![None; plan.keyspaces + 1],
+            ..Machine::default()
+        };
         MultiLogCluster {
+            control: ControlPlan::draw(plan),
             logs: logs.clone().map(cluster).collect(),
-            rosters: vec![vec![None; plan.nodes()]; logs.clone().count()],
-            steps: BTreeMap::new(),
-            published: BTreeMap::new(),
-            delayed_rows: BTreeMap::new(),
-            placement_checkers: logs.clone().map(|_| PlacementChecker::default()).collect(),
-            placement_admins: logs.clone().map(|_| PlacementAdmin::default()).collect(),
-            stopped: BTreeMap::new(),
-            followed: logs.map(|_| KeyspaceMembershipChecker::default()).collect(),
-            wanted: NodeSet::first(plan.nodes() as u8),
-            pending_changes: BTreeMap::new(),
-            copies: BTreeMap::new(),
+            records: logs.map(|_| LogRecord::default()).collect(),
+            machines: (0..plan.nodes()).map(machine).collect(),
+            executors: BTreeMap::new(),
+            operations: BTreeMap::new(),
+            queued_command: None,
+            delayed_changes: BTreeMap::new(),
             offline_removal: None,
-            last_request_number: 0,
             random: Random::new(!plan.seed, RandomStream::Faults),
             now: TrueTime::START,
             next_round: TrueTime::START,
@@ -121,8 +133,7 @@ impl MultiLogCluster {
         }
     }
 
-    /// Executes the whole run: the fault phase, and then the recovery phase in which every log must make progress with
-    /// the same members.
+    /// Executes the whole run: the fault phase, and then the recovery phase in which every log must reach its target.
     pub(crate) fn run(&mut self) -> Result<RunSummary, Violation> {
         for log in 0..self.logs.len() {
             self.in_log(log, |cluster| cluster.begin_run(log == DEFAULT_LOG))?;
@@ -132,52 +143,33 @@ impl MultiLogCluster {
         while self.trace.events() < self.plan.events {
             self.next()?;
         }
+        self.run_no_quorum_phase()?;
         self.run_recovery_phase()?;
         Ok(self.summary())
     }
 
-    fn run_recovery_phase(&mut self) -> CheckResult {
-        (self.is_recovering, self.wanted) = (true, NodeSet::first(self.plan.nodes() as u8));
-        self.end_offline_removal()?;
-        let mut timeout = Duration::ZERO;
-        for log in 0..self.logs.len() {
-            timeout += self.in_log(log, Cluster::heal)?;
+    /// Runs one round: machine faults, the administrator, all controllers, and the checks that span logs.
+    fn run_round(&mut self) -> CheckResult {
+        if !self.is_recovering {
+            self.inject_machine_faults()?;
         }
-        self.run_until("every keyspace is on the nodes where it belongs, and is idle", timeout)?;
+        self.administer()?;
+        self.hosts().try_for_each(|host| self.run_machine(host))?;
+        self.continue_operations()?;
         for log in 0..self.logs.len() {
-            self.in_log(log, Cluster::probe);
+            self.hosts().try_for_each(|host| self.run_log_controller(log, host))?;
+            let verdict = self.check_quorums_kept(log);
+            self.logs[log].filter(verdict)?;
         }
-        self.run_until("every node has served a fresh write and a fresh read", timeout)?;
-        for log in 0..self.logs.len() {
-            self.in_log(log, Cluster::run_final_checks)?;
+        for log in self.keyspace_logs() {
+            if self.plan.uses(ControlFeature::Placements) && !self.is_recovering {
+                self.add_members_manually(log)?;
+            }
+            let followed = self.records[log].followed.check(self.logs[log].ledger());
+            self.logs[log].filter(followed)?;
+            self.check_placement(log)?;
         }
         Ok(())
-    }
-
-    fn run_until(&mut self, what: &str, timeout: Duration) -> CheckResult {
-        let limit = (self.now + timeout, self.trace.events() + MAX_RECOVERY_EVENTS);
-        loop {
-            let restless = (0..self.logs.len()).find(|log| !self.is_settled(*log));
-            let Some(log) = restless else { return Ok(()) };
-            if self.now > limit.0 || self.trace.events() > limit.1 {
-                let name = self.name(log);
-                return self.logs[log].liveness_failure(&format!("{what} (keyspace {name})"));
-            }
-            for _ in 0..16 {
-                self.next()?;
-            }
-        }
-    }
-
-    /// Returns whether a log has the wanted members within its placement, and has no operation, change or move in
-    /// progress.
-    fn is_settled(&self, log: usize) -> bool {
-        let members = self.logs[log].ledger().newest().members();
-        let nodes = members.iter().map(|member| NodeIndex::of(member.node).0);
-        self.logs[log].is_settled()
-            && nodes.collect::<NodeSet>() == self.wanted & self.allowed_nodes(log)
-            && !self.has_member_without_data(log)
-            && self.is_move_complete(log)
     }
 
     /// Processes the next event of any log.
@@ -189,7 +181,7 @@ impl MultiLogCluster {
             self.next_round = self.now + self.plan.tuning.heartbeat_interval * 2;
             self.trace.event();
             self.trace.mix(self.now.0);
-            return self.supervise();
+            return self.run_round();
         }
         self.now = in_log;
         self.in_log(log, Cluster::next)
@@ -199,7 +191,7 @@ impl MultiLogCluster {
     fn in_log<T>(&mut self, log: usize, act: impl FnOnce(&mut Cluster) -> T) -> T {
         if self.traced_log != log {
             self.traced_log = log;
-            let name = self.name(log);
+            let name = keyspace_name(log);
             self.trace.line(|| format!("in {name}:"));
         }
         let now = self.now;
@@ -211,20 +203,65 @@ impl MultiLogCluster {
         done
     }
 
-    /// Makes a node propose a command in a log. Returns the number under which that log stores the result.
-    fn propose(&mut self, log: usize, host: NodeIndex, payload: Bytes) -> Result<u64, Violation> {
-        self.last_request_number += 1;
-        let number = self.last_request_number;
-        self.in_log(log, |cluster| cluster.propose_keyspace_change(host, number, payload))?;
-        Ok(number)
+    fn submit(&mut self, log: usize, host: NodeIndex, request: LogRequest) -> Result<RequestHandle, Violation> {
+        self.in_log(log, |cluster| cluster.submit(host, request))
     }
 
-    /// Returns the name of a log's keyspace.
-    fn name(&self, log: usize) -> String {
-        match log {
-            DEFAULT_LOG => "default".to_owned(),
-            log => format!("k{log}"),
+    /// Takes the response to an outstanding request, and clears the request if there is one.
+    fn take_response(&mut self, log: usize, request: &mut Option<RequestHandle>) -> Option<LogResponse> {
+        self.logs[log].take_response((*request)?).inspect(|_| *request = None)
+    }
+
+    fn log_control(&mut self, line: impl FnOnce() -> String) {
+        let now = self.now;
+        self.trace.line(|| format!("{now:?} control: {}", line()));
+    }
+
+    /// Returns a node that reports that it leads a log and has a quorum.
+    fn leader(&self, log: usize) -> Option<(NodeIndex, ProcessView)> {
+        let mut views = self.logs[log]
+            .leaders()
+            .filter_map(|host| Some((host, self.logs[log].view(host)?)));
+        views.find(|(_, view)| view.leads)
+    }
+
+    /// Returns whether a node runs, and believes that it is a member of the cluster.
+    fn is_running_member(&self, host: NodeIndex) -> bool {
+        let (default, node) = (&self.logs[DEFAULT_LOG], host.node());
+        default.view(host).is_some_and(|view| {
+            view.status.may_stop.is_none() && view.newest().index_of(node, default.id(host).incarnation).is_some()
+        })
+    }
+
+    /// Returns the round trips from `host`. They differ from node to node, so leaders disagree about distances.
+    fn round_trips(&self, host: NodeIndex, configuration: &Configuration) -> RoundTrips {
+        let (mut round_trips, delays) = (RoundTrips::default(), &self.plan.delays);
+        if let Some(own) = configuration.member(host.node()).filter(|_| self.plan.tuning.measures) {
+            for member in configuration.members() {
+                let peer = NodeIndex::of(member.node).index();
+                let round_trip = delays[host.index()][peer] + delays[peer][host.index()];
+                round_trips.record(own, member, round_trip.as_micros() as u64);
+            }
         }
+        round_trips
+    }
+
+    /// Returns a keyspace's row after all chosen slots of `default`, which no node may know yet.
+    fn chosen_row(&self, log: usize) -> Option<Keyspace> {
+        catalogue_row(log, &self.logs[DEFAULT_LOG].chosen_keyspaces())
+    }
+
+    fn is_purged(&self, log: usize) -> bool {
+        let keyspaces = self.logs[DEFAULT_LOG].chosen_keyspaces();
+        (1..=keyspaces.issued).contains(&(log as u64)) && !keyspaces.catalogue.contains_key(keyspace_name(log))
+    }
+
+    fn keyspace_logs(&self) -> Range<usize> {
+        DEFAULT_LOG + 1..self.logs.len()
+    }
+
+    fn all_hosts(&self) -> NodeSet {
+        NodeSet::first(self.plan.nodes() as u8)
     }
 
     fn hosts(&self) -> impl Iterator<Item = NodeIndex> + use<> {

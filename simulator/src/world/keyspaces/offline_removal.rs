@@ -8,8 +8,11 @@ use crate::random::Random;
 use crate::verification::checker::CheckResult;
 use crate::world::clock::TrueTime;
 
+use super::commands::{CommandKind, MemberEdit};
 use super::{DEFAULT_LOG, MultiLogCluster};
 
+/// The mean number of rounds after which the node starts although it is not removed.
+const REMOVAL_TIMEOUT_ROUNDS: u64 = 64;
 /// The longest time from the removal to the node's start. Peers persist their watermarks once a second.
 const MAX_DOWNTIME_MILLIS: u64 = 2_000;
 /// The share of the peers that restart when the node starts, per mille.
@@ -42,15 +45,17 @@ impl MultiLogCluster {
             RemovalStage::Requested if !default.ledger().is_member(default.id(host)) => RemovalStage::Removed {
                 starts_at: self.now + Duration::from_millis(random.below(MAX_DOWNTIME_MILLIS)),
             },
-            RemovalStage::Requested if self.wanted.contains(host.0) => return self.end_offline_removal(),
+            RemovalStage::Requested if random.below(REMOVAL_TIMEOUT_ROUNDS) == 0 => {
+                return self.end_offline_removal(host);
+            }
             RemovalStage::Removed { starts_at } if self.now >= starts_at => {
                 for peer in self.hosts().filter(|_| random.chance(RESTART_PER_MILLE)) {
                     self.crash_machine(peer)?;
                 }
-                self.in_log(DEFAULT_LOG, |default| default.reopen_replica(host))?;
+                self.power_on(host)?;
                 RemovalStage::Started
             }
-            RemovalStage::Started if random.below(FOLLOW_DELAY_ROUNDS) == 0 => return self.end_offline_removal(),
+            RemovalStage::Started if random.below(FOLLOW_DELAY_ROUNDS) == 0 => return self.end_offline_removal(host),
             unchanged => unchanged,
         };
         self.offline_removal = Some(OfflineRemoval { host, stage });
@@ -59,20 +64,18 @@ impl MultiLogCluster {
 
     /// Rolls the disk back before the removal, so that the fault does not depend on what the peers remember afterwards.
     fn begin_offline_removal(&mut self, host: NodeIndex) -> CheckResult {
-        if !self.plan.has_offline_removals() || !self.may_remove(host) || !self.roll_back(host)? {
+        if !self.plan.has_offline_removals() || !self.roll_back(host)? {
             return Ok(());
         }
-        self.wanted = self.wanted.minus(host.set());
+        self.queued_command = Some(CommandKind::Member(host, MemberEdit::Remove).of(DEFAULT_LOG));
         let stage = RemovalStage::Requested;
         self.offline_removal = Some(OfflineRemoval { host, stage });
-        self.in_log(DEFAULT_LOG, |default| default.stop_replica(host))
+        self.power_off(host, TrueTime(u64::MAX))
     }
 
     /// Starts the node if it is still down, and lets the keyspaces follow.
-    pub(super) fn end_offline_removal(&mut self) -> CheckResult {
-        match self.offline_removal.take() {
-            Some(removal) => self.in_log(DEFAULT_LOG, |default| default.reopen_replica(removal.host)),
-            None => Ok(()),
-        }
+    fn end_offline_removal(&mut self, host: NodeIndex) -> CheckResult {
+        self.offline_removal = None;
+        self.power_on(host)
     }
 }

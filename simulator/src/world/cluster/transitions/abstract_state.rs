@@ -30,6 +30,8 @@ pub(crate) enum Abstraction {
     Election,
     /// A node that may not lead in the newest chosen configuration, whether it knows that or not.
     Demotion,
+    /// A node in a change after which an election needs other promises.
+    NewElectorate,
     /// How far a node is behind, and how many peers could help it.
     Lag,
     /// A node's role while a single node is far ahead.
@@ -119,6 +121,8 @@ pub(super) struct NodeState {
     known_progress: ChangeProgress,
     /// Whether the newest configuration can make progress without some phase-2 quorum of the previous one.
     has_disjoint_quorums: bool,
+    /// Whether some nodes could elect this one in the previous configuration, but not in the newest.
+    needs_other_promises: bool,
     /// Whether the cluster must make progress without this node.
     is_spare: bool,
     /// Whether the node votes but may not lead in the newest chosen configuration.
@@ -195,6 +199,8 @@ impl Cluster {
                     .oracle
                     .ledger()
                     .has_disjoint_quorums(status.configurations.newest_from()),
+            needs_other_promises: status.configurations.entries().len() > 1
+                && (self.oracle.ledger()).needs_other_promises(host, status.configurations.newest_from()),
             is_acceptor: self
                 .oracle
                 .ledger()
@@ -259,6 +265,10 @@ pub(super) fn visits(event: u64, host: NodeIndex, states: &[NodeState]) -> Vec<V
             Abstraction::Demotion,
             hash((position.role, knowledge.may_lead, is_in_force, knowledge.is_behind)),
         );
+    }
+    if own.needs_other_promises {
+        let is_durable = knowledge.durable_progress != ChangeProgress::BeforeChange;
+        visit(Abstraction::NewElectorate, hash((position, is_durable)));
     }
     let peers_ahead = others().filter(|other| other.chosen > own.chosen).count().min(2);
     visit(Abstraction::Lag, hash((position, own.known_progress, peers_ahead)));

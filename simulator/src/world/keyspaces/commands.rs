@@ -1,0 +1,203 @@
+//! Turns an administrator's command into a request, if [`assess`] admits it.
+
+use std::collections::BTreeSet;
+
+use control::assessment::{Change, Risk, assess, may_affect};
+use control::system_chooser::SystemChooser;
+use control::view::{ClusterView, LogView};
+use quorum::goal::{SurvivalGoal, Survive};
+use quorum::{Configuration, Member, Proposal, Role, SystemSpec};
+use storage::machine::{Command, GoalCommand, KeyspaceChange, PlacementCommand};
+
+use super::operations::Decision;
+use super::placements::placement_rule;
+use super::polling::select;
+use super::{DEFAULT_LOG, MultiLogCluster, keyspace_name};
+use crate::node_index::NodeIndex;
+use crate::verification::checker::{Violation, assessment};
+use crate::verification::coverage::CoveragePoint;
+use crate::world::cluster::control_requests::LogRequest;
+
+/// Simulated regions are small, so the administrator accepts any loss of fault tolerance.
+const ACCEPTED_RISKS: &[Risk] = &[Risk::OneDisk];
+/// The risks that the administrator accepts in an emergency.
+const FORCED_RISKS: &[Risk] = &[Risk::OneDisk, Risk::NoQuorum, Risk::KeyspaceStuck];
+
+/// A command about one log.
+#[derive(Clone, Debug)]
+pub(super) struct AdminCommand {
+    pub(super) log: usize,
+    pub(super) kind: CommandKind,
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum CommandKind {
+    Member(NodeIndex, MemberEdit),
+    SetSystem(SystemSpec),
+    Place(BTreeSet<String>),
+    SetGoal { survive: Survive, adapt: bool },
+    EndGoal,
+    SetHome(String),
+    Delete,
+    Undelete,
+    Purge,
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum MemberEdit {
+    Add,
+    Remove,
+    ReplaceDisk,
+    SetRole(Role),
+    Relabel { region: String, zone: String },
+}
+
+impl CommandKind {
+    pub(super) fn of(self, log: usize) -> AdminCommand {
+        AdminCommand { log, kind: self }
+    }
+}
+
+impl MultiLogCluster {
+    pub(super) fn decide_command(&mut self, view: &ClusterView, command: &AdminCommand, is_forced: bool) -> Decision {
+        let (log, number, name) = (command.log, command.log as u64, keyspace_name(command.log));
+        let Some(subject) = view.log(name) else { return Ok(None) };
+        let propose = |log, change| Ok(Some((log, LogRequest::Propose(Command::Keyspace(change).encode()))));
+        let (change, target, request) = match command.kind.clone() {
+            CommandKind::Delete => return propose(DEFAULT_LOG, KeyspaceChange::Delete { number, at: self.now.0 }),
+            CommandKind::Purge => return propose(DEFAULT_LOG, KeyspaceChange::Purge { number }),
+            CommandKind::Undelete => {
+                self.tally.coverage.hit(CoveragePoint::Undeleted);
+                return propose(DEFAULT_LOG, KeyspaceChange::Undelete { number });
+            }
+            _ if subject.is_deleted() => return Ok(None),
+            CommandKind::SetHome(region) => return propose(log, KeyspaceChange::Home { region }),
+            CommandKind::EndGoal => return Ok(Some((log, LogRequest::Propose(GoalCommand::End.encode())))),
+            CommandKind::SetGoal { survive, adapt } => {
+                let home = None;
+                let goal = SurvivalGoal { survive, home, adapt };
+                let request = LogRequest::Propose(GoalCommand::Set { survive, adapt }.encode());
+                (Change::SetGoal { log: name.into(), goal }, log, request)
+            }
+            CommandKind::Place(regions) => {
+                let rule = placement_rule(regions);
+                let payload = PlacementCommand::Place {
+                    number,
+                    rule: rule.clone(),
+                }
+                .encode();
+                (
+                    Change::Place { log: name.into(), rule },
+                    DEFAULT_LOG,
+                    LogRequest::Propose(payload),
+                )
+            }
+            CommandKind::Member(..) | CommandKind::SetSystem(_) => {
+                let Some(next) = self.next_configuration(view, subject, &command.kind) else {
+                    return Ok(None);
+                };
+                let request = LogRequest::Reconfigure(next.clone(), Risk::waivers(ACCEPTED_RISKS));
+                (Change::reconfigure(name, next), log, request)
+            }
+        };
+        Ok(self
+            .admit(view, command, &change, is_forced)?
+            .then_some((target, request)))
+    }
+
+    fn admit(
+        &mut self,
+        view: &ClusterView,
+        command: &AdminCommand,
+        change: &Change,
+        is_forced: bool,
+    ) -> Result<bool, Violation> {
+        let polled = select(view, |row| match (change, view.default.newest()) {
+            (Change::Reconfigure(change), Some(present)) if command.log == DEFAULT_LOG => {
+                may_affect(row, present, &change.next)
+            }
+            _ => row.number == command.log as u64,
+        });
+        let assessment = assess(&polled, change);
+        let Err(refusal) = assessment.admit(ACCEPTED_RISKS) else {
+            match command.kind {
+                CommandKind::Member(_, MemberEdit::Relabel { .. }) => {
+                    self.tally.coverage.hit(CoveragePoint::Relabelled)
+                }
+                CommandKind::Member(host, MemberEdit::ReplaceDisk) => self.record_repair(view, host),
+                _ => {}
+            }
+            return Ok(true);
+        };
+        self.log_control(|| format!("findings: {refusal}"));
+        let is_affected = |log: &LogView| is_affected(view, command, change, log);
+        self.logs[DEFAULT_LOG].filter(assessment::on_refused(view, &refusal, is_affected))?;
+        if !is_forced || assessment.admit(FORCED_RISKS).is_err() {
+            if refusal
+                .findings
+                .iter()
+                .all(|finding| finding.log != keyspace_name(command.log))
+            {
+                self.tally.coverage.hit(CoveragePoint::RefusedForKeyspace);
+            }
+            return Ok(false);
+        }
+        self.tally.coverage.hit(CoveragePoint::RiskAccepted);
+        for (log, record) in self.records.iter_mut().enumerate() {
+            record.is_sacrificed |= refusal.findings.iter().any(|finding| finding.log == keyspace_name(log));
+        }
+        Ok(true)
+    }
+
+    /// Returns the configuration that a command asks for, if it is valid and changes something.
+    fn next_configuration(&self, view: &ClusterView, subject: &LogView, kind: &CommandKind) -> Option<Configuration> {
+        let present = subject.newest()?;
+        let next = match kind {
+            CommandKind::Member(host, edit) => {
+                let members = self.edit_members(present, *host, edit)?;
+                let chooser = SystemChooser::of(subject, &view.round_trips);
+                chooser.with_members(present, members).ok()?
+            }
+            CommandKind::SetSystem(system) => {
+                let proposal = Proposal {
+                    system: system.clone(),
+                    ..present.proposal().clone()
+                };
+                present.followed_by(proposal).ok()?
+            }
+            _ => return None,
+        };
+        (!next.is_same(present)).then_some(next)
+    }
+
+    fn edit_members(&self, present: &Configuration, host: NodeIndex, edit: &MemberEdit) -> Option<Vec<Member>> {
+        let mut members = present.members().to_vec();
+        let at = members.iter().position(|member| member.node == host.node());
+        let incarnation = present.next_incarnation(host.node());
+        match edit.clone() {
+            MemberEdit::Add => members.push(Member {
+                incarnation,
+                role: Role::Learner,
+                ..self.plan.configuration.members()[host.index()].clone()
+            }),
+            MemberEdit::Remove => drop(members.remove(at?)),
+            MemberEdit::ReplaceDisk => members[at?].incarnation = incarnation,
+            MemberEdit::SetRole(role) => members[at?].role = role,
+            MemberEdit::Relabel { region, zone } => (members[at?].region, members[at?].zone) = (region, zone),
+        }
+        Some(members)
+    }
+}
+
+/// M2: returns whether a command can affect a log. A change of a cluster member affects the keyspaces that have a
+/// replica on it, or may get one.
+fn is_affected(view: &ClusterView, command: &AdminCommand, change: &Change, log: &LogView) -> bool {
+    match (&command.kind, change, &log.row) {
+        (CommandKind::Member(host, _), Change::Reconfigure(change), Some(row)) if command.log == DEFAULT_LOG => {
+            let configurations = view.default.newest().into_iter().chain([&change.next]);
+            let mut entries = configurations.filter_map(|cluster| cluster.member(host.node()));
+            assessment::has_replica(log, host.node()) || entries.any(|member| row.allows(&member.region))
+        }
+        _ => log.name() == keyspace_name(command.log),
+    }
+}

@@ -1,0 +1,103 @@
+//! Which disks still hold each log. Only faults and checkers use this knowledge; no controller does.
+//!
+//! A fault destroys a disk only if every log keeps its quorums without it. So if a log loses a quorum for good, a
+//! decision of the control plane has caused that (M1). The exceptions are that the administrator has accepted the
+//! risk or has declared a disk lost, and that a disk was lost after the vote check on which the decision was based.
+
+use std::collections::BTreeSet;
+
+use control::view::{ClusterView, LogView};
+use quorum::{Configuration, Member, NodeId, NodeSet};
+
+use super::{DEFAULT_LOG, MultiLogCluster, keyspace_name};
+use crate::node_index::NodeIndex;
+use crate::verification::checker::assessment::has_quorums;
+use crate::verification::checker::{CheckResult, ensure};
+
+impl MultiLogCluster {
+    /// M1: checks that the intact disks of a log hold its quorums.
+    pub(super) fn check_quorums_kept(&mut self, log: usize) -> CheckResult {
+        if self.records[log].is_at_risk {
+            let leaving = self.leaving_machines();
+            let mut members = self.logs[log].ledger().possible().flat_map(Configuration::members);
+            self.records[log].is_at_risk = members.any(|member| !self.is_intact(log, member, leaving));
+            return Ok(());
+        }
+        ensure!(
+            self.records[log].is_sacrificed || self.is_purged(log) || self.has_intact_quorums(log),
+            QuorumKept,
+            "{} has lost a quorum for good, and nobody has accepted that risk; its configurations: {:?}",
+            keyspace_name(log),
+            Vec::from_iter(self.logs[log].ledger().unretired().map(Configuration::proposal))
+        );
+        Ok(())
+    }
+
+    /// Records that a decision counts on these nodes in a log.
+    pub(super) fn record_reliance(&mut self, log: usize, nodes: &BTreeSet<NodeId>) {
+        let mut members = self.logs[log].ledger().unretired().flat_map(Configuration::members);
+        let is_lost = |member: &Member| {
+            let host = NodeIndex::of(member.node);
+            self.logs[log].is_damaged(host) && !self.is_intact(log, member, NodeSet::EMPTY)
+        };
+        self.records[log].is_at_risk |= members.any(|member| nodes.contains(&member.node) && is_lost(member));
+    }
+
+    /// Records that the administrator declares the disk of a node lost, by replacing it while it does not vote. A log
+    /// that commits without that disk may still need it for an election, until its leader has made the replacement.
+    pub(super) fn record_repair(&mut self, view: &ClusterView, host: NodeIndex) {
+        let works_without = |log: &LogView| log.voting.is_some() && !log.votes(host.node());
+        for (log, record) in self.records.iter_mut().enumerate() {
+            record.is_at_risk |= view.log(keyspace_name(log)).is_some_and(works_without);
+        }
+    }
+
+    pub(super) fn has_intact_quorums(&self, log: usize) -> bool {
+        let mut configurations = self.logs[log].ledger().unretired();
+        configurations.all(|known| has_quorums(known, |member| self.is_intact(log, member, NodeSet::EMPTY)))
+    }
+
+    /// Returns whether a log keeps its quorums without the disk of `host`, whichever requested change takes effect.
+    pub(super) fn survives_disk_loss(&self, log: usize, host: NodeIndex) -> bool {
+        let lost = self.leaving_machines() | host.set();
+        let mut configurations = self.logs[log].ledger().possible();
+        let remains = |member: &Member| {
+            let mut entries = self.logs[log]
+                .ledger()
+                .possible()
+                .filter_map(|known| known.member(member.node));
+            entries.all(|entry| entry.incarnation <= member.incarnation) && self.is_intact(log, member, lost)
+        };
+        let keeps_quorums = configurations.all(|known| has_quorums(known, remains));
+        self.is_purged(log) || (keeps_quorums && self.logs[log].may_forget(host))
+    }
+
+    /// Returns the machines that have been granted a new disk or were removed, or may be, and still have their disks.
+    fn leaving_machines(&self) -> NodeSet {
+        let default = &self.logs[DEFAULT_LOG];
+        let is_leaving = |host: &NodeIndex| {
+            let mut later = default
+                .ledger()
+                .possible()
+                .filter(|known| known.epoch() >= default.ledger().newest().epoch());
+            later.any(|known| known.index_of(host.node(), default.id(*host).incarnation).is_none())
+        };
+        self.hosts().filter(is_leaving).map(|host| host.0).collect()
+    }
+
+    /// Returns whether a member has its data or can still start, if the machines in `lost` lose their disks.
+    fn is_intact(&self, log: usize, member: &Member, lost: NodeSet) -> bool {
+        let (host, cluster) = (NodeIndex::of(member.node), &self.logs[log]);
+        let has_started = log == DEFAULT_LOG || self.records[log].started.contains(host.0);
+        let current = cluster.id(host).incarnation;
+        if has_started && member.incarnation <= current {
+            return member.incarnation == current && !cluster.is_damaged(host) && !lost.contains(host.0);
+        }
+        // S1: a member of a keyspace starts only on the disk with which it was recorded.
+        let default = &self.logs[DEFAULT_LOG];
+        let disk = default.id(host).incarnation;
+        let recorded = self.chosen_row(log).and_then(|row| row.disk_of(member)).unwrap_or(disk);
+        let has_disk = !default.is_damaged(host) && !lost.contains(host.0);
+        log == DEFAULT_LOG || recorded > disk || (recorded == disk && has_disk)
+    }
+}
