@@ -27,6 +27,13 @@ pub enum TenantCa {
 }
 
 impl TenantCa {
+    /// U5: returns whether a member with this role creates its replica without the CA. V7 counts on a voter's new disk
+    /// for elections, so it must start. A learner waits, and with it the move that would lock the tenant out.
+    #[must_use]
+    pub fn joins_without_clients(self, role: quorum::Role) -> bool {
+        self == TenantCa::Unusable && role.votes()
+    }
+
     /// Returns whether an administrator has configured which clients the node accepts for the keyspace.
     fn is_configured(self) -> bool {
         matches!(self, TenantCa::Loaded | TenantCa::Waived)

@@ -21,7 +21,13 @@ pub fn judge(observation: &Observation, cache: &mut ToleranceCache) -> Verdict {
     let logs = logs.filter(|log| log.row.is_none() || !mutated(ControlMutant::VerdictDefaultOnly));
     let judged = logs.map(|log| ObservedLog::new(observation, log, cache).judge(cache));
     let (keyspaces, causes): (Vec<KeyspaceVerdict>, Vec<Causes>) = judged.unzip();
-    let states = keyspaces.iter().map(|keyspace| keyspace.state);
+    let is_closed = |keyspace: &KeyspaceVerdict| {
+        keyspace.name != DEFAULT_KEYSPACE && keyspace.reason.is_some_and(Reason::is_planned)
+    };
+    let states = keyspaces
+        .iter()
+        .filter(|keyspace| !is_closed(keyspace))
+        .map(|keyspace| keyspace.state);
     let state = states.max().unwrap_or(State::Unknown);
     let (mut count, mut all_causes) = (0, Causes::default());
     for (keyspace, causes) in keyspaces.iter().zip(&causes) {
@@ -83,7 +89,7 @@ impl<'a> ObservedLog<'a> {
         let voters = self.voters(|_| true);
         let reason = self.reason(&voters);
         let causes = reason.map(|reason| self.causes(reason, &voters)).unwrap_or_default();
-        let tolerances = voters.iter().filter(|_| reason.is_none());
+        let tolerances = voters.iter().filter(|_| reason.is_none_or(Reason::is_planned));
         let tolerance = Tolerance::least(tolerances.map(|(known, voting)| cache.tolerance(known, voting, cluster)));
         let reported = voters.iter().filter(|_| self.report.is_some());
         let voting =

@@ -173,6 +173,11 @@ impl Reason {
         }
     }
 
+    /// Returns whether an administrator has closed the keyspace, which then has its leader and quorums.
+    fn is_planned(self) -> bool {
+        matches!(self, Reason::Restoring | Reason::RolledBack)
+    }
+
     fn state(self) -> State {
         match self {
             Reason::NoReport | Reason::Unconfirmed => State::Unknown,

@@ -141,6 +141,21 @@ fn a_keyspace_works_only_with_a_leader_whose_quorum_votes() {
 }
 
 #[test]
+fn a_keyspace_that_is_closed_on_purpose_is_no_outage_of_the_cluster() {
+    let mut observation = cluster(1);
+    let open = verdict(&observation);
+    first_report(&mut observation).rejects = Some(Reason::RolledBack);
+    let closed = verdict(&observation);
+    assert_eq!((closed.state, closed.tolerance), (State::Working, open.tolerance));
+    assert_eq!(closed.keyspaces[1].state, State::Stopped);
+    assert!(
+        closed.summary.starts_with("1 of 2 keyspaces work"),
+        "{}",
+        closed.summary
+    );
+}
+
+#[test]
 fn goals_and_placements_are_judged_by_the_current_labels() {
     let mut observation = cluster(1);
     observation.members[3].zone = "z3".to_owned();

@@ -63,6 +63,12 @@ impl KeyspaceCaDirectory {
         })
     }
 
+    /// Adds a keyspace to the record. The next [`KeyspaceCaDirectory::read`] stores it.
+    pub(super) fn require(&self, keyspace: &str) {
+        let mut record = self.record.lock().unwrap_or_else(PoisonError::into_inner);
+        record.required.insert(keyspace.to_owned());
+    }
+
     /// Reads the CA directory and updates the record of keyspaces that require a CA. `names` is `None` until the node
     /// has opened its data directory, and the record is not written to disk until then.
     pub(super) fn read(&self, names: Option<&dyn KeyspaceResolver>) -> Result<KeyspaceCas, TlsError> {

@@ -245,6 +245,14 @@ impl PortTls {
         }
     }
 
+    /// Records that a keyspace has its own CA on other nodes. From the next reload on, this port rejects its clients
+    /// until it has that CA too.
+    pub fn require_tenant_ca(&self, keyspace: &str) {
+        if let Some(tenants) = &self.tenants {
+            tenants.require(keyspace);
+        }
+    }
+
     /// Reloads the files whenever they change, until `stop` becomes true. New connections use the new files. If the
     /// files are invalid or do not match, the previous ones stay in use.
     ///

@@ -57,7 +57,11 @@ pub(super) fn check(verdict: Result<Verdict, VerdictError>, name: Option<&str>) 
             .with_context(|| format!("there is no keyspace {name}"))?,
         None => verdict,
     };
-    ensure!(verdict.state == State::Working, "{}", verdict.summary);
+    let all_work = verdict
+        .keyspaces
+        .iter()
+        .all(|keyspace| keyspace.state == State::Working);
+    ensure!(verdict.state == State::Working && all_work, "{}", verdict.summary);
     Ok(())
 }
 

@@ -50,13 +50,23 @@ impl JoinGate {
         let initial = row
             .genesis()
             .and_then(|genesis| genesis.member(member.node).map(MemberId::of));
-        if initial == Some(member) || check_join(&row.name, self.check.tenant_ca(&row.name), &[]).is_ok() {
+        let ca = self.check.tenant_ca(&row.name);
+        let role = row.newest().and_then(|newest| Some(newest.member(member.node)?.role));
+        if initial == Some(member)
+            || check_join(&row.name, ca, &[]).is_ok()
+            || role.is_some_and(|role| ca.joins_without_clients(role))
+        {
             self.decisions.remove(&row.number);
             return Ok(());
         }
         let reason = match self.decisions.get(&row.number) {
             Some(Ok(())) => return Ok(()),
-            Some(Err(error)) => UnservedReason::Failed(error.to_string()),
+            Some(Err(error)) => {
+                if let (ServingError::MissingCa { .. }, Some(tls)) = (error, &self.check.client_tls) {
+                    tls.require_tenant_ca(&row.name);
+                }
+                UnservedReason::Failed(error.to_string())
+            }
             None => UnservedReason::Opening,
         };
         self.queued.insert(row.number, row.clone());

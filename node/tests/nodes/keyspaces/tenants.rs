@@ -189,9 +189,8 @@ async fn a_tenant_ca_opens_no_other_keyspace_and_its_loss_opens_none() {
     scene.cluster.await_message(0, "keyspace_ca_dir is no longer set").await;
 }
 
-/// U5.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_keyspace_moves_only_to_nodes_that_have_its_ca() {
+/// Prepares three nodes. The first has no keyspace CAs, and the others read theirs from `others`.
+fn prepare_first_without_cas() -> TenantFixture {
     let mut fixture = prepare(3);
     let cluster = &mut fixture.cluster;
     let [first, others] = ["tenants", "others"].map(|name| cluster.directory.path().join(name));
@@ -204,6 +203,40 @@ async fn a_keyspace_moves_only_to_nodes_that_have_its_ca() {
             .arguments
             .push(format!("--set=client_tls.keyspace_ca_dir={}", others.display()));
     }
+    fixture
+}
+
+/// U5, V7: an election may need the promise of the new replica.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replaced_voter_without_the_ca_votes_but_accepts_no_client() {
+    let mut fixture = prepare_first_without_cas();
+    let cluster = &mut fixture.cluster;
+    cluster.members.iter_mut().for_each(|member| member.start(true));
+    cluster.leader().await;
+    run_ok(cluster, &["keyspace", "create", "orders", "--home", "region-2"]).await;
+    fixture.await_served("orders", CLUSTER_CLIENT_ONLY).await;
+
+    let cluster = &mut fixture.cluster;
+    cluster.members[0].stop();
+    fs::remove_dir_all(cluster.members[0].data().join("keyspaces/1")).expect("removed");
+    cluster.members[0].start(false);
+    cluster.leader().await;
+    run_ok(cluster, &["member", "replace", "1", "--keyspace", "orders"]).await;
+    fixture
+        .await_line(
+            "/metrics",
+            r#"synod_quorum_slack{keyspace="orders",phase="1",scope="node"} 1"#,
+        )
+        .await;
+    assert_eq!(fixture.by_name("orders").await, NO_CLIENT);
+}
+
+/// U5.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_keyspace_moves_only_to_nodes_that_have_its_ca() {
+    let mut fixture = prepare_first_without_cas();
+    let cluster = &mut fixture.cluster;
+    let [first, others] = ["tenants", "others"].map(|name| cluster.directory.path().join(name));
     cluster.members[1]
         .arguments
         .push("--set=listen.domain=synod.example".to_owned());

@@ -201,9 +201,11 @@ impl Api {
         Q: Future<Output = Result<T, GuardedQueryError>>,
     {
         for attempt in 0..MAX_ATTEMPTS {
-            // The leader of an older build compares no versions, so this node must always catch up first.
+            // The leader of an older build compares no versions, so this node catches up first if it may have users.
+            // A node with a full disk cannot catch up, and must still renew leases while authentication is disabled.
             let is_guarded = auth_query::is_supported(&self.status());
-            if attempt > 0 || !is_guarded {
+            let may_have_users = self.inner.store.auth().enabled || self.status().needs_snapshot();
+            if attempt > 0 || (!is_guarded && may_have_users) {
                 if self.status().needs_snapshot() {
                     return Err(state_unavailable());
                 }
