@@ -278,7 +278,7 @@ mod tests {
             }
             let mut restored =
                 NodeIndex::all(cluster.nodes.len()).filter(|host| cluster.nodes[host.index()].rolled_back);
-            restored.any(|host| cluster.view(host).is_some_and(|view| view.trusted))
+            restored.any(|host| cluster.view(host).is_some_and(|view| view.status.trusted))
         })
     }
 
