@@ -1,13 +1,14 @@
 //! Predicts the configurations through which a keyspace's leader follows the cluster's members and the placement.
 
 use std::collections::BTreeSet;
+use std::slice;
 
 use quorum::resilience::FailureDomain;
-use quorum::{ChangeObstacle, Configuration, Member, NodeId, Phase};
+use quorum::{ChangeObstacle, Configuration, Member, NodeId, Phase, Voters};
 use storage::machine::Keyspace;
 
 use super::readiness::{find_step_problem, is_new};
-use super::{FollowError, Subject};
+use super::{FollowError, MissingQuorum, Subject};
 use crate::system_chooser::SystemChooser;
 
 /// A leader replaces disks, adds learners, and changes the voters. One more round finds that nothing is left to do.
@@ -82,6 +83,21 @@ impl<'a> Transition<'a> {
     /// Returns the last configuration that the leader reaches.
     pub(super) fn end(&self) -> &Configuration {
         self.steps.last().unwrap_or(self.subject.present)
+    }
+
+    /// M3: returns a quorum that one of the steps would lack without the disks that are lost. The leader may take that
+    /// step before it learns of the loss. A deleted keyspace may have taken one step that the catalogue lacks.
+    pub(super) fn quorum_needing(&self, is_lost: impl Fn(NodeId) -> bool) -> Option<MissingQuorum> {
+        let count = if self.subject.log.is_deleted() { 1 } else { MAX_ROUNDS };
+        let (subject, voting) = (self.subject, self.subject.voting());
+        let runs = |node| subject.log.votes(node) || subject.view.default.votes(node);
+        self.steps.iter().take(count).find_map(|step| {
+            let votes = |node| voting.contains(&node) || (is_new(subject.present, step, node) && runs(node));
+            let remains = |node| votes(node) && !is_lost(node);
+            let step = slice::from_ref(step);
+            let before = Voters::new(step, votes);
+            MissingQuorum::of(&Voters::new(step, remains)).filter(|_| before.missing_quorum().is_none())
+        })
     }
 
     /// V7: returns whether the leader can make all changes with the votes of these members. New members count once they

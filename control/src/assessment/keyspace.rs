@@ -8,7 +8,7 @@ use storage::machine::PlacementRule;
 
 use super::following::Transition;
 use super::readiness::is_new;
-use super::{Assessment, Problem, Reconfiguration, Subject};
+use super::{Assessment, MissingQuorum, Problem, Reconfiguration, Subject};
 use crate::mutant::{ControlMutant, mutated};
 
 /// The replicas that a keyspace loses by a change of the cluster's members.
@@ -44,20 +44,24 @@ impl Losses {
 
 /// M1: assesses the effect of a change of `default` on one keyspace.
 pub(super) fn assess_new_members(subject: &Subject<'_>, change: &Reconfiguration, assessment: &mut Assessment) {
-    let Some(row) = subject.log.row.as_ref().filter(|_| !subject.is_lost()) else {
+    let Some(row) = subject.log.row.as_ref() else {
         return;
     };
     let (name, losses) = (subject.name(), Losses::of(subject, change));
-    if subject.log.is_deleted() {
-        if let Some(problem) = subject.find_undelete_loss(&losses.disks()) {
-            assessment.add(name, problem);
-        }
-        return;
-    }
     // M2: the keyspace may be in the middle of a move, or unable to follow already. Only the difference counts.
     let before = Transition::predict(subject, row, subject.cluster);
+    if subject.log.is_deleted() {
+        let lost = losses.disks();
+        let problem = find_unrecorded_loss(subject, &before, &lost).or_else(|| subject.find_undelete_loss(&lost));
+        return problem.into_iter().for_each(|problem| assessment.add(name, problem));
+    }
+    if subject.is_lost() {
+        return;
+    }
     let after = Transition::predict(subject, row, &change.next);
-    if let Some(problem) = find_quorum_loss(subject, change, &losses, &after) {
+    let is_replaced = |node| is_new(subject.cluster, &change.next, node);
+    let find_pending_loss = || before.quorum_needing(is_replaced).map(Problem::QuorumLost);
+    if let Some(problem) = find_quorum_loss(subject, change, &losses, &after).or_else(find_pending_loss) {
         assessment.add(name, problem);
     }
     let Some(error) = &after.error else {
@@ -74,6 +78,18 @@ pub(super) fn assess_new_members(subject: &Subject<'_>, change: &Reconfiguration
     if is_worse || mutated(ControlMutant::UnaffectedAssessed) {
         assessment.add(name, Problem::CannotFollow(error.clone()));
     }
+}
+
+/// Checks a deleted keyspace, whose replicas may have stopped before the catalogue learned of their last change. If the
+/// listed configuration has no quorum any more, any remaining replica may be part of a newer one.
+fn find_unrecorded_loss(subject: &Subject<'_>, pending: &Transition<'_>, lost: &BTreeSet<NodeId>) -> Option<Problem> {
+    let holders = subject.holders();
+    if holders.is_disjoint(lost) {
+        return None;
+    }
+    MissingQuorum::of(&subject.voters(&(&holders - lost)))
+        .or_else(|| pending.quorum_needing(|node| lost.contains(&node)))
+        .map(Problem::UndeleteLost)
 }
 
 /// Checks whether the keyspace keeps its quorums: first with all remaining nodes up, then with those that vote now.
@@ -104,8 +120,12 @@ fn find_quorum_loss(
     if let Some(missing) = subject.quorum_needing(&holders, &lost(transition.completes(&remaining, &all))) {
         return Some(Problem::QuorumLost(missing));
     }
+    // Without a quorum now, nobody knows which of the nodes that are down will return with their disks.
+    let is_uncertain =
+        subject.log.voting.is_none() && (&losses.replaced - &voting).iter().any(|node| subject.has_voter(*node));
     subject
         .current_quorum_needing(&lost(follows_now))
+        .or_else(|| MissingQuorum::of(&subject.voters(&voting)).filter(|_| is_uncertain))
         .map(Problem::Unavailable)
 }
 

@@ -314,6 +314,25 @@ fn adding_a_removed_node_again_replaces_the_disk_that_a_keyspace_still_needs() {
 }
 
 #[test]
+fn a_disk_is_not_replaced_while_a_keyspace_is_about_to_need_it() {
+    let cluster = Cluster::new("aaabbcc").with_orders("a");
+    assert_eq!(cluster.risks(replace(2)), "");
+    // The keyspace still has three voters, but may have two before it learns of the new disk.
+    assert_eq!(cluster.after(remove(1)).risks(replace(2)), "orders no-quorum");
+}
+
+#[test]
+fn a_stopped_keyspace_may_need_any_of_its_remaining_disks() {
+    let cluster = || Cluster::new("aaabbcc").with_orders("a");
+    assert_eq!(
+        cluster().down(1).down(2).leaderless().risks(replace(1)),
+        "orders behind"
+    );
+    let deleted = cluster().after(replace(1)).after(replace(2)).deleted();
+    assert_eq!(deleted.risks(remove(3)), "orders no-quorum");
+}
+
+#[test]
 fn the_outdated_configuration_of_a_replica_does_not_make_a_keyspace_lost() {
     let cluster = Cluster::new("aaabc").with_orders("a");
     let genesis = cluster.0.keyspaces[0].configurations[0].clone();

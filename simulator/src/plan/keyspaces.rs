@@ -61,8 +61,11 @@ impl ControlFeature {
 
     /// Returns the features of the runs that test a mutant, or `None` if it needs no keyspaces.
     pub(super) fn for_mutant(mutant: Mutant) -> Option<&'static [ControlFeature]> {
-        use ControlFeature::{Goals, Members, Permits, Placements};
+        use ControlFeature::{Deletion, Goals, Labels, Members, Permits, Placements};
         match mutant.rule() {
+            "S3" => Some(&[]),
+            "S4" => Some(&[Labels]),
+            "M1" | "M3" => Some(&[Members, Placements, Deletion]),
             "S5" | "S6" | "S7" | "S8" => Some(&[Placements]),
             rule if rule.starts_with('S') => Some(&[Members]),
             rule if rule.starts_with('G') => Some(&[Goals, Permits]),
@@ -79,6 +82,9 @@ pub(crate) struct ControlPlan {
     pub(crate) command_interval: u64,
     /// The time between two steps of a leader.
     pub(crate) step_interval: u64,
+    /// The age of the cluster's members and of the catalogue, as a node's keyspaces see them.
+    pub(crate) members_lag: u64,
+    pub(crate) catalogue_lag: u64,
     pub(crate) controller_timings: ControllerTimings,
     pub(crate) replica_timings: ReplicaTimings,
 }
@@ -91,6 +97,8 @@ impl ControlPlan {
         ControlPlan {
             command_interval: random.magnitude(2, 32),
             step_interval: *random.pick(&[1, 1, 2, 3]),
+            members_lag: random.magnitude(2, 64),
+            catalogue_lag: random.magnitude(1, 32),
             controller_timings: ControllerTimings {
                 adapt: AdaptTimings {
                     lost_after: timeout * random.between(1, 3) as u32,
@@ -164,6 +172,11 @@ impl Plan {
                 *mean = (*mean).max(self.tuning.election_timeout * OFFLINE_REMOVAL_FAULT_TIMEOUTS);
             }
         }
+        if random.chance(300) {
+            // A new leader may know less about the cluster than the previous one.
+            let mean = self.tuning.election_timeout * 6;
+            self.faults.every.insert(FaultKind::LeadershipTransfer, mean);
+        }
         // Disk losses and membership changes affect all logs together, so they are injected for the whole machine.
         (self.faults.every).retain(|kind, _| !kind.loses_synced_data() && *kind != FaultKind::Change);
         // The reference store does not know which commands of the control plane need no user.
@@ -177,7 +190,7 @@ impl Plan {
 
     /// Returns whether nodes are often removed while they are down, and then start from an old disk (S3).
     pub(crate) fn has_offline_removals(&self) -> bool {
-        let is_needed = self.mutant == Some(Mutant::Core(paxos::mutant::Mutant::RemovedForgotten));
+        let is_needed = self.mutant.is_some_and(|mutant| mutant.rule() == "S3");
         self.nodes() > 3 && (self.seed % 5 == RESIDUE_WITH_OFFLINE_REMOVALS || is_needed)
     }
 

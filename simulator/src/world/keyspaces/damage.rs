@@ -52,9 +52,15 @@ impl MultiLogCluster {
         }
     }
 
+    /// Returns whether the intact disks hold the quorums of a log. After a forced change, removed nodes do not count.
     pub(super) fn has_intact_quorums(&self, log: usize) -> bool {
+        let lost = if self.records[log].is_sacrificed {
+            self.leaving_machines()
+        } else {
+            NodeSet::EMPTY
+        };
         let mut configurations = self.logs[log].ledger().unretired();
-        configurations.all(|known| has_quorums(known, |member| self.is_intact(log, member, NodeSet::EMPTY)))
+        configurations.all(|known| has_quorums(known, |member| self.is_intact(log, member, lost)))
     }
 
     /// Returns whether a log keeps its quorums without the disk of `host`, whichever requested change takes effect.

@@ -20,9 +20,6 @@ use crate::verification::checker::CheckResult;
 use crate::world::clock::TrueTime;
 use crate::world::cluster::logs::ProcessView;
 
-/// The mean age of the members and of the catalogue that a node's keyspaces see, in rounds.
-const MEMBERS_LAG_ROUNDS: u64 = 8;
-const CATALOGUE_LAG_ROUNDS: u64 = 3;
 /// The mean number of rounds between the admission of a new disk and its start.
 const PROVISIONING_ROUNDS: u64 = 4;
 
@@ -124,19 +121,20 @@ impl MultiLogCluster {
             };
         }
         let (published, status) = (&mut process.published, &default.status);
-        if published.cluster.is_none() || self.random.below(MEMBERS_LAG_ROUNDS) == 0 {
+        let is_current = published.cluster.is_none() || self.is_recovering;
+        if is_current || self.random.below(self.control.members_lag) == 0 {
             (published.cluster, published.may_stop) = (Some(default.newest().clone()), status.may_stop.is_some());
         }
-        if self.random.below(CATALOGUE_LAG_ROUNDS) == 0 {
+        if is_current || self.random.below(self.control.catalogue_lag) == 0 {
             published.keyspaces = default.keyspaces.clone();
         }
         published.in_maintenance = default.permits.nodes.keys().copied().collect();
         let has_started = |node| status.remembered.iter().any(|member| member.node == node);
-        let (now, is_current) = (
+        let (now, has_caught_up) = (
             Time::ZERO + default.now,
             status.healthy && status.chosen >= status.known,
         );
-        (process.history).update(now, default.newest().members(), is_current, has_started);
+        (process.history).update(now, default.newest().members(), has_caught_up, has_started);
     }
 
     fn switch_power(&mut self, host: NodeIndex) -> CheckResult {

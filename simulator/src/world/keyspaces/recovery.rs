@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use control::controller::Blocker;
 use paxos::Ballot;
 use quorum::{Epoch, Member};
 
@@ -52,8 +51,7 @@ impl MultiLogCluster {
 
     /// Returns whether a log is lost, by one of the exceptions from M1. The administrator then purges it.
     pub(super) fn is_beyond_repair(&self, log: usize) -> bool {
-        let is_stranded = self.records[log].is_sacrificed && self.blocker(log) == Some(&Blocker::LeaderRemoved);
-        is_stranded || !self.has_intact_quorums(log)
+        !self.has_intact_quorums(log)
     }
 
     /// Runs until every log is idle at its target, and no ballot or epoch has changed for `stable_for`.

@@ -55,6 +55,14 @@ impl Keyspace {
             };
             members = own.members().iter().map(staying).collect();
         }
+        if members.iter().any(is_replaced) {
+            // For the same reason, new labels wait: with them, a commit might need the member that has yet to rejoin.
+            for member in &mut members {
+                if let Some(present) = own.member(member.node).filter(|_| !is_replaced(member)) {
+                    (member.region, member.zone) = (present.region.clone(), present.zone.clone());
+                }
+            }
+        }
         let wanted = |members: Vec<Member>| -> Result<Configuration, E> {
             let with_system = |system| {
                 own.followed_by(Proposal {
@@ -203,6 +211,20 @@ mod tests {
         let other = after(&grown, |members| members[3].role = Acceptor);
         let kept = keyspace.target_configuration(&other, &promoted).expect("safe");
         assert!(kept.is_same(&other), "{kept:?}");
+    }
+
+    #[test]
+    fn new_labels_wait_until_a_replaced_member_has_rejoined() {
+        let cluster = configuration("majority", (1..=3).map(member).collect());
+        let (mut keyspace, own) = keyspace("majority", &cluster);
+        let changed = after(&cluster, |members| {
+            (members[0].zone, members[1].incarnation) = ("new".to_owned(), Incarnation(9));
+        });
+        let first = keyspace.target_configuration(&own, &changed).expect("safe");
+        assert_eq!(first.members()[0], own.members()[0]);
+        keyspace.admit(&first, Some(&changed));
+        let second = keyspace.target_configuration(&first, &changed).expect("safe");
+        assert_eq!(second.members()[0].zone, "new");
     }
 
     #[test]
