@@ -79,7 +79,8 @@ pub(crate) struct Election {
     last_leader: Option<MemberId>,
     /// D2: a ballot and its horizon, the highest slot that its phase 1 found to be possibly chosen.
     horizon: Option<(Ballot, Slot)>,
-    /// The highest ballot whose leader has responded that it no longer leads.
+    /// The latest ballot whose leader has responded that it no longer leads. That says nothing about lower ballots: after
+    /// a change, the new voters may elect a leader below a ballot that they never promised (K6).
     deposed: Ballot,
     /// The first ballot under which this process campaigned. Any lower ballot of this node was used before a restart.
     /// The promise on disk cannot be used to tell the two apart, because the disk is not trusted until a peer has
@@ -188,13 +189,14 @@ impl Election {
         // Nothing is forwarded under that ballot again, even if this node follows its late heartbeats for a while.
         self.deposed = self.deposed.max(ballot);
         if self.leader == Some(ballot) {
-            self.leader = None;
+            (self.leader, self.deposed) = (None, ballot);
         }
     }
 
     /// Returns the leader that this node follows, and its ballot.
     pub(crate) fn leader(&self) -> Option<(Ballot, MemberId)> {
-        let ballot = self.leader.filter(|ballot| *ballot > self.deposed)?;
+        let ballot = self.leader.filter(|ballot| *ballot != self.deposed)?;
+        wrong!(LowerBallotDeposed if ballot < self.deposed => return None);
         let last_leader = self.last_leader.filter(|member| member.node == ballot.leader)?;
         Some((ballot, last_leader))
     }

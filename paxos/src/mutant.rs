@@ -440,6 +440,8 @@ mutants! {
     OwnNodeForwards = "own-node-forwards", "X2";
     /// A leader continues although the log has a higher lease term than its ballot.
     LoggedTermIgnored = "logged-term-ignored", "K6";
+    /// A follower sends no requests to a leader whose ballot is below that of a leader which has stepped down.
+    LowerBallotDeposed = "lower-ballot-deposed", "L6";
     /// A joining node believes that it was removed by a configuration from before its admission.
     JoiningNodeRetired = "joining-node-retired", "R6";
     /// The log is retained for a snapshot's receiver as long as it repeats the same request.

@@ -280,6 +280,24 @@ fn a_peer_that_repeats_one_fetch_does_not_retain_the_log() {
     });
 }
 
+/// After a change, the new voters may elect a leader below a ballot that they never promised.
+#[test]
+fn a_follower_uses_a_leader_whose_ballot_is_below_a_deposed_one() {
+    check("3 majority", Mutant::LowerBallotDeposed, |cluster| {
+        let refusal = message::ForwardRefused {
+            ballot: Ballot {
+                round: 7,
+                leader: NodeId(3),
+            },
+            boot: 1,
+            reason: paxos::RejectionReason::NotLeader,
+            sequences: Vec::new(),
+        };
+        inject(cluster, 3, 2, Message::ForwardRefused(refusal));
+        recovers(cluster, 2)
+    });
+}
+
 #[test]
 fn a_leader_below_the_logged_lease_term_is_replaced_by_one_above_it() {
     check("3 majority", Mutant::LoggedTermIgnored, |cluster| {

@@ -89,6 +89,13 @@ pub(super) const TRANSITIONS: Chapter = Chapter {
             expected: Elsewhere(Liveness),
         },
         CatalogueEntry {
+            name: "lower-ballot-deposed",
+            title: "A new leader below a deposed one",
+            change: "A follower takes every ballot below that of a deposed leader for deposed too.",
+            outcome: "After a change, the new voters elect a leader with a lower ballot. All requests at that follower fail.",
+            expected: Elsewhere(Liveness),
+        },
+        CatalogueEntry {
             name: "logged-term-ignored",
             title: "A ballot below the lease term",
             change: "A leader continues although the log has a higher lease term.",

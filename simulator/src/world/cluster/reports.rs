@@ -98,6 +98,32 @@ impl Cluster {
         Ok(())
     }
 
+    /// C8, D1: checks that `host` has not learned a change before the leader that made it, if the new members could
+    /// then commit while some old ones still confirm that leader's reads.
+    pub(super) fn check_change_known_to_leader(&self, host: NodeIndex) -> CheckResult {
+        let ledger = self.oracle.ledger();
+        let (ballot, Some((slot, newest))) = (ledger.highest_ballot(), ledger.configurations().last()) else {
+            return Ok(());
+        };
+        let chosen = ledger.slot(slot).and_then(|facts| facts.chosen());
+        if chosen.is_none_or(|(chosen_under, _)| chosen_under != ballot) {
+            return Ok(());
+        }
+        let [Some(own), Some(leader)] =
+            [host, NodeIndex::of(ballot.leader)].map(|at| self.nodes[at.index()].process.as_ref())
+        else {
+            return Ok(());
+        };
+        let is_ahead = own.replica.configuration() == newest && leader.replica.configuration() != newest;
+        ensure!(
+            !(is_ahead && leader.leads == Some(ballot) && ledger.has_disjoint_quorums(slot.plus(newest.alpha()))),
+            RealTime,
+            "{host} knows epoch {}, while its leader {ballot} still confirms reads with the previous members alone",
+            newest.epoch()
+        );
+        Ok(())
+    }
+
     /// R6: checks a node's report that it may stop.
     pub(super) fn check_dispensable(&self, host: NodeIndex) -> CheckResult {
         ensure!(

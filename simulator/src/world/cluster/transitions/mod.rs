@@ -70,6 +70,7 @@ impl Cluster {
             if !self.update_state(host, &mut states) {
                 continue;
             }
+            self.check_change_known_to_leader(host)?;
             if branches.peek().is_none() {
                 visits.extend(abstract_state::visits(self.trace.events(), host, &states));
             }
