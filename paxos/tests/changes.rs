@@ -289,7 +289,7 @@ fn a_follower_uses_a_leader_whose_ballot_is_below_a_deposed_one() {
                 round: 7,
                 leader: NodeId(3),
             },
-            boot: 1,
+            boot: 2001,
             reason: paxos::RejectionReason::NotLeader,
             sequences: Vec::new(),
         };

@@ -35,11 +35,20 @@ impl<'a> Subject<'a> {
     /// M3: returns the members whose disks still hold the log. A node that was removed from the cluster counts only
     /// while it votes.
     pub(super) fn holders(&self) -> BTreeSet<NodeId> {
+        let listed = self.log.row.as_ref().and_then(|row| row.newest());
         let holds = |member: &&Member| {
             let Some(current) = self.cluster.member(member.node) else {
                 return self.log.votes(member.node);
             };
             let disk = self.log.row.as_ref().and_then(|row| row.disk_of(member));
+            if disk.is_none()
+                && listed
+                    .as_ref()
+                    .is_some_and(|listed| listed.index_of(member.node, member.incarnation).is_some())
+            {
+                // S1: the member was recorded while its node was not in the cluster, so no disk may start it.
+                return false;
+            }
             // The view of `default` may be older than the catalogue.
             disk.is_none_or(|disk| disk >= current.incarnation) || mutated(ControlMutant::ReplacedDiskCounted)
         };

@@ -333,6 +333,17 @@ fn a_stopped_keyspace_may_need_any_of_its_remaining_disks() {
 }
 
 #[test]
+fn a_member_that_was_recorded_without_a_disk_holds_nothing() {
+    let mut cluster = Cluster::new("aaabbcc").with_orders("a").leaderless();
+    let without_first = cluster.next(remove(1));
+    let orders = &mut cluster.0.keyspaces[0];
+    let mut row = Keyspace::new("orders".to_owned(), 1, String::new(), orders.configurations[0].clone());
+    row.record_disks(&orders.configurations[0], &without_first);
+    orders.row = Some(row);
+    assert_eq!(cluster.risks(replace(2)), "orders no-quorum");
+}
+
+#[test]
 fn the_outdated_configuration_of_a_replica_does_not_make_a_keyspace_lost() {
     let cluster = Cluster::new("aaabc").with_orders("a");
     let genesis = cluster.0.keyspaces[0].configurations[0].clone();

@@ -102,7 +102,13 @@ impl MultiLogCluster {
         // S1: a member of a keyspace starts only on the disk with which it was recorded.
         let default = &self.logs[DEFAULT_LOG];
         let disk = default.id(host).incarnation;
-        let recorded = self.chosen_row(log).and_then(|row| row.disk_of(member)).unwrap_or(disk);
+        let lists_member = |listed: Configuration| listed.index_of(member.node, member.incarnation).is_some();
+        let row = self
+            .chosen_row(log)
+            .filter(|row| row.newest().is_some_and(lists_member));
+        let Some(recorded) = row.map_or(Some(disk), |row| row.disk_of(member)) else {
+            return false;
+        };
         let has_disk = !default.is_damaged(host) && !lost.contains(host.0);
         log == DEFAULT_LOG || recorded > disk || (recorded == disk && has_disk)
     }
