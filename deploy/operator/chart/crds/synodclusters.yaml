@@ -85,7 +85,8 @@ spec:
                       maxItems: 9
                       items:
                         type: string
-                        enum: [behind, one-disk, one-zone, one-region, one-node-stops, one-zone-stops, one-region-stops, no-quorum, keyspace-stuck]
+                        enum: [behind, one-disk, one-zone, one-region, one-node-stops, one-zone-stops, one-region-stops,
+                               no-quorum, keyspace-stuck]
                 regions:
                   description: All regions, in upgrade order. The nodes of an unlisted region are removed from the cluster.
                   type: array
