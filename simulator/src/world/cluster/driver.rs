@@ -104,7 +104,9 @@ impl Cluster {
         self.change_facts.last_heard.insert((host, from), now);
         self.trace
             .line(|| format!("{now:?} {host} <- {from} {:?}", envelope.message));
+        let bound = self.staleness_bound(host, &envelope.message);
         self.step(host, Input::Receive(envelope));
+        self.oracle.filter(self.check_staleness_bound(host, bound))?;
         self.check_read_lease(host)?;
         self.drain(host)
     }

@@ -1,7 +1,8 @@
-//! Checks a node's verdicts about changes against what has really happened: that a change leaves a node that can lead
-//! (R5), that a removed member may stop (R6), and that a leader can confirm reads (D1).
+//! Checks a node's reports against what has really happened: that a change leaves a node that can lead
+//! (R5), that a removed member may stop (R6), that a leader can confirm reads (D1), and how stale a state is (D6).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use paxos::{Ballot, CommandId, Envelope, Message, Record, ReplicaRole, Slot, Value, Write};
 use quorum::{Epoch, NodeSet, QuorumSystem};
@@ -122,6 +123,37 @@ impl Cluster {
             newest.epoch()
         );
         Ok(())
+    }
+
+    /// D6: returns the lowest staleness that `host` may report after this message, if it is a heartbeat. Another leader
+    /// may have committed at any time since a quorum last confirmed the sender.
+    pub(super) fn staleness_bound(&self, host: NodeIndex, message: &Message) -> Option<Duration> {
+        let (Message::Heartbeat(heartbeat), true) = (message, self.plan.targets_transitions()) else {
+            return None;
+        };
+        let confirmed = heartbeat.pulse.confirmed?;
+        Some(
+            self.reported_staleness(host)
+                .map_or(confirmed, |before| before.min(confirmed)),
+        )
+    }
+
+    pub(super) fn check_staleness_bound(&self, host: NodeIndex, bound: Option<Duration>) -> CheckResult {
+        if let Some(bound) = bound
+            && let Some(reported) = self.reported_staleness(host)
+        {
+            ensure!(
+                reported >= bound,
+                Stale,
+                "{host} reports a staleness of {reported:?}, but has no evidence for less than {bound:?}"
+            );
+        }
+        Ok(())
+    }
+
+    fn reported_staleness(&self, host: NodeIndex) -> Option<Duration> {
+        let process = self.nodes[host.index()].process.as_ref()?;
+        process.replica.staleness(process.clock.read(self.now))
     }
 
     /// R6: checks a node's report that it may stop.
