@@ -121,8 +121,9 @@ fn find_quorum_loss(
         return Some(Problem::QuorumLost(missing));
     }
     // Without a quorum now, nobody knows which of the nodes that are down will return with their disks.
-    let is_uncertain =
-        subject.log.voting.is_none() && (&losses.replaced - &voting).iter().any(|node| subject.has_voter(*node));
+    let may_be_needed =
+        |node: &NodeId| subject.has_voter(*node) && (subject.log.voting.is_none() || voting.contains(node));
+    let is_uncertain = losses.replaced.iter().any(may_be_needed);
     subject
         .current_quorum_needing(&lost(follows_now))
         .or_else(|| MissingQuorum::of(&subject.voters(&voting)).filter(|_| is_uncertain))

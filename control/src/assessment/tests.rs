@@ -328,6 +328,7 @@ fn a_stopped_keyspace_may_need_any_of_its_remaining_disks() {
         cluster().down(1).down(2).leaderless().risks(replace(1)),
         "orders behind"
     );
+    assert_eq!(cluster().down(1).down(2).risks(replace(3)), "orders behind");
     let deleted = cluster().after(replace(1)).after(replace(2)).deleted();
     assert_eq!(deleted.risks(remove(3)), "orders no-quorum");
 }
