@@ -273,12 +273,13 @@ mod tests {
         let mut cluster = Cluster::new(plan, u64::MAX);
         cluster.begin_run(true).expect("the nodes start");
         (0..6_000).any(|_| {
-            if let Err(violation) = cluster.next() {
-                panic!("seed {seed}: {violation}");
-            }
+            let result = cluster.next();
             let mut restored =
                 NodeIndex::all(cluster.nodes.len()).filter(|host| cluster.nodes[host.index()].rolled_back);
-            restored.any(|host| cluster.view(host).is_some_and(|view| view.status.trusted))
+            let is_trusted = restored.any(|host| cluster.view(host).is_some_and(|view| view.status.trusted));
+            // Trusting such a disk may violate a property within the same event.
+            assert!(is_trusted || result.is_ok(), "seed {seed}: {result:?}");
+            is_trusted
         })
     }
 
