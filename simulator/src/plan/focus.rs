@@ -82,7 +82,9 @@ impl FaultFocus {
             Mutant::Core(CoreMutant::CanvassUntold) => &[Changes],
             Mutant::Core(CoreMutant::MemoryIgnored | CoreMutant::UntoldVotes | CoreMutant::JudgedLate) => &[OldDisks],
             Mutant::Core(CoreMutant::ReleaseForEver) => &[Leases, LateTransfers],
-            Mutant::Core(CoreMutant::DoubtForgotten) | Mutant::RepeatApplied => &[UnknownOutcomes],
+            Mutant::Core(CoreMutant::DoubtForgotten | CoreMutant::DoubtRefused) | Mutant::RepeatApplied => {
+                &[UnknownOutcomes]
+            }
             // The node that submitted a command must restart before the command reappears in the log.
             Mutant::EarlierProcessApplied => &[UnknownOutcomes, Restarts],
             Mutant::Core(CoreMutant::EarlierProcessRefuses) => &[Stragglers],
