@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::synod;
 
 fn orders() -> KeyspaceListing {
-    serde_json::from_value(json!({ "name": "orders", "remote": true, "placement": {} })).unwrap()
+    serde_json::from_value(json!({ "name": "orders", "remote": true, "placement": {} })).expect("a keyspace")
 }
 
 fn verdict(state: &str, tolerance: &Value, can_elect: Option<bool>) -> Verdict {
@@ -17,7 +17,7 @@ fn verdict(state: &str, tolerance: &Value, can_elect: Option<bool>) -> Verdict {
         { "name": "orders", "state": state, "tolerance": tolerance, "can_elect": can_elect, "goal": "unmet", "erased": "met" },
     ]);
     let verdict = json!({ "state": state, "summary": "", "tolerance": tolerance, "keyspaces": keyspaces });
-    serde_json::from_value(verdict).unwrap()
+    serde_json::from_value(verdict).expect("a verdict")
 }
 
 fn statuses(conditions: &[Condition]) -> String {
