@@ -89,9 +89,10 @@ impl<'a> ObservedLog<'a> {
         let voters = self.voters(|_| true);
         let reason = self.reason(&voters);
         let causes = reason.map(|reason| self.causes(reason, &voters)).unwrap_or_default();
-        let tolerances = voters.iter().filter(|_| reason.is_none_or(Reason::is_planned));
+        let confirmed = self.confirmed_voters();
+        let tolerances = confirmed.iter().filter(|_| reason.is_none_or(Reason::is_planned));
         let tolerance = Tolerance::least(tolerances.map(|(known, voting)| cache.tolerance(known, voting, cluster)));
-        let reported = voters.iter().filter(|_| self.report.is_some());
+        let reported = confirmed.iter().filter(|_| self.report.is_some());
         let voting =
             reported.flat_map(|(known, voting)| voting.iter().map(|index| known.members()[usize::from(index)].node));
         let can_elect = voters.has_quorum(Phase::One)
@@ -149,6 +150,15 @@ impl<'a> ObservedLog<'a> {
     fn voters(&self, excludes: impl Fn(Abstention) -> bool) -> Voters {
         Voters::new(&self.configurations, |node| {
             self.is_connected(node) && !self.abstention(node).is_some_and(&excludes)
+        })
+    }
+
+    /// Returns the voters that both the replica and the observer reach. Either may be the first to notice a failure. The
+    /// observer need not be connected to a node that has left the cluster.
+    fn confirmed_voters(&self) -> Voters {
+        Voters::new(&self.configurations, |node| {
+            let is_observed = self.observation.connected.contains(&node) || self.current(node).is_none();
+            is_observed && self.is_connected(node) && self.abstention(node).is_none()
         })
     }
 

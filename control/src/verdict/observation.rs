@@ -24,6 +24,16 @@ pub struct Observation {
     pub logs: Vec<LogObservation>,
 }
 
+impl Observation {
+    /// Counts `nodes` as down in all logs, although their connections have not timed out yet.
+    pub fn disconnect(&mut self, nodes: &BTreeSet<NodeId>) {
+        self.connected = &self.connected - nodes;
+        for report in self.logs.iter_mut().filter_map(|log| log.report.as_mut()) {
+            report.connected = &report.connected - nodes;
+        }
+    }
+}
+
 /// What one node knows about the health of a log.
 #[derive(Clone, Debug, Default)]
 pub struct LogObservation {

@@ -285,3 +285,16 @@ fn a_verdict_with_old_disks_is_detected() {
     mutant::set(Some(ControlMutant::VerdictOldDisks));
     replaced_and_removed_disks_do_not_count();
 }
+
+#[test]
+fn a_failure_counts_before_the_reporting_replica_has_noticed_it() {
+    let mut observation = cluster(1);
+    observation.connected.remove(&NodeId(4));
+    let weakened = verdict(&observation);
+    assert_eq!(
+        (weakened.state, counts(weakened.tolerance)),
+        (State::Working, Some([0; 3]))
+    );
+    observation.disconnect(&[NodeId(3), NodeId(4)].into());
+    assert_eq!(verdict(&observation).keyspaces[1].state, State::Stopped);
+}

@@ -29,7 +29,6 @@ pub(crate) struct KeyspaceVerdict {
     pub(crate) name: String,
     pub(crate) state: State,
     pub(crate) tolerance: Option<Tolerance>,
-    pub(crate) voting: Vec<NodeId>,
 }
 
 #[derive(Copy, Clone, Debug, PartialEq, Eq, Deserialize)]
@@ -99,17 +98,6 @@ impl Verdict {
     /// Returns whether all keyspaces work, and may lose any node.
     pub(crate) fn tolerates_a_node(&self) -> bool {
         Domain::Node.count_in(self.tolerance) > 0
-    }
-
-    /// Returns whether no working keyspace counts on the vote of one of these nodes.
-    pub(crate) fn has_noticed(&self, stopped: &[NodeId]) -> bool {
-        let working = self
-            .keyspaces
-            .iter()
-            .filter(|keyspace| keyspace.state == State::Working);
-        working
-            .flat_map(|keyspace| &keyspace.voting)
-            .all(|node| !stopped.contains(node))
     }
 }
 

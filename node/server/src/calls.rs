@@ -136,6 +136,16 @@ impl CallClient {
         }
     }
 
+    /// Pings `nodes`, except this one, and returns those that do not respond within `timeout`.
+    pub(crate) async fn find_unresponsive(&self, nodes: BTreeSet<NodeId>, timeout: Duration) -> BTreeSet<NodeId> {
+        let mut pings = JoinSet::new();
+        for node in nodes.into_iter().filter(|node| *node != self.me) {
+            let transport = self.transport.clone();
+            pings.spawn(async move { (!transport.ping(node, timeout).await).then_some(node) });
+        }
+        pings.join_all().await.into_iter().flatten().collect()
+    }
+
     /// Returns the addresses of `members`, excluding this node.
     pub(crate) fn peers<'m>(&self, members: impl IntoIterator<Item = &'m Member>) -> Vec<PeerAddress> {
         let others = members.into_iter().filter(|member| member.node != self.me);

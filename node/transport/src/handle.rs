@@ -195,6 +195,14 @@ impl Transport {
         self.shared.link(to).is_some_and(|link| link.is_connected())
     }
 
+    /// Returns whether a peer is connected, and responds to a ping within `timeout`.
+    pub async fn ping(&self, to: NodeId, timeout: Duration) -> bool {
+        match self.shared.link(to).and_then(|link| link.outbound_connection()) {
+            Some(connection) => crate::ping::ping(&connection, timeout).await,
+            None => false,
+        }
+    }
+
     /// Uses these credentials for all new connections, and returns their expiry. Existing connections stay open.
     ///
     /// # Errors

@@ -61,6 +61,7 @@ mod metrics;
 pub mod packing;
 mod parity;
 pub mod pem;
+mod ping;
 mod port_probe;
 mod queue;
 mod quic;

@@ -163,6 +163,10 @@ impl PeerLink {
         Some(outbound.recent_round_trips.limit(outbound.connection.rtt()))
     }
 
+    pub(super) fn outbound_connection(&self) -> Option<Connection> {
+        Some(self.outbound().as_ref()?.connection.clone())
+    }
+
     pub(super) fn min_round_trip(&self) -> Option<Duration> {
         Some(self.outbound().as_ref()?.connection.stats().path.min_rtt)
     }

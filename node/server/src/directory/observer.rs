@@ -25,6 +25,9 @@ const REPORTS_SINCE: u16 = 12;
 const CALL_TIMEOUT: Duration = Duration::from_millis(1200);
 const TOTAL_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The timeout for a ping, which takes one round trip.
+const PING_TIMEOUT: Duration = Duration::from_millis(1500);
+
 /// How long reports are reused. This limits the calls that clients of the admin port can cause.
 const REPORT_MAX_AGE: Duration = Duration::from_millis(400);
 
@@ -97,9 +100,25 @@ impl AdminState {
         })
     }
 
-    /// Returns this node's verdict.
+    /// Returns this node's verdict for periodic monitoring, which notices a failed peer when its connection times out.
     pub(crate) async fn verdict(&self) -> Result<Verdict, NoVerdictError> {
-        let observation = self.observe().await?;
+        self.judge(self.observe().await?).await
+    }
+
+    /// Returns a verdict that counts no peer that has failed before the call, so that an administrator can act on it.
+    pub(crate) async fn confirmed_verdict(&self) -> Result<Verdict, NoVerdictError> {
+        let Some(caller) = self.others.as_ref().and_then(|others| others.observer.caller.as_ref()) else {
+            return self.verdict().await;
+        };
+        let connected = self.requests.status().connected_nodes();
+        let (observation, unresponsive) =
+            tokio::join!(self.observe(), caller.find_unresponsive(connected, PING_TIMEOUT));
+        let mut observation = observation?;
+        observation.disconnect(&unresponsive);
+        self.judge(observation).await
+    }
+
+    async fn judge(&self, observation: Observation) -> Result<Verdict, NoVerdictError> {
         let observer = self.others.as_ref().ok_or(NoVerdictError)?.observer.clone();
         // The first analysis of a large quorum system is slow.
         let judged = tokio::task::spawn_blocking(move || {

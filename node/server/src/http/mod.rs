@@ -10,6 +10,7 @@
 //! * `POST /v1/reconfigure`: changes the configuration ([`reconfigure`]).
 //! * `/v1/backup`: downloads a backup of the log.
 //! * `/v1/migration`: restores a backup, or migrates from etcd ([`import`]).
+//! * `/v1/rollback` and `/v1/tombstones`: return a keyspace to an earlier state ([`rollback`]).
 //! * `POST /v1/drain`: drains this node ([`drain`]).
 //! * `/v1/log-level`: the log level of this process ([`log_level`]).
 //! * `/v1/maintenance`: the nodes that may stop ([`maintenance`]).
@@ -30,6 +31,7 @@ pub mod maintenance;
 pub mod reconfigure;
 #[cfg(test)]
 mod reference_tests;
+pub mod rollback;
 
 pub use keyspaces::KeyspaceRouteSources;
 
@@ -145,6 +147,7 @@ pub fn log_routes(pages: Arc<AdminState>) -> Router {
         .route("/health", get(health))
         .route("/v1/status", get(status))
         .merge(import::router(&pages))
+        .merge(rollback::router(&pages))
         .with_state(pages.clone())
         .merge(pages.checks.clone())
 }
@@ -180,7 +183,7 @@ async fn status(State(pages): State<Arc<AdminState>>) -> Response {
 }
 
 async fn verdict(State(pages): State<Arc<AdminState>>) -> Response {
-    match pages.verdict().await {
+    match pages.confirmed_verdict().await {
         Ok(verdict) => Json(verdict).into_response(),
         Err(error) => (StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n")).into_response(),
     }

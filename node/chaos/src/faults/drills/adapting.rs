@@ -17,9 +17,9 @@ impl Drills {
         let mut killed: Vec<NodeId> = Vec::new();
         for node in replicas {
             let name = cluster.plan.client_keyspace();
-            let is_current = |verdict: &Verdict| verdict.is_working(name) && verdict.has_noticed(&killed);
+            let works = |verdict: &Verdict| verdict.is_working(name);
             let verdict = self
-                .await_verdict(node, "the clients' keyspace works", is_current)
+                .await_verdict(node, "the clients' keyspace works", works)
                 .await?;
             if verdict.tolerated(name, Domain::Node) == 0 {
                 continue;

@@ -104,8 +104,8 @@ impl Drills {
             let mut running = inventory.members.clone();
             running.retain(|member| !stopped.contains(&member.node));
             let observer = self.random.pick(&running).node;
-            let is_current = |verdict: &Verdict| verdict.state == State::Working && verdict.has_noticed(&stopped);
-            let mut verdict = self.await_verdict(observer, "all keyspaces work", is_current).await?;
+            let works = |verdict: &Verdict| verdict.state == State::Working;
+            let mut verdict = self.await_verdict(observer, "all keyspaces work", works).await?;
             if self.sabotage == Some(DeliberateBug::DefaultOnlyVerdict) {
                 verdict.tolerance = verdict.keyspace("default").and_then(|keyspace| keyspace.tolerance);
             }
@@ -122,8 +122,7 @@ impl Drills {
             stopped.extend(&failure.nodes);
             self.check_survivors(&failure, inventory, &verdict).await?;
             failures += u64::from(!failure.survivors.is_empty());
-            // A further failure is slow, because the verdict must first notice this one.
-            if failure.survivors.len() < inventory.keyspaces.len() || self.random.chance(750) {
+            if failure.survivors.len() < inventory.keyspaces.len() || self.random.chance(500) {
                 break;
             }
             if self.random.chance(300) {

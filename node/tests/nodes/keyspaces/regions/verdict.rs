@@ -51,7 +51,13 @@ async fn a_node_without_a_replica_judges_a_keyspace() {
     cluster.members[2].start(false);
     cluster.members[3].start(false);
     await_metrics(cluster, 0, &[working]).await;
-    for index in [0, 1, 4] {
+    // The first verdict after a crash does not count the node, although its connections are still open.
+    cluster.members[4].kill();
+    let verdict = cluster.members[0].get("/v1/verdict").await.expect("it responds");
+    let verdict: Value = serde_json::from_str(&verdict).expect("JSON");
+    let down = verdict["down"].as_array().expect("a list");
+    assert!(down.contains(&Value::from("n5")), "{verdict}");
+    for index in [0, 1] {
         cluster.members[index].stop();
     }
     let default_stopped = r#"synod_keyspace_state{reason="no_quorum",state="stopped"} 1"#;
