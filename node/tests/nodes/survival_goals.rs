@@ -135,11 +135,9 @@ async fn with_adapting_writes_survive_the_loss_of_a_region_and_then_of_the_leade
         change.is_some_and(|change| change.reason == "nodes_lost" && change.epoch == status.epoch)
     };
     await_keyspace(&cluster, 4, "default", "the weights are adapted", is_adapted).await;
-    let shown = run_ok(&cluster, &["status"]).await;
-    assert!(
-        shown.contains("goal: survive a zone, adapting; LOST: n3, n4; epoch"),
-        "{shown}"
-    );
+    // The command shows the status of the leader, which may apply the report after n5.
+    let line = "goal: survive a zone, adapting; LOST: n3, n4; epoch";
+    run_until(&cluster, &["status"], line).await;
     assert_eq!(cluster.members[4].metric_sum("synod_goal_lost_nodes").await, 2.0);
 
     // Two of five nodes remain, which no static system survives after both of these losses.

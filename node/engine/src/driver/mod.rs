@@ -237,6 +237,7 @@ impl Driver {
             receive_available(&mut self.requests, &mut requests);
             let now = self.clock.now();
             let space_before = self.publisher.core_space;
+            let has_applied = internal_inputs.iter().any(|input| matches!(input, Input::Applied(_)));
             for input in internal_inputs.drain(..) {
                 if let Input::Space(level) = input {
                     self.publisher.core_space = level;
@@ -273,6 +274,7 @@ impl Driver {
             }
             if self.publisher.core_space != space_before
                 || self.publisher.has_state_become_complete()
+                || (has_applied && self.publisher.is_goal_status_stale())
                 || (!is_default && self.publisher.is_import_status_stale())
             {
                 self.publish();

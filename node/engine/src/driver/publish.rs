@@ -182,6 +182,14 @@ impl StatusPublisher {
         self.status.borrow().state_incomplete && self.state.is_complete()
     }
 
+    /// Returns whether the survival goal or its report has changed since the status was last published. The next
+    /// administrative request is assessed with that status.
+    pub(super) fn is_goal_status_stale(&self) -> bool {
+        let published = self.status.borrow();
+        let current = self.reader.goal().map(|record| goal_status(&record, &published.home));
+        current != published.goal
+    }
+
     /// Returns whether this node leads but cannot commit.
     fn is_stalled(&self, status: &paxos::Status, waiting_since: Option<Instant>) -> bool {
         let next = status.configurations.of(status.chosen.next()).epoch();
