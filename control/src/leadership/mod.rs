@@ -93,6 +93,8 @@ pub struct LeadershipView<'a> {
     pub home: &'a str,
     /// The members of all configurations that are not retired.
     pub members: Vec<&'a Member>,
+    /// The members of the cluster. A move sets the new home before it adds them to the log.
+    pub cluster: &'a [Member],
     /// Whether the log is `default`, which needs no home region.
     pub is_default: bool,
 }
@@ -101,7 +103,8 @@ impl<'a> LeadershipView<'a> {
     /// Returns the home that this node should propose, if it leads and the present home has no member left.
     #[must_use]
     pub fn replacement_home(&self) -> Option<&'a str> {
-        let is_vacant = !self.home.is_empty() && self.members.iter().all(|member| member.region != self.home);
+        let mut members = self.members.iter().copied().chain(self.cluster);
+        let is_vacant = !self.home.is_empty() && members.all(|member| member.region != self.home);
         (self.leads() && is_vacant).then_some(if self.is_default { "" } else { self.region })
     }
 

@@ -28,6 +28,7 @@ fn view<'a>(members: &'a [Member], home: &'a str, leader: u64) -> LeadershipView
         leader: Some(NodeId(leader)),
         home,
         members: members.iter().collect(),
+        cluster: &[],
         is_default: false,
     }
 }
@@ -95,6 +96,14 @@ fn only_the_leader_replaces_a_home_without_members() {
     assert_eq!(view.replacement_home(), Some("us"));
     view.is_default = true;
     assert_eq!(view.replacement_home(), Some(""));
+}
+
+#[test]
+fn a_move_keeps_a_home_whose_nodes_have_not_joined_yet() {
+    let members = members();
+    let mut view = view(&members[..2], "eu", 1);
+    view.cluster = &members;
+    assert_eq!(view.replacement_home(), None);
 }
 
 #[test]

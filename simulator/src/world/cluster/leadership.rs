@@ -32,6 +32,8 @@ pub(super) struct LeadershipState {
     home: String,
     /// The controller and the condition of each process, by its boot number. A restart ends a drain.
     processes: BTreeMap<u64, (LeadershipController, NodeCondition)>,
+    /// In a keyspace: the configuration of `default` that each node knows.
+    clusters: BTreeMap<NodeIndex, quorum::Configuration>,
 }
 
 impl LeadershipState {
@@ -40,6 +42,7 @@ impl LeadershipState {
             random: Random::new(seed, RandomStream::Leadership),
             home: String::new(),
             processes: BTreeMap::new(),
+            clusters: BTreeMap::new(),
         }
     }
 }
@@ -71,6 +74,10 @@ impl Cluster {
         Some(condition)
     }
 
+    pub(crate) fn set_known_cluster(&mut self, host: NodeIndex, cluster: &quorum::Configuration) {
+        self.leadership.clusters.insert(host, cluster.clone());
+    }
+
     /// Steps a node's controller, and executes its actions.
     pub(super) fn step_leadership(&mut self, host: NodeIndex) -> CheckResult {
         let interval = self.plan.tuning.election_timeout;
@@ -82,7 +89,12 @@ impl Cluster {
         let (Some(boot), Some(status), false) = (node.boot(), self.replica_status(host), node.paused) else {
             return Ok(());
         };
-        let LeadershipState { home, processes, .. } = &mut self.leadership;
+        let LeadershipState {
+            home,
+            processes,
+            clusters,
+            ..
+        } = &mut self.leadership;
         if let Some(process) = node.process.as_ref().filter(|_| self.plan.keyspaces > 0) {
             home.clone_from(&process.machine.keyspaces().home);
         }
@@ -103,6 +115,7 @@ impl Cluster {
                 .iter()
                 .flat_map(|(_, configuration)| configuration.members())
                 .collect(),
+            cluster: clusters.get(&host).map_or(&[][..], quorum::Configuration::members),
             is_default: self.plan.keyspaces > 0 && self.plan.keyspace_genesis.is_none(),
         };
         let actions = controller.step(self.now.since(TrueTime::START), &view);

@@ -80,6 +80,9 @@ impl MultiLogCluster {
             condition.is_draining = matches!(machine.power, Power::DrainingUntil(_));
             condition.is_removed = log != DEFAULT_LOG && is_removed(disk, cluster.members(), published.may_stop);
         }
+        if let Some(cluster) = published.cluster.as_ref().filter(|_| log != DEFAULT_LOG) {
+            self.logs[log].set_known_cluster(host, cluster);
+        }
         if executor.in_maintenance == published.in_maintenance {
             return Ok(());
         }

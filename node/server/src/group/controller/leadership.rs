@@ -133,6 +133,8 @@ impl LeadershipExecutor {
             has_permit: self.in_maintenance.borrow().contains(&node),
             is_draining: *self.draining.borrow(),
         };
+        let default = self.default.as_ref().map(|default| default.requests.status());
+        let cluster = default.as_ref().and_then(|status| status.newest());
         decide(&LeadershipView {
             node,
             // An administrator may have changed the region since the node started.
@@ -146,6 +148,7 @@ impl LeadershipExecutor {
                 .iter()
                 .flat_map(|known| &known.configuration.members)
                 .collect(),
+            cluster: cluster.map_or(&[][..], |newest| &newest.configuration.members),
             is_default: self.settings.keyspace.is_none(),
         })
     }
