@@ -50,23 +50,32 @@ pub(super) fn assess_new_members(subject: &Subject<'_>, change: &Reconfiguration
     let (name, losses) = (subject.name(), Losses::of(subject, change));
     // M2: the keyspace may be in the middle of a move, or unable to follow already. Only the difference counts.
     let before = Transition::predict(subject, row, subject.cluster);
+    let after = Transition::predict(subject, row, &change.next);
     if subject.log.is_deleted() {
         let lost = losses.disks();
-        let problem = find_unrecorded_loss(subject, &before, &lost).or_else(|| subject.find_undelete_loss(&lost));
-        return problem.into_iter().for_each(|problem| assessment.add(name, problem));
+        if let Some(problem) =
+            find_unrecorded_loss(subject, &before, &lost).or_else(|| subject.find_undelete_loss(&lost))
+        {
+            return assessment.add(name, problem);
+        }
     }
     if subject.is_lost() {
         return;
     }
-    let after = Transition::predict(subject, row, &change.next);
     let is_replaced = |node| is_new(subject.cluster, &change.next, node);
     let find_pending_loss = || before.quorum_needing(is_replaced).map(Problem::QuorumLost);
-    if let Some(problem) = find_quorum_loss(subject, change, &losses, &after).or_else(find_pending_loss) {
+    if !subject.log.is_deleted()
+        && let Some(problem) = find_quorum_loss(subject, change, &losses, &after).or_else(find_pending_loss)
+    {
         assessment.add(name, problem);
     }
     let Some(error) = &after.error else {
         subject.compare_tolerance(before.end(), after.end(), subject.survive(), assessment);
-        return assessment.plan(name, before.end(), after.end());
+        // A deleted keyspace makes these changes only if it is undeleted.
+        if !subject.log.is_deleted() {
+            assessment.plan(name, before.end(), after.end());
+        }
+        return;
     };
     let loses_vote = (&losses.disks() & &subject.voting())
         .iter()
@@ -120,13 +129,9 @@ fn find_quorum_loss(
     if let Some(missing) = subject.quorum_needing(&holders, &lost(transition.completes(&remaining, &all))) {
         return Some(Problem::QuorumLost(missing));
     }
-    // Without a quorum now, nobody knows which of the nodes that are down will return with their disks.
-    let may_be_needed =
-        |node: &NodeId| subject.has_voter(*node) && (subject.log.voting.is_none() || voting.contains(node));
-    let is_uncertain = losses.replaced.iter().any(may_be_needed);
     subject
         .current_quorum_needing(&lost(follows_now))
-        .or_else(|| MissingQuorum::of(&subject.voters(&voting)).filter(|_| is_uncertain))
+        .or_else(|| subject.uncertain_quorum(&losses.replaced))
         .map(Problem::Unavailable)
 }
 

@@ -30,7 +30,7 @@ use storage::machine::PlacementRule;
 
 pub use finding::{Assessment, Finding, FollowError, MissingQuorum, PlannedChange, Problem, Refusal};
 pub use following::unaccepted_risk;
-pub use readiness::{MemberVotes, assess_step};
+pub use readiness::{MemberVotes, assess_creation, assess_step};
 pub use reconfiguration::{find_outsider, may_affect};
 pub use removal::{LocalReplica, logs_needing_node};
 pub use report::{AssessmentReport, FindingReport, FollowingReport};

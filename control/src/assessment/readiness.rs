@@ -89,6 +89,17 @@ pub fn assess_step(
     assessment
 }
 
+/// V6: assesses a new keyspace. The permits that exist have promised nothing about it, so it must not need their nodes.
+#[must_use]
+pub fn assess_creation(name: &str, genesis: &Configuration, in_maintenance: &BTreeSet<NodeId>) -> Assessment {
+    let mut assessment = Assessment::default();
+    let staying = Voters::new(slice::from_ref(genesis), |node| !in_maintenance.contains(&node));
+    if let Some(missing) = MissingQuorum::of(&staying) {
+        assessment.add(name, Problem::Unavailable(missing));
+    }
+    assessment
+}
+
 pub(super) fn find_step_problem(
     present: &Configuration,
     next: &Configuration,

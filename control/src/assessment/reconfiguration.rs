@@ -25,6 +25,9 @@ pub(super) fn assess(subject: &Subject<'_>, change: &Reconfiguration, assessment
         assessment.add(subject.name(), problem);
     }
     if subject.log.row.is_none() && present.members() != next.members() {
+        if subject.log.voting.is_none() {
+            return assessment.add(subject.name(), Problem::NoLeader);
+        }
         for keyspace in subject.keyspaces() {
             if !mutated(ControlMutant::KeyspacesUnassessed) {
                 keyspace::assess_new_members(&keyspace, change, assessment);
@@ -69,6 +72,7 @@ fn find_disconnection(subject: &Subject<'_>, change: &Reconfiguration) -> Option
     let staying = &subject.voting() - &subject.in_maintenance();
     missing(subject.voting())
         .or_else(|| missing(staying))
+        .or_else(|| subject.uncertain_quorum(&(&lost - &disconnected)))
         .map(Problem::Unavailable)
 }
 

@@ -103,7 +103,12 @@ impl<'a> Subject<'a> {
         {
             return None;
         }
-        MissingQuorum::newly(&self.best_case(nodes), &self.voters(&(nodes - lost)))
+        let remaining = nodes - lost;
+        // The earlier configuration may have been retired between the read and the vote check.
+        let newest =
+            |nodes: &BTreeSet<NodeId>| Voters::new(slice::from_ref(self.present), |node| nodes.contains(&node));
+        MissingQuorum::newly(&self.best_case(nodes), &self.voters(&remaining))
+            .or_else(|| MissingQuorum::newly(&newest(nodes), &newest(&remaining)))
     }
 
     /// Returns a quorum that the log has now, and would lack without `lost`, at once or when the nodes in maintenance
@@ -112,6 +117,14 @@ impl<'a> Subject<'a> {
         let voting = self.voting();
         self.quorum_needing(&voting, lost)
             .or_else(|| self.quorum_needing(&(&voting - &self.in_maintenance()), lost))
+    }
+
+    /// Returns a quorum that the log lacks now, if one of the `replaced` disks may still vote. Nobody knows which of the
+    /// nodes that are down will return with their disks, so the log may need that one.
+    pub(super) fn uncertain_quorum(&self, replaced: &BTreeSet<NodeId>) -> Option<MissingQuorum> {
+        let voting = self.voting();
+        let may_vote = |node: &NodeId| self.has_voter(*node) && (self.log.voting.is_none() || voting.contains(node));
+        MissingQuorum::of(&self.voters(&voting)).filter(|_| replaced.iter().any(may_vote))
     }
 
     /// Checks whether a deleted keyspace could be undeleted without the disks of `lost`. A node that is down may have

@@ -458,3 +458,45 @@ fn a_change_that_the_leader_would_undo_is_refused() {
     let set_system = |proposal: &mut Proposal| proposal.system = "counts 4/2".parse().expect("a system");
     assert_eq!(cluster.risks(set_system), "default refused");
 }
+
+#[test]
+fn new_labels_are_assessed_for_a_deleted_keyspace() {
+    let cluster = Cluster::new("aaabc").with_orders("a").deleted();
+    let relabel = update(3, |member| member.zone = "z2".to_owned());
+    assert_eq!(cluster.risks(relabel), "orders keyspace-stuck");
+}
+
+#[test]
+fn a_voting_disk_is_not_replaced_while_default_cannot_elect() {
+    let flexible = |proposal: &mut Proposal| proposal.system = "counts 4/2".parse().expect("a system");
+    let cluster = Cluster::new("abcab").after(flexible);
+    assert_eq!(cluster.risks(replace(5)), "");
+    assert_eq!(cluster.down(2).down(4).risks(replace(5)), "default behind");
+}
+
+#[test]
+fn a_new_keyspace_must_not_need_nodes_in_maintenance() {
+    let cluster = Cluster::new("abc");
+    let risks = |nodes: &[NodeId]| {
+        summary(&assess_creation(
+            "k",
+            cluster.present(),
+            &nodes.iter().copied().collect(),
+        ))
+    };
+    assert_eq!(risks(&[NodeId(2)]), "");
+    assert_eq!(risks(&[NodeId(2), NodeId(3)]), "k behind");
+}
+
+#[test]
+fn a_keyspace_replaces_a_disk_before_it_changes_roles() {
+    let demote = update(1, |member| member.role = Role::Learner);
+    let cluster = Cluster::new("abc").with_orders("").after(replace(2)).after(demote);
+    let log = &cluster.0.keyspaces[0];
+    let row = log.row.as_ref().expect("a keyspace");
+    let target = row
+        .target_configuration(&log.configurations[0], cluster.present())
+        .expect("valid");
+    assert!(target.members().iter().all(|member| member.role.votes()));
+    assert_eq!(target.members()[1].incarnation, Incarnation(2));
+}

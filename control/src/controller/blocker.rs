@@ -95,7 +95,8 @@ impl Blocker {
                 "{self}. Add nodes in its regions, or choose other regions or accept the risk: synod keyspace place {keyspace}"
             ),
             Blocker::SystemMismatch { .. } | Blocker::UnacceptedRisk { .. } => format!(
-                "{self}. Choose another, such as majority: synod quorum apply --keyspace {keyspace} --system majority"
+                "{self}. Choose another, such as majority: synod quorum apply --keyspace {keyspace} --system majority. \
+                 If that needs removed nodes, apply a file without them"
             ),
             _ => self.to_string(),
         }

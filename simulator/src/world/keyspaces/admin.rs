@@ -119,7 +119,7 @@ impl MultiLogCluster {
         for log in 0..self.logs.len() {
             let row = catalogue_row(log, &default.keyspaces);
             let is_deleted = row.as_ref().is_some_and(|row| row.deleted.is_some());
-            if self.is_recovering && row.is_some() && self.is_beyond_repair(log) {
+            if self.is_recovering && row.is_some() && !self.has_intact_quorums(log) {
                 repairs.push(
                     if is_deleted {
                         CommandKind::Purge
@@ -168,6 +168,7 @@ fn remedies(blocker: &Blocker) -> Vec<CommandKind> {
         _ => vec![
             CommandKind::EndGoal,
             CommandKind::SetSystem(SystemSpec::Majority),
+            CommandKind::DropRemoved,
             CommandKind::Place(BTreeSet::new()),
         ],
     }

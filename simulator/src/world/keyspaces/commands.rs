@@ -34,8 +34,13 @@ pub(super) struct AdminCommand {
 pub(super) enum CommandKind {
     Member(NodeIndex, MemberEdit),
     SetSystem(SystemSpec),
+    /// Applies a configuration with majorities, and without the nodes that have left the cluster.
+    DropRemoved,
     Place(BTreeSet<String>),
-    SetGoal { survive: Survive, adapt: bool },
+    SetGoal {
+        survive: Survive,
+        adapt: bool,
+    },
     EndGoal,
     SetHome(String),
     Delete,
@@ -92,7 +97,7 @@ impl MultiLogCluster {
                     LogRequest::Propose(payload),
                 )
             }
-            CommandKind::Member(..) | CommandKind::SetSystem(_) => {
+            CommandKind::Member(..) | CommandKind::SetSystem(_) | CommandKind::DropRemoved => {
                 let Some(next) = self.next_configuration(view, subject, &command.kind) else {
                     return Ok(None);
                 };
@@ -163,6 +168,12 @@ impl MultiLogCluster {
                     system: system.clone(),
                     ..present.proposal().clone()
                 };
+                present.followed_by(proposal).ok()?
+            }
+            CommandKind::DropRemoved => {
+                let (mut proposal, cluster) = (present.proposal().clone(), view.default.newest()?);
+                proposal.system = SystemSpec::Majority;
+                proposal.members.retain(|member| cluster.member(member.node).is_some());
                 present.followed_by(proposal).ok()?
             }
             _ => return None,

@@ -47,8 +47,9 @@ impl MultiLogCluster {
     /// that commits without that disk may still need it for an election, until its leader has made the replacement.
     pub(super) fn record_repair(&mut self, view: &ClusterView, host: NodeIndex) {
         let works_without = |log: &LogView| log.voting.is_some() && !log.votes(host.node());
-        for (log, record) in self.records.iter_mut().enumerate() {
-            record.is_at_risk |= view.log(keyspace_name(log)).is_some_and(works_without);
+        for log in 0..self.logs.len() {
+            self.records[log].is_at_risk |=
+                view.log(keyspace_name(log)).is_some_and(works_without) && !self.survives_disk_loss(log, host);
         }
     }
 

@@ -37,7 +37,7 @@ impl MultiLogCluster {
             timeout += self.in_log(log, Cluster::heal)?;
         }
         self.run_until_settled(timeout, self.plan.tuning.election_timeout * STABLE_ELECTION_TIMEOUTS)?;
-        if self.is_beyond_repair(DEFAULT_LOG) {
+        if !self.has_intact_quorums(DEFAULT_LOG) {
             self.tally.coverage.hit(CoveragePoint::ClusterLost);
             return Ok(());
         }
@@ -49,16 +49,11 @@ impl MultiLogCluster {
         (served.into_iter()).try_for_each(|log| self.in_log(log, Cluster::run_final_checks))
     }
 
-    /// Returns whether a log is lost, by one of the exceptions from M1. The administrator then purges it.
-    pub(super) fn is_beyond_repair(&self, log: usize) -> bool {
-        !self.has_intact_quorums(log)
-    }
-
     /// Runs until every log is idle at its target, and no ballot or epoch has changed for `stable_for`.
     fn run_until_settled(&mut self, timeout: Duration, stable_for: Duration) -> CheckResult {
         let limit = (self.now + timeout, self.trace.events() + MAX_RECOVERY_EVENTS);
         let (mut versions, mut changed_at) = (self.versions(), self.now);
-        while !self.is_beyond_repair(DEFAULT_LOG) {
+        while self.has_intact_quorums(DEFAULT_LOG) {
             if versions != self.versions() {
                 (versions, changed_at) = (self.versions(), self.now);
             }

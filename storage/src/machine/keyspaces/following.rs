@@ -41,27 +41,22 @@ impl Keyspace {
             let present = own.member(member.node);
             present.is_some_and(|present| present.incarnation != member.incarnation)
         };
-        let leaves = |member: &Member| members.iter().all(|staying| staying.node != member.node);
-        if members.iter().any(is_replaced) && own.members().iter().any(leaves) {
-            // While other members rejoin with empty disks, the log may need the votes of the departing members (R5).
-            // The set of voters therefore stays the same until the rejoin is complete. New voters are not added either,
-            // because a mix of old and new voters could pose a risk that no administrator has accepted (R7).
-            let staying = |present: &Member| {
-                let followed = members.iter().find(|member| member.node == present.node);
-                Member {
-                    role: present.role,
-                    ..followed.unwrap_or(present).clone()
-                }
-            };
-            members = own.members().iter().map(staying).collect();
-        }
         if members.iter().any(is_replaced) {
-            // For the same reason, new labels wait: with them, a commit might need the member that has yet to rejoin.
-            for member in &mut members {
-                if let Some(present) = own.member(member.node).filter(|_| !is_replaced(member)) {
-                    (member.region, member.zone) = (present.region.clone(), present.zone.clone());
+            // Lost disks are replaced in a step of their own. With other voters or labels, a commit might need a member
+            // that has yet to rejoin (R5), and a mix of old and new voters could pose a risk that nobody has accepted (R7).
+            let repaired = |present: &Member| match members.iter().find(|member| member.node == present.node) {
+                Some(followed) => {
+                    let labeled = if is_replaced(followed) { followed } else { present };
+                    Member {
+                        role: present.role,
+                        region: labeled.region.clone(),
+                        zone: labeled.zone.clone(),
+                        ..followed.clone()
+                    }
                 }
-            }
+                None => present.clone(),
+            };
+            members = own.members().iter().map(repaired).collect();
         }
         let wanted = |members: Vec<Member>| -> Result<Configuration, E> {
             let with_system = |system| {
