@@ -69,11 +69,8 @@ impl DeletionTimers {
         Some(self.ages.clone())
     }
 
-    /// Returns the number of a keyspace whose grace period is over.
-    pub(super) fn find_expired(&self, grace_period: Duration) -> Option<u64> {
-        self.ages
-            .iter()
-            .find(|age| age.age >= grace_period)
-            .map(|age| age.number)
+    /// Returns a deletion whose grace period is over.
+    pub(super) fn find_expired(&self, grace_period: Duration) -> Option<DeletionAge> {
+        self.ages.iter().find(|age| age.age >= grace_period).copied()
     }
 }

@@ -24,7 +24,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use paxos::MemberId;
 use quorum::NodeId;
-use storage::machine::{Command, Erasure, Keyspace, KeyspaceChange, Keyspaces, PlacementCommand};
+use storage::machine::{Command, DeletionCommand, Erasure, Keyspace, KeyspaceChange, Keyspaces, PlacementCommand};
 
 pub use deletions::DeletionAge;
 use deletions::DeletionTimers;
@@ -133,6 +133,7 @@ pub struct ReplicaController {
     targets: BTreeMap<u64, ReplicaTarget>,
     deletions: DeletionTimers,
     request: RequestState,
+    has_named_purges: bool,
 }
 
 /// Returns whether a starting process opens the directory that `member` has in keyspace `number`. `keyspaces` may be
@@ -161,6 +162,7 @@ impl ReplicaController {
             targets: BTreeMap::new(),
             deletions: DeletionTimers::new(ages),
             request: RequestState::Idle,
+            has_named_purges: false,
         }
     }
 
@@ -185,6 +187,11 @@ impl ReplicaController {
         actions.extend(unsaved.map(ReplicaAction::SaveDeletionAges));
         actions.extend(self.next_request());
         actions
+    }
+
+    /// S9: sets whether every member can apply a [`DeletionCommand`], with which a purge names its deletion.
+    pub fn set_named_purges(&mut self, is_supported: bool) {
+        self.has_named_purges = is_supported;
     }
 
     /// Records that a [`ReplicaAction::Erase`] of the last step has succeeded.
@@ -276,7 +283,10 @@ impl ReplicaController {
                 self.request = RequestState::AwaitingBarrier;
                 return Some(ReplicaAction::ReadBarrier);
             }
-            (RequestState::PassedBarrier, Some(number)) => {
+            (RequestState::PassedBarrier, Some(DeletionAge { number, deleted, .. })) if self.has_named_purges => {
+                Some(DeletionCommand::Purge { number, at: deleted }.encode())
+            }
+            (RequestState::PassedBarrier, Some(DeletionAge { number, .. })) => {
                 Some(Command::Keyspace(KeyspaceChange::Purge { number }).encode())
             }
             (_, None) => self.find_unreported_erasure().map(|report| report.encode()),

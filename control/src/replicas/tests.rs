@@ -97,6 +97,18 @@ fn a_keyspace_is_purged_after_a_day_across_restarts_whatever_its_timestamp() {
 }
 
 #[test]
+fn a_purge_names_its_deletion_once_all_members_support_that() {
+    let mut node = TestNode::new(false);
+    node.controller.set_named_purges(true);
+    node.delete(5);
+    node.step(0);
+    assert_eq!(node.step(24 * HOUR), [ReplicaAction::ReadBarrier]);
+    node.controller.on_outcome(true);
+    let purge = DeletionCommand::Purge { number: 1, at: 5 }.encode();
+    assert_eq!(node.step(24 * HOUR), [ReplicaAction::Propose(purge)]);
+}
+
+#[test]
 fn a_second_deletion_gets_a_full_day_from_a_node_that_missed_the_undeletion() {
     for enabled in [Some(ControlMutant::DeletionAgeInherited), None] {
         mutant::set(enabled);

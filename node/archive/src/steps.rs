@@ -100,6 +100,12 @@ impl RestoreSteps {
         })
     }
 
+    /// Returns the summary of the file.
+    #[must_use]
+    pub fn file_summary(&self) -> &BackupSummary {
+        &self.facts
+    }
+
     /// Returns the first step.
     #[must_use]
     pub fn begin(&self) -> CopyStep {

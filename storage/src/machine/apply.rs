@@ -19,7 +19,7 @@ use super::garbage_collector::GarbageCollector;
 use super::goal::{GoalCommand, GoalState};
 use super::key_count_index::KeyChange;
 use super::keys;
-use super::keyspaces::{KeyspaceState, PlacementCommand};
+use super::keyspaces::{DeletionCommand, KeyspaceState, PlacementCommand, TombstoneState};
 use super::leases::LeaseState;
 use super::maintenance::PermitState;
 use super::metadata_cache::{KeyMetadata, KeyMetadataCache};
@@ -29,6 +29,7 @@ use super::progress::{ApplyProgress, PROGRESS_ROW_LEN, SharedState, has_no_versi
 use super::reader::{Flusher, Reader};
 use super::record::VersionRecord;
 use super::reply::{CommandResult, Reply, Revision};
+use super::rollback::{RollbackCommand, RollbackState};
 use super::sessions::{DedupResult, Sessions};
 use super::view::{ReadView, ValueRequirement};
 use super::write::CommandExecutor;
@@ -55,6 +56,8 @@ pub struct StateMachine<T: Tables> {
     pub(super) copying: ImportState,
     pub(super) permit_state: PermitState,
     pub(super) goal_state: GoalState,
+    pub(super) rollback: RollbackState,
+    pub(super) tombstones: TombstoneState,
     /// The batch of the slot that is being applied.
     batch: Bytes,
     /// Nothing is applied once the store has reached this revision.
@@ -107,6 +110,8 @@ impl<T: Tables> StateMachine<T> {
         let goal_state = GoalState::load(&shared.tables)?;
         shared.publish_goal(goal_state.record.as_ref());
         Ok(StateMachine {
+            rollback: RollbackState::load(&shared.tables)?,
+            tombstones: TombstoneState::load(&shared.tables)?,
             goal_state,
             permit_state,
             copying,
@@ -251,9 +256,13 @@ impl<T: Tables> StateMachine<T> {
             if self.is_stopped() {
                 break;
             }
+            if self.rollback.is_committed() {
+                self.switch_to_staged()?;
+                finder = shared.tables.finder();
+            }
             self.apply_entry(entry, &mut finder, wanted, &mut answers)?;
             unwritten = true;
-            if self.pending.bytes() >= BATCH_BYTES || self.copying.opening {
+            if self.pending.bytes() >= BATCH_BYTES || self.copying.opening || self.rollback.dirty {
                 self.write_pending()?;
                 finder = shared.tables.finder();
                 answers.drain(..).for_each(|(id, applied)| answer(id, applied));
@@ -322,10 +331,23 @@ impl<T: Tables> StateMachine<T> {
         Ok(())
     }
 
+    /// Returns the error with which an alarm, a deletion or an import rejects this command, if one does.
+    pub(super) fn rejection(&self, command: &Command) -> Option<KvError> {
+        let rejection = self.alarm_state.alarms.rejection(command);
+        let rejection = rejection.or_else(|| self.keyspace_state.keyspaces.rejection(command));
+        rejection.or_else(|| self.copying.rejection(command))
+    }
+
     /// Applies a command that is not a variant of [`Command`].
     fn apply_extension(&mut self, payload: &[u8]) -> Result<Reply, KvError> {
         if let Some(command) = PlacementCommand::decode(payload) {
             return self.change_placement(command);
+        }
+        if let Some(command) = RollbackCommand::decode(payload) {
+            return self.apply_rollback_step(command);
+        }
+        if let Some(command) = DeletionCommand::decode(payload) {
+            return self.apply_deletion(command);
         }
         self.change_goal(GoalCommand::decode(payload).ok_or(KvError::Malformed)?);
         Ok(Reply::Keyspace(None))
@@ -335,7 +357,7 @@ impl<T: Tables> StateMachine<T> {
     /// keys are removed from the read cache before readers see the changes.
     fn write_pending(&mut self) -> Result<(), TablesError> {
         let progress = self.progress();
-        let bytes = self.pending.bytes();
+        let bytes = self.pending.bytes() + self.rollback.pending_bytes();
         for (key, revision) in self.pending.changes() {
             if !mutated(StorageMutant::ChangeUnforgotten) {
                 self.shared.read_cache.invalidate(key, revision);
@@ -344,7 +366,8 @@ impl<T: Tables> StateMachine<T> {
         let mut batch = self.shared.tables.batch(self.pending.row_bytes() + 64);
         // While another store is imported, its keys are added without watch events or key count updates. When the
         // import opens to clients, watches and the key count index must therefore read the keys from the tables.
-        let opened = std::mem::take(&mut self.copying.opening);
+        // The same holds for the switch of a rollback.
+        let opened = std::mem::take(&mut self.copying.opening) | std::mem::take(&mut self.rollback.has_switched);
         let mut changes = self.shared.feed.collect().filter(|_| !opened);
         self.pending.drain_into(&mut batch, changes.as_mut());
         self.configs.drain_into(&mut batch);
@@ -356,6 +379,8 @@ impl<T: Tables> StateMachine<T> {
         self.copying.drain_into(&mut batch);
         self.permit_state.drain_into(&mut batch);
         self.goal_state.drain_into(&mut batch);
+        self.rollback.drain_into(&mut batch);
+        self.tombstones.drain_into(&mut batch);
         batch.put(keys::META, &self.encode_progress(progress));
         reached(CrashPoint::TableWrite);
         self.shared.tables.write(batch)?;
@@ -381,7 +406,9 @@ impl<T: Tables> StateMachine<T> {
 
     /// Encodes the progress row in the oldest format that supports everything in this state.
     fn encode_progress(&self, progress: ApplyProgress) -> [u8; PROGRESS_ROW_LEN] {
-        if self.goal_state.was_ever_used || self.keyspace_state.has_placements {
+        if self.rollback.was_ever_used() || self.tombstones.was_ever_used() {
+            progress.encode_with_rollback()
+        } else if self.goal_state.was_ever_used || self.keyspace_state.has_placements {
             progress.encode_with_goal()
         } else if self.copying.progress.is_some()
             || self.keyspace_state.has_extended_settings()
@@ -412,8 +439,12 @@ impl<T: Tables> StateMachine<T> {
 
     /// Returns the view that commands have at revision `now`, which combines the tables and the pending versions.
     pub(super) fn view(&self, now: i64) -> ReadView<'_, T> {
-        ReadView::new(&self.shared.tables, Some(&self.pending), now)
-            .with_key_counts(&self.shared.key_counts)
+        let view = ReadView::new(&self.shared.tables, Some(&self.pending), now);
+        // The key count index lacks the changes of a switch.
+        if self.rollback.has_switched {
+            return view;
+        }
+        view.with_key_counts(&self.shared.key_counts)
             .with_changed(&self.changed)
     }
 

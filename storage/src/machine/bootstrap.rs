@@ -11,6 +11,7 @@ use super::goal::is_goal_row;
 use super::keyspaces::is_keyspaces_row;
 use super::maintenance::is_permits_row;
 use super::progress::ApplyProgress;
+use super::rollback::is_rollback_row;
 use super::{is_configurations_row, is_lease_term, is_session, keys};
 use crate::tables::TablesError;
 
@@ -47,6 +48,7 @@ impl BootstrapOptions {
             is_keyspaces_row,
             is_permits_row,
             is_goal_row,
+            is_rollback_row,
         ];
         if cluster_specific.iter().any(|is_specific| is_specific(table_key)) || is_finished_copy(table_key, value)? {
             return Ok(None);

@@ -10,8 +10,9 @@ use super::keyspaces::KeyspaceChange;
 
 /// The newest command format that this build writes and reads. The first byte of every payload is the oldest format
 /// that supports its command, so that an older build stops only at a command that it does not know. Format 6 has only
-/// the [`GoalCommand`](super::GoalCommand) and the [`PlacementCommand`](super::PlacementCommand).
-pub const FORMAT: u8 = 6;
+/// the [`GoalCommand`](super::GoalCommand) and the [`PlacementCommand`](super::PlacementCommand), and format 7 only
+/// the [`RollbackCommand`](super::RollbackCommand) and the [`DeletionCommand`](super::DeletionCommand).
+pub const FORMAT: u8 = 7;
 
 /// The format of the commands that all builds understand: puts, deletions and transactions.
 const FORMAT_1: u8 = 1;

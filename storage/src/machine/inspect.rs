@@ -9,6 +9,7 @@ use super::leases;
 use super::progress::ApplyProgress;
 use super::reader::Reader;
 use super::record::VersionRecord;
+use super::rollback::{self, UnfinishedSwitch};
 use super::sessions::{self, is_session};
 use crate::tables::{ScanStep, Tables, TablesError, TablesSnapshot};
 
@@ -44,7 +45,7 @@ impl StateReport {
             Ok(progress) => {
                 findings.progress = Some(progress);
                 let copy = tables.get(keys::COPY).ok().flatten();
-                newest(progress, copy.as_deref())
+                newest(&tables.freeze(), progress, copy.as_deref())
             }
             Err(error) => {
                 findings.newer = matches!(error, TablesError::Newer { .. });
@@ -110,7 +111,7 @@ impl<T: Tables> Reader<T> {
             copy = Some(row.to_vec());
             ScanStep::Stop
         })?;
-        let newest = newest(ApplyProgress::from_snapshot(&frozen)?, copy.as_deref());
+        let newest = newest(&frozen, ApplyProgress::from_snapshot(&frozen)?, copy.as_deref());
         frozen.scan(from, None, &mut |table_key, value| {
             if result.bytes >= max_bytes {
                 result.next = Some(table_key.to_vec());
@@ -128,10 +129,13 @@ impl<T: Tables> Reader<T> {
 }
 
 /// Returns the highest revision that a version may have. `copy` is the progress row of an import, if there is one.
-/// Imported versions are ahead of the store's revision until the import is complete.
-fn newest(progress: ApplyProgress, copy: Option<&[u8]>) -> i64 {
+/// Imported versions are ahead of the store's revision until the import is complete, and so are those of a rollback.
+fn newest(tables: &impl TablesSnapshot, progress: ApplyProgress, copy: Option<&[u8]>) -> i64 {
+    let switch = UnfinishedSwitch::find(tables, progress.revision.0).unwrap_or_default();
     let copied = copy.and_then(|row| copying::decode(row).ok());
-    copied.map_or(0, |copied| copied.newest()).max(progress.revision.0)
+    copied
+        .map_or(0, |copied| copied.newest())
+        .max(switch.revision.unwrap_or(progress.revision.0))
 }
 
 /// Checks a row, and returns whether it is a version of a key.
@@ -159,6 +163,9 @@ fn row(table_key: &[u8], value: &[u8], newest: i64, key: &mut Vec<u8>) -> Result
     }
     if table_key == keys::COPY && copying::decode(value).is_err() {
         return Err("does not hold the progress of a copy".to_owned());
+    }
+    if !rollback::is_valid_row(table_key, value) {
+        return Err("does not hold a part of a rollback".to_owned());
     }
     if !keys::is_version(table_key) {
         return Ok(false);

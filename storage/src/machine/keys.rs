@@ -39,6 +39,10 @@ pub(super) const COPY: &[u8] = b"o";
 pub(super) const PERMITS: &[u8] = b"p";
 /// The survival goal. The row is absent until the first goal is set.
 pub(super) const GOAL: &[u8] = b"q";
+/// The progress of the last rollback, and the prefix of its staged pages. The row is absent until the first rollback.
+pub(super) const ROLLBACK: &[u8] = b"u";
+/// The tombstones of deleted keyspaces. The row is absent until there is one.
+pub(super) const TOMBSTONES: &[u8] = b"w";
 /// The progress of this node's garbage collector. This row is local to the node.
 pub(super) const GC_PROGRESS: &[u8] = b"i/swept";
 

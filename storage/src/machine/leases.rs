@@ -301,6 +301,19 @@ impl<T: Tables> StateMachine<T> {
 }
 
 impl<T: Tables> Reader<T> {
+    /// Counts the leases.
+    ///
+    /// # Errors
+    /// Returns a [`TablesError`], after which the node must stop.
+    pub fn count_leases(&self) -> Result<u64, TablesError> {
+        let mut count = 0;
+        self.tables().scan(keys::LEASES, Some(keys::ATTACHED), &mut |_, _| {
+            count += 1;
+            ScanStep::Next
+        })?;
+        Ok(count)
+    }
+
     /// Returns the keys that are attached to a lease, in order.
     ///
     /// # Errors

@@ -37,7 +37,8 @@
 //! Keys may be attached to a lease (`leases`), and are deleted when it ends. Only commands end leases and raise alarms
 //! (`alarms`): this module uses no clocks and no gRPC.
 //!
-//! A backup or a live etcd can be imported into an empty store through that store's log (`copying`).
+//! A backup or a live etcd can be imported into an empty store through that store's log (`copying`). A store that is
+//! in use can be returned to an earlier state (`rollback`).
 //!
 //! `keyspaces` lists the other keyspaces, each of which has its own state machine. `maintenance` lists the nodes that
 //! may stop. `goal` stores the log's survival goal.
@@ -75,9 +76,11 @@ mod read_cache;
 mod reader;
 mod record;
 mod reply;
+pub(crate) mod rollback;
 mod sessions;
 mod span;
 mod state_row;
+mod tagged;
 #[cfg(test)]
 mod testing;
 mod validate;
@@ -108,8 +111,9 @@ pub use hash::StoreHash;
 pub use inspect::{ScrubResult, StateReport};
 pub use key_counter::KeyCounter;
 pub use keyspaces::{
-    AdoptedPlacement, Erasure, Keyspace, KeyspaceChange, KeyspaceDiskState, Keyspaces, Participation, Placement,
-    PlacementBackup, PlacementCommand, PlacementRule, PlacementStep, ReadMode, replica_may_stop,
+    AdoptedPlacement, DeletionCommand, Erasure, Keyspace, KeyspaceChange, KeyspaceDiskState, KeyspaceTombstone,
+    Keyspaces, Participation, Placement, PlacementBackup, PlacementCommand, PlacementRule, PlacementStep, ReadMode,
+    replica_may_stop,
 };
 pub use leases::{Lease, LeaseEvent, is_lease_term};
 pub use maintenance::{
@@ -121,6 +125,7 @@ pub use reader::{Flusher, ReadError, Reader};
 pub use reply::{
     CommandResult, DeleteRangeReply, KeyValue, OpReply, OpResult, PutReply, RangeReply, Reply, Revision, TxnReply,
 };
+pub use rollback::{RollbackCommand, RollbackOutcome, RollbackPage, RollbackPhase, RollbackProgress, RollbackStep};
 pub use sessions::is_session;
 pub use state_row::{KeyVersion, StateRow, progress_row};
 pub use validate::{RequestLimits, validate, validate_range, validate_txn};

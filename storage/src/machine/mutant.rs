@@ -109,6 +109,14 @@ paxos::mutants! {
     VersionIgnored = "version-ignored", "V4";
     /// A node that has not stopped yet ends its permit.
     BackBeforeGone = "back-before-gone", "V5";
+    /// A rollback switches although a page is missing.
+    RollbackIncomplete = "rollback-incomplete", "B12";
+    /// A rollback does not compact the store.
+    RollbackUncompacted = "rollback-uncompacted", "B13";
+    /// A snapshot includes the versions of a switch that is still being applied.
+    PartialSwitchCopied = "partial-switch-copied", "B14";
+    /// A purge takes effect although the keyspace was undeleted and deleted again.
+    LaterDeletionPurged = "later-deletion-purged", "S9";
 }
 
 /// A mutant, a test that must fail when the mutant is enabled, and a fragment of the expected failure message.

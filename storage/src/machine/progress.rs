@@ -47,6 +47,8 @@ const FORMAT_KEYSPACES: u8 = 6;
 const FORMAT_IMPORTS: u8 = 7;
 /// The format from the first survival goal on, and while there is a placement. Builds without these reject it.
 const FORMAT_GOALS: u8 = 8;
+/// The format from the first rollback or tombstone of a keyspace on. Builds without these reject it.
+const FORMAT_ROLLBACKS: u8 = 9;
 const ROW_LEN_FORMAT_1: usize = 1 + 8 + 8 + 8;
 pub(super) const PROGRESS_ROW_LEN: usize = ROW_LEN_FORMAT_1 + 8;
 
@@ -84,6 +86,11 @@ impl ApplyProgress {
     /// Like [`encode`](ApplyProgress::encode), for a state that has or had a survival goal, or has a placement.
     pub(super) fn encode_with_goal(self) -> [u8; PROGRESS_ROW_LEN] {
         self.encode_as(FORMAT_GOALS)
+    }
+
+    /// Like [`encode`](ApplyProgress::encode), for a state with a rollback or the tombstone of a keyspace.
+    pub(super) fn encode_with_rollback(self) -> [u8; PROGRESS_ROW_LEN] {
+        self.encode_as(FORMAT_ROLLBACKS)
     }
 
     fn encode_as(self, format: u8) -> [u8; PROGRESS_ROW_LEN] {
@@ -158,7 +165,7 @@ impl ApplyProgress {
         let number = |at: usize| u64::from_le_bytes(std::array::from_fn(|index| bytes[at + index]));
         let compacted = match (bytes.first(), bytes.len()) {
             (Some(1), ROW_LEN_FORMAT_1) => NEVER_COMPACTED,
-            (Some(2..=FORMAT_GOALS), PROGRESS_ROW_LEN) => number(25).cast_signed(),
+            (Some(2..=FORMAT_ROLLBACKS), PROGRESS_ROW_LEN) => number(25).cast_signed(),
             _ => return Err(decode_error(bytes)),
         };
         Ok(ApplyProgress {
@@ -189,9 +196,9 @@ pub(super) fn has_no_versions(tables: &impl Tables) -> Result<bool, TablesError>
 
 fn decode_error(bytes: &[u8]) -> TablesError {
     match bytes.first() {
-        Some(format) if *format > FORMAT_GOALS => TablesError::Newer {
+        Some(format) if *format > FORMAT_ROLLBACKS => TablesError::Newer {
             found: *format,
-            known: FORMAT_GOALS,
+            known: FORMAT_ROLLBACKS,
         },
         _ => TablesError::Damaged {
             what: format!("{bytes:?} is not a valid progress row"),
@@ -455,10 +462,10 @@ mod tests {
         assert_eq!(load(&progress.encode_with_copy()), Ok(progress));
         assert_eq!(load(&progress.encode_with_goal()), Ok(progress));
         let mut newer = progress.encode();
-        newer[0] = FORMAT_GOALS + 1;
+        newer[0] = FORMAT_ROLLBACKS + 1;
         let error = load(&newer).expect_err("a newer format").to_string();
         assert!(
-            error.contains("format 9, and this build reads formats up to 8"),
+            error.contains("format 10, and this build reads formats up to 9"),
             "{error}"
         );
         assert!(

@@ -75,9 +75,7 @@ impl<'m, 't, T: Tables> CommandExecutor<'m, 't, T> {
 
     /// Executes the command. All errors are found before the first change.
     fn execute_authorized(mut self, command: Command) -> ExecResult<Reply> {
-        let rejection = self.machine.alarm_state.alarms.rejection(&command);
-        let rejection = rejection.or_else(|| self.machine.keyspace_state.keyspaces.rejection(&command));
-        if let Some(error) = rejection.or_else(|| self.machine.copying.rejection(&command)) {
+        if let Some(error) = self.machine.rejection(&command) {
             return Ok(Err(error));
         }
         let reply = match command {

@@ -3,6 +3,7 @@
 use super::chunk::{ChunkWriter, SnapshotChunk};
 use super::header::{SnapshotHeader, SnapshotOrigin, SnapshotTotals};
 use crate::machine::auth::{SecretHasher, seal_row};
+use crate::machine::rollback::UnfinishedSwitch;
 use crate::machine::{ApplyProgress, CompactionFilter, configurations};
 use crate::tables::{LOCAL_PREFIX, ScanStep, TablesError, TablesSnapshot};
 
@@ -13,6 +14,7 @@ pub const CHUNK_BYTES: usize = 1 << 20;
 pub struct SnapshotSource<F> {
     frozen: F,
     header: SnapshotHeader,
+    unfinished: UnfinishedSwitch,
     chunk_bytes: usize,
     /// For a backup: the function that hashes the token signing secret.
     seal: Option<SecretHasher>,
@@ -58,6 +60,7 @@ impl<F: TablesSnapshot> SnapshotSource<F> {
             sums: SnapshotTotals::start(&header),
         };
         Ok(SnapshotSource {
+            unfinished: UnfinishedSwitch::find(&frozen, progress.revision.0)?,
             frozen,
             header,
             chunk_bytes,
@@ -114,8 +117,8 @@ impl<F: TablesSnapshot> SnapshotSource<F> {
             if key.first() == Some(&LOCAL_PREFIX) {
                 return ScanStep::Seek(vec![LOCAL_PREFIX + 1]);
             }
-            // Nodes collect garbage at different times, which must not affect a snapshot.
-            if leftovers.drops(key, value) {
+            // Nodes collect garbage and apply a switch (B14) at different times, which must not affect a snapshot.
+            if leftovers.drops(key, value) || self.unfinished.has_written(key) {
                 return ScanStep::Next;
             }
             let value = match self.seal {

@@ -7,7 +7,7 @@ use base::clock::unix_time;
 use paxos::{Ballot, Slot, Value};
 use quorum::NodeId;
 use storage::RecoveredDisk;
-use storage::machine::{Command, GoalCommand, Op, PlacementCommand};
+use storage::machine::{Command, DeletionCommand, GoalCommand, Op, PlacementCommand, RollbackCommand};
 
 use super::decide::SlotOutcome;
 use super::{ConfigurationHistory, LostCluster, format_nodes, member_index};
@@ -248,6 +248,12 @@ fn describe(value: &Value) -> String {
                         }
                         Err(_) if PlacementCommand::decode(&command.payload).is_some() => {
                             "a change of a placement".to_owned()
+                        }
+                        Err(_) if RollbackCommand::decode(&command.payload).is_some() => {
+                            "a step of a rollback".to_owned()
+                        }
+                        Err(_) if DeletionCommand::decode(&command.payload).is_some() => {
+                            "the deletion or purge of a keyspace".to_owned()
                         }
                         Err(error) => error.to_string(),
                     });

@@ -88,6 +88,13 @@ pub(super) const CONTROL_PLANE: Chapter = Chapter {
             expected: Elsewhere(ErasedRetired),
         },
         CatalogueEntry {
+            name: "later-deletion-purged",
+            title: "A delayed purge",
+            change: "A purge takes effect although the keyspace was undeleted and deleted again.",
+            outcome: "The second deletion has no grace period.",
+            expected: Elsewhere(ErasedRetired),
+        },
+        CatalogueEntry {
             name: "verdict-default-only",
             title: "A verdict about `default`",
             change: "The verdict ignores the other keyspaces.",

@@ -58,6 +58,27 @@ proposals arrive late, twice, or interleaved with those of another backup.",
             outcome: "It was accepted before the restore began, and gets a revision that the backup has given to another change.",
             expected: Elsewhere(Acknowledged),
         },
+        CatalogueEntry {
+            name: "rollback-incomplete",
+            title: "A rollback to half a state",
+            change: "A rollback switches although a page is missing.",
+            outcome: "The keys of the missing pages are deleted.",
+            expected: Elsewhere(Acknowledged),
+        },
+        CatalogueEntry {
+            name: "rollback-uncompacted",
+            title: "A watch across a rollback",
+            change: "A rollback does not compact the store.",
+            outcome: "Clients keep what they have derived from the discarded writes, and see the versions of keys decrease.",
+            expected: Elsewhere(RealTime),
+        },
+        CatalogueEntry {
+            name: "partial-switch-copied",
+            title: "A backup in the middle of a switch",
+            change: "A snapshot includes the versions of a switch that is still being applied.",
+            outcome: "A store that is restored from it changes some keys by itself when it reaches their revision.",
+            expected: Elsewhere(RealTime),
+        },
     ],
 };
 

@@ -150,7 +150,7 @@ impl CopiedVersion {
         })
     }
 
-    pub(super) fn record(&self) -> VersionRecord<'_> {
+    pub(in crate::machine) fn record(&self) -> VersionRecord<'_> {
         self.put
             .as_ref()
             .map_or(VersionRecord::Deleted, |put| VersionRecord::Put {

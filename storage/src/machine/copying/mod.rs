@@ -12,7 +12,7 @@
 mod change;
 mod mirror;
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;
 
 use std::sync::Arc;
 
@@ -186,7 +186,7 @@ impl<T: Tables> StateMachine<T> {
         }
         // B1: an import begins only in an empty store.
         let is_empty = self.revision == Revision::FIRST.0 && self.leases.count() == 0 && self.users.count() == 0;
-        if !is_empty && !mutated(StorageMutant::DataOverwritten) {
+        if (!is_empty || self.rollback.is_committed()) && !mutated(StorageMutant::DataOverwritten) {
             return Err(KvError::NotEmpty);
         }
         Ok(CopyProgress {

@@ -14,15 +14,15 @@ use super::super::{BootstrapOptions, CompactionFilter, LeaseEvent, RangeReply, S
 use super::*;
 use crate::tables::{MemoryTables, ScanStep};
 
-pub(super) type TestStore = StateMachine<MemoryTables>;
+pub(in crate::machine) type TestStore = StateMachine<MemoryTables>;
 
 pub(super) const SOURCE: u64 = 7;
 
-pub(super) fn empty() -> TestStore {
+pub(in crate::machine) fn empty() -> TestStore {
     StateMachine::open(MemoryTables::new(), 1 << 16).expect("empty tables")
 }
 
-pub(super) fn put(key: &str, lease: i64) -> Command {
+pub(in crate::machine) fn put(key: &str, lease: i64) -> Command {
     let (key, value) = (key.to_owned().into(), "v".into());
     Command::Put(Put {
         key,
@@ -32,18 +32,18 @@ pub(super) fn put(key: &str, lease: i64) -> Command {
     })
 }
 
-pub(super) fn delete(key: &str) -> Command {
+pub(in crate::machine) fn delete(key: &str) -> Command {
     Command::DeleteRange(DeleteRange {
         key: key.to_owned().into(),
         ..DeleteRange::default()
     })
 }
 
-pub(super) fn grant(id: i64) -> Command {
+pub(in crate::machine) fn grant(id: i64) -> Command {
     Command::LeaseGrant(LeaseGrant { id, ttl: 60 })
 }
 
-pub(super) fn store_after(commands: &[Command]) -> TestStore {
+pub(in crate::machine) fn store_after(commands: &[Command]) -> TestStore {
     let mut store = empty();
     commands.iter().for_each(|command| _ = apply(&mut store, command));
     store
@@ -55,7 +55,7 @@ fn original() -> TestStore {
     store_after(&[grant(1), left, put("a", 0), kept, put("c", 0), delete("c")])
 }
 
-pub(super) fn rows(store: &TestStore) -> Vec<(Vec<u8>, Vec<u8>)> {
+pub(in crate::machine) fn rows(store: &TestStore) -> Vec<(Vec<u8>, Vec<u8>)> {
     let mut rows = Vec::new();
     let scanned = store.tables().scan(b"", None, &mut |key, value| {
         rows.push((key.to_vec(), value.to_vec()));
@@ -108,7 +108,7 @@ fn store_with_steps(steps: &[CopyStep]) -> TestStore {
 }
 
 /// Reads up to `limit` keys at a revision, with the total count.
-pub(super) fn read_all(store: &TestStore, revision: i64, limit: i64) -> Result<RangeReply, String> {
+pub(in crate::machine) fn read_all(store: &TestStore, revision: i64, limit: i64) -> Result<RangeReply, String> {
     let all = Range {
         key: "\0".into(),
         range_end: "\0".into(),
@@ -353,7 +353,7 @@ fn no_other_store_is_made_of_a_copy_that_is_not_open() {
     }
 }
 
-fn watch(hub: &mut WatchHub<MemoryTables>, start: i64) -> Arc<Mailbox> {
+pub(in crate::machine) fn watch(hub: &mut WatchHub<MemoryTables>, start: i64) -> Arc<Mailbox> {
     let (stream, mailbox) = hub.open(false);
     let request = WatchSpec {
         key: "a".into(),
@@ -370,7 +370,7 @@ fn watch(hub: &mut WatchHub<MemoryTables>, start: i64) -> Arc<Mailbox> {
 
 /// Returns the number of events that a watch receives, or `None` if the watch is cancelled because its revision is
 /// compacted.
-fn events(hub: &mut WatchHub<MemoryTables>, mailbox: &Mailbox) -> Option<usize> {
+pub(in crate::machine) fn events(hub: &mut WatchHub<MemoryTables>, mailbox: &Mailbox) -> Option<usize> {
     for _ in 0..10 {
         hub.process_changes().expect("memory");
         hub.catch_up().expect("memory");

@@ -10,6 +10,7 @@
 //! * `following`: how a keyspace's members follow those of the cluster (S4)
 //! * `placement`: the regions that may hold a keyspace (S5 to S8)
 //! * `row`: how a state stores all this
+//! * `tombstones`: what is remembered of deleted keyspaces
 
 mod catalogue;
 mod following;
@@ -20,6 +21,7 @@ mod row;
 pub(super) mod testing;
 #[cfg(test)]
 mod tests;
+mod tombstones;
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
@@ -39,6 +41,8 @@ pub use placement::{
 #[cfg(feature = "rocks")]
 pub(super) use row::is_valid_row;
 pub(super) use row::{KeyspaceState, is_keyspaces_row};
+pub(super) use tombstones::TombstoneState;
+pub use tombstones::{DeletionCommand, KeyspaceTombstone};
 
 use super::apply::StateMachine;
 use super::command::Command;

@@ -111,7 +111,7 @@ pub(in crate::machine) fn is_valid_row(table_key: &[u8], value: &[u8]) -> bool {
 
 /// Returns whether a row is the keyspace data, which has no meaning in another cluster.
 pub(in crate::machine) fn is_keyspaces_row(table_key: &[u8]) -> bool {
-    table_key == keys::KEYSPACES
+    table_key == keys::KEYSPACES || table_key == keys::TOMBSTONES
 }
 
 impl<T: Tables> StateMachine<T> {

@@ -4,7 +4,7 @@ use paxos::MemberId;
 use quorum::{Epoch, Incarnation, NodeId};
 
 use super::super::command::Put;
-use super::super::testing::{apply, reopened};
+use super::super::testing::{apply, apply_payload, reopened};
 use super::super::{keys, mutant};
 use super::testing::{configuration, member};
 use super::*;
@@ -220,4 +220,44 @@ fn a_sealed_keyspace_takes_no_writes_until_it_is_opened_again() {
     assert_eq!(apply(&mut machine, &put).result, Err(KvError::KeyspaceDeleted));
     assert!(apply(&mut machine, &seal(false)).result.is_ok());
     assert!(apply(&mut machine, &put).result.is_ok());
+}
+
+fn a_purge_is_delayed() {
+    let mut machine = StateMachine::open(MemoryTables::new(), 0).expect("empty tables");
+    let delete = |number, revision| {
+        DeletionCommand::Delete {
+            number,
+            at: 5,
+            revision,
+        }
+        .encode()
+    };
+    let purge = |at| DeletionCommand::Purge { number: 1, at }.encode();
+    apply(&mut machine, &create("orders", 70, 3));
+    apply_payload(&mut machine, delete(1, 40));
+    apply(&mut machine, &Command::Keyspace(KeyspaceChange::Undelete { number: 1 }));
+    apply_payload(&mut machine, delete(1, 50));
+    assert!(
+        apply_payload(&mut machine, purge(5)).result.is_err(),
+        "the second deletion is purged"
+    );
+    assert!(apply_payload(&mut machine, purge(6)).result.is_ok());
+
+    machine = reopened(&machine);
+    apply(&mut machine, &create("orders", 71, 3));
+    apply_payload(&mut machine, delete(2, 3));
+    let tombstone = machine.reader().keyspace_tombstone("orders").expect("memory");
+    assert_eq!(
+        tombstone.map(|found| (found.ids, found.revision)),
+        Some((vec![71, 70], 50))
+    );
+}
+
+#[test]
+fn a_purge_names_its_deletion_and_leaves_the_tombstone() {
+    mutant::assert_killed(&[(
+        StorageMutant::LaterDeletionPurged,
+        a_purge_is_delayed,
+        "the second deletion",
+    )]);
 }
