@@ -6,6 +6,9 @@ faults  Clients write while leaders are killed and the S3 server is stopped for 
         are restored, and must have the hash that the live store had.
 large   A base of 1 GB and a million logged puts are restored to a file. That may take a third of the time of writing them, and 1 GiB
         of memory. The restore into a running cluster is timed, too.
+rollback
+        A rollback is killed at each of its requests, alone and with all nodes: the old or the new state must be left, and repeating
+        the command must finish it. Further rollbacks run under writes with a node down, and under a real kube-apiserver.
 
 Example:
   node/bench/restore.py --synod target/release/synod faults
@@ -20,82 +23,15 @@ import random
 import subprocess
 import tempfile
 import time
-from collections.abc import Callable
-from typing import Any
 
-from clusters import Failed, Synod, fetch, run_script
+from clusters import Failed, run_script
+from restore_nodes import DOMAIN, TIMEOUT_SECONDS, Nodes, require
+from restore_rollback import rollback
 from restore_writers import Sample, Writers, call, encode
 from seaweedfs import CREDENTIALS, SeaweedFS
 
-URL = "s3://backups/synod"
-DOMAIN = "trial.test"
-TIMEOUT_SECONDS = 900
 MAX_MISSING_SECONDS = 10
 BUMP = 1_000_000_000
-SETTINGS = ["home", "quorum_system", "write_limit", "read_everywhere"]
-
-
-class Nodes(Synod):
-    """A cluster that archives to `server` while `archives` is set. All such clusters have the same name."""
-
-    def __init__(self, arguments: argparse.Namespace, server: SeaweedFS, archives: bool = True, members: int = 3) -> None:
-        super().__init__(arguments, members=members)
-        self.server, self.archives = server, archives
-
-    def more(self, index: int) -> list[str]:
-        backup = ["--set", f"backup.url={URL}", "--set", f"backup.endpoint={self.server.endpoint}"]
-        return ["--set", f"listen.domain={DOMAIN}", *(backup if self.archives else [])]
-
-    def command(self, *words: str) -> list[str]:
-        archive = ["--url", URL, "--bucket-endpoint", self.server.endpoint] if words[0] == "backup" else []
-        return [self.arguments.synod, *words, *archive, "--endpoints", ",".join(f"127.0.0.1:{port}" for port in self.pages)]
-
-    def synod(self, *words: str) -> str:
-        done = subprocess.run(self.command(*words), capture_output=True, text=True, timeout=TIMEOUT_SECONDS)
-        if done.returncode != 0:
-            raise Failed(f"synod {' '.join(words)} failed: {done.stdout}{done.stderr}\n{self.logs()}")
-        print(*(line for line in done.stderr.splitlines(keepends=True) if line.startswith("warning:")), sep="", end="")
-        return done.stdout
-
-    def bench(self, *words: str) -> list[str]:
-        return [self.arguments.synod, "bench", "put", *self.endpoints(), "--timeout", "60s", "--warm-up", "0s", *words]
-
-    def kill(self, *indexes: int) -> None:
-        for index in indexes:
-            self.processes[index].kill()
-        for index in indexes:
-            self.processes[index].wait()
-
-    def keyspace_settings(self) -> dict[str, list[Any]]:
-        keyspaces = json.loads(self.synod("keyspace", "list", "-o", "json"))
-        for keyspace in keyspaces:
-            if goal := keyspace.get("goal"):
-                # The leader derives the system again, from other round-trip times.
-                keyspace["quorum_system"] = f"survive {goal['survive']}, adapt {goal['adapt']}"
-        return {keyspace["name"]: [keyspace[field] for field in SETTINGS] for keyspace in keyspaces}
-
-    def await_archived(self) -> None:
-        """Waits until `default` has a base, and the archive has its current revision."""
-        revision = max(int(self.status(index)["header"]["revision"]) for index in range(self.members))
-
-        def is_archived() -> bool:
-            backups = [fetch(f"http://127.0.0.1:{port}/v1/status", timeout=30)["backup"] for port in self.pages]
-            return any(backup["last_base"] and backup["archived_revision"] >= revision for backup in backups)
-
-        wait_until(f"revision {revision} is archived", is_archived)
-
-
-def wait_until(what: str, holds: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + TIMEOUT_SECONDS
-    while not holds():
-        if time.monotonic() > deadline:
-            raise Failed(f"timed out until {what}")
-        time.sleep(0.5)
-
-
-def require(holds: bool, text: str) -> bool:
-    print(f"{'ok' if holds else 'MISSED':7}{text}", flush=True)
-    return holds
 
 
 def kill_leader(cluster: Nodes) -> None:
@@ -227,7 +163,7 @@ def large(arguments: argparse.Namespace, server: SeaweedFS) -> bool:
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("trial", choices=["faults", "large"])
+    parser.add_argument("trial", choices=["faults", "large", "rollback"])
     parser.add_argument("--synod", required=True, type=os.path.abspath, help="the binary")
     parser.add_argument("--weed", default="weed", help="the binary of SeaweedFS")
     parser.add_argument("--dir", default=tempfile.gettempdir(), help="where the data goes; `large` needs 15 GB")
@@ -246,7 +182,7 @@ def main() -> int:
         del os.environ[name]
     os.environ.update(CREDENTIALS)
     with SeaweedFS(arguments.weed, arguments.dir) as server:
-        return 0 if {"faults": faults, "large": large}[arguments.trial](arguments, server) else 1
+        return 0 if {"faults": faults, "large": large, "rollback": rollback}[arguments.trial](arguments, server) else 1
 
 
 if __name__ == "__main__":

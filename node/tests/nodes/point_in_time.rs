@@ -1,5 +1,7 @@
 //! `synod backup` against the archive of a real node.
 
+mod rollback;
+
 use std::path::Path;
 use std::process::Command;
 

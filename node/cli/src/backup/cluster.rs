@@ -3,14 +3,15 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
-use backup::{ArchiveReader, BucketUrl, History, RestoreError, RestoredKeyspace, Target};
+use backup::{ArchiveReader, History, RestoreError, RestoredKeyspace, Target};
 use serde_json::json;
 use settings::keyspace::DEFAULT;
-use storage::machine::{Keyspace, Keyspaces, PlacementBackup};
 
-use super::live::is_same_archive;
+use super::command_line::PrintedCommand;
+use super::live::LiveCluster;
 use super::node_backup::{NodeBackup, hex};
-use super::placement::{placement_of, resolve_unplaced};
+use super::omissions::Omissions;
+use super::placement::{DestinationState, placement_of, resolve_unplaced};
 use super::restore::{RestoreArgs, rebuild, restored_json};
 use super::source::choices;
 use super::work_directory;
@@ -28,10 +29,24 @@ struct RebuiltKeyspace {
     placement: Option<PlacementChoice>,
 }
 
-pub(super) fn restore(args: &RestoreArgs, reader: &ArchiveReader, output: PrintFormat) -> Result<()> {
+pub(super) fn restore(
+    args: &RestoreArgs,
+    live: &LiveCluster<'_>,
+    reader: &ArchiveReader,
+    output: PrintFormat,
+) -> Result<()> {
     let histories = select_cluster(args, reader)?;
+    let cluster = histories
+        .first()
+        .map(|history| hex(history.id().cluster_id))
+        .unwrap_or_default();
+    let command = PrintedCommand::current("restore")
+        .with_target(args.target())
+        .with("--cluster", cluster);
+    let mut omissions = Omissions::new(args, live, &command, output);
     if let Some(dir) = &args.to {
-        return write_files(args, reader, &histories, dir, output);
+        write_files(args, reader, &histories, dir, &mut omissions, output)?;
+        return omissions.into_result();
     }
     let dir = work_directory(args.work_dir.as_deref())?;
     if !args.skip.iter().any(|name| name == DEFAULT) {
@@ -40,9 +55,10 @@ pub(super) fn restore(args: &RestoreArgs, reader: &ArchiveReader, output: PrintF
             .context("--all needs a new cluster, or --skip default")?;
     }
     // Every file is rebuilt and checked before anything changes.
-    let rebuilt = rebuild_all(args, reader, &histories, dir.path(), output)?;
+    let rebuilt = rebuild_all(args, reader, &histories, dir.path(), &mut omissions)?;
     let mut checked = Vec::new();
-    for mut one in rebuilt {
+    // `default` is checked first, because it tells whether this is the wrong cluster.
+    for mut one in rebuilt.into_iter().rev() {
         let name = &one.name;
         let placement = match one.placement.take() {
             None => resolve_unplaced(&args.admin, name, PlacementChoice::default()),
@@ -50,21 +66,31 @@ pub(super) fn restore(args: &RestoreArgs, reader: &ArchiveReader, output: PrintF
         };
         let placement = placement.with_context(|| skip_advice(name))?;
         let steps = check_restore(&args.admin, name, &one.file, args.bump.amount()?, placement.regions())?;
-        let is_new = args.placement.check_keyspace(&args.admin, &one.name, Some(&steps))?;
-        checked.push((one, is_new, steps, placement));
+        let state = args.placement.check_keyspace(&args.admin, &one.name, Some(&steps))?;
+        checked.push((one, state, steps, placement));
     }
-    for (mut one, is_new, steps, placement) in checked {
+    eprintln!("if this is interrupted, resume it with: {command}");
+    for (mut one, state, steps, placement) in checked.into_iter().rev() {
         let (name, settings) = (&one.name, &one.restored.settings);
-        if name == DEFAULT {
-            args.placement.configure_default(&args.admin, settings, output)?;
-        } else if is_new {
-            args.placement.create(&args.admin, name, settings, placement)?;
+        if let DestinationState::Restored { is_written } = state {
+            let since = if is_written {
+                "; the writes since then are kept"
+            } else {
+                ""
+            };
+            print_step(output, "info", &format!("{name} was restored by an earlier run{since}"));
+        } else {
+            if name == DEFAULT {
+                args.placement.configure_default(&args.admin, settings, output)?;
+            } else if state == DestinationState::New {
+                args.placement.create(&args.admin, name, settings, placement)?;
+            }
+            send_restore(&args.admin, name, &steps)?;
         }
-        send_restore(&args.admin, name, &steps)?;
         one.restored.summary = steps.into_summary();
         print_restored(&one, "the cluster", output);
     }
-    Ok(())
+    omissions.into_result()
 }
 
 /// Writes `dir/NAME.snap` for each keyspace, or none of these files.
@@ -73,17 +99,22 @@ fn write_files(
     reader: &ArchiveReader,
     histories: &[History],
     dir: &Path,
+    omissions: &mut Omissions<'_>,
     output: PrintFormat,
 ) -> Result<()> {
     let place = |name: &str| dir.join(format!("{name}.snap"));
-    let mut places = histories.iter().map(|history| place(&history.id().keyspace));
-    if let Some(taken) = places.find(|file| file.exists()) {
-        bail!("{} already exists: choose another directory", taken.display());
-    }
     let named = || dir.display().to_string();
     std::fs::create_dir_all(dir).with_context(named)?;
     let work = work_directory(Some(dir))?;
-    for one in rebuild_all(args, reader, histories, work.path(), output)? {
+    let rebuilt = rebuild_all(args, reader, histories, work.path(), omissions)?;
+    for one in &rebuilt {
+        // An interrupted run may have written the same state.
+        let (file, summary) = (place(&one.name), &one.restored.summary);
+        if file.exists() && !archive::inspect(&file).is_ok_and(|found| found.checksum == summary.checksum) {
+            bail!("{} already exists: choose another directory", file.display());
+        }
+    }
+    for one in rebuilt {
         std::fs::rename(&one.file, place(&one.name)).with_context(named)?;
         print_restored(&one, &place(&one.name).display().to_string(), output);
     }
@@ -120,7 +151,7 @@ fn rebuild_all(
     reader: &ArchiveReader,
     histories: &[History],
     dir: &Path,
-    output: PrintFormat,
+    omissions: &mut Omissions<'_>,
 ) -> Result<Vec<RebuiltKeyspace>> {
     let target = args.target();
     check_time(reader, histories, target)?;
@@ -143,12 +174,11 @@ fn rebuild_all(
     let advice = "the list of keyspaces is in default, which cannot be restored; restore the others by name";
     let default = rebuild_one(default.context(advice)?).context(advice)?;
     let catalogue = &default.restored.settings.keyspaces;
-    print_omitted(histories, catalogue, output);
+    omissions.report_unserved(histories, catalogue);
     let mut all = Vec::new();
     let served = catalogue.catalogue.values().filter(|entry| entry.deleted.is_none());
     for entry in served.filter(|entry| !args.skip.contains(&entry.name)) {
-        if let Some(text) = describe_archived_elsewhere(entry, reader.bucket().url()) {
-            print_step(output, "warning", &text);
+        if omissions.report_if_elsewhere(entry, reader.bucket().url()) {
             continue;
         }
         let advice = || skip_advice(&entry.name);
@@ -167,22 +197,6 @@ fn skip_advice(name: &str) -> String {
     format!("{name} cannot be restored (--skip {name} leaves it out)")
 }
 
-/// If a keyspace was not archived to `url`, says how to restore it. An earlier archive of it at `url` is outdated.
-fn describe_archived_elsewhere(entry: &Keyspace, url: &BucketUrl) -> Option<String> {
-    let name = &entry.name;
-    match &entry.placement.as_ref()?.rule.backup {
-        PlacementBackup::Cluster => None,
-        PlacementBackup::Url(own) if is_same_archive(own, url) => None,
-        PlacementBackup::Url(own) => Some(format!(
-            "{name} IS LEFT OUT, because it has a backup URL of its own. Restore it from one of its regions: synod backup \
-             restore {name} --url {own} --keyspace {name}"
-        )),
-        PlacementBackup::None => Some(format!(
-            "{name} IS LEFT OUT, because it was not archived. Restore it from a snapshot with `synod snapshot restore`"
-        )),
-    }
-}
-
 /// Refuses a time after the end of every keyspace's archive.
 fn check_time(reader: &ArchiveReader, histories: &[History], target: Target) -> Result<()> {
     let Target::Time(time) = target else { return Ok(()) };
@@ -195,20 +209,6 @@ fn check_time(reader: &ArchiveReader, histories: &[History], target: Target) -> 
         bail!("{time} is after the archive, which ends at {end}; --latest restores the end of the archive");
     }
     Ok(())
-}
-
-/// Names the archived keyspaces that the cluster did not serve at the target.
-fn print_omitted(histories: &[History], catalogue: &Keyspaces, output: PrintFormat) {
-    for id in histories.iter().map(History::id).filter(|id| id.keyspace != DEFAULT) {
-        let reason = match catalogue.catalogue.get(&id.keyspace).filter(|entry| entry.id == id.id) {
-            Some(entry) if entry.deleted.is_none() => continue,
-            Some(_) => "it was deleted",
-            None => "it was purged earlier or created later",
-        };
-        let (name, id) = (&id.keyspace, hex(id.id));
-        let text = format!("{name} (--id {id}) is left out, because {reason}; you can restore it by name");
-        print_step(output, "info", &text);
-    }
 }
 
 fn print_restored(one: &RebuiltKeyspace, place: &str, output: PrintFormat) {

@@ -1,12 +1,19 @@
 //! `synod backup`: lists, verifies and restores the continuous backup.
 
 mod cluster;
+mod command_line;
+mod drill;
+mod expected;
+mod inventory;
 mod list;
 mod live;
 mod node_backup;
+mod omissions;
 mod placement;
+mod predecessor;
 mod progress;
 mod restore;
+mod rollback;
 mod source;
 mod verify;
 
@@ -17,6 +24,8 @@ use anyhow::{Context, Result};
 use clap::{Args, Subcommand};
 use tempfile::TempDir;
 
+pub(crate) use self::placement::{inherit_placement, placement_of};
+pub(crate) use self::predecessor::{fetch_tombstone, protect_revisions};
 pub(crate) use self::source::BucketFlags;
 use crate::PrintFormat;
 use crate::output::exit_code;
@@ -25,18 +34,20 @@ use crate::output::exit_code;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Nodes with the setting backup.url archive every keyspace to object storage. These commands read that archive. They take \
-its URL from --url, from the file in --settings, or else from the running cluster. Without --url, they also read the \
+its URL from --url, from the file in --settings, or else from the running cluster. They also read the \
 URLs of placed keyspaces that have their own. Credentials come from the provider's environment variables, files or workload identity.
 
 Examples:
   synod backup list
   synod backup verify --url s3://backups/synod
+  synod backup drill
+  synod backup rollback orders --revision 4711
   synod backup restore orders --at '10 minutes ago' --keyspace orders-before
   synod backup restore orders --at '2026-12-26 10:15:00Z' --keyspace orders-before
   synod backup restore orders --revision 81422 --to orders.snap --url s3://backups/synod
-  synod backup restore --all --url s3://backups/synod
+  synod backup restore --all --url s3://backups/synod --bucket-region eu-west-1
 
-Exit codes: 0 success; 1 the archive cannot be read, it is damaged, or the restore was refused or failed.")]
+Exit codes: 0 success; 1 the archive cannot be read, it is damaged or lacks a keyspace, or the restore was refused or failed.")]
 pub(super) struct Arguments {
     #[command(subcommand)]
     command: Command,
@@ -51,15 +62,24 @@ enum Command {
     List(list::ListArgs),
     /// Checks every object in the archive, and replays the latest state of each keyspace
     Verify(verify::VerifyArgs),
+    /// Rebuilds each keyspace from its archive, and compares its hash with the live one
+    Drill(drill::DrillArgs),
     /// Restores one keyspace or all of them to a time, a revision or the latest state
     Restore(Box<restore::RestoreArgs>),
+    /// Creates a private key for encrypted backups, and prints its public key
+    Keygen(crate::encryption::KeygenArgs),
+    /// Returns a running keyspace to a time or a revision, and discards all later writes
+    Rollback(Box<rollback::RollbackArgs>),
 }
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
     let done = match &arguments.command {
         Command::List(list) => list.run(arguments.output),
         Command::Verify(verify) => verify.run(arguments.output),
+        Command::Drill(drill) => drill.run(arguments.output),
+        Command::Keygen(keygen) => keygen.run(arguments.output),
         Command::Restore(restore) => restore.run(arguments.output),
+        Command::Rollback(rollback) => rollback.run(arguments.output),
     };
     exit_code("backup", done)
 }

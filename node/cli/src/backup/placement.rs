@@ -25,6 +25,7 @@ use crate::quorum::apply::check_risks;
 use crate::quorum::comparison::ConfigComparison;
 use crate::quorum::risk::RiskKind;
 use crate::quorum::steps::Reconfiguration;
+use crate::snapshot::is_unwritten_restore;
 
 /// How long the quorum system of `default` may take to change.
 const RECONFIGURE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -45,10 +46,35 @@ pub(super) struct RestorePlacement {
     accept: Vec<RiskKind>,
 }
 
+/// The state of a keyspace into which a backup is restored.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub(super) enum DestinationState {
+    /// It is missing, or was created for a restore and may still lack its settings.
+    New,
+    /// It has settings of its own, but no data.
+    Empty,
+    /// An earlier run has completed the restore.
+    Restored {
+        /// Whether clients have written to it since.
+        is_written: bool,
+    },
+}
+
+/// Returns the error for a keyspace that has data.
+pub(super) fn not_empty(name: &str) -> anyhow::Error {
+    anyhow!(
+        "{name} is not empty, and a restore never overwrites data: restore into a new keyspace, or see `synod backup rollback --help`"
+    )
+}
+
 impl RestorePlacement {
-    /// Fails if the keyspace `name` cannot be restored into, with these steps if they are known already. Returns whether
-    /// it still needs its settings.
-    pub(super) fn check_keyspace(&self, admin: &AdminTarget, name: &str, steps: Option<&RestoreSteps>) -> Result<bool> {
+    /// Fails if the keyspace `name` cannot be restored into, with these steps if they are known already.
+    pub(super) fn check_keyspace(
+        &self,
+        admin: &AdminTarget,
+        name: &str,
+        steps: Option<&RestoreSteps>,
+    ) -> Result<DestinationState> {
         if name != DEFAULT {
             check_name(name)?;
         }
@@ -58,25 +84,29 @@ impl RestorePlacement {
             bail!("no member in the region {home} can lead: `synod member list` shows the regions");
         }
         let Some(present) = nodes.find(name) else {
-            return Ok(true);
+            return Ok(DestinationState::New);
         };
         if present.deleted.is_some() {
             bail!("{name} is deleted, but not purged: choose another name, or run `synod keyspace purge {name}`");
         }
         // A keyspace with imported data may be the result of an earlier run, which only its log can tell.
         let endpoints = ImportStepSender::new(name, admin)?.endpoints;
-        let imported = fetch_terms(&endpoints, admin.nodes.timeout)?.copied;
+        let info = fetch_terms(&endpoints, admin.nodes.timeout)?;
         let is_other =
             |import: &CopyProgress| import.mirror.is_some() || steps.is_some_and(|steps| steps.source != import.source);
-        let is_written = present.revision > imported.as_ref().map_or(1, |import| import.revision);
-        match imported.filter(is_other) {
-            Some(import) if !import.open => bail!(
+        match &info.copied {
+            Some(import) if is_other(import) && !import.open => bail!(
                 "another restore or a migration into {name} is unfinished: resume that one, or restore into a new keyspace"
             ),
-            None if !is_written => {}
-            _ => bail!("{name} is not empty, and a restore never overwrites data: restore into a new keyspace"),
+            Some(import) if is_other(import) => Err(not_empty(name)),
+            Some(import) if import.open => Ok(DestinationState::Restored {
+                is_written: info.revision.unwrap_or(present.revision) > import.revision
+                    && !steps.is_some_and(|steps| is_unwritten_restore(&info, steps)),
+            }),
+            None if present.revision > 1 => Err(not_empty(name)),
+            _ if present.restoring && name != DEFAULT => Ok(DestinationState::New),
+            _ => Ok(DestinationState::Empty),
         }
-        Ok(present.restoring && name != DEFAULT)
     }
 
     /// Returns the placement that the keyspace `name` gets, and fails if the cluster cannot give it that. `archived`
@@ -91,17 +121,7 @@ impl RestorePlacement {
         let Some(archived) = archived else {
             return resolve_unplaced(admin, name, given);
         };
-        // As with `synod keyspace place`, a keyspace on all nodes is archived like all others, and one that is restricted
-        // for the first time needs an explicit choice.
-        let is_kept = |backup: &PlacementBackup| match (backup, given.regions.as_deref()) {
-            (PlacementBackup::None, Some([])) => false,
-            (PlacementBackup::Cluster, Some(_)) => !archived.regions().is_empty(),
-            _ => true,
-        };
-        let choice = PlacementChoice {
-            backup: given.backup.clone().or_else(|| archived.backup.clone().filter(is_kept)),
-            regions: given.regions.clone().or_else(|| archived.regions.clone()),
-        };
+        let choice = inherit_placement(&given, &archived);
         choice.check_restore_target(name, &nodes).with_context(|| {
             let regions = describe_regions(archived.regions());
             format!("the archived keyspace was placed on {regions}, which --regions or --all-nodes overrides")
@@ -282,6 +302,21 @@ impl RestorePlacement {
     }
 }
 
+/// Returns the `archived` placement, as far as the `given` options do not override it.
+pub(crate) fn inherit_placement(given: &PlacementChoice, archived: &PlacementChoice) -> PlacementChoice {
+    // As with `synod keyspace place`, a keyspace on all nodes is archived like all others, and one that is restricted
+    // for the first time needs an explicit choice.
+    let is_kept = |backup: &PlacementBackup| match (backup, given.regions.as_deref()) {
+        (PlacementBackup::None, Some([])) => false,
+        (PlacementBackup::Cluster, Some(_)) => !archived.regions().is_empty(),
+        _ => true,
+    };
+    PlacementChoice {
+        backup: given.backup.clone().or_else(|| archived.backup.clone().filter(is_kept)),
+        regions: given.regions.clone().or_else(|| archived.regions.clone()),
+    }
+}
+
 /// Returns the placement of a keyspace that had none. An existing keyspace keeps its own, unless `given` states one.
 pub(super) fn resolve_unplaced(admin: &AdminTarget, name: &str, mut given: PlacementChoice) -> Result<PlacementChoice> {
     let nodes = admin.nodes();
@@ -293,7 +328,7 @@ pub(super) fn resolve_unplaced(admin: &AdminTarget, name: &str, mut given: Place
 }
 
 /// Returns the regions and the backup choice of a rule, unless they are those of a keyspace without a placement.
-pub(super) fn placement_of(rule: &PlacementRule) -> Option<PlacementChoice> {
+pub(crate) fn placement_of(rule: &PlacementRule) -> Option<PlacementChoice> {
     let choice = PlacementChoice {
         regions: Some(rule.regions.iter().cloned().collect()),
         backup: Some(rule.backup.clone()),

@@ -7,15 +7,18 @@ use backup::{ArchiveReader, History, RestoreError, RestoredKeyspace, Target, Tim
 use clap::{ArgGroup, Args};
 use paxos::Slot;
 use serde_json::{Value, json};
+use settings::keyspace::DEFAULT;
+use status::PlacementStatus;
 
+use super::command_line::PrintedCommand;
 use super::live::LiveCluster;
-use super::node_backup::hex;
-use super::placement::{RestorePlacement, placement_of};
+use super::node_backup::NodeBackup;
+use super::placement::{DestinationState, RestorePlacement, not_empty, placement_of};
 use super::progress::ProgressDisplay;
 use super::source::{SourceArgs, choices};
-use super::work_directory;
+use super::{fetch_tombstone, protect_revisions, work_directory};
 use crate::PrintFormat;
-use crate::keyspace::{AdminTarget, PlacementChoice};
+use crate::keyspace::{AdminTarget, backup_text};
 use crate::snapshot::{RevisionBump, check_restore, format_summary, send_restore};
 
 #[derive(Debug, Args)]
@@ -29,13 +32,16 @@ goal, write limit and read mode that it had at that point, as far as the cluster
 its regions and its backup choice, unless options state others; with --all, those options apply only to keyspaces that \
 were placed.
 
+A purged keyspace that is restored under its own name gets its last placement, and a revision above all that it has \
+served. If a restore is interrupted, repeat it.
+
 With --all and -o json, each step is one line of JSON.
 
 Examples:
   synod backup restore orders --at '10 minutes ago' --keyspace orders-before
   synod backup restore orders --at '2026-12-26 11:15+01:00' --to orders.snap
   synod backup restore orders --revision 81422 --keyspace orders-81422 --home eu-west-1
-  synod backup restore --all --url s3://backups/synod --bump-revision 1000000000 --mark-compacted"
+  synod backup restore --all --url s3://backups/synod --bucket-region eu-west-1 --bump-revision 1000000000 --mark-compacted"
 )]
 pub(super) struct RestoreArgs {
     /// The keyspace in the archive
@@ -81,19 +87,28 @@ pub(super) struct RestoreArgs {
     pub(super) admin: AdminTarget,
 }
 
-fn parse_time(text: &str) -> Result<Timestamp, TimeError> {
+pub(super) fn parse_time(text: &str) -> Result<Timestamp, TimeError> {
     Timestamp::parse(text, Timestamp::now())
 }
 
 impl RestoreArgs {
     pub(super) fn run(&self, output: PrintFormat) -> Result<()> {
         let bump = self.bump.amount()?;
-        let live = LiveCluster::fetch(&self.admin.nodes);
+        let mut live = LiveCluster::fetch(&self.admin.nodes);
+        self.add_purged_placement(&mut live)?;
         let reader = self.source.open(&live, self.name.as_deref())?;
+        reader.bucket().wait_for_first_response();
         let Some(name) = &self.name else {
-            return super::cluster::restore(self, &reader, output);
+            return super::cluster::restore(self, &live, &reader, output);
         };
-        let histories = self.source.select(&reader, Some(name))?;
+        let mut histories = self.source.select(&reader, Some(name))?;
+        if histories.len() > 1
+            && self.keyspace.as_ref() == Some(name)
+            && let Ok((_, log)) = NodeBackup::fetch(&self.admin.nodes, name)
+        {
+            // The destination has an archive too, for example because an interrupted run has created it.
+            histories.retain(|history| history.id().id != log || (name == DEFAULT && !live.owns(history.id())));
+        }
         let [history] = &histories[..] else {
             let choices = choices(&reader, &histories)?;
             bail!("the archive has several keyspaces named {name}. Select one:{choices}");
@@ -101,13 +116,12 @@ impl RestoreArgs {
         if let Some(successor) = live.successor(reader.bucket().url(), history.id()) {
             eprintln!("warning: this archive lacks the newest changes, because {name} {successor}");
         }
-        let rebuild = |file: &Path| {
-            let rebuilt = rebuild(&reader, history, self.target(), file);
-            rebuilt.with_context(|| format!("{name} is not restored"))
-        };
+        if self.target() == Target::Latest && self.keyspace.as_ref() != Some(name) {
+            super::expected::check_latest(&live, &reader, history)?;
+        }
         let restored = match (&self.keyspace, &self.to) {
-            (Some(new), _) => self.restore_into(new, bump, live.placement(history.id()), rebuild)?,
-            (None, file) => rebuild(file.as_deref().context("give --keyspace or --to")?)?,
+            (Some(new), _) => self.restore_into(new, bump, &live, &reader, history)?,
+            (None, file) => self.rebuild(&reader, history, file.as_deref().context("give --keyspace or --to")?)?,
         };
         match output {
             PrintFormat::Json => println!("{:#}", restored_json(name, &restored)),
@@ -126,31 +140,84 @@ impl RestoreArgs {
         point.or(slot).unwrap_or(Target::Latest)
     }
 
-    /// Rebuilds the state in a temporary file, and restores that file into the keyspace `name`. `present` is the
-    /// placement that the archived keyspace has in the running cluster.
+    /// Adds the last placement of the selected keyspace if it is purged, so that its own URL is still found.
+    fn add_purged_placement(&self, live: &mut LiveCluster<'_>) -> Result<()> {
+        let is_purged = |name: &&String| live.default.is_ok() && self.admin.nodes().find(name).is_none();
+        let Some(name) = self.name.as_ref().filter(is_purged) else {
+            return Ok(());
+        };
+        let tombstone = match fetch_tombstone(&self.admin.nodes, name) {
+            // A restore to a file needs no working cluster.
+            Err(reason) if self.to.is_some() => {
+                eprintln!("warning: the cluster cannot tell whether {name} had a backup URL of its own: {reason:#}");
+                return Ok(());
+            }
+            tombstone => tombstone?,
+        };
+        if let Some(rule) = tombstone.placement {
+            let placement = PlacementStatus {
+                backup: backup_text(&rule.backup).to_owned(),
+                regions: rule.regions.into_iter().collect(),
+                ..PlacementStatus::default()
+            };
+            live.placements.insert(name.clone(), placement);
+        }
+        Ok(())
+    }
+
+    /// Returns whether the keyspace `name` of the running cluster serves clients.
+    pub(super) fn is_served(&self, name: &str) -> bool {
+        let found = self.admin.nodes().find(name);
+        found.is_some_and(|found| found.deleted.is_none() && found.unserved.is_none() && !found.restoring)
+    }
+
+    fn rebuild(&self, reader: &ArchiveReader, history: &History, file: &Path) -> Result<RestoredKeyspace> {
+        let rebuilt = rebuild(reader, history, self.target(), file);
+        rebuilt.with_context(|| format!("{} is not restored", history.id().keyspace))
+    }
+
+    /// Rebuilds the state in a temporary file, and restores that file into the keyspace `name`.
     fn restore_into(
         &self,
         name: &str,
         bump: u64,
-        present: Option<PlacementChoice>,
-        rebuild: impl Fn(&Path) -> Result<RestoredKeyspace>,
+        live: &LiveCluster<'_>,
+        reader: &ArchiveReader,
+        history: &History,
     ) -> Result<RestoredKeyspace> {
         self.placement.check_keyspace(&self.admin, name, None)?;
         let dir = work_directory(self.work_dir.as_deref())?;
         let file = dir.path().join("restored.snap");
-        let restored = rebuild(&file)?;
-        // A copy from before a keyspace was placed must not put its data on all nodes again.
+        let restored = self.rebuild(reader, history, &file)?;
+        let (id, tombstone) = (history.id(), fetch_tombstone(&self.admin.nodes, name)?);
+        // A copy from before a keyspace was placed or moved must not bring its data back to other regions.
         let adopted = restored.settings.placement.as_ref();
-        let archived = adopted.and_then(|adopted| placement_of(&adopted.rule)).or(present);
-        let placement = self.placement.resolve(&self.admin, name, archived)?;
+        let (archived, present) = (
+            adopted.and_then(|adopted| placement_of(&adopted.rule)),
+            live.placement(id),
+        );
+        let is_remembered = tombstone.ids.contains(&id.id);
+        let inherited = if is_remembered {
+            present.or(archived)
+        } else {
+            archived.or(present)
+        };
+        let placement = self.placement.resolve(&self.admin, name, inherited)?;
         self.placement.check_home(&placement)?;
-        let steps = check_restore(&self.admin, name, &file, bump, placement.regions())?;
-        let is_new = self.placement.check_keyspace(&self.admin, name, Some(&steps))?;
-        if matches!(self.target(), Target::Latest | Target::Time(_)) {
-            let (slot, id) = (restored.summary.slot, hex(restored.summary.cluster_id));
-            eprintln!("if this is interrupted, resume it with --slot {slot} --id {id} in place of --at or --latest");
+        let (is_own, mut served) = (id.keyspace == name, tombstone.revision);
+        if is_own && live.owns(id) {
+            // An older version may have deleted the keyspace without a tombstone.
+            served = served.max(last_archived_revision(reader, history)?);
         }
-        if is_new {
+        let bump = protect_revisions(name, served, restored.summary.revision, bump, is_own);
+        let steps = check_restore(&self.admin, name, &file, bump, placement.regions())?;
+        let state = self.placement.check_keyspace(&self.admin, name, Some(&steps))?;
+        if state == (DestinationState::Restored { is_written: true }) {
+            return Err(not_empty(name).context("this restore was completed earlier, and clients have written since"));
+        }
+        let command = PrintedCommand::current("restore").pinned(id, self.target(), &restored);
+        eprintln!("if this is interrupted, resume it with: {command}");
+        if state == DestinationState::New {
             self.placement
                 .create(&self.admin, name, &restored.settings, placement)?;
         }
@@ -158,6 +225,12 @@ impl RestoreArgs {
         let summary = steps.into_summary();
         Ok(RestoredKeyspace { summary, ..restored })
     }
+}
+
+/// Returns the newest revision that can be restored from a history, or 0.
+pub(super) fn last_archived_revision(reader: &ArchiveReader, history: &History) -> Result<i64> {
+    let timeline = reader.block_on(history.recent_timeline())?;
+    Ok(timeline.windows().last().map_or(0, |window| window.to.revision))
 }
 
 /// Writes the state at `target` to `file`, and shows the progress.

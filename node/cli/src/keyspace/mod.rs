@@ -19,7 +19,7 @@ pub(super) use admin_client::list_keyspaces;
 pub(super) use create::KeyspaceSpec;
 pub(super) use goal::end_goal;
 pub(super) use membership::{MembershipTracker, StuckKeyspace};
-pub(super) use placement::{PlacementChoice, PlacementOptions};
+pub(super) use placement::{PlacementChoice, PlacementOptions, backup_text};
 
 use client::survey::admin::AdminCredentials;
 use server::http::keyspaces::{DeletionRisk, KeyspaceRequest};

@@ -156,7 +156,8 @@ impl PlacementChoice {
 }
 
 /// Returns the text by which the status of a keyspace names `backup`.
-fn backup_text(backup: &PlacementBackup) -> &str {
+/// Returns a backup choice as the status shows it.
+pub(crate) fn backup_text(backup: &PlacementBackup) -> &str {
     match backup {
         PlacementBackup::Cluster => CLUSTER_BACKUP,
         PlacementBackup::None => NO_BACKUP,

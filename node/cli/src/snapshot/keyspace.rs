@@ -15,12 +15,13 @@ use settings::keyspace::{DEFAULT, check_name};
 use storage::machine::{CopyProgress, CopyStep};
 
 use super::progress_bar;
+use crate::backup::{fetch_tombstone, inherit_placement, placement_of, protect_revisions};
 use crate::copy::{CopyError, ImportStepSender, STEP_RETRY_TIMEOUT, STEP_TIMEOUT, fetch_terms, retry_until};
 use crate::keyspace::{AdminTarget, KeyspaceSpec, PlacementOptions};
 use crate::quorum::risk::RiskKind;
 
 /// The maximum disk space that the journal and compactions use during a restore, in addition to the store.
-const MAX_JOURNAL_BYTES: u64 = 512 << 20;
+pub(crate) const MAX_JOURNAL_BYTES: u64 = 512 << 20;
 
 /// The running cluster to restore into, and the options for a new keyspace.
 #[derive(Debug, Args)]
@@ -44,11 +45,24 @@ pub(super) struct RestoreTarget {
 impl RestoreTarget {
     /// Restores `file` into the keyspace `name`, with its revision raised by `bump`.
     pub(super) fn restore(&self, name: &str, file: &Path, bump: u64) -> Result<BackupSummary> {
-        let wanted = KeyspaceSpec {
+        let mut wanted = KeyspaceSpec {
             placement: self.placement.choice(),
             ..KeyspaceSpec::restore_target(name, self.home.as_deref(), self.system.as_deref(), &self.accept)
         };
-        let steps = check_restore(&self.admin, name, file, bump, wanted.placement.regions())?;
+        let mut steps = check_restore(&self.admin, name, file, bump, wanted.placement.regions())?;
+        let (tombstone, saved) = (fetch_tombstone(&self.admin.nodes, name)?, steps.file_summary());
+        let is_own = tombstone.ids.contains(&saved.cluster_id);
+        let raised = protect_revisions(name, tombstone.revision, saved.revision, bump, is_own);
+        if let Some(earlier) = tombstone.placement.as_ref().and_then(placement_of)
+            && self.admin.nodes().find(name).is_none()
+            && (is_own || wanted.placement.regions.is_none())
+        {
+            eprintln!("{name} gets the placement of the purged keyspace with that name, unless options state another");
+            wanted.placement = inherit_placement(&wanted.placement, &earlier);
+        }
+        if raised != bump {
+            steps = check_restore(&self.admin, name, file, raised, wanted.placement.regions())?;
+        }
         if name == DEFAULT {
             wanted.placement.check_restore_target(name, &self.admin.nodes())?;
         } else {
@@ -114,9 +128,26 @@ fn check_capacity(
     capacity.check(overhead + journal + remaining(steps.stored_bytes), steps.stored_bytes)
 }
 
+/// Returns whether the keyspace was restored with these steps, and has changed only as far as ended leases explain.
+/// Restored leases expire even while all clients are stopped, each in at most one revision.
+pub(crate) fn is_unwritten_restore(info: &ImportInfo, steps: &RestoreSteps) -> bool {
+    let (Some(import), Some(revision), Some(leases)) = (&info.copied, info.revision, info.leases) else {
+        return false;
+    };
+    import.source == steps.source && revision.abs_diff(import.revision) <= steps.inventory.leases.saturating_sub(leases)
+}
+
 /// Proposes all steps that the existing keyspace `name` lacks.
 pub(crate) fn send_restore(admin: &AdminTarget, name: &str, steps: &RestoreSteps) -> Result<()> {
     let mut sender = ImportStepSender::new(name, admin)?;
+    // The log takes any new revision for a write. Without one, it decides, because this node may lag.
+    let has_only_expired = fetch_terms(&sender.endpoints, admin.nodes.timeout).is_ok_and(|info| {
+        is_unwritten_restore(&info, steps) && info.revision > info.copied.map(|import| import.revision)
+    });
+    if has_only_expired {
+        eprintln!("{name} was restored from this file already, and some of its leases have ended since");
+        return Ok(());
+    }
     let mut send = |step: CopyStep| -> Result<CopyProgress> {
         let sent = retry_until(Instant::now() + STEP_RETRY_TIMEOUT, || {
             sender.send(steps.source, step.clone(), STEP_TIMEOUT)

@@ -1,6 +1,7 @@
 //! `synod snapshot`: backup and restore.
 
 mod bucket;
+mod decrypted;
 mod keyspace;
 mod save;
 
@@ -16,8 +17,9 @@ use settings::{Settings, SettingsLayers, permissions, restored};
 use storage::journal::Identity;
 
 use self::bucket::LocalCopy;
+pub(crate) use self::decrypted::with_plaintext;
 use self::keyspace::RestoreTarget;
-pub(crate) use self::keyspace::{check_restore, send_restore};
+pub(crate) use self::keyspace::{MAX_JOURNAL_BYTES, check_restore, is_unwritten_restore, send_restore};
 use self::save::SaveArgs;
 use super::PrintFormat;
 use super::backup::BucketFlags;
@@ -35,7 +37,8 @@ Examples:
   synod snapshot save --all-keyspaces --into /backups --keep 14 --endpoints 127.0.0.1:7480
   ETCDCTL_USER=backup:secret synod snapshot save monday.snap
   synod snapshot save s3://backups/monday.snap
-  synod snapshot status monday.snap -o json
+  synod snapshot save monday.snap --recipients-file backup.pub
+  synod snapshot status monday.snap --identity backup.key -o json
   synod snapshot restore monday.snap --keyspace orders --home eu-west-1
   synod snapshot restore monday.snap --keyspace orders --regions eu-west-1,eu-central-1 --backup none
   synod snapshot restore monday.snap --settings new.toml --data-dir /var/lib/synod-new
@@ -45,7 +48,8 @@ Examples:
 
 --all-keyspaces skips, with a warning, the keyspaces that are placed outside the regions of all endpoints.
 
-Files and directories may be s3://, gs://, az:// or file:// URLs. The backup then passes through TMPDIR.
+Files and directories may be s3://, gs://, az:// or file:// URLs. The backup then passes through TMPDIR, as does the plaintext of an \
+encrypted backup that is read.
 
 With --keyspace, `restore` writes into a running cluster. The keyspace must be missing or empty, and rejects clients \
 until the restore is complete. If the command is interrupted, run it again. Once any keyspace is restricted to regions, \
@@ -140,24 +144,23 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
     let shown = |output| move |facts: BackupSummary| format_summary(&facts, output);
     let done = match &arguments.command {
         Command::Save(args) => args.run(),
-        Command::Status(args) => read_backup(&args.file, &args.bucket, |file| {
-            Ok(archive::inspect(&resolve_backup(file)?)?)
-        })
-        .map(shown(args.output)),
+        Command::Status(args) => resolve_backup(&args.file)
+            .and_then(|file| read_backup(&file, &args.bucket, |file| Ok(archive::inspect(file)?)))
+            .map(shown(args.output)),
         Command::Restore(args) => restore(args).map(shown(args.output)),
         Command::Convert(args) => args.run(),
     };
     exit_code("snapshot", done.map(|summary| print!("{summary}")))
 }
 
-/// Calls `read` with `path`, or with a temporary copy if it is a URL.
+/// Calls `read` with `path`, or with a temporary copy if it is a URL or encrypted.
 fn read_backup<T>(path: &Path, flags: &BucketFlags, read: impl FnOnce(&Path) -> Result<T>) -> Result<T> {
     match bucket::parse_url(path)? {
         Some(url) => {
             let copy = LocalCopy::download(&url, flags)?;
-            read(&copy.path).with_context(|| url.to_string())
+            with_plaintext(&copy.path, &flags.identities, read).with_context(|| url.to_string())
         }
-        None => read(path),
+        None => with_plaintext(path, &flags.identities, read),
     }
 }
 
@@ -184,8 +187,8 @@ pub(super) fn progress_bar(template: &str) -> ProgressBar {
 fn restore(args: &RestoreArgs) -> Result<BackupSummary> {
     let bump = args.bump.amount()?;
     match (&args.keyspace, &args.settings) {
-        (Some(name), _) => read_backup(&args.file, &args.bucket, |file| {
-            args.target.restore(name, &resolve_backup(file)?, bump)
+        (Some(name), _) => read_backup(&resolve_backup(&args.file)?, &args.bucket, |file| {
+            args.target.restore(name, file, bump)
         }),
         (None, Some(settings)) => restore_node(args, settings, bump),
         (None, None) => Err(anyhow!(

@@ -33,6 +33,12 @@ pub struct ImportInfo {
     /// The disk space of the members, and the quota. Older builds omit this field.
     #[serde(default)]
     pub capacity: LogCapacity,
+    /// The store's revision on this node. Older builds omit this field.
+    #[serde(default)]
+    pub revision: Option<i64>,
+    /// The number of leases, if a restore is complete. Older builds omit this field.
+    #[serde(default)]
+    pub leases: Option<u64>,
 }
 
 /// The progress of the import after a step, or the reason why a migration step had no effect.
@@ -73,9 +79,15 @@ pub(crate) fn read_info(log: &AdminState) -> Result<ImportInfo, ImportError> {
     }
     check_versions(log)?;
     let reader = log.state.reader(&|| false).map_err(|_| ImportError::StateIncomplete)?;
+    let copied = reader.copy_progress().as_deref().cloned();
+    let is_restored = copied
+        .as_ref()
+        .is_some_and(|copied| copied.open && copied.mirror.is_none());
     Ok(ImportInfo {
+        revision: Some(reader.revision().0),
+        leases: is_restored.then(|| reader.count_leases()).transpose()?,
         max_request_bytes: log.largest_request,
-        copied: reader.copy_progress().as_deref().cloned(),
+        copied,
         callers: log.callers.addresses(),
         capacity: LogCapacity::of(&log.requests.status()),
     })
@@ -144,7 +156,7 @@ pub(crate) async fn roll_back(log: &AdminState) -> Result<i64, ImportError> {
 }
 
 /// Runs a linearizable read on the state.
-async fn read_current<T: Send + 'static>(
+pub(super) async fn read_current<T: Send + 'static>(
     log: &AdminState,
     read: impl FnOnce(&Reader<RocksTables>) -> Result<T, TablesError> + Send + 'static,
 ) -> Result<T, ImportError> {

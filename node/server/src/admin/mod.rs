@@ -4,6 +4,8 @@ pub mod import;
 pub mod stop_intent;
 
 pub(crate) mod assessor;
+pub(crate) mod change_lock;
 pub(crate) mod keyspaces;
 pub(crate) mod reconfigure;
 pub(crate) mod removal;
+pub(crate) mod rollback;

@@ -44,7 +44,7 @@ pub const PAGE_PATH: &str = "/v1/copy/page";
 pub const ADDRESS_PATH: &str = "/v1/copy/address";
 
 /// The maximum size of a request body. A larger step would not fit into a frame to a peer.
-const MAX_BODY_BYTES: usize = MAX_FRAME / 3 * 4;
+pub(super) const MAX_BODY_BYTES: usize = MAX_FRAME / 3 * 4;
 
 /// The request for one step of an import.
 #[derive(Debug, Serialize, Deserialize)]
@@ -63,7 +63,7 @@ impl StepRequest {
     }
 }
 
-type ErrorResponse = (StatusCode, String);
+pub(super) type ErrorResponse = (StatusCode, String);
 
 /// Returns the routes under `/v1/migration`, and the same routes under their old name `/v1/copy`. The CLI calls the old
 /// paths, because nodes of every version serve them.
@@ -116,7 +116,7 @@ async fn roll_back(State(log): State<Arc<AdminState>>) -> Result<Json<i64>, Erro
     render(import::roll_back(&log).await)
 }
 
-fn render<T>(result: Result<T, ImportError>) -> Result<Json<T>, ErrorResponse> {
+pub(super) fn render<T>(result: Result<T, ImportError>) -> Result<Json<T>, ErrorResponse> {
     result.map(Json).map_err(|error| match error {
         ImportError::Capacity(error) => capacity_response(error),
         ImportError::Request(error) => request_error_response(error),

@@ -9,6 +9,7 @@
 //! * `/console/`: the console and its API (`console`).
 //! * `POST /v1/reconfigure`: changes the configuration ([`reconfigure`]).
 //! * `/v1/backup`: downloads a backup of the log.
+//! * `/v1/hash`, `POST /v1/drill`: restore drills ([`drill`]).
 //! * `/v1/migration`: restores a backup, or migrates from etcd ([`import`]).
 //! * `/v1/rollback` and `/v1/tombstones`: return a keyspace to an earlier state ([`rollback`]).
 //! * `POST /v1/drain`: drains this node ([`drain`]).
@@ -24,6 +25,7 @@ mod admin_auth;
 mod console;
 mod dispatch;
 pub mod drain;
+pub mod drill;
 pub mod import;
 pub mod keyspaces;
 pub mod log_level;
@@ -146,6 +148,7 @@ pub fn log_routes(pages: Arc<AdminState>) -> Router {
         .route("/metrics", get(metrics))
         .route("/health", get(health))
         .route("/v1/status", get(status))
+        .merge(drill::router(&pages))
         .merge(import::router(&pages))
         .merge(rollback::router(&pages))
         .with_state(pages.clone())
@@ -289,7 +292,7 @@ mod tests {
     use settings::ListenAddresses;
 
     use super::*;
-    use crate::directory::{KeyspaceDirectory, OtherKeyspaces};
+    use crate::directory::{DrillRecord, KeyspaceDirectory, OtherKeyspaces};
 
     async fn page(address: std::net::SocketAddr, path: &str) -> String {
         ask(
@@ -338,6 +341,7 @@ mod tests {
             admin_token_file: None,
             commits: CommitTracker::default(),
             backup: get(async || "keys"),
+            drill: DrillRecord::default(),
             state: Arc::default(),
             callers: api::RecentClients::default(),
             largest_request: 1 << 20,
@@ -395,6 +399,7 @@ mod tests {
             ("/v1/copy", "503", "this node is starting"),
             ("/v1/migration", "503", "this node is starting"),
             ("/v1/backup", "403", "by its address"),
+            ("/v1/hash", "403", "by its address"),
             ("/v1/verdict", "503", "cannot judge the cluster"),
             ("/v1/cluster", "503", "has not read its disk yet"),
             ("/console/v3/kv/range", "403", "by its address"),

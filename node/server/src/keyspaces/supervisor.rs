@@ -25,6 +25,7 @@ use tracing::{Instrument, debug, error, info, info_span, warn};
 
 use super::serving::{KeyspaceContext, ServiceFactory, serve};
 use super::{KeyspaceRoster, data_dir, deletion_ages};
+use crate::admin::rollback;
 use crate::directory::{KeyspaceDirectory, UnservedReason};
 use crate::group::{GroupHandles, NodeParts};
 use crate::serving_check::JoinGate;
@@ -220,7 +221,10 @@ impl KeyspaceSupervisor {
         for number in self.join_gate.advance(keyspaces) {
             self.controller.retry_start(number);
         }
-        let is_trusted = self.shared.default.requests.status().trusted;
+        let status = self.shared.default.requests.status();
+        let is_trusted = status.trusted;
+        self.controller
+            .set_named_purges(rollback::check_versions(&status).is_ok());
         let numbers = self
             .tasks
             .keys()

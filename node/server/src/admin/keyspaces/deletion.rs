@@ -12,12 +12,16 @@ use base::clock::unix_time;
 use quorum::resilience::{DurabilityHazard, FailureDomain};
 use settings::keyspace::DEFAULT;
 use status::NodeStatus;
-use storage::machine::{Keyspace, KeyspaceChange};
+use storage::machine::{Command, DeletionCommand, Keyspace, KeyspaceChange};
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 
 use super::error::lacks_quorum;
 use super::{DeletionRisk, KeyspaceAdmin, KeyspaceError, catalogue_entry};
+use crate::admin::rollback;
+
+/// More revisions than the members of an unsealed keyspace can have served without this node's knowledge.
+const UNSEEN_REVISIONS: i64 = 1_000_000_000;
 
 /// How often an undelete checks whether the keyspace is served again.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -30,12 +34,24 @@ impl KeyspaceAdmin {
         if row.deleted.is_some() {
             return Ok(None);
         }
-        let warning = match self.seal(row).await? {
-            None => None,
-            Some(unsealed) => Some(self.accept_unsealed(row, accept).ok_or(unsealed)?),
+        let (revision, warning) = match self.seal(row).await? {
+            Ok(revision) => (revision, None),
+            Err(unsealed) => {
+                let warning = self.accept_unsealed(row, accept).ok_or(unsealed)?;
+                // Without a replica, the only hint is the revision that an earlier restore had to exceed.
+                let earlier = rollback::read_tombstone(&self.pages, name)
+                    .await
+                    .map_err(KeyspaceError::temporary)?;
+                let seen = self.log_of(row).map_or(0, |log| log.status().revision);
+                let seen = seen.max(earlier.map_or(0, |earlier| earlier.revision));
+                (seen.saturating_add(UNSEEN_REVISIONS), Some(warning))
+            }
         };
         let (number, at) = (row.number, unix_time().as_secs());
-        let entered = self.update_catalogue(KeyspaceChange::Delete { number, at }).await;
+        let command = DeletionCommand::Delete { number, at, revision };
+        let entered = self
+            .propose_deletion(command, KeyspaceChange::Delete { number, at })
+            .await;
         entered.map_err(|refused| KeyspaceError {
             reason: format!(
                 "{}. Until then {name} may reject writes; `synod keyspace undelete {name}` opens it again",
@@ -49,16 +65,30 @@ impl KeyspaceAdmin {
         Ok(warning)
     }
 
-    /// Seals the log, so that it accepts no more writes. If the log has no quorum or is not served on this node,
-    /// returns `Ok(Some(error))`, because an administrator may override that error.
-    async fn seal(&self, row: &Keyspace) -> Result<Option<KeyspaceError>, KeyspaceError> {
+    /// Proposes `command` in `default`, or `older` while a member may not support it.
+    async fn propose_deletion(&self, command: DeletionCommand, older: KeyspaceChange) -> Result<(), KeyspaceError> {
+        let default = &self.pages.requests;
+        if rollback::check_versions(&default.status()).is_err() {
+            return self.update_catalogue(older).await;
+        }
+        let applied = default.propose(command.encode(), self.pages.request_timeout).await;
+        applied
+            .map_err(|failure| KeyspaceError::request_failed(DEFAULT, failure))?
+            .result?;
+        Ok(())
+    }
+
+    /// Seals the log, so that it accepts no more writes, and returns its last revision. If the log has no quorum or is
+    /// not served on this node, returns `Ok(Err(error))`, because an administrator may override that error.
+    async fn seal(&self, row: &Keyspace) -> Result<Result<i64, KeyspaceError>, KeyspaceError> {
         let log = match self.log_of(row) {
             Ok(log) => log,
-            Err(reason) => return Ok(Some(KeyspaceError::unserved(&row.name, &reason))),
+            Err(reason) => return Ok(Err(KeyspaceError::unserved(&row.name, &reason))),
         };
-        match self.propose(&log, KeyspaceChange::Seal { sealed: true }).await {
-            Ok(answer) => Ok(answer.map(|()| None)?),
-            Err(failure) if lacks_quorum(failure) => Ok(Some(KeyspaceError::request_failed(&row.name, failure))),
+        let seal = Command::Keyspace(KeyspaceChange::Seal { sealed: true }).encode();
+        match log.propose(seal, self.pages.request_timeout).await {
+            Ok(applied) => Ok(applied.result.map(|_| Ok(applied.revision.0))?),
+            Err(failure) if lacks_quorum(failure) => Ok(Err(KeyspaceError::request_failed(&row.name, failure))),
             Err(failure) => Err(KeyspaceError::request_failed(&row.name, failure)),
         }
     }
@@ -117,12 +147,12 @@ impl KeyspaceAdmin {
             )));
         }
         let row = catalogue_entry(&known, name)?;
-        if row.deleted.is_none() {
+        let (number, Some(at)) = (row.number, row.deleted) else {
             return Err(KeyspaceError::permanent(format!(
                 "{name} is not deleted, so nothing is erased. First: synod keyspace delete {name}"
             )));
-        }
-        self.update_catalogue(KeyspaceChange::Purge { number: row.number })
+        };
+        self.propose_deletion(DeletionCommand::Purge { number, at }, KeyspaceChange::Purge { number })
             .await?;
         Ok(None)
     }

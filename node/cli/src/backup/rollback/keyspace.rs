@@ -1,0 +1,119 @@
+//! The requests with which a rollback observes and changes the running keyspace.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, anyhow, bail};
+use archive::RestoreSteps;
+use client::survey::admin::get;
+use client::survey::cluster_status::ClusterStatus;
+use server::http::import::ImportInfo;
+use server::http::rollback::{PATH, RollbackRequest, RollbackStatus, check_versions};
+use status::{BackupStatus, NodeStatus};
+use storage::machine::{CopyStep, RollbackCommand, RollbackPage, RollbackProgress, RollbackStep};
+
+use crate::copy::{CopyError, ImportStepSender, STEP_RETRY_TIMEOUT, STEP_TIMEOUT, fetch_terms, retry_until};
+use crate::keyspace::AdminTarget;
+use crate::snapshot::progress_bar;
+
+/// A keyspace of the running cluster.
+pub(super) struct LiveKeyspace<'a> {
+    sender: ImportStepSender<'a>,
+    timeout: Duration,
+}
+
+impl<'a> LiveKeyspace<'a> {
+    /// Fails unless the keyspace serves clients, and the cluster supports rollbacks.
+    pub(super) fn open(name: &'a str, admin: &'a AdminTarget) -> Result<LiveKeyspace<'a>> {
+        let nodes = admin.nodes();
+        // Any node of the cluster may later become a member of the keyspace.
+        check_versions(ClusterStatus::fetch(&nodes.admin)?.most_current())?;
+        match nodes.find(name) {
+            None => bail!("there is no keyspace {name} in this cluster. `synod backup restore` restores a purged one"),
+            Some(found) if found.deleted.is_some() => bail!("{name} is deleted: undelete it first"),
+            Some(found) if found.restoring => bail!("a restore or migration into {name} is unfinished"),
+            Some(_) => Ok(LiveKeyspace {
+                sender: ImportStepSender::new(name, admin)?,
+                timeout: admin.nodes.timeout,
+            }),
+        }
+    }
+
+    /// Reads the status of the last rollback linearizably.
+    pub(super) fn read_rollback(&mut self) -> Result<RollbackStatus> {
+        self.post(&RollbackRequest::default())
+    }
+
+    /// Returns the size limit of a step, and the free space.
+    pub(super) fn read_limits(&self) -> Result<ImportInfo> {
+        fetch_terms(&self.sender.endpoints, self.timeout)
+    }
+
+    /// Returns the keyspace's status at the first replica that responds.
+    pub(super) fn read_status(&self) -> Result<NodeStatus> {
+        let mut reasons = Vec::new();
+        for endpoint in &self.sender.endpoints {
+            match get(endpoint, "/v1/status", self.timeout) {
+                Ok(text) => return serde_json::from_str(&text).with_context(|| endpoint.clone()),
+                Err(error) => reasons.push(error.to_string()),
+            }
+        }
+        Err(anyhow!(reasons.join("; ")))
+    }
+
+    /// Waits until `revision` can be restored from the keyspace's archive.
+    pub(super) fn await_archived(&self, revision: i64, timeout: Duration) -> Result<BackupStatus> {
+        let name = self.sender.name;
+        Ok(retry_until(Instant::now() + timeout, || {
+            let Some(backup) = self.read_status().map_err(CopyError::transient)?.backup else {
+                return Err(CopyError::Fatal(format!("{name} is not archived")));
+            };
+            match &backup.error {
+                None if backup.archived_revision >= revision => Ok(backup),
+                None => Err(CopyError::Transient(format!(
+                    "revision {revision} of {name} is not archived yet (see --archive-timeout)"
+                ))),
+                Some(error) => Err(CopyError::Transient(format!("archiving of {name} fails: {error}"))),
+            }
+        })?)
+    }
+
+    /// Proposes one step of the rollback with this number and source.
+    pub(super) fn send(&mut self, (number, source): (u64, u64), step: RollbackStep) -> Result<RollbackProgress> {
+        let progress = self
+            .post(&RollbackRequest::of(&RollbackCommand { number, source, step }))?
+            .progress;
+        if progress.number != number {
+            bail!("another rollback of {} has begun meanwhile", self.sender.name);
+        }
+        Ok(progress)
+    }
+
+    /// Sends the pages that the rollback lacks, and returns the number of all pages.
+    pub(super) fn stage(&mut self, progress: &RollbackProgress, steps: &RestoreSteps) -> Result<u64> {
+        let bar = progress_bar("{bar:24} {human_pos} of {human_len} keys");
+        bar.set_length(steps.inventory.versions);
+        let mut index = 0;
+        let staged = steps.for_each_remaining(&mut |step| -> Result<()> {
+            let mut page = RollbackPage::default();
+            match step {
+                CopyStep::Leases(leases) => page.leases = leases,
+                CopyStep::Page { versions, .. } => page.versions = versions,
+                _ => return Ok(()),
+            }
+            bar.inc(page.versions.len() as u64);
+            if index >= progress.pages {
+                self.send((progress.number, progress.source), RollbackStep::Stage { index, page })?;
+            }
+            index += 1;
+            Ok(())
+        });
+        bar.finish_and_clear();
+        staged.map(|()| index)
+    }
+
+    fn post(&mut self, request: &RollbackRequest) -> Result<RollbackStatus> {
+        let json = serde_json::to_string(request)?;
+        let deadline = Instant::now() + STEP_RETRY_TIMEOUT;
+        Ok(retry_until(deadline, || self.sender.post(PATH, &json, STEP_TIMEOUT))?)
+    }
+}

@@ -1,0 +1,101 @@
+//! Rebuilds and checks the state to which a keyspace is rolled back. Nothing changes in the cluster.
+
+use anyhow::{Result, bail};
+use archive::RestoreSteps;
+use backup::{ArchiveReader, BucketUrl, History, RestoredKeyspace};
+use settings::keyspace::DEFAULT;
+use tempfile::TempDir;
+
+use super::RollbackArgs;
+use super::keyspace::LiveKeyspace;
+use crate::backup::command_line::PrintedCommand;
+use crate::backup::live::LiveCluster;
+use crate::backup::node_backup::NodeBackup;
+use crate::backup::restore::{last_archived_revision, rebuild};
+use crate::backup::source::choices;
+use crate::backup::{fetch_tombstone, work_directory};
+use crate::snapshot::MAX_JOURNAL_BYTES;
+
+/// More revisions than a lost keyspace can have served after the end of its archive.
+const UNARCHIVED_REVISIONS: i64 = 1_000_000_000;
+
+/// A verified state, ready to be staged.
+pub(super) struct RollbackPlan {
+    pub(super) restored: RestoredKeyspace,
+    pub(super) steps: RestoreSteps,
+    /// Identifies the state, and how it is split into pages.
+    pub(super) source: u64,
+    /// The highest revision that earlier keyspaces of this name may have served.
+    pub(super) floor: i64,
+    /// The archive from which the state comes.
+    pub(super) url: BucketUrl,
+    /// The command that selects the same state again.
+    pub(super) command: PrintedCommand,
+    _dir: TempDir,
+}
+
+impl RollbackPlan {
+    pub(super) fn build(args: &RollbackArgs, keyspace: &LiveKeyspace<'_>) -> Result<RollbackPlan> {
+        let (name, command) = (&args.name, PrintedCommand::current("rollback"));
+        let reader = args.source.open(&LiveCluster::fetch(&args.admin.nodes), Some(name))?;
+        reader.bucket().wait_for_first_response();
+        let status = keyspace.read_status()?;
+        // The ID of `default` is the same in all clusters with one name.
+        let cluster = (name == DEFAULT)
+            .then(|| NodeBackup::fetch_with_id(&args.admin.nodes))
+            .transpose()?;
+        let is_live = |history: &History| {
+            history.id().id == status.cluster_id && cluster.as_ref().is_none_or(|cluster| cluster.owns(history.id()))
+        };
+        let histories = args.source.select(&reader, Some(name))?;
+        let live: Vec<History> = histories.iter().filter(|history| is_live(history)).cloned().collect();
+        let history = match (&live[..], &histories[..]) {
+            ([live], _) => live,
+            (_, [other]) if command.has("--id") || command.has("--cluster") => other,
+            _ => bail!(
+                "{} has no single archive of the running keyspace {name}. To use one of these, select it:{}",
+                reader.bucket().url(),
+                choices(&reader, &histories)?
+            ),
+        };
+        let dir = work_directory(args.work_dir.as_deref())?;
+        let file = dir.path().join("rollback.snap");
+        let restored = rebuild(&reader, history, args.target(), &file)?;
+        let largest = keyspace.read_limits()?.max_request_bytes;
+        // With a bump, the steps have only the newest version of each key.
+        let steps = RestoreSteps::check(&file, 1, largest)?;
+        let tombstone = fetch_tombstone(&args.admin.nodes, name)?;
+        let is_lost = |other: &History| {
+            let id = other.id();
+            (&id.cluster, &id.keyspace) == (&history.id().cluster, name)
+                && !is_live(other)
+                && !tombstone.ids.contains(&id.id)
+        };
+        let floor = served_by_lost(&reader, is_lost)?.max(tombstone.revision);
+        Ok(RollbackPlan {
+            source: steps.source ^ largest as u64,
+            floor: floor.max(restored.summary.revision),
+            url: reader.bucket().url().clone(),
+            command: command.pinned(history.id(), args.target(), &restored),
+            restored,
+            steps,
+            _dir: dir,
+        })
+    }
+
+    /// Checks that every replica has space for the staged state, and for the versions that replace it.
+    pub(super) fn check_capacity(&self, keyspace: &LiveKeyspace<'_>) -> Result<()> {
+        let (stored, journal) = (self.steps.stored_bytes, self.steps.raw_bytes.min(MAX_JOURNAL_BYTES));
+        let total = keyspace.read_status()?.store_bytes + stored;
+        Ok(keyspace.read_limits()?.capacity.check(journal + 2 * stored, total)?)
+    }
+}
+
+/// Returns a revision above all that were served by the keyspaces of which only an archive is left.
+fn served_by_lost(reader: &ArchiveReader, is_lost: impl Fn(&History) -> bool) -> Result<i64> {
+    let mut served = 0;
+    for history in reader.histories()?.iter().filter(|history| is_lost(history)) {
+        served = served.max(last_archived_revision(reader, history)?.saturating_add(UNARCHIVED_REVISIONS));
+    }
+    Ok(served)
+}

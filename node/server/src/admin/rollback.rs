@@ -1,0 +1,82 @@
+//! Returns a log's keys and leases to an earlier state, in idempotent steps.
+
+use bytes::Bytes;
+use engine::capacity::admit_bulk_write;
+use engine::peer_versions::{self, VersionError};
+use engine::throttle::RequestCost;
+use serde::{Deserialize, Serialize};
+use status::NodeStatus;
+use storage::machine::{KeyspaceTombstone, RollbackCommand, RollbackProgress, RollbackStep};
+use tokio::task::spawn_blocking;
+use tracing::info;
+use transport::wire::ROLLBACK_SINCE;
+
+use super::import::{ImportError, read_current};
+use crate::directory::AdminState;
+
+/// The state of a log's last rollback.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct RollbackStatus {
+    /// The progress of the rollback.
+    pub progress: RollbackProgress,
+    /// The store's revision.
+    pub revision: i64,
+}
+
+/// Checks that every member of a log can apply rollbacks and tombstones.
+pub fn check_versions(status: &NodeStatus) -> Result<(), VersionError> {
+    peer_versions::check(status, ROLLBACK_SINCE, "rollbacks")
+}
+
+/// Proposes the encoded step in `payload`, if there is one, and then reads the status linearizably.
+pub(crate) async fn execute(log: &AdminState, payload: Option<Bytes>) -> Result<RollbackStatus, ImportError> {
+    check_versions(&log.requests.status())?;
+    if let Some(payload) = payload {
+        propose(log, payload).await?;
+    }
+    read_current(log, |reader| {
+        let (progress, revision) = (reader.rollback_progress()?, reader.revision().0);
+        Ok(RollbackStatus { progress, revision })
+    })
+    .await
+}
+
+async fn propose(log: &AdminState, payload: Bytes) -> Result<(), ImportError> {
+    let RollbackCommand { number, step, .. } = RollbackCommand::decode(&payload).ok_or(ImportError::UnknownStep)?;
+    let mut turn = None;
+    if let RollbackStep::Stage { page, .. } = &step {
+        let (keys, bytes) = (page.versions.len() as u64, payload.len());
+        admit_bulk_write(&log.requests.status(), bytes as u64)?;
+        turn = Some(
+            log.throttle
+                .admit(RequestCost::Page { keys, bytes }, log.request_timeout)
+                .await?,
+        );
+    }
+    let timeout = turn.as_ref().map_or(log.request_timeout, |turn| turn.remaining);
+    log.requests.propose(payload.clone(), timeout).await?.result?;
+    match step {
+        RollbackStep::Begin { .. } => info!(number, "rollback started"),
+        RollbackStep::Commit { .. } => {
+            // The switch happens with the next entry, for which an idle log would have to wait.
+            let revision = log.requests.propose(payload, timeout).await?.revision.0;
+            info!(number, revision, "rollback committed");
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+/// Returns what `default` remembers of the deleted keyspaces with this name.
+pub(crate) async fn read_tombstone(default: &AdminState, name: &str) -> Result<Option<KeyspaceTombstone>, ImportError> {
+    let barrier = default.requests.read_barrier(default.request_timeout).await;
+    // An existing keyspace can be changed without a quorum of `default`. A catalogue that has the keyspace also has the
+    // tombstone of its predecessors.
+    let known = default.state.keyspaces().ok_or(ImportError::StateIncomplete)?;
+    if !known.catalogue.contains_key(name) {
+        barrier?;
+    }
+    let reader = default.state.reader(&|| false).map_err(|_| ImportError::StateClosed)?;
+    let name = name.to_owned();
+    Ok(spawn_blocking(move || reader.keyspace_tombstone(&name)).await??)
+}

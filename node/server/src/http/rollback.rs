@@ -1,0 +1,72 @@
+//! `/v1/rollback`, for `synod backup rollback`, and `/v1/tombstones`, for all commands that restore a keyspace.
+//!
+//! Errors are those of an [import](super::import).
+
+use std::sync::Arc;
+
+use axum::extract::{DefaultBodyLimit, Path, State};
+use axum::http::StatusCode;
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use engine::capacity::CapacityError;
+use serde::{Deserialize, Serialize};
+use storage::machine::{KeyspaceTombstone, KvError, RollbackCommand};
+
+use super::import::{ErrorResponse, MAX_BODY_BYTES, render};
+use super::require_admin;
+use crate::admin::import::ImportError;
+use crate::admin::rollback;
+pub use crate::admin::rollback::{RollbackStatus, check_versions};
+use crate::directory::AdminState;
+
+/// A `POST` of a [`RollbackRequest`] here, in any keyspace, returns the [`RollbackStatus`].
+pub const PATH: &str = "/v1/rollback";
+
+/// A `GET` of this path followed by `/NAME`, in `default`, returns the [`KeyspaceTombstone`] of that name, or `null`.
+pub const TOMBSTONES_PATH: &str = "/v1/tombstones";
+
+/// The request for one step of a rollback. The default request only reads the status.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RollbackRequest {
+    /// The command for the log, in base64.
+    command: Option<String>,
+}
+
+impl RollbackRequest {
+    /// Creates the request for this step.
+    #[must_use]
+    pub fn of(command: &RollbackCommand) -> RollbackRequest {
+        let command = Some(STANDARD.encode(command.encode()));
+        RollbackRequest { command }
+    }
+}
+
+pub(super) fn router(pages: &Arc<AdminState>) -> Router<Arc<AdminState>> {
+    let steps = Router::new().route(PATH, post(execute).layer(DefaultBodyLimit::max(MAX_BODY_BYTES)));
+    require_admin(steps, pages).route(&format!("{TOMBSTONES_PATH}/{{name}}"), get(tombstone))
+}
+
+async fn execute(
+    State(log): State<Arc<AdminState>>,
+    Json(request): Json<RollbackRequest>,
+) -> Result<Json<RollbackStatus>, ErrorResponse> {
+    let payload = request
+        .command
+        .map(|text| STANDARD.decode(text).unwrap_or_default().into());
+    let reason = match rollback::execute(&log, payload).await {
+        Err(ImportError::Rejected(KvError::OtherCopy)) => "another rollback has begun meanwhile".to_owned(),
+        Err(ImportError::Capacity(error)) if error != CapacityError::Unmeasured => error.to_string(),
+        result => return render(result),
+    };
+    Err((StatusCode::CONFLICT, reason))
+}
+
+async fn tombstone(
+    State(default): State<Arc<AdminState>>,
+    Path(name): Path<String>,
+) -> Result<Json<Option<KeyspaceTombstone>>, ErrorResponse> {
+    render(rollback::read_tombstone(&default, &name).await)
+}

@@ -1,0 +1,141 @@
+//! `synod backup rollback`, restores under the name of a purged keyspace, and repeated restores.
+
+use serde_json::{Value, json};
+
+use super::{Node, etcdctl, try_etcdctl};
+use crate::support::admin::run_failing;
+
+impl Node {
+    /// Creates `orders` with a backup URL of its own.
+    async fn create_placed_orders(&self, url: &str) {
+        let accept = "--accept-risk one-disk --accept-risk one-zone --accept-risk one-region";
+        let create = format!("keyspace create orders --home region-1 --regions region-1 --backup-url {url} {accept}");
+        self.run(&create).await;
+        self.await_archived("orders", 1).await;
+    }
+
+    /// Runs the command that follows `introduction` in `text`.
+    async fn run_printed(&self, text: &str, introduction: &str) -> String {
+        let marker = format!("{introduction}: synod ");
+        let command = text.lines().find_map(|line| Some(line.split_once(&marker)?.1));
+        self.run(command.unwrap_or_else(|| panic!("{text}"))).await
+    }
+}
+
+fn revision(port: u16) -> i64 {
+    let response: Value = serde_json::from_str(&etcdctl(port, "get any -w json")).expect("JSON");
+    response["header"]["revision"].as_i64().expect("a revision")
+}
+
+fn grant_lease(port: u16) -> String {
+    let granted = etcdctl(port, "lease grant 3600");
+    granted.split(' ').nth(1).expect("an ID").to_owned()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rollback_of_default_keeps_users_and_keyspaces_and_can_be_undone() {
+    let archive = tempfile::tempdir().expect("a directory");
+    let node = Node::start(archive.path()).await;
+    let port = node.cluster.members[0].clients;
+    let lease = grant_lease(port);
+    etcdctl(port, &format!("put key/1 good --lease {lease}"));
+    etcdctl(port, &format!("lease revoke {lease}"));
+    etcdctl(port, "put key/2 mistake");
+    node.create_orders().await;
+    etcdctl(port, "user add root:secret");
+    etcdctl(port, "auth enable");
+    node.await_archived("default", 4).await;
+    let as_root = |line: &str| etcdctl(port, &format!("--user root:secret {line}"));
+
+    node.assert_refused("backup rollback default --revision 2", "--yes")
+        .await;
+    node.assert_refused("backup rollback default --revision 9 --yes", "after the archive")
+        .await;
+    node.assert_refused("backup rollback bills --revision 2 --yes", "no keyspace bills")
+        .await;
+    let planned = node.run("backup rollback default --revision 2 --dry-run --yes").await;
+    assert_eq!(as_root("get key --prefix"), "key/2\nmistake");
+
+    let done = node.run_printed(&planned, "To roll back").await;
+    assert_eq!(as_root("get key --prefix"), "key/1\ngood");
+    assert!(as_root(&format!("lease timetolive {lease} --keys")).contains("[key/1]"));
+    assert!(try_etcdctl(port, "get key/1").is_err(), "authentication stays enabled");
+    let old = try_etcdctl(port, "--user root:secret get key/2 --rev 5");
+    assert!(old.is_err_and(|error| error.contains("compacted")));
+    etcdctl(node.orders, "put order/1 paid");
+    assert!(
+        node.run_printed(&planned, "To roll back")
+            .await
+            .contains("an earlier run")
+    );
+
+    node.run_printed(&done, "To return to it").await;
+    assert_eq!(as_root("get key --prefix"), "key/2\nmistake");
+    assert_eq!(node.json("backup restore default --to end.snap").await["revision"], 8);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_name_of_a_purged_keyspace_keeps_its_placement_and_its_revisions() {
+    let archive = tempfile::tempdir().expect("a directory");
+    let own = tempfile::tempdir().expect("a directory");
+    let (node, url) = (
+        Node::start(archive.path()).await,
+        format!("file://{}", own.path().display()),
+    );
+    node.create_placed_orders(&url).await;
+    etcdctl(node.orders, "put key good");
+    node.run("snapshot save good.snap --keyspace orders").await;
+    for command in [
+        "backup rollback orders --revision 2 --yes",
+        "backup restore orders --revision 2 --keyspace orders",
+        "snapshot restore good.snap --keyspace orders",
+    ] {
+        etcdctl(node.orders, "put key mistake");
+        let served = revision(node.orders);
+        node.await_archived("orders", served).await;
+        if command.contains("restore") {
+            node.run("keyspace delete orders").await;
+            node.run("keyspace purge orders").await;
+        }
+        node.run(command).await;
+        node.await_archived("orders", served + 2).await;
+        node.run(command).await;
+        assert_eq!(etcdctl(node.orders, "get key"), "key\ngood", "{command}");
+        assert_eq!(revision(node.orders), served + 2, "{command}");
+        let placement = &node.json("keyspace list").await[1]["placement"];
+        assert_eq!(
+            json!([placement["regions"], placement["backup"]]),
+            json!([["region-1"], url]),
+            "{command}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restores_are_finished_by_their_printed_commands_although_leases_end() {
+    let archive = tempfile::tempdir().expect("a directory");
+    let own = tempfile::tempdir().expect("a directory");
+    let old = Node::start(archive.path()).await;
+    old.create_placed_orders(&format!("file://{}", own.path().display()))
+        .await;
+    let mut leases = Vec::new();
+    for (name, port) in [("default", old.cluster.members[0].clients), ("orders", old.orders)] {
+        let lease = grant_lease(port);
+        etcdctl(port, &format!("put leader me --lease {lease}"));
+        old.await_archived(name, 2).await;
+        leases.push(lease);
+    }
+    drop(old);
+
+    let new = Node::start(archive.path()).await;
+    let all = "backup restore --all --bump-revision 1000 --mark-compacted";
+    let unfinished = run_failing(&new.cluster, &all.split(' ').collect::<Vec<_>>()).await;
+    new.run_printed(&unfinished, "orders still needs").await;
+    assert_eq!(revision(new.orders), 1002);
+    for (port, lease) in [new.cluster.members[0].clients, new.orders].into_iter().zip(leases) {
+        etcdctl(port, &format!("lease revoke {lease}"));
+    }
+    new.run_printed(&unfinished, "orders still needs").await;
+    new.await_archived("orders", 1003).await;
+    new.run(all).await;
+}
