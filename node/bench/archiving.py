@@ -3,6 +3,7 @@
 
   off       no backup.url
   file      an archive in a directory on the nodes' disk
+  encrypted the same, with backup.recipients
   s3        an archive in SeaweedFS, which runs on the same CPUs and disk
   dead      an S3 endpoint that refuses connections
   hanging   an S3 endpoint that accepts connections and never responds
@@ -11,7 +12,8 @@ Each mode has its own cluster. The clusters take turns under load, so that a noi
 CPU time includes the background work that follows each turn. The archiver's share of that time is measured per
 thread, so noise affects it least; it omits the threads that read base snapshots.
 
-Example:
+Examples:
+  node/bench/archiving.py --synod target/release/synod --modes file encrypted --rounds 6 --duration 5
   node/bench/archiving.py --synod target/release/synod --weed "$(which weed)"
 
 Exit codes: 0 measured; 1 a cluster did not start, the generator failed or a working archive fell behind; 2 wrong arguments.
@@ -22,6 +24,7 @@ import glob
 import os
 import socket
 import statistics
+import subprocess
 import time
 from contextlib import ExitStack, suppress
 from typing import Any
@@ -30,7 +33,7 @@ import generator
 from clusters import TICKS, Failed, Synod, fetch, run_script
 from seaweedfs import CREDENTIALS, SeaweedFS
 
-MODES = ["off", "file", "s3", "dead", "hanging"]
+MODES = ["off", "file", "encrypted", "s3", "dead", "hanging"]
 CATCH_UP_SECONDS = 120
 
 
@@ -44,7 +47,11 @@ class Archiving(Synod):
         self.cpu_per_put: list[float] = []
         # The CPU seconds of each thread of the archivers, which exit after ten idle seconds.
         self.archiver_threads: dict[str, float] = {}
-        self.settings = [f"backup.url=file://{self.folder}/archive"] if mode == "file" else []
+        self.settings = [f"backup.url=file://{self.folder}/archive"] if mode in ("file", "encrypted") else []
+        if mode == "encrypted":
+            keygen = [arguments.synod, "backup", "keygen", "--out", f"{self.folder}/backup.key"]
+            recipient = subprocess.run(keygen, check=True, capture_output=True, text=True).stdout.strip()
+            self.settings.append(f"backup.recipients={recipient}")
         if mode in endpoints:
             self.settings = ["backup.url=s3://backups/bench", f"backup.endpoint={endpoints[mode]}"]
 
@@ -76,9 +83,11 @@ class Archiving(Synod):
     def await_archive(self) -> None:
         """Checks that a working archive gets every write, because the comparison would be worthless otherwise."""
         deadline = time.monotonic() + CATCH_UP_SECONDS
-        while self.mode in ("file", "s3"):
+        while self.mode in ("file", "encrypted", "s3"):
             status = self.leader_status()
             if status["backup"]["archived_revision"] == status["revision"]:
+                if bool(status["backup"].get("recipients")) != (self.mode == "encrypted"):
+                    raise Failed(f"{self.mode}: wrong recipients: {status['backup']}")
                 return
             if time.monotonic() > deadline:
                 raise Failed(f"{self.mode}: the archive does not catch up: {status['backup']}")
@@ -86,18 +95,18 @@ class Archiving(Synod):
 
 
 def print_table(clusters: list[Archiving]) -> None:
-    """Prints medians. Each ratio is the median of the ratios to `off` in the same round."""
+    """Prints medians. Each ratio is the median of the ratios to the first mode in the same round."""
 
     def ratio(own: list[float], off: list[float]) -> float:
         return statistics.median(one / other for one, other in zip(own, off, strict=True))
 
     off = clusters[0]
-    print("mode      puts/s  of off   CPU µs/put  of off  archiver   MiB   puts/s in each round")
+    print("mode       puts/s   ratio   CPU µs/put   ratio  archiver   MiB   puts/s in each round")
     for cluster in clusters:
         print(
-            f"{cluster.mode:8} {statistics.median(cluster.rates):7,.0f}  {ratio(cluster.rates, off.rates):6.2f}"
+            f"{cluster.mode:9} {statistics.median(cluster.rates):7,.0f}  {ratio(cluster.rates, off.rates):6.2f}"
             f"   {statistics.median(cluster.cpu_per_put):10.1f}  {ratio(cluster.cpu_per_put, off.cpu_per_put):6.2f}"
-            f"  {sum(cluster.archiver_threads.values()) / cluster.cpu_seconds():8.1%}"
+            f"  {sum(cluster.archiver_threads.values()) / cluster.cpu_seconds():8.2%}"
             f"  {cluster.resident_mib():4.0f}   {' '.join(f'{rate:.0f}' for rate in cluster.rates)}"
         )
 
@@ -106,6 +115,7 @@ def parse() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--synod", default="target/release/synod", help="the binary; also the generator")
     parser.add_argument("--weed", help="SeaweedFS's binary; without it, the mode s3 is skipped")
+    parser.add_argument("--modes", nargs="+", choices=MODES, default=MODES, help="the modes; ratios are relative to the first")
     parser.add_argument("--rounds", type=int, default=5, help="turns of each cluster")
     parser.add_argument("--duration", type=int, default=10, help="seconds of each turn")
     parser.add_argument("--clients", type=int, default=64, help="concurrent clients")
@@ -131,7 +141,7 @@ def main() -> int:
         endpoints = {"dead": f"http://127.0.0.1:{closed.getsockname()[1]}", "hanging": f"http://127.0.0.1:{silent.getsockname()[1]}"}
         if arguments.weed:
             endpoints["s3"] = running.enter_context(SeaweedFS(arguments.weed, arguments.dir)).endpoint
-        modes = [mode for mode in MODES if mode != "s3" or arguments.weed]
+        modes = [mode for mode in arguments.modes if mode != "s3" or arguments.weed]
         clusters = [running.enter_context(Archiving(arguments, mode, endpoints)) for mode in modes]
         for number in range(arguments.rounds):
             first = number % len(clusters)

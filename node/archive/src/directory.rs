@@ -48,6 +48,12 @@ impl BackupDirectory {
         )))
     }
 
+    /// Returns whether both file names are those of backups, and the first has started earlier.
+    #[must_use]
+    pub fn is_older(name: &str, than: &str) -> bool {
+        time_of(Path::new(name)).is_some_and(|time| Some(time) < time_of(Path::new(than)))
+    }
+
     /// Returns the path of the newest backup.
     pub fn newest(&self) -> Result<PathBuf, ArchiveError> {
         let newest = self.list(SUFFIX)?.pop();

@@ -17,6 +17,7 @@ mod convert;
 mod decoder;
 mod directory;
 mod encoder;
+pub mod encryption;
 mod error;
 mod export;
 mod file;
@@ -41,7 +42,7 @@ pub use error::{ArchiveError, RecoverError};
 pub use export::{EtcdBackupSummary, Exporter};
 pub use file::{BackupSummary, read};
 pub use restore::restore;
-pub use save::{save, save_from};
+pub use save::{save, save_encrypted_from, save_from};
 pub use steps::RestoreSteps;
 
 use std::path::Path;

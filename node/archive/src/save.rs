@@ -1,19 +1,25 @@
 //! Saves a member's state to a file.
 
-use std::io::{BufWriter, Write};
+use std::fs::File;
+use std::io::{self, BufWriter, Write};
 use std::path::Path;
 use std::time::Duration;
 
+use bytes::Bytes;
 use client::connection;
+use crc32c::Crc32cWriter;
 use proto::etcdserverpb::SnapshotRequest;
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
+use settings::recipients::Recipients;
+use storage::machine::LiveKeyCount;
 use tonic::Request;
 use tonic::metadata::MetadataValue;
 
 use super::ArchiveError;
 use super::FORMAT_HEADER;
-use super::decoder::Decoder;
-use super::file::{BackupSummary, read};
+use super::decoder::{DecodeError, Decoder};
+use super::encryption::Encryptor;
+use super::file::{BackupSummary, facts};
 use super::partial_file::{PartialFile, PartialFileWriter};
 
 /// The timeout for connecting to a member.
@@ -24,11 +30,18 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 pub async fn save(
     endpoint: &str,
     path: &Path,
+    recipients: &Recipients,
     progress: &mut dyn FnMut(u64, u64),
 ) -> Result<BackupSummary, ArchiveError> {
-    let (part, mut file) = PartialFile::create(path)?;
-    receive(endpoint, &part, &mut file, progress).await?;
-    verify_and_commit(part, file)
+    let mut writer = BackupWriter::create(path, recipients)?;
+    let received = receive(endpoint, &mut writer, progress).await;
+    received.and_then(|()| writer.commit()).map_err(|error| match error {
+        ArchiveError::InvalidSnapshot { cause, .. } => ArchiveError::InvalidStream {
+            endpoint: endpoint.to_owned(),
+            cause,
+        },
+        error => error,
+    })
 }
 
 /// Saves a snapshot from any source. `fetch` downloads the snapshot, and passes its bytes to the callback that it
@@ -37,32 +50,97 @@ pub fn save_from<E: From<ArchiveError>>(
     path: &Path,
     fetch: impl FnOnce(&mut dyn FnMut(&[u8]) -> Result<(), E>) -> Result<(), E>,
 ) -> Result<BackupSummary, E> {
-    let (part, mut file) = PartialFile::create(path)?;
-    fetch(&mut |bytes| file.write_all(bytes).map_err(|error| part.write_error(error).into()))?;
-    Ok(verify_and_commit(part, file)?)
+    save_encrypted_from(path, &Recipients::default(), fetch)
 }
 
-fn verify_and_commit(part: PartialFile, file: BufWriter<PartialFileWriter>) -> Result<BackupSummary, ArchiveError> {
-    part.sync(file)?;
-    // The file is read back to verify what is on disk.
-    let facts = read(part.path(), &mut |_| Ok(()))?;
-    part.commit()?;
-    Ok(facts)
+/// Like [`save_from`]. If there are recipients, the file is encrypted, and no plaintext reaches the disk.
+pub fn save_encrypted_from<E: From<ArchiveError>>(
+    path: &Path,
+    recipients: &Recipients,
+    fetch: impl FnOnce(&mut dyn FnMut(&[u8]) -> Result<(), E>) -> Result<(), E>,
+) -> Result<BackupSummary, E> {
+    let mut writer = BackupWriter::create(path, recipients)?;
+    fetch(&mut |bytes| Ok(writer.write(bytes)?))?;
+    Ok(writer.commit()?)
+}
+
+/// Verifies a snapshot on its way to a file, because an encrypted file cannot be decoded afterwards.
+struct BackupWriter {
+    part: PartialFile,
+    file: Crc32cWriter<BufWriter<PartialFileWriter>>,
+    decoder: Decoder,
+    keys: LiveKeyCount,
+    bytes: u64,
+    encryptor: Encryptor,
+}
+
+impl BackupWriter {
+    fn create(path: &Path, recipients: &Recipients) -> Result<BackupWriter, ArchiveError> {
+        let (part, file) = PartialFile::create(path)?;
+        Ok(BackupWriter {
+            part,
+            file: Crc32cWriter::new(file),
+            decoder: Decoder::default(),
+            keys: LiveKeyCount::default(),
+            bytes: 0,
+            encryptor: Encryptor::new(recipients),
+        })
+    }
+
+    fn write(&mut self, bytes: &[u8]) -> Result<(), ArchiveError> {
+        let mut count = |key: &[u8], value: &[u8]| {
+            self.keys.row(key, value);
+            Ok(())
+        };
+        self.decoder
+            .feed(bytes, &mut |_| Ok(()), &mut count)
+            .map_err(invalid(self.part.path()))?;
+        self.bytes += bytes.len() as u64;
+        let stored = self.encryptor.update(Bytes::copy_from_slice(bytes));
+        self.file
+            .write_all(&stored)
+            .map_err(|error| self.part.write_error(error))
+    }
+
+    fn commit(self) -> Result<BackupSummary, ArchiveError> {
+        let BackupWriter { part, mut file, .. } = self;
+        let summary = self.decoder.finish().map_err(invalid(part.path()))?;
+        file.write_all(&self.encryptor.finish())
+            .map_err(|error| part.write_error(error))?;
+        let checksum = file.crc32c();
+        part.sync(file.into_inner())?;
+        read_back(part.path(), checksum).map_err(ArchiveError::io(part.path()))?;
+        part.commit()?;
+        Ok(facts(&summary, self.keys.keys(), self.bytes))
+    }
+}
+
+fn read_back(path: &Path, checksum: u32) -> io::Result<()> {
+    let mut stored = Crc32cWriter::new(io::sink());
+    io::copy(&mut File::open(path)?, &mut stored)?;
+    if stored.crc32c() != checksum {
+        return Err(io::Error::other(
+            "the file differs from what was written to it: check the disk",
+        ));
+    }
+    Ok(())
+}
+
+fn invalid(path: &Path) -> impl Fn(DecodeError) -> ArchiveError {
+    move |cause| ArchiveError::InvalidSnapshot {
+        path: path.to_owned(),
+        cause,
+    }
 }
 
 async fn receive(
     endpoint: &str,
-    part: &PartialFile,
-    file: &mut impl Write,
+    writer: &mut BackupWriter,
     progress: &mut dyn FnMut(u64, u64),
 ) -> Result<(), ArchiveError> {
     let call_failed = |status| ArchiveError::Call {
         endpoint: endpoint.to_owned(),
         status: Box::new(status),
-    };
-    let invalid = |cause| ArchiveError::InvalidStream {
-        endpoint: endpoint.to_owned(),
-        cause,
     };
     let channel = connection::channel(endpoint, CONNECT_TIMEOUT).await?;
     let mut client = MaintenanceClient::new(channel);
@@ -72,20 +150,15 @@ async fn receive(
         .insert(FORMAT_HEADER, MetadataValue::from_static("1"));
     let answer = client.snapshot(request).await;
     let mut stream = answer.map_err(call_failed)?.into_inner();
-    let (mut decoder, mut bytes) = (Decoder::default(), 0);
+    let mut bytes = 0;
     while let Some(response) = stream.message().await.map_err(call_failed)? {
         if bytes == 0 {
             // The member's size estimate includes obsolete data, so require free space for only half of it.
-            part.require_space(response.remaining_bytes / 2)?;
+            writer.part.require_space(response.remaining_bytes / 2)?;
         }
-        decoder
-            .feed(&response.blob, &mut |_| Ok(()), &mut |_, _| Ok(()))
-            .map_err(invalid)?;
-        file.write_all(&response.blob)
-            .map_err(|error| part.write_error(error))?;
+        writer.write(&response.blob)?;
         bytes += response.blob.len() as u64;
         progress(bytes, bytes + response.remaining_bytes);
     }
-    decoder.finish().map_err(invalid)?;
     Ok(())
 }

@@ -7,7 +7,8 @@ use archive::{ConvertOptions, ConvertSummary, ConvertTarget, EtcdBackupSummary};
 use clap::{Args, ValueEnum};
 
 use super::PrintFormat;
-use super::snapshot::{format_summary, progress_bar};
+use super::encryption::IdentityFlags;
+use super::snapshot::{format_summary, progress_bar, with_plaintext};
 
 /// Arguments of `synod snapshot convert`.
 #[derive(Debug, Args)]
@@ -31,6 +32,8 @@ pub(super) struct ConvertArgs {
     /// Output format
     #[arg(short, long, value_enum, default_value = "table")]
     output: PrintFormat,
+    #[command(flatten)]
+    identities: IdentityFlags,
 }
 
 #[derive(Copy, Clone, Debug, ValueEnum)]
@@ -64,7 +67,9 @@ impl ConvertArgs {
             }
         };
         let mut notes = Vec::new();
-        let converted = archive::convert(&self.from, &self.into, conversion, &mut notes, &mut tell);
+        let converted = with_plaintext(&self.from, &self.identities, |from| {
+            Ok(archive::convert(from, &self.into, conversion, &mut notes, &mut tell)?)
+        });
         bar.finish_and_clear();
         let converted = converted?;
         notes.iter().for_each(|note| eprintln!("synod snapshot: {note}"));

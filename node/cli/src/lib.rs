@@ -18,6 +18,7 @@ mod copy;
 pub mod demo;
 mod disk;
 mod drain;
+mod encryption;
 mod environment;
 mod keyspace;
 mod log_level;

@@ -2,11 +2,13 @@
 //!
 //! No error repeats the value of a URL, because a mistyped one may contain a secret.
 
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use base::rate_limit::RateLimit;
 
 use super::keys::SettingsReader;
+use super::recipients::Recipients;
 use super::units;
 
 /// Settings of continuous backup. They contain no credentials, so they may be logged.
@@ -19,6 +21,10 @@ pub struct BackupSettings {
     pub endpoint: Option<String>,
     /// The region of an S3 bucket.
     pub region: Option<String>,
+    /// The public keys to which archives are encrypted. The set is empty if encryption is explicitly disabled.
+    pub recipients: Option<Recipients>,
+    /// The directory in which the node remembers the mounts of `file://` URLs.
+    pub state_dir: Option<PathBuf>,
     /// How long a point in time stays restorable.
     pub keep: Duration,
     /// How often new log entries are uploaded.
@@ -33,10 +39,12 @@ const DEFAULT_BYTES_PER_SECOND: usize = 64 << 20;
 
 impl BackupSettings {
     /// Returns `None` if a key is invalid.
-    pub(super) fn read(keys: &mut SettingsReader) -> Option<BackupSettings> {
+    pub(super) fn read(keys: &mut SettingsReader, data_dir: Option<&Path>) -> Option<BackupSettings> {
         let url = keys.or("backup.url", None, |text| optional(text, bucket_url));
         let endpoint = keys.or("backup.endpoint", None, |text| optional(text, endpoint));
         let region = keys.or("backup.region", None, |text| optional(text, region));
+        keys.join_array("backup.recipients");
+        let recipients = keys.or("backup.recipients", None, recipients);
         let keep = keys.or("backup.keep", DEFAULT_KEEP, units::positive_duration);
         let interval = keys.or("backup.interval", DEFAULT_INTERVAL, interval);
         let rate = keys.or("backup.max_bytes_per_second", DEFAULT_BYTES_PER_SECOND, rate);
@@ -49,6 +57,8 @@ impl BackupSettings {
             url,
             endpoint,
             region,
+            recipients: recipients?,
+            state_dir: data_dir.map(Path::to_owned),
             keep,
             interval,
             rate_limit: RateLimit::new(rate as u64),
@@ -126,6 +136,14 @@ fn region(text: &str) -> Result<(), &'static str> {
     is_valid.then_some(()).ok_or("is not a region such as eu-west-1")
 }
 
+fn recipients(text: &str) -> Result<Option<Recipients>, String> {
+    match text {
+        "" => Ok(None),
+        _ if text.trim_end_matches(',') == "none" => Ok(Some(Recipients::default())),
+        _ => text.parse::<Recipients>().map(Some).map_err(|error| error.to_string()),
+    }
+}
+
 fn interval(text: &str) -> Result<Duration, String> {
     let interval = units::duration(text)?;
     let allowed = Duration::from_millis(100)..=Duration::from_secs(600);
@@ -162,6 +180,21 @@ mod tests {
     }
 
     #[test]
+    fn recipients_are_an_array_or_a_comma_separated_text() {
+        let [a, b] = [(); 2].map(|()| age::pq::Identity::generate().to_public());
+        let count = |value: &str| {
+            let backup = resolve(&format!("recipients = {value}")).expect("valid").backup;
+            backup.recipients.map(|recipients| recipients.key_ids().len())
+        };
+        assert_eq!(count(&format!("['{a}', '{b}']")), Some(2));
+        assert_eq!(count(&format!("'{a}, {b},{a}'")), Some(2));
+        assert_eq!(
+            ["[]", "''", "'none'", "['none']"].map(count),
+            [None, None, Some(0), Some(0)]
+        );
+    }
+
+    #[test]
     fn an_own_url_gets_only_the_endpoint_of_its_provider() {
         for (cluster, own, expected) in [
             ("s3://a", "s3://b", true),
@@ -192,6 +225,12 @@ mod tests {
             ("endpoint = 'h:9000'", "backup.endpoint is not a URL"),
             ("url = 'file:///b'\nendpoint = 'http://h'", "has no meaning"),
             ("region = 'a/SECRET'", "backup.region is not a region"),
+            (
+                "recipients = ['AGE-SECRET-KEY-1X']",
+                "backup.recipients contains a private key",
+            ),
+            ("recipients = 'SECRET'", "backup.recipients has an invalid entry"),
+            ("recipients = ['']", "backup.recipients contains no public key"),
             ("keep = '0'", "backup.keep must be greater than 0"),
             ("interval = '1ms'", "backup.interval is not between"),
             ("max_bytes_per_second = 5", "is below 1MiB"),

@@ -14,7 +14,7 @@ use super::normalize::{host_and_port, trimmed};
 use super::validation::SettingError;
 
 /// The keys with a single string or number as their value. Environment variables and flags can set them too.
-pub(super) const SCALAR_KEYS: [&str; 81] = [
+pub(super) const SCALAR_KEYS: [&str; 82] = [
     "cluster",
     "node",
     "data_dir",
@@ -83,6 +83,7 @@ pub(super) const SCALAR_KEYS: [&str; 81] = [
     "backup.url",
     "backup.endpoint",
     "backup.region",
+    "backup.recipients",
     "backup.keep",
     "backup.interval",
     "backup.max_bytes_per_second",
@@ -197,6 +198,15 @@ impl SettingsReader {
         } else {
             self.known.insert(key);
             Some(default)
+        }
+    }
+
+    /// Turns an array into its comma-separated form, which is what a variable or a flag has.
+    pub(super) fn join_array(&mut self, key: &str) {
+        if let Some(value) = self.remaining.get_mut(key)
+            && let ValueKind::Array(items) = &value.kind
+        {
+            value.kind = ValueKind::String(items.iter().map(|item| item.to_string() + ",").collect());
         }
     }
 

@@ -45,6 +45,7 @@ pub mod memory;
 pub mod normalize;
 mod origins;
 pub mod permissions;
+pub mod recipients;
 pub mod reserve;
 pub mod restored;
 mod self_join;
@@ -298,7 +299,7 @@ impl Settings {
         let limits = Limits::read(keys);
         let compaction = CompactionSettings::read(keys);
         let catch_up = CatchUpSettings::read(keys);
-        let backup = BackupSettings::read(keys);
+        let backup = BackupSettings::read(keys, data_dir.as_deref());
         let scrub = read_scrub(keys);
         let reserve_bytes = keys.or("storage.reserve_bytes", DEFAULT_RESERVE_BYTES, units::bytes);
         let quota_bytes = keys.or("storage.quota_bytes", 0, units::bytes_or_zero);

@@ -2,17 +2,21 @@
 
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt;
+use std::path::PathBuf;
 use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, Checksum};
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::local::LocalFileSystem;
+use object_store::multipart::MultipartStore;
 use object_store::{ClientOptions, ObjectStore, RetryConfig};
 
 use super::error::{BucketError, BucketErrorKind, root_cause};
+use super::mount::MountCheck;
+use super::outage::{OutagePolicy, OutageRetry};
 use super::url::{BucketUrl, Provider};
 
 /// The timeout of one request. It lets one part of an upload pass a link of 3 Mbit/s.
@@ -32,6 +36,42 @@ pub struct BucketOptions {
     pub max_retries: Option<usize>,
     /// The environment variables to use instead of those of the process.
     pub variables: Option<Vec<(String, String)>>,
+    /// How long reads are repeated after those retries. By default, they are not.
+    pub outage: Option<OutagePolicy>,
+    /// A local directory in which the client remembers the mount of a `file://` URL.
+    pub state_dir: Option<PathBuf>,
+}
+
+/// The connection to a store.
+pub(super) struct Client {
+    pub(super) store: Arc<dyn ObjectStore>,
+    /// The same store, if it keeps incomplete uploads until they are aborted by their IDs.
+    pub(super) multipart: Option<Arc<dyn MultipartStore>>,
+    /// Set if the store is a directory.
+    pub(super) mount: Option<Arc<MountCheck>>,
+    pub(super) retry: OutageRetry,
+    /// The credentials, which no error may repeat.
+    pub(super) secrets: Vec<String>,
+}
+
+impl Client {
+    pub(super) fn new(store: Arc<dyn ObjectStore>) -> Client {
+        Client {
+            store,
+            multipart: None,
+            mount: None,
+            retry: OutageRetry::default(),
+            secrets: Vec::new(),
+        }
+    }
+
+    fn with_upload_ids(store: impl ObjectStore + MultipartStore) -> Client {
+        let store = Arc::new(store);
+        Client {
+            multipart: Some(store.clone()),
+            ..Client::new(store)
+        }
+    }
 }
 
 /// Omits the variables, which contain credentials.
@@ -44,7 +84,7 @@ impl std::fmt::Debug for BucketOptions {
 }
 
 /// Creates the client. It sends no request.
-pub(super) fn create(url: &BucketUrl, options: &BucketOptions) -> Result<Arc<dyn ObjectStore>, BucketError> {
+pub(super) fn create(url: &BucketUrl, options: &BucketOptions) -> Result<Client, BucketError> {
     let misconfigured = |cause| BucketError::new(BucketErrorKind::Misconfigured, url.to_string(), cause);
     let variables = Variables::new(options);
     let endpoint = options.endpoint.as_deref();
@@ -74,7 +114,11 @@ pub(super) fn create(url: &BucketUrl, options: &BucketOptions) -> Result<Arc<dyn
     if store.is_err() && plain {
         store = build(url, options, &variables, client.with_no_system_certificates(true));
     }
-    store.map_err(|error| misconfigured(root_cause(&error)))
+    Ok(Client {
+        retry: OutageRetry::new(options.outage),
+        secrets: variables.secrets(),
+        ..store.map_err(|error| misconfigured(root_cause(&error)))?
+    })
 }
 
 /// The library panics on an endpoint that it cannot turn into a request.
@@ -89,17 +133,28 @@ fn build(
     options: &BucketOptions,
     variables: &Variables,
     client: ClientOptions,
-) -> object_store::Result<Arc<dyn ObjectStore>> {
+) -> object_store::Result<Client> {
     let retry = RetryConfig {
         max_retries: options.max_retries.unwrap_or(DEFAULT_RETRIES),
         retry_timeout: RETRY_TIMEOUT,
         ..RetryConfig::default()
     };
     Ok(match url.provider {
-        Provider::File => Arc::new(LocalFileSystem::new().with_fsync(true)),
+        Provider::File => Client {
+            mount: Some(Arc::new(MountCheck::new(
+                url.local_path(),
+                options.state_dir.as_deref(),
+            ))),
+            ..Client::new(Arc::new(LocalFileSystem::new().with_fsync(true)))
+        },
         Provider::S3 => {
             // Not every S3 server can delete in bulk.
-            let builder = AmazonS3Builder::new().with_disable_bulk_delete(true);
+            let mut builder = AmazonS3Builder::new().with_disable_bulk_delete(true);
+            // Object Lock requires a checksum. SHA-256 costs nothing, because the signature needs it anyway.
+            let checksums = variables.get("AWS_REQUEST_CHECKSUM_CALCULATION");
+            if !checksums.is_some_and(|when| when.eq_ignore_ascii_case("when_required")) {
+                builder = builder.with_checksum_algorithm(Checksum::SHA256);
+            }
             let builder = builder.with_client_options(client).with_retry(retry);
             let config = variables.aws_profile().into_iter().chain(variables.config("AWS_"));
             let mut builder = config.fold(builder, |builder, (key, value)| builder.with_config(key, value));
@@ -109,7 +164,7 @@ fn build(
             if let Some(region) = url.region.as_ref().or(options.region.as_ref()) {
                 builder = builder.with_region(region);
             }
-            Arc::new(builder.with_bucket_name(&url.bucket).build()?)
+            Client::with_upload_ids(builder.with_bucket_name(&url.bucket).build()?)
         }
         Provider::Google => {
             let builder = GoogleCloudStorageBuilder::new();
@@ -119,7 +174,7 @@ fn build(
             if let Some(endpoint) = &options.endpoint {
                 builder = builder.with_base_url(endpoint);
             }
-            Arc::new(builder.with_bucket_name(&url.bucket).build()?)
+            Client::with_upload_ids(builder.with_bucket_name(&url.bucket).build()?)
         }
         Provider::Azure => {
             let builder = MicrosoftAzureBuilder::new();
@@ -132,7 +187,8 @@ fn build(
             if let Some(endpoint) = &options.endpoint {
                 builder = builder.with_endpoint(endpoint.clone());
             }
-            Arc::new(builder.with_container_name(&url.bucket).build()?)
+            // Azure removes the blocks of an incomplete upload after a week.
+            Client::new(Arc::new(builder.with_container_name(&url.bucket).build()?))
         }
     })
 }
@@ -168,6 +224,25 @@ impl Variables {
     fn get(&self, name: &str) -> Option<&str> {
         let found = self.0.iter().find(|(key, _)| key == name);
         found.map(|(_, value)| value.as_str())
+    }
+
+    /// Returns the values that may be credentials.
+    fn secrets(&self) -> Vec<String> {
+        let profile = self.aws_profile().into_iter();
+        let all = profile
+            .map(|(key, value)| (key.as_ref().to_uppercase(), value))
+            .chain(self.0.clone());
+        let is_secret = |name: &str| {
+            ["AWS_", "AZURE_", "GOOGLE_"]
+                .iter()
+                .any(|start| name.starts_with(start))
+                && ["_KEY", "_KEY_ID", "_SECRET", "_TOKEN"]
+                    .iter()
+                    .any(|end| name.ends_with(end))
+        };
+        all.filter(|(name, _)| is_secret(name))
+            .map(|(_, value)| value)
+            .collect()
     }
 
     fn endpoint(&self) -> Option<&str> {

@@ -2,43 +2,92 @@
 
 mod client;
 mod error;
+mod mount;
+mod multipart;
+mod outage;
 mod upload;
 mod url;
 
+use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
+use archive::encryption::{Encryptor, Identities};
 use bytes::Bytes;
-use futures_util::{Stream, StreamExt, TryStreamExt, stream};
+use futures_util::{Stream, StreamExt, TryFutureExt, TryStreamExt, stream};
 use object_store::path::Path;
-use object_store::{ObjectStore, ObjectStoreExt, PutPayload};
+use object_store::{ObjectStore, ObjectStoreExt, PutMode, PutPayload};
+use settings::recipients::Recipients;
 
 pub use client::BucketOptions;
 pub use error::{BucketError, BucketErrorKind};
+pub use outage::OutagePolicy;
 pub use upload::Upload;
 pub use url::{BucketUrl, UrlError};
 
-use crate::StoredObject;
+use crate::{StoredObject, Timestamp};
+use client::Client;
 
 /// A large object is read in ranges of this size, so that the timeout and the retries apply to each range.
 const RANGE_BYTES: u64 = 4 << 20;
 /// The number of ranges that are read at once.
 const PARALLEL_RANGES: usize = 4;
+/// The timeout for each page of a listing. A whole listing has none, because it may have any number of pages.
+const PAGE_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// The objects below a URL. Keys are relative to that URL. An object appears atomically, and is durable once its write
 /// has returned.
 #[derive(Clone)]
 pub struct Bucket {
-    store: Arc<dyn ObjectStore>,
+    client: Arc<Client>,
     url: Arc<BucketUrl>,
+    recipients: Arc<Recipients>,
+    identities: Arc<Identities>,
 }
 
 impl Bucket {
     /// Creates a client, without sending a request.
     pub fn open(url: &BucketUrl, options: &BucketOptions) -> Result<Bucket, BucketError> {
         Ok(Bucket {
-            store: client::create(url, options)?,
+            client: Arc::new(client::create(url, options)?),
             url: Arc::new(url.clone()),
+            recipients: Arc::default(),
+            identities: Arc::default(),
         })
+    }
+
+    /// Returns the objects below the path of `url` in any store.
+    #[must_use]
+    pub fn with_store(url: &BucketUrl, store: Arc<dyn ObjectStore>) -> Bucket {
+        Bucket {
+            client: Arc::new(Client::new(store)),
+            url: Arc::new(url.clone()),
+            recipients: Arc::default(),
+            identities: Arc::default(),
+        }
+    }
+
+    /// Sets the public keys to which uploads are encrypted.
+    #[must_use]
+    pub fn with_recipients(mut self, recipients: Recipients) -> Bucket {
+        self.recipients = Arc::new(recipients);
+        self
+    }
+
+    /// Sets the private keys with which a restore decrypts objects.
+    #[must_use]
+    pub fn with_identities(mut self, identities: Identities) -> Bucket {
+        self.identities = Arc::new(identities);
+        self
+    }
+
+    pub(crate) fn identities(&self) -> &Identities {
+        &self.identities
+    }
+
+    /// Applies the [`OutagePolicy`] from the first request on, and not only once the store has responded.
+    pub fn wait_for_first_response(&self) {
+        self.client.retry.enable();
     }
 
     /// Returns the URL.
@@ -55,12 +104,46 @@ impl Bucket {
             .to_owned()
     }
 
-    /// Writes an object.
+    /// Writes an object, without encryption.
     pub async fn put(&self, key: &str, bytes: Bytes) -> Result<(), BucketError> {
         self.put_payload(key, bytes.into()).await
     }
 
-    /// Begins to write a large object.
+    /// Writes an object unless it exists, and returns whether it did not exist. That is atomic if the store has
+    /// conditional writes. After a lost response, the existing object may be this call's own.
+    pub async fn create(&self, key: &str, bytes: Bytes) -> Result<bool, BucketError> {
+        self.prepare_directory().await?;
+        let (path, payload) = (self.path(key)?, PutPayload::from(bytes));
+        let error = match self
+            .client
+            .store
+            .put_opts(&path, payload.clone(), PutMode::Create.into())
+            .await
+        {
+            Ok(_) => return Ok(true),
+            Err(object_store::Error::AlreadyExists { .. }) => return Ok(false),
+            Err(error) => self.failure(key)(error),
+        };
+        // In a directory, a conditional write needs hard links. File systems without them return various errors.
+        if error.kind != BucketErrorKind::Unsupported && self.client.mount.is_none() {
+            return Err(error);
+        }
+        if self.size(key).await?.is_some() {
+            return Ok(false);
+        }
+        self.put_payload(key, payload).await.map(|()| true)
+    }
+
+    /// Writes an object in one request, encrypted if the bucket has recipients. Returns the stored size.
+    pub(crate) async fn put_encrypted(&self, key: &str, plaintext: Bytes) -> Result<u64, BucketError> {
+        let mut encryptor = Encryptor::new(&self.recipients);
+        let pieces = [encryptor.update(plaintext), encryptor.finish()];
+        let payload: PutPayload = pieces.into_iter().filter(|piece| !piece.is_empty()).collect();
+        let size = payload.content_length() as u64;
+        self.put_payload(key, payload).await.map(|()| size)
+    }
+
+    /// Begins to write a large object, which is encrypted if the bucket has recipients.
     #[must_use]
     pub fn upload(&self, key: &str) -> Upload {
         Upload::new(self.clone(), key)
@@ -68,17 +151,33 @@ impl Bucket {
 
     /// Reads a whole object.
     pub async fn get(&self, key: &str) -> Result<Bytes, BucketError> {
-        let response = self.store.get(&self.path(key)?).await.map_err(self.failure(key))?;
-        response.bytes().await.map_err(self.failure(key))
+        let path = self.path(key)?;
+        self.read(key, || async { self.client.store.get(&path).await?.bytes().await })
+            .await
+    }
+
+    /// Reads a part of an object.
+    pub(crate) async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes, BucketError> {
+        let path = self.path(key)?;
+        self.read(key, || self.client.store.get_range(&path, range.clone()))
+            .await
     }
 
     /// Returns the size of an object, or `None` if it does not exist.
     pub async fn size(&self, key: &str) -> Result<Option<u64>, BucketError> {
-        match self.store.head(&self.path(key)?).await.map_err(self.failure(key)) {
+        let path = self.path(key)?;
+        match self.read(key, || self.client.store.head(&path)).await {
             Ok(object) => Ok(Some(object.size)),
             Err(error) if error.kind == BucketErrorKind::NotFound => Ok(None),
             Err(error) => Err(error),
         }
+    }
+
+    /// Returns when an object was written, by the store's clock.
+    pub async fn modified(&self, key: &str) -> Result<Timestamp, BucketError> {
+        let path = self.path(key)?;
+        let object = self.read(key, || self.client.store.head(&path)).await?;
+        Ok(Timestamp(object.last_modified.timestamp_millis()))
     }
 
     /// Reads an object of `size` bytes in pieces.
@@ -86,17 +185,20 @@ impl Bucket {
         let (bucket, key) = (self.clone(), key.to_owned());
         let requests = (0..size.div_ceil(RANGE_BYTES)).map(move |number| {
             let (bucket, key, start) = (bucket.clone(), key.clone(), number * RANGE_BYTES);
-            in_background(async move {
-                let (path, range) = (bucket.path(&key)?, start..size.min(start + RANGE_BYTES));
-                bucket.store.get_range(&path, range).await.map_err(bucket.failure(&key))
-            })
+            in_background(async move { bucket.get_range(&key, start..size.min(start + RANGE_BYTES)).await })
         });
         stream::iter(requests).buffered(PARALLEL_RANGES)
     }
 
     /// Deletes an object, if it exists.
     pub async fn delete(&self, key: &str) -> Result<(), BucketError> {
-        match self.store.delete(&self.path(key)?).await.map_err(self.failure(key)) {
+        match self
+            .client
+            .store
+            .delete(&self.path(key)?)
+            .await
+            .map_err(self.failure(key))
+        {
             Err(error) if error.kind == BucketErrorKind::NotFound => Ok(()),
             deleted => deleted,
         }
@@ -104,8 +206,10 @@ impl Bucket {
 
     /// Returns the names of the directories in `directory`.
     pub async fn list_directories(&self, directory: &str) -> Result<Vec<String>, BucketError> {
-        let listed = self.store.list_with_delimiter(Some(&self.path(directory)?)).await;
-        let prefixes = listed.map_err(self.failure(directory))?.common_prefixes;
+        self.check_mount().await?;
+        let prefix = self.path(directory)?;
+        let list = || self.wait_for_page(directory, self.client.store.list_with_delimiter(Some(&prefix)));
+        let prefixes = self.client.retry.run(list).await?.common_prefixes;
         Ok(prefixes.iter().filter_map(Path::filename).map(str::to_owned).collect())
     }
 
@@ -116,13 +220,26 @@ impl Bucket {
         after: &str,
         parse: fn(&str) -> Option<N>,
     ) -> Result<Vec<StoredObject<N>>, BucketError> {
+        self.check_mount().await?;
+        self.client.retry.run(|| self.list_once(directory, after, parse)).await
+    }
+
+    async fn list_once<N>(
+        &self,
+        directory: &str,
+        after: &str,
+        parse: fn(&str) -> Option<N>,
+    ) -> Result<Vec<StoredObject<N>>, BucketError> {
         let prefix = self.path(directory)?;
         let mut objects = match after {
-            "" => self.store.list(Some(&prefix)),
-            _ => self.store.list_with_offset(Some(&prefix), &prefix.clone().join(after)),
+            "" => self.client.store.list(Some(&prefix)),
+            _ => self
+                .client
+                .store
+                .list_with_offset(Some(&prefix), &prefix.clone().join(after)),
         };
         let mut found = Vec::new();
-        while let Some(object) = objects.try_next().await.map_err(self.failure(directory))? {
+        while let Some(object) = self.wait_for_page(directory, objects.try_next()).await? {
             let is_child = object.location.parts_count() == prefix.parts_count() + 1;
             let name = object.location.filename().filter(|_| is_child).and_then(parse);
             let bytes = object.size;
@@ -131,20 +248,64 @@ impl Bucket {
         Ok(found)
     }
 
+    async fn wait_for_page<T>(
+        &self,
+        directory: &str,
+        page: impl Future<Output = object_store::Result<T>>,
+    ) -> Result<T, BucketError> {
+        let Ok(response) = tokio::time::timeout(PAGE_TIMEOUT, page).await else {
+            let cause = format!("the bucket did not respond within {} s", PAGE_TIMEOUT.as_secs());
+            return Err(BucketError::new(
+                BucketErrorKind::Unreachable,
+                self.url_of(directory),
+                cause,
+            ));
+        };
+        response.map_err(self.failure(directory))
+    }
+
+    /// Runs a request that reads an object. An object on an unmounted share does not count as missing.
+    async fn read<T, F>(&self, key: &str, request: impl Fn() -> F) -> Result<T, BucketError>
+    where
+        F: Future<Output = object_store::Result<T>>,
+    {
+        let response = self.client.retry.run(|| request().map_err(self.failure(key))).await;
+        if response.is_err() {
+            self.check_mount().await?;
+        }
+        response
+    }
+
     async fn put_payload(&self, key: &str, payload: PutPayload) -> Result<(), BucketError> {
         self.prepare_directory().await?;
-        let written = self.store.put(&self.path(key)?, payload).await;
+        let written = self.client.store.put(&self.path(key)?, payload).await;
         written.map(drop).map_err(self.failure(key))
     }
 
     /// Creates the directory of a `file://` URL, which the library would make readable for everyone.
     async fn prepare_directory(&self) -> Result<(), BucketError> {
-        if !self.url.is_local() {
+        let Some(mount) = self.client.mount.clone() else {
             return Ok(());
+        };
+        let path = self.url.local_path();
+        self.run_locally(move || mount.run().and_then(|()| client::create_private_directory(&path)))
+            .await
+    }
+
+    async fn check_mount(&self) -> Result<(), BucketError> {
+        match self.client.mount.clone() {
+            Some(mount) => self.run_locally(move || mount.run()).await,
+            None => Ok(()),
         }
-        let path = std::path::PathBuf::from(format!("/{}", self.url.path));
-        let created = tokio::task::spawn_blocking(move || client::create_private_directory(&path)).await;
-        created.unwrap_or_else(|error| Err(error.into())).map_err(|error| {
+    }
+
+    /// Runs blocking work on the directory of a `file://` URL.
+    async fn run_locally(
+        &self,
+        work: impl FnOnce() -> std::io::Result<()> + Send + 'static,
+    ) -> Result<(), BucketError> {
+        let finished = tokio::task::spawn_blocking(work).await;
+        finished.unwrap_or_else(|error| Err(error.into())).map_err(|error| {
             let kind = match error.kind() {
                 std::io::ErrorKind::PermissionDenied => BucketErrorKind::Denied,
                 _ => BucketErrorKind::Other,
@@ -159,7 +320,7 @@ impl Bucket {
     }
 
     fn failure<'b>(&'b self, key: &'b str) -> impl Fn(object_store::Error) -> BucketError + 'b {
-        move |error| BucketError::of_request(self.url_of(key), &error)
+        move |error| BucketError::of_request(self.url_of(key), &error, &self.client.secrets)
     }
 }
 

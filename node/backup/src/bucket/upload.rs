@@ -1,8 +1,10 @@
 //! Uploads a large object with bounded memory.
 
+use archive::encryption::Encryptor;
 use bytes::Bytes;
-use object_store::{MultipartUpload, ObjectStoreExt, PutPayload};
+use object_store::PutPayload;
 
+use super::multipart::Multipart;
 use super::{Bucket, BucketError};
 
 /// The size of each part except the last. Some servers require equal parts, and S3 accepts 10,000 of them.
@@ -13,15 +15,20 @@ const PART_BYTES: usize = 16 << 20;
 pub struct Upload {
     bucket: Bucket,
     key: String,
+    encryptor: Encryptor,
+    /// The number of bytes after encryption.
+    size: u64,
     buffer: Vec<Bytes>,
     buffered: usize,
     /// `None` while the object fits into one request.
-    multipart: Option<Box<dyn MultipartUpload>>,
+    multipart: Option<Multipart>,
 }
 
 impl Upload {
     pub(super) fn new(bucket: Bucket, key: &str) -> Upload {
         Upload {
+            encryptor: Encryptor::new(&bucket.recipients),
+            size: 0,
             bucket,
             key: key.to_owned(),
             buffer: Vec::new(),
@@ -31,7 +38,13 @@ impl Upload {
     }
 
     /// Appends bytes, and sends each part that they complete.
-    pub async fn write(&mut self, mut bytes: Bytes) -> Result<(), BucketError> {
+    pub async fn write(&mut self, bytes: Bytes) -> Result<(), BucketError> {
+        let stored = self.encryptor.update(bytes);
+        self.append(stored).await
+    }
+
+    async fn append(&mut self, mut bytes: Bytes) -> Result<(), BucketError> {
+        self.size += bytes.len() as u64;
         while !bytes.is_empty() {
             if self.buffered == PART_BYTES {
                 let sent = self.send_part().await;
@@ -44,18 +57,19 @@ impl Upload {
         Ok(())
     }
 
-    /// Sends the rest, and makes the object visible.
-    pub async fn finish(mut self) -> Result<(), BucketError> {
+    /// Sends the rest, and makes the object visible. Returns its stored size.
+    pub async fn finish(mut self) -> Result<u64, BucketError> {
+        let end = std::mem::take(&mut self.encryptor).finish();
+        self.append(end).await?;
         if self.multipart.is_none() {
             let payload = self.take_buffer();
-            return self.bucket.put_payload(&self.key, payload).await;
+            return self.bucket.put_payload(&self.key, payload).await.map(|()| self.size);
         }
         let mut sent = self.send_part().await;
         if let (Ok(()), Some(multipart)) = (&sent, &mut self.multipart) {
-            let completed = multipart.complete().await;
-            sent = completed.map(drop).map_err(self.bucket.failure(&self.key));
+            sent = multipart.complete(&self.bucket, &self.key).await;
         }
-        self.abort_on_error(sent).await
+        self.abort_on_error(sent).await.map(|()| self.size)
     }
 
     /// Removes the parts that were sent.
@@ -73,11 +87,7 @@ impl Upload {
         let (bucket, key) = (&self.bucket, self.key.as_str());
         let multipart = match self.multipart.take() {
             Some(multipart) => multipart,
-            None => {
-                bucket.prepare_directory().await?;
-                let path = bucket.path(key)?;
-                bucket.store.put_multipart(&path).await.map_err(bucket.failure(key))?
-            }
+            None => Multipart::start(bucket, key).await?,
         };
         let sent = self.multipart.insert(multipart).put_part(payload).await;
         sent.map_err(bucket.failure(key))
@@ -91,9 +101,9 @@ impl Upload {
     }
 
     async fn remove_parts(&mut self) {
-        if let Some(mut multipart) = self.multipart.take() {
-            // If this fails too, the parts stay invisible until a lifecycle rule of the bucket removes them.
-            let _ = multipart.abort().await;
+        if let Some(multipart) = self.multipart.take() {
+            // If this fails too, the parts stay invisible until `remove_partial_uploads` removes them.
+            let _ = multipart.abort(&self.bucket, &self.key).await;
         }
     }
 }

@@ -64,6 +64,11 @@ impl BucketUrl {
         self.provider == Provider::File
     }
 
+    /// Returns the directory of a `file://` URL.
+    pub(super) fn local_path(&self) -> std::path::PathBuf {
+        format!("/{}", self.path).into()
+    }
+
     /// Returns the URL without the region, so that a key can be appended.
     #[must_use]
     pub fn location(&self) -> String {

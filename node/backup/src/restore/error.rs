@@ -28,6 +28,14 @@ pub enum RestoreError {
         /// What is wrong with it.
         cause: FormatError,
     },
+    /// The private key of an object is missing.
+    #[error("cannot decrypt {url}: {cause}")]
+    Decrypt {
+        /// The object.
+        url: String,
+        /// Which key is needed.
+        cause: archive::encryption::DecryptError,
+    },
     /// The history has no base.
     #[error("its archive has no base snapshot yet; `synod status` shows whether the upload is failing")]
     NoBase,
@@ -65,6 +73,31 @@ pub enum RestoreError {
         before: Window,
         /// The base after the gap.
         after: Option<Point>,
+    },
+    /// The archive has no times for the changes around the target.
+    #[error(
+        "the archive does not know when the changes between {} and {} were made, because a node restarted or lagged \
+         before it uploaded them, or its clock jumped. Choose a time outside this period, or use --revision",
+        describe(*.before),
+        describe(*.after)
+    )]
+    Undated {
+        /// The last point before the target.
+        before: Point,
+        /// The next point.
+        after: Point,
+    },
+    /// The times in the archive run backwards around the target.
+    #[error(
+        "the time is ambiguous, because a node's clock was wrong: the archive has {}, and then {}. Use --revision",
+        describe(*.earlier),
+        describe(*.later)
+    )]
+    AmbiguousTime {
+        /// A point.
+        earlier: Point,
+        /// A later point with an earlier time.
+        later: Point,
     },
     /// The keyspace never had the target revision, because it was imported with a later one.
     #[error(

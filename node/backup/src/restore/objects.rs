@@ -1,6 +1,10 @@
-//! Downloads and verifies objects.
+//! Downloads, decrypts and verifies objects.
 
+use std::io::{self, Read};
+
+use archive::encryption::{DecryptError, decrypt, is_encrypted};
 use archive::{DecodeError, Decoder};
+use bytes::{Buf, Bytes};
 use futures_util::{StreamExt, stream};
 use storage::snapshot::{SnapshotError, SnapshotHeader};
 use storage::tables::TablesError;
@@ -13,6 +17,7 @@ use crate::{
 
 /// The number of segments that are downloaded ahead of the replay.
 const PARALLEL_SEGMENTS: usize = 16;
+const READ_BUFFER_BYTES: u64 = 4 << 20;
 
 impl ArchiveReader {
     /// Reads the descriptor of a history.
@@ -58,9 +63,19 @@ impl ArchiveReader {
                 .then_some(())
                 .ok_or(SnapshotError::from(TablesError::Unwanted))
         };
-        let (mut ranges, mut decoder) = (Box::pin(self.bucket.download(&key, base.bytes)), Decoder::default());
-        while let Some(range) = self.block_on(ranges.next()) {
-            let range = range.map_err(unreadable(&url))?;
+        let mut ranges = Box::pin(self.bucket.download(&key, base.bytes));
+        let stored = RangeReader {
+            ranges: std::iter::from_fn(|| self.block_on(ranges.next())).fuse(),
+            current: Bytes::new(),
+        };
+        let mut plaintext = decrypt(stored, self.bucket.identities()).map_err(undecryptable(&url))?;
+        let (mut decoder, mut range) = (Decoder::default(), Vec::new());
+        loop {
+            range.clear();
+            let read = plaintext.by_ref().take(READ_BUFFER_BYTES).read_to_end(&mut range);
+            if read.map_err(DecryptError::from).map_err(undecryptable(&url))? == 0 {
+                break;
+            }
             let fed = decoder.feed(&range, &mut chunk, &mut |_, _| Ok(()));
             // A foreign header comes first, because it may be the reason why `take` has stopped.
             if let Some(header) = decoder.header() {
@@ -72,10 +87,38 @@ impl ArchiveReader {
     }
 }
 
+/// Reads the ranges of a download. Its errors wrap a [`BucketError`].
+struct RangeReader<I> {
+    ranges: I,
+    current: Bytes,
+}
+
+impl<I: Iterator<Item = Result<Bytes, BucketError>>> Read for RangeReader<I> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.current.is_empty() {
+            self.current = self
+                .ranges
+                .next()
+                .transpose()
+                .map_err(io::Error::other)?
+                .unwrap_or_default();
+        }
+        (&mut self.current).reader().read(buffer)
+    }
+}
+
 async fn read_segment(history: History, name: SegmentName) -> Result<Segment, RestoreError> {
     let key = history.segment_key(name);
     let url = history.bucket().url_of(&key);
-    let bytes = history.bucket().get(&key).await.map_err(unreadable(&url))?;
+    let mut bytes = history.bucket().get(&key).await.map_err(unreadable(&url))?;
+    if is_encrypted(&bytes) {
+        let mut plaintext = Vec::with_capacity(bytes.len());
+        let reader = decrypt(bytes.reader(), history.bucket().identities());
+        reader
+            .and_then(|mut reader| Ok(reader.read_to_end(&mut plaintext)?))
+            .map_err(undecryptable(&url))?;
+        bytes = plaintext.into();
+    }
     Segment::decode(history.id(), name, &bytes).map_err(invalid(&url))
 }
 
@@ -96,6 +139,23 @@ fn unreadable(url: &str) -> impl Fn(BucketError) -> RestoreError {
     move |error| match error.kind {
         BucketErrorKind::NotFound => RestoreError::MissingObject { url: url.to_owned() },
         _ => error.into(),
+    }
+}
+
+fn undecryptable(url: &str) -> impl Fn(DecryptError) -> RestoreError {
+    move |cause| {
+        if let DecryptError::Io(error) = &cause
+            && let Some(error) = error.get_ref().and_then(|inner| inner.downcast_ref::<BucketError>())
+        {
+            return unreadable(url)(error.clone());
+        }
+        match cause {
+            DecryptError::Damaged => invalid(url)(FormatError::Damaged(cause.to_string())),
+            cause => RestoreError::Decrypt {
+                url: url.to_owned(),
+                cause,
+            },
+        }
     }
 }
 

@@ -141,6 +141,7 @@ fn open_with(url: &str, port: u16, variables: &[(&str, &str)]) -> ArchiveReader 
         region: None,
         max_retries: Some(2),
         variables: Some(variables.collect()),
+        ..BucketOptions::default()
     };
     ArchiveReader::new(Bucket::open(&url.parse().unwrap(), &options).unwrap()).unwrap()
 }
@@ -207,6 +208,13 @@ fn a_real_s3_server_stores_archives_and_its_failures_are_told_apart() {
     throttled_requests_are_retried_a_few_times(port);
     a_listing_has_more_than_one_page(port);
     a_large_object_appears_only_when_it_is_complete(port);
+    let reader = open("s3://backups/partial", port, SECRET_KEY);
+    reader.block_on(super::stores::assert_only_abandoned_uploads_are_removed(
+        reader.bucket(),
+    ));
+    for is_new in [true, false] {
+        assert_eq!(reader.block_on(reader.bucket().create("once", "v".into())), Ok(is_new));
+    }
     drop(server);
     assert_fails(&open("s3://backups", port, SECRET_KEY), BucketErrorKind::Unreachable);
 }
@@ -275,7 +283,7 @@ fn a_listing_has_more_than_one_page(port: u16) {
     };
     let puts = (1..=1_050).map(|slot| history.put_segment(name(slot), Bytes::new()));
     reader
-        .block_on(stream::iter(puts).buffer_unordered(8).try_collect::<()>())
+        .block_on(stream::iter(puts).buffer_unordered(8).try_collect::<Vec<_>>())
         .unwrap();
     for after in [0, 20, 1_049, 1_050] {
         let listed = reader.block_on(history.segments_after(Slot(after))).unwrap();

@@ -137,7 +137,14 @@ fn upload(reader: &ArchiveReader, path: &Path) -> Result<()> {
         reader.block_on(upload.write(bytes.into()))?;
     }
     bar.finish_and_clear();
-    Ok(reader.block_on(upload.finish())?)
+    reader.block_on(upload.finish())?;
+    // A killed run has left parts under the same name, or under an earlier one of a directory of backups.
+    let saved = file_name(path)?.to_owned();
+    let is_abandoned = move |name: &str| name == saved || BackupDirectory::is_older(name, &saved);
+    if let Err(error) = reader.block_on(reader.bucket().remove_partial_uploads("", is_abandoned)) {
+        eprintln!("warning: cannot look for and remove incomplete uploads: {error}");
+    }
+    Ok(())
 }
 
 fn file_name(path: &Path) -> Result<&str> {

@@ -14,18 +14,21 @@ use client::survey::placement::{describe_regions, regions_of};
 use serde_json::json;
 use server::http::BACKUP_PATH;
 use settings::keyspace::{DEFAULT, check_name};
+use settings::recipients::Recipients;
 use status::KeyspaceStatus;
 use time::OffsetDateTime;
 
 use super::{bucket, format_summary, progress_bar};
 use crate::PrintFormat;
 use crate::backup::BucketFlags;
+use crate::encryption::RecipientFlags;
 
 /// Timeout for the next bytes from an admin port. It is longer than the node's own timeout.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("named").args(["keyspace", "all_keyspaces"]).conflicts_with("user"))]
+#[command(mut_arg("identity", |unused| unused.hide(true).env(None::<&str>)))]
 pub(super) struct SaveArgs {
     /// The file or URL to write; must not exist
     #[arg(required_unless_present = "into", conflicts_with = "all_keyspaces")]
@@ -59,6 +62,8 @@ pub(super) struct SaveArgs {
     login: LoginOptions,
     #[command(flatten)]
     bucket: BucketFlags,
+    #[command(flatten)]
+    recipients: RecipientFlags,
 }
 
 /// A function that downloads a backup into the given file.
@@ -68,12 +73,13 @@ impl SaveArgs {
     /// Saves the backups, and returns the summary to print.
     pub(super) fn run(&self) -> Result<String> {
         self.trust.install();
+        let recipients = &self.recipients.load()?;
         let fetch = |file: &Path| match &self.keyspace {
-            Some(name) => self.save_via_admin_port(name, file),
-            None => self.save_via_client_port(file),
+            Some(name) => self.save_via_admin_port(name, file, recipients),
+            None => self.save_via_client_port(file, recipients),
         };
         let facts = match (&self.into, &self.file) {
-            (Some(dir), _) if self.all_keyspaces => return self.save_all(dir),
+            (Some(dir), _) if self.all_keyspaces => return self.save_all(dir, recipients),
             (Some(dir), _) => self.add_to(dir, &fetch)?.1,
             (None, Some(file)) => match bucket::parse_url(file)? {
                 Some(url) => bucket::save(&url, &self.bucket, &fetch)?,
@@ -101,7 +107,7 @@ impl SaveArgs {
         Ok((file, facts))
     }
 
-    fn save_via_client_port(&self, file: &Path) -> Result<BackupSummary> {
+    fn save_via_client_port(&self, file: &Path, recipients: &Recipients) -> Result<BackupSummary> {
         self.login.install()?;
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
@@ -114,7 +120,7 @@ impl SaveArgs {
                 bar.set_length(expected);
                 bar.set_position(there);
             };
-            let saved = runtime.block_on(archive::save(endpoint, file, &mut progress));
+            let saved = runtime.block_on(archive::save(endpoint, file, recipients, &mut progress));
             bar.finish_and_clear();
             Ok(saved?)
         })
@@ -135,7 +141,7 @@ impl SaveArgs {
 
     /// Saves a keyspace through the admin port. The backup is linearizable if any node can reach a quorum. Otherwise it
     /// is the local state of the first node that can serve the keyspace.
-    fn save_via_admin_port(&self, name: &str, file: &Path) -> Result<BackupSummary> {
+    fn save_via_admin_port(&self, name: &str, file: &Path, recipients: &Recipients) -> Result<BackupSummary> {
         if name != DEFAULT {
             check_name(name)?;
         }
@@ -144,7 +150,7 @@ impl SaveArgs {
         let endpoints = endpoints.collect::<Result<Vec<_>, _>>()?;
         let fetch = |page: &str| {
             try_endpoints(&endpoints, |endpoint| {
-                archive::save_from(file, |take| {
+                archive::save_encrypted_from(file, recipients, |take| {
                     download(endpoint, page, &self.operator, READ_TIMEOUT, take)
                 })
             })
@@ -159,7 +165,7 @@ impl SaveArgs {
     }
 
     /// Saves as many keyspaces as possible, and fails if any could not be saved.
-    fn save_all(&self, dir: &Path) -> Result<String> {
+    fn save_all(&self, dir: &Path, recipients: &Recipients) -> Result<String> {
         let is_local = bucket::parse_url(dir)?.is_none();
         if is_local {
             BackupDirectory::open(dir)?;
@@ -173,7 +179,7 @@ impl SaveArgs {
                 Ok(())
             };
             let made = made.with_context(|| own.display().to_string());
-            match made.and_then(|()| self.add_to(&own, &|file| self.save_via_admin_port(name, file))) {
+            match made.and_then(|()| self.add_to(&own, &|file| self.save_via_admin_port(name, file, recipients))) {
                 Ok((file, facts)) => saved.push((name.to_owned(), file, facts)),
                 Err(reason) => {
                     eprintln!("{name} is NOT saved: {reason:#}");

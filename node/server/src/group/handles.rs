@@ -118,6 +118,7 @@ fn initial_backup_status(settings: &Settings) -> Option<BackupStatus> {
             url,
             endpoint: backup.endpoint.clone(),
             region: backup.region.clone(),
+            recipients: backup.recipients.iter().flat_map(|keys| keys.key_ids()).collect(),
             ..BackupStatus::default()
         },
     })

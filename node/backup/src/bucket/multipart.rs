@@ -1,0 +1,141 @@
+//! Multipart uploads, and the removal of those that a killed process has left behind.
+//!
+//! Listings hide incomplete uploads. In a directory, each is a file `NAME#NUMBER`. In a bucket, the object
+//! `NAME.upload` holds the ID with which another process can abort it.
+
+use std::io::ErrorKind;
+use std::sync::Arc;
+
+use object_store::multipart::{MultipartStore, PartId};
+use object_store::path::Path;
+use object_store::{MultipartUpload, ObjectStoreExt, PutPayload};
+
+use super::{Bucket, BucketError, BucketErrorKind};
+
+const RECORD_SUFFIX: &str = ".upload";
+
+/// An upload in several parts.
+pub(super) enum Multipart {
+    /// The store needs no ID to remove the parts.
+    Anonymous(Box<dyn MultipartUpload>),
+    /// The ID is recorded next to the object.
+    Recorded {
+        store: Arc<dyn MultipartStore>,
+        path: Path,
+        id: String,
+        parts: Vec<PartId>,
+    },
+}
+
+impl Multipart {
+    pub(super) async fn start(bucket: &Bucket, key: &str) -> Result<Multipart, BucketError> {
+        bucket.prepare_directory().await?;
+        let path = bucket.path(key)?;
+        let Some(store) = bucket.client.multipart.clone() else {
+            let started = bucket.client.store.put_multipart(&path).await;
+            return started.map(Multipart::Anonymous).map_err(bucket.failure(key));
+        };
+        let id = store.create_multipart(&path).await.map_err(bucket.failure(key))?;
+        // A policy may allow only the object's own name, which must not prevent a backup.
+        let _ = bucket.put(&record_key(key), id.clone().into()).await;
+        Ok(Multipart::Recorded {
+            store,
+            path,
+            id,
+            parts: Vec::new(),
+        })
+    }
+
+    pub(super) async fn put_part(&mut self, payload: PutPayload) -> object_store::Result<()> {
+        match self {
+            Multipart::Anonymous(upload) => upload.put_part(payload).await,
+            Multipart::Recorded { store, path, id, parts } => {
+                let part = store.put_part(path, id, parts.len(), payload).await?;
+                parts.push(part);
+                Ok(())
+            }
+        }
+    }
+
+    pub(super) async fn complete(&mut self, bucket: &Bucket, key: &str) -> Result<(), BucketError> {
+        match self {
+            Multipart::Anonymous(upload) => upload.complete().await.map(drop).map_err(bucket.failure(key)),
+            Multipart::Recorded { store, path, id, parts } => {
+                let completed = store.complete_multipart(path, id, std::mem::take(parts)).await;
+                completed.map_err(bucket.failure(key))?;
+                // The object is complete even if the bucket refuses deletions.
+                let _ = bucket.delete(&record_key(key)).await;
+                Ok(())
+            }
+        }
+    }
+
+    pub(super) async fn abort(self, bucket: &Bucket, key: &str) -> Result<(), BucketError> {
+        match self {
+            Multipart::Anonymous(mut upload) => upload.abort().await.map_err(bucket.failure(key)),
+            Multipart::Recorded { store, path, id, .. } => {
+                match store.abort_multipart(&path, &id).await.map_err(bucket.failure(key)) {
+                    Err(error) if error.kind != BucketErrorKind::NotFound => Err(error),
+                    _ => bucket.delete(&record_key(key)).await,
+                }
+            }
+        }
+    }
+}
+
+fn record_key(key: &str) -> String {
+    format!("{key}{RECORD_SUFFIX}")
+}
+
+impl Bucket {
+    /// Removes the incomplete uploads in `directory` for whose object names `is_abandoned` returns `true`. If one is
+    /// still in progress, it fails.
+    pub async fn remove_partial_uploads(
+        &self,
+        directory: &str,
+        is_abandoned: impl Fn(&str) -> bool + Send + 'static,
+    ) -> Result<(), BucketError> {
+        if self.client.mount.is_some() {
+            let path = self.url.local_path().join(directory);
+            return self
+                .run_locally(move || remove_partial_files(&path, is_abandoned))
+                .await;
+        }
+        let Some(store) = &self.client.multipart else {
+            return Ok(());
+        };
+        let parse = |name: &str| name.strip_suffix(RECORD_SUFFIX).map(str::to_owned);
+        let mut records = self.list(directory, "", parse).await?;
+        records.retain(move |record| is_abandoned(&record.name));
+        // The newest comes first, because a bucket that refuses deletions keeps the records of all earlier uploads.
+        for record in records.iter().rev() {
+            let key = format!("{directory}/{}", record.name);
+            let key = key.trim_start_matches('/');
+            let id = String::from_utf8_lossy(&self.get(&record_key(key)).await?).into_owned();
+            // Without an ID, the request would be one that deletes the object.
+            if !id.is_empty() {
+                let (store, path, parts) = (store.clone(), self.path(key)?, Vec::new());
+                Multipart::Recorded { store, path, id, parts }.abort(self, key).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn remove_partial_files(directory: &std::path::Path, is_abandoned: impl Fn(&str) -> bool) -> std::io::Result<()> {
+    let entries = match std::fs::read_dir(directory) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        entries => entries?,
+    };
+    for entry in entries {
+        let path = entry?.path();
+        let parts = path.file_name().and_then(|name| name.to_str()?.rsplit_once('#'));
+        if parts.is_some_and(|(name, number)| number.parse::<u64>().is_ok() && is_abandoned(name))
+            && let Err(error) = std::fs::remove_file(&path)
+            && error.kind() != ErrorKind::NotFound
+        {
+            return Err(error);
+        }
+    }
+    Ok(())
+}

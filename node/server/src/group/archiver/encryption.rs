@@ -1,0 +1,40 @@
+//! Compares `backup.recipients` with the keys to which an archive is encrypted.
+
+use backup::{History, Timeline};
+use settings::keyspace::DEFAULT;
+
+use super::destination::{Destination, with_timeout};
+use super::error::ArchiverError;
+
+/// Returns whether a new base is needed so that each of this node's recipients can restore the newest state.
+///
+/// # Errors
+/// If the archive is encrypted and this node lacks the setting, which is more likely an omission than a decision.
+pub(super) async fn have_recipients_changed(
+    destination: &Destination,
+    history: &History,
+    recent: &Timeline,
+) -> Result<bool, ArchiverError> {
+    let mut found = with_timeout(0, history.newest_recipients(recent)).await?;
+    if let Some(recipients) = &destination.settings.recipients {
+        let wanted = (!recipients.is_empty()).then(|| recipients.key_ids());
+        return Ok(found.iter().any(|ids| *ids != wanted));
+    }
+    if found.is_empty() && history.id().keyspace != DEFAULT && !destination.is_own() {
+        found = recipients_of_default(history).await?;
+    }
+    if found.iter().any(Option::is_some) {
+        return Err(ArchiverError::RecipientsMissing);
+    }
+    Ok(false)
+}
+
+/// A new keyspace has no objects yet, so the newest base of `default` shows whether the cluster encrypts.
+async fn recipients_of_default(own: &History) -> Result<Vec<Option<Vec<String>>>, ArchiverError> {
+    let histories = History::list_cluster(own.bucket(), &own.id().cluster, own.id().cluster_id).await?;
+    let Some(default) = histories.iter().find(|history| history.id().keyspace == DEFAULT) else {
+        return Ok(Vec::new());
+    };
+    let bases = Timeline::new(default.bases().await?, Vec::new());
+    with_timeout(0, default.newest_recipients(&bases)).await
+}
