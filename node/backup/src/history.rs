@@ -4,7 +4,8 @@ use bytes::Bytes;
 use paxos::Slot;
 
 use crate::{
-    Bucket, BucketError, BucketErrorKind, Descriptor, HistoryId, Point, SegmentName, StoredObject, Timeline, Upload,
+    Bucket, BucketError, BucketErrorKind, Descriptor, HistoryId, Import, Point, SegmentName, StoredObject, Timeline,
+    Upload,
 };
 
 /// The directory of one keyspace in an archive.
@@ -87,9 +88,9 @@ impl History {
         }
     }
 
-    /// Writes a segment.
-    pub async fn put_segment(&self, name: SegmentName, bytes: Bytes) -> Result<(), BucketError> {
-        self.bucket.put(&self.segment_key(name), bytes).await
+    /// Writes a segment, and returns its stored size.
+    pub async fn put_segment(&self, name: SegmentName, bytes: Bytes) -> Result<u64, BucketError> {
+        self.bucket.put_encrypted(&self.segment_key(name), bytes).await
     }
 
     /// Begins to write a base, which is a backup file of the state at `point`.
@@ -98,12 +99,31 @@ impl History {
         self.bucket.upload(&self.base_key(point))
     }
 
+    /// Records a stage of an import.
+    pub async fn put_import(&self, import: Import) -> Result<(), BucketError> {
+        if let Some(name) = import.marker_name() {
+            self.bucket
+                .create(&format!("{}/bases/{name}", self.id), Bytes::new())
+                .await?;
+        }
+        Ok(())
+    }
+
     /// Lists the bases, oldest first.
     pub async fn bases(&self) -> Result<Vec<StoredObject<Point>>, BucketError> {
-        let directory = format!("{}/bases", self.id);
-        let mut bases = self.bucket.list(&directory, "", Point::parse_base_name).await?;
-        bases.sort_by_key(|base| base.name);
-        Ok(bases)
+        Ok(self.timeline_without_segments().await?.bases)
+    }
+
+    async fn timeline_without_segments(&self) -> Result<Timeline, BucketError> {
+        let parse = |name: &str| Some((Point::parse_base_name(name), Import::parse_marker_name(name)));
+        let mut timeline = Timeline::default();
+        for object in self.bucket.list(&format!("{}/bases", self.id), "", parse).await? {
+            let ((base, import), bytes) = (object.name, object.bytes);
+            timeline.bases.extend(base.map(|name| StoredObject { name, bytes }));
+            timeline.import = timeline.import.max(import.unwrap_or_default());
+        }
+        timeline.bases.sort_by_key(|base| base.name);
+        Ok(timeline)
     }
 
     /// Lists the segments that end after `slot`, ordered by their first slots.
@@ -116,14 +136,16 @@ impl History {
 
     /// Lists all bases and segments.
     pub async fn timeline(&self) -> Result<Timeline, BucketError> {
-        let bases = self.bases().await?;
-        Ok(Timeline::new(bases, self.segments_after(Slot::ZERO).await?))
+        let mut timeline = self.timeline_without_segments().await?;
+        timeline.segments = self.segments_after(Slot::ZERO).await?;
+        Ok(timeline)
     }
 
     /// Lists all bases, but only the segments after the newest base. Only the end of the last window is meaningful.
     pub async fn recent_timeline(&self) -> Result<Timeline, BucketError> {
-        let bases = self.bases().await?;
-        let newest = bases.last().map_or(Slot::ZERO, |base| base.name.slot);
-        Ok(Timeline::new(bases, self.segments_after(newest).await?))
+        let mut timeline = self.timeline_without_segments().await?;
+        let newest = timeline.bases.last().map_or(Slot::ZERO, |base| base.name.slot);
+        timeline.segments = self.segments_after(newest).await?;
+        Ok(timeline)
     }
 }

@@ -16,17 +16,19 @@
 mod bucket;
 mod format;
 mod history;
+mod recipients;
 mod restore;
 #[cfg(test)]
 mod tests;
 mod timeline;
 mod timestamp;
 
-pub use bucket::{Bucket, BucketError, BucketErrorKind, BucketOptions, BucketUrl, Upload, UrlError};
+pub use bucket::{Bucket, BucketError, BucketErrorKind, BucketOptions, BucketUrl, OutagePolicy, Upload, UrlError};
 pub use format::{Descriptor, FORMAT, FormatError, HistoryId, Mark, Point, Segment, SegmentBuilder, SegmentName};
 pub use history::History;
 pub use restore::{
-    ArchiveReader, ArchivedSettings, Progress, RestoreError, RestoredKeyspace, Target, Verification, private_directory,
+    ArchiveReader, ArchivedSettings, Comparison, Progress, RestoreError, RestoredKeyspace, StateHash, Target,
+    Verification, private_directory,
 };
-pub use timeline::{StoredObject, Timeline, Window};
+pub use timeline::{Import, StoredObject, Timeline, Window};
 pub use timestamp::{TimeError, Timestamp};

@@ -20,12 +20,26 @@ pub struct Timeline {
     pub bases: Vec<StoredObject<Point>>,
     /// The segments, ordered by their first slots. Those of different uploaders may overlap.
     pub segments: Vec<StoredObject<SegmentName>>,
+    /// Whether the keyspace was filled by a restore or migration.
+    pub import: Import,
+}
+
+/// A restore or migration into a keyspace. Its entries are archived, but the states before its end are incomplete.
+#[derive(Copy, Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Import {
+    /// The archive records none.
+    #[default]
+    None,
+    /// It has begun.
+    Unfinished,
+    /// It had finished by this point.
+    Finished(Point),
 }
 
 /// A part of a history in which every state can be restored.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub struct Window {
-    /// The oldest base.
+    /// The oldest base, or the end of an import.
     pub from: Point,
     /// The newest mark or base.
     pub to: Point,
@@ -39,12 +53,30 @@ impl Timeline {
     pub fn new(mut bases: Vec<StoredObject<Point>>, mut segments: Vec<StoredObject<SegmentName>>) -> Timeline {
         bases.sort_by_key(|base| base.name);
         segments.sort_by_key(|segment| segment.name);
-        Timeline { bases, segments }
+        Timeline {
+            bases,
+            segments,
+            import: Import::None,
+        }
     }
 
     /// Returns the windows, oldest first. Between two windows is a gap, in which entries are missing.
     #[must_use]
     pub fn windows(&self) -> Vec<Window> {
+        let usable = |window: Window| match self.import {
+            Import::None => Some(window),
+            Import::Finished(end) if end.slot <= window.to.slot => Some(Window {
+                from: window.from.max(end).min(window.to),
+                ..window
+            }),
+            Import::Unfinished | Import::Finished(_) => None,
+        };
+        self.archived_ranges().into_iter().filter_map(usable).collect()
+    }
+
+    /// Like [`Timeline::windows`], including the states during an import.
+    #[must_use]
+    pub fn archived_ranges(&self) -> Vec<Window> {
         let mut windows: Vec<Window> = Vec::new();
         let mut segments = self.segments.iter().map(|segment| segment.name).peekable();
         for base in self.bases.iter().map(|base| base.name) {
@@ -67,7 +99,7 @@ impl Timeline {
     /// or a newer base arrive.
     #[must_use]
     pub fn first_detached(&self) -> Option<SegmentName> {
-        let end = self.windows().last().map(|window| window.last_slot);
+        let end = self.archived_ranges().last().map(|window| window.last_slot);
         let mut names = self.segments.iter().map(|segment| segment.name);
         names.find(|name| end.is_none_or(|end| name.last > end))
     }

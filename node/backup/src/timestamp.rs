@@ -3,9 +3,24 @@
 use std::fmt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use chrono::{DateTime, Datelike, NaiveDateTime};
 use serde::{Serialize, Serializer};
 use thiserror::Error;
-use time::{Date, Month, OffsetDateTime};
+
+/// The forms of a date and time that are followed by a zone. Each comes before the forms that are its prefixes.
+const LOCAL_FORMATS: [&str; 6] = [
+    "%Y-%m-%dt%H:%M:%S%.f",
+    "%Y-%m-%d %H:%M:%S%.f",
+    "%Y-%m-%dt%H:%M",
+    "%Y-%m-%d %H:%M",
+    "%Y%m%dt%H%M%S%.f",
+    "%a, %d %b %Y %H:%M:%S",
+];
+
+/// The output of `date -u`.
+const DATE_COMMAND_FORMAT: &str = "%a %b %e %H:%M:%S utc %Y";
+
+const COMPACT_FORMAT: &str = "%Y%m%dT%H%M%S%.3fZ";
 
 /// Milliseconds since 1970 in UTC.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -18,7 +33,9 @@ pub enum TimeError {
     #[error("'{0}' is ambiguous, because it has no time zone: write '{0}Z' for UTC, or add an offset such as +01:00")]
     NoZone(String),
     /// The text has no known form, or names a day or time that does not exist.
-    #[error("'{0}' is not a time such as '2026-12-26 10:15:00Z', '2026-12-26T11:15+01:00' or '10 minutes ago'")]
+    #[error(
+        "'{0}' is not a time such as '2026-12-26 10:15:00Z', '2026-12-26T11:15+01:00', '@1798280100' or '10 minutes ago'"
+    )]
     Invalid(String),
 }
 
@@ -41,23 +58,24 @@ impl Timestamp {
         Duration::from_millis(self.0.saturating_sub(earlier.0).max(0).unsigned_abs())
     }
 
-    /// Parses a date and time with a zone (`Z`, `UTC` or an offset), or a time before `now`, such as `10 minutes ago`
-    /// or `1h30m ago`.
+    /// Parses a date and time with a zone (`Z`, `UTC` or an offset), the name of an object, a Unix time, or a time
+    /// before `now`, such as `10 minutes ago` or `1h30m ago`. Fractions of a millisecond are dropped.
     pub fn parse(text: &str, now: Timestamp) -> Result<Timestamp, TimeError> {
         let (text, invalid) = (text.trim(), || TimeError::Invalid(text.to_owned()));
         let lower = text.to_ascii_lowercase();
         if let Some(amount) = lower.strip_suffix("ago") {
             return parse_duration(amount).map(|ago| now.minus(ago)).ok_or_else(invalid);
         }
-        let (date, rest) = lower.split_once(['t', ' ']).ok_or_else(invalid)?;
-        let rest = rest.trim_start();
-        let clock_end = rest.find(|c: char| !c.is_ascii_digit() && c != ':' && c != '.');
-        let (clock, zone) = rest.split_at(clock_end.unwrap_or(rest.len()));
-        let local = parse_date_and_clock(date, clock).ok_or_else(invalid)?;
+        if let Some(time) = parse_unix_time(&lower) {
+            return Ok(time);
+        }
+        let (local, zone) = parse_local_time(&lower).ok_or_else(invalid)?;
         if zone.is_empty() {
             return Err(TimeError::NoZone(text.to_owned()));
         }
-        Ok(Timestamp(local - parse_zone(zone.trim()).ok_or_else(invalid)?))
+        Ok(Timestamp(
+            local - parse_zone(strip_go_suffixes(&zone)).ok_or_else(invalid)?,
+        ))
     }
 
     /// Returns the form for the names of objects, such as `20261226T101500.000Z`.
@@ -67,9 +85,8 @@ impl Timestamp {
 
     /// Parses the result of [`Timestamp::compact`].
     pub(crate) fn from_compact(text: &str) -> Option<Timestamp> {
-        let date = [text.get(..4)?, text.get(4..6)?, text.get(6..8)?].join("-");
-        let clock = [text.get(9..11)?, text.get(11..13)?, text.get(13..19)?].join(":");
-        parse_date_and_clock(&date, &clock).map(Timestamp)
+        let time = NaiveDateTime::parse_from_str(text, COMPACT_FORMAT).ok()?;
+        Some(Timestamp(time.and_utc().timestamp_millis()))
     }
 }
 
@@ -83,20 +100,48 @@ fn parse_digits<N: std::str::FromStr>(text: &str, digits: usize) -> Option<N> {
     text.parse().ok().filter(|_| is_number)
 }
 
-/// Parses `2026-12-26` and `10:15`, `10:15:00` or `10:15:00.25` as a time in UTC.
-fn parse_date_and_clock(date: &str, clock: &str) -> Option<i64> {
-    let [year, month, day] = date.split('-').collect::<Vec<_>>().try_into().ok()?;
-    let month = Month::try_from(parse_digits::<u8>(month, 2)?).ok()?;
-    let date = Date::from_calendar_date(parse_digits(year, 4)?, month, parse_digits(day, 2)?).ok()?;
-    let (hour, minute, seconds) = match clock.split(':').collect::<Vec<_>>()[..] {
-        [hour, minute] => (hour, minute, "00"),
-        [hour, minute, seconds] => (hour, minute, seconds),
-        _ => return None,
+/// Parses seconds since 1970 with an optional fraction, or whole milli-, micro- or nanoseconds. Only ten digits of
+/// seconds are accepted, so that a revision or a date such as `20261226` is not taken for a time.
+fn parse_unix_time(text: &str) -> Option<Timestamp> {
+    let text = text.strip_prefix('@').unwrap_or(text);
+    let (seconds, fraction) = match text.split_once('.') {
+        Some(parts) => parts,
+        None if matches!(text.len(), 10 | 13 | 16 | 19) => text.split_at_checked(10)?,
+        None => return None,
     };
-    let (second, fraction) = seconds.split_once('.').unwrap_or((seconds, ""));
-    let millisecond: i64 = parse_digits(format!("{fraction}000").get(..3)?, 3)?;
-    let time = date.with_hms(hour.parse().ok()?, parse_digits(minute, 2)?, parse_digits(second, 2)?);
-    Some(time.ok()?.assume_utc().unix_timestamp() * 1000 + millisecond)
+    let nanoseconds: i64 = parse_digits(&format!("{fraction:0<9}"), 9)?;
+    Some(Timestamp(
+        parse_digits::<i64>(seconds, 10)? * 1000 + nanoseconds / 1_000_000,
+    ))
+}
+
+/// Parses a date and time in lower case as if it were in UTC, and also returns the text after it.
+fn parse_local_time(text: &str) -> Option<(i64, String)> {
+    let stem = [".snap", ".seg"]
+        .into_iter()
+        .find_map(|suffix| text.strip_suffix(suffix));
+    let mut text = stem.and_then(|stem| stem.rsplit('-').next()).unwrap_or(text).to_owned();
+    if text.starts_with(|c: char| c.is_ascii_digit()) {
+        // `date -Ins` writes a decimal comma.
+        text = text.replace(',', ".");
+    }
+    let parse = |format| NaiveDateTime::parse_and_remainder(&text, format).ok();
+    let (time, zone) = match NaiveDateTime::parse_from_str(&text, DATE_COMMAND_FORMAT) {
+        Ok(time) => (time, "utc"),
+        Err(_) => LOCAL_FORMATS.into_iter().find_map(parse)?,
+    };
+    // In `10-11-12`, any part could be the year.
+    let has_full_year = (1000..=9999).contains(&time.year());
+    has_full_year.then(|| (time.and_utc().timestamp_millis(), zone.trim().to_owned()))
+}
+
+/// Returns the offset in Go's `+0100 cet m=+0.25`, where the zone's name and a monotonic clock follow it.
+fn strip_go_suffixes(zone: &str) -> &str {
+    let zone = zone.split_once(" m=").map_or(zone, |(zone, _)| zone);
+    match zone.split(' ').collect::<Vec<_>>()[..] {
+        [offset, name] if offset.starts_with(['+', '-']) && offset.len() == 5 && name.len() >= 3 => offset,
+        _ => zone,
+    }
 }
 
 /// Parses `z`, `utc`, `+01`, `+0100`, `+01:00` or `utc+1` as milliseconds ahead of UTC.
@@ -147,11 +192,8 @@ impl From<SystemTime> for Timestamp {
 /// Writes RFC 3339, such as `2026-12-26T10:15:00.000Z`.
 impl fmt::Display for Timestamp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let time = OffsetDateTime::from_unix_timestamp(self.0.div_euclid(1000)).unwrap_or(OffsetDateTime::UNIX_EPOCH);
-        let (hour, minute, second) = time.to_hms();
-        let millisecond = self.0.rem_euclid(1000);
-        write!(f, "{:04}-{:02}-{:02}", time.year(), u8::from(time.month()), time.day())?;
-        write!(f, "T{hour:02}:{minute:02}:{second:02}.{millisecond:03}Z")
+        let time = DateTime::from_timestamp_millis(self.0).unwrap_or_default();
+        write!(f, "{}", time.format("%Y-%m-%dT%H:%M:%S%.3fZ"))
     }
 }
 
@@ -179,6 +221,21 @@ mod tests {
             "2026-12-26 15:45:00 +0530",
             "2026-12-26 2:15:00-08",
             "2026-12-26 12:15 UTC+2",
+            "20261226T101500Z",
+            "backup-20261226T101500Z.snap",
+            "s3://b/shop-c1/orders-1d/bases/00000000000000000001-2-20261226T101500.000Z.snap",
+            "00000000000000000004-00000000000000000001-00000000000000000004-5-20261226T101500.000Z.seg",
+            "Sat, 26 Dec 2026 11:15:00 +0100",
+            "Sat, 26 Dec 2026 10:15:00 GMT",
+            "Sat Dec 26 10:15:00 UTC 2026",
+            "2026-12-26T11:15:00,000999999+01:00",
+            "2026-12-26 10:15:00 +0000 UTC",
+            "2026-12-26 13:15:00 +0300 +03",
+            "2026-12-26 04:15:00.000000001 -0600 CST m=+0.000012345",
+            "1798280100",
+            "@1798280100",
+            "1798280100000",
+            "1798280100000999999",
             "90 minutes ago",
             "1h30m ago",
             "1 hour 30 min ago",
@@ -187,7 +244,15 @@ mod tests {
             assert_eq!(Timestamp::parse(text, now), Ok(TIME), "{text}");
         }
         let later = Timestamp(TIME.0 + 250);
-        assert_eq!(Timestamp::parse("2026-12-26 10:15:00.25Z", now), Ok(later));
+        for text in [
+            "2026-12-26 10:15:00.25Z",
+            "1798280100.25",
+            "1798280100250",
+            &later.to_string(),
+            &later.compact(),
+        ] {
+            assert_eq!(Timestamp::parse(text, now), Ok(later), "{text}");
+        }
         assert_eq!(later.to_string(), "2026-12-26T10:15:00.250Z");
         assert_eq!(Timestamp::from_compact("20261226T101500.250Z"), Some(later));
     }
@@ -202,6 +267,15 @@ mod tests {
             "10 ago",
             "10 months ago",
             "2026-12-26",
+            "4711",
+            "20261226",
+            "20261226101500",
+            "26-12-26 10:15Z",
+            "2026-12-26 10:15:61Z",
+            "2026-12-26 10:15 UTC +0100",
+            "2026-12-26 10:15 +0100 PM",
+            "Sat, 26 Dec 2026 10:15:00 CST",
+            "Sun, 26 Dec 2026 10:15:00 +0000",
             "2026-02-30 10:15Z",
             "2026-12-26 25:15Z",
             "2026-12-26 10:15 CET",

@@ -88,7 +88,8 @@ fn scaled(span: Duration, over: i128, under: i128) -> Duration {
 }
 
 /// Returns the time since boot, including time spent suspended.
-fn since_boot() -> Duration {
+#[must_use]
+pub fn since_boot() -> Duration {
     let time = clock_gettime(ClockId::Boottime);
     let seconds = u64::try_from(time.tv_sec).expect("the clock begins at 0 when the machine starts");
     Duration::new(seconds, u32::try_from(time.tv_nsec).expect("less than a second"))

@@ -6,13 +6,16 @@
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use paxos::Slot;
 use status::BackupStatus;
 use storage::machine::{AdoptedPlacement, ApplyProgress, PlacementBackup};
 use tokio::sync::watch;
+use tokio::time::Instant;
+
+use crate::steady_clock::{ClockReading, SteadyClock};
 
 /// The query with which a follower asks its leader for the archiver's report (K2). A leader of an older build, or one
 /// without continuous backup, does not respond.
@@ -32,8 +35,11 @@ pub struct ProgressSample {
     pub progress: ApplyProgress,
     /// The Unix time, which was read after `progress`.
     pub time: Duration,
-    /// Whether the entries since the previous sample may have been committed much earlier than `time`.
+    /// Whether the entries since the previous sample may have been committed much earlier than `time`, or the clock has
+    /// jumped.
     pub late: bool,
+    /// Whether a restore or migration into the keyspace was unfinished.
+    pub is_importing: bool,
 }
 
 /// The progress of one log's continuous backup.
@@ -46,6 +52,11 @@ pub struct BackupProgress {
 struct ProgressState {
     /// The last sample of each second, for the slots that are not archived yet.
     samples: VecDeque<ProgressSample>,
+    /// The slot of the newest sample that was dropped. An archive that ends before it lacks some times.
+    dropped: Slot,
+    clock: SteadyClock,
+    /// Whether the clock was in doubt at any time since the newest sample.
+    has_clock_jumped: bool,
     retained_after: Option<Slot>,
     /// `None` while the log is not archived.
     status: Option<BackupStatus>,
@@ -61,6 +72,9 @@ impl BackupProgress {
     pub fn new(status: Option<BackupStatus>) -> BackupProgress {
         let state = ProgressState {
             samples: VecDeque::new(),
+            dropped: Slot::ZERO,
+            clock: SteadyClock::default(),
+            has_clock_jumped: false,
             retained_after: status.is_some().then_some(Slot::ZERO),
             lagging_since: status.is_some().then(Instant::now),
             status,
@@ -97,18 +111,28 @@ impl BackupProgress {
         self.placement.subscribe()
     }
 
+    /// Returns the Unix time for samples and bases. It follows a jump of the wall clock only once that has lasted.
+    pub fn steady_time(&self, read_clocks: impl FnOnce() -> ClockReading) -> Duration {
+        let mut state = self.lock();
+        let (time, is_doubtful) = state.clock.read(read_clocks());
+        state.has_clock_jumped |= is_doubtful;
+        time
+    }
+
     /// Records a sample. It replaces an earlier one from the same second, or any earlier one while the log is not
     /// archived.
     pub fn record(&self, mut sample: ProgressSample) {
-        let mut state = self.lock();
-        let is_archived = state.status.is_some();
-        let samples = &mut state.samples;
-        if let Some(last) = samples.back() {
-            if last.progress.applied >= sample.progress.applied {
-                return;
-            }
-            if !is_archived || last.time.as_secs() == sample.time.as_secs() {
-                sample.late |= last.late;
+        let state = &mut *self.lock();
+        let (last, samples) = (state.samples.back().copied(), &mut state.samples);
+        if last.is_some_and(|last| last.progress.applied >= sample.progress.applied) {
+            return;
+        }
+        sample.late |= std::mem::take(&mut state.has_clock_jumped);
+        if let Some(last) = last {
+            if state.status.is_none() {
+                state.dropped = last.progress.applied;
+                samples.pop_back();
+            } else if (last.time.as_secs(), last.late) == (sample.time.as_secs(), sample.late) {
                 samples.pop_back();
             }
         }
@@ -132,31 +156,25 @@ impl BackupProgress {
     /// Returns the samples of the slots after `slot`, oldest first.
     #[must_use]
     pub fn samples_after(&self, slot: Slot) -> Vec<ProgressSample> {
-        let samples = &self.lock().samples;
-        let first = samples.partition_point(|sample| sample.progress.applied <= slot);
-        samples.range(first..).copied().collect()
+        let state = self.lock();
+        let first = state.samples.partition_point(|sample| sample.progress.applied <= slot);
+        let mut samples: Vec<_> = state.samples.range(first..).copied().collect();
+        if let Some(oldest) = samples.first_mut() {
+            oldest.late |= slot < state.dropped;
+        }
+        samples
     }
 
     /// Drops the samples up to `slot`, except the newest sample.
     pub fn drop_samples_up_to(&self, slot: Slot) {
-        let samples = &mut self.lock().samples;
-        let archived = samples.partition_point(|sample| sample.progress.applied <= slot);
-        samples.drain(..archived.min(samples.len().saturating_sub(1)));
-    }
-
-    /// Notes that the samples before the oldest one were dropped, although the next archive may need them.
-    pub fn mark_oldest_sample_late(&self) {
-        if let Some(oldest) = self.lock().samples.front_mut() {
-            oldest.late = true;
-        }
+        self.lock().drop_samples_up_to(slot);
     }
 
     /// Notes that the log is not archived: it has no status, and the journal keeps nothing for it.
     pub fn disable(&self) {
         let mut state = self.lock();
         (state.status, state.lagging_since, state.retained_after) = (None, None, None);
-        let outdated = state.samples.len().saturating_sub(1);
-        state.samples.drain(..outdated);
+        state.drop_samples_up_to(Slot(u64::MAX));
     }
 
     /// Asks the journal to keep the slots after `slot`, within its limits. `None` ends that.
@@ -220,6 +238,14 @@ impl BackupProgress {
 }
 
 impl ProgressState {
+    fn drop_samples_up_to(&mut self, slot: Slot) {
+        let archived = self.samples.partition_point(|sample| sample.progress.applied <= slot);
+        let count = archived.min(self.samples.len().saturating_sub(1));
+        if let Some(newest) = self.samples.drain(..count).next_back() {
+            self.dropped = newest.progress.applied;
+        }
+    }
+
     fn lag(&self) -> Duration {
         self.lagging_since.map_or(Duration::ZERO, |since| since.elapsed())
     }
@@ -242,6 +268,7 @@ mod tests {
             progress,
             time: Duration::from_millis(millis),
             late: false,
+            is_importing: false,
         }
     }
 
@@ -255,7 +282,11 @@ mod tests {
         assert_eq!(backup.samples_after(Slot(0)), kept);
         assert_eq!(backup.samples_after(Slot(2)), kept[1..]);
         backup.drop_samples_up_to(Slot(9));
-        assert_eq!(backup.samples_after(Slot(0)), kept[2..]);
+        assert_eq!(backup.samples_after(Slot(4)), kept[2..]);
+        assert_eq!(
+            backup.samples_after(Slot(0)),
+            [ProgressSample { late: true, ..kept[2] }]
+        );
     }
 
     #[test]
@@ -264,7 +295,13 @@ mod tests {
         (1..=3).for_each(|second| backup.record(sample(second, second * 1000)));
         backup.disable();
         (4..=6).for_each(|second| backup.record(sample(second, second * 1000)));
-        assert_eq!(backup.samples_after(Slot(0)), [sample(6, 6000)]);
+        assert_eq!(
+            backup.samples_after(Slot(0)),
+            [ProgressSample {
+                late: true,
+                ..sample(6, 6000)
+            }]
+        );
         assert_eq!((backup.retained_after(), backup.answer(&REPORT_QUERY)), (None, None));
     }
 

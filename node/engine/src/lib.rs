@@ -43,6 +43,7 @@ pub mod scrub;
 pub mod slow_node;
 pub mod slow_requests;
 pub mod snapshots;
+pub mod steady_clock;
 pub mod throttle;
 
 // Fail the build if the core has the feature `mutants`, which cargo's feature unification could enable by accident.

@@ -12,6 +12,8 @@ pub struct BackupStatus {
     pub endpoint: Option<String>,
     /// The setting `backup.region`.
     pub region: Option<String>,
+    /// The first 16 characters of each key in this node's `backup.recipients`; empty without encryption.
+    pub recipients: Vec<String>,
     /// The random ID that names this cluster's directory in the archive, in hexadecimal; `None` until it is known.
     pub history: Option<String>,
     /// The last slot in the archive.

@@ -190,7 +190,7 @@ async fn a_second_cluster_has_its_own_history_and_a_rolled_back_one_is_refused()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn idle_keyspaces_make_no_requests() {
+async fn idle_keyspaces_upload_nothing() {
     let bucket = MockBucket::start(Behaviour::Working).await;
     let mut cluster = prepare(1, "[canary]\ninterval = \"50ms\"");
     bucket.attach(&mut cluster);
@@ -203,17 +203,23 @@ async fn idle_keyspaces_make_no_requests() {
             .await_status(0, "the canary writes", |status| status.applied >= before + count)
             .await;
     };
-    // The entries around a base may still be uploaded, but then a period of ten rounds passes without any request.
+    // The entries around a base may still be uploaded, but then a period of ten rounds passes without any upload.
     let is_quiet = async || {
         bucket.take_requests();
         await_canaries(40).await;
-        bucket.take_requests().is_empty().then_some(())
+        bucket
+            .take_requests()
+            .iter()
+            .all(|request| !request.starts_with("PUT "))
+            .then_some(())
     };
-    cluster.until("there are no requests", is_quiet).await;
+    cluster.until("there are no uploads", is_quiet).await;
     await_archived(&cluster, 0, write(&cluster, 0, 1, 1).await).await;
-    let requests = bucket.take_requests();
+    let mut requests = bucket.take_requests();
+    // A periodic check may read at any time.
+    requests.retain(|request| !request.starts_with("HEAD ") && !request.starts_with("GET "));
     assert!(
-        matches!(&requests[..], [only] if only.starts_with("PUT ")),
+        matches!(&requests[..], [link, segment] if link.contains("/chain/") && segment.contains("/log/")),
         "{requests:?}"
     );
     assert_eq!(window_ends(&bucket.client()).await, [2]);

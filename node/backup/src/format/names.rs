@@ -4,7 +4,7 @@ use std::fmt;
 
 use paxos::Slot;
 
-use crate::Timestamp;
+use crate::{Import, Timestamp};
 
 /// Identifies the log of one keyspace. A keyspace or cluster that is created again under the same name has another ID.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -74,6 +74,24 @@ impl Point {
     /// Parses the result of [`Point::base_name`].
     pub(crate) fn parse_base_name(text: &str) -> Option<Point> {
         Point::parse(text.strip_suffix(".snap")?).filter(|point| point.base_name() == text)
+    }
+}
+
+impl Import {
+    /// Returns the name of the object that records this stage. It is among the bases, so it needs no request to find.
+    pub(crate) fn marker_name(self) -> Option<String> {
+        match self {
+            Import::None => None,
+            Import::Unfinished => Some("importing".to_owned()),
+            Import::Finished(point) => Some(format!("{}.imported", point.encode())),
+        }
+    }
+
+    /// Parses the result of [`Import::marker_name`].
+    pub(crate) fn parse_marker_name(text: &str) -> Option<Import> {
+        let end = text.strip_suffix(".imported").and_then(Point::parse);
+        Some(end.map_or(Import::Unfinished, Import::Finished))
+            .filter(|import| import.marker_name().as_deref() == Some(text))
     }
 }
 

@@ -5,6 +5,8 @@
 //!                                  └─▶ backup file ─▶ `synod snapshot restore`
 //! ```
 
+mod drill;
+mod dating;
 mod error;
 mod objects;
 mod plan;
@@ -18,15 +20,16 @@ use archive::BackupSummary;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use paxos::Slot;
 use quorum::Configuration;
-use storage::machine::{AdoptedPlacement, GoalRecord, Keyspaces, Revision};
+use storage::machine::{AdoptedPlacement, GoalRecord, Keyspaces};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
+pub use drill::{Comparison, StateHash};
 pub use error::RestoreError;
 pub use plan::Target;
 pub use verify::Verification;
 
-use crate::{Bucket, BucketError, Descriptor, History, Point, Timeline, Timestamp};
+use crate::{Bucket, BucketError, Descriptor, History, Timeline, Timestamp};
 use plan::Plan;
 use replay::Replay;
 
@@ -69,8 +72,8 @@ pub struct RestoredKeyspace {
     pub summary: BackupSummary,
     /// A time at which a node had this state or, for a state between two marks, the time of the earlier mark.
     pub time: Timestamp,
-    /// Set if the archive does not know when the entries between `time` and this later time were applied. Some of them
-    /// may be older than the target, although they are not restored.
+    /// Set if the archive does not know when the entries between `time` and this later time were applied. They changed
+    /// no key, but may have changed leases, users or settings before the target.
     pub undated_until: Option<Timestamp>,
     /// The settings that the keyspace had.
     pub settings: ArchivedSettings,
@@ -144,8 +147,7 @@ impl ArchiveReader {
         let mut found = None;
         let summary = archive::save_from(to, |write| {
             let replayed = self.replay(history, target, work_dir.unwrap_or(Path::new(".")), report)?;
-            let import = replayed.replay.machine.reader().copy_progress();
-            if import.is_some_and(|import| !import.open) {
+            if replayed.replay.is_importing() {
                 return Err(RestoreError::Importing);
             }
             let mut written = 0;
@@ -214,7 +216,8 @@ impl ArchiveReader {
     ) -> Result<ReplayedState, RestoreError> {
         let descriptor = self.read_descriptor(history)?;
         let (last, undated_until) = match target {
-            Target::Latest | Target::Revision(_) => (plan.last_slot(), None),
+            Target::Latest => (plan.last_slot(), None),
+            Target::Revision(_) => (Slot(u64::MAX), None),
             Target::Slot(slot) => (slot, None),
             Target::Time(time) => self.find_time(history, plan, time)?,
         };
@@ -226,10 +229,11 @@ impl ArchiveReader {
         };
         let mut replay = Replay::load(self, history, &descriptor, plan.base, dir.path(), &mut advance)?;
         if let Target::Revision(revision) = target {
-            replay.machine.stop_at_revision(Revision(revision));
+            replay.stop_at_revision(revision);
         }
         replay.apply(self, history, plan, last, &mut advance)?;
         match (target, replay.machine.progress().revision.0) {
+            (Target::Revision(_), _) if replay.is_importing() => Err(RestoreError::Importing),
             (Target::Revision(wanted), imported) if imported > wanted => {
                 Err(RestoreError::BeforeImport { wanted, imported })
             }
@@ -243,25 +247,6 @@ impl ArchiveReader {
                 _dir: dir,
             }),
         }
-    }
-
-    /// Returns the slot of the last mark up to `time`, and the time of the next mark if that one is late.
-    fn find_time(
-        &self,
-        history: &History,
-        plan: &Plan,
-        time: Timestamp,
-    ) -> Result<(Slot, Option<Timestamp>), RestoreError> {
-        let mut found: Point = plan.newest_point(Target::Time(time));
-        let last = &plan.segments[plan.segments.len().saturating_sub(1)..];
-        let segment = self.read_segments(history, last).next().transpose()?;
-        for mark in segment.iter().flat_map(|segment| &segment.marks) {
-            if mark.point.slot > found.slot && mark.point.time > time {
-                return Ok((found.slot, mark.late.then_some(mark.point.time)));
-            }
-            found = found.max(mark.point);
-        }
-        Ok((found.slot, None))
     }
 }
 

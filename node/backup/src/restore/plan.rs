@@ -5,7 +5,7 @@ use std::fmt;
 use paxos::Slot;
 
 use super::RestoreError;
-use crate::{Point, SegmentName, StoredObject, Timeline, Timestamp};
+use crate::{Import, Point, SegmentName, StoredObject, Timeline, Timestamp};
 
 /// The state to restore.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
@@ -54,12 +54,22 @@ impl fmt::Display for Target {
 pub(super) struct Plan {
     pub(super) base: StoredObject<Point>,
     pub(super) segments: Vec<StoredObject<SegmentName>>,
+    /// For a revision, the segments that follow. They are needed if an import had reached that revision, but not its end.
+    pub(super) following: Vec<StoredObject<SegmentName>>,
 }
 
 impl Plan {
     /// Returns the plan for a target, or `None` if no window contains it. The segments for a time end with the first
     /// one that has a later mark.
     pub(super) fn new(timeline: &Timeline, target: Target) -> Option<Plan> {
+        let mut plan = Plan::up_to(timeline, target)?;
+        if matches!(target, Target::Revision(_)) {
+            plan.following = timeline.chain_after(plan.last_slot());
+        }
+        Some(plan)
+    }
+
+    fn up_to(timeline: &Timeline, target: Target) -> Option<Plan> {
         let exact = timeline
             .bases
             .iter()
@@ -67,12 +77,17 @@ impl Plan {
         let exact = exact.map(|&base| Plan {
             base,
             segments: Vec::new(),
+            following: Vec::new(),
         });
         let Some(base) = target.base(&timeline.bases) else {
             return exact;
         };
         let segments = timeline.chain_after(base.name.slot);
-        let mut plan = Plan { base, segments };
+        let mut plan = Plan {
+            base,
+            segments,
+            following: Vec::new(),
+        };
         let is_enough = |segment: &StoredObject<SegmentName>| match (target, segment.name.point) {
             (Target::Slot(slot), _) => segment.name.last >= slot,
             (_, point) => point.is_some_and(|point| point.slot > base.name.slot && !target.is_after(point)),
@@ -120,6 +135,9 @@ impl Plan {
 
 /// Explains why a complete timeline does not contain `target`.
 pub(super) fn refusal(timeline: &Timeline, target: Target) -> RestoreError {
+    if timeline.import == Import::Unfinished {
+        return RestoreError::Importing;
+    }
     let windows = timeline.windows();
     let Some(index) = windows.iter().rposition(|window| target.is_after(window.from)) else {
         let start = windows.first().map(|window| window.from);

@@ -8,7 +8,7 @@ use base::space::DiskReserve;
 use paxos::{ClusterId, Entry, Slot};
 use quorum::{Incarnation, NodeId};
 use storage::journal::Identity;
-use storage::machine::{ApplyError, HEAD_CACHE_BYTES, StateMachine};
+use storage::machine::{ApplyError, HEAD_CACHE_BYTES, Revision, StateMachine};
 use storage::snapshot::{CHUNK_BYTES, RocksSink, RocksSinkOptions, SnapshotOrigin, SnapshotSource, SnapshotStager};
 use storage::tables::{RocksTables, StateSettings, Tables, TablesError};
 
@@ -24,6 +24,7 @@ pub(super) struct Replay {
     pub(super) machine: StateMachine<RocksTables>,
     /// The newest point that the state has passed.
     pub(super) point: Point,
+    final_revision: i64,
     origin: SnapshotOrigin,
     reserve: DiskReserve,
     dir: PathBuf,
@@ -81,10 +82,24 @@ impl Replay {
         Ok(Replay {
             machine,
             point: base.name,
+            final_revision: i64::MAX,
             origin: header.origin,
             reserve,
             dir: dir.to_owned(),
         })
+    }
+
+    /// Returns whether a restore or migration into the keyspace is unfinished in this state.
+    pub(super) fn is_importing(&self) -> bool {
+        self.machine.reader().copy_progress().is_some_and(|import| !import.open)
+    }
+
+    /// Stops the replay at the first state with this revision that clients could read. An import has its last revision
+    /// before it ends, so the replay never stops within one.
+    pub(super) fn stop_at_revision(&mut self, revision: i64) {
+        self.final_revision = revision;
+        let effective = if self.is_importing() { i64::MAX } else { revision };
+        self.machine.stop_at_revision(Revision(effective));
     }
 
     /// Applies the segments of `plan` up to the slot `last`, or until the state machine stops.
@@ -96,13 +111,16 @@ impl Replay {
         last: Slot,
         advance: &mut dyn FnMut(u64),
     ) -> Result<(), RestoreError> {
-        for (stored, segment) in plan.segments.iter().zip(reader.read_segments(history, &plan.segments)) {
-            if self.machine.is_stopped() || self.machine.progress().applied >= last {
-                break;
+        for (segments, is_counted) in [(&plan.segments, true), (&plan.following, false)] {
+            let mut downloads = segments.iter().zip(reader.read_segments(history, segments));
+            while !self.machine.is_stopped()
+                && self.machine.progress().applied < last
+                && let Some((stored, segment)) = downloads.next()
+            {
+                let url = history.bucket().url_of(&history.segment_key(stored.name));
+                self.apply_segment(&segment?, last, &url)?;
+                advance(if is_counted { stored.bytes } else { 0 });
             }
-            let url = history.bucket().url_of(&history.segment_key(stored.name));
-            self.apply_segment(&segment?, last, &url)?;
-            advance(stored.bytes);
         }
         Ok(())
     }
@@ -128,18 +146,26 @@ impl Replay {
     }
 
     fn apply_up_to(&mut self, entries: &[Entry], last: Slot, url: &str) -> Result<(), RestoreError> {
-        let applied = self.machine.progress().applied;
-        let new = &entries[entries.partition_point(|entry| entry.slot <= applied)..];
-        let wanted = new.iter().take_while(|entry| entry.slot <= last);
-        self.machine
-            .apply(wanted, |_| false, |_, _| {})
-            .map_err(|error| match error {
-                ApplyError::Newer { slot, .. } => {
-                    let url = url.to_owned();
-                    RestoreError::NewerCommand { url, slot }
-                }
-                error => RestoreError::local(&self.dir)(error),
-            })
+        let entries = &entries[..entries.partition_point(|entry| entry.slot <= last)];
+        loop {
+            let applied = self.machine.progress().applied;
+            let new = &entries[entries.partition_point(|entry| entry.slot <= applied)..];
+            if new.is_empty() || self.machine.is_stopped() {
+                return Ok(());
+            }
+            // Any entry may end an import.
+            let step = if self.is_importing() { &new[..1] } else { new };
+            self.machine
+                .apply(step, |_| false, |_, _| {})
+                .map_err(|error| match error {
+                    ApplyError::Newer { slot, .. } => {
+                        let url = url.to_owned();
+                        RestoreError::NewerCommand { url, slot }
+                    }
+                    error => RestoreError::local(&self.dir)(error),
+                })?;
+            self.stop_at_revision(self.final_revision);
+        }
     }
 
     /// Passes the bytes of the state's backup file to `write`.

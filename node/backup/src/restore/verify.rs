@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::plan::Plan;
-use super::{ArchiveReader, Progress, RestoreError, Target};
+use super::{ArchiveReader, ArchivedSettings, Progress, RestoreError, Target};
 use crate::{History, Timeline};
 
 /// The result of [`ArchiveReader::verify`].
@@ -11,8 +11,10 @@ use crate::{History, Timeline};
 pub struct Verification {
     /// The objects that were checked.
     pub timeline: Timeline,
-    /// The revision of the replayed newest state, if the replay succeeded.
+    /// The revision of the replayed newest state, if it can be restored.
     pub replayed_revision: Option<i64>,
+    /// The settings in that state.
+    pub settings: Option<ArchivedSettings>,
     /// Each missing or invalid object, and the reason why the newest state cannot be restored.
     pub problems: Vec<RestoreError>,
 }
@@ -41,10 +43,13 @@ impl ArchiveReader {
             Some(plan) => self.replay_plan(history, &plan, Target::Latest, work_dir, report),
             None => Err(super::plan::refusal(&timeline, Target::Latest)),
         };
+        let settings = replayed.as_ref().ok().map(super::ReplayedState::settings);
         let replayed_revision = match replayed {
+            Ok(replayed) if replayed.replay.is_importing() => None,
+            Err(RestoreError::Importing) => None,
             Ok(replayed) => Some(replayed.replay.machine.progress().revision.0),
             Err(error @ (RestoreError::Bucket(_) | RestoreError::Local { .. })) => return Err(error),
-            // The first base of a new keyspace may be on its way, and retention removes the descriptor last.
+            // Retention empties the history of a purged keyspace. Only the caller knows whether this one is needed.
             Err(_) if is_empty => None,
             Err(error) => {
                 let is_same = |known: &RestoreError| known.unusable_object() == error.unusable_object();
@@ -57,8 +62,19 @@ impl ArchiveReader {
         Ok(Verification {
             timeline,
             replayed_revision,
+            settings,
             problems,
         })
+    }
+
+    /// Replays the newest state of a history, and returns its settings.
+    pub fn latest_settings(&self, history: &History, work_dir: &Path) -> Result<ArchivedSettings, RestoreError> {
+        Ok(self.replay(history, Target::Latest, work_dir, &mut |_| {})?.settings())
+    }
+
+    /// Checks the descriptor, which every restore needs and no listing shows.
+    pub fn check_descriptor(&self, history: &History) -> Result<(), RestoreError> {
+        self.read_descriptor(history).map(drop)
     }
 
     /// Reads each base and segment, and returns an error for each that is missing or invalid.

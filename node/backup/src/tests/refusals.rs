@@ -7,7 +7,7 @@ use paxos::Slot;
 use storage::machine::{Command, CopyChange, CopyStep, CopyTotals};
 
 use super::keyspace::{Keyspace, put, time_of};
-use crate::{History, HistoryId, RestoreError, Target};
+use crate::{History, HistoryId, Import, RestoreError, Target};
 
 fn assert_names(error: &RestoreError, object: &Path, words: &str) {
     let text = error.to_string();
@@ -169,7 +169,17 @@ fn points_within_an_import_are_refused() {
         keyspace.write(&[Command::Copy(CopyChange { source: 1, step })]);
     }
     keyspace.count_up(1);
-    keyspace.archive(1, 3);
+    let window_starts = |import| {
+        keyspace.reader.block_on(keyspace.history.put_import(import)).unwrap();
+        let windows = keyspace.reader.block_on(keyspace.history.timeline()).unwrap().windows();
+        windows.iter().map(|window| window.from).collect::<Vec<_>>()
+    };
+    keyspace.archive(1, 1);
+    assert_eq!(window_starts(Import::Unfinished), []);
+    keyspace.archive(2, 3);
+    let end = keyspace.log[1].1.point;
+    assert_eq!(window_starts(Import::Finished(end)), [end]);
+    assert_eq!(keyspace.content_at(Target::Revision(50)), [""; 0]);
     assert!(matches!(
         keyspace.refusal(Target::Slot(Slot(1))),
         RestoreError::Importing

@@ -10,7 +10,7 @@ use storage::machine::{
 };
 
 use super::keyspace::{Keyspace, configuration, content, leased_put, put, restore, time_of};
-use crate::{Mark, Segment, Target, Timestamp};
+use crate::{Mark, RestoreError, Segment, Target, Timestamp};
 
 const SECRETS: [&[u8]; 2] = [b"the first key that signs tokens.", b"the other key that signs tokens."];
 
@@ -151,6 +151,42 @@ fn no_key_that_signs_tokens_is_archived() {
 }
 
 #[test]
+fn undated_entries_that_change_no_key_do_not_prevent_a_restore() {
+    let mut keyspace = Keyspace::new();
+    keyspace.count_up(1);
+    let base = std::fs::File::open(keyspace.archive_base()).unwrap();
+    keyspace.apply(Value::Noop);
+    keyspace.archive_with(2, 2, |mark| Some(Mark { late: true, ..mark }));
+    let error = keyspace.refusal(Target::Time(Timestamp(time_of(1).0 + 1)));
+    assert!(
+        matches!(error, RestoreError::Undated { .. }),
+        "the base was stored later: {error}"
+    );
+    base.set_modified(std::time::UNIX_EPOCH).unwrap();
+    let restored = restore(&keyspace.reader, Target::Time(Timestamp(time_of(1).0 + 1)))
+        .unwrap()
+        .0;
+    assert_eq!((restored.summary.slot, restored.undated_until), (1, Some(time_of(2))));
+}
+
+#[test]
+fn a_time_that_the_clock_passed_twice_is_refused() {
+    let mut keyspace = Keyspace::new();
+    keyspace.archive_base();
+    keyspace.count_up(5);
+    for (slot, second) in (1..).zip([10, 50, 20, 60, 70]) {
+        keyspace.log[slot - 1].1.point.time = time_of(second);
+        keyspace.archive(slot, slot);
+    }
+    for second in [15, 30, 55] {
+        let error = keyspace.refusal(Target::Time(time_of(second)));
+        assert!(matches!(error, RestoreError::AmbiguousTime { .. }), "{error}");
+    }
+    assert_eq!(keyspace.content_at(Target::Time(time_of(10))), ["k=1"]);
+    assert_eq!(keyspace.content_at(Target::Time(time_of(65))), ["k=4"]);
+}
+
+#[test]
 fn a_time_selects_the_last_mark_that_is_not_after_it() {
     let mut keyspace = Keyspace::new();
     keyspace.archive_base();
@@ -166,7 +202,7 @@ fn a_time_selects_the_last_mark_that_is_not_after_it() {
     for (time, slot, undated_until) in [
         (before(1), 0, None),
         (time_of(1), 1, None),
-        (before(7), 2, Some(time_of(7))),
+        (time_of(2), 2, None),
         (before(8), 7, None),
         (time_of(8), 8, None),
     ] {
@@ -174,6 +210,8 @@ fn a_time_selects_the_last_mark_that_is_not_after_it() {
         let found = (restored.summary.slot, restored.time, restored.undated_until);
         assert_eq!(found, (slot, time_of(slot), undated_until), "{time}");
     }
+    let error = keyspace.refusal(Target::Time(before(7)));
+    assert!(matches!(error, RestoreError::Undated { .. }), "{error}");
     // The slots after the last mark have no time, but can be restored.
     assert_eq!(keyspace.content_at(Target::Latest), ["k=9"]);
     assert_eq!(keyspace.content_at(Target::Revision(10)), ["k=9"]);

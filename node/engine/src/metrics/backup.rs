@@ -68,7 +68,7 @@ pub struct BackupMetrics {
     pub uploaded_bytes: IntCounterVec,
     /// Failed operations, by `operation`: `list`, `segment`, `base` or `retention`.
     pub errors: IntCounterVec,
-    /// How often the journal no longer had the next slot to archive.
+    /// How often the journal no longer had the next slot to archive, or the bucket had lost objects.
     pub gaps: IntCounter,
 }
 
@@ -91,7 +91,7 @@ impl BackupMetrics {
         }
         let gaps = IntCounter::new(
             "synod_backup_gaps_total",
-            "Gaps in the archive that this node found: the journal was trimmed before its entries were uploaded.",
+            "Gaps in the archive that this node found: the journal was trimmed too early, or objects are missing.",
         );
         let metrics = BackupMetrics {
             uploaded_bytes: counters(

@@ -1,15 +1,20 @@
 //! Streams a base snapshot from the state to the bucket.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use archive::{Encoder, seal};
-use backup::{Descriptor, History, Mark, Point, StoredObject, Timestamp, Upload};
+use backup::{Descriptor, History, Mark, Point, StoredObject, Upload};
 use base::worker::lower_thread_priority;
 use bytes::Bytes;
+use engine::current_state::StateHandle;
+use storage::machine::Reader;
 use storage::snapshot::{CHUNK_BYTES, SnapshotOrigin, SnapshotSource};
+use storage::tables::Tables;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, watch};
 
+use super::chain::Chain;
 use super::destination::{Destination, with_timeout};
 use super::error::ArchiverError;
 use super::routing::wait_for_stop;
@@ -26,7 +31,7 @@ const ABORT_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A message from the reading thread to the upload.
-enum ReaderMessage {
+pub(super) enum ReaderMessage {
     Begin(Point),
     Data(Bytes),
     /// Only this message completes an upload, so a reader that stops early leaves no truncated object.
@@ -39,6 +44,7 @@ pub(super) async fn upload(
     source: &LogSource,
     destination: &Destination,
     history: &History,
+    chain: &Chain,
     descriptor: &Descriptor,
     mut stopping: watch::Receiver<bool>,
 ) -> Result<StoredObject<Point>, ArchiverError> {
@@ -47,14 +53,22 @@ pub(super) async fn upload(
         let _permit = destination.limits.bases.acquire().await;
         source.check_destination(destination)?;
         with_timeout(0, history.put_descriptor(descriptor)).await?;
-        send(source, destination, history, start_reader(source)?, &mut upload).await
+        send(
+            source,
+            destination,
+            history,
+            chain,
+            source.replica.read_state(source)?,
+            &mut upload,
+        )
+        .await
     };
     let result = tokio::select! {
         result = work => result,
         () = wait_for_stop(&mut stopping) => Err(ArchiverError::Interrupted),
     };
     if let Some(incomplete) = upload {
-        // If this fails too, the bucket's lifecycle rule removes the parts.
+        // If this fails too, retention removes the parts.
         let _ = tokio::time::timeout(ABORT_TIMEOUT, incomplete.abort()).await;
     }
     result.inspect(|base| source.count_upload("base", base.bytes))
@@ -65,6 +79,7 @@ async fn send(
     source: &LogSource,
     destination: &Destination,
     history: &History,
+    chain: &Chain,
     mut messages: mpsc::Receiver<ReaderMessage>,
     upload: &mut Option<Upload>,
 ) -> Result<StoredObject<Point>, ArchiverError> {
@@ -78,6 +93,7 @@ async fn send(
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     source.check_destination(destination)?;
+    chain.extend(source, history, name.slot).await?;
     let open = upload.insert(history.upload_base(name));
     let mut bytes = 0;
     loop {
@@ -93,18 +109,21 @@ async fn send(
         }
     }
     let complete = upload.take().ok_or(ArchiverError::Interrupted)?;
-    with_timeout(bytes.min(MAX_PART_BYTES), complete.finish()).await?;
-    let bytes = bytes as u64;
+    let bytes = with_timeout(bytes.min(MAX_PART_BYTES), complete.finish()).await?;
     Ok(StoredObject { name, bytes })
 }
 
 /// Starts the thread that reads the state. It exits when the receiver is dropped.
-fn start_reader(source: &LogSource) -> Result<mpsc::Receiver<ReaderMessage>, ArchiverError> {
+pub(super) fn start_reader(
+    source: LogSource,
+    state: Arc<StateHandle>,
+) -> Result<mpsc::Receiver<ReaderMessage>, ArchiverError> {
     let (sender, messages) = mpsc::channel(2);
-    let source = source.clone();
     let work = move || {
         lower_thread_priority();
-        let last = read(&source, &sender).map_or_else(ReaderMessage::Failed, |()| ReaderMessage::End);
+        let reader = state.reader(&|| false).map_err(|_| ArchiverError::Interrupted);
+        let encoded = reader.and_then(|reader| encode(&source, &reader, |message| offer(&state, &sender, message)));
+        let last = encoded.map_or_else(ReaderMessage::Failed, |()| ReaderMessage::End);
         // An error means that the upload has ended.
         let _ = sender.blocking_send(last);
     };
@@ -114,33 +133,36 @@ fn start_reader(source: &LogSource) -> Result<mpsc::Receiver<ReaderMessage>, Arc
 }
 
 /// Encodes the state as a backup file, which has no token signing secret.
-fn read(source: &LogSource, messages: &mpsc::Sender<ReaderMessage>) -> Result<(), ArchiverError> {
+pub(super) fn encode(
+    source: &LogSource,
+    reader: &Reader<impl Tables>,
+    send: impl Fn(ReaderMessage) -> Result<(), ArchiverError>,
+) -> Result<(), ArchiverError> {
     let settings = &source.settings;
     let origin = SnapshotOrigin {
         cluster: settings.cluster.clone(),
         cluster_id: settings.cluster_id(),
         epoch: settings.genesis.epoch(),
     };
-    let reader = source.state.reader(&|| false).map_err(|_| ArchiverError::Interrupted)?;
     let mut snapshot = SnapshotSource::new(reader.freeze(), origin, reader.rows(), CHUNK_BYTES)?.for_backup(seal);
-    let point = Mark::new(snapshot.header().progress, Timestamp::now()).point;
-    offer(source, messages, ReaderMessage::Begin(point))?;
+    let point = Mark::new(snapshot.header().progress, source.now()).point;
+    send(ReaderMessage::Begin(point))?;
     let (mut encoder, mut number) = (Encoder::default(), 0);
     while let Some(chunk) = snapshot.chunk(number)? {
-        offer(source, messages, ReaderMessage::Data(encoder.chunk(&chunk.payload)))?;
+        send(ReaderMessage::Data(encoder.chunk(&chunk.payload)))?;
         number += 1;
     }
-    offer(source, messages, ReaderMessage::Data(encoder.finish()))
+    send(ReaderMessage::Data(encoder.finish()))
 }
 
 /// Waits until the upload takes a message. Gives up at once if the state must be closed, so that a slow bucket delays
 /// neither the installation of a snapshot nor a shutdown.
 fn offer(
-    source: &LogSource,
+    state: &StateHandle,
     messages: &mpsc::Sender<ReaderMessage>,
     mut message: ReaderMessage,
 ) -> Result<(), ArchiverError> {
-    while !source.state.is_unavailable() {
+    while !state.is_unavailable() {
         match messages.try_send(message) {
             Ok(()) => return Ok(()),
             Err(TrySendError::Full(again)) => message = again,

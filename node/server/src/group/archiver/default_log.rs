@@ -4,9 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use engine::current_state::StateHandle;
 use engine::peer_versions;
-use engine::requests::RequestHandle;
 use quorum::Epoch;
 use status::Role;
 use storage::machine::{Command, Keyspace, KeyspaceChange, Keyspaces, PlacementBackup};
@@ -14,7 +12,7 @@ use tracing::debug;
 use transport::wire::KEYSPACES_SINCE;
 
 use super::error::ArchiverError;
-use crate::group::GroupHandles;
+use super::replica::Replica;
 use crate::group::options::random_u64;
 
 /// How often a cluster without `backup.url` checks whether a keyspace needs the history ID.
@@ -22,31 +20,27 @@ const HISTORY_ID_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// This node's replica of `default`.
 pub(super) struct DefaultLog {
-    requests: RequestHandle,
-    state: Arc<StateHandle>,
-    timeout: Duration,
+    replica: Arc<dyn Replica>,
     /// The last history ID that was read, for the time when no state is open; 0 until it is known.
     history_id: AtomicU64,
 }
 
 impl DefaultLog {
-    pub(super) fn new(handles: &GroupHandles, timeout: Duration) -> DefaultLog {
+    pub(super) fn new(replica: Arc<dyn Replica>) -> DefaultLog {
         DefaultLog {
-            requests: handles.requests.clone(),
-            state: handles.current_state.clone(),
-            timeout,
+            replica,
             history_id: AtomicU64::new(0),
         }
     }
 
     /// Returns the catalogue as far as this node has applied it, or `None` while no complete state is open.
     pub(super) fn catalogue(&self) -> Option<Arc<Keyspaces>> {
-        self.state.keyspaces()
+        self.replica.keyspaces()
     }
 
     /// Returns a catalogue with every change that any node had applied before the call.
     pub(super) async fn current_catalogue(&self) -> Result<Arc<Keyspaces>, ArchiverError> {
-        self.requests.read_barrier(self.timeout).await?;
+        self.replica.catch_up().await?;
         self.catalogue().ok_or(ArchiverError::Interrupted)
     }
 
@@ -66,10 +60,10 @@ impl DefaultLog {
     /// Gives the cluster a history ID, unless it has one. Only the leader of `default` calls this.
     pub(super) async fn create_history_id(&self) -> Result<(), ArchiverError> {
         if self.current_catalogue().await?.followed == 0 {
-            peer_versions::check(&self.requests.status(), KEYSPACES_SINCE, "continuous backups")?;
+            peer_versions::check(&self.replica.status(), KEYSPACES_SINCE, "continuous backups")?;
             let cluster = Epoch(random_u64().max(1));
             let command = Command::Keyspace(KeyspaceChange::Follow { cluster }).encode();
-            self.requests.propose(command, self.timeout).await?;
+            self.replica.propose(command).await?;
         }
         Ok(())
     }
@@ -80,7 +74,7 @@ impl DefaultLog {
             let has_url = |keyspace: &Keyspace| matches!(backup_choice(keyspace), Some(PlacementBackup::Url(_)));
             let catalogue = self.catalogue();
             if catalogue.is_some_and(|keyspaces| keyspaces.catalogue.values().any(has_url))
-                && self.requests.status().role == Role::Leader
+                && self.replica.status().role == Role::Leader
                 && let Err(error) = self.create_history_id().await
             {
                 debug!(%error, "failed to create the history ID for continuous backup, will retry");

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use backup::{Bucket, BucketError, BucketOptions, BucketUrl, UrlError};
 use settings::BackupSettings;
 use storage::machine::PlacementBackup;
 use tokio::sync::{OnceCell, Semaphore, SemaphorePermit};
+use tokio::time::Instant;
 
 use super::error::ArchiverError;
 
@@ -25,6 +26,9 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 const MIN_BYTES_PER_SECOND: usize = 128 << 10;
 /// The client retries only briefly, because the archiver retries too, and reports the error meanwhile.
 const MAX_RETRIES: usize = 2;
+
+/// The leader checks the archive once in this many intervals.
+const INTERVALS_PER_CHECK: u32 = 20;
 
 /// The places to which the logs of a node are archived.
 pub(super) struct Destinations {
@@ -108,6 +112,19 @@ impl Destination {
         }
     }
 
+    #[cfg(test)]
+    pub(super) fn with_bucket(settings: BackupSettings, choice: PlacementBackup, bucket: &Bucket) -> Destination {
+        Destination {
+            bucket: bucket.clone().into(),
+            ..Destination::new(settings, choice, &bucket.url().to_string(), Arc::default())
+        }
+    }
+
+    /// Returns how often the leader checks the archive.
+    pub(super) fn check_interval(&self) -> Duration {
+        self.settings.interval * INTERVALS_PER_CHECK
+    }
+
     /// Returns whether this is a keyspace's own URL.
     pub(super) fn is_own(&self) -> bool {
         self.choice != PlacementBackup::Cluster
@@ -121,16 +138,21 @@ impl Destination {
                 endpoint: self.settings.endpoint.clone(),
                 region: self.settings.region.clone(),
                 max_retries: Some(MAX_RETRIES),
+                state_dir: self.settings.state_dir.clone(),
                 ..BucketOptions::default()
             };
-            Ok::<_, ArchiverError>(Bucket::open(&self.url.parse()?, &options)?)
+            let recipients = self.settings.recipients.clone().unwrap_or_default();
+            Ok::<_, ArchiverError>(Bucket::open(&self.url.parse()?, &options)?.with_recipients(recipients))
         };
         self.bucket.get_or_try_init(open).await.cloned()
     }
 
     /// Waits until the rate limit allows `bytes` more.
     pub(super) async fn throttle(&self, bytes: usize) {
-        let turn = self.settings.rate_limit.reserve(bytes as u64, Instant::now());
+        let turn = self
+            .settings
+            .rate_limit
+            .reserve(bytes as u64, Instant::now().into_std());
         tokio::time::sleep_until(turn.into()).await;
     }
 }
@@ -144,7 +166,11 @@ impl Permits {
     }
 }
 
-/// Runs a request that transfers at most `bytes`, with a timeout.
+pub(super) async fn exists(bucket: &Bucket, key: &str) -> Result<bool, ArchiverError> {
+    Ok(with_timeout(0, bucket.size(key)).await?.is_some())
+}
+
+/// Runs a request that transfers at most `bytes`, with a timeout. A listing needs none: each of its pages has one.
 pub(super) async fn with_timeout<T>(
     bytes: usize,
     request: impl Future<Output = Result<T, BucketError>>,

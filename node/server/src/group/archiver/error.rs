@@ -38,10 +38,25 @@ pub(super) enum ArchiverError {
     #[error("the keyspace is stopping, or its state is being replaced")]
     Interrupted,
     #[error(
-        "the archive has another history at slot {0}: the disks of this cluster were copied or rolled back. Set \
-         backup.url to a new location"
+        "the archive has another history at slot {0}: the disks of this cluster were copied or rolled back, or a copy \
+         of them writes to this URL. Set backup.url, or the keyspace's own URL, to a new location"
     )]
     Diverged(Slot),
+    #[error(
+        "a cluster with another backup.url wrote this archive: archiving continues after {} s, unless that cluster is \
+         still running",
+        .0.as_secs()
+    )]
+    TakingOver(Duration),
+    #[error("another node has extended the archive")]
+    Behind,
+    #[error("objects are missing from the archive, so it needs a new base: check what deletes from the bucket")]
+    ObjectsMissing,
     #[error("the leader does not archive to this URL: give all nodes the same version and the same backup.url")]
     LeaderDoesNotArchive,
+    #[error(
+        "the archive is encrypted, but the uploading node has no backup.recipients: give all nodes the same keys, or the \
+         value \"none\" to continue without encryption"
+    )]
+    RecipientsMissing,
 }

@@ -18,26 +18,35 @@
 //! |---|---|
 //! | `routing` | following the keyspace's placement to the cluster's bucket, to its own, or to none |
 //! | `destination` | the buckets, and the limits that logs share |
-//! | `source` | what an archiver reads from its log |
+//! | `source`, `replica` | what an archiver reads from its log |
 //! | `default_log` | what it reads from `default` |
 //! | `task` | the archiver's loop, and a follower's part in it |
 //! | `upload` | the uploader's part: extending the archive |
 //! | `resume` | finding the place at which to extend it |
+//! | `chain` | keeping a copied or rolled-back cluster from extending it |
+//! | `check` | comparing what the archiver knows with the bucket |
 //! | `position` | what an archiver knows about the archive, and when a new base is due |
 //! | `segment`, `base_snapshot` | producing the two kinds of objects |
 //! | `retention` | deleting expired objects, and the archives of purged keyspaces |
 
 mod base_snapshot;
+mod chain;
+mod check;
 mod default_log;
 mod destination;
+mod encryption;
 mod error;
+mod mutant;
 mod position;
+mod replica;
 mod resume;
 mod retention;
 mod routing;
 mod segment;
 mod source;
 mod task;
+#[cfg(test)]
+mod tests;
 mod upload;
 
 use std::sync::{Arc, LazyLock, OnceLock};
@@ -56,7 +65,9 @@ use tracing::{Instrument, warn};
 
 use crate::group::GroupHandles;
 use default_log::DefaultLog;
-use destination::{Destinations, with_timeout};
+use destination::Destinations;
+use error::ArchiverError;
+use replica::NodeReplica;
 use source::{LazyMetrics, LogSource};
 
 /// How long a stopping log may take to upload its last entries.
@@ -99,7 +110,7 @@ impl ArchiverRuntime {
         let Some(destination) = self.destinations.find(choice) else {
             return (*choice == PlacementBackup::Cluster).then(|| "backup.url is not set".to_owned());
         };
-        let list = async move { with_timeout(0, destination.bucket().await?.list_directories("")).await };
+        let list = async move { Ok::<_, ArchiverError>(destination.bucket().await?.list_directories("").await?) };
         let listed = self.runtime.as_ref()?.spawn(list).await.ok()?;
         listed.err().map(|error| error.to_string())
     }
@@ -112,17 +123,20 @@ impl ArchiverRuntime {
         journal: &Arc<Journal>,
         registry: &Registry,
     ) -> Option<ArchiverHandle> {
+        let replica = Arc::new(NodeReplica {
+            requests: handles.requests.clone(),
+            state: handles.current_state.clone(),
+            journal: Arc::downgrade(journal),
+            timeout: settings.timing.request_timeout,
+        });
         if settings.keyspace.is_none() {
-            let timeout = settings.timing.request_timeout;
-            self.default.get_or_init(|| Arc::new(DefaultLog::new(handles, timeout)));
+            self.default.get_or_init(|| Arc::new(DefaultLog::new(replica.clone())));
         }
         let (registry, progress, url) = (registry.clone(), handles.backup.clone(), settings.backup.url.clone());
         let metrics: LazyMetrics = LazyLock::new(Box::new(move || BackupMetrics::new(&registry, &progress, url)));
         let source = LogSource {
             settings: settings.clone(),
-            requests: handles.requests.clone(),
-            state: handles.current_state.clone(),
-            journal: Arc::downgrade(journal),
+            replica,
             metrics: Arc::new(metrics),
             progress: handles.backup.clone(),
             default: self.default.get()?.clone(),

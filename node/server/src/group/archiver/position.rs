@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use backup::{Point, StoredObject, Timeline, Timestamp, Window};
+use backup::{Import, Point, StoredObject, Timeline, Timestamp, Window};
 use paxos::Slot;
 use serde::{Deserialize, Serialize};
 
@@ -51,6 +51,16 @@ impl From<Point> for KnownPoint {
     }
 }
 
+impl From<KnownPoint> for Point {
+    fn from(point: KnownPoint) -> Point {
+        Point {
+            slot: Slot(point.slot),
+            revision: point.revision,
+            time: point.time(),
+        }
+    }
+}
+
 /// The newest range of points that can be restored.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct KnownWindow {
@@ -76,40 +86,89 @@ pub(super) struct Position {
     newest: Option<KnownPoint>,
     /// The cost of replaying the segments after the newest base, in bytes.
     replay_bytes: u64,
-    /// When retention must run next, as Unix time in milliseconds.
-    retention_due: Option<i64>,
+    /// Whether the archive records an import, and the point by which that had finished.
+    import: (bool, Option<KnownPoint>),
 }
 
 impl Position {
     /// Returns the position at the end of `timeline`, which lacks the segments before the newest base. What is known
-    /// about those is taken from `known`, or else found by running retention.
+    /// about those is taken from `known`, or else found by the next complete listing.
     pub(super) fn at_end_of(history: u64, timeline: &Timeline, known: Option<&Position>) -> Position {
-        let (Some(window), Some(base)) = (timeline.windows().pop(), timeline.bases.last()) else {
-            return Position {
-                history,
-                ..Position::default()
-            };
+        let mut empty = Position {
+            history,
+            ..Position::default()
         };
-        let known = known.and_then(|known| Some((known.window?, known.retention_due)));
-        let known = known.filter(|(window, _)| window.base == base.name.into());
+        empty.set_import(timeline.import);
+        let (Some(window), Some(base)) = (timeline.archived_ranges().pop(), timeline.bases.last()) else {
+            return empty;
+        };
+        let known = known.and_then(|known| known.window).filter(|window| {
+            window.base == base.name.into() && timeline.bases.iter().any(|base| window.start == base.name.into())
+        });
         let segments = timeline
             .segments
             .iter()
             .filter(|segment| segment.name.last > base.name.slot);
         let costs = segments.map(|segment| segment.bytes * ASSUMED_COMPRESSION + SEGMENT_OVERHEAD_BYTES);
         Position {
-            history,
             archived: window.last_slot.0,
             window: Some(KnownWindow {
-                start: known.map_or(window.from.into(), |(window, _)| window.start),
+                start: known.map_or(window.from.into(), |window| window.start),
                 end: window.to.into(),
                 base: base.name.into(),
                 base_bytes: base.bytes,
             }),
-            needs_base_at: None,
-            newest: None,
             replay_bytes: costs.sum(),
-            retention_due: known.map_or(Some(0), |(_, due)| due),
+            ..empty
+        }
+    }
+
+    /// Returns whether a later listing lacks the newest base or the newest point, and has nothing in their place.
+    pub(super) fn has_lost_objects(&self, listed: &Timeline) -> bool {
+        self.window.is_some_and(|window| {
+            listed
+                .bases
+                .last()
+                .is_none_or(|base| base.name.slot.0 < window.base.slot)
+                || listed
+                    .archived_ranges()
+                    .pop()
+                    .is_none_or(|range| range.last_slot.0 < window.end.slot)
+        })
+    }
+
+    /// Returns whether a later listing confirms the end of the archive.
+    pub(super) fn matches(&self, listed: &Timeline) -> bool {
+        !self.has_lost_objects(listed)
+            && listed.import >= self.import()
+            && (self.lacks_base() || listed.first_detached().is_none())
+    }
+
+    pub(super) fn import(&self) -> Import {
+        match self.import {
+            (false, _) => Import::None,
+            (true, None) => Import::Unfinished,
+            (true, Some(end)) => Import::Finished(end.into()),
+        }
+    }
+
+    pub(super) fn set_import(&mut self, import: Import) {
+        self.import = match import {
+            Import::None => (false, None),
+            Import::Unfinished => (true, None),
+            Import::Finished(end) => (true, Some(end.into())),
+        };
+    }
+
+    /// Returns the window without the states during an import.
+    pub(super) fn restorable_window(&self) -> Option<KnownWindow> {
+        let window = self.window?;
+        match self.import {
+            (true, None) => None,
+            (_, Some(start)) if start.slot > window.start.slot => {
+                (start.slot <= window.end.slot).then_some(KnownWindow { start, ..window })
+            }
+            _ => Some(window),
         }
     }
 
@@ -122,10 +181,13 @@ impl Position {
         self.needs_base_at.is_some()
     }
 
-    /// Returns whether slots before the newest base are not uploaded yet. Until they are, the archive seems to have a
-    /// gap.
-    pub(super) fn is_behind_base(&self) -> bool {
-        self.window.is_some_and(|window| self.archived < window.base.slot)
+    /// Returns whether slots before the newest base or the end of an import are not uploaded yet. Even idle ones are
+    /// needed, or the archive seems to have a gap.
+    pub(super) fn is_incomplete(&self) -> bool {
+        [self.base(), self.import.1]
+            .into_iter()
+            .flatten()
+            .any(|point| self.archived < point.slot)
     }
 
     /// Continues after `slot`, which is before the newest base.
@@ -147,18 +209,13 @@ impl Position {
     }
 
     /// Records a new base.
-    pub(super) fn add_base(&mut self, stored: &StoredObject<Point>, keep: Duration) {
+    pub(super) fn add_base(&mut self, stored: &StoredObject<Point>) {
         let (base, base_bytes) = (KnownPoint::from(stored.name), stored.bytes);
         // A base that was begun before a gap does not close it.
         if self.needs_base_at.is_some_and(|needed| base.slot < needed) {
             return;
         }
         let continued = self.window.filter(|_| self.needs_base_at.is_none());
-        if self.window.is_some() {
-            // When this base expires, the objects before it are no longer needed.
-            let due = expiry(base.time(), keep).0;
-            self.retention_due = Some(self.retention_due.map_or(due, |earlier| earlier.min(due)));
-        }
         self.window = Some(KnownWindow {
             start: continued.map_or(base, |window| window.start),
             end: continued
@@ -184,18 +241,9 @@ impl Position {
     pub(super) fn is_base_due(&self, now: Timestamp, keep: Duration) -> bool {
         self.window.is_some_and(|window| {
             self.replay_bytes >= window.base_bytes.max(MIN_REPLAY_BYTES)
-                || now.since(window.base.time()) >= keep.min(MAX_BASE_AGE)
+                // A base that a wrong clock has dated ahead must not put off the next one.
+                || now.since(window.base.time()).max(window.base.time().since(now)) >= keep.min(MAX_BASE_AGE)
         })
-    }
-
-    /// Returns whether something has expired. It stays so during a run, which the next leader may have to repeat.
-    pub(super) fn is_retention_due(&self, now: Timestamp) -> bool {
-        self.retention_due.is_some_and(|due| due <= now.0)
-    }
-
-    /// Sets when retention must run next; `None` means that nothing will expire.
-    pub(super) fn schedule_retention(&mut self, due: Option<Timestamp>) {
-        self.retention_due = due.map(|due| due.0);
     }
 
     /// Returns the newest base.
@@ -208,19 +256,11 @@ impl Position {
         if let Some(window) = self
             .window
             .as_mut()
-            .filter(|window| window.start.slot <= listed.last_slot.0)
+            .filter(|window| window.start.slot <= listed.last_slot.0 && listed.from.slot.0 <= window.base.slot)
         {
             window.start = listed.from.into();
         }
     }
-}
-
-/// Returns the time at which `time` lies `keep` in the past.
-pub(super) fn expiry(time: Timestamp, keep: Duration) -> Timestamp {
-    Timestamp(
-        time.0
-            .saturating_add(i64::try_from(keep.as_millis()).unwrap_or(i64::MAX)),
-    )
 }
 
 #[cfg(test)]
@@ -239,7 +279,7 @@ mod tests {
 
     fn add_base(position: &mut Position, slot: u64, bytes: u64) {
         let name = point(slot);
-        position.add_base(&StoredObject { name, bytes }, KEEP);
+        position.add_base(&StoredObject { name, bytes });
     }
 
     fn add_segment(position: &mut Position, last: u64, bytes: u64) {
@@ -286,14 +326,16 @@ mod tests {
     }
 
     #[test]
-    fn retention_is_due_when_the_second_base_expires() {
+    fn the_window_begins_at_the_end_of_an_import() {
+        let start = |position: &Position| position.restorable_window().map(|window| window.start.slot);
         let mut position = Position::default();
+        position.set_import(Import::Unfinished);
         add_base(&mut position, 1, 1);
-        assert!(!position.is_retention_due(Timestamp(i64::MAX)));
-        add_base(&mut position, 2, 1);
-        add_base(&mut position, 3, 1);
-        let due = expiry(point(2).time, KEEP);
-        assert!(!position.is_retention_due(Timestamp(due.0 - 1)));
-        assert!(position.is_retention_due(due));
+        add_segment(&mut position, 5, 1);
+        assert_eq!(start(&position), None);
+        position.set_import(Import::Finished(point(7)));
+        assert_eq!((start(&position), position.is_incomplete()), (None, true));
+        add_segment(&mut position, 8, 1);
+        assert_eq!(start(&position), Some(7));
     }
 }

@@ -4,13 +4,11 @@ use backup::{History, Segment, SegmentName, StoredObject, Timeline};
 use paxos::{CommandId, Slot, Value};
 use tracing::warn;
 
+use super::chain::Chain;
 use super::destination::{Destination, with_timeout};
 use super::error::ArchiverError;
 use super::position::Position;
 use super::source::LogSource;
-
-/// The size that the timeout for listing the segments after a base allows for.
-const LISTING_BYTES: usize = 1 << 20;
 
 /// What a node can do with an archive.
 pub(super) enum Resumption {
@@ -22,21 +20,22 @@ pub(super) enum Resumption {
     NeedsLeader,
 }
 
-/// Lists the end of the archive. If the journal does not have the next slot, the leader leaves a gap.
+/// Finds the end of the archive in a recent `timeline`. If the journal does not have the next slot, the leader leaves a gap.
 pub(super) async fn find_position(
     source: &LogSource,
     destination: &Destination,
     history: &History,
+    chain: &Chain,
+    timeline: &Timeline,
     known: Option<&Position>,
     is_leader: bool,
 ) -> Result<Resumption, ArchiverError> {
-    let timeline = with_timeout(LISTING_BYTES, history.recent_timeline()).await?;
-    let mut position = Position::at_end_of(history.id().cluster_id, &timeline, known);
+    let mut position = Position::at_end_of(history.id().cluster_id, timeline, known);
     let end = position.archived();
     if is_leader {
-        source.catch_up().await?;
+        source.replica.catch_up().await?;
     }
-    let applied = source.state.applied();
+    let applied = source.replica.applied();
     if end > applied {
         return if is_leader {
             Err(ArchiverError::Diverged(end))
@@ -44,10 +43,12 @@ pub(super) async fn find_position(
             Ok(Resumption::Behind(position))
         };
     }
-    let mut is_intact = position.window.is_some();
+    // H1: no window joins this log to objects that may belong to another history.
+    let is_unproven = chain.unproven_until() >= Some(end);
+    let mut is_intact = position.window.is_some() && !is_unproven;
     if let Some(last) = timeline.segments.iter().find(|segment| segment.name.last == end) {
         is_intact &= check_last_segment(source, destination, history, last).await?;
-    } else if let Some(slot) = end_before_newest_base(history, &timeline).await?
+    } else if let Some(slot) = end_before_newest_base(history, timeline).await?
         && source.load_one(slot.next()).await?.is_some()
     {
         position.rewind_to(slot);
@@ -60,9 +61,11 @@ pub(super) async fn find_position(
     }
     if position.window.is_some() {
         warn!(archived = %end, %applied, "cannot continue the archive from the journal, leaving a gap and uploading a new base");
-        source.metrics.gaps.inc();
     }
-    position.skip_to(applied);
+    if is_unproven && end == applied {
+        source.append_empty_command().await?;
+    }
+    position.skip_to(source.replica.applied());
     Ok(Resumption::Continue(position))
 }
 
@@ -72,7 +75,7 @@ async fn end_before_newest_base(history: &History, recent: &Timeline) -> Result<
     let [.., previous, newest] = &recent.bases[..] else {
         return Ok(None);
     };
-    let segments = with_timeout(LISTING_BYTES, history.segments_after(previous.name.slot)).await?;
+    let segments = history.segments_after(previous.name.slot).await?;
     let window = Timeline::new(vec![*previous], segments).windows().pop();
     Ok(window
         .map(|window| window.last_slot)
@@ -80,7 +83,8 @@ async fn end_before_newest_base(history: &History, recent: &Timeline) -> Result<
 }
 
 /// Compares the archive's last entry with the journal's, if the journal still has it. They differ if the disks of all
-/// nodes were copied or rolled back, which also copies the history ID. Returns `false` if the segment is damaged.
+/// nodes were copied or rolled back, which also copies the history ID. The chain does not show that for the segments
+/// of builds that write no links. Returns `false` if the segment is damaged.
 async fn check_last_segment(
     source: &LogSource,
     destination: &Destination,
@@ -93,6 +97,10 @@ async fn check_last_segment(
     };
     let size = usize::try_from(last.bytes).unwrap_or(usize::MAX);
     let bytes = with_timeout(size, history.bucket().get(&history.segment_key(last.name))).await?;
+    if archive::encryption::is_encrypted(&bytes) {
+        // Nodes have no private key, and every build that encrypts also writes links.
+        return Ok(true);
+    }
     let (id, name) = (history.id().clone(), last.name);
     let decoded = source
         .run_blocking(move |_| Ok(Segment::decode(&id, name, &bytes)))

@@ -48,7 +48,6 @@ pub(super) async fn run(source: LogSource, destinations: Arc<Destinations>, mut 
         if is_stopping {
             return;
         }
-        source.progress.mark_oldest_sample_late();
     }
 }
 

@@ -8,6 +8,7 @@ use paxos::{Slot, Value};
 use storage::journal::LoadError;
 use storage::machine::Command;
 
+use super::chain::Chain;
 use super::destination::{Destination, with_timeout};
 use super::error::ArchiverError;
 use super::source::LogSource;
@@ -17,7 +18,7 @@ use super::source::LogSource;
 pub(super) fn last_idle_slot(source: &LogSource, after: Slot, to: Slot) -> Result<Slot, ArchiverError> {
     let mut idle = after;
     while idle < to {
-        let values = match source.load(idle.next(), to) {
+        let values = match source.replica.load(idle.next(), to) {
             Err(ArchiverError::Journal(LoadError::Missing { .. })) => break,
             loaded => loaded?,
         };
@@ -56,16 +57,19 @@ pub(super) async fn upload(
     source: &LogSource,
     destination: &Destination,
     history: &History,
+    chain: &Chain,
     after: Slot,
     marks: Arc<[Mark]>,
 ) -> Result<UploadedSegment, ArchiverError> {
     let _permit = destination.limits.segments.acquire().await;
+    let to = marks.last().map_or(Slot::ZERO, |mark| mark.point.slot);
     let builder = SegmentBuilder::new(history.id(), after.next());
     let (segment, bytes) = source
-        .run_blocking(move |source| build(source, builder, &marks))
+        .run_blocking(move |source| build(source, builder, &marks, to))
         .await?;
     let size = bytes.len();
     destination.throttle(size).await;
+    chain.extend(source, history, to).await?;
     with_timeout(size, history.put_segment(segment.name, bytes)).await?;
     source.count_upload("segment", size as u64);
     Ok(segment)
@@ -75,10 +79,10 @@ fn build(
     source: &LogSource,
     mut builder: SegmentBuilder,
     marks: &[Mark],
+    to: Slot,
 ) -> Result<(UploadedSegment, Bytes), ArchiverError> {
-    let to = marks.last().map_or(Slot::ZERO, |mark| mark.point.slot);
     while builder.next_slot() <= to && !builder.is_full() {
-        for value in source.load(builder.next_slot(), to)? {
+        for value in source.replica.load(builder.next_slot(), to)? {
             builder.push(&value);
         }
     }

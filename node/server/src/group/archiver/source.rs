@@ -1,26 +1,22 @@
 //! What an archiver reads from its log: its identity, its entries and their times.
 
-use std::sync::{Arc, LazyLock, Weak};
-use std::time::{Duration, Instant, UNIX_EPOCH};
+use std::sync::{Arc, LazyLock};
+use std::time::{Duration, UNIX_EPOCH};
 
-use backup::{Descriptor, HistoryId, Mark};
-use base::clock::unix_time;
-use engine::backup::BackupProgress;
-use engine::current_state::StateHandle;
+use backup::{Descriptor, HistoryId, Mark, Timestamp};
+use engine::backup::{BackupProgress, ProgressSample};
 use engine::metrics::BackupMetrics;
-use engine::requests::RequestHandle;
 use paxos::{Slot, Value};
 use settings::Settings;
 use settings::keyspace::DEFAULT;
-use storage::journal::{Journal, LoadError};
-use storage::machine::PlacementBackup;
+use storage::journal::LoadError;
+use storage::machine::{Command, PlacementBackup, Txn};
+use tokio::time::Instant;
 
 use super::default_log::DefaultLog;
 use super::destination::Destination;
 use super::error::ArchiverError;
-
-/// The bytes that are read from the journal at a time.
-const PAGE_BYTES: usize = 256 << 10;
+use super::replica::Replica;
 
 /// Metrics that are registered at their first use, so that a log without continuous backup has none.
 pub(super) type LazyMetrics = LazyLock<BackupMetrics, Box<dyn FnOnce() -> BackupMetrics + Send>>;
@@ -29,10 +25,7 @@ pub(super) type LazyMetrics = LazyLock<BackupMetrics, Box<dyn FnOnce() -> Backup
 #[derive(Clone)]
 pub(super) struct LogSource {
     pub(super) settings: Arc<Settings>,
-    pub(super) requests: RequestHandle,
-    pub(super) state: Arc<StateHandle>,
-    /// A weak reference, so that a slow archiver does not keep a stopped log open.
-    pub(super) journal: Weak<Journal>,
+    pub(super) replica: Arc<dyn Replica>,
     pub(super) progress: Arc<BackupProgress>,
     pub(super) metrics: Arc<LazyMetrics>,
     pub(super) default: Arc<DefaultLog>,
@@ -83,19 +76,20 @@ impl LogSource {
     /// Returns whether this node is outside the adopted placement, as it is during a move.
     pub(super) fn is_outside_placement(&self) -> bool {
         self.progress.placement().is_some_and(|adopted| {
-            let status = self.requests.status();
+            let status = self.replica.status();
             let member = status.member(status.node);
             !member.is_some_and(|member| adopted.rule.allows(&member.region))
         })
     }
 
-    /// Waits until this node has applied every slot that any node had applied before the call.
-    pub(super) async fn catch_up(&self) -> Result<(), ArchiverError> {
-        self.requests.read_barrier(self.settings.timing.request_timeout).await?;
-        if self.state.is_unavailable() {
-            return Err(ArchiverError::Interrupted);
-        }
-        Ok(())
+    /// Returns the time for the archive, which ignores brief jumps of the wall clock.
+    pub(super) fn now(&self) -> Timestamp {
+        timestamp(self.progress.steady_time(|| self.replica.clocks()))
+    }
+
+    /// Extends the log by a command that changes nothing.
+    pub(super) async fn append_empty_command(&self) -> Result<(), ArchiverError> {
+        self.replica.propose(Command::Txn(Txn::default()).encode()).await
     }
 
     pub(super) fn descriptor(&self, history: &HistoryId) -> Descriptor {
@@ -114,34 +108,18 @@ impl LogSource {
 
     /// Returns the marks of the slots after `slot`, oldest first.
     pub(super) fn marks_after(&self, slot: Slot) -> Vec<Mark> {
-        let samples = self.progress.samples_after(slot).into_iter();
-        let marks = samples.map(|sample| Mark {
-            late: sample.late,
-            ..Mark::new(sample.progress, (UNIX_EPOCH + sample.time).into())
-        });
-        marks.collect()
+        self.progress.samples_after(slot).into_iter().map(mark_of).collect()
     }
 
     /// Returns when the slot after `slot` was applied.
     pub(super) fn time_of_next(&self, slot: Slot) -> Instant {
         let first = self.progress.samples_after(slot).first().copied();
-        instant_before(first.map_or(Duration::ZERO, |sample| unix_time().saturating_sub(sample.time)))
-    }
-
-    /// Reads some applied slots from `from` on, but none after `to`. Blocks.
-    pub(super) fn load(&self, from: Slot, to: Slot) -> Result<Vec<Value>, ArchiverError> {
-        let journal = self.journal.upgrade().ok_or(ArchiverError::Interrupted)?;
-        // The journal trims with a delay. Until then, the slots that an installed snapshot covers may still have values
-        // that were never chosen (C3).
-        if from.0 <= self.requests.status().trimmed {
-            return Err(LoadError::Missing { slot: from }.into());
-        }
-        Ok(journal.load(from, to, PAGE_BYTES)?)
+        instant_before(first.map_or(Duration::ZERO, |sample| self.now().since(timestamp(sample.time))))
     }
 
     /// Reads one applied slot, or returns `None` if the journal no longer has it.
     pub(super) async fn load_one(&self, slot: Slot) -> Result<Option<Value>, ArchiverError> {
-        match self.run_blocking(move |source| source.load(slot, slot)).await {
+        match self.run_blocking(move |source| source.replica.load(slot, slot)).await {
             Err(ArchiverError::Journal(LoadError::Missing { .. })) => Ok(None),
             loaded => Ok(loaded?.pop()),
         }
@@ -165,6 +143,17 @@ impl LogSource {
     /// Counts the bytes of an uploaded object.
     pub(super) fn count_upload(&self, kind: &str, bytes: u64) {
         self.metrics.uploaded_bytes.with_label_values(&[kind]).inc_by(bytes);
+    }
+}
+
+pub(super) fn timestamp(unix_time: Duration) -> Timestamp {
+    (UNIX_EPOCH + unix_time).into()
+}
+
+pub(super) fn mark_of(sample: ProgressSample) -> Mark {
+    Mark {
+        late: sample.late,
+        ..Mark::new(sample.progress, timestamp(sample.time))
     }
 }
 

@@ -1,7 +1,7 @@
 //! The archiver's loop. In each round it uploads if this node leads, and otherwise asks the leader for its report.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use backup::{Point, StoredObject};
 use engine::backup::{BackupProgress, FLUSH_QUERY, REPORT_QUERY};
@@ -10,19 +10,22 @@ use serde::{Deserialize, Serialize};
 use status::{BackupStatus, NodeStatus, Role};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::sleep_until;
+use tokio::time::{Instant, sleep_until};
 use tracing::{info, warn};
 
-use super::destination::{Destination, with_timeout};
+use super::chain::{Chain, Link};
+use super::check::CheckSchedule;
+use super::destination::Destination;
 use super::error::ArchiverError;
-use super::position::{KnownPoint, Position};
-use super::retention::RetentionOutcome;
+use super::position::Position;
+use super::retention::Listing;
+use super::retention::ages::ObjectAges;
 use super::routing::wait_for_stop;
 use super::source::{LogSource, instant_before};
 use super::upload::UploaderState;
 
-/// The timeout of a query to the leader.
-const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
+/// Two nodes whose times for one slot differ by more than this do not date the log alike.
+const MAX_CLOCK_SKEW: Duration = Duration::from_secs(4);
 /// A follower uploads its own entries if it has had no report for this long.
 const TAKEOVER_DELAY: Duration = Duration::from_secs(3);
 /// It reports an error after this long, which a leader that is only slow or stopping does not reach.
@@ -40,6 +43,8 @@ pub(super) struct Report {
     url: String,
     /// The end of the archive; `None` until the bucket was listed.
     pub(super) position: Option<Position>,
+    /// The newest link of the chain.
+    head: Option<Link>,
     /// No slot between the end of the archive and this one has changed anything.
     pub(super) idle_until: u64,
     error: Option<String>,
@@ -50,9 +55,8 @@ pub(super) struct Report {
 pub(super) enum JobResult {
     /// A base for this history ID.
     Base(u64, Result<StoredObject<Point>, ArchiverError>),
-    /// A run that began when this base was the newest.
-    Retention(Option<KnownPoint>, RetentionOutcome),
-    PurgedRetention(RetentionOutcome),
+    Listing(Result<Listing, ArchiverError>),
+    PurgedRetention(Result<bool, ArchiverError>),
 }
 
 /// How this node took part in the last round.
@@ -77,6 +81,11 @@ pub(super) struct Archiver {
     /// This node's knowledge, or the leader's last report.
     pub(super) report: Report,
     pub(super) uploader: UploaderState,
+    pub(super) chain: Arc<Chain>,
+    pub(super) schedule: CheckSchedule,
+    pub(super) ages: Arc<ObjectAges>,
+    /// Whether this node cannot date the period between the archive's last mark and its own next one.
+    pub(super) is_next_mark_late: bool,
     /// When the oldest change that cannot be restored was made.
     pub(super) lagging_since: Option<Instant>,
     pub(super) jobs: JoinSet<JobResult>,
@@ -95,6 +104,10 @@ impl Archiver {
             report: Report::default(),
             // `default` checks the cluster's bucket for all logs.
             has_access: !source.is_default() && !destination.is_own(),
+            chain: Arc::default(),
+            schedule: CheckSchedule::default(),
+            ages: Arc::new(ObjectAges::new(source.replica.clone(), destination.settings.keep)),
+            is_next_mark_late: true,
             source,
             destination,
             stopping,
@@ -116,7 +129,7 @@ impl Archiver {
             () = self.run_rounds() => {}
         }
         let was_uploading = matches!(self.role, ArchiverRole::Leader | ArchiverRole::Substitute);
-        if (was_uploading || self.source.requests.status().role == Role::Leader) && self.error.is_none() {
+        if (was_uploading || self.source.replica.status().role == Role::Leader) && self.error.is_none() {
             self.role = ArchiverRole::Substitute;
             if let Some(error) = failure(self.upload().await) {
                 warn!(%error, "failed to archive the last log entries");
@@ -134,9 +147,11 @@ impl Archiver {
         let interval = self.destination.settings.interval;
         let mut delay = interval;
         self.publish();
-        self.source.requests.wait_for_status(|status| status.recovered).await;
+        self.source.replica.wait_for_recovery().await;
         loop {
             let begun = Instant::now();
+            // Reading the clock in each round lets a correction settle in an idle keyspace, too.
+            self.source.now();
             let error = failure(self.run_round().await);
             delay = match &error {
                 Some(_) => (delay * 2).min(MAX_RETRY_DELAY).max(interval),
@@ -153,14 +168,14 @@ impl Archiver {
                 tokio::select! {
                     biased;
                     Some(Ok(result)) = self.jobs.join_next() => self.finish_job(result),
-                    () = sleep_until((begun + delay).into()) => break,
+                    () = sleep_until(begun + delay) => break,
                 }
             }
         }
     }
 
     async fn run_round(&mut self) -> Result<(), ArchiverError> {
-        let status = self.source.requests.status();
+        let status = self.source.replica.status();
         if status.role == Role::Leader {
             (self.role, self.unanswered_since) = (ArchiverRole::Leader, None);
             if self.source.is_default() && self.source.history_id().is_none() {
@@ -184,7 +199,7 @@ impl Archiver {
         if self.role == ArchiverRole::Substitute {
             self.upload().await?;
         }
-        let now = self.source.requests.status();
+        let now = self.source.replica.status();
         if unanswered >= UNANSWERED_ERROR_DELAY && now.has_healthy_leader() && now.ballot == status.ballot {
             return Err(ArchiverError::LeaderDoesNotArchive);
         }
@@ -216,14 +231,24 @@ impl Archiver {
         } else {
             REPORT_QUERY
         };
-        let answer = self.source.requests.query_leader(query, QUERY_TIMEOUT).await;
-        let parsed = answer.as_deref().ok().and_then(BackupProgress::parse_answer);
+        let answer = self.source.replica.query_leader(query).await;
+        let parsed = answer.as_deref().and_then(BackupProgress::parse_answer);
         let parsed = parsed.and_then(|(lag, json)| Some((lag, serde_json::from_slice::<Report>(json).ok()?)));
         let Some((lag, report)) = parsed.filter(|(_, report)| report.url == self.destination.url) else {
             self.reported = None;
             self.unanswered_since.get_or_insert(asked);
             return false;
         };
+        if let Some(differs) = report
+            .position
+            .as_ref()
+            .and_then(|position| self.has_other_time(position))
+        {
+            self.is_next_mark_late = differs;
+        }
+        if let Some(head) = report.head {
+            self.chain.adopt(head);
+        }
         // A leader that has not listed the bucket yet knows less than an earlier report.
         let position = report.position.or(self.report.position.take());
         self.report = Report { position, ..report };
@@ -234,12 +259,21 @@ impl Archiver {
         true
     }
 
+    /// H4: returns whether this node dates the end of the archive differently, or `None` if it knew that end already.
+    pub(super) fn has_other_time(&self, position: &Position) -> Option<bool> {
+        let known = self.report.position.as_ref().and_then(|known| Some(known.window?.end));
+        let end = Point::from(Some(position.window?.end).filter(|end| Some(*end) != known)?);
+        let marks = self.source.marks_after(Slot(end.slot.0.saturating_sub(1)));
+        let own = marks.first()?.point.time;
+        Some(own.since(end.time).max(end.time.since(own)) > MAX_CLOCK_SKEW)
+    }
+
     /// Lists the bucket once, so that wrong credentials show before this node becomes the leader.
     async fn check_access(&mut self) -> Result<(), ArchiverError> {
         if !self.has_access && !self.source.is_outside_placement() {
             self.publish();
             let bucket = self.destination.bucket().await?;
-            let listed = with_timeout(0, bucket.list_directories("")).await;
+            let listed = bucket.list_directories("").await;
             listed.inspect_err(|_| self.source.count_error("list"))?;
             self.has_access = true;
         }
@@ -250,18 +284,24 @@ impl Archiver {
     pub(super) fn publish(&mut self) {
         let (settings, progress) = (&self.destination.settings, &self.source.progress);
         if self.role != ArchiverRole::Follower {
-            self.report.error = self.error.clone().or_else(|| self.uploader.base_error.clone());
+            self.report.error = self.error.clone().or_else(|| self.uploader.error());
         }
+        self.report.head = self.chain.proven_head();
         self.report.url.clone_from(&self.destination.url);
         let position = self.report.position.as_ref();
         let archived = position.map_or(Slot::ZERO, Position::archived);
-        progress.retain_after((self.role != ArchiverRole::Waiting).then_some(archived));
+        let needed = self
+            .chain
+            .needs_slots_after()
+            .map_or(archived, |slot| slot.min(archived));
+        progress.retain_after((self.role != ArchiverRole::Waiting).then_some(needed));
         progress.drop_samples_up_to(archived);
-        let window = position.and_then(|position| position.window);
+        let window = position.and_then(Position::restorable_window);
         let status = BackupStatus {
             url: self.destination.url.clone(),
             endpoint: settings.endpoint.clone(),
             region: settings.region.clone(),
+            recipients: settings.recipients.iter().flat_map(|keys| keys.key_ids()).collect(),
             history: self
                 .source
                 .history_id()
@@ -280,10 +320,10 @@ impl Archiver {
     }
 }
 
-/// Returns the text of an error, unless it only says that this archiver is about to be replaced.
+/// Returns the text of an error, unless it only says that this archiver is about to be replaced or has nothing to add.
 fn failure(result: Result<(), ArchiverError>) -> Option<String> {
     match result {
-        Ok(()) | Err(ArchiverError::Superseded) => None,
+        Ok(()) | Err(ArchiverError::Superseded | ArchiverError::Behind) => None,
         Err(error) => Some(error.to_string()),
     }
 }

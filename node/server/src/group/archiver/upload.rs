@@ -1,19 +1,22 @@
-//! The uploader's part of a round: finding the end of the archive, extending it, and starting bases and retention.
+//! The uploader's part of a round: finding the end of the archive, extending it, and starting bases.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use backup::{History, Mark, Point, StoredObject, Timestamp};
+use backup::{History, Import, Mark, Point, StoredObject, Timeline};
 use paxos::Slot;
 use storage::journal::LoadError;
+use tokio::time::Instant;
 use tracing::{Instrument, info, warn};
 
+use super::destination::{exists, with_timeout};
 use super::error::ArchiverError;
+use super::mutant::{ArchiverMutant, mutated};
 use super::position::Position;
 use super::resume::Resumption;
-use super::retention::{self, RetentionOutcome, purged};
+use super::source::mark_of;
 use super::task::{Archiver, ArchiverRole, JobResult};
-use super::{base_snapshot, resume, segment};
+use super::{base_snapshot, encryption, resume, segment};
 
 /// Entries that change nothing are uploaded once there are this many, so that they do not fill the journal.
 const MAX_IDLE_SLOTS: u64 = 50_000;
@@ -33,23 +36,35 @@ pub(super) struct UploaderState {
     /// Whether this node has listed the archive. A position from another node's report is not enough to continue
     /// from: it may be outdated, and a `file://` URL may name another directory here.
     has_listed: bool,
+    /// Whether the archive must be listed even if there is nothing to upload.
+    is_position_distrusted: bool,
+    /// Whether objects were missing, and no base was uploaded since.
+    is_repairing: bool,
     /// Whether a follower needs the idle slots to be uploaded.
     is_flush_wanted: bool,
     is_base_wanted: bool,
     is_base_running: bool,
     /// The earliest time for the next base after a failure, and the delay that led to it.
     base_retry: Option<(Instant, Duration)>,
-    pub(super) base_error: Option<String>,
-    is_retention_running: bool,
-    /// The number of purged keyspaces at the last run for their archives, and when the next is due.
-    purges: (u64, Option<Timestamp>),
+    base_error: Option<String>,
 }
 
 impl UploaderState {
     /// Forgets what another uploader makes outdated.
     pub(super) fn resign(&mut self) {
         (self.has_listed, self.base_retry, self.base_error) = (false, None, None);
-        self.is_base_wanted = false;
+        (self.is_base_wanted, self.is_repairing) = (false, false);
+    }
+
+    /// Makes the next round find the position in the bucket.
+    pub(super) fn distrust_position(&mut self) {
+        (self.has_listed, self.is_position_distrusted) = (false, true);
+    }
+
+    /// Returns the problem that lasts until a base is uploaded.
+    pub(super) fn error(&self) -> Option<String> {
+        let missing = || self.is_repairing.then(|| ArchiverError::ObjectsMissing.to_string());
+        self.base_error.clone().or_else(missing)
     }
 
     pub(super) fn is_base_running(&self) -> bool {
@@ -58,7 +73,7 @@ impl UploaderState {
 }
 
 impl Archiver {
-    /// Uploads the changes that this node has applied. Makes no request if there are none.
+    /// Uploads the changes that this node has applied. Without any, it only checks the archive now and then.
     pub(super) async fn upload(&mut self) -> Result<(), ArchiverError> {
         self.source.check_destination(&self.destination)?;
         if self.destination.is_own() && self.source.is_outside_placement() {
@@ -77,24 +92,90 @@ impl Archiver {
             .is_some()
         {
             self.uploader.resign();
+            self.chain = Arc::default();
         }
         let history = History::new(self.destination.bucket().await?, id);
         self.uploader.is_flush_wanted = self.source.progress.take_flush_request();
-        let needs_base = self.report.position.as_ref().is_none_or(Position::lacks_base);
-        if !self.uploader.has_listed && (needs_base || self.has_backlog(newest).await?) {
+        let extended = self.extend(&history, newest).await;
+        extended.inspect_err(|error| self.note_failure(error))?;
+        if mutated(ArchiverMutant::BucketNotChecked) {
+            return Ok(());
+        }
+        let checked = self.check(&history).await;
+        if !checked.inspect_err(|_| self.source.count_error("list"))? {
+            self.uploader.distrust_position();
+            let extended = self.extend(&history, newest).await;
+            extended.inspect_err(|error| self.note_failure(error))?;
+        }
+        self.start_listing(&history);
+        Ok(())
+    }
+
+    async fn extend(&mut self, history: &History, newest: Slot) -> Result<(), ArchiverError> {
+        // New recipients need a base even if the keyspace is idle.
+        let checks_recipients = self.role == ArchiverRole::Leader && self.destination.settings.recipients.is_some();
+        let must_list = self.uploader.is_position_distrusted
+            || checks_recipients
+            || self
+                .report
+                .position
+                .as_ref()
+                .is_none_or(|position| position.lacks_base() || position.restorable_window().is_none());
+        if !self.uploader.has_listed && (must_list || self.has_backlog(newest).await?) {
             self.lagging_since.get_or_insert_with(Instant::now);
             self.publish();
-            self.resume(&history).await?;
+            let resumed = self.resume(history).await;
+            resumed.inspect_err(|_| self.source.count_error("list"))?;
         }
         if self.uploader.has_listed {
-            self.start_base(&history);
+            self.record_import(history).await?;
+            self.start_base(history);
             if self.has_backlog(newest).await? {
-                self.upload_segments(&history).await?;
-                self.start_base(&history);
+                self.upload_segments(history).await?;
+                self.start_base(history);
             }
         }
         self.update_lag();
-        self.start_retention(&history);
+        Ok(())
+    }
+
+    /// Drops what a failure has shown to be wrong.
+    fn note_failure(&mut self, error: &ArchiverError) {
+        match error {
+            ArchiverError::Diverged(_) => {
+                self.uploader.distrust_position();
+                if let Some(position) = &mut self.report.position {
+                    position.window = None;
+                }
+            }
+            ArchiverError::Behind
+            | ArchiverError::ObjectsMissing
+            | ArchiverError::Journal(LoadError::Missing { .. }) => {
+                self.uploader.distrust_position();
+            }
+            _ => {}
+        }
+    }
+
+    /// Records in the archive that an import has begun or finished, so that its states are not shown as restorable.
+    async fn record_import(&mut self, history: &History) -> Result<(), ArchiverError> {
+        let (Some(position), Some(newest)) = (&mut self.report.position, self.source.progress.newest_sample()) else {
+            return Ok(());
+        };
+        let import = match position.import() {
+            Import::None if newest.is_importing => Import::Unfinished,
+            Import::Unfinished if !newest.is_importing && newest.progress.applied >= position.archived() => {
+                let samples = self.source.progress.samples_after(position.archived());
+                let finished = samples.into_iter().rev().take_while(|sample| !sample.is_importing);
+                Import::Finished(mark_of(finished.last().unwrap_or(newest)).point)
+            }
+            _ => return Ok(()),
+        };
+        self.chain
+            .extend(&self.source, history, newest.progress.applied)
+            .await?;
+        with_timeout(0, history.put_import(import)).await?;
+        position.set_import(import);
         Ok(())
     }
 
@@ -111,17 +192,66 @@ impl Archiver {
     }
 
     async fn resume(&mut self, history: &History) -> Result<(), ArchiverError> {
-        let (known, is_leader) = (self.report.position.as_ref(), self.role == ArchiverRole::Leader);
-        let found = resume::find_position(&self.source, &self.destination, history, known, is_leader).await;
-        match found.inspect_err(|_| self.source.count_error("list"))? {
+        let timeline = history.recent_timeline().await?;
+        let has_new_recipients = encryption::have_recipients_changed(&self.destination, history, &timeline).await?;
+        let last_segment = timeline
+            .segments
+            .last()
+            .map(|segment| Slot(segment.name.first.0.saturating_sub(1)));
+        let bases = timeline.bases.iter().rev().take(2).map(|base| base.name.slot);
+        let offsets = last_segment.into_iter().chain(bases).collect();
+        self.chain
+            .attach(&self.source, &self.destination, history, offsets)
+            .await?;
+        let is_leader = self.role == ArchiverRole::Leader;
+        let has_lost_objects = self.has_lost_objects(history, &timeline).await?;
+        let known = self.report.position.as_ref();
+        let found = resume::find_position(
+            &self.source,
+            &self.destination,
+            history,
+            &self.chain,
+            &timeline,
+            known,
+            is_leader,
+        )
+        .await?;
+        let has_gap =
+            matches!(&found, Resumption::Continue(position) if position.lacks_base() && position.window.is_some());
+        if (has_lost_objects && !self.uploader.is_repairing) || has_gap {
+            self.source.metrics.gaps.inc();
+        }
+        if has_lost_objects {
+            warn!("objects are missing from the archive, which needs a new base");
+            self.uploader.is_repairing = true;
+        }
+        self.uploader.is_base_wanted |= has_new_recipients || has_lost_objects || timeline.first_detached().is_some();
+        match found {
             Resumption::Continue(position) => {
+                self.is_next_mark_late |= self.has_other_time(&position) == Some(true);
+                self.is_next_mark_late = position
+                    .window
+                    .is_some_and(|window| self.is_next_mark_late || window.end.slot < position.archived().0);
+                // This listing does not show how far back the window reaches.
+                if timeline.bases.len() > 1 && position.window.is_some_and(|window| window.start == window.base) {
+                    self.schedule.request_listing();
+                }
                 (self.report.position, self.report.idle_until) = (Some(position), 0);
-                self.uploader.has_listed = true;
+                (self.uploader.has_listed, self.uploader.is_position_distrusted) = (true, false);
             }
             Resumption::Behind(position) => self.report.position = Some(position),
             Resumption::NeedsLeader => self.role = ArchiverRole::Waiting,
         }
         Ok(())
+    }
+
+    async fn has_lost_objects(&self, history: &History, listed: &Timeline) -> Result<bool, ArchiverError> {
+        Ok(self
+            .report
+            .position
+            .as_ref()
+            .is_some_and(|known| known.has_lost_objects(listed))
+            || (!listed.bases.is_empty() && !exists(history.bucket(), &history.descriptor_key()).await?))
     }
 
     fn archived(&self) -> Slot {
@@ -130,8 +260,8 @@ impl Archiver {
 
     /// Returns whether the slots up to `newest` must be uploaded.
     async fn has_backlog(&mut self, newest: Slot) -> Result<bool, ArchiverError> {
-        let is_behind_base = self.report.position.as_ref().is_some_and(Position::is_behind_base);
-        if (is_behind_base || self.uploader.is_flush_wanted) && self.archived() < newest {
+        let is_incomplete = self.report.position.as_ref().is_some_and(Position::is_incomplete);
+        if (is_incomplete || self.uploader.is_flush_wanted) && self.archived() < newest {
             return Ok(true);
         }
         let checked = self.archived().max(Slot(self.report.idle_until));
@@ -166,20 +296,31 @@ impl Archiver {
 
     /// Uploads all slots up to the newest mark.
     async fn upload_segments(&mut self, history: &History) -> Result<(), ArchiverError> {
-        let marks: Arc<[Mark]> = self.source.marks_after(self.archived()).into();
+        let mut marks = self.source.marks_after(self.archived());
+        if let Some(first) = marks.first_mut() {
+            first.late |= self.is_next_mark_late;
+        }
+        if mutated(ArchiverMutant::MarksNeverLate) {
+            marks.iter_mut().for_each(|mark| mark.late = false);
+        }
+        let marks: Arc<[Mark]> = marks.into();
         // This must follow the choice of the slots, which may include a new placement.
         self.source.check_destination(&self.destination)?;
         let to = marks.last().map_or(Slot::ZERO, |mark| mark.point.slot);
         let has_changed = self.lagging_since.is_some();
         while self.archived() < to {
             self.publish();
-            let upload = segment::upload(&self.source, &self.destination, history, self.archived(), marks.clone());
-            let segment = upload.await.inspect_err(|error| {
-                self.source.count_error("segment");
-                if matches!(error, ArchiverError::Journal(LoadError::Missing { .. })) {
-                    self.uploader.has_listed = false;
-                }
-            })?;
+            let upload = segment::upload(
+                &self.source,
+                &self.destination,
+                history,
+                &self.chain,
+                self.archived(),
+                marks.clone(),
+            );
+            let segment = upload.await.inspect_err(|_| self.source.count_error("segment"))?;
+            self.is_next_mark_late &= segment.name.point.is_none();
+            self.schedule.record_change();
             let Some(position) = &mut self.report.position else {
                 break;
             };
@@ -188,7 +329,7 @@ impl Archiver {
                 self.lagging_since = Some(self.source.time_of_next(segment.name.last));
             }
             let keep = self.destination.settings.keep;
-            self.uploader.is_base_wanted |= has_changed && position.is_base_due(Timestamp::now(), keep);
+            self.uploader.is_base_wanted |= has_changed && position.is_base_due(self.source.now(), keep);
         }
         self.report.idle_until = to.0;
         Ok(())
@@ -206,57 +347,23 @@ impl Archiver {
         uploader.is_base_running = true;
         let (source, destination) = (self.source.clone(), self.destination.clone());
         let (history, stopping) = (history.clone(), self.stopping.clone());
+        let (chain, ages) = (self.chain.clone(), self.ages.clone());
         let job = async move {
-            let uploaded = base_snapshot::upload(&source, &destination, &history, &descriptor, stopping).await;
+            let uploaded = base_snapshot::upload(&source, &destination, &history, &chain, &descriptor, stopping).await;
+            if let Ok(base) = &uploaded {
+                ages.record_write(history.base_key(base.name));
+            }
             JobResult::Base(history.id().cluster_id, uploaded)
         };
         self.jobs.spawn(job.in_current_span());
-    }
-
-    /// Starts retention if something has expired.
-    fn start_retention(&mut self, history: &History) {
-        let (now, uploader) = (Timestamp::now(), &mut self.uploader);
-        let position = self.report.position.as_ref();
-        let Some(position) = position.filter(|position| !position.is_behind_base()) else {
-            return;
-        };
-        if self.role != ArchiverRole::Leader || uploader.is_retention_running {
-            return;
-        }
-        let (source, destination, history) = (self.source.clone(), self.destination.clone(), history.clone());
-        let purges = purged::count(&source, &destination);
-        if position.is_retention_due(now) {
-            let base = position.base();
-            let job = async move { JobResult::Retention(base, retention::apply(&destination, &history).await) };
-            self.jobs.spawn(job.in_current_span());
-        } else if purges > uploader.purges.0 || uploader.purges.1.is_some_and(|due| due <= now) {
-            uploader.purges = (purges, None);
-            let job = async move { JobResult::PurgedRetention(purged::apply(&source, &destination, &history).await) };
-            self.jobs.spawn(job.in_current_span());
-        } else {
-            return;
-        }
-        uploader.is_retention_running = true;
     }
 
     /// Takes the result of a base or of retention.
     pub(super) fn finish_job(&mut self, result: JobResult) {
         match result {
             JobResult::Base(history, result) => self.finish_base(history, result),
-            JobResult::Retention(base, outcome) => {
-                // If a base was added meanwhile, the outcome is outdated, and retention stays due.
-                if let Some(position) = self.report.position.as_mut().filter(|position| position.base() == base) {
-                    position.schedule_retention(outcome.due);
-                    if let Some(window) = &outcome.window {
-                        position.set_window_start(window);
-                    }
-                }
-                self.finish_retention(outcome);
-            }
-            JobResult::PurgedRetention(outcome) => {
-                self.uploader.purges.1 = outcome.due;
-                self.finish_retention(outcome);
-            }
+            JobResult::Listing(result) => self.finish_listing(result),
+            JobResult::PurgedRetention(result) => self.finish_purges(result),
         }
     }
 
@@ -267,9 +374,10 @@ impl Archiver {
             Ok(base) => {
                 info!(slot = %base.name.slot, revision = base.name.revision, bytes = base.bytes, "uploaded base snapshot");
                 (uploader.is_base_wanted, uploader.base_retry, uploader.base_error) = (false, None, None);
+                uploader.is_repairing = false;
                 let position = self.report.position.as_mut();
                 if let Some(position) = position.filter(|known| known.history == history && uploader.has_listed) {
-                    position.add_base(&base, self.destination.settings.keep);
+                    position.add_base(&base);
                     if self.error.is_none() {
                         self.update_lag();
                     }
@@ -283,16 +391,8 @@ impl Archiver {
                 let delay = delay.min(MAX_BASE_RETRY_DELAY);
                 uploader.base_retry = Some((Instant::now() + delay, delay));
                 uploader.base_error = Some(format!("cannot upload a base snapshot: {error}"));
+                self.note_failure(&error);
             }
         }
-    }
-
-    fn finish_retention(&mut self, outcome: RetentionOutcome) {
-        self.uploader.is_retention_running = false;
-        if let Some(error) = &outcome.error {
-            warn!(%error, "failed to delete expired objects from the archive, will retry");
-            self.source.count_error("retention");
-        }
-        self.report.retention_error = outcome.error.map(|error| error.to_string());
     }
 }

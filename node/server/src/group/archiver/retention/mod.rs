@@ -1,72 +1,119 @@
 //! Retention: deletes the objects that no point within `backup.keep` needs.
 //!
-//! It runs only at times when something expires, so an idle keyspace causes no periodic listing. A run ends at the
-//! first deletion that fails. What remains is still a valid archive, and the next run continues with it.
+//! It runs with each listing of the archive. A run ends at the first deletion that fails. What remains is still a valid
+//! archive, and the next run continues with it.
 
+pub(super) mod ages;
 mod plan;
 pub(super) mod purged;
 
-use std::time::Duration;
-
-use backup::{Bucket, History, Point, SegmentName, Timeline, Timestamp, Window};
+use backup::{Bucket, History, Point, SegmentName, Timeline, Window};
 use tokio::task::JoinSet;
 use tracing::info;
 
+use super::chain;
 use super::destination::{Destination, with_timeout};
 use super::error::ArchiverError;
-use super::position::expiry;
-
-/// The delay after a failed run. A bucket that refuses deletions usually goes on doing so.
-const RETRY_DELAY: Duration = Duration::from_secs(3600);
-
-/// The size that the timeout of a complete listing allows for.
-const MAX_LISTING_BYTES: usize = 128 << 20;
+use super::position::Position;
+use ages::ObjectAges;
+use plan::RetentionPlan;
 
 const MAX_CONCURRENT_DELETIONS: usize = 8;
 
-/// The result of a run.
-#[derive(Default)]
-pub(super) struct RetentionOutcome {
-    /// The newest window that remains.
-    pub(super) window: Option<Window>,
-    /// When to run again.
-    pub(super) due: Option<Timestamp>,
-    pub(super) error: Option<ArchiverError>,
+/// The directories of a history. Bases are deleted first, so that none loses its log.
+const DIRECTORIES: [&str; 3] = ["bases", "log", "chain"];
+
+/// The result of a listing of the whole archive.
+pub(super) enum Listing {
+    /// The end of the archive is not what the archiver knew, so nothing was deleted.
+    Differs,
+    Matches {
+        /// The newest window that remains.
+        window: Window,
+        objects: usize,
+        /// Whether that window has lost points that had not expired.
+        has_lost_start: bool,
+        /// The reason why expired objects remain.
+        error: Option<ArchiverError>,
+    },
 }
 
-impl RetentionOutcome {
-    fn failed(error: ArchiverError, keep: Duration) -> RetentionOutcome {
-        RetentionOutcome {
-            window: None,
-            due: Some(expiry(Timestamp::now(), keep.min(RETRY_DELAY))),
-            error: Some(error),
+/// Lists the archive of a live keyspace, compares it with what was `known` before, and deletes its expired objects.
+pub(super) async fn apply(
+    destination: &Destination,
+    history: &History,
+    ages: &ObjectAges,
+    known: &Position,
+) -> Result<Listing, ArchiverError> {
+    let _permit = destination.limits.retentions.acquire().await;
+    let timeline = history.timeline().await?;
+    let Some(listed) = timeline.archived_ranges().pop().filter(|_| known.matches(&timeline)) else {
+        return Ok(Listing::Differs);
+    };
+    let has_moved = known.window.is_some_and(|known| known.start.slot < listed.from.slot.0);
+    let objects = timeline.bases.len() + timeline.segments.len();
+    let (window, error) = match count_old_bases(history, ages, &timeline).await {
+        Ok(old) => {
+            let plan = plan::plan(timeline, old);
+            (
+                plan.kept.archived_ranges().pop().unwrap_or(listed),
+                execute(history, &plan).await.err(),
+            )
+        }
+        Err(error) => (listed, Some(error)),
+    };
+    let has_lost_start = has_moved && !known.lacks_base() && !ages.seems_expired(listed.from.time);
+    Ok(Listing::Matches {
+        window,
+        objects,
+        has_lost_start,
+        error,
+    })
+}
+
+/// Returns the number of bases before the first that is not older than `backup.keep`.
+async fn count_old_bases(history: &History, ages: &ObjectAges, timeline: &Timeline) -> Result<usize, ArchiverError> {
+    let keys: Vec<_> = timeline.bases.iter().map(|base| history.base_key(base.name)).collect();
+    ages.record_listing(history, &keys);
+    // The age of the first base decides only about the segments before it.
+    let is_first_relevant = !plan::plan(timeline.clone(), 1).segments.is_empty();
+    for (index, key) in keys.iter().enumerate().skip(usize::from(!is_first_relevant)) {
+        if !ages.is_expired(history, key, timeline.bases[index].name.time).await? {
+            return Ok(index);
         }
     }
+    Ok(keys.len())
 }
 
-/// Deletes the expired objects of a live keyspace.
-pub(super) async fn apply(destination: &Destination, history: &History) -> RetentionOutcome {
-    let _permit = destination.limits.retentions.acquire().await;
-    let keep = destination.settings.keep;
-    let plan = match list(history).await {
-        Ok(timeline) => plan::plan(timeline, Timestamp::now().minus(keep)),
-        Err(error) => return RetentionOutcome::failed(error, keep),
-    };
-    let outcome = match delete(history, &plan.bases, &plan.segments).await {
-        Ok(()) => RetentionOutcome {
-            due: plan.next_cutoff().map(|cutoff| expiry(cutoff, keep)),
-            ..RetentionOutcome::default()
-        },
-        Err(error) => RetentionOutcome::failed(error, keep),
-    };
-    RetentionOutcome {
-        window: plan.kept.windows().pop(),
-        ..outcome
+async fn execute(history: &History, plan: &RetentionPlan) -> Result<(), ArchiverError> {
+    if let Some(oldest) = plan.kept.bases.first().filter(|_| !plan.bases.is_empty()) {
+        // The links go first, so that an interrupted run is continued.
+        delete_all(history.bucket(), &chain::keys_before(history, oldest.name.slot).await?).await?;
+    }
+    delete(history, &plan.bases, &plan.segments).await?;
+    match plan.kept.bases.last() {
+        Some(newest) => remove_partial_uploads(history, newest.name).await,
+        None => Ok(()),
     }
 }
 
-async fn list(history: &History) -> Result<Timeline, ArchiverError> {
-    with_timeout(MAX_LISTING_BYTES, history.timeline()).await
+/// Removes what killed uploaders have left of the objects before `base`. All names begin with a slot.
+async fn remove_partial_uploads(history: &History, base: Point) -> Result<(), ArchiverError> {
+    let (bucket, key) = (history.bucket(), history.base_key(base));
+    // An object store gets only bases in parts.
+    let directories = if bucket.url().is_local() {
+        &DIRECTORIES[..]
+    } else {
+        &DIRECTORIES[..1]
+    };
+    for directory in directories {
+        let newest = key.rsplit('/').next().unwrap_or_default().to_owned();
+        let directory = format!("{}/{directory}", history.id());
+        bucket
+            .remove_partial_uploads(&directory, move |name| name < newest.as_str())
+            .await?;
+    }
+    Ok(())
 }
 
 /// Deletes the bases, and only then the segments.
@@ -74,13 +121,18 @@ async fn delete(history: &History, bases: &[Point], segments: &[SegmentName]) ->
     for base in bases {
         with_timeout(0, history.bucket().delete(&history.base_key(*base))).await?;
     }
-    for some in segments.chunks(MAX_CONCURRENT_DELETIONS) {
-        let keys = some.iter().map(|segment| history.segment_key(*segment));
-        delete_concurrently(history.bucket(), keys.collect()).await?;
-    }
+    let keys: Vec<_> = segments.iter().map(|segment| history.segment_key(*segment)).collect();
+    delete_all(history.bucket(), &keys).await?;
     if bases.len() + segments.len() > 0 {
         let (keyspace, bases, segments) = (&history.id().keyspace, bases.len(), segments.len());
         info!(%keyspace, bases, segments, "deleted expired objects from the archive");
+    }
+    Ok(())
+}
+
+async fn delete_all(bucket: &Bucket, keys: &[String]) -> Result<(), ArchiverError> {
+    for some in keys.chunks(MAX_CONCURRENT_DELETIONS) {
+        delete_concurrently(bucket, some.to_vec()).await?;
     }
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! Decides which objects of a history have expired. Nothing here does I/O.
 
-use backup::{Point, SegmentName, StoredObject, Timeline, Timestamp};
+use backup::{Point, SegmentName, StoredObject, Timeline};
 
 /// The division of a history into objects to delete and objects to keep.
 pub(super) struct RetentionPlan {
@@ -11,17 +11,15 @@ pub(super) struct RetentionPlan {
     pub(super) kept: Timeline,
 }
 
-/// Plans the deletions that leave every point from `cutoff` on restorable.
+/// Plans the deletions, given that the first `old` bases are older than `backup.keep`.
 ///
-/// The state at `cutoff` needs the last base before that time, and every later slot. So the newest base never expires,
-/// and neither does anything in a history without a base. Bases are ordered by slot. Their times come from several
-/// clocks, so the search ends at the first base that seems to be newer than `cutoff`.
-pub(super) fn plan(timeline: Timeline, cutoff: Timestamp) -> RetentionPlan {
-    let old = timeline.bases.iter().take_while(|base| base.name.time <= cutoff);
-    let needed = old.last().map(|base| base.name.slot);
-    let is_expired_base = |base: &StoredObject<Point>| needed.is_some_and(|needed| base.name.slot < needed);
+/// The oldest state to keep needs the last of those bases, and every later slot. So the newest base never expires, and
+/// neither does anything in a history without a base.
+pub(super) fn plan(timeline: Timeline, old: usize) -> RetentionPlan {
+    let needed = timeline.bases[..old].last().map(|base| base.name);
+    let is_expired_base = |base: &StoredObject<Point>| needed.is_some_and(|needed| base.name < needed);
     let is_expired_segment =
-        |segment: &StoredObject<SegmentName>| needed.is_some_and(|needed| segment.name.last <= needed);
+        |segment: &StoredObject<SegmentName>| needed.is_some_and(|needed| segment.name.last <= needed.slot);
     let (bases, kept_bases): (Vec<_>, Vec<_>) = timeline.bases.into_iter().partition(is_expired_base);
     let (segments, kept_segments): (Vec<_>, Vec<_>) = timeline.segments.into_iter().partition(is_expired_segment);
     RetentionPlan {
@@ -31,18 +29,9 @@ pub(super) fn plan(timeline: Timeline, cutoff: Timestamp) -> RetentionPlan {
     }
 }
 
-impl RetentionPlan {
-    /// Returns the next cutoff at which a base expires, or `None` if that needs a new base.
-    pub(super) fn next_cutoff(&self) -> Option<Timestamp> {
-        let bases = &self.kept.bases;
-        let oldest = bases.first()?.name.slot;
-        let successor = bases.iter().position(|base| base.name.slot > oldest)?;
-        bases[..=successor].iter().map(|base| base.name.time).max()
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use backup::Timestamp;
     use paxos::Slot;
     use proptest::collection::vec;
     use proptest::prelude::*;
@@ -98,24 +87,16 @@ mod tests {
 
         #[test]
         fn the_newest_point_and_all_from_the_cutoff_on_stay_restorable(timeline in timelines(), cutoff in 0..600_u64) {
-            let kept = plan(timeline.clone(), Timestamp(cutoff.cast_signed())).kept;
+            let old = timeline.bases.iter().take_while(|base| base.name.time.0 <= cutoff.cast_signed());
+            let kept = plan(timeline.clone(), old.count()).kept;
             prop_assert_eq!(restorable(&kept, cutoff / 10), restorable(&timeline, cutoff / 10));
             prop_assert_eq!(restorable(&kept, 0).pop(), restorable(&timeline, 0).pop());
         }
 
         #[test]
-        fn the_next_cutoff_is_the_first_at_which_a_base_expires(timeline in timelines(), cutoff in 0..600_i64) {
-            let first = plan(timeline, Timestamp(cutoff));
-            let again = plan(first.kept.clone(), Timestamp(cutoff));
-            prop_assert!(again.bases.is_empty() && again.segments.is_empty());
-            let expires = |later: &Timestamp| !plan(first.kept.clone(), *later).bases.is_empty();
-            prop_assert_eq!(first.next_cutoff(), (cutoff..600).map(Timestamp).find(expires));
-        }
-
-        #[test]
         fn in_the_end_only_the_newest_base_and_its_log_remain(timeline in timelines()) {
             let newest = timeline.bases.last().map(|base| base.name.slot);
-            let kept = plan(timeline, Timestamp(i64::MAX)).kept;
+            let kept = plan(timeline.clone(), timeline.bases.len()).kept;
             prop_assert!(kept.bases.iter().all(|base| Some(base.name.slot) == newest));
             prop_assert!(kept.segments.iter().all(|segment| Some(segment.name.last) > newest));
         }

@@ -8,18 +8,16 @@
 //! Only the catalogue decides what is purged, not the replicas on this node. The earlier archive of a keyspace that has
 //! got another destination stays: it may be the only one that can be restored.
 
-use std::time::Duration;
-
 use backup::{BucketErrorKind, History, Timestamp};
 use serde::{Deserialize, Serialize};
 use settings::keyspace::DEFAULT;
 use tracing::info;
 
-use super::{RetentionOutcome, delete, list};
+use super::ages::{ObjectAges, probe_key};
+use super::{DIRECTORIES, delete_all};
 use crate::group::archiver::default_log::backup_choice;
 use crate::group::archiver::destination::{Destination, with_timeout};
 use crate::group::archiver::error::ArchiverError;
-use crate::group::archiver::position::expiry;
 use crate::group::archiver::source::LogSource;
 
 /// The content of `purged.json`.
@@ -48,29 +46,19 @@ pub(in crate::group::archiver) fn count(source: &LogSource, destination: &Destin
     keyspaces.issued.saturating_sub(keyspaces.catalogue.len() as u64)
 }
 
-/// Records new purges, and removes the archives whose time is up. `own` is the history of `source`.
+/// Records new purges, and removes the archives whose time is up. `own` is the history of `source`. Returns whether
+/// none remains.
 pub(in crate::group::archiver) async fn apply(
     source: &LogSource,
     destination: &Destination,
     own: &History,
-) -> RetentionOutcome {
+    ages: &ObjectAges,
+) -> Result<bool, ArchiverError> {
     let _permit = destination.limits.retentions.acquire().await;
-    let keep = destination.settings.keep;
-    let absent = match list_absent(source, own).await {
-        Ok(absent) => absent,
-        Err(error) => return RetentionOutcome::failed(error, keep),
-    };
-    let mut outcome = RetentionOutcome::default();
-    for history in absent {
-        let next = match remove_if_expired(&history, keep).await {
-            Ok(due) => RetentionOutcome {
-                due,
-                ..RetentionOutcome::default()
-            },
-            Err(error) => RetentionOutcome::failed(error, keep),
-        };
-        outcome.due = outcome.due.into_iter().chain(next.due).min();
-        outcome.error = outcome.error.or(next.error);
+    let mut outcome = Ok(true);
+    for history in list_absent(source, own).await? {
+        let next = remove_if_expired(source, &history, ages).await;
+        outcome = outcome.and_then(|are_removed| Ok(next? && are_removed));
     }
     outcome
 }
@@ -78,7 +66,7 @@ pub(in crate::group::archiver) async fn apply(
 /// Returns this cluster's histories whose keyspaces are not in the catalogue.
 async fn list_absent(source: &LogSource, own: &History) -> Result<Vec<History>, ArchiverError> {
     let (bucket, own) = (own.bucket(), own.id());
-    let mut histories = with_timeout(0, History::list_cluster(bucket, &own.cluster, own.cluster_id)).await?;
+    let mut histories = History::list_cluster(bucket, &own.cluster, own.cluster_id).await?;
     // The catalogue must be newer than the listing, or a new keyspace would look like a purged one.
     let keyspaces = source.default.current_catalogue().await?;
     histories.retain(|history| {
@@ -92,30 +80,42 @@ async fn list_absent(source: &LogSource, own: &History) -> Result<Vec<History>, 
     Ok(histories)
 }
 
-/// Returns when the archive expires, or `None` if it is removed.
-async fn remove_if_expired(history: &History, keep: Duration) -> Result<Option<Timestamp>, ArchiverError> {
-    let Some(purged) = time_of_purge(history).await? else {
-        return Ok(None);
+/// Returns whether the archive is removed.
+async fn remove_if_expired(source: &LogSource, history: &History, ages: &ObjectAges) -> Result<bool, ArchiverError> {
+    let Some(purged) = time_of_purge(source, history, ages).await? else {
+        return Ok(true);
     };
-    let due = expiry(purged, keep);
-    if Timestamp::now() < due {
-        return Ok(Some(due));
+    ages.record_listing(history, &[record_key(history)]);
+    if !ages.is_expired(history, &record_key(history), purged).await? {
+        return Ok(false);
     }
-    let timeline = list(history).await?;
-    let bases: Vec<_> = timeline.bases.iter().map(|base| base.name).collect();
-    let segments: Vec<_> = timeline.segments.iter().map(|segment| segment.name).collect();
-    delete(history, &bases, &segments).await?;
+    let bucket = history.bucket();
+    for directory in DIRECTORIES {
+        let directory = format!("{}/{directory}", history.id());
+        bucket.remove_partial_uploads(&directory, |_| true).await?;
+        let objects = bucket.list(&directory, "", |name| Some(name.to_owned())).await?;
+        let keys: Vec<_> = objects
+            .iter()
+            .map(|object| format!("{directory}/{}", object.name))
+            .collect();
+        delete_all(bucket, &keys).await?;
+    }
     // The record is deleted last, so that an interrupted removal is continued.
-    for key in [history.descriptor_key(), record_key(history)] {
-        with_timeout(0, history.bucket().delete(&key)).await?;
+    for key in [probe_key(history), history.descriptor_key(), record_key(history)] {
+        with_timeout(0, bucket.delete(&key)).await?;
     }
+    ages.record_listing(history, &[]);
     info!(keyspace = %history.id().keyspace, "removed the archive of a purged keyspace");
-    Ok(None)
+    Ok(true)
 }
 
 /// Returns the recorded time of the purge, or records the current time. Returns `None` if the archive was removed,
 /// which leaves empty directories in a file system.
-async fn time_of_purge(history: &History) -> Result<Option<Timestamp>, ArchiverError> {
+async fn time_of_purge(
+    source: &LogSource,
+    history: &History,
+    ages: &ObjectAges,
+) -> Result<Option<Timestamp>, ArchiverError> {
     let (bucket, key) = (history.bucket(), record_key(history));
     let stored = match with_timeout(0, bucket.get(&key)).await {
         Err(ArchiverError::Bucket(error)) if error.kind == BucketErrorKind::NotFound => None,
@@ -127,10 +127,11 @@ async fn time_of_purge(history: &History) -> Result<Option<Timestamp>, ArchiverE
     if with_timeout(0, bucket.size(&history.descriptor_key())).await?.is_none() {
         return Ok(None);
     }
-    let now = Timestamp::now();
+    let now = source.now();
     let record = PurgeRecord { unix_millis: now.0 };
     let json = serde_json::to_vec(&record).expect("numbers always serialize");
     with_timeout(0, bucket.put(&key, json.into())).await?;
+    ages.record_write(key);
     Ok(Some(now))
 }
 

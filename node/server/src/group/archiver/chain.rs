@@ -1,0 +1,311 @@
+//! Binds an archive to one history of its log (H1).
+//!
+//! A copy of a cluster's disks has the same IDs as the original, but chooses other entries. So an uploader appends a
+//! *link* before it uploads any slot. The link names the last command up to some slot, and is stored under the slot of
+//! the previous link with a conditional put. A node appends only to a link that matches its own log. Of two histories,
+//! only one can create the next link, and every object, however long its upload takes, belongs to that history.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use backup::{BucketErrorKind, History};
+use bytes::Bytes;
+use paxos::{Slot, Value};
+use serde::{Deserialize, Serialize};
+use status::Role;
+use tokio::time::Instant;
+use tracing::warn;
+
+use super::destination::{Destination, exists, with_timeout};
+use super::error::ArchiverError;
+use super::mutant::{ArchiverMutant, mutated};
+use super::source::LogSource;
+
+/// The number of checks within which a running cluster answers a claim to its archive.
+const CHECKS_PER_CLAIM: u32 = 3;
+
+/// The content of `chain/AFTER.json`. It is also part of the leader's report.
+#[derive(Copy, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Link {
+    /// The slot of the previous link, or 0.
+    after: u64,
+    /// The last slot that may be uploaded.
+    slot: u64,
+    /// `None` if the uploader's journal did not have the entry.
+    last_command: Option<LastCommand>,
+    /// The CRC-32C of the uploader's `backup.url`.
+    cluster_url: u32,
+}
+
+/// The slot and the ID of a command. No other process uses that ID (X4), and it reveals no data.
+#[derive(Copy, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct LastCommand {
+    slot: u64,
+    node: u64,
+    process: u64,
+    sequence: u64,
+}
+
+/// An archiver's view of the chain, shared by its uploads of segments and of bases.
+#[derive(Default)]
+pub(super) struct Chain {
+    state: Mutex<ChainState>,
+    /// Held during the requests that move the head.
+    turn: tokio::sync::Mutex<()>,
+}
+
+#[derive(Default)]
+struct ChainState {
+    /// The newest link that this node has accepted.
+    head: Option<Link>,
+    /// Whether the head was accepted only because nothing contradicts it.
+    is_unproven: bool,
+    /// The link whose archive this node has claimed, and when.
+    claim: Option<(Link, Instant)>,
+}
+
+impl Chain {
+    fn head(&self) -> Option<Link> {
+        self.lock().head
+    }
+
+    /// Returns the head if it certainly belongs to this log.
+    pub(super) fn proven_head(&self) -> Option<Link> {
+        let state = self.lock();
+        state.head.filter(|_| !state.is_unproven)
+    }
+
+    /// Returns the slot of the head, if the objects up to it may belong to another history.
+    pub(super) fn unproven_until(&self) -> Option<Slot> {
+        let state = self.lock();
+        state.head.filter(|_| state.is_unproven).map(|head| Slot(head.slot))
+    }
+
+    /// Makes a link of this log the head.
+    pub(super) fn adopt(&self, link: Link) {
+        let mut state = self.lock();
+        (state.head, state.is_unproven) = (Some(link), false);
+    }
+
+    /// Returns the slot after which the journal is needed to recognise the head after a restart.
+    pub(super) fn needs_slots_after(&self) -> Option<Slot> {
+        Some(Slot(self.head()?.last_command?.slot.saturating_sub(1)))
+    }
+
+    /// Finds the newest link, and fails unless it belongs to this log. It is looked for from each of the descending
+    /// `offsets` on, so that the whole chain is rarely listed.
+    pub(super) async fn attach(
+        &self,
+        source: &LogSource,
+        destination: &Destination,
+        history: &History,
+        offsets: Vec<Slot>,
+    ) -> Result<(), ArchiverError> {
+        let _turn = self.turn.lock().await;
+        let mut newest = None;
+        for offset in offsets.into_iter().chain([Slot::ZERO]) {
+            if let Some(after) = list(history, offset).await?.pop() {
+                newest = Some(read(history, after).await?);
+                break;
+            }
+        }
+        let mut is_proven = true;
+        if let Some(link) = newest.filter(|link| Some(*link) != self.proven_head()) {
+            is_proven = verify(source, history, link).await?;
+            if destination.is_own() && self.head().is_none() && link.cluster_url != cluster_url(source) {
+                self.claim(destination, history, link).await?;
+            }
+        }
+        let mut state = self.lock();
+        (state.head, state.is_unproven) = (newest, !is_proven);
+        Ok(())
+    }
+
+    /// Makes sure that the slots up to `to`, which this node has applied, may be uploaded.
+    pub(super) async fn extend(&self, source: &LogSource, history: &History, to: Slot) -> Result<(), ArchiverError> {
+        let _turn = self.turn.lock().await;
+        // Once the head is deleted, a free name no longer proves that no other history has followed it.
+        if let Some(head) = self.head()
+            && !is_stored(history, head).await?
+        {
+            return Err(ArchiverError::ObjectsMissing);
+        }
+        loop {
+            let after = self.head().map_or(0, |head| head.slot);
+            if after >= to.0 {
+                return Ok(());
+            }
+            let mut link = Link {
+                after,
+                slot: to.0,
+                last_command: find_last_command(source, to).await?,
+                cluster_url: cluster_url(source),
+            };
+            let json = serde_json::to_vec(&link).expect("numbers always serialize");
+            if !with_timeout(0, history.bucket().create(&link_key(history, after), json.into())).await? {
+                link = read(history, after).await?;
+                if !verify(source, history, link).await? {
+                    return Err(ArchiverError::Behind);
+                }
+            }
+            self.adopt(link);
+        }
+    }
+
+    /// Returns whether the head is still the newest link in the bucket.
+    pub(super) async fn is_current(&self, history: &History) -> Result<bool, ArchiverError> {
+        let _turn = self.turn.lock().await;
+        let (bucket, head) = (history.bucket(), self.head());
+        if let Some(head) = head
+            && !is_stored(history, head).await?
+        {
+            return Ok(false);
+        }
+        Ok(!exists(bucket, &link_key(history, head.map_or(0, |head| head.slot))).await?)
+    }
+
+    /// Fails until the cluster that wrote `link` has had time to append to it.
+    ///
+    /// A keyspace's own URL is stored on the disks, so a copy inherits it even if it gets another `backup.url`. The copy
+    /// cannot tell whether the setting has merely changed, and must not take the archive from an idle original.
+    async fn claim(&self, destination: &Destination, history: &History, link: Link) -> Result<(), ArchiverError> {
+        let delay = destination.check_interval() * CHECKS_PER_CLAIM;
+        let claimed = self.lock().claim.filter(|(claimed, _)| *claimed == link);
+        match claimed {
+            Some((_, at)) if at.elapsed() >= delay => return Ok(()),
+            Some(_) => {}
+            None => {
+                with_timeout(0, history.bucket().create(&claim_key(history, link), Bytes::new())).await?;
+                self.lock().claim = Some((link, Instant::now()));
+            }
+        }
+        Err(ArchiverError::TakingOver(delay))
+    }
+
+    /// If the archive is claimed, appends a link with a new command, which no copy of this cluster has.
+    pub(super) async fn answer_claim(&self, source: &LogSource, history: &History) -> Result<(), ArchiverError> {
+        if let Some(head) = self.head()
+            && exists(history.bucket(), &claim_key(history, head)).await?
+        {
+            source.append_empty_command().await?;
+            self.extend(source, history, source.replica.applied()).await?;
+        }
+        Ok(())
+    }
+
+    fn lock(&self) -> MutexGuard<'_, ChainState> {
+        // No code under this lock can leave the data inconsistent.
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Returns whether the bucket has this link. After a deletion, another history may have taken its name.
+async fn is_stored(history: &History, link: Link) -> Result<bool, ArchiverError> {
+    match read(history, link.after).await {
+        Err(ArchiverError::Bucket(error)) if error.kind == BucketErrorKind::NotFound => Ok(false),
+        stored => Ok(stored? == link),
+    }
+}
+
+/// Fails if `link` belongs to another history. Returns whether it certainly belongs to this node's log.
+async fn verify(source: &LogSource, history: &History, link: Link) -> Result<bool, ArchiverError> {
+    if mutated(ArchiverMutant::ForeignLinkAccepted) {
+        return Ok(true);
+    }
+    let slot = Slot(link.slot);
+    if source.replica.applied() < slot {
+        if source.replica.status().role != Role::Leader {
+            return Err(ArchiverError::Behind);
+        }
+        source.replica.catch_up().await?;
+    }
+    let (bucket, forked) = (history.bucket(), format!("{}/forked", directory(history)));
+    if source.replica.applied() >= slot {
+        match link.last_command.zip(find_last_command(source, slot).await?) {
+            Some((linked, own)) if linked == own => return Ok(true),
+            // The journal was trimmed during a long outage. The same happens in time to a cluster that was refused.
+            None if !exists(bucket, &forked).await? => return Ok(false),
+            _ => {}
+        }
+    }
+    with_timeout(0, bucket.create(&forked, Bytes::new())).await?;
+    Err(ArchiverError::Diverged(slot))
+}
+
+/// Returns the last command up to `to`, or `None` if the journal no longer has it.
+async fn find_last_command(source: &LogSource, to: Slot) -> Result<Option<LastCommand>, ArchiverError> {
+    for slot in (1..=to.0).rev() {
+        let id = match source.load_one(Slot(slot)).await? {
+            None => return Ok(None),
+            Some(Value::Noop) => None,
+            Some(Value::Reconfigure(change)) => Some(change.id),
+            Some(Value::Commands(batch)) => batch.iter().last().map(|command| command.id),
+        };
+        if let Some(id) = id {
+            return Ok(Some(LastCommand {
+                slot,
+                node: id.origin.0,
+                process: id.boot,
+                sequence: id.sequence,
+            }));
+        }
+    }
+    Ok(Some(LastCommand::default()))
+}
+
+/// Reads a link. A damaged one counts as a link to the next slot that proves nothing, so that the chain can go on.
+async fn read(history: &History, after: u64) -> Result<Link, ArchiverError> {
+    let key = link_key(history, after);
+    let json = with_timeout(0, history.bucket().get(&key)).await?;
+    let link = serde_json::from_slice::<Link>(&json).ok();
+    Ok(link
+        .filter(|link| link.after == after && link.slot > after)
+        .unwrap_or_else(|| {
+            warn!(object = key, "cannot decode a link of the archive");
+            Link {
+                after,
+                slot: after.saturating_add(1),
+                last_command: None,
+                cluster_url: 0,
+            }
+        }))
+}
+
+/// Returns the keys of the links that end before `slot`, oldest first. The newest link is never among them.
+pub(super) async fn keys_before(history: &History, slot: Slot) -> Result<Vec<String>, ArchiverError> {
+    let links = list(history, Slot::ZERO).await?;
+    let expired = links.windows(2).filter(|pair| pair[1] < slot.0);
+    Ok(expired.map(|pair| link_key(history, pair[0])).collect())
+}
+
+/// Returns the slots from `from` on under which links are stored, in order.
+async fn list(history: &History, from: Slot) -> Result<Vec<u64>, ArchiverError> {
+    let parse = |name: &str| {
+        name.strip_suffix(".json")
+            .filter(|slot| slot.len() == 20)?
+            .parse::<u64>()
+            .ok()
+    };
+    let listed = history
+        .bucket()
+        .list(&directory(history), &format!("{:020}", from.0), parse)
+        .await?;
+    let mut slots: Vec<_> = listed.into_iter().map(|link| link.name).collect();
+    slots.sort_unstable();
+    Ok(slots)
+}
+
+fn cluster_url(source: &LogSource) -> u32 {
+    crc32c::crc32c(source.settings.backup.url.as_deref().unwrap_or_default().as_bytes())
+}
+
+fn directory(history: &History) -> String {
+    format!("{}/chain", history.id())
+}
+
+fn link_key(history: &History, after: u64) -> String {
+    format!("{}/{after:020}.json", directory(history))
+}
+
+fn claim_key(history: &History, head: Link) -> String {
+    format!("{}/{:020}.claim", directory(history), head.slot)
+}

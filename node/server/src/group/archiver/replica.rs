@@ -1,0 +1,119 @@
+//! The archiver's interface to a replica of a log and to the node's clocks, which the seeded test simulates.
+
+use std::pin::Pin;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use engine::current_state::StateHandle;
+use engine::requests::RequestHandle;
+use engine::steady_clock::ClockReading;
+use paxos::{Slot, Value};
+use status::NodeStatus;
+use storage::journal::{Journal, LoadError};
+use storage::machine::Keyspaces;
+use tokio::sync::mpsc;
+
+use super::base_snapshot::{self, ReaderMessage};
+use super::error::ArchiverError;
+use super::source::LogSource;
+
+/// The bytes that are read from the journal at a time.
+const PAGE_BYTES: usize = 256 << 10;
+/// The timeout of a query to the leader.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
+
+pub(super) type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// One node's replica of a log.
+pub(super) trait Replica: Send + Sync {
+    fn clocks(&self) -> ClockReading;
+
+    fn status(&self) -> Arc<NodeStatus>;
+
+    fn applied(&self) -> Slot;
+
+    /// Returns the catalogue, or `None` while no complete state is open.
+    fn keyspaces(&self) -> Option<Arc<Keyspaces>>;
+
+    /// Reads some applied slots from `from` on, but none after `to`. Blocks.
+    fn load(&self, from: Slot, to: Slot) -> Result<Vec<Value>, ArchiverError>;
+
+    /// Starts to encode the state as a base. That ends when the receiver is dropped.
+    fn read_state(&self, source: &LogSource) -> Result<mpsc::Receiver<ReaderMessage>, ArchiverError>;
+
+    fn wait_for_recovery(&self) -> BoxFuture<'_, ()>;
+
+    /// Waits until this node has applied every slot that any node had applied before the call.
+    fn catch_up(&self) -> BoxFuture<'_, Result<(), ArchiverError>>;
+
+    fn propose(&self, command: Bytes) -> BoxFuture<'_, Result<(), ArchiverError>>;
+
+    fn query_leader(&self, query: Bytes) -> BoxFuture<'_, Option<Bytes>>;
+}
+
+/// The replica in a running node.
+pub(super) struct NodeReplica {
+    pub(super) requests: RequestHandle,
+    pub(super) state: Arc<StateHandle>,
+    /// A weak reference, so that a slow archiver does not keep a stopped log open.
+    pub(super) journal: Weak<Journal>,
+    pub(super) timeout: Duration,
+}
+
+impl Replica for NodeReplica {
+    fn clocks(&self) -> ClockReading {
+        ClockReading::now()
+    }
+
+    fn status(&self) -> Arc<NodeStatus> {
+        self.requests.status()
+    }
+
+    fn applied(&self) -> Slot {
+        self.state.applied()
+    }
+
+    fn keyspaces(&self) -> Option<Arc<Keyspaces>> {
+        self.state.keyspaces()
+    }
+
+    fn load(&self, from: Slot, to: Slot) -> Result<Vec<Value>, ArchiverError> {
+        let journal = self.journal.upgrade().ok_or(ArchiverError::Interrupted)?;
+        // The journal trims with a delay. Until then, the slots that an installed snapshot covers may still have values
+        // that were never chosen (C3).
+        if from.0 <= self.requests.status().trimmed {
+            return Err(LoadError::Missing { slot: from }.into());
+        }
+        Ok(journal.load(from, to, PAGE_BYTES)?)
+    }
+
+    fn read_state(&self, source: &LogSource) -> Result<mpsc::Receiver<ReaderMessage>, ArchiverError> {
+        base_snapshot::start_reader(source.clone(), self.state.clone())
+    }
+
+    fn wait_for_recovery(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.requests.wait_for_status(|status| status.recovered))
+    }
+
+    fn catch_up(&self) -> BoxFuture<'_, Result<(), ArchiverError>> {
+        Box::pin(async {
+            self.requests.read_barrier(self.timeout).await?;
+            if self.state.is_unavailable() {
+                return Err(ArchiverError::Interrupted);
+            }
+            Ok(())
+        })
+    }
+
+    fn propose(&self, command: Bytes) -> BoxFuture<'_, Result<(), ArchiverError>> {
+        Box::pin(async {
+            self.requests.propose(command, self.timeout).await?;
+            Ok(())
+        })
+    }
+
+    fn query_leader(&self, query: Bytes) -> BoxFuture<'_, Option<Bytes>> {
+        Box::pin(async { self.requests.query_leader(query, QUERY_TIMEOUT).await.ok() })
+    }
+}

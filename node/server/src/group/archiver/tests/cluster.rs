@@ -1,0 +1,411 @@
+//! Two nodes with real archivers and a real state machine. They share one log, in place of consensus.
+
+use std::path::PathBuf;
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard};
+use std::time::Duration;
+
+use backup::{ArchiveReader, History, RestoreError, Target};
+use bytes::Bytes;
+use engine::backup::{BackupProgress, ProgressSample};
+use engine::metrics::BackupMetrics;
+use engine::steady_clock::ClockReading;
+use paxos::{Batch, ClusterId, CommandId, Entry, Slot, Value};
+use prometheus::Registry;
+use quorum::{Epoch, NodeId};
+use settings::keyspace::KeyspaceRecord;
+use settings::{Settings, SettingsLayers};
+use status::{BackupStatus, MemberStatus, NodeStatus, Role};
+use storage::journal::LoadError;
+use storage::machine::{
+    AdoptedPlacement, ApplyProgress, Command, Keyspaces, PlacementBackup, PlacementRule, Put, StateMachine, Txn,
+};
+use storage::snapshot::{MemorySink, SnapshotStager};
+use storage::tables::MemoryTables;
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinHandle;
+
+use super::super::base_snapshot::{self, ReaderMessage};
+use super::super::default_log::DefaultLog;
+use super::super::destination::Destination;
+use super::super::error::ArchiverError;
+use super::super::replica::{BoxFuture, Replica};
+use super::super::source::{LazyMetrics, LogSource};
+use super::super::task::Archiver;
+use super::store::{FaultyStore, URL};
+use super::{KEEP, TrueClock};
+
+/// What identifies a state: its progress, and the hash of its keys.
+pub(super) type StateHash = (ApplyProgress, u32);
+
+pub(super) struct Log {
+    /// Each entry, the true time at which it was chosen, and the progress after it.
+    pub(super) entries: Vec<(Value, Duration, ApplyProgress)>,
+    pub(super) leader: usize,
+    /// Whether the follower gets no reports, so that it uploads too.
+    pub(super) is_leader_silent: bool,
+    /// The error of each node's wall clock, in seconds.
+    pub(super) clock_errors: [i64; 2],
+    pub(super) trimmed: u64,
+    machine: StateMachine<MemoryTables>,
+    progress: [Arc<BackupProgress>; 2],
+    process: u64,
+    clock: TrueClock,
+}
+
+impl Log {
+    fn clocks(&self, node: usize) -> ClockReading {
+        let (monotonic, error) = (self.clock.now(), self.clock_errors[node]);
+        let wall = Duration::new(
+            monotonic.as_secs().saturating_add_signed(error),
+            monotonic.subsec_nanos(),
+        );
+        ClockReading { wall, monotonic }
+    }
+
+    fn propose(&mut self, payload: Bytes) {
+        let id = CommandId {
+            origin: NodeId(1),
+            boot: self.process,
+            sequence: self.entries.len() as u64 + 1,
+        };
+        self.apply(
+            Value::Commands(Batch::pack(&[paxos::Command { id, payload }])),
+            self.clock.now(),
+        );
+    }
+
+    fn apply(&mut self, value: Value, time: Duration) {
+        let entry = Entry {
+            slot: self.machine.progress().applied.next(),
+            value,
+        };
+        self.machine.apply([&entry], |_| false, |_, _| {}).unwrap();
+        self.entries.push((entry.value, time, self.machine.progress()));
+        (0..2).for_each(|node| self.sample(node, false));
+    }
+
+    fn sample(&self, node: usize, late: bool) {
+        let (progress, time) = (
+            self.machine.progress(),
+            self.progress[node].steady_time(|| self.clocks(node)),
+        );
+        self.progress[node].record(ProgressSample {
+            progress,
+            time,
+            late,
+            is_importing: false,
+        });
+    }
+
+    /// Returns whether the log has had this state.
+    pub(super) fn has_had(&self, (progress, hash): StateHash) -> bool {
+        self.entries.iter().any(|entry| entry.2 == progress)
+            && self.machine.reader().hash(progress.revision.0).unwrap().hash == hash
+    }
+
+    pub(super) fn revision_at(&self, time: Duration) -> i64 {
+        self.entries
+            .iter()
+            .rfind(|entry| entry.1 <= time)
+            .map_or(1, |entry| entry.2.revision.0)
+    }
+
+    pub(super) fn revision(&self) -> i64 {
+        self.machine.progress().revision.0
+    }
+}
+
+struct SimulatedReplica {
+    log: Arc<Mutex<Log>>,
+    node: usize,
+}
+
+impl SimulatedReplica {
+    fn log(&self) -> MutexGuard<'_, Log> {
+        self.log.lock().unwrap()
+    }
+}
+
+impl Replica for SimulatedReplica {
+    fn clocks(&self) -> ClockReading {
+        self.log().clocks(self.node)
+    }
+
+    fn status(&self) -> Arc<NodeStatus> {
+        let log = self.log();
+        Arc::new(NodeStatus {
+            role: if log.leader == self.node {
+                Role::Leader
+            } else {
+                Role::Follower
+            },
+            ballot: log.leader.to_string(),
+            trimmed: log.trimmed,
+            members: vec![MemberStatus::default()],
+            ..NodeStatus::default()
+        })
+    }
+
+    fn applied(&self) -> Slot {
+        self.log().machine.progress().applied
+    }
+
+    fn keyspaces(&self) -> Option<Arc<Keyspaces>> {
+        Some(Arc::new(Keyspaces {
+            followed: 1,
+            ..Keyspaces::default()
+        }))
+    }
+
+    fn load(&self, from: Slot, to: Slot) -> Result<Vec<Value>, ArchiverError> {
+        let log = self.log();
+        if from.0 <= log.trimmed {
+            return Err(LoadError::Missing { slot: from }.into());
+        }
+        Ok((from.0..=to.0)
+            .map(|slot| log.entries[usize::try_from(slot).unwrap() - 1].0.clone())
+            .collect())
+    }
+
+    fn read_state(&self, source: &LogSource) -> Result<mpsc::Receiver<ReaderMessage>, ArchiverError> {
+        let ((sender, messages), reader) = (mpsc::channel(64), self.log().machine.reader());
+        let send = |message| sender.try_send(message).map_err(|_| ArchiverError::Interrupted);
+        base_snapshot::encode(source, &reader, send)?;
+        send(ReaderMessage::End).map(|()| messages)
+    }
+
+    fn wait_for_recovery(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {})
+    }
+
+    fn catch_up(&self) -> BoxFuture<'_, Result<(), ArchiverError>> {
+        Box::pin(async { Ok(()) })
+    }
+
+    fn propose(&self, command: Bytes) -> BoxFuture<'_, Result<(), ArchiverError>> {
+        self.log().propose(command);
+        Box::pin(async { Ok(()) })
+    }
+
+    fn query_leader(&self, query: Bytes) -> BoxFuture<'_, Option<Bytes>> {
+        let log = self.log();
+        let answer = log.progress[log.leader]
+            .answer(&query)
+            .filter(|_| !log.is_leader_silent);
+        Box::pin(async { answer })
+    }
+}
+
+/// A running archiver. Dropping it is a crash.
+struct Process {
+    source: LogSource,
+    task: JoinHandle<()>,
+    _stop: watch::Sender<bool>,
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+/// A keyspace whose own URL is that of the store.
+pub(super) struct Cluster {
+    pub(super) store: FaultyStore,
+    settings: Arc<Settings>,
+    log: Arc<Mutex<Log>>,
+    processes: [Option<Process>; 2],
+}
+
+impl Cluster {
+    pub(super) fn start(seed: u64) -> Cluster {
+        Cluster::from_entries(FaultyStore::new(seed), "production", 1, &[])
+    }
+
+    /// Starts a copy of the disks as they were `age` slots ago, with `bucket` in `backup.url`.
+    pub(super) fn start_copy(&self, age: usize, bucket: &str) -> Cluster {
+        let log = self.log();
+        let entries = &log.entries[..log.entries.len().saturating_sub(age)];
+        Cluster::from_entries(self.store.clone(), bucket, log.process + 1, entries)
+    }
+
+    fn from_entries(
+        store: FaultyStore,
+        bucket: &str,
+        process: u64,
+        entries: &[(Value, Duration, ApplyProgress)],
+    ) -> Cluster {
+        let mut log = Log {
+            entries: Vec::new(),
+            leader: 0,
+            is_leader_silent: false,
+            clock_errors: [0; 2],
+            trimmed: 0,
+            machine: StateMachine::open(MemoryTables::new(), 1 << 10).unwrap(),
+            progress: [(); 2].map(|()| Arc::new(BackupProgress::new(None))),
+            process,
+            clock: store.clock,
+        };
+        entries.iter().for_each(|entry| log.apply(entry.0.clone(), entry.1));
+        log.propose(Command::Txn(Txn::default()).encode());
+        let mut cluster = Cluster {
+            store,
+            settings: Arc::new(settings(bucket)),
+            log: Arc::new(Mutex::new(log)),
+            processes: [None, None],
+        };
+        cluster.restart_all();
+        cluster
+    }
+
+    pub(super) fn log(&self) -> MutexGuard<'_, Log> {
+        self.log.lock().unwrap()
+    }
+
+    pub(super) fn restart_all(&mut self) {
+        (0..2).for_each(|node| self.restart(node));
+    }
+
+    pub(super) fn restart(&mut self, node: usize) {
+        let choice = PlacementBackup::Url(URL.to_owned());
+        let rule = PlacementRule {
+            backup: choice.clone(),
+            ..PlacementRule::default()
+        };
+        let progress = Arc::new(BackupProgress::new(Some(BackupStatus::default())));
+        progress.record_placement(Arc::new(AdoptedPlacement {
+            version: 1,
+            rule,
+            epoch: Epoch(1),
+        }));
+        self.log().progress[node] = progress.clone();
+        self.log().sample(node, true);
+        let metrics = BackupMetrics::new(&Registry::new(), &progress, None);
+        let metrics: LazyMetrics = LazyLock::new(Box::new(move || metrics));
+        let replica = Arc::new(SimulatedReplica {
+            log: self.log.clone(),
+            node,
+        });
+        let source = LogSource {
+            settings: self.settings.clone(),
+            default: Arc::new(DefaultLog::new(replica.clone())),
+            replica,
+            progress,
+            metrics: Arc::new(metrics),
+        };
+        let destination = Destination::with_bucket(self.settings.backup.clone(), choice, &self.store.bucket());
+        let (stop, stopping) = watch::channel(false);
+        let task = tokio::spawn(Archiver::new(source.clone(), Arc::new(destination), stopping).run());
+        self.processes[node] = Some(Process {
+            source,
+            task,
+            _stop: stop,
+        });
+    }
+
+    pub(super) fn write(&self) {
+        let mut log = self.log();
+        let (key, value) = (
+            format!("key-{}", log.entries.len() % 5).into(),
+            log.process.to_string().into(),
+        );
+        log.propose(
+            Command::Put(Put {
+                key,
+                value,
+                ..Put::default()
+            })
+            .encode(),
+        );
+    }
+
+    pub(super) fn fail_over(&self) {
+        let mut log = self.log();
+        log.leader ^= 1;
+        log.apply(Value::Noop, self.store.clock.now());
+    }
+
+    /// Trims the whole journal, as its limits eventually do.
+    pub(super) fn trim(&self) {
+        let mut log = self.log();
+        log.trimmed = log.entries.len() as u64;
+    }
+
+    pub(super) fn leader(&self) -> &LogSource {
+        let process = self.processes[self.log().leader].as_ref().unwrap();
+        assert!(!process.task.is_finished(), "the archiver has panicked");
+        &process.source
+    }
+
+    pub(super) fn status(&self) -> BackupStatus {
+        self.leader().progress.status().unwrap()
+    }
+
+    pub(super) fn is_refused(&self) -> bool {
+        let status = self.status();
+        status.window_start.is_none() && status.error.is_some_and(|error| error.contains("another history"))
+    }
+
+    pub(super) fn history(&self) -> History {
+        History::new(self.store.reliable_bucket(), self.leader().history_id().unwrap())
+    }
+
+    /// Restores a target to a file, and hashes that. No simulated time passes.
+    pub(super) fn restore(&self, target: Target) -> Result<StateHash, RestoreError> {
+        let history = self.history();
+        let restore = move || {
+            let dir = tempfile::tempdir().unwrap();
+            let file = dir.path().join("restored.snap");
+            let restored =
+                ArchiveReader::new(history.bucket().clone())?.restore(&history, target, &file, &mut |_| {})?;
+            let mut stager = SnapshotStager::new(
+                ClusterId(history.id().id),
+                Slot(restored.summary.slot),
+                MemorySink::new(),
+            );
+            archive::read(&file, &mut |chunk| stager.take(chunk).map(drop)).unwrap();
+            let state = StateMachine::open(stager.finish().unwrap().0, 1 << 10)
+                .unwrap()
+                .reader();
+            Ok((state.progress(), state.hash(0).unwrap().hash))
+        };
+        std::thread::spawn(restore).join().unwrap()
+    }
+
+    /// Asserts that the status shows everything as archived, and that this is true.
+    pub(super) async fn assert_archived(&self) {
+        let (status, revision) = (self.status(), self.log().revision());
+        assert!(status.error.is_none() && status.lag_seconds == 0.0, "{status:?}");
+        assert_eq!(status.archived_revision, revision, "{status:?}");
+        let state = self.restore(Target::Latest).expect("false status: the restore fails");
+        assert!(
+            self.log().has_had(state),
+            "false status: the archive has another cluster's data"
+        );
+        assert_eq!(
+            state.0.revision.0, revision,
+            "false status: the newest changes are missing"
+        );
+        let window = self.history().timeline().await.unwrap().windows().pop().unwrap();
+        assert_eq!(
+            status.window_start,
+            Some(window.from.time.0.cast_unsigned().div_ceil(1000))
+        );
+    }
+}
+
+fn settings(bucket: &str) -> Settings {
+    let text = format!(
+        "cluster = 'test'\nnode = 1\ndata_dir = 'data'\n\
+         certificates = {{ authority = 'ca.pem', certificate = 'node.pem', key = 'node.key' }}\n\
+         backup = {{ url = 's3://{bucket}', interval = '1s', keep = '{}s' }}\n\
+         [[member]]\nnode = 1\nname = 'a'\nregion = 'r'\naddress = '127.0.0.1:1'\n",
+        KEEP.as_secs()
+    );
+    let node =
+        Settings::resolve(&SettingsLayers::new().with_text("synod.toml", PathBuf::from("/nowhere"), text)).unwrap();
+    let genesis = node.genesis.proposal();
+    let record = serde_json::json!({ "name": "orders", "number": 1, "log": "1d", "home": "r", "genesis": genesis });
+    node.for_keyspace(&serde_json::from_value::<KeyspaceRecord>(record).unwrap())
+        .unwrap()
+}

@@ -1,0 +1,168 @@
+//! One fault at a time, with the times and costs that the manual states.
+
+use std::time::Duration;
+
+use backup::{RestoreError, Target};
+
+use super::super::source::timestamp;
+use super::cluster::Cluster;
+use super::{KEEP, MONTH_SECONDS, wait};
+
+/// One check, and the rounds that act on it.
+const CHECK_SECONDS: u64 = 25;
+
+async fn write_segments(cluster: &Cluster, count: usize) {
+    for _ in 0..count {
+        cluster.write();
+        wait(2).await;
+    }
+}
+
+async fn start() -> Cluster {
+    let cluster = Cluster::start(0);
+    wait(2).await;
+    write_segments(&cluster, 4).await;
+    cluster
+}
+
+#[tokio::test(start_paused = true)]
+async fn lost_objects_are_reported_and_replaced_in_an_idle_keyspace() {
+    for part in [
+        "",
+        ".snap",
+        "keyspace.json",
+        "log/00000000000000000003",
+        "log/00000000000000000005",
+    ] {
+        let cluster = start().await;
+        cluster.store.lose(&cluster.store.keys(part).await).await;
+        wait(CHECK_SECONDS).await;
+        cluster.assert_archived().await;
+        assert_eq!(cluster.leader().metrics.gaps.get(), 1, "{part}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_keyspace_needs_few_requests() {
+    let cluster = start().await;
+    wait(4 * KEEP.as_secs()).await;
+    cluster.store.state().requests = 0;
+    cluster.store.state().listings = 0;
+    wait(KEEP.as_secs()).await;
+    let state = cluster.store.state();
+    assert!(
+        state.listings <= 2 && state.requests - state.listings <= 5 * KEEP.as_secs() / 20,
+        "{state:?}"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_with_another_backup_url_does_not_take_the_archive_of_an_idle_original() {
+    let original = start().await;
+    let mut copy = original.start_copy(0, "staging");
+    write_segments(&copy, 50).await;
+    assert!(copy.is_refused(), "{:?}", copy.status());
+    original.assert_archived().await;
+    // Now it can neither compare its log with the archive, nor remember the result.
+    copy.trim();
+    copy.restart_all();
+    drop(original);
+    write_segments(&copy, 50).await;
+    assert!(copy.is_refused(), "{:?}", copy.status());
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_own_url_is_continued_without_a_gap_after_backup_url_has_changed() {
+    let cluster = start().await.start_copy(0, "another");
+    write_segments(&cluster, 45).await;
+    cluster.assert_archived().await;
+    assert_eq!(cluster.store.keys(".snap").await.len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn of_two_equal_clusters_only_the_first_to_write_continues() {
+    let original = start().await;
+    let copy = original.start_copy(0, "production");
+    wait(2).await;
+    write_segments(&original, 1).await;
+    write_segments(&copy, 3).await;
+    assert!(copy.is_refused(), "{:?}", copy.status());
+    original.assert_archived().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wrong_clock_deletes_nothing_and_restarts_do_not_prevent_retention() {
+    let mut cluster = start().await;
+    wait(KEEP.as_secs()).await;
+    write_segments(&cluster, 2).await;
+    let bases = cluster.store.keys(".snap").await;
+    assert_eq!(bases.len(), 2);
+    cluster.log().clock_errors = [MONTH_SECONDS; 2];
+    for _ in 0..4 {
+        wait(CHECK_SECONDS).await;
+        cluster.restart_all();
+    }
+    assert_eq!(cluster.store.keys(".snap").await, bases);
+    cluster.log().clock_errors = [0; 2];
+    for _ in 0..6 {
+        cluster.restart_all();
+        wait(CHECK_SECONDS).await;
+    }
+    assert_eq!(cluster.store.keys(".snap").await, bases[1..]);
+    assert!(cluster.store.keys("chain/").await.len() <= 2);
+    cluster.assert_archived().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_times_during_a_clock_jump_or_before_a_restart_are_refused() {
+    let mut cluster = start().await;
+    let write_around = async |cluster: &Cluster| {
+        write_segments(cluster, 2).await;
+        let (time, revision) = (timestamp(cluster.store.clock.now()), cluster.log().revision());
+        wait(1).await;
+        write_segments(cluster, 1).await;
+        (Target::Time(time), revision)
+    };
+    let before = write_around(&cluster).await;
+    cluster.log().clock_errors = [-10; 2];
+    let jumped = write_around(&cluster).await;
+    cluster.log().clock_errors = [0; 2];
+    let between = write_around(&cluster).await;
+    cluster.store.state().fault_percent = 100;
+    let outage = write_around(&cluster).await;
+    cluster.restart_all();
+    cluster.store.state().fault_percent = 0;
+    let after = write_around(&cluster).await;
+    for (target, revision) in [before, between, after] {
+        assert_eq!(cluster.restore(target).unwrap().0.revision.0, revision);
+    }
+    for (target, _) in [jumped, outage] {
+        let refusal = cluster.restore(target);
+        assert!(matches!(refusal, Err(RestoreError::Undated { .. })), "{refusal:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_listing_only_delays_a_new_leader() {
+    let mut cluster = start().await;
+    cluster.store.state().listing_delay = Duration::from_secs(10);
+    cluster.restart_all();
+    write_segments(&cluster, 40).await;
+    cluster.store.state().listing_delay = Duration::ZERO;
+    cluster.assert_archived().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_archive_without_links_is_continued_without_a_gap_but_not_by_a_copy() {
+    let original = start().await;
+    let mut upgraded = original.start_copy(0, "production");
+    drop(original);
+    upgraded.store.lose(&upgraded.store.keys("chain/").await).await;
+    let copy = upgraded.start_copy(3, "production");
+    write_segments(&copy, 10).await;
+    assert!(copy.is_refused(), "{:?}", copy.status());
+    upgraded.restart_all();
+    write_segments(&upgraded, 2).await;
+    upgraded.assert_archived().await;
+    assert_eq!(upgraded.store.keys(".snap").await.len(), 1);
+}

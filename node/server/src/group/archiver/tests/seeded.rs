@@ -1,0 +1,234 @@
+//! Random faults. `ARCHIVER_SEEDS=FIRST..END` selects other seeds.
+
+use std::time::Duration;
+
+use backup::{Segment, Target};
+
+use super::super::mutant::{ACTIVE, ArchiverMutant};
+use super::super::source::timestamp;
+use super::cluster::Cluster;
+use super::{KEEP, MONTH_SECONDS, Random, wait};
+
+const STEPS: usize = 120;
+/// The longest time that the store delays a request, the archiver's retries, and then one listing of an idle archive.
+const RECOVERY_SECONDS: u64 = 100 + KEEP.as_secs();
+
+#[test]
+fn restores_are_right_or_refused_and_the_status_becomes_true() {
+    let seeds = std::env::var("ARCHIVER_SEEDS").unwrap_or_else(|_| "0..16".to_owned());
+    let (first, end) = seeds.split_once("..").expect("FIRST..END");
+    let seeds = first.parse().unwrap()..end.parse().unwrap();
+    let failures: Vec<(u64, String)> = seeds.filter_map(|seed| Some((seed, find_failure(seed)?))).collect();
+    assert!(failures.is_empty(), "{failures:#?}");
+}
+
+#[test]
+fn each_mutant_is_detected() {
+    for (mutant, first_seed, message) in [
+        (ArchiverMutant::ForeignLinkAccepted, 0, "false status"),
+        (ArchiverMutant::BucketNotChecked, 0, "false status"),
+        (ArchiverMutant::WallClockTrusted, 0, "deleted too early"),
+        (ArchiverMutant::MarksNeverLate, 0, "is restored as"),
+    ] {
+        ACTIVE.set(Some(mutant));
+        let detects = |seed: &u64| find_failure(*seed).is_some_and(|failure| failure.contains(message));
+        let seed = (first_seed..first_seed + 200).find(detects);
+        println!("{mutant:?} is detected by {seed:?}");
+        assert!(seed.is_some(), "{mutant:?} survives");
+    }
+}
+
+/// Runs a seed, and returns the message of the assertion that fails.
+fn find_failure(seed: u64) -> Option<String> {
+    println!("seed {seed}");
+    let simulate = || {
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_time()
+            .start_paused(true)
+            .build();
+        runtime.unwrap().block_on(run(seed));
+    };
+    let panic = std::panic::catch_unwind(simulate).err()?;
+    let literal = panic.downcast_ref::<&str>().copied().unwrap_or_default();
+    Some(
+        panic
+            .downcast_ref::<String>()
+            .map_or(literal, String::as_str)
+            .to_owned(),
+    )
+}
+
+struct Simulation {
+    random: Random,
+    /// The original, and perhaps a copy of its disks.
+    clusters: Vec<Cluster>,
+    started: Duration,
+}
+
+async fn run(seed: u64) {
+    let original = Cluster::start(seed);
+    let store = original.store.clone();
+    let mut simulation = Simulation {
+        random: Random(seed),
+        clusters: vec![original],
+        started: store.clock.now(),
+    };
+    // Each run has its own selection of faults, so that frequent ones do not hide the effects of the others.
+    let faults: Vec<Fault> = FAULTS.into_iter().filter(|_| simulation.random.below(3) > 0).collect();
+    println!("{faults:?}");
+    for step in 1..=STEPS {
+        wait(simulation.random.below(7)).await;
+        let cluster = simulation.random.index(simulation.clusters.len());
+        match faults.get(simulation.random.index(4 * FAULTS.len())) {
+            Some(fault) => simulation.inject(*fault, cluster).await,
+            None => simulation.clusters[cluster].write(),
+        }
+        if step % 30 == 0 {
+            simulation.check_restore();
+        }
+    }
+    store.state().fault_percent = 0;
+    simulation
+        .clusters
+        .iter()
+        .for_each(|cluster| cluster.log().is_leader_silent = false);
+    wait(RECOVERY_SECONDS).await;
+    simulation.check_retention();
+    simulation.check_status().await;
+}
+
+#[derive(Copy, Clone, Debug)]
+enum Fault {
+    Requests,
+    LostObject,
+    EmptiedBucket,
+    Restart,
+    Failover,
+    SilentLeader,
+    ClockJump,
+    TrimmedJournal,
+    CopiedDisks,
+}
+
+const FAULTS: [Fault; 9] = [
+    Fault::Requests,
+    Fault::LostObject,
+    Fault::EmptiedBucket,
+    Fault::Restart,
+    Fault::Failover,
+    Fault::SilentLeader,
+    Fault::ClockJump,
+    Fault::TrimmedJournal,
+    Fault::CopiedDisks,
+];
+
+impl Simulation {
+    async fn inject(&mut self, fault: Fault, index: usize) {
+        let (has_copy, random) = (self.clusters.len() > 1, &mut self.random);
+        let cluster = &mut self.clusters[index];
+        let store = cluster.store.clone();
+        println!(
+            "{}: {fault:?} in cluster {index} at slot {}",
+            timestamp(store.clock.now()),
+            cluster.log().entries.len()
+        );
+        match fault {
+            Fault::Requests => store.state().fault_percent = [0, 5, 30, 100][random.index(4)],
+            Fault::LostObject => {
+                let keys = store
+                    .keys([".seg", ".snap", "chain/", "keyspace.json"][random.index(4)])
+                    .await;
+                store
+                    .lose(keys.get(random.index(keys.len().max(1))).cloned().as_slice())
+                    .await;
+            }
+            Fault::EmptiedBucket => store.lose(&store.keys("").await).await,
+            Fault::Restart => cluster.restart(random.index(2)),
+            Fault::Failover => cluster.fail_over(),
+            Fault::SilentLeader => cluster.log().is_leader_silent ^= true,
+            Fault::ClockJump => {
+                cluster.log().clock_errors[random.index(2)] = [0, MONTH_SECONDS, -MONTH_SECONDS][random.index(3)];
+            }
+            Fault::TrimmedJournal => cluster.trim(),
+            Fault::CopiedDisks if has_copy => {}
+            Fault::CopiedDisks => {
+                let copy = cluster.start_copy(random.index(3), ["production", "staging"][random.index(2)]);
+                self.clusters.push(copy);
+            }
+        }
+    }
+
+    /// Restores a random target. Unless that fails, one of the clusters must have had the result at the target.
+    fn check_restore(&mut self) {
+        let original = &self.clusters[0];
+        let elapsed = original.store.clock.now().saturating_sub(self.started);
+        let time = self.started + Duration::from_millis(self.random.below(elapsed.as_secs() * 1000));
+        let revision = original.log().revision_at(time);
+        for target in [Target::Time(timestamp(time)), Target::Revision(revision)] {
+            let Ok(state) = original.restore(target) else { continue };
+            let is_right = |cluster: &Cluster| {
+                let log = cluster.log();
+                let expected = match target {
+                    Target::Time(_) => {
+                        log.revision_at(time.saturating_sub(Duration::from_secs(1)))..=log.revision_at(time)
+                    }
+                    _ => revision..=revision,
+                };
+                log.has_had(state) && expected.contains(&state.0.revision.0)
+            };
+            assert!(
+                self.clusters.iter().any(is_right),
+                "{target} at revision {revision} is restored as {state:?}"
+            );
+        }
+    }
+
+    /// An object may be deleted only if a base that replaces it was written `KEEP` before.
+    fn check_retention(&self) {
+        let state = self.clusters[0].store.state();
+        for (deleted, at) in &state.deleted {
+            let slot = &deleted.filename().unwrap()[..20];
+            let mut bases = state
+                .written
+                .iter()
+                .filter(|(key, _)| key.extension() == Some("snap") && *key != deleted);
+            let is_replaced = bases.any(|(key, written)| key.filename().unwrap() >= slot && *written + KEEP <= *at);
+            assert!(is_replaced, "{deleted} was deleted too early");
+        }
+    }
+
+    /// A cluster either reports that the archive has another history, or can be restored from its own objects.
+    async fn check_status(&self) {
+        println!(
+            "{:#?}",
+            self.clusters[0]
+                .store
+                .keys("")
+                .await
+                .iter()
+                .map(|key| key.filename())
+                .collect::<Option<Vec<_>>>()
+        );
+        for cluster in &self.clusters {
+            if self.clusters.len() > 1 && cluster.is_refused() {
+                continue;
+            }
+            cluster.assert_archived().await;
+            let history = cluster.history();
+            let timeline = history.timeline().await.unwrap();
+            for stored in timeline.chain_after(timeline.windows().pop().unwrap().from.slot) {
+                let bytes = history.bucket().get(&history.segment_key(stored.name)).await.unwrap();
+                for entry in Segment::decode(history.id(), stored.name, &bytes).unwrap().entries {
+                    let own = cluster.log().entries[usize::try_from(entry.slot.0).unwrap() - 1]
+                        .0
+                        .clone();
+                    assert!(
+                        own == entry.value,
+                        "the window has another cluster's slot {}",
+                        entry.slot
+                    );
+                }
+            }
+        }
+    }
+}

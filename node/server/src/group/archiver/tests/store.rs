@@ -1,0 +1,198 @@
+//! An object store in memory that loses and delays requests.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::{Duration, UNIX_EPOCH};
+
+use async_trait::async_trait;
+use backup::Bucket;
+use futures_util::stream::{self, BoxStream};
+use futures_util::{StreamExt, TryStreamExt};
+use object_store::memory::InMemory;
+use object_store::path::Path;
+use object_store::{
+    CopyOptions, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore, ObjectStoreExt,
+    PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
+};
+use tokio::time::sleep;
+
+use super::{Random, TrueClock};
+
+pub(super) const URL: &str = "s3://bucket";
+
+#[derive(Clone, Debug)]
+pub(super) struct FaultyStore {
+    pub(super) clock: TrueClock,
+    is_reliable: bool,
+    objects: Arc<InMemory>,
+    state: Arc<Mutex<StoreState>>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct StoreState {
+    /// The share of requests that are lost or delayed, or whose responses are lost.
+    pub(super) fault_percent: u64,
+    /// The time that a listing takes for each object.
+    pub(super) listing_delay: Duration,
+    pub(super) requests: u64,
+    pub(super) listings: u64,
+    /// The bases and segments that archivers have deleted, and when.
+    pub(super) deleted: Vec<(Path, Duration)>,
+    /// When each object was last written, including deleted ones.
+    pub(super) written: BTreeMap<Path, Duration>,
+    random: Random,
+}
+
+impl FaultyStore {
+    pub(super) fn new(seed: u64) -> FaultyStore {
+        let state = StoreState {
+            random: Random(!seed),
+            ..StoreState::default()
+        };
+        FaultyStore {
+            clock: TrueClock::start(),
+            is_reliable: false,
+            objects: Arc::default(),
+            state: Arc::new(Mutex::new(state)),
+        }
+    }
+
+    pub(super) fn state(&self) -> MutexGuard<'_, StoreState> {
+        self.state.lock().unwrap()
+    }
+
+    pub(super) fn bucket(&self) -> Bucket {
+        Bucket::with_store(&URL.parse().unwrap(), Arc::new(self.clone()))
+    }
+
+    /// Returns a client without faults.
+    pub(super) fn reliable_bucket(&self) -> Bucket {
+        FaultyStore {
+            is_reliable: true,
+            ..self.clone()
+        }
+        .bucket()
+    }
+
+    /// Returns the keys that contain `part`, in order.
+    pub(super) async fn keys(&self, part: &str) -> Vec<Path> {
+        let keys: Vec<Path> = self
+            .objects
+            .list(None)
+            .map_ok(|object| object.location)
+            .try_collect()
+            .await
+            .unwrap();
+        keys.into_iter().filter(|key| key.as_ref().contains(part)).collect()
+    }
+
+    pub(super) async fn lose(&self, keys: &[Path]) {
+        for key in keys {
+            self.objects.delete(key).await.unwrap();
+        }
+    }
+
+    /// Runs a request. It takes effect even if the client has given up or has crashed.
+    async fn serve<T: Send + 'static>(&self, request: impl Future<Output = Result<T>> + Send + 'static) -> Result<T> {
+        if self.is_reliable {
+            return request.await;
+        }
+        let (fault, delay) = {
+            let mut state = self.state();
+            state.requests += 1;
+            let fault = (state.random.below(100) < state.fault_percent).then(|| state.random.below(3));
+            (fault, state.random.below(if fault == Some(0) { 40_000 } else { 30 }))
+        };
+        let lost = || object_store::Error::Generic {
+            store: "faulty",
+            source: "connection reset".into(),
+        };
+        let served = tokio::spawn(async move {
+            sleep(Duration::from_millis(delay)).await;
+            match fault {
+                Some(1) => Err(lost()),
+                Some(2) => request.await.and(Err(lost())),
+                _ => request.await,
+            }
+        });
+        served.await.unwrap()
+    }
+}
+
+impl std::fmt::Display for FaultyStore {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(URL)
+    }
+}
+
+#[async_trait]
+impl ObjectStore for FaultyStore {
+    async fn put_opts(&self, key: &Path, payload: PutPayload, options: PutOptions) -> Result<PutResult> {
+        let (store, key) = (self.clone(), key.clone());
+        self.serve(async move {
+            let result = store.objects.put_opts(&key, payload, options).await?;
+            store.state().written.insert(key, store.clock.now());
+            Ok(result)
+        })
+        .await
+    }
+
+    async fn put_multipart_opts(&self, key: &Path, options: PutMultipartOptions) -> Result<Box<dyn MultipartUpload>> {
+        self.objects.put_multipart_opts(key, options).await
+    }
+
+    async fn get_opts(&self, key: &Path, options: GetOptions) -> Result<GetResult> {
+        let (store, key) = (self.clone(), key.clone());
+        self.serve(async move {
+            let mut result = store.objects.get_opts(&key, options).await?;
+            result.meta.last_modified = (UNIX_EPOCH + store.state().written[&key]).into();
+            Ok(result)
+        })
+        .await
+    }
+
+    fn delete_stream(&self, keys: BoxStream<'static, Result<Path>>) -> BoxStream<'static, Result<Path>> {
+        let store = self.clone();
+        let delete = move |key: Path| {
+            let (client, store) = (store.clone(), store.clone());
+            let request = async move {
+                if matches!(key.extension(), Some("snap" | "seg")) {
+                    store.state().deleted.push((key.clone(), store.clock.now()));
+                }
+                store.objects.delete(&key).await.map(|()| key)
+            };
+            async move { client.serve(request).await }
+        };
+        keys.and_then(delete).boxed()
+    }
+
+    fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
+        self.list_with_offset(prefix, &Path::default())
+    }
+
+    fn list_with_offset(&self, prefix: Option<&Path>, offset: &Path) -> BoxStream<'static, Result<ObjectMeta>> {
+        self.state().listings += 1;
+        let (store, delay) = (self.clone(), self.state().listing_delay);
+        let listed = self
+            .objects
+            .list_with_offset(prefix, offset)
+            .then(move |object| async move {
+                if !delay.is_zero() {
+                    sleep(delay).await;
+                }
+                object
+            });
+        stream::once(async move { store.serve(async { Ok(listed) }).await })
+            .try_flatten()
+            .boxed()
+    }
+
+    async fn list_with_delimiter(&self, prefix: Option<&Path>) -> Result<ListResult> {
+        self.serve(std::future::ready(self.objects.list_with_delimiter(prefix).await))
+            .await
+    }
+
+    async fn copy_opts(&self, from: &Path, to: &Path, options: CopyOptions) -> Result<()> {
+        self.objects.copy_opts(from, to, options).await
+    }
+}
