@@ -18,7 +18,7 @@ use transport::Transport;
 
 use crate::admin::keyspaces::KeyspaceAdmin;
 use crate::cluster_logs::ClusterLogs;
-use crate::directory::{AdminState, Observer, OpenKeyspace, OtherKeyspaces};
+use crate::directory::{AdminState, DrillRecord, Observer, OpenKeyspace, OtherKeyspaces};
 use crate::group::GroupHandles;
 use crate::http::{self, KeyspaceRouteSources};
 use crate::keyspaces::HostResolver;
@@ -280,6 +280,7 @@ impl ServiceBuilder {
             admin_token_file: settings.admin_token_file.clone(),
             commits: handles.consensus.commits(),
             backup: api::backup_page(api.clone(), settings.admin_token_file.is_some()),
+            drill: DrillRecord::load(settings.data_dir.clone()),
             state: handles.current_state,
             callers: api.recent_clients(),
             largest_request: limits.max_request_bytes,

@@ -1,5 +1,7 @@
 //! Continuous backup of placed keyspaces: what reaches which bucket, and how it is restored.
 
+mod coverage;
+
 use std::path::{Path, PathBuf};
 
 use backup::{ArchiveReader, Bucket, BucketOptions, Segment};

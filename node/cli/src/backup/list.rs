@@ -6,19 +6,19 @@ use base::space::ByteSize;
 use clap::Args;
 use client::survey::cluster_status::Endpoints;
 use serde_json::{Value, json};
-use storage::machine::PlacementBackup;
 use tabled::builder::Builder;
 use tabled::settings::Style;
 
-use super::live::{LiveCluster, backup_choice, is_same_archive};
+use super::inventory::{AbsentKeyspace, Archive, Inventory, KeyspaceSelection};
+use super::live::{LiveCluster, is_same_archive};
 use super::node_backup::{NodeBackup, hex};
 use super::source::SourceArgs;
 use crate::PrintFormat;
 
 #[derive(Debug, Args)]
 pub(super) struct ListArgs {
-    /// Shows only this keyspace
-    name: Option<String>,
+    #[command(flatten)]
+    selection: KeyspaceSelection,
     #[command(flatten)]
     source: SourceArgs,
     #[command(flatten)]
@@ -30,6 +30,8 @@ struct ListedHistory {
     id: HistoryId,
     url: String,
     timeline: Timeline,
+    /// What can be restored.
+    windows: Vec<Window>,
     live: Option<NodeBackup>,
     /// Whether a placement has ended this history.
     is_superseded: bool,
@@ -42,19 +44,25 @@ impl ListArgs {
         // Only a running cluster knows the lag and the own URLs, and the list must work without one.
         let cluster = LiveCluster::fetch(&self.nodes);
         let mut listed = Vec::new();
-        let outcome = self
-            .source
-            .for_each_archive(&cluster, self.name.as_deref(), |reader, histories| {
-                let pairs = histories.iter().zip(reader.timelines(histories)?);
-                listed.extend(pairs.map(|(history, timeline)| ListedHistory::new(&cluster, reader, history, timeline)));
-                Ok(())
-            });
-        let absent = self.absent_keyspaces(&cluster, &listed);
+        let inventory = Inventory::take(&self.source, &cluster, &self.selection, |inventory, archive| {
+            let Archive { reader, selected, .. } = archive;
+            for (history, timeline) in selected.iter().zip(reader.timelines(selected)?) {
+                inventory.record_found(reader.bucket().url(), history.id(), &timeline);
+                let mut one = ListedHistory::new(&cluster, reader, history, timeline);
+                if !one.windows.is_empty()
+                    && let Err(error) = reader.check_descriptor(history)
+                {
+                    one.windows.clear();
+                    inventory.fail(format!("{} CANNOT BE RESTORED: {error}", one.id.keyspace));
+                }
+                listed.push(one);
+            }
+            Ok(())
+        })?;
         match output {
-            PrintFormat::Json if outcome.is_err() && listed.is_empty() && absent.is_empty() => {}
             PrintFormat::Json => {
-                let absent = absent.iter().map(|(name, url)| {
-                    json!({ "keyspace": name, "url": url, "windows": [], "note": describe_absent(name, url.as_deref()) })
+                let absent = inventory.absent.iter().map(|AbsentKeyspace { name, url, reason }| {
+                    json!({ "keyspace": name, "url": url, "windows": [], "note": format!("{name} {reason}") })
                 });
                 let entries = listed.iter().map(ListedHistory::json).chain(absent);
                 println!("{:#}", entries.collect::<Value>());
@@ -62,36 +70,15 @@ impl ListArgs {
             PrintFormat::Table => {
                 let tables = listed.chunk_by(|a, b| (&a.url, a.id.cluster_id) == (&b.url, b.id.cluster_id));
                 tables.for_each(print_cluster);
-                for (name, url) in absent {
-                    println!("{}", describe_absent(name, url.as_deref()));
-                }
+                inventory.print_exempt();
             }
         }
-        outcome
-    }
-
-    /// Returns the placed keyspaces that are not archived, or whose own URL is not in the list, each with that URL.
-    fn absent_keyspaces<'c>(
-        &self,
-        cluster: &'c LiveCluster<'_>,
-        listed: &[ListedHistory],
-    ) -> Vec<(&'c str, Option<String>)> {
-        let is_listed = |name: &str| listed.iter().any(|one| one.id.keyspace == name && !one.is_superseded);
-        let placed = cluster.placements.iter();
-        let wanted = placed.filter(|(name, _)| self.name.as_ref().is_none_or(|wanted| wanted == *name));
-        let absent = wanted.filter_map(|(name, placement)| match backup_choice(placement) {
-            PlacementBackup::Cluster => None,
-            PlacementBackup::None => Some((name.as_str(), None)),
-            PlacementBackup::Url(url) => (!is_listed(name)).then_some((name.as_str(), Some(url))),
-        });
-        absent.collect()
-    }
-}
-
-fn describe_absent(name: &str, url: Option<&str>) -> String {
-    match url {
-        Some(url) => format!("{name} has the backup URL {url}, and is not listed here"),
-        None => format!("{name} IS NOT ARCHIVED: `synod keyspace place {name}` with --backup-url gives it a URL"),
+        if cluster.default.is_err() {
+            eprintln!(
+                "warning: no node responded, so only `synod backup verify` can tell whether a keyspace is missing"
+            );
+        }
+        inventory.finish()
     }
 }
 
@@ -125,6 +112,7 @@ impl ListedHistory {
         ListedHistory {
             id: id.clone(),
             url: url.to_string(),
+            windows: timeline.windows(),
             timeline,
             live: successor.is_none().then(|| cluster.status(id)).flatten(),
             is_superseded: successor.is_some(),
@@ -139,7 +127,7 @@ impl ListedHistory {
         fields["url"] = json!(self.url);
         fields["superseded"] = json!(self.is_superseded);
         fields["note"] = json!(self.note);
-        fields["windows"] = self.timeline.windows().iter().map(window).collect();
+        fields["windows"] = self.windows.iter().map(window).collect();
         fields["ends_in_gap"] = json!(self.timeline.first_detached().is_some());
         fields["bases"] = json!(self.timeline.bases.len());
         fields["segments"] = json!(self.timeline.segments.len());
@@ -153,13 +141,13 @@ impl ListedHistory {
     fn window_columns(&self) -> [String; 3] {
         let note = |text: &str| [text.to_owned(), String::new(), String::new()];
         let mut lines = Vec::new();
-        for Window { from, to, .. } in self.timeline.windows() {
+        for Window { from, to, .. } in &self.windows {
             lines.extend((!lines.is_empty()).then(|| note("(gap)")));
             let revisions = format!("{} to {}", from.revision, to.revision);
             lines.push([from.time.to_string(), to.time.to_string(), revisions]);
         }
         if lines.is_empty() {
-            lines.push(note("(no base snapshot)"));
+            lines.push(note("(nothing)"));
         } else if self.timeline.first_detached().is_some() {
             lines.push(note("(gap)"));
         }

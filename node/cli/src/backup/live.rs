@@ -1,11 +1,12 @@
 //! What the running cluster says about its archives. All commands also work without one.
 
 use std::collections::BTreeMap;
+use std::time::Instant;
 
-use anyhow::Result;
+use anyhow::{Result, anyhow};
 use backup::{BucketUrl, HistoryId};
-use client::survey::admin::{get, split_keyspace};
-use client::survey::cluster_status::Endpoints;
+use client::survey::admin::{get, in_keyspace, split_keyspace};
+use client::survey::cluster_status::{ClusterStatus, Endpoints};
 use client::survey::placement::{CLUSTER_BACKUP, NO_BACKUP};
 use settings::keyspace::DEFAULT;
 use status::{KeyspaceStatus, PlacementStatus};
@@ -21,19 +22,53 @@ pub(super) struct LiveCluster<'n> {
     pub(super) default: Result<NodeBackup>,
     /// The keyspaces that have a placement.
     pub(super) placements: BTreeMap<String, PlacementStatus>,
+    /// All keyspaces, or the reason why no node lists them.
+    keyspaces: Result<Vec<KeyspaceStatus>>,
+    /// When the keyspaces were listed.
+    pub(super) fetched_at: Instant,
 }
 
 impl<'n> LiveCluster<'n> {
     pub(super) fn fetch(nodes: &'n Endpoints) -> LiveCluster<'n> {
         let default = NodeBackup::fetch(nodes, DEFAULT).map(|(status, _)| status);
-        let keyspaces = default.as_ref().map(|_| fetch_keyspaces(nodes)).unwrap_or_default();
-        let placed = keyspaces
-            .into_iter()
-            .filter_map(|keyspace| Some((keyspace.name, keyspace.placement?)));
+        let keyspaces = match &default {
+            Ok(_) => fetch_keyspaces(nodes),
+            Err(reason) => Err(anyhow!("{reason:#}")),
+        };
+        let all = keyspaces.iter().flatten();
+        let placed = all.filter_map(|keyspace| Some((keyspace.name.clone(), keyspace.placement.clone()?)));
         LiveCluster {
             nodes,
             default,
             placements: placed.collect(),
+            keyspaces,
+            fetched_at: Instant::now(),
+        }
+    }
+
+    /// Returns the keyspaces that are not deleted.
+    pub(super) fn served(&self) -> Result<impl Iterator<Item = &KeyspaceStatus>> {
+        match &self.keyspaces {
+            Ok(all) => Ok(all.iter().filter(|keyspace| keyspace.deleted.is_none())),
+            Err(reason) => Err(anyhow!("no node lists the keyspaces and their backup URLs: {reason:#}")),
+        }
+    }
+
+    /// Returns the statuses of a keyspace's replicas on the given nodes or, if these have none, on other members.
+    pub(super) fn fetch_replicas(&self, name: &str) -> Result<ClusterStatus> {
+        let mut nodes = self.nodes.clone();
+        for endpoint in &mut nodes.endpoints {
+            *endpoint = in_keyspace(split_keyspace(endpoint).0, name)?;
+        }
+        Ok(ClusterStatus::fetch(&nodes)?)
+    }
+
+    /// Returns the URL to which a keyspace is archived now, if there is one.
+    pub(super) fn current_url(&self, name: &str) -> Option<String> {
+        match self.placements.get(name).map(backup_choice) {
+            None | Some(PlacementBackup::Cluster) => self.cluster_url().map(str::to_owned),
+            Some(PlacementBackup::None) => None,
+            Some(PlacementBackup::Url(own)) => Some(own),
         }
     }
 
@@ -71,11 +106,8 @@ impl<'n> LiveCluster<'n> {
 
     /// If the history `id` at `url` is no longer extended because of a placement, says what happens instead.
     pub(super) fn successor(&self, url: &BucketUrl, id: &HistoryId) -> Option<String> {
-        let current = match backup_choice(self.placements.get(&id.keyspace)?) {
-            PlacementBackup::Cluster => self.cluster_url().map(str::to_owned),
-            PlacementBackup::None => None,
-            PlacementBackup::Url(own) => Some(own),
-        };
+        self.placements.get(&id.keyspace)?;
+        let current = self.current_url(&id.keyspace);
         let is_current = current.as_deref().is_some_and(|current| is_same_archive(current, url));
         if is_current || (!self.owns(id) && self.status(id).is_none()) {
             return None;
@@ -85,20 +117,21 @@ impl<'n> LiveCluster<'n> {
         }))
     }
 
-    fn owns(&self, id: &HistoryId) -> bool {
+    /// Returns whether `id` is a history of this cluster.
+    pub(super) fn owns(&self, id: &HistoryId) -> bool {
         self.default.as_ref().is_ok_and(|default| default.owns(id))
     }
 }
 
-fn fetch_keyspaces(nodes: &Endpoints) -> Vec<KeyspaceStatus> {
-    let listed = nodes.endpoints.iter().find_map(|endpoint| {
-        let text = get(split_keyspace(endpoint).0, "/v1/keyspaces", nodes.timeout).ok()?;
-        serde_json::from_str(&text).ok()
-    });
-    listed.unwrap_or_else(|| {
-        eprintln!("warning: no node lists the keyspaces, so backup URLs of their own are not known");
-        Vec::new()
-    })
+fn fetch_keyspaces(nodes: &Endpoints) -> Result<Vec<KeyspaceStatus>> {
+    let mut reasons = Vec::new();
+    for endpoint in &nodes.endpoints {
+        match get(split_keyspace(endpoint).0, "/v1/keyspaces", nodes.timeout) {
+            Ok(text) => return Ok(serde_json::from_str(&text)?),
+            Err(error) => reasons.push(error.to_string()),
+        }
+    }
+    Err(anyhow!(reasons.join("; ")))
 }
 
 /// Returns where a placement says that its keyspace is archived.

@@ -1,20 +1,29 @@
 //! Finds the archives, and the histories in them that a command is about.
 
-use std::collections::BTreeMap;
+use std::ffi::OsStr;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail};
-use backup::{ArchiveReader, Bucket, BucketOptions, BucketUrl, History};
-use clap::Args;
+use backup::{ArchiveReader, Bucket, BucketOptions, BucketUrl, History, HistoryId, OutagePolicy};
+use clap::builder::{StringValueParser, TypedValueParser};
+use clap::parser::ValueSource;
+use clap::{Arg, Args, Command};
 use settings::keyspace::DEFAULT;
 use settings::shares_provider;
 
 use super::live::{LiveCluster, is_same_archive};
 use super::node_backup::{NodeBackup, hex};
+use crate::encryption::IdentityFlags;
 
 const NO_URL: &str = "the cluster has no backup.url in its settings: pass the archive's URL with --url";
 
-/// How to reach a bucket.
+/// How a command waits for a store that has become unavailable.
+const OUTAGE_POLICY: OutagePolicy = OutagePolicy {
+    timeout: std::time::Duration::from_secs(120),
+    report: |error, timeout| eprintln!("warning: {error}. Retrying for up to {} s", timeout.as_secs()),
+};
+
+/// How to reach a bucket, and to decrypt its objects.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct BucketFlags {
     /// The URL of the object storage, if it is not the provider's own, such as that of a MinIO server
@@ -23,16 +32,28 @@ pub(crate) struct BucketFlags {
     /// The region of an S3 bucket [default: AWS_REGION]
     #[arg(long, value_name = "REGION", env = "SYNOD_BACKUP_REGION")]
     bucket_region: Option<String>,
+    #[command(flatten)]
+    pub(crate) identities: IdentityFlags,
 }
 
 impl BucketFlags {
+    /// Fills in the options that were not given.
+    pub(super) fn with_defaults(&self, endpoint: Option<String>, region: Option<String>) -> BucketFlags {
+        let mut flags = self.clone();
+        flags.bucket_endpoint = flags.bucket_endpoint.or(endpoint);
+        flags.bucket_region = flags.bucket_region.or(region);
+        flags
+    }
+
     pub(crate) fn open(&self, url: &BucketUrl) -> Result<ArchiveReader> {
         let options = BucketOptions {
             endpoint: non_empty(self.bucket_endpoint.as_ref()),
             region: non_empty(self.bucket_region.as_ref()),
+            outage: Some(OUTAGE_POLICY),
             ..BucketOptions::default()
         };
-        Ok(ArchiveReader::new(Bucket::open(url, &options)?)?)
+        let bucket = Bucket::open(url, &options)?.with_identities(self.identities.load()?.clone());
+        Ok(ArchiveReader::new(bucket)?)
     }
 }
 
@@ -45,8 +66,8 @@ fn non_empty(text: Option<&String>) -> Option<String> {
 pub(super) struct SourceArgs {
     /// The archive, such as s3://backups/synod [default: a keyspace's own URL in the running cluster, else backup.url
     /// in --settings or in the running cluster]
-    #[arg(long, value_name = "URL", env = "SYNOD_BACKUP_URL", hide_env_values = true)]
-    url: Option<String>,
+    #[arg(long, value_name = "URL", env = "SYNOD_BACKUP_URL", hide_env_values = true, value_parser = UrlParser)]
+    url: Option<UrlOption>,
     /// A node's settings, from which the table `backup` is read
     #[arg(long, value_name = "FILE", env = "SYNOD_SETTINGS")]
     settings: Option<PathBuf>,
@@ -58,6 +79,37 @@ pub(super) struct SourceArgs {
     /// Selects a keyspace by the ID that `list` shows, if its name was used more than once
     #[arg(long, value_name = "ID")]
     id: Option<String>,
+}
+
+/// The value of `--url` or of its environment variable.
+#[derive(Clone, Debug)]
+struct UrlOption {
+    text: String,
+    /// The variable is also a node's setting `backup.url`, so only the flag overrides a keyspace's own URL.
+    is_flag: bool,
+}
+
+#[derive(Clone)]
+struct UrlParser;
+
+impl TypedValueParser for UrlParser {
+    type Value = UrlOption;
+
+    fn parse_ref(&self, command: &Command, arg: Option<&Arg>, value: &OsStr) -> Result<UrlOption, clap::Error> {
+        self.parse_ref_(command, arg, value, ValueSource::CommandLine)
+    }
+
+    fn parse_ref_(
+        &self,
+        command: &Command,
+        arg: Option<&Arg>,
+        value: &OsStr,
+        source: ValueSource,
+    ) -> Result<UrlOption, clap::Error> {
+        let text = StringValueParser::new().parse_ref(command, arg, value)?;
+        let is_flag = source == ValueSource::CommandLine && !text.is_empty();
+        Ok(UrlOption { text, is_flag })
+    }
 }
 
 /// The URL of an archive, and how to reach it.
@@ -73,53 +125,59 @@ impl Location {
 }
 
 impl SourceArgs {
-    /// Opens the archive to which `keyspace` is archived now, or else the cluster's.
+    /// Opens the archive in `--url`, or else the one to which `keyspace` is archived now, or else the cluster's.
     pub(super) fn open(&self, live: &LiveCluster<'_>, keyspace: Option<&str>) -> Result<ArchiveReader> {
-        let main = self.main_location(live)?;
-        let own = keyspace.and_then(|name| self.own_locations(live, main.as_ref(), Some(name)).pop());
-        own.or(main).context(NO_URL)?.open()
+        let is_cluster_url = |main| live.cluster_url().is_some_and(|url| is_same_archive(url, &main));
+        let is_flag = self.url.as_ref().is_some_and(|url| url.is_flag);
+        if let Some(name) = keyspace.filter(|name| *name != DEFAULT && !is_flag)
+            && self.main_url(live)?.is_none_or(is_cluster_url)
+        {
+            live.served().map(drop).context("pass the keyspace's URL with --url")?;
+            if let Some(own) = live.own_url(name) {
+                return self.open_own(live, &own);
+            }
+        }
+        self.main_location(live)?.context(NO_URL)?.open()
     }
 
-    /// Calls `visit` with the matching histories of the cluster's archive, and then of each own URL. An archive that
-    /// fails does not keep the others from being visited. Fails at the end if one did, or if no history matches.
-    pub(super) fn for_each_archive(
-        &self,
-        live: &LiveCluster<'_>,
-        keyspace: Option<&str>,
-        mut visit: impl FnMut(&ArchiveReader, &[History]) -> Result<()>,
-    ) -> Result<()> {
+    /// Opens a keyspace's own URL, with the endpoint and region that the nodes use for it.
+    pub(super) fn open_own(&self, live: &LiveCluster<'_>, url: &str) -> Result<ArchiveReader> {
         let main = self.main_location(live)?;
-        let own = self.own_locations(live, main.as_ref(), keyspace);
-        if own.is_empty() {
-            let reader = main.context(NO_URL)?.open()?;
-            return visit(&reader, &self.select(&reader, keyspace)?);
+        if let Some(main) = main.filter(|main| shares_provider(Some(&main.url), url)) {
+            return main.flags.open(&url.parse()?);
         }
-        let (mut failures, mut has_match) = (Vec::new(), false);
-        let locations = main.iter().map(|main| (main, false));
-        for (location, is_own) in locations.chain(own.iter().map(|own| (own, true))) {
-            let visited = location.open().and_then(|reader| {
-                let all = reader.histories()?;
-                if is_own && all.is_empty() {
-                    bail!(no_archive(&reader));
-                }
-                let histories = self.matching(&all, keyspace);
-                has_match |= !histories.is_empty();
-                visit(&reader, &histories)
-            });
-            failures.extend(visited.err().map(|error| format!("{error:#}")));
+        let mut flags = self.bucket.clone();
+        if let Ok(cluster) = &live.default {
+            // In a node's environment, these options describe the provider of `backup.url`.
+            flags
+                .bucket_endpoint
+                .take_if(|given| Some(&*given) == cluster.endpoint.as_ref());
+            flags
+                .bucket_region
+                .take_if(|given| Some(&*given) == cluster.region.as_ref());
         }
-        if !failures.is_empty() {
-            bail!(failures.join("\n"));
-        }
-        if !has_match {
-            bail!("no archive has a matching keyspace: `synod backup list` without options shows what there is");
-        }
-        Ok(())
+        let names = live.placements.keys();
+        let mut names = names.filter(|name| live.own_url(name).as_deref() == Some(url));
+        let status = names.find_map(|name| live.fetch_replicas(name).ok()?.most_current().backup.clone());
+        let status = status.unwrap_or_default();
+        flags.with_defaults(status.endpoint, status.region).open(&url.parse()?)
+    }
+
+    /// Returns the URL that [`SourceArgs::open`] uses without a keyspace, if there is one.
+    pub(super) fn main_url(&self, live: &LiveCluster<'_>) -> Result<Option<BucketUrl>> {
+        Ok(self.main_location(live)?.map(|main| main.url.parse()).transpose()?)
+    }
+
+    /// Returns the endpoint and the region of the archive at [`SourceArgs::main_url`].
+    pub(super) fn main_provider(&self, live: &LiveCluster<'_>) -> (Option<String>, Option<String>) {
+        let main = self.main_location(live).ok().flatten();
+        main.map(|main| (main.flags.bucket_endpoint, main.flags.bucket_region))
+            .unwrap_or_default()
     }
 
     /// Returns the archive in the options, the settings or the cluster's status, if there is one.
     fn main_location(&self, live: &LiveCluster<'_>) -> Result<Option<Location>> {
-        let url = non_empty(self.url.as_ref());
+        let url = non_empty(self.url.as_ref().map(|url| &url.text));
         let read = self.settings.as_deref().map(NodeBackup::read).transpose()?;
         let mut found = read.unwrap_or_default();
         if url.is_none() && non_empty(found.url.as_ref()).is_none() {
@@ -133,44 +191,8 @@ impl SourceArgs {
         if url.is_some() && configured.is_some() && url != configured {
             found = NodeBackup::default();
         }
-        let flags = self.flags_or(found.endpoint, found.region);
+        let flags = self.bucket.with_defaults(found.endpoint, found.region);
         Ok(url.or(configured).map(|url| Location { url, flags }))
-    }
-
-    /// Returns the own URLs of the running cluster's keyspaces, or of one of them. There are none with `--url`, or
-    /// with the settings of another cluster.
-    fn own_locations(&self, live: &LiveCluster<'_>, main: Option<&Location>, keyspace: Option<&str>) -> Vec<Location> {
-        let main_url = main.map(|main| main.url.as_str());
-        if non_empty(self.url.as_ref()).is_some() || main_url != live.cluster_url() {
-            return Vec::new();
-        }
-        let is_main = |url: &str| {
-            let parsed = main_url.and_then(|main| main.parse::<BucketUrl>().ok());
-            parsed.is_some_and(|main| is_same_archive(url, &main))
-        };
-        let names = live
-            .placements
-            .keys()
-            .filter(|name| keyspace.is_none_or(|wanted| wanted == *name));
-        let urls: BTreeMap<String, &String> = names.filter_map(|name| Some((live.own_url(name)?, name))).collect();
-        let locate = |(url, name): (String, &String)| {
-            let flags = match main.filter(|_| shares_provider(main_url, &url)) {
-                Some(main) => main.flags.clone(),
-                None => {
-                    let (status, _) = NodeBackup::fetch(live.nodes, name).unwrap_or_default();
-                    self.flags_or(status.endpoint, status.region)
-                }
-            };
-            Location { url, flags }
-        };
-        urls.into_iter().filter(|(url, _)| !is_main(url)).map(locate).collect()
-    }
-
-    fn flags_or(&self, endpoint: Option<String>, region: Option<String>) -> BucketFlags {
-        BucketFlags {
-            bucket_endpoint: self.bucket.bucket_endpoint.clone().or(endpoint),
-            bucket_region: self.bucket.bucket_region.clone().or(region),
-        }
     }
 
     /// Returns the histories that match the options and `keyspace`. Fails if there is none.
@@ -179,7 +201,8 @@ impl SourceArgs {
         if all.is_empty() {
             bail!(no_archive(reader));
         }
-        let selected = self.matching(&all, keyspace);
+        let mut selected = all.clone();
+        selected.retain(|one| self.matches(one.id()) && keyspace.is_none_or(|wanted| wanted == one.id().keyspace));
         if selected.is_empty() {
             let wanted = keyspace.map_or("keyspace".to_owned(), |name| format!("keyspace {name}"));
             bail!(
@@ -190,15 +213,27 @@ impl SourceArgs {
         Ok(selected)
     }
 
-    fn matching(&self, all: &[History], keyspace: Option<&str>) -> Vec<History> {
-        let matches = |history: &&History| {
-            let id = history.id();
-            let is_cluster = |wanted: &String| *wanted == id.cluster || *wanted == hex(id.cluster_id);
-            self.cluster.as_ref().is_none_or(is_cluster)
-                && self.id.as_ref().is_none_or(|wanted| *wanted == hex(id.id))
-                && keyspace.is_none_or(|wanted| wanted == id.keyspace)
+    /// Returns whether `--cluster` and `--id` allow this history.
+    pub(super) fn matches(&self, id: &HistoryId) -> bool {
+        let is_cluster = |wanted: &String| *wanted == id.cluster || *wanted == hex(id.cluster_id);
+        self.cluster.as_ref().is_none_or(is_cluster) && self.id.as_ref().is_none_or(|wanted| *wanted == hex(id.id))
+    }
+
+    /// Returns whether `--id` selects one history, which need not be a current one.
+    pub(super) fn has_id(&self) -> bool {
+        self.id.is_some()
+    }
+
+    /// Returns whether the options select the running cluster's keyspaces, whatever their IDs are.
+    pub(super) fn may_select_current(&self, live: &LiveCluster<'_>) -> bool {
+        let is_running = |wanted: &String| {
+            live.fetch_replicas(DEFAULT).map_or(true, |replicas| {
+                let status = replicas.most_current();
+                let id = status.backup.as_ref().and_then(|backup| backup.history.as_ref());
+                *wanted == status.cluster || Some(wanted) == id
+            })
         };
-        all.iter().filter(matches).cloned().collect()
+        !self.has_id() && self.cluster.as_ref().is_none_or(is_running)
     }
 }
 

@@ -1,14 +1,18 @@
 //! `synod backup verify`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, bail};
-use backup::{BucketUrl, HistoryId, Verification};
+use anyhow::{Context, Result, ensure};
+use backup::{BucketUrl, History, HistoryId, Verification};
 use base::space::ByteSize;
 use clap::Args;
 use client::survey::cluster_status::Endpoints;
 use serde_json::{Value, json};
+use settings::keyspace::DEFAULT;
+use storage::machine::PlacementBackup;
 
+use super::expected::CoverageError;
+use super::inventory::{AbsentKeyspace, Archive, Inventory, KeyspaceSelection};
 use super::list::identity_json;
 use super::live::LiveCluster;
 use super::progress::ProgressDisplay;
@@ -18,8 +22,8 @@ use crate::PrintFormat;
 
 #[derive(Debug, Args)]
 pub(super) struct VerifyArgs {
-    /// Verifies only this keyspace
-    name: Option<String>,
+    #[command(flatten)]
+    selection: KeyspaceSelection,
     /// The directory for the replayed state, with space for the largest keyspace [default: TMPDIR]
     #[arg(long, value_name = "DIR")]
     work_dir: Option<PathBuf>,
@@ -33,46 +37,135 @@ impl VerifyArgs {
     pub(super) fn run(&self, output: PrintFormat) -> Result<()> {
         let cluster = LiveCluster::fetch(&self.nodes);
         let dir = work_directory(self.work_dir.as_deref())?;
-        let (mut results, mut failed) = (Vec::new(), Vec::new());
-        let outcome = self
-            .source
-            .for_each_archive(&cluster, self.name.as_deref(), |reader, histories| {
-                if output == PrintFormat::Table && !histories.is_empty() && !cluster.placements.is_empty() {
-                    println!("archive {}", reader.bucket().url());
-                }
-                for history in histories {
-                    let id = history.id();
-                    let mut display = ProgressDisplay::new(&id.keyspace);
-                    let verified = reader.verify(history, dir.path(), &mut |progress| display.show(progress));
-                    drop(display);
-                    let verified = verified.with_context(|| format!("cannot verify {id}"))?;
-                    if !verified.problems.is_empty() {
-                        failed.push(id.keyspace.clone());
-                    }
-                    match output {
-                        PrintFormat::Table => print_result(id, &verified),
-                        PrintFormat::Json => results.push(result_json(reader.bucket().url(), id, &verified)),
-                    }
-                }
-                Ok(())
-            });
-        if output == PrintFormat::Json && (outcome.is_ok() || !results.is_empty()) {
-            println!("{:#}", json!(results));
+        let mut verifier = Verifier {
+            args: self,
+            cluster: &cluster,
+            dir: dir.path(),
+            output,
+            results: Vec::new(),
+            has_restorable: false,
+        };
+        let inventory = Inventory::take(&self.source, &cluster, &self.selection, |inventory, archive| {
+            verifier.verify_archive(inventory, archive)
+        })?;
+        match output {
+            PrintFormat::Table => inventory.print_exempt(),
+            PrintFormat::Json => {
+                let failed = inventory
+                    .absent
+                    .iter()
+                    .filter(|one| self.selection.is_failure(&one.reason));
+                verifier.results.extend(failed.map(|AbsentKeyspace { name, url, reason }| {
+                    json!({ "keyspace": name, "url": url, "ok": false, "problems": [format!("{name} {reason}")] })
+                }));
+                println!("{:#}", json!(verifier.results));
+            }
         }
-        outcome?;
-        if !failed.is_empty() {
-            bail!(
-                "the archive of {} has problems. Points that need the objects above cannot be restored",
-                failed.join(", ")
-            );
-        }
+        inventory.finish()?;
+        ensure!(verifier.has_restorable, "no matching keyspace has anything to restore");
         Ok(())
     }
 }
 
-fn print_result(id: &HistoryId, verified: &Verification) {
+struct Verifier<'a> {
+    args: &'a VerifyArgs,
+    cluster: &'a LiveCluster<'a>,
+    dir: &'a Path,
+    output: PrintFormat,
+    results: Vec<Value>,
+    has_restorable: bool,
+}
+
+impl Verifier<'_> {
+    fn verify_archive(&mut self, inventory: &mut Inventory<'_>, archive: &Archive) -> Result<()> {
+        let (reader, url) = (&archive.reader, archive.reader.bucket().url());
+        if self.output == PrintFormat::Table && !archive.selected.is_empty() {
+            println!("archive {url}");
+        }
+        // The catalogues come first, because they say which other histories must exist.
+        let is_default = |history: &&History| history.id().keyspace == DEFAULT;
+        let defaults: Vec<_> = archive.all.iter().filter(is_default).collect();
+        for default in defaults.iter().filter(|one| self.args.source.matches(one.id())) {
+            let (id, is_needed) = (default.id(), self.needs_catalogue(inventory, default.id()));
+            let mut settings = None;
+            if self.args.selection.contains(DEFAULT) {
+                settings = self.verify_history(inventory, archive, default)?.settings;
+            } else if is_needed {
+                let replayed = reader.latest_settings(default, self.dir);
+                settings = replayed.map_err(|error| inventory.fail(format!("{id}: {error}"))).ok();
+            }
+            match settings {
+                _ if !is_needed => {}
+                Some(settings) => inventory.expect_catalogue(url, id, &settings.keyspaces),
+                None => inventory.fail(format!("the list of keyspaces is in {id}, which cannot be restored")),
+            }
+        }
+        let mut clusters: Vec<_> = defaults.iter().map(|default| default.id().cluster_id).collect();
+        for history in archive.selected.iter().filter(|history| !is_default(history)) {
+            let (id, verified) = (history.id(), self.verify_history(inventory, archive, history)?);
+            // Only a keyspace's own URL has no `default`.
+            let is_cluster_bucket = verified.settings.is_some_and(|settings| {
+                settings
+                    .placement
+                    .is_none_or(|adopted| adopted.rule.backup == PlacementBackup::Cluster)
+            });
+            let is_needed = self.args.selection.contains(DEFAULT) && self.needs_catalogue(inventory, id);
+            if is_cluster_bucket && is_needed && !clusters.contains(&id.cluster_id) {
+                clusters.push(id.cluster_id);
+                inventory.add_absent(DEFAULT, Some(url.to_string()), CoverageError::Missing(url.to_string()));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether only the archived catalogue can tell which keyspaces the cluster of `id` has.
+    fn needs_catalogue(&self, inventory: &Inventory<'_>, id: &HistoryId) -> bool {
+        !self.args.source.has_id() && !inventory.has_live_catalogue(id)
+    }
+
+    fn verify_history(
+        &mut self,
+        inventory: &mut Inventory<'_>,
+        archive: &Archive,
+        history: &History,
+    ) -> Result<Verification> {
+        let (id, url) = (history.id(), archive.reader.bucket().url());
+        let mut display = ProgressDisplay::new(&id.keyspace);
+        let verified = archive
+            .reader
+            .verify(history, self.dir, &mut |progress| display.show(progress));
+        drop(display);
+        let verified = verified.with_context(|| format!("cannot verify {id}"))?;
+        let mut problems: Vec<_> = verified.problems.iter().map(ToString::to_string).collect();
+        if !problems.is_empty() {
+            inventory.fail(format!(
+                "the archive of {} has problems. Points that need the objects above cannot be restored",
+                id.keyspace
+            ));
+        }
+        problems.extend(inventory.record_found(url, id, &verified.timeline));
+        self.has_restorable |= verified.replayed_revision.is_some();
+        match self.output {
+            PrintFormat::Table => print_result(id, &verified, &problems),
+            PrintFormat::Json => self.results.push(result_json(url, id, &verified, &problems)),
+        }
+        if let Some(successor) = self.cluster.successor(url, id) {
+            eprintln!(
+                "warning: {url} has only an earlier archive of {}, which {successor}",
+                id.keyspace
+            );
+        }
+        Ok(verified)
+    }
+}
+
+fn print_result(id: &HistoryId, verified: &Verification, problems: &[String]) {
     let timeline = &verified.timeline;
-    let verdict = if verified.problems.is_empty() { "ok" } else { "FAILED" };
+    let verdict = match (problems, verified.replayed_revision) {
+        ([], Some(_)) => "ok",
+        ([], None) => "nothing to restore",
+        _ => "FAILED",
+    };
     let (bases, segments, size) = (
         timeline.bases.len(),
         timeline.segments.len(),
@@ -86,20 +179,20 @@ fn print_result(id: &HistoryId, verified: &Verification) {
     for pair in timeline.windows().windows(2) {
         println!("  gap between {} and {}", pair[0].to.time, pair[1].from.time);
     }
-    for problem in &verified.problems {
+    for problem in problems {
         println!("  {problem}");
     }
 }
 
-fn result_json(url: &BucketUrl, id: &HistoryId, verified: &Verification) -> Value {
+fn result_json(url: &BucketUrl, id: &HistoryId, verified: &Verification, problems: &[String]) -> Value {
     let mut fields = identity_json(id);
     fields["url"] = json!(url.to_string());
-    fields["ok"] = json!(verified.problems.is_empty());
+    fields["ok"] = json!(problems.is_empty());
     fields["bases"] = json!(verified.timeline.bases.len());
     fields["segments"] = json!(verified.timeline.segments.len());
     fields["bytes"] = json!(verified.timeline.bytes());
     fields["gaps"] = json!(verified.timeline.windows().len().saturating_sub(1));
     fields["replayed_revision"] = json!(verified.replayed_revision);
-    fields["problems"] = verified.problems.iter().map(ToString::to_string).collect();
+    fields["problems"] = json!(problems);
     fields
 }

@@ -20,6 +20,22 @@ pub(super) fn summary(live: &ClusterStatus, keyspaces: &[KeyspaceSummary]) -> St
     if !differing.is_empty() {
         text += &format!("\nbackup.url IS MISSING OR DIFFERENT ON: {}", differing.join(", "));
     }
+    text + &encryption(live, backup)
+}
+
+/// Returns the lines about the keys in `backup`, and about the nodes that have others.
+fn encryption(live: &ClusterStatus, backup: &BackupStatus) -> String {
+    let mut text = String::new();
+    if !backup.recipients.is_empty() {
+        text += &format!("\nbackup is encrypted to: {}...", backup.recipients.join("..., "));
+    }
+    let nodes = live.nodes.iter().map(|(_, status)| status);
+    let differs = |own: &BackupStatus| own.recipients != backup.recipients;
+    let differing = nodes.filter(|status| status.backup.as_ref().is_some_and(differs));
+    let differing: Vec<&str> = differing.map(|status| status.name.as_str()).collect();
+    if !differing.is_empty() {
+        text += &format!("\nbackup.recipients IS DIFFERENT ON: {}", differing.join(", "));
+    }
     text
 }
 

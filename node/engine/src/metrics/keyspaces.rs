@@ -13,8 +13,9 @@ pub const MAX_DETAILED_KEYSPACES: usize = 100;
 
 /// The metric families that are exported for every keyspace: those that alerts use, and the home region, without which
 /// a dashboard would show that the keyspace has none.
-const ALERT_FAMILIES: [&str; 28] = [
+const ALERT_FAMILIES: [&str; 29] = [
     "synod_applied_index",
+    "synod_backup_drill_success_timestamp_seconds",
     "synod_backup_excluded",
     "synod_backup_failing",
     "synod_backup_gaps_total",

@@ -13,7 +13,7 @@ use engine::throttle::KeyspaceThrottle;
 use prometheus::Registry;
 use settings::ListenAddresses;
 
-use super::OtherKeyspaces;
+use super::{DrillRecord, OtherKeyspaces};
 
 /// The shared state of the admin routes of one log.
 pub struct AdminState {
@@ -45,6 +45,8 @@ pub struct AdminState {
     pub commits: CommitTracker,
     /// The route that sends a backup.
     pub backup: MethodRouter,
+    /// The last successful restore drill.
+    pub drill: DrillRecord,
     /// The log's state on this node.
     pub state: Arc<engine::current_state::StateHandle>,
     /// The clients that have recently sent requests, recorded while the keyspace is being migrated.

@@ -1,6 +1,7 @@
 //! The keyspaces of this node by name. Each is either open or has a reason why it is not served.
 
 mod admin_state;
+mod drill_record;
 mod host_names;
 mod observer;
 mod other_keyspaces;
@@ -16,6 +17,7 @@ use engine::requests::RequestHandle;
 use tracing::error;
 
 pub use admin_state::AdminState;
+pub use drill_record::DrillRecord;
 pub use host_names::has_host_name;
 pub(crate) use observer::Observer;
 pub use other_keyspaces::OtherKeyspaces;

@@ -131,7 +131,9 @@ impl AdminState {
             self.quorum_gauges.update(&status);
             *analysis_time += start.elapsed();
         }
-        self.registry.gather()
+        let mut families = self.registry.gather();
+        families.extend(self.drill.gather(&status));
+        families
     }
 
     /// Returns the log's own metrics, plus those of the other keyspaces if the log is `default`.

@@ -1,0 +1,107 @@
+//! `list`, `verify` and `drill` account for every keyspace, at its current URL.
+
+use std::fs;
+use std::process::Command;
+
+use super::{ACCEPT, Node, directories};
+use crate::support::admin::run_failing;
+
+const DRILL_GAUGE: &str = "synod_backup_drill_success_timestamp_seconds";
+
+impl Node {
+    async fn with_orders() -> Node {
+        let node = Node::start(true).await;
+        node.run("keyspace create orders --home region-1").await;
+        // The command waits for the first bases.
+        assert!(node.run("backup verify").await.contains("/orders-"));
+        node.await_archived("orders", "cluster", node.write("old").await).await;
+        node.await_archived("default", "cluster", 1).await;
+        node
+    }
+
+    async fn assert_fails(&self, line: &str, reason: &str) {
+        let text = run_failing(&self.cluster, &line.split(' ').collect::<Vec<_>>()).await;
+        assert!(text.contains(reason), "{text}");
+    }
+
+    async fn last_drill(&self) -> u64 {
+        let read = async || {
+            let page = self.cluster.members[0].get("/keyspaces/orders/metrics").await?;
+            let value = page.lines().find_map(|line| line.strip_prefix(DRILL_GAUGE))?;
+            value.trim().parse().ok().filter(|time| *time > 0)
+        };
+        self.cluster.until("a drill is recorded", read).await
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_earlier_archive_does_not_count_for_a_keyspace_with_a_new_url() {
+    let mut node = Node::with_orders().await;
+    node.await_gauge(DRILL_GAUGE, 0).await;
+    assert!(node.run("backup drill").await.contains("orders: ok"));
+    let recorded = node.last_drill().await;
+    node.cluster.members[0].kill();
+    node.cluster.members[0].start(false);
+    node.write("restarted").await;
+    node.cluster.leader().await;
+    assert_eq!(node.last_drill().await, recorded);
+
+    // A file in place of the directory makes every upload fail.
+    let (blocker, own) = (node.archives.path().join("blocked"), node.url("blocked"));
+    fs::write(&blocker, "").expect("written");
+    let place = format!("keyspace place orders --regions region-1 {ACCEPT}");
+    node.run(&format!("{place} --backup-url {own}")).await;
+    node.await_gauge(DRILL_GAUGE, 0).await;
+    for line in ["list", "verify", "verify orders", "drill", "restore orders --to file"] {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
+        command.arg("backup").args(line.split(' '));
+        command.current_dir(node.cluster.directory.path());
+        command.env("SYNOD_ENDPOINTS", format!("127.0.0.1:{}", node.cluster.members[0].http));
+        // A node's pod has this variable.
+        let output = command
+            .env("SYNOD_BACKUP_URL", node.url("cluster"))
+            .output()
+            .expect("it runs");
+        assert_eq!(output.status.code(), Some(1), "{line}: {output:?}");
+        assert!(format!("{output:?}").contains("blocked"), "{line}: {output:?}");
+    }
+    node.run("backup verify --skip orders").await;
+    node.run(&format!(
+        "backup restore orders --to file --url {}",
+        node.url("cluster")
+    ))
+    .await;
+
+    node.run(&format!("{place} --backup none")).await;
+    assert!(node.run("backup drill").await.contains("orders: skipped"));
+    node.assert_fails("backup verify orders", "orders IS NOT ARCHIVED")
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_archived_catalogue_says_which_keyspaces_must_be_restorable() {
+    let mut node = Node::with_orders().await;
+    node.cluster.members[0].stop();
+    let (archive, url) = (node.archives.path().join("cluster"), node.url("cluster"));
+    let (verify, hidden) = (
+        format!("backup verify --url {url}"),
+        node.archives.path().join("hidden"),
+    );
+    node.run(&verify).await;
+    for name in ["default", "orders"] {
+        let directory = directories(&archive, name).remove(0);
+        fs::rename(&directory, &hidden).expect("moved");
+        node.assert_fails(&verify, &format!("{name} HAS NOTHING TO RESTORE"))
+            .await;
+        fs::rename(&hidden, &directory).expect("moved");
+    }
+    let orders = directories(&archive, "orders").remove(0);
+    fs::rename(orders.join("keyspace.json"), &hidden).expect("moved");
+    node.assert_fails(&format!("backup list --url {url}"), "orders CANNOT BE RESTORED")
+        .await;
+    fs::remove_dir_all(&orders).expect("removed");
+    fs::create_dir(&orders).expect("created");
+    fs::rename(&hidden, orders.join("keyspace.json")).expect("moved");
+    node.assert_fails(&format!("{verify} orders"), "orders HAS NOTHING TO RESTORE")
+        .await;
+}
