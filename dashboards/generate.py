@@ -128,12 +128,15 @@ def cases(alert):
             yield "silent about another keyspace", silent | of_keyspace(fires), f"count({either}) > bool 0", 0
 
 
-def rule_tests():
-    """Test cases for every alert: series on which it fires, and series on which it does not."""
-    lines = [NOTICE + "rule_files:", "  - ../recording.yaml", "  - ../alerts.yaml", "evaluation_interval: 1m", "tests:"]
+def rule_tests(step: int) -> str:
+    """Test cases for the alerts that are evaluated every `step` minutes: series on which each fires, and series on which it does not."""
+    lines = [NOTICE + "rule_files:", "  - ../recording.yaml", "  - ../alerts.yaml", f"evaluation_interval: {step}m", "tests:"]
     for alert in source("alerts")["alert"]:
+        # To evaluate all rules for each minute of a day takes half a minute per case.
+        if step != (60 if minutes(alert["for"]) >= 24 * 60 else 1):
+            continue
         # Longer than the alert's windows and `for`, shorter than the series.
-        when = int(minutes(alert["for"])) + 16
+        when = int(minutes(alert["for"])) + max(16, step)
         if alert["name"] in ("SynodPeerSlower",):
             when = 118
         if alert["name"] == "SynodPeerRefused":
@@ -410,7 +413,8 @@ def outputs():
     files = {
         "rules/recording.yaml": recording(),
         "rules/alerts.yaml": alerts(),
-        "rules/tests/alerts.yaml": rule_tests(),
+        "rules/tests/alerts.yaml": rule_tests(1),
+        "rules/tests/hourly.yaml": rule_tests(60),
         "../deploy/components/monitoring/prometheusrule.yaml": prometheus_rule(),
     }
     for spec in boards:

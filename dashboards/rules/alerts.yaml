@@ -474,3 +474,19 @@ groups:
         annotations:
           summary: "The continuous backup of {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} has a new gap: a period cannot be restored."
           runbook_url: https://synod.example.com/runbooks/SynodContinuousBackupGap.md
+      - alert: SynodRestoreDrillStale
+        expr: "time() - max by (cluster, keyspace) (synod_backup_drill_success_timestamp_seconds != 0) > 26 * 3600"
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The last successful restore drill of {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} was {{ $value | humanizeDuration }} ago."
+          runbook_url: https://synod.example.com/runbooks/SynodRestoreDrillStale.md
+      - alert: SynodRestoreDrillMissing
+        expr: "max by (cluster, keyspace) (last_over_time(synod_backup_drill_success_timestamp_seconds[1h])) == 0"
+        for: 26h
+        labels:
+          severity: warning
+        annotations:
+          summary: "No restore drill of {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} has succeeded, so nothing shows that its archive can be restored."
+          runbook_url: https://synod.example.com/runbooks/SynodRestoreDrillMissing.md

@@ -85,6 +85,8 @@ continuousBackup:
   region: ""
   # How long a point in time stays restorable; 7d by default.
   keep: ""
+  # Public keys in the age format, to which the archive is encrypted. `synod backup keygen` creates a key pair.
+  recipients: []
   # The name of a Secret with credentials. Its keys become environment variables, such as AWS_ACCESS_KEY_ID, and files in
   # /etc/synod/bucket.
   secret: ""
@@ -93,6 +95,20 @@ continuousBackup:
   # NetworkPolicy egress rules for the bucket and the identity service. By default, nodes may connect to any address on the
   # endpoint's port, or on 443 without an endpoint.
   egress: []
+  # A CronJob that rebuilds this region's keyspaces from the bucket, and compares their hashes with the live ones.
+  drill:
+    # In UTC, such as "0 3 * * *". Setting it enables the drill; the nodes restart once to get an admin token.
+    schedule: ""
+    # With `recipients`: the name of a Secret whose key `identity` has the private keys. Only the drill mounts it.
+    identitySecret: ""
+    # With http_tls: the name of a Secret with ca.crt and, with http_tls.trusted_ca_file, tls.crt and tls.key.
+    tlsSecret: ""
+    # 1Gi by default.
+    memory: ""
+    # The limit of the emptyDir, which holds one keyspace at a time; by default storage.size.
+    size: ""
+    # More flags of `synod backup drill`, such as [--skip=cache].
+    flags: []
 
 # Runs a Job that restores keyspaces from the backup volume, and suspends the CronJob until all entries are empty again. Maps each
 # keyspace to a file on that volume, or to a directory whose newest file is used:

@@ -16,6 +16,10 @@ ROLE = {"eks.amazonaws.com/role-arn": "arn:aws:iam::123456789012:role/synod"}
 RULES = [{"to": [{"ipBlock": {"cidr": "10.7.0.0/16"}}]}]
 NODE = "StatefulSet/synod spec template spec containers 0"
 EGRESS = "NetworkPolicy/synod-bucket spec egress"
+DRILL = "CronJob/synod-drill spec jobTemplate spec template spec"
+DAILY: Object = {"schedule": "0 3 * * *"}
+RECIPIENTS = ["age1" + "q" * 58, "age1" + "p" * 58]
+ENCRYPTED: Object = BUCKET | {"recipients": RECIPIENTS, "drill": DAILY | {"identitySecret": "keys"}}
 MANIFESTS = (CHART.parent / "rendered/nested-3x3/eu-west-1.yaml").read_text()
 
 # As EFFECTS and REJECTIONS in chart.py.
@@ -29,11 +33,23 @@ EFFECTS: list[tuple[Object, list[str], Object]] = [
         "ServiceAccount/synod metadata annotations": ROLE, EGRESS: RULES, f"{NODE} envFrom": None, f"{NODE} env -2 value": URL,
     }),
     ({"settings": {"backup": {"url": URL}}, "continuousBackup": None}, [], {f"{EGRESS} 0 ports 0 port": 443}),
-    ({"continuousBackup": BUCKET | {"url": "", "region": "eu-west-1"}}, [], {
-        EGRESS: None, f"{NODE} envFrom": None, f"{NODE} env -1 name": "PEERS_SERVICE",
+    ({"continuousBackup": ENCRYPTED | {"url": "", "region": "eu-west-1"}}, [], {
+        EGRESS: None, DRILL: None, f"{NODE} envFrom": None, f"{NODE} env -1 name": "PEERS_SERVICE",
+    }),
+    ({"continuousBackup": ENCRYPTED}, [], {
+        f"{NODE} env -4": {"name": "SYNOD_BACKUP_RECIPIENTS", "value": ",".join(RECIPIENTS)},
+        f"{NODE} env -2 name": "SYNOD_OPERATORS_TOKEN_FILE", f"{DRILL} volumes 2 secret secretName": "keys",
+        f"{DRILL} containers 0 envFrom 0 secretRef name": "synod-bucket", "NetworkPolicy/synod-drill spec ingress 0 ports 0 port": 7480,
+    }),
+    ({"continuousBackup": {"url": URL, "drill": DAILY | {"size": "5Gi", "flags": ["--skip=cache"]}}, "manifests": MANIFESTS}, [], {
+        f"{DRILL} containers 0 args -2": "--endpoints=synod-2.synod-peers.synod.svc:7480", f"{DRILL} containers 0 args -1": "--skip=cache",
+        f"{DRILL} volumes 0 emptyDir sizeLimit": "5Gi", "NetworkPolicy/synod-drill spec policyTypes": ["Ingress"],
     }),
 ]
 REJECTIONS: list[tuple[Object, str]] = [
+    ({"continuousBackup": ENCRYPTED | {"drill": DAILY}}, "a Secret with a private key"),
+    ({"continuousBackup": BUCKET | {"drill": {"schedule": "daily"}}}, "minute, hour, day"),
+    ({"continuousBackup": BUCKET | {"recipients": ["ssh-rsa"]}}, "recipients"),
     ({"continuousBackup": {"url": "backups/synod"}}, "s3://BUCKET/PREFIX"),
     ({"continuousBackup": {"url": "s3://id:key@backups/synod"}}, "without credentials"),
     ({"continuousBackup": {"url": "file:///backups"}}, "a volume that the nodes of all regions share"),

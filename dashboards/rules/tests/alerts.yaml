@@ -2872,3 +2872,63 @@ tests:
         exp_samples:
           - value: 1
             labels: '{}'
+  - name: SynodRestoreDrillStale fires
+    interval: 1m
+    input_series:
+      - series: "synod_backup_drill_success_timestamp_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "-100000x60"
+      - series: "synod_backup_drill_success_timestamp_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n2\"}"
+        values: "0x60"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodRestoreDrillStale",alertstate="firing"}) > bool 0 or vector(0)'
+        eval_time: 26m
+        exp_samples:
+          - value: 1
+            labels: '{}'
+  - name: SynodRestoreDrillStale silent
+    interval: 1m
+    input_series:
+      - series: "synod_backup_drill_success_timestamp_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "-900000x60"
+      - series: "synod_backup_drill_success_timestamp_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n2\"}"
+        values: "-90000x60"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodRestoreDrillStale",alertstate="firing"}) > bool 0 or vector(0)'
+        eval_time: 26m
+        exp_samples:
+          - value: 0
+            labels: '{}'
+  - name: SynodRestoreDrillStale fires beside a keyspace that is well
+    interval: 1m
+    input_series:
+      - series: "synod_backup_drill_success_timestamp_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "-100000x60"
+      - series: "synod_backup_drill_success_timestamp_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n2\"}"
+        values: "0x60"
+      - series: "synod_backup_drill_success_timestamp_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",keyspace=\"orders\"}"
+        values: "-900000x60"
+      - series: "synod_backup_drill_success_timestamp_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n2\",keyspace=\"orders\"}"
+        values: "-90000x60"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodRestoreDrillStale",alertstate="firing",keyspace=""}) > bool 0 unless on () ALERTS{alertname="SynodRestoreDrillStale",alertstate="firing",keyspace="orders"} or vector(0)'
+        eval_time: 26m
+        exp_samples:
+          - value: 1
+            labels: '{}'
+  - name: SynodRestoreDrillStale fires for a keyspace alone
+    interval: 1m
+    input_series:
+      - series: "synod_backup_drill_success_timestamp_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "-900000x60"
+      - series: "synod_backup_drill_success_timestamp_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n2\"}"
+        values: "-90000x60"
+      - series: "synod_backup_drill_success_timestamp_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",keyspace=\"orders\"}"
+        values: "-100000x60"
+      - series: "synod_backup_drill_success_timestamp_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n2\",keyspace=\"orders\"}"
+        values: "0x60"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodRestoreDrillStale",alertstate="firing",keyspace="orders"}) > bool 0 unless on () ALERTS{alertname="SynodRestoreDrillStale",alertstate="firing",keyspace=""} or vector(0)'
+        eval_time: 26m
+        exp_samples:
+          - value: 1
+            labels: '{}'

@@ -4,6 +4,7 @@
 - backup.interval
 - backup.keep
 - backup.max_bytes_per_second
+- backup.recipients
 - backup.region
 - backup.url
 - canary.interval

@@ -13,7 +13,7 @@ Computes .config once: the defaults of the topology (or of `manifests`), overrid
     {{- $config := include "synod.defaults" . | fromYaml }}
     {{- include (ternary "synod.config.topology" "synod.config.manifests" (empty .Values.manifests)) (list . $config) }}
     {{- $_ := set . "defaults" (deepCopy $config) }}
-    {{- range list "pods" "settings" "storage" "certificates" "backup" "bucket" "monitoring" "running" }}
+    {{- range list "pods" "settings" "storage" "certificates" "backup" "bucket" "drill" "monitoring" "running" }}
       {{- include (print "synod.config." .) (list $ $config) }}
     {{- end }}
     {{- $_ := set .defaults "Files" .Files }}
@@ -231,7 +231,7 @@ monitoring: {labels: {}, namespace: monitoring}
   {{- $config := last . }}
   {{- /* After an upgrade with --reuse-values, the defaults of newer values are missing. */}}
   {{- $given := $values.continuousBackup | default dict }}
-  {{- range $key, $value := pick $given "url" "endpoint" "region" "keep" }}
+  {{- range $key, $value := set (pick $given "url" "endpoint" "region" "keep") "recipients" (join "," $given.recipients) }}
     {{- if $value }}
       {{- $setting := print "backup." $key }}
       {{- if ne (get $config.settings $setting | default $value) $value }}
@@ -258,6 +258,24 @@ monitoring: {labels: {}, namespace: monitoring}
     {{- with regexFind ":\\d+$" (urlParse $endpoint).host }}{{ $port = trimPrefix ":" . | atoi }}{{ end }}
     {{- $egress := $given.egress | default (list (dict "ports" (list (dict "port" $port "protocol" "TCP")))) }}
     {{- $_ := set $config "bucket" (merge (dict "egress" $egress) (pick $given "secret" "serviceAccountAnnotations")) }}
+  {{- end }}
+{{- end }}
+
+{{- /* The restore drill. An empty URL turns it off with the continuous backup. */ -}}
+{{- define "synod.config.drill" }}
+  {{- $values := (first .).Values }}
+  {{- $config := last . }}
+  {{- $drill := ($values.continuousBackup).drill | default dict }}
+  {{- $url := get $config.settings "backup.url" }}
+  {{- if and $url $drill.schedule }}
+    {{- if not (regexMatch "^(@\\w+|\\S+( +\\S+){4})$" $drill.schedule) }}
+      {{- fail (printf "continuousBackup.drill.schedule: %q is not minute, hour, day, month and weekday, such as \"0 3 * * *\"" $drill.schedule) }}
+    {{- else if and (get $config.settings "backup.recipients") (not $drill.identitySecret) }}
+      {{- fail "continuousBackup.drill.identitySecret: the archive is encrypted, so name a Secret with a private key" }}
+    {{- else if and (hasPrefix "file:" $url) (not (hasKey ($values.patches | default dict) "CronJob/synod-drill")) }}
+      {{- fail "continuousBackup.drill: mount the volume of a file:// archive in CronJob/synod-drill with patches" }}
+    {{- end }}
+    {{- $_ := set (set $config "drill" $drill) "token" true }}
   {{- end }}
 {{- end }}
 

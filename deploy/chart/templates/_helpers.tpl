@@ -22,7 +22,7 @@ configuration of _config.tpl: the values, with the topology's defaults for those
 {{- /* The objects of all templates, without patches. Argument: a configuration. */ -}}
 {{- define "synod.all" }}
   {{- range list "serviceaccount" "priorityclass" "storageclass" "configmaps" "token" "services" "statefulset" "poddisruptionbudget"
-      "networkpolicy" "certificates" "certifier" "backup" "restore" "monitoring" }}
+      "networkpolicy" "certificates" "certifier" "backup" "drill" "restore" "monitoring" }}
 ---
     {{- include (print "synod." .) $ }}
   {{- end }}
@@ -50,7 +50,7 @@ capabilities:
   drop: [ALL]
 {{- end }}
 
-{{- /* The part of the pod's spec that the Jobs for backup and restore share. */ -}}
+{{- /* The part of the pod's spec that the Jobs for backups, drills and restores share. */ -}}
 {{- define "synod.backupPod" -}}
 restartPolicy: Never
 serviceAccountName: synod

@@ -1351,6 +1351,28 @@ spec:
       for: 1m
       labels:
         severity: warning
+    - alert: SynodRestoreDrillStale
+      annotations:
+        runbook_url: https://synod.example.com/runbooks/SynodRestoreDrillStale.md
+        summary: The last successful restore drill of {{ with $labels.keyspace }}keyspace
+          {{ . }} of {{ end }}{{ $labels.cluster }} was {{ $value | humanizeDuration
+          }} ago.
+      expr: time() - max by (cluster, keyspace) (synod_backup_drill_success_timestamp_seconds
+        != 0) > 26 * 3600
+      for: 10m
+      labels:
+        severity: warning
+    - alert: SynodRestoreDrillMissing
+      annotations:
+        runbook_url: https://synod.example.com/runbooks/SynodRestoreDrillMissing.md
+        summary: No restore drill of {{ with $labels.keyspace }}keyspace {{ . }} of
+          {{ end }}{{ $labels.cluster }} has succeeded, so nothing shows that its
+          archive can be restored.
+      expr: max by (cluster, keyspace) (last_over_time(synod_backup_drill_success_timestamp_seconds[1h]))
+        == 0
+      for: 26h
+      labels:
+        severity: warning
 ---
 apiVersion: net.gke.io/v1
 kind: ServiceExport
