@@ -20,6 +20,7 @@ mod crashes;
 mod damage;
 mod demo;
 mod drain_and_renewal;
+mod encrypted_backup;
 mod etcd_semantics;
 mod failover;
 mod from_etcd;
