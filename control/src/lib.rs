@@ -7,6 +7,7 @@
 //! | module | content |
 //! |---|---|
 //! | [`assessment`] | which logs a change affects, and what each would lose |
+//! | [`change_lock`] | which of two concurrent changes waits for the other |
 //! | [`controller`], [`members`] | how a leader moves its log to the right members and quorum system |
 //! | [`leadership`] | how reluctant a node is to lead, and when a leader gives way |
 //! | [`permits`] | when a node may stop, and which keyspaces stop with it |
@@ -22,6 +23,7 @@
 pub mod abstention;
 pub mod assessment;
 pub mod auth_version;
+pub mod change_lock;
 pub mod controller;
 mod goal;
 pub mod join;

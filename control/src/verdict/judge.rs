@@ -87,7 +87,9 @@ impl<'a> ObservedLog<'a> {
     fn judge(&self, cache: &mut ToleranceCache) -> (KeyspaceVerdict, Causes) {
         let (cluster, row) = (&self.observation.members, self.log.row.as_ref());
         let voters = self.voters(|_| true);
-        let reason = self.reason(&voters);
+        let reason = self
+            .reason(&voters)
+            .or_else(|| self.is_drained().then_some(Reason::Drained));
         let causes = reason.map(|reason| self.causes(reason, &voters)).unwrap_or_default();
         let confirmed = self.confirmed_voters();
         let tolerances = confirmed.iter().filter(|_| reason.is_none_or(Reason::is_planned));
@@ -178,6 +180,11 @@ impl<'a> ObservedLog<'a> {
             _ if has_quorums => Some(Reason::NoLeader),
             _ => Some(Reason::NoQuorum),
         }
+    }
+
+    fn is_drained(&self) -> bool {
+        let mut members = self.configurations.iter().flat_map(Configuration::members);
+        members.all(|member| !self.is_connected(member.node) || self.observation.draining.contains(&member.node))
     }
 
     fn causes(&self, reason: Reason, voters: &Voters) -> Causes {

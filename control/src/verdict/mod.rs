@@ -104,6 +104,9 @@ pub enum Reason {
     /// The alarm `CORRUPT` blocks all writes.
     #[error("the alarm CORRUPT is raised")]
     Corrupt,
+    /// The log commits, but no replica accepts clients.
+    #[error("all running replicas are drained")]
+    Drained,
     /// A restore has not finished.
     #[error("a backup is being restored")]
     Restoring,
@@ -165,6 +168,7 @@ impl Reason {
             Reason::NoLeader => "no_leader",
             Reason::NoSpace => "no_space",
             Reason::Corrupt => "corrupt",
+            Reason::Drained => "drained",
             Reason::Restoring => "restoring",
             Reason::RolledBack => "rolled_back",
             Reason::NoReport => "no_report",

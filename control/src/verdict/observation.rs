@@ -18,6 +18,8 @@ pub struct Observation {
     pub members: Vec<Member>,
     /// The nodes that the observer reaches, including itself.
     pub connected: BTreeSet<NodeId>,
+    /// The nodes that accept no clients any more.
+    pub draining: BTreeSet<NodeId>,
     /// The nodes whose failure is simulated.
     pub assumed_down: BTreeSet<NodeId>,
     /// All logs that are not deleted, starting with `default`.

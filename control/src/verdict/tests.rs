@@ -62,6 +62,7 @@ fn cluster(count: u64) -> Observation {
     Observation {
         members: default.members().to_vec(),
         connected: ALL.map(NodeId).into(),
+        draining: BTreeSet::new(),
         assumed_down: BTreeSet::new(),
         logs,
     }
@@ -297,4 +298,16 @@ fn a_failure_counts_before_the_reporting_replica_has_noticed_it() {
     );
     observation.disconnect(&[NodeId(3), NodeId(4)].into());
     assert_eq!(verdict(&observation).keyspaces[1].state, State::Stopped);
+}
+
+#[test]
+fn a_keyspace_has_stopped_once_no_replica_accepts_clients() {
+    let mut observation = cluster(1);
+    observation.draining = [NodeId(3), NodeId(4)].into();
+    assert_eq!(verdict(&observation).state, State::Working);
+    observation.disconnect(&[NodeId(5)].into());
+    assert_eq!(
+        verdict(&observation).summary,
+        "1 of 2 keyspaces has stopped: all running replicas are drained"
+    );
 }

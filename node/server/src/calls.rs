@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use control::change_lock::Announcement;
 use control::serving::ServingReport;
 use control::verdict::ReplicaReport;
 use quorum::{Member, NodeId, Proposal};
@@ -43,6 +44,8 @@ pub(crate) enum CallRequest {
     ChangeKeyspace(serde_json::Value),
     /// Asks how the responder serves some keyspaces, or would serve them. Sent before a move, and by a new member.
     Serving(ServingQuery),
+    /// Asks which administrators' changes the responder is making. Sent before a change is assessed.
+    Announcements,
 }
 
 /// The content of [`CallRequest::Serving`].
@@ -75,6 +78,8 @@ pub(crate) enum CallResponse {
     KeyspaceChanged(serde_json::Value),
     /// The report for each requested keyspace, by number.
     Serving(BTreeMap<u64, ServingReport>),
+    /// The changes that the responder is making.
+    Announcements(Vec<Announcement>),
     /// The request cannot be served now, for the given reason. A retry at the same node or at another node may succeed.
     Later(String),
     /// The request is rejected, for this reason. An administrator must act.

@@ -16,6 +16,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout, timeout_at};
 use transport::PeerAddress;
 
+use crate::admin::change_lock::Announcements;
 use crate::calls::{CallClient, CallRequest, CallResponse, KeyspaceVoters};
 use crate::directory::KeyspaceDirectory;
 
@@ -45,6 +46,7 @@ pub(crate) struct ClusterLogs {
     pub(crate) directory: KeyspaceDirectory,
     /// Calls other nodes about the keyspaces that this node does not serve.
     pub(crate) caller: CallClient,
+    pub(crate) announcements: Announcements,
 }
 
 /// This node has no complete state of `default`.

@@ -168,6 +168,7 @@ async fn serve(settings: Arc<Settings>, start: StartOptions, stop_signal: stop::
         state: group.handles.current_state.clone(),
         directory: KeyspaceDirectory::default(),
         caller: CallClient::new(&settings, transport.clone()),
+        announcements: admin::change_lock::Announcements::default(),
     };
     tokio::spawn(admin::removal::log_until_dispensable(
         logs.default.clone(),

@@ -278,6 +278,9 @@ pub struct MemberStatus {
     /// Whether the member avoids leadership because it is, or recently was, much slower than a peer.
     #[serde(default)]
     pub slow: bool,
+    /// Whether the member is drained, so that it votes but accepts no clients.
+    #[serde(default)]
+    pub draining: bool,
     /// The smoothed round-trip time to the member in milliseconds, if it was measured.
     pub round_trip_ms: Option<f64>,
     /// Only at the leader: the member's chosen prefix.

@@ -123,7 +123,8 @@ impl TransportSettings {
     /// Checks that these credentials contain this node's identity.
     pub(super) fn check_identity(&self, credentials: &Credentials) -> Result<(), TransportError> {
         let found = credentials.identity()?;
-        if found == self.identity {
+        // Like the peers, ignore the region, which an administrator may have changed since the certificate was issued.
+        if (&found.cluster, found.node) == (&self.identity.cluster, self.identity.node) {
             return Ok(());
         }
         Err(TransportError::NotOurCertificate {

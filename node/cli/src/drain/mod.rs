@@ -56,7 +56,7 @@ Examples:
   synod drain --force && systemctl stop synod
   synod drain --endpoints 10.1.0.1:7480 --linger 10s --timeout 1m && systemctl stop synod
 
-Exit codes: 0 the node has no clients and is not the leader (with --force: the node may be stopped); 1 the drain \
+Exit codes: 0 the node has no clients and does not lead default (with --force: the node may be stopped); 1 the drain \
 timed out, or the node did not respond.")]
 pub(super) struct Arguments {
     /// The admin address (listen.http) of the one node to drain [default: from its settings, otherwise 127.0.0.1:7480]

@@ -8,7 +8,9 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use client::survey::admin::{AdminCredentials, keyspace_of};
 use client::survey::availability::Availability;
 use client::survey::cluster_status::{ClusterStatus, Endpoints};
+use client::survey::verdict;
 use control::assessment::{AddedRisk, Risk};
+use control::verdict::Compliance;
 use quorum::goal::{SurvivalGoal, Survive};
 use quorum::resilience::FailureDomain;
 use quorum::{Configuration, NodeId, Proposal};
@@ -110,6 +112,17 @@ impl GoalArgs {
         let live = nodes.live(name)?;
         let status = live.most_current();
         let Some(goal) = status.goal.as_ref().filter(|_| self.none) else {
+            let verdict = status
+                .goal
+                .as_ref()
+                .and_then(|_| verdict::fetch(&live, nodes.admin.timeout).ok());
+            if verdict.and_then(|verdict| verdict.keyspace(name)?.goal) == Some(Compliance::Unmet) {
+                print_step(
+                    output,
+                    "warning",
+                    "WARNING: the goal is NOT MET with the nodes' current labels and disks",
+                );
+            }
             print_goal(output, name, status);
             return Ok(());
         };

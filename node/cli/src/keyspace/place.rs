@@ -73,6 +73,9 @@ pub(super) struct PlaceArgs {
     admin: AdminTarget,
 }
 
+/// The first wire version whose nodes accept `strict` with a placement.
+const STRICT_SINCE: u16 = 12;
+
 /// A node's response to [`KeyspaceRequest::Place`].
 #[derive(Deserialize)]
 struct PlaceResponse {
@@ -86,7 +89,7 @@ struct PlaceResponse {
 impl PlaceArgs {
     pub(super) fn run(&self, output: PrintFormat) -> Result<()> {
         let (name, nodes) = (self.name.as_str(), self.admin.nodes());
-        let plan = self.send(&nodes, true)?;
+        let plan = self.send(&nodes, true, false)?;
         let live = ClusterStatus::fetch_all(&nodes.admin)?;
         let before = Configuration::new(plan.present)?;
         let after = before.followed_by(plan.planned)?;
@@ -100,7 +103,9 @@ impl PlaceArgs {
             print_step(output, "done", &text);
             return Ok(());
         }
-        let version = self.send(&nodes, false)?.version;
+        // The members may have changed since the preview, so the node checks the risks again, if all nodes can.
+        let strict = engine::peer_versions::check(live.most_current(), STRICT_SINCE, "assessments").is_ok();
+        let version = self.send(&nodes, false, strict && plan.assessment.is_some())?.version;
         if self.wait.is_zero() {
             let text =
                 format!("the placement of {name} is stored; `synod keyspace list` shows the progress of the move");
@@ -122,11 +127,11 @@ impl PlaceArgs {
         Ok(())
     }
 
-    fn send(&self, nodes: &KeyspaceClient<'_>, dry_run: bool) -> Result<PlaceResponse> {
+    fn send(&self, nodes: &KeyspaceClient<'_>, dry_run: bool, strict: bool) -> Result<PlaceResponse> {
         let choice = self.placement.choice();
         let mut accept = RiskKind::to_risks(&self.accept);
-        // A placement stores only these risks, and older nodes know no others.
-        accept.retain(|risk| matches!(risk, Risk::OneDisk | Risk::OneZone));
+        // Older nodes know only these risks.
+        accept.retain(|risk| strict || matches!(risk, Risk::OneDisk | Risk::OneZone));
         let response = nodes.request_with_retries(&KeyspaceRequest::Place {
             name: self.name.clone(),
             regions: choice.regions.unwrap_or_default(),
@@ -134,6 +139,7 @@ impl PlaceArgs {
             system: self.system.clone(),
             accept,
             backup: choice.backup,
+            strict,
             dry_run,
         })?;
         serde_json::from_value(response).context("the node's response is not a placement plan")

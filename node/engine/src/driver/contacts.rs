@@ -141,6 +141,16 @@ impl LogPeers {
         told.filter(|_| transport.is_connected(peer))
     }
 
+    /// Reports to the peers that this node no longer accepts clients.
+    pub(super) fn announce_drain(&self, transport: &Transport) {
+        self.node_peers.vote_reports.announce_drain(transport);
+    }
+
+    /// Returns whether a peer is connected, and reports that it no longer accepts clients.
+    pub(super) fn is_draining(&self, peer: NodeId, transport: &Transport) -> bool {
+        self.node_peers.vote_reports.is_draining(peer) && transport.is_connected(peer)
+    }
+
     /// Stores a peer's frame if it is a report about the peer's node, and returns whether it was one.
     pub(super) fn receive_report(&self, from: NodeId, frame: &[u8]) -> bool {
         let peers = &self.node_peers;

@@ -99,6 +99,9 @@ impl StatusPublisher {
         if let (None, Some(bytes)) = (&self.settings.keyspace, self.headroom()) {
             contacts.announce_headroom(bytes, transport);
         }
+        if self.settings.keyspace.is_none() && *self.draining.borrow() {
+            contacts.announce_drain(transport);
+        }
         let abstaining = self.abstaining(&status, own, transport, contacts);
         let progress = self.reader.progress();
         let ballot = status.leader.unwrap_or(status.promised);
@@ -279,6 +282,11 @@ impl StatusPublisher {
                 connected: self.is_connected(member, transport),
                 started: Some(status.remembered.contains(&MemberId::of(member)) || contacts.has_reported(member)),
                 on_leave: self.in_maintenance.borrow().contains(&member.node),
+                draining: if member.node.0 == self.fixed.node {
+                    *self.draining.borrow()
+                } else {
+                    contacts.is_draining(member.node, transport)
+                },
                 slow: contacts.is_slow(member.node),
                 round_trip_ms: round_trip.map(|time| time.as_secs_f64() * 1000.0),
                 chosen: progress.map(|progress| progress.chosen.0),

@@ -12,7 +12,8 @@
 //!
 //! A leader whose log is stalled sets the highest bit of the `abstention` byte. A build treats an unknown abstention
 //! number as a generic abstention. No log has the ID 0, so the entry with that ID is used to carry the node's disk
-//! headroom, in MiB, in the `incarnation` field. Older builds ignore that entry.
+//! headroom, in MiB, in the `incarnation` field. A node that is drained adds an entry with the highest ID. Older builds
+//! ignore both entries.
 //!
 //! A report starts with the log ID of `default`, like a consensus message for that log, so the driver of `default`
 //! receives it. The marker `ROLLCALL` takes the place of the sender's node ID, which distinguishes a report from a
@@ -37,6 +38,9 @@ const ENTRY_BYTES: usize = 17;
 
 /// The log ID of the entry that carries the node's disk headroom.
 const HEADROOM_ENTRY: ClusterId = ClusterId(0);
+
+/// The log ID of the entry that a drained node adds.
+const DRAINING_ENTRY: ClusterId = ClusterId(u64::MAX);
 
 /// How often an unchanged report is resent, because frames may be lost and peers may restart.
 const RESEND_INTERVAL: Duration = Duration::from_secs(1);
@@ -220,6 +224,21 @@ impl VoteReports {
                 .0
                 .saturating_mul(1 << 20),
         )
+    }
+
+    /// Reports to the peers that this node no longer accepts clients. That lasts until its process ends.
+    pub(super) fn announce_drain(&self, transport: &Transport) {
+        let entry = VoteStatus {
+            incarnation: Incarnation(0),
+            abstention: None,
+            stalled: false,
+        };
+        self.set_own_status(DRAINING_ENTRY, Some(entry), transport);
+    }
+
+    /// Returns whether a peer's latest report says that it is drained.
+    pub(super) fn is_draining(&self, peer: NodeId) -> bool {
+        self.peer_status(peer, DRAINING_ENTRY).flatten().is_some()
     }
 
     /// Stores a peer's report, and wakes the drivers of the logs whose entries changed.

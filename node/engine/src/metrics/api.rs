@@ -290,7 +290,10 @@ impl ApiMetrics {
                 inner.rejections.with_label_values(&[rejection(*refusal)]).inc();
             }
             Err(
-                RequestError::MemberNotReady(_) | RequestError::OutsidePlacement(_) | RequestError::StateIncomplete,
+                RequestError::MemberNotReady(_)
+                | RequestError::OutsidePlacement(_)
+                | RequestError::StateIncomplete
+                | RequestError::ChangeInProgress,
             ) => inner.rejected.inc(),
             Err(RequestError::Unknown(UnknownOutcome::TimedOut)) => inner.timed_out.inc(),
             Err(RequestError::Unknown(UnknownOutcome::LeaderChanged) | RequestError::Stopping) => inner.abandoned.inc(),

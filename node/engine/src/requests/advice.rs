@@ -16,6 +16,7 @@ impl RequestError {
                     status.wait_advice(node.0)
                 );
             }
+            RequestError::ChangeInProgress => "Try again when it has finished",
             RequestError::StateIncomplete => "Try again, or use another node",
             RequestError::OutsidePlacement(_) => "To add the node's region: synod keyspace place",
             RequestError::Refused(RejectionReason::Change(objection)) => advice_for(objection),

@@ -14,10 +14,19 @@ use super::{RequestError, RequestHandle};
 /// The result of [`ChangeAssessor::assess`].
 pub type AssessmentFuture<'a> = Pin<Box<dyn Future<Output = Result<Assessment, RequestError>> + Send + 'a>>;
 
+/// Keeps conflicting changes waiting until it is dropped.
+pub type ChangeLock = Box<dyn Send + Sync>;
+
+/// The result of [`ChangeAssessor::lock`].
+pub type LockFuture<'a> = Pin<Box<dyn Future<Output = Result<ChangeLock, RequestError>> + Send + 'a>>;
+
 /// Assesses changes with a fresh view of the cluster.
 pub trait ChangeAssessor: Send + Sync {
     /// Returns whether this node has the complete state that a view needs.
     fn has_state(&self) -> bool;
+
+    /// Waits until no other change conflicts with one of the keyspace `log`.
+    fn lock(&self, log: String) -> LockFuture<'_>;
 
     /// Polls the logs that the change may affect, and assesses it.
     fn assess(&self, change: Change) -> AssessmentFuture<'_>;
@@ -29,10 +38,11 @@ pub(super) struct AssessorLink {
     assessor: Weak<dyn ChangeAssessor>,
 }
 
-/// The assessment of a change of one log's configuration.
+/// The assessment of a change of one log's configuration. Conflicting changes wait until it is dropped.
 pub struct AssessedChange {
     log: String,
     assessment: Assessment,
+    _lock: ChangeLock,
 }
 
 impl RequestHandle {
@@ -47,6 +57,15 @@ impl RequestHandle {
         let link = self.shared.assessor.get().ok_or(RequestError::StateIncomplete)?;
         let assessor = link.assessor.upgrade().filter(|assessor| assessor.has_state());
         Ok((link.log.clone(), assessor.ok_or(RequestError::StateIncomplete)?))
+    }
+
+    /// Locks the keyspace `log` against other changes, from before an assessment until the change is committed.
+    ///
+    /// # Errors
+    /// Fails if another change takes too long, or as [`RequestHandle::assess`].
+    pub async fn lock_changes(&self, log: &str) -> Result<ChangeLock, RequestError> {
+        let (_, assessor) = self.assessor()?;
+        assessor.lock(log.to_owned()).await
     }
 
     /// Assesses a change.
@@ -76,6 +95,7 @@ impl RequestHandle {
             _ => RequestError::Refused(RejectionReason::NoLeader),
         })?;
         self.wait_for_predecessor(next, deadline).await;
+        let lock = assessor.lock(log.clone()).await?;
         let change = Change::Reconfigure(Reconfiguration {
             log: log.clone(),
             next: next.clone(),
@@ -83,7 +103,11 @@ impl RequestHandle {
             unreachable: BTreeSet::new(),
         });
         let assessment = assessor.assess(change).await?;
-        Ok(AssessedChange { log, assessment })
+        Ok(AssessedChange {
+            log,
+            assessment,
+            _lock: lock,
+        })
     }
 }
 

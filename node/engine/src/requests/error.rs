@@ -18,6 +18,8 @@ pub enum RequestError {
     OutsidePlacement(NodeId),
     /// The configuration change was not executed, because this node has no complete state to check it against.
     StateIncomplete,
+    /// The configuration change was not executed, because another administrator's change is in progress.
+    ChangeInProgress,
     /// The request may or may not have been executed.
     Unknown(UnknownOutcome),
     /// The node is stopping or was installing a snapshot. The request may or may not have been executed.
@@ -58,6 +60,7 @@ impl fmt::Display for RequestError {
             RequestError::OutsidePlacement(node) => {
                 return write!(f, "not done: node {node} is outside the regions in which this keyspace is placed");
             }
+            RequestError::ChangeInProgress => "not done: another administrator's change is in progress",
             RequestError::StateIncomplete => "not done: this node does not know the keyspaces until it has caught up",
             RequestError::Unknown(UnknownOutcome::LeaderChanged) => "outcome unknown: the leader changed while it had the request",
             RequestError::Unknown(UnknownOutcome::TimedOut) => "outcome unknown: the request timed out",

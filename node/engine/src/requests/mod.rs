@@ -37,7 +37,7 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::{Instant, timeout_at};
 
 use assessor::AssessorLink;
-pub use assessor::{AssessedChange, AssessmentFuture, ChangeAssessor};
+pub use assessor::{AssessedChange, AssessmentFuture, ChangeAssessor, ChangeLock, LockFuture};
 pub use change_filter::ChangeFilter;
 pub use error::RequestError;
 pub(crate) use readiness::decode_vote_check;

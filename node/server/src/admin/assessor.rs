@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use control::assessment::{Assessment, Change, Reconfiguration, assess, may_affect};
 use control::view::{ClusterView, DEFAULT_KEYSPACE, LogView};
-use engine::requests::{AssessmentFuture, ChangeAssessor, RequestError};
+use engine::requests::{AssessmentFuture, ChangeAssessor, ChangeLock, LockFuture, RequestError};
 use paxos::{ChangeRejection, RejectionReason};
 use quorum::{Configuration, Member, NodeId};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout_at};
 use transport::PeerAddress;
 
+use super::change_lock;
 use crate::calls::CallRequest;
 use crate::cluster_logs::{ClusterLogs, ViewError};
 
@@ -24,6 +25,10 @@ pub(crate) struct ClusterAssessor(pub(crate) ClusterLogs);
 impl ChangeAssessor for ClusterAssessor {
     fn has_state(&self) -> bool {
         self.0.state.keyspaces().is_some()
+    }
+
+    fn lock(&self, log: String) -> LockFuture<'_> {
+        Box::pin(async move { Ok(Box::new(change_lock::acquire(&self.0, &log).await?) as ChangeLock) })
     }
 
     fn assess(&self, change: Change) -> AssessmentFuture<'_> {

@@ -86,12 +86,14 @@ impl ChangeResponse {
                 // Under a goal, the change that came first may be the leader's own, which changes only the weights.
                 again: is_temporary(refusal) || (status.goal.is_some() && failure.is_concurrent_change()),
             },
-            Err(failure @ (RequestError::MemberNotReady(_) | RequestError::StateIncomplete)) => {
-                ChangeResponse::Refused {
-                    reason: failure.with_advice(status),
-                    again: true,
-                }
-            }
+            Err(
+                failure @ (RequestError::MemberNotReady(_)
+                | RequestError::StateIncomplete
+                | RequestError::ChangeInProgress),
+            ) => ChangeResponse::Refused {
+                reason: failure.with_advice(status),
+                again: true,
+            },
             Err(failure @ RequestError::OutsidePlacement(_)) => ChangeResponse::Refused {
                 reason: failure.with_advice(status),
                 again: false,

@@ -92,7 +92,9 @@ impl AdminState {
                 unserved,
             });
         }
+        let draining = status.members.iter().filter(|member| member.draining);
         Ok(Observation {
+            draining: draining.map(|member| NodeId(member.node)).collect(),
             members,
             connected: status.connected_nodes(),
             assumed_down: BTreeSet::new(),

@@ -62,6 +62,15 @@ async fn another_cluster_with_the_same_ca_and_name_is_rejected() {
 }
 
 #[tokio::test]
+async fn a_certificate_stays_valid_when_the_region_of_its_node_changes() {
+    let issuer = TestCa::create(CLUSTER);
+    let (sender, _inbound) = mpsc::channel::<InboundFrames>(1);
+    let before = transport::Identity::new(CLUSTER, NodeId(1), "earlier").expect("valid");
+    let bound = Transport::bind(settings(1, issuer.credentials(&before)), sender, &Registry::new()).await;
+    bound.expect("peers ignore the region too").shutdown().await;
+}
+
+#[tokio::test]
 async fn a_node_does_not_start_with_another_nodes_certificate() {
     let issuer = TestCa::create(CLUSTER);
     let (sender, _inbound) = mpsc::channel::<InboundFrames>(1);

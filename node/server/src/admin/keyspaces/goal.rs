@@ -55,6 +55,7 @@ impl KeyspaceAdmin {
             log: name.to_owned(),
             goal: goal.clone(),
         };
+        let _lock = self.lock_changes(name).await?;
         let assessment = log.assess(change).await.map_err(KeyspaceError::temporary)?;
         assessment.admit(&[]).map_err(KeyspaceError::permanent)?;
         if dry_run {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
 
+use control::assessment::assess_creation;
 use engine::capacity::admit_keyspace;
 use engine::peer_versions;
 use engine::resource_limits::{MAX_CONCURRENT_OPENS, check_keyspace_limits};
@@ -25,6 +26,7 @@ impl KeyspaceAdmin {
         for_restore: bool,
         placement: Option<InitialPlacement>,
     ) -> Result<(), KeyspaceError> {
+        let _lock = self.lock_changes(&name).await?;
         match self.plan_creation(name, home, proposal, for_restore, placement).await? {
             Some((keyspace, None)) => self.update_catalogue(KeyspaceChange::Create(keyspace)).await,
             Some((keyspace, Some(rule))) => self
@@ -69,6 +71,13 @@ impl KeyspaceAdmin {
             .transpose()?
             .flatten();
         check_home(genesis.members(), &home)?;
+        let permits = self.catalogue.present.permits().unwrap_or_default();
+        let assessment = assess_creation(&name, &genesis, &permits.nodes.keys().copied().collect());
+        assessment.admit(&[]).map_err(|refusal| {
+            KeyspaceError::temporary(format!(
+                "{refusal}. Wait until that maintenance has ended: synod maintenance"
+            ))
+        })?;
         // Leave enough resources for a restart, which opens several keyspaces at once.
         check_keyspace_limits(MAX_CONCURRENT_OPENS, 0).map_err(KeyspaceError::permanent)?;
         admit_keyspace(&status, &genesis).map_err(KeyspaceError::permanent)?;

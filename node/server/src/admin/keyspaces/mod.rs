@@ -31,7 +31,7 @@ pub use request::{DeletionRisk, KeyspaceRequest};
 
 use engine::current_state::StateHandle;
 use engine::peer_versions::{self, VersionError};
-use engine::requests::{RequestError, RequestHandle};
+use engine::requests::{ChangeLock, RequestError, RequestHandle};
 use settings::keyspace::DEFAULT;
 
 use crate::calls::CallClient;
@@ -129,9 +129,11 @@ impl KeyspaceAdmin {
                 system,
                 accept,
                 backup,
+                strict,
                 dry_run,
             } => {
                 let request = PlaceRequest {
+                    strict,
                     regions,
                     home,
                     system,
@@ -167,6 +169,12 @@ impl KeyspaceAdmin {
             KeyspaceRequest::Purge { name } => self.purge(&name).await,
         };
         Ok(remark?.map_or_else(|| json!({}), |remark| json!({ "remark": remark })))
+    }
+
+    /// Makes changes of the cluster's members and of this keyspace wait, until the result is dropped.
+    async fn lock_changes(&self, name: &str) -> Result<ChangeLock, KeyspaceError> {
+        let lock = self.pages.requests.lock_changes(name).await;
+        lock.map_err(KeyspaceError::temporary)
     }
 
     /// Returns this node's copy of the catalogue, which may be stale.

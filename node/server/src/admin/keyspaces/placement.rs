@@ -35,6 +35,7 @@ pub(super) struct PlaceRequest {
     pub(super) system: Option<String>,
     pub(super) accept: Vec<Risk>,
     pub(super) backup: Option<PlacementBackup>,
+    pub(super) strict: bool,
     pub(super) dry_run: bool,
 }
 
@@ -47,6 +48,7 @@ impl KeyspaceAdmin {
                  Keep regional data in another keyspace: synod keyspace create NAME --home REGION --regions REGIONS",
             ));
         }
+        let _lock = self.lock_changes(name).await?;
         let known = self.read_catalogue().await?;
         let row = catalogue_entry(&known, name)?;
         let log = self.log_named(name)?;
@@ -80,7 +82,12 @@ impl KeyspaceAdmin {
         };
         let assessment = log.assess(change).await.map_err(KeyspaceError::temporary)?;
         if !request.dry_run {
-            let accepted = [planner.waived_risks(&rule), assessment.risks_judged_by_client(name)].concat();
+            let mut accepted = [planner.waived_risks(&rule), request.accept].concat();
+            // A placement that cannot be reached is never stored.
+            accepted.retain(|risk| !Risk::KeyspaceStuck.is_accepted(&[*risk]));
+            if !request.strict {
+                accepted.extend(assessment.risks_judged_by_client(name));
+            }
             assessment.admit(&accepted).map_err(|refusal| KeyspaceError {
                 retryable: refusal.is_temporary(),
                 reason: refusal.with_advice("`synod keyspace place`"),

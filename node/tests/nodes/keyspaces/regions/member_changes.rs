@@ -99,3 +99,33 @@ async fn a_change_that_stops_a_placed_keyspace_needs_its_risk_accepted() {
     regions.cluster.members.remove(1).kill();
     put_with_retry(&regions.cluster, regions.ports[0], put("k", "v")).await;
 }
+
+/// Each change alone leaves `orders` three voters, and both together two.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_placement_and_a_demotion_are_not_admitted_together() {
+    let regions = Regions::start(&["us", "eu", "ap", "sa"]).await;
+    let members = &regions.cluster.members;
+    for index in [0, 1] {
+        let is_connected = |status: &status::NodeStatus| status.connected_nodes().len() == members.len();
+        regions.cluster.await_status(index, "all connect", is_connected).await;
+    }
+    let status = members[0].status().await.expect("it answers");
+    let mut proposal = status.newest().expect("it has one").configuration.clone();
+    (proposal.epoch.0, proposal.members[2].role) = (2, quorum::Role::Learner);
+    let demote = json!({ "configuration": proposal, "strict": true }).to_string();
+    let place = json!({ "place": { "name": "orders", "regions": ["us", "eu", "ap"], "strict": true } }).to_string();
+    let request_both = async || {
+        let (demoted, placed) = tokio::join!(
+            members[0].post("/v1/reconfigure", &demote),
+            members[1].post("/v1/keyspaces", &place)
+        );
+        let (demoted, placed) = (demoted?, placed?);
+        assert!(
+            !(demoted.contains("from_slot") && placed.contains("planned")),
+            "{demoted}\n{placed}\n{}",
+            regions.cluster.logs()
+        );
+        (demoted + &placed).contains("one-node-stops").then_some(())
+    };
+    regions.cluster.until("the later change is refused", request_both).await;
+}

@@ -1,0 +1,105 @@
+//! Executes [`control::change_lock`]: announces this node's changes, and waits for those of its peers.
+
+use std::collections::BTreeSet;
+use std::hash::{BuildHasher, RandomState};
+use std::pin::pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use control::change_lock::{Announcement, LockDecision};
+use engine::requests::RequestError;
+use quorum::{Member, NodeId};
+use tokio::time::{Instant, sleep, timeout_at};
+use tracing::warn;
+
+use crate::calls::{CallRequest, CallResponse};
+use crate::cluster_logs::ClusterLogs;
+
+/// The first wire version that answers [`CallRequest::Announcements`].
+const ANNOUNCEMENTS_SINCE: u16 = 12;
+
+/// A peer that has failed must not block repairs. One that is only slow still responds to pings, and gets more time.
+const PING_TIMEOUT: Duration = Duration::from_millis(1200);
+const CALL_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// How long a change waits for others, and how often it checks.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The announcements of the requests that this node is handling. Clones share the same data.
+#[derive(Clone, Default)]
+pub(crate) struct Announcements(Arc<Mutex<BTreeSet<Announcement>>>);
+
+/// Withdraws an announcement when it is dropped.
+pub(super) struct AnnouncementGuard(Announcements, Announcement);
+
+impl Announcements {
+    pub(crate) fn list(&self) -> Vec<Announcement> {
+        self.lock().iter().cloned().collect()
+    }
+
+    fn add(&self, announcement: &Announcement) -> AnnouncementGuard {
+        self.lock().insert(announcement.clone());
+        AnnouncementGuard(self.clone(), announcement.clone())
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeSet<Announcement>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for AnnouncementGuard {
+    fn drop(&mut self) {
+        self.0.lock().remove(&self.1);
+    }
+}
+
+/// Waits until no other change conflicts with one of the keyspace `log`.
+pub(super) async fn acquire(logs: &ClusterLogs, log: &str) -> Result<AnnouncementGuard, RequestError> {
+    let own = Announcement::new(log, RandomState::new().hash_one(logs.me));
+    let (deadline, mut kept) = (Instant::now() + LOCK_TIMEOUT, None);
+    while Instant::now() < deadline {
+        let guard = kept.take().unwrap_or_else(|| logs.announcements.add(&own));
+        match own.decide(&collect(logs).await) {
+            LockDecision::Proceed => return Ok(guard),
+            LockDecision::Wait => kept = Some(guard),
+            LockDecision::Yield => drop(guard),
+        }
+        sleep(RETRY_INTERVAL).await;
+    }
+    Err(RequestError::ChangeInProgress)
+}
+
+/// Returns the announcements of this node and of its connected peers.
+async fn collect(logs: &ClusterLogs) -> Vec<Announcement> {
+    let status = logs.default.status();
+    let members = status.newest().map_or(&[][..], |newest| &newest.configuration.members);
+    let version = |member: &Member| status.member(member.node.0)?.wire_version;
+    let peers = logs.caller.peers(
+        members
+            .iter()
+            .filter(|member| version(member) >= Some(ANNOUNCEMENTS_SINCE)),
+    );
+    let mut calls = logs.caller.call_all(&peers, &CallRequest::Announcements);
+    let mut awaited: BTreeSet<NodeId> = peers.iter().map(|peer| peer.node).collect();
+    let mut pings = pin!(logs.caller.find_unresponsive(awaited.clone(), PING_TIMEOUT));
+    let (mut all, deadline, mut has_pinged) = (logs.announcements.list(), Instant::now() + CALL_TIMEOUT, false);
+    while !awaited.is_empty() {
+        tokio::select! {
+            biased;
+            result = timeout_at(deadline, calls.join_next()) => {
+                let Ok(Some(Ok((peer, response)))) = result else {
+                    warn!(?awaited, "cannot check these peers for concurrent changes");
+                    break;
+                };
+                awaited.remove(&peer.node);
+                match response {
+                    Ok(CallResponse::Announcements(announcements)) => all.extend(announcements),
+                    _ => warn!(peer = %peer.node, ?response, "cannot check this peer for concurrent changes"),
+                }
+            }
+            failed = &mut pings, if !has_pinged => (awaited, has_pinged) = (&awaited - &failed, true),
+        }
+    }
+    all
+}
