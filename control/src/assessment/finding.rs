@@ -235,7 +235,8 @@ impl fmt::Display for Finding {
                  change without --keyspace, and all keyspaces follow. To restrict one to regions: synod keyspace place"
             ),
             Problem::OutsidePlacement(node) => format!(
-                "node {node} is outside the regions in which {log} is placed. To add the node's region: synod keyspace place"
+                "node {node} is outside the regions in which {log} is placed. To add the node's region: synod keyspace place. \
+                 If {log} still has the node's old region: synod member update {node} --keyspace {log} --region REGION"
             ),
             Problem::UndoneByGoal(survive) => goal_conflict(survive, "the leader would undo this change"),
             Problem::BreaksGoal(survive) => goal_conflict(survive, "this configuration does not meet it"),

@@ -131,12 +131,18 @@ impl MultiLogCluster {
             } else if self.is_recovering && is_deleted {
                 repairs.push(CommandKind::Undelete.of(log));
             }
-            let replace = |host| CommandKind::Member(host, MemberEdit::ReplaceDisk).of(log);
-            repairs.extend(
-                self.hosts()
-                    .filter(|host| self.needs_replacement(log, *host))
-                    .map(replace),
-            );
+            for host in self.hosts().filter(|host| self.needs_replacement(log, *host)) {
+                repairs.push(CommandKind::Member(host, MemberEdit::ReplaceDisk).of(log));
+                // S6 refuses the replacement if the keyspace has an old region of the node, and advises this update.
+                let listed = row.as_ref().and_then(Keyspace::newest);
+                if let Some(own) = listed.as_ref().and_then(|listed| listed.member(host.node()))
+                    && let Some(current) = default.newest().member(host.node())
+                    && own.region != current.region
+                {
+                    let (region, zone) = (current.region.clone(), current.zone.clone());
+                    repairs.push(CommandKind::Member(host, MemberEdit::Relabel { region, zone }).of(log));
+                }
+            }
             if let Some(blocker) = self.blocker(log).filter(|blocker| blocker.needs_administrator()) {
                 repairs.extend(remedies(blocker).into_iter().map(|kind| kind.of(log)));
                 self.tally.coverage.hit(CoveragePoint::BlockerPublished);
