@@ -31,22 +31,24 @@ fn seeds_with_keyspaces_pass_and_hit_the_coverage_points() {
     }
 }
 
-/// Regression test: a keyspace replaced a disk and promoted a learner in one step, while it kept a member that was due
-/// to be removed. In the resulting configuration a single zone would have formed a quorum, so the leader rejected the
-/// step on every attempt (R7).
+/// Seeds that once failed. A change of the simulator can alter their runs, so they complement the tests of each rule.
 #[test]
-fn a_seed_with_keyspaces_that_once_failed_holds() {
-    if let Err(failure) = run(&Plan::new(1_798_225_443_000_408).with_keyspaces()) {
-        panic!("{failure}");
-    }
-}
-
-/// Regression test: after a move to entirely new voters, none of which had promised anything yet, one of them restarted
-/// and campaigned with a ballot below the previous leader's. Its erased incarnation had already used that ballot (L1).
-#[test]
-fn ballots_do_not_go_back_after_a_move_to_new_voters() {
-    if let Err(failure) = run(&Plan::new(5_677).with_keyspaces_and(&[ControlFeature::Placements])) {
-        panic!("{failure}");
+fn seeds_that_once_failed_hold() {
+    let plans = [
+        1_798_225_443_000_408,
+        1_798_448_151_000_053,
+        10_204,
+        10_210,
+        10_468,
+        10_671,
+        10_700,
+    ]
+    .map(|seed| Plan::new(seed).with_keyspaces());
+    let moving = Plan::new(5_677).with_keyspaces_and(&[ControlFeature::Placements]);
+    for plan in plans.iter().chain([&moving]) {
+        if let Err(failure) = run(plan) {
+            panic!("{failure}");
+        }
     }
 }
 

@@ -9,9 +9,9 @@ use bytes::Bytes;
 use paxos::{Ballot, CommandId, Slot};
 use quorum::NodeId;
 use storage::machine::{
-    Command, CommandResult, Compare, CompareResult, CompareTarget, DeleteRange, DeleteRangeReply, GoalCommand,
-    KeyValue, KvError, LeaseExpire, LeaseGrant, LeaseRevoke, LeaseTerm, Op, OpReply, OpResult, PlacementCommand, Put,
-    PutReply, Range, RangeReply, Reply, Revision, SortOrder, SortTarget, Txn, TxnReply,
+    Command, CommandResult, Compare, CompareResult, CompareTarget, DeleteRange, DeleteRangeReply, DeletionCommand,
+    GoalCommand, KeyValue, KvError, LeaseExpire, LeaseGrant, LeaseRevoke, LeaseTerm, Op, OpReply, OpResult,
+    PlacementCommand, Put, PutReply, Range, RangeReply, Reply, Revision, SortOrder, SortTarget, Txn, TxnReply,
 };
 
 use crate::verification::reference_keyspace::ReferenceKeyspace;
@@ -103,7 +103,7 @@ impl ReferenceStore {
         let result = if let Ok(command) = Command::decode(payload) {
             let allowed = self.users.authorize(command);
             allowed.and_then(|command| self.command(&command, slot))
-        } else if GoalCommand::decode(payload).is_some() {
+        } else if GoalCommand::decode(payload).is_some() || DeletionCommand::decode(payload).is_some() {
             Ok(Reply::Keyspace(None))
         } else {
             self.keyspace.place(slot, PlacementCommand::decode(payload)?)

@@ -7,7 +7,7 @@ use control::system_chooser::SystemChooser;
 use control::view::{ClusterView, LogView};
 use quorum::goal::{SurvivalGoal, Survive};
 use quorum::{Configuration, Member, Proposal, Role, SystemSpec};
-use storage::machine::{Command, GoalCommand, KeyspaceChange, PlacementCommand};
+use storage::machine::{Command, DeletionCommand, GoalCommand, KeyspaceChange, PlacementCommand};
 
 use super::operations::Decision;
 use super::placements::placement_rule;
@@ -69,8 +69,14 @@ impl MultiLogCluster {
         let Some(subject) = view.log(name) else { return Ok(None) };
         let propose = |log, change| Ok(Some((log, LogRequest::Propose(Command::Keyspace(change).encode()))));
         let (change, target, request) = match command.kind.clone() {
-            CommandKind::Delete => return propose(DEFAULT_LOG, KeyspaceChange::Delete { number, at: self.now.0 }),
-            CommandKind::Purge => return propose(DEFAULT_LOG, KeyspaceChange::Purge { number }),
+            CommandKind::Delete => {
+                let (at, revision) = (self.now.0, 0);
+                return Ok(Some(deletion_request(DeletionCommand::Delete { number, at, revision })));
+            }
+            CommandKind::Purge => {
+                let deleted = subject.row.as_ref().and_then(|row| row.deleted);
+                return Ok(deleted.map(|at| deletion_request(DeletionCommand::Purge { number, at })));
+            }
             CommandKind::Undelete => {
                 self.tally.coverage.hit(CoveragePoint::Undeleted);
                 return propose(DEFAULT_LOG, KeyspaceChange::Undelete { number });
@@ -198,6 +204,10 @@ impl MultiLogCluster {
         }
         Some(members)
     }
+}
+
+fn deletion_request(command: DeletionCommand) -> (usize, LogRequest) {
+    (DEFAULT_LOG, LogRequest::Propose(command.encode()))
 }
 
 /// M2: returns whether a command can affect a log. A change of a cluster member affects the keyspaces that have a

@@ -61,8 +61,10 @@ impl MultiLogCluster {
             }
         }
         let ages = self.machines[host.index()].deletion_ages.clone();
+        let mut controller = ReplicaController::new(host.node(), self.control.replica_timings, ages);
+        controller.set_named_purges(true);
         Ok(ReplicaExecutor {
-            controller: ReplicaController::new(host.node(), self.control.replica_timings, ages),
+            controller,
             request: None,
         })
     }
