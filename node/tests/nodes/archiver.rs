@@ -190,6 +190,31 @@ async fn a_second_cluster_has_its_own_history_and_a_rolled_back_one_is_refused()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_lost_directory_is_replaced_and_a_partial_base_is_removed() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let archive = directory.path().join("archive");
+    let (url, bucket) = local_archive(&archive);
+    let mut cluster = prepare(1, &url);
+    start(&mut cluster, true).await;
+    await_archived(&cluster, 0, 1).await;
+    let history = archive.join(default_history(&bucket).await.0.id().to_string());
+    std::fs::rename(&history, directory.path().join("lost")).expect("moved");
+    let is_noticed = async || (cluster.members[0].metric_sum("synod_backup_gaps_total").await > 0.0).then_some(());
+    cluster.until("the loss is counted", is_noticed).await;
+    let revision = write(&cluster, 0, 1, 1).await;
+    await_archived(&cluster, 0, revision).await;
+    assert_eq!(window_ends(&bucket).await.last(), Some(&revision));
+
+    let partial = history.join("bases/00000000000000000000-1-20200101T000000.000Z.snap#1");
+    std::fs::write(&partial, "data").expect("written");
+    cluster
+        .until("the partial base is removed", async || {
+            (!partial.exists()).then_some(())
+        })
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn idle_keyspaces_upload_nothing() {
     let bucket = MockBucket::start(Behaviour::Working).await;
     let mut cluster = prepare(1, "[canary]\ninterval = \"50ms\"");

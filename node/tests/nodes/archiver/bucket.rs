@@ -131,9 +131,20 @@ async fn serve(
         let (method, target) = (words.next()?, words.next()?.replace("%2F", "/"));
         lock(&content).requests.push(format!("{method} {target}"));
         let now = *behaviour.wait_for(|now| *now != Behaviour::Hanging).await.ok()?;
-        let (status, body) = respond(&mut lock(&content).objects, now, method, &target, body);
+        let (mut status, mut body) = respond(&mut lock(&content).objects, now, method, &target, body);
+        let range = head
+            .lines()
+            .find_map(|line| line.strip_prefix("range: bytes=")?.split_once('-'));
+        let mut content_range = String::new();
+        if let Some((first, last)) = range.filter(|_| status == 200) {
+            content_range = format!("Content-Range: bytes {first}-{last}/{}\r\n", body.len());
+            (status, body) = (
+                206,
+                body.get(first.parse::<usize>().ok()?..=last.parse().ok()?)?.to_vec(),
+            );
+        }
         let head = format!(
-            "HTTP/1.1 {status} -\r\nContent-Length: {}\r\nETag: \"1\"\r\nLast-Modified: Thu, 01 Jan 2026 00:00:00 GMT\r\n\r\n",
+            "HTTP/1.1 {status} -\r\n{content_range}Content-Length: {}\r\nETag: \"1\"\r\nLast-Modified: Thu, 01 Jan 2026 00:00:00 GMT\r\n\r\n",
             body.len()
         );
         let body = if method == "HEAD" { &[][..] } else { &body };

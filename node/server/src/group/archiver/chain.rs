@@ -86,9 +86,14 @@ impl Chain {
         (state.head, state.is_unproven) = (Some(link), false);
     }
 
-    /// Returns the slot after which the journal is needed to recognise the head after a restart.
-    pub(super) fn needs_slots_after(&self) -> Option<Slot> {
-        Some(Slot(self.head()?.last_command?.slot.saturating_sub(1)))
+    /// Returns the slot after which the journal is needed to continue an archive that ends at `archived`, and to
+    /// recognise its head after a restart. A leader of a build without links leaves the head behind.
+    pub(super) fn needs_slots_after(&self, archived: Slot) -> Slot {
+        let command = self
+            .head()
+            .filter(|head| head.slot >= archived.0)
+            .and_then(|head| head.last_command);
+        command.map_or(archived, |command| archived.min(Slot(command.slot.saturating_sub(1))))
     }
 
     /// Finds the newest link, and fails unless it belongs to this log. It is looked for from each of the descending

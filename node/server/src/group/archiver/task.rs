@@ -290,10 +290,7 @@ impl Archiver {
         self.report.url.clone_from(&self.destination.url);
         let position = self.report.position.as_ref();
         let archived = position.map_or(Slot::ZERO, Position::archived);
-        let needed = self
-            .chain
-            .needs_slots_after()
-            .map_or(archived, |slot| slot.min(archived));
+        let needed = self.chain.needs_slots_after(archived);
         progress.retain_after((self.role != ArchiverRole::Waiting).then_some(needed));
         progress.drop_samples_up_to(archived);
         let window = position.and_then(Position::restorable_window);

@@ -339,6 +339,10 @@ impl Archiver {
     fn start_base(&mut self, history: &History) {
         let uploader = &mut self.uploader;
         let is_needed = uploader.is_base_wanted || self.report.position.as_ref().is_some_and(Position::lacks_base);
+        if !is_needed {
+            // An upload that timed out may have completed after all.
+            (uploader.base_retry, uploader.base_error) = (None, None);
+        }
         let must_wait = uploader.is_base_running || uploader.base_retry.is_some_and(|(at, _)| Instant::now() < at);
         if self.role != ArchiverRole::Leader || !is_needed || must_wait {
             return;

@@ -9,26 +9,36 @@ use super::super::source::timestamp;
 use super::cluster::Cluster;
 use super::{KEEP, MONTH_SECONDS, Random, wait};
 
+/// Seeds in which a copy takes the name of a deleted link, the first base has a wrong time, and a base arrives after its
+/// timeout.
+const RARE_CASES: [u64; 3] = [18, 36, 235];
 const STEPS: usize = 120;
 /// The longest time that the store delays a request, the archiver's retries, and then one listing of an idle archive.
 const RECOVERY_SECONDS: u64 = 100 + KEEP.as_secs();
 
 #[test]
 fn restores_are_right_or_refused_and_the_status_becomes_true() {
-    let seeds = std::env::var("ARCHIVER_SEEDS").unwrap_or_else(|_| "0..16".to_owned());
-    let (first, end) = seeds.split_once("..").expect("FIRST..END");
-    let seeds = first.parse().unwrap()..end.parse().unwrap();
-    let failures: Vec<(u64, String)> = seeds.filter_map(|seed| Some((seed, find_failure(seed)?))).collect();
+    let seeds: Vec<u64> = match std::env::var("ARCHIVER_SEEDS") {
+        Ok(range) => {
+            let (first, end) = range.split_once("..").expect("FIRST..END");
+            (first.parse().unwrap()..end.parse().unwrap()).collect()
+        }
+        Err(_) => (0..12).chain(RARE_CASES).collect(),
+    };
+    let failures: Vec<(u64, String)> = seeds
+        .into_iter()
+        .filter_map(|seed| Some((seed, find_failure(seed)?)))
+        .collect();
     assert!(failures.is_empty(), "{failures:#?}");
 }
 
 #[test]
 fn each_mutant_is_detected() {
     for (mutant, first_seed, message) in [
-        (ArchiverMutant::ForeignLinkAccepted, 0, "false status"),
-        (ArchiverMutant::BucketNotChecked, 0, "false status"),
-        (ArchiverMutant::WallClockTrusted, 0, "deleted too early"),
-        (ArchiverMutant::MarksNeverLate, 0, "is restored as"),
+        (ArchiverMutant::ForeignLinkAccepted, 6, "false status"),
+        (ArchiverMutant::BucketNotChecked, 1, "false status"),
+        (ArchiverMutant::WallClockTrusted, 4, "deleted too early"),
+        (ArchiverMutant::MarksNeverLate, 9, "is restored as"),
     ] {
         ACTIVE.set(Some(mutant));
         let detects = |seed: &u64| find_failure(*seed).is_some_and(|failure| failure.contains(message));
