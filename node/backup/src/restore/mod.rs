@@ -5,8 +5,8 @@
 //!                                  └─▶ backup file ─▶ `synod snapshot restore`
 //! ```
 
-mod drill;
 mod dating;
+mod drill;
 mod error;
 mod objects;
 mod plan;
