@@ -208,6 +208,7 @@ async fn writes_after_a_placement_never_reach_the_clusters_bucket() {
         "{text}"
     );
     assert!(!node.cluster.directory.path().join("all/orders.snap").exists());
+    node.assert_move_is_reported_without_cluster().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

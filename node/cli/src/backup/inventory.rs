@@ -139,10 +139,10 @@ impl<'a> Inventory<'a> {
         }
     }
 
-    /// Returns whether the running cluster has said what is expected of the cluster of `id`. It says nothing about a
-    /// copy of its archive.
-    pub(super) fn has_live_catalogue(&self, id: &HistoryId) -> bool {
-        self.is_live_archive && self.live.owns(id)
+    /// Returns whether only the archived catalogue can tell which keyspaces the cluster of `id` has. A running cluster
+    /// says nothing about a copy of its archive.
+    pub(super) fn needs_catalogue(&self, id: &HistoryId) -> bool {
+        !(self.source.has_id() || (self.is_live_archive && self.live.owns(id)))
     }
 
     fn find_unvisited(&self) -> Option<String> {

@@ -1,14 +1,20 @@
 //! `synod backup list`.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use anyhow::Result;
 use backup::{ArchiveReader, History, HistoryId, Point, Timeline, Window};
 use base::space::ByteSize;
 use clap::Args;
 use client::survey::cluster_status::Endpoints;
 use serde_json::{Value, json};
+use settings::keyspace::DEFAULT;
+use storage::machine::Keyspaces;
 use tabled::builder::Builder;
 use tabled::settings::Style;
 
+use super::catalogue;
 use super::inventory::{AbsentKeyspace, Archive, Inventory, KeyspaceSelection};
 use super::live::{LiveCluster, is_same_archive};
 use super::node_backup::{NodeBackup, hex};
@@ -41,14 +47,17 @@ struct ListedHistory {
 
 impl ListArgs {
     pub(super) fn run(&self, output: PrintFormat) -> Result<()> {
-        // Only a running cluster knows the lag and the own URLs, and the list must work without one.
+        // Only a running cluster knows the lag, and the list must work without one.
         let cluster = LiveCluster::fetch(&self.nodes);
-        let mut listed = Vec::new();
+        let (mut listed, mut has_catalogue) = (Vec::new(), cluster.default.is_ok());
         let inventory = Inventory::take(&self.source, &cluster, &self.selection, |inventory, archive| {
             let Archive { reader, selected, .. } = archive;
+            let catalogues = self.read_catalogues(inventory, archive);
+            has_catalogue |= !catalogues.is_empty();
             for (history, timeline) in selected.iter().zip(reader.timelines(selected)?) {
                 inventory.record_found(reader.bucket().url(), history.id(), &timeline);
-                let mut one = ListedHistory::new(&cluster, reader, history, timeline);
+                let archived = catalogues.get(&history.id().cluster_id).map(Arc::as_ref);
+                let mut one = ListedHistory::new(&cluster, archived, reader, history, timeline);
                 if !one.windows.is_empty()
                     && let Err(error) = reader.check_descriptor(history)
                 {
@@ -73,12 +82,30 @@ impl ListArgs {
                 inventory.print_exempt();
             }
         }
-        if cluster.default.is_err() {
+        if !has_catalogue {
             eprintln!(
-                "warning: no node responded, so only `synod backup verify` can tell whether a keyspace is missing"
+                "warning: without a node or the archive of default, this list may lack keyspaces or their newer archives"
             );
         }
         inventory.finish()
+    }
+
+    /// Expects the keyspaces of the clusters that are not running, and returns their catalogues by cluster ID.
+    fn read_catalogues(&self, inventory: &mut Inventory<'_>, archive: &Archive) -> BTreeMap<u64, Arc<Keyspaces>> {
+        let mut catalogues = BTreeMap::new();
+        for history in &archive.all {
+            let id = history.id();
+            if id.keyspace == DEFAULT && self.source.matches(id) && inventory.needs_catalogue(id) {
+                match catalogue::read(&archive.reader, history) {
+                    Ok(keyspaces) => {
+                        inventory.expect_catalogue(archive.reader.bucket().url(), id, &keyspaces);
+                        catalogues.insert(id.cluster_id, keyspaces);
+                    }
+                    Err(reason) => eprintln!("warning: cannot read the keyspaces and their URLs from {id}: {reason:#}"),
+                }
+            }
+        }
+        catalogues
     }
 }
 
@@ -88,9 +115,16 @@ pub(super) fn identity_json(id: &HistoryId) -> Value {
 }
 
 impl ListedHistory {
-    fn new(cluster: &LiveCluster<'_>, reader: &ArchiveReader, history: &History, timeline: Timeline) -> ListedHistory {
+    fn new(
+        cluster: &LiveCluster<'_>,
+        archived: Option<&Keyspaces>,
+        reader: &ArchiveReader,
+        history: &History,
+        timeline: Timeline,
+    ) -> ListedHistory {
         let (id, url) = (history.id(), reader.bucket().url());
         let (name, successor) = (&id.keyspace, cluster.successor(url, id));
+        let successor = successor.or_else(|| catalogue::find_successor(archived?, url, id));
         let is_cluster_bucket = cluster.cluster_url().is_some_and(|own| is_same_archive(own, url));
         let regions = cluster
             .placements

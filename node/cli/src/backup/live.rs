@@ -112,15 +112,20 @@ impl<'n> LiveCluster<'n> {
         if is_current || (!self.owns(id) && self.status(id).is_none()) {
             return None;
         }
-        Some(current.map_or("is no longer archived".to_owned(), |url| {
-            format!("is now archived to {url}")
-        }))
+        Some(describe_successor(current))
     }
 
     /// Returns whether `id` is a history of this cluster.
     pub(super) fn owns(&self, id: &HistoryId) -> bool {
         self.default.as_ref().is_ok_and(|default| default.owns(id))
     }
+}
+
+/// Says where a keyspace is archived after a placement has ended its earlier history.
+pub(super) fn describe_successor(url: Option<String>) -> String {
+    url.map_or("is no longer archived".to_owned(), |url| {
+        format!("is now archived to {url}")
+    })
 }
 
 fn fetch_keyspaces(nodes: &Endpoints) -> Result<Vec<KeyspaceStatus>> {

@@ -1,5 +1,6 @@
 //! `synod backup`: lists, verifies and restores the continuous backup.
 
+mod catalogue;
 mod cluster;
 mod command_line;
 mod drill;

@@ -86,7 +86,7 @@ impl Verifier<'_> {
         let is_default = |history: &&History| history.id().keyspace == DEFAULT;
         let defaults: Vec<_> = archive.all.iter().filter(is_default).collect();
         for default in defaults.iter().filter(|one| self.args.source.matches(one.id())) {
-            let (id, is_needed) = (default.id(), self.needs_catalogue(inventory, default.id()));
+            let (id, is_needed) = (default.id(), inventory.needs_catalogue(default.id()));
             let mut settings = None;
             if self.args.selection.contains(DEFAULT) {
                 settings = self.verify_history(inventory, archive, default)?.settings;
@@ -109,18 +109,13 @@ impl Verifier<'_> {
                     .placement
                     .is_none_or(|adopted| adopted.rule.backup == PlacementBackup::Cluster)
             });
-            let is_needed = self.args.selection.contains(DEFAULT) && self.needs_catalogue(inventory, id);
+            let is_needed = self.args.selection.contains(DEFAULT) && inventory.needs_catalogue(id);
             if is_cluster_bucket && is_needed && !clusters.contains(&id.cluster_id) {
                 clusters.push(id.cluster_id);
                 inventory.add_absent(DEFAULT, Some(url.to_string()), CoverageError::Missing(url.to_string()));
             }
         }
         Ok(())
-    }
-
-    /// Returns whether only the archived catalogue can tell which keyspaces the cluster of `id` has.
-    fn needs_catalogue(&self, inventory: &Inventory<'_>, id: &HistoryId) -> bool {
-        !self.args.source.has_id() && !inventory.has_live_catalogue(id)
     }
 
     fn verify_history(

@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Command;
 
 use super::{ACCEPT, Node, directories};
-use crate::support::admin::run_failing;
+use crate::support::admin::{run_failing, synod};
 
 const DRILL_GAUGE: &str = "synod_backup_drill_success_timestamp_seconds";
 
@@ -22,6 +22,49 @@ impl Node {
     async fn assert_fails(&self, line: &str, reason: &str) {
         let text = run_failing(&self.cluster, &line.split(' ').collect::<Vec<_>>()).await;
         assert!(text.contains(reason), "{text}");
+    }
+
+    /// Runs a command that must succeed, and returns its standard error.
+    async fn warnings(&self, line: &str) -> String {
+        let output = synod(&self.cluster, &line.split(' ').collect::<Vec<_>>()).await;
+        assert!(output.status.success(), "{line}: {output:?}");
+        String::from_utf8_lossy(&output.stderr).into_owned()
+    }
+
+    /// Checks the archives of a stopped cluster whose `orders` has moved to `own`, and destroys that of `default`.
+    pub(super) async fn assert_move_is_reported_without_cluster(&self) {
+        let (url, own) = (self.url("cluster"), self.url("own"));
+        let list = format!("backup list --url {url}");
+        let restore = |file| format!("backup restore orders --latest --to {file} --url {url}");
+        let moved = format!("orders is now archived to {own}");
+        let text = self.run(&list).await;
+        assert!(text.contains(&moved) && text.contains(&format!(" at {own}")), "{text}");
+        let text = self.warnings(&restore("earlier")).await;
+        assert!(text.contains(&moved), "{text}");
+        fs::remove_dir_all(directories(&self.archives.path().join("own"), "orders").remove(0)).expect("removed");
+        self.assert_fails(&list, "orders HAS NOTHING TO RESTORE").await;
+
+        let assert_unknown = async |file| {
+            let text = self.warnings(&restore(file)).await;
+            assert!(
+                text.contains("cannot tell whether orders has a newer archive"),
+                "{text}"
+            );
+            let text = self.warnings(&list).await;
+            assert!(text.contains("may lack keyspaces"), "{text}");
+        };
+        let default = directories(&self.archives.path().join("cluster"), "default").remove(0);
+        let base = fs::read_dir(default.join("bases")).expect("a directory").flatten();
+        let bases: Vec<_> = base
+            .map(|base| fs::File::create(base.path()).expect("truncated"))
+            .collect();
+        assert_unknown("damaged").await;
+        for base in bases {
+            base.set_len(65 << 20).expect("extended");
+        }
+        assert!(self.warnings(&list).await.contains("too large"));
+        fs::remove_dir_all(default).expect("removed");
+        assert_unknown("missing").await;
     }
 
     async fn last_drill(&self) -> u64 {
@@ -88,6 +131,10 @@ async fn the_archived_catalogue_says_which_keyspaces_must_be_restorable() {
         node.archives.path().join("hidden"),
     );
     node.run(&verify).await;
+    for line in ["list", "restore orders --to file"] {
+        let text = node.warnings(&format!("backup {line} --url {url}")).await;
+        assert!(!text.contains("warning"), "{text}");
+    }
     for name in ["default", "orders"] {
         let directory = directories(&archive, name).remove(0);
         fs::rename(&directory, &hidden).expect("moved");
