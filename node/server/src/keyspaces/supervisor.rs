@@ -25,7 +25,6 @@ use tracing::{Instrument, debug, error, info, info_span, warn};
 
 use super::serving::{KeyspaceContext, ServiceFactory, serve};
 use super::{KeyspaceRoster, data_dir, deletion_ages};
-use crate::admin::rollback;
 use crate::directory::{KeyspaceDirectory, UnservedReason};
 use crate::group::{GroupHandles, NodeParts};
 use crate::serving_check::JoinGate;
@@ -221,10 +220,8 @@ impl KeyspaceSupervisor {
         for number in self.join_gate.advance(keyspaces) {
             self.controller.retry_start(number);
         }
-        let status = self.shared.default.requests.status();
-        let is_trusted = status.trusted;
-        self.controller
-            .set_named_purges(rollback::check_versions(&status).is_ok());
+        let is_trusted = self.shared.default.requests.status().trusted;
+        self.controller.set_named_purges(self.has_tombstones(keyspaces));
         let numbers = self
             .tasks
             .keys()
@@ -259,6 +256,16 @@ impl KeyspaceSupervisor {
         }
         let is_served = |name: &str| self.tasks.values().any(|task| task.record.name() == name);
         directory.retain(|name| keyspaces.catalogue.contains_key(name) || is_served(name));
+    }
+
+    /// Returns whether a deleted keyspace has a tombstone. Only then may a purge name its deletion: a timer must not be
+    /// the first to write a command that prevents a downgrade.
+    fn has_tombstones(&self, keyspaces: &Keyspaces) -> bool {
+        let mut deleted = keyspaces.catalogue.values().filter(|row| row.deleted.is_some());
+        deleted.any(|row| {
+            let reader = self.shared.default.current_state.reader(&|| false);
+            reader.is_ok_and(|reader| matches!(block_in_place(|| reader.keyspace_tombstone(&row.name)), Ok(Some(_))))
+        })
     }
 
     fn perform(&mut self, action: ReplicaAction, is_trusted: bool) {

@@ -75,6 +75,31 @@ async fn a_rollback_of_default_keeps_users_and_keyspaces_and_can_be_undone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_rollback_that_would_exceed_the_quota_changes_nothing() {
+    let archive = tempfile::tempdir().expect("a directory");
+    let mut node = Node::start(archive.path()).await;
+    let port = node.cluster.members[0].clients;
+    etcdctl(port, "put key good");
+    etcdctl(port, "put key mistake");
+    node.await_archived("default", 3).await;
+    let member = &mut node.cluster.members[0];
+    member.stop();
+    member
+        .arguments
+        .extend(["--set".to_owned(), "storage.quota_bytes=1".to_owned()]);
+    member.start(false);
+    node.cluster.leader().await;
+    node.assert_refused("backup rollback default --revision 2 --yes", "storage.quota_bytes")
+        .await;
+    assert_eq!(etcdctl(port, "get key"), "key\nmistake");
+    assert!(
+        node.run("backup rollback default --abort")
+            .await
+            .contains("no unfinished rollback")
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_name_of_a_purged_keyspace_keeps_its_placement_and_its_revisions() {
     let archive = tempfile::tempdir().expect("a directory");
     let own = tempfile::tempdir().expect("a directory");

@@ -103,7 +103,7 @@ impl RollbackArgs {
         } else {
             self.print_plan(&plan, revision, output);
             if !is_resumed {
-                plan.check_capacity(&keyspace).context("nothing is changed")?;
+                plan.check_capacity(&keyspace, false).context("nothing is changed")?;
             }
             self.await_undoable(&keyspace, revision).context("nothing is changed")?;
         }
@@ -116,7 +116,10 @@ impl RollbackArgs {
             );
             return Ok(());
         }
-        if !has_switched {
+        if has_switched {
+            // The switch may have happened in an entry that is archived only together with a later command.
+            keyspace.send((progress.number, progress.source), RollbackStep::Commit { pages: 0 })?;
+        } else {
             self.confirm()?;
             eprintln!("if this is interrupted, resume it with: {}", plan.command);
             let number = progress.number + u64::from(!is_resumed);
@@ -143,6 +146,12 @@ impl RollbackArgs {
             "current_revision": current, "target_revision": revision, "time": time, "keys": keys, "leases": leases,
         });
         print_fields(output, "plan", &text, fields);
+        if leases > 0 {
+            eprintln!(
+                "warning: locks and elections return to their earlier state without notice. Afterwards, restart the \
+                 clients that use them, or revoke their leases"
+            );
+        }
     }
 
     fn confirm(&self) -> Result<()> {
@@ -181,6 +190,9 @@ impl RollbackArgs {
         // Archiving may have begun to fail meanwhile.
         let revision = keyspace.read_rollback()?.revision;
         self.await_undoable(keyspace, revision)?;
+        if progress.phase == RollbackPhase::Staging {
+            plan.check_capacity(keyspace, true)?;
+        }
         print_step(output, "switching", "switching to it");
         keyspace.send(id, RollbackStep::Commit { pages })
     }

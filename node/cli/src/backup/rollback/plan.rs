@@ -83,11 +83,16 @@ impl RollbackPlan {
         })
     }
 
-    /// Checks that every replica has space for the staged state, and for the versions that replace it.
-    pub(super) fn check_capacity(&self, keyspace: &LiveKeyspace<'_>) -> Result<()> {
-        let (stored, journal) = (self.steps.stored_bytes, self.steps.raw_bytes.min(MAX_JOURNAL_BYTES));
+    /// Checks that every replica has space and quota for the versions that the switch may add, and unless `is_staged`,
+    /// for the staged state too. The switch cannot be stopped, and the staged state is freed only later.
+    pub(super) fn check_capacity(&self, keyspace: &LiveKeyspace<'_>, is_staged: bool) -> Result<()> {
+        let (stored, journal) = if is_staged {
+            (self.steps.stored_bytes, 0)
+        } else {
+            (2 * self.steps.stored_bytes, self.steps.raw_bytes.min(MAX_JOURNAL_BYTES))
+        };
         let total = keyspace.read_status()?.store_bytes + stored;
-        Ok(keyspace.read_limits()?.capacity.check(journal + 2 * stored, total)?)
+        Ok(keyspace.read_limits()?.capacity.check(journal + stored, total)?)
     }
 }
 

@@ -152,8 +152,18 @@ impl KeyspaceAdmin {
                 "{name} is not deleted, so nothing is erased. First: synod keyspace delete {name}"
             )));
         };
-        self.propose_deletion(DeletionCommand::Purge { number, at }, KeyspaceChange::Purge { number })
-            .await?;
+        // A keyspace that an older version has deleted is purged as by that version, so that a downgrade stays possible.
+        let older = KeyspaceChange::Purge { number };
+        match rollback::read_tombstone(&self.pages, name)
+            .await
+            .map_err(KeyspaceError::temporary)?
+        {
+            Some(_) => {
+                self.propose_deletion(DeletionCommand::Purge { number, at }, older)
+                    .await?
+            }
+            None => self.update_catalogue(older).await?,
+        }
         Ok(None)
     }
 }
