@@ -135,7 +135,6 @@ impl ExpectedHistory {
 /// Before the end of `history` is restored, compares it with what the running cluster has archived under that name.
 /// Failing uploads only cause a warning, because the end of the archive is then the best state that there is.
 pub(super) fn check_latest(live: &LiveCluster<'_>, reader: &ArchiveReader, history: &History) -> anyhow::Result<()> {
-    super::catalogue::warn_if_superseded(live, reader, history);
     let (name, url) = (&history.id().keyspace, reader.bucket().url());
     let keyspace = live.served().into_iter().flatten().find(|one| one.name == *name);
     let expected = keyspace.and_then(|keyspace| ExpectedHistory::fetch(live, keyspace).ok());

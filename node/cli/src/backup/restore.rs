@@ -116,8 +116,11 @@ impl RestoreArgs {
         if let Some(successor) = live.successor(reader.bucket().url(), history.id()) {
             eprintln!("warning: this archive lacks the newest changes, because {name} {successor}");
         }
-        if self.target() == Target::Latest && self.keyspace.as_ref() != Some(name) {
-            super::expected::check_latest(&live, &reader, history)?;
+        if self.target() == Target::Latest {
+            super::catalogue::warn_if_superseded(&live, &reader, history);
+            if self.keyspace.as_ref() != Some(name) {
+                super::expected::check_latest(&live, &reader, history)?;
+            }
         }
         let restored = match (&self.keyspace, &self.to) {
             (Some(new), _) => self.restore_into(new, bump, &live, &reader, history)?,
