@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::slice;
 
 use quorum::goal::Survive;
-use quorum::{Configuration, Member, NodeId, Voters};
+use quorum::{Configuration, Member, NodeId, Phase, Voters};
 
 use super::{Assessment, MissingQuorum, Problem, Risk, Subject, added_risks};
 use crate::mutant::{ControlMutant, mutated};
@@ -55,18 +55,24 @@ impl<'a> Subject<'a> {
         self.members().filter(holds).map(|member| member.node).collect()
     }
 
-    /// Returns the members that have left the cluster and may still vote, because no leader says otherwise.
+    /// Returns whether a leader has confirmed a quorum of phase 2. Otherwise the log may need any member that is silent.
+    fn commits(&self) -> bool {
+        let voting = self.log.voting.as_ref();
+        voting.is_some_and(|voting| self.voters(voting).has_quorum(Phase::Two))
+    }
+
+    /// Returns the members that have left the cluster and may still vote, unless the log commits without them.
     pub(super) fn possible_holders(&self) -> BTreeSet<NodeId> {
         let nodes = self.members().map(|member| member.node);
         nodes
-            .filter(|node| self.log.voting.is_none() && self.cluster.member(*node).is_none())
+            .filter(|node| self.cluster.member(*node).is_none() && !self.commits())
             .collect()
     }
 
-    /// Returns the voters that the log has at best with these nodes. Unless a leader says otherwise, the members that
+    /// Returns the voters that the log has at best with these nodes. Unless it commits now, the members that
     /// have left the cluster may still vote, and all earlier configurations may be retired.
     fn best_case(&self, nodes: &BTreeSet<NodeId>) -> Voters {
-        if self.log.voting.is_some() {
+        if self.commits() {
             return self.voters(nodes);
         }
         let may_vote = |node| nodes.contains(&node) || self.cluster.member(node).is_none();
@@ -119,12 +125,12 @@ impl<'a> Subject<'a> {
             .or_else(|| self.quorum_needing(&(&voting - &self.in_maintenance()), lost))
     }
 
-    /// Returns a quorum that the log lacks now, if one of the `replaced` disks may still vote. Nobody knows which of the
+    /// Returns a quorum that the log lacks now, if one of the `lost` disks may still vote. Nobody knows which of the
     /// nodes that are down will return with their disks, so the log may need that one.
-    pub(super) fn uncertain_quorum(&self, replaced: &BTreeSet<NodeId>) -> Option<MissingQuorum> {
+    pub(super) fn uncertain_quorum(&self, lost: &BTreeSet<NodeId>) -> Option<MissingQuorum> {
         let voting = self.voting();
-        let may_vote = |node: &NodeId| self.has_voter(*node) && (self.log.voting.is_none() || voting.contains(node));
-        MissingQuorum::of(&self.voters(&voting)).filter(|_| replaced.iter().any(may_vote))
+        let may_vote = |node: &NodeId| self.has_voter(*node) && (voting.contains(node) || !self.commits());
+        MissingQuorum::of(&self.voters(&voting)).filter(|_| lost.iter().any(may_vote))
     }
 
     /// Checks whether a deleted keyspace could be undeleted without the disks of `lost`. A node that is down may have
@@ -134,6 +140,7 @@ impl<'a> Subject<'a> {
             return Some(Problem::UndeleteLost(missing));
         }
         self.quorum_needing(&(&self.voting() | lost), lost)
+            .or_else(|| self.uncertain_quorum(&(lost & &self.holders())))
             .map(Problem::Unavailable)
     }
 

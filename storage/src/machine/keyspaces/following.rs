@@ -46,7 +46,9 @@ impl Keyspace {
             // that has yet to rejoin (R5), and a mix of old and new voters could pose a risk that nobody has accepted (R7).
             let repaired = |present: &Member| match members.iter().find(|member| member.node == present.node) {
                 Some(followed) => {
-                    let labeled = if is_replaced(followed) { followed } else { present };
+                    // S6: a new disk is never added under a region outside the placement.
+                    let needs_new_labels = is_replaced(followed) && !self.allows(&present.region);
+                    let labeled = if needs_new_labels { followed } else { present };
                     Member {
                         role: present.role,
                         region: labeled.region.clone(),
