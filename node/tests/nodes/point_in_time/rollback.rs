@@ -1,5 +1,7 @@
 //! `synod backup rollback`, restores under the name of a purged keyspace, and repeated restores.
 
+use std::path::PathBuf;
+
 use serde_json::{Value, json};
 
 use super::{Node, etcdctl, try_etcdctl};
@@ -41,6 +43,7 @@ async fn a_rollback_of_default_keeps_users_and_keyspaces_and_can_be_undone() {
     etcdctl(port, &format!("put key/1 good --lease {lease}"));
     etcdctl(port, &format!("lease revoke {lease}"));
     etcdctl(port, "put key/2 mistake");
+    let later_lease = grant_lease(port);
     node.create_orders().await;
     etcdctl(port, "user add root:secret");
     etcdctl(port, "auth enable");
@@ -69,7 +72,9 @@ async fn a_rollback_of_default_keeps_users_and_keyspaces_and_can_be_undone() {
             .contains("an earlier run")
     );
 
+    assert!(!as_root("lease list").contains(&later_lease));
     node.run_printed(&done, "To return to it").await;
+    assert!(as_root("lease list").contains(&later_lease));
     assert_eq!(as_root("get key --prefix"), "key/2\nmistake");
     assert_eq!(node.json("backup restore default --to end.snap").await["revision"], 8);
 }
@@ -97,6 +102,38 @@ async fn a_rollback_that_would_exceed_the_quota_changes_nothing() {
             .await
             .contains("no unfinished rollback")
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rollback_that_could_not_be_undone_needs_consent() {
+    let archive = tempfile::tempdir().expect("a directory");
+    let node = Node::start(archive.path()).await;
+    let port = node.cluster.members[0].clients;
+    for revision in 2..=4 {
+        etcdctl(port, &format!("put key {revision}"));
+        node.await_archived("default", revision).await;
+    }
+    let children = |dir: PathBuf| {
+        std::fs::read_dir(dir)
+            .into_iter()
+            .flatten()
+            .flatten()
+            .map(|entry| entry.path())
+    };
+    let histories = children(archive.path().to_owned()).flat_map(children);
+    for segment in histories.flat_map(|history| children(history.join("log"))) {
+        if segment.to_string_lossy().contains("-3-2") {
+            // The size stays the same, so the node notices nothing.
+            let size = std::fs::read(&segment).expect("a segment").len();
+            std::fs::write(segment, vec![0; size]).expect("written");
+        }
+    }
+    let rollback = "backup rollback default --revision 2 --yes";
+    node.assert_refused(rollback, "the replaced state cannot be restored")
+        .await;
+    assert_eq!(etcdctl(port, "get key"), "key\n4");
+    node.run(&format!("{rollback} --no-undo")).await;
+    assert_eq!(etcdctl(port, "get key"), "key\n2");
 }
 
 #[tokio::test(flavor = "multi_thread")]

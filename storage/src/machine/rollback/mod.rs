@@ -118,6 +118,8 @@ pub enum RollbackPhase {
 pub struct RollbackOutcome {
     /// The last revision of the replaced state.
     pub replaced_revision: i64,
+    /// The last slot of the replaced state, whose leases may have changed after its last revision.
+    pub replaced_slot: u64,
     /// The first revision of the new state.
     pub revision: i64,
     /// The number of keys that were changed back or created again.

@@ -35,6 +35,7 @@ impl<T: Tables> StateMachine<T> {
     pub(in crate::machine) fn switch_to_staged(&mut self) -> Result<(), TablesError> {
         let mut outcome = RollbackOutcome {
             replaced_revision: self.revision,
+            replaced_slot: self.applied.0,
             // B13: even a watch that has seen the last revision must be behind the compacted one.
             revision: self.rollback.progress.switch_revision(self.revision) + 1,
             ..RollbackOutcome::default()

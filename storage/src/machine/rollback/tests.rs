@@ -142,6 +142,7 @@ fn cached_keys_are_replaced_and_delayed_steps_change_nothing() {
     assert_eq!(version_of_b(&store), 2);
     let outcome = RollbackOutcome {
         replaced_revision: 7,
+        replaced_slot: 13,
         revision: 9,
         restored_keys: 2,
         deleted_keys: 1,

@@ -28,9 +28,11 @@ use crate::PrintFormat;
 use crate::keyspace::AdminTarget;
 use crate::output::print_step;
 
+const NO_UNDO: &str = "the replaced state cannot be restored (--no-undo accepts that)";
+
 #[derive(Debug, Args)]
 #[command(
-    group = ArgGroup::new("point").args(["at", "revision", "slot", "abort"]).required(true),
+    group = ArgGroup::new("point").args(["at", "revision", "slot", "latest", "abort"]).required(true),
     after_help = "\
 The state is rebuilt and verified on this machine, and copied to the replicas while they keep serving clients. Then all \
 keys and leases switch at once. The revision is raised and compacted, so that watchers read again. Users, roles and all \
@@ -55,6 +57,9 @@ pub(super) struct RollbackArgs {
     /// Returns to the state after this slot of the log
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(..u64::MAX))]
     slot: Option<u64>,
+    /// Returns to the end of the archive
+    #[arg(long)]
+    latest: bool,
     /// Discards the copy that an interrupted rollback has left on the replicas
     #[arg(long, conflicts_with = "dry_run")]
     abort: bool,
@@ -105,7 +110,10 @@ impl RollbackArgs {
             if !is_resumed {
                 plan.check_capacity(&keyspace, false).context("nothing is changed")?;
             }
-            self.await_undoable(&keyspace, revision).context("nothing is changed")?;
+            if let Some(backup) = self.await_undoable(&keyspace, revision).context("nothing is changed")? {
+                let checked = plan.check_undo(self, &keyspace, &backup.url, revision);
+                checked.context(NO_UNDO).context("nothing is changed")?;
+            }
         }
         if self.dry_run {
             let command = plan.command.without_flags(&["--dry-run"]);
@@ -132,14 +140,19 @@ impl RollbackArgs {
 
     fn target(&self) -> Target {
         let point = self.at.map(Target::Time).or(self.revision.map(Target::Revision));
-        point.unwrap_or(Target::Slot(Slot(self.slot.unwrap_or_default())))
+        point
+            .or(self.slot.map(Slot).map(Target::Slot))
+            .unwrap_or(Target::Latest)
     }
 
     fn print_plan(&self, plan: &RollbackPlan, current: i64, output: PrintFormat) {
-        let (name, time, leases) = (&self.name, plan.restored.time, plan.steps.inventory.leases);
+        let (name, leases) = (&self.name, plan.steps.inventory.leases);
+        // For other targets, the archive may only know the time of a much earlier state.
+        let time = self.at.map(|_| plan.restored.time);
+        let dated = time.map(|time| format!(" of {time}")).unwrap_or_default();
         let (revision, keys) = (plan.restored.summary.revision, plan.restored.summary.keys);
         let text = format!(
-            "{name} is at revision {current}, and returns to the state of {time}: revision {revision}, with {keys} keys and \
+            "{name} is at revision {current}, and returns to revision {revision}{dated}, with {keys} keys and \
              {leases} leases.\nAll later writes are discarded. Users, roles and settings stay as they are now."
         );
         let fields = json!({
@@ -170,9 +183,7 @@ impl RollbackArgs {
     /// Waits until the state with `revision` can be restored, unless the options waive that.
     fn await_undoable(&self, keyspace: &LiveKeyspace<'_>, revision: i64) -> Result<Option<BackupStatus>> {
         let archived = (!self.no_undo).then(|| keyspace.await_archived(revision, self.archive_timeout));
-        archived
-            .transpose()
-            .context("the replaced state cannot be restored (--no-undo accepts that)")
+        archived.transpose().context(NO_UNDO)
     }
 
     /// Stages the state as the rollback with this number, and commits it.
@@ -228,7 +239,7 @@ impl RollbackArgs {
                 .command
                 .clone()
                 .without(&["--id", "--cluster"])
-                .with_target(Target::Revision(replaced));
+                .with_target(Target::Slot(Slot(outcome.replaced_slot)));
             if !is_same_archive(&backup.url, &plan.url) {
                 undo = undo
                     .with("--url", &backup.url)

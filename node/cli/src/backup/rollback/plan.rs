@@ -1,15 +1,15 @@
 //! Rebuilds and checks the state to which a keyspace is rolled back. Nothing changes in the cluster.
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
 use archive::RestoreSteps;
-use backup::{ArchiveReader, BucketUrl, History, RestoredKeyspace};
+use backup::{ArchiveReader, BucketUrl, History, RestoredKeyspace, Target};
 use settings::keyspace::DEFAULT;
 use tempfile::TempDir;
 
 use super::RollbackArgs;
 use super::keyspace::LiveKeyspace;
 use crate::backup::command_line::PrintedCommand;
-use crate::backup::live::LiveCluster;
+use crate::backup::live::{LiveCluster, is_same_archive};
 use crate::backup::node_backup::NodeBackup;
 use crate::backup::restore::{last_archived_revision, rebuild};
 use crate::backup::source::choices;
@@ -39,14 +39,7 @@ impl RollbackPlan {
         let (name, command) = (&args.name, PrintedCommand::current("rollback"));
         let reader = args.source.open(&LiveCluster::fetch(&args.admin.nodes), Some(name))?;
         reader.bucket().wait_for_first_response();
-        let status = keyspace.read_status()?;
-        // The ID of `default` is the same in all clusters with one name.
-        let cluster = (name == DEFAULT)
-            .then(|| NodeBackup::fetch_with_id(&args.admin.nodes))
-            .transpose()?;
-        let is_live = |history: &History| {
-            history.id().id == status.cluster_id && cluster.as_ref().is_none_or(|cluster| cluster.owns(history.id()))
-        };
+        let is_live = match_live_history(args, keyspace)?;
         let histories = args.source.select(&reader, Some(name))?;
         let live: Vec<History> = histories.iter().filter(|history| is_live(history)).cloned().collect();
         let history = match (&live[..], &histories[..]) {
@@ -83,6 +76,37 @@ impl RollbackPlan {
         })
     }
 
+    /// Rebuilds the current state from the keyspace's archive at `url`, which must reach `revision`. The nodes only know
+    /// what they have uploaded, and not whether it is still intact.
+    pub(super) fn check_undo(
+        &self,
+        args: &RollbackArgs,
+        keyspace: &LiveKeyspace<'_>,
+        url: &str,
+        revision: i64,
+    ) -> Result<()> {
+        let live = LiveCluster::fetch(&args.admin.nodes);
+        let reader = if is_same_archive(url, &self.url) {
+            args.source.open(&live, Some(&args.name))?
+        } else {
+            args.source.open_own(&live, url)?
+        };
+        reader.bucket().wait_for_first_response();
+        let history = reader
+            .histories()?
+            .into_iter()
+            .find(match_live_history(args, keyspace)?);
+        let history = history.with_context(|| format!("{url} has no archive of {}", args.name))?;
+        let dir = work_directory(args.work_dir.as_deref())?;
+        let reached = rebuild(&reader, &history, Target::Latest, &dir.path().join("current.snap"))?
+            .summary
+            .revision;
+        if reached < revision {
+            bail!("{url} ends with revision {reached}, although revision {revision} was uploaded");
+        }
+        Ok(())
+    }
+
     /// Checks that every replica has space and quota for the versions that the switch may add, and unless `is_staged`,
     /// for the staged state too. The switch cannot be stopped, and the staged state is freed only later.
     pub(super) fn check_capacity(&self, keyspace: &LiveKeyspace<'_>, is_staged: bool) -> Result<()> {
@@ -94,6 +118,18 @@ impl RollbackPlan {
         let total = keyspace.read_status()?.store_bytes + stored;
         Ok(keyspace.read_limits()?.capacity.check(journal + stored, total)?)
     }
+}
+
+/// Returns a function that recognizes the history of the running keyspace.
+fn match_live_history(args: &RollbackArgs, keyspace: &LiveKeyspace<'_>) -> Result<impl Fn(&History) -> bool + use<>> {
+    let status = keyspace.read_status()?;
+    // The ID of `default` is the same in all clusters with one name.
+    let cluster = (args.name == DEFAULT)
+        .then(|| NodeBackup::fetch_with_id(&args.admin.nodes))
+        .transpose()?;
+    Ok(move |history: &History| {
+        history.id().id == status.cluster_id && cluster.as_ref().is_none_or(|cluster| cluster.owns(history.id()))
+    })
 }
 
 /// Returns a revision above all that were served by the keyspaces of which only an archive is left.
