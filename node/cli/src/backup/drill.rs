@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail};
-use backup::{ArchiveReader, Comparison, History, StateHash};
+use backup::{ArchiveReader, Comparison, History, Progress, StateHash};
 use clap::Args;
 use client::survey::admin::{RequestError, request};
 use client::survey::cluster_status::ClusterStatus;
@@ -160,8 +160,18 @@ impl DrillArgs {
                 .filter(|end| Some(*end) > compared)
             {
                 let mut display = ProgressDisplay::new(&history.id().keyspace);
-                match reader.compare(history, live, end, dir, &mut |progress| display.show(progress))? {
-                    Comparison::Equal => return Ok(()),
+                let mut unusable = None;
+                let comparison = reader.compare(history, live, end, dir, &mut |progress| {
+                    if let Progress::Avoiding(error) = progress {
+                        unusable = Some(error.to_string());
+                    }
+                    display.show(progress);
+                })?;
+                match comparison {
+                    Comparison::Equal => match unusable {
+                        Some(error) => bail!("{error}. A restore works only while older objects remain"),
+                        None => return Ok(()),
+                    },
                     Comparison::Behind => compared = Some(end),
                     Comparison::Different(rebuilt) => {
                         bail!("THE HASHES DIFFER: rebuilt {}, live {}", json!(rebuilt), json!(live))

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use backup::{BucketUrl, History, HistoryId, Verification};
+use backup::{BucketUrl, History, HistoryId, Timeline, Verification};
 use base::space::ByteSize;
 use clap::Args;
 use client::survey::cluster_status::Endpoints;
@@ -154,6 +154,13 @@ impl Verifier<'_> {
     }
 }
 
+/// Counts the segments before the oldest base. They are no failure, because retention deletes a base before its segments.
+fn count_segments_without_base(timeline: &Timeline) -> usize {
+    let ends = timeline.segments.iter().map(|segment| segment.name.last);
+    ends.filter(|end| timeline.bases.first().is_none_or(|oldest| *end <= oldest.name.slot))
+        .count()
+}
+
 fn print_result(id: &HistoryId, verified: &Verification, problems: &[String]) {
     let timeline = &verified.timeline;
     let verdict = match (problems, verified.replayed_revision) {
@@ -171,6 +178,10 @@ fn print_result(id: &HistoryId, verified: &Verification, problems: &[String]) {
         .map(|revision| format!(", replayed to revision {revision}"));
     let replayed = replayed.unwrap_or_default();
     println!("{id}: {verdict}; bases: {bases}, segments: {segments}, {size}{replayed}");
+    if let (count @ 1.., Some(oldest)) = (count_segments_without_base(timeline), timeline.bases.first()) {
+        let time = oldest.name.time;
+        println!("  gap before {time}: an earlier base is missing; segments that need it: {count}");
+    }
     for pair in timeline.windows().windows(2) {
         println!("  gap between {} and {}", pair[0].to.time, pair[1].from.time);
     }
@@ -187,6 +198,7 @@ fn result_json(url: &BucketUrl, id: &HistoryId, verified: &Verification, problem
     fields["segments"] = json!(verified.timeline.segments.len());
     fields["bytes"] = json!(verified.timeline.bytes());
     fields["gaps"] = json!(verified.timeline.windows().len().saturating_sub(1));
+    fields["segments_without_base"] = json!(count_segments_without_base(&verified.timeline));
     fields["replayed_revision"] = json!(verified.replayed_revision);
     fields["problems"] = json!(problems);
     fields

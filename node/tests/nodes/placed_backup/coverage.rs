@@ -1,6 +1,7 @@
 //! `list`, `verify` and `drill` account for every keyspace, at its current URL.
 
 use std::fs;
+use std::os::unix::fs::FileExt;
 use std::process::Command;
 
 use super::{ACCEPT, Node, directories};
@@ -154,4 +155,53 @@ async fn the_archived_catalogue_says_which_keyspaces_must_be_restorable() {
     fs::rename(&hidden, orders.join("keyspace.json")).expect("moved");
     node.assert_fails(&format!("{verify} orders"), "orders HAS NOTHING TO RESTORE")
         .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_or_missing_base_is_reported_although_another_is_usable() {
+    let mut node = Node::with_orders().await;
+    // A new key causes a second base.
+    let key = node.run("backup keygen --out key").await.trim().to_owned();
+    node.cluster.members[0].stop();
+    node.cluster.members[0]
+        .environment
+        .push(("SYNOD_BACKUP_RECIPIENTS".to_owned(), key));
+    node.cluster.members[0].start(false);
+    let find_bases = async |name: &str| {
+        let directory = directories(&node.archives.path().join("cluster"), name).pop()?;
+        let files = fs::read_dir(directory.join("bases"))
+            .ok()?
+            .flatten()
+            .map(|file| file.path());
+        let bases: Vec<_> = files
+            .filter(|file| file.extension().is_some_and(|end| end == "snap"))
+            .collect();
+        (bases.len() > 1).then_some(bases)
+    };
+    node.cluster
+        .until("default has two bases", async || find_bases("default").await)
+        .await;
+    let mut bases = node
+        .cluster
+        .until("orders has two bases", async || find_bases("orders").await)
+        .await;
+    bases.sort();
+    node.await_archived("orders", "cluster", node.write("new").await).await;
+    let intact = fs::read(&bases[1]).expect("a base");
+    // The size never changes, so the node does not repair the archive.
+    let file = fs::File::options().write(true).open(&bases[1]).expect("a base");
+    let last = intact.len() - 1;
+    file.write_all_at(&[!intact[last]], last as u64).expect("damaged");
+    node.assert_fails("backup drill orders --identity key", "only while older objects remain")
+        .await;
+    node.cluster.members[0].stop();
+    fs::write(&bases[1], intact).expect("repaired");
+
+    let url = node.url("cluster");
+    let text = node.warnings(&format!("backup list --url {url}")).await;
+    assert!(text.contains("--identity"), "{text}");
+    let verify = format!("backup verify orders --identity key --url {url}");
+    assert!(!node.run(&verify).await.contains("base is missing"));
+    fs::remove_file(&bases[0]).expect("removed");
+    assert!(node.run(&verify).await.contains("base is missing"));
 }
