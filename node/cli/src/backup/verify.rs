@@ -154,7 +154,8 @@ impl Verifier<'_> {
     }
 }
 
-/// Counts the segments before the oldest base. They are no failure, because retention deletes a base before its segments.
+/// Counts the segments before the oldest base. They are no failure, because uploads do not wait for the first base,
+/// and retention deletes a base before its segments.
 fn count_segments_without_base(timeline: &Timeline) -> usize {
     let ends = timeline.segments.iter().map(|segment| segment.name.last);
     ends.filter(|end| timeline.bases.first().is_none_or(|oldest| *end <= oldest.name.slot))
@@ -180,7 +181,7 @@ fn print_result(id: &HistoryId, verified: &Verification, problems: &[String]) {
     println!("{id}: {verdict}; bases: {bases}, segments: {segments}, {size}{replayed}");
     if let (count @ 1.., Some(oldest)) = (count_segments_without_base(timeline), timeline.bases.first()) {
         let time = oldest.name.time;
-        println!("  gap before {time}: an earlier base is missing; segments that need it: {count}");
+        println!("  restorable from {time}; earlier segments without a base: {count}");
     }
     for pair in timeline.windows().windows(2) {
         println!("  gap between {} and {}", pair[0].to.time, pair[1].from.time);
