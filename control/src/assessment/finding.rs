@@ -47,6 +47,8 @@ pub struct Finding {
 pub enum Problem {
     /// No leader has responded, so the effect is unknown.
     NoLeader,
+    /// No leader has confirmed that the log can spare a disk. It may have configurations that the view lacks.
+    Unconfirmed,
     /// The node still votes with the disk that is to be replaced.
     StillRunning(NodeId),
     /// V2: the log needs the node while others are unavailable.
@@ -169,7 +171,7 @@ impl Finding {
     #[must_use]
     pub fn risk(&self) -> Option<Risk> {
         match &self.problem {
-            Problem::MemberNotReady(_) | Problem::Unavailable(_) => Some(Risk::Behind),
+            Problem::MemberNotReady(_) | Problem::Unavailable(_) | Problem::Unconfirmed => Some(Risk::Behind),
             Problem::StopsWithNode(_) => Some(Risk::OneNodeStops),
             Problem::QuorumLost(_) | Problem::UndeleteLost(_) => Some(Risk::NoQuorum),
             Problem::Weakened(added) => Some(added.risk),
@@ -197,6 +199,7 @@ impl Finding {
         matches!(
             self.problem,
             Problem::NoLeader
+                | Problem::Unconfirmed
                 | Problem::StillRunning(_)
                 | Problem::NeededNow(_)
                 | Problem::MemberNotReady(_)
@@ -216,6 +219,7 @@ impl fmt::Display for Finding {
         };
         f.write_str(&match &self.problem {
             Problem::NoLeader => format!("no leader of {log} answers, so {log} may need it"),
+            Problem::Unconfirmed => format!("no leader of {log} answers, so {log} may need the replaced disk"),
             Problem::StillRunning(node) => format!("node {node} still votes in {log}"),
             Problem::NeededNow(rejection) => rejection.to_string(),
             Problem::StopsWithNode(phase) => format!("{log} has no quorum of {phase} while the node is stopped"),

@@ -129,10 +129,12 @@ fn find_quorum_loss(
     if let Some(missing) = subject.quorum_needing(&holders, &lost(transition.completes(&remaining, &all))) {
         return Some(Problem::QuorumLost(missing));
     }
+    let is_unconfirmed = subject.log.voting.is_none() && losses.replaced.iter().any(|node| subject.has_voter(*node));
     subject
         .current_quorum_needing(&lost(follows_now))
         .or_else(|| subject.uncertain_quorum(&losses.replaced))
         .map(Problem::Unavailable)
+        .or(is_unconfirmed.then_some(Problem::Unconfirmed))
 }
 
 /// Assesses a new placement. The old members vote until the move is complete (S7), so it takes no quorum away.

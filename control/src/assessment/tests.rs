@@ -352,8 +352,9 @@ fn the_outdated_configuration_of_a_replica_does_not_make_a_keyspace_lost() {
     let mut cluster = replaced.with_orders("a").leaderless();
     cluster.0.keyspaces[0].configurations.insert(0, genesis);
     assert_eq!(cluster.risks_of(&Change::Stop(NodeId(1))), "orders refused");
-    assert_eq!(cluster.risks(replace(1)), "");
-    assert_eq!(cluster.down(2).risks(replace(1)), "orders behind");
+    assert_eq!(cluster.assess(replace(1)).findings[0].problem, Problem::Unconfirmed);
+    let findings = cluster.down(2).assess(replace(1)).findings;
+    assert!(matches!(findings[0].problem, Problem::Unavailable(_)), "{findings:?}");
 }
 
 #[test]
@@ -499,4 +500,11 @@ fn a_keyspace_replaces_a_disk_before_it_changes_roles() {
         .expect("valid");
     assert!(target.members().iter().all(|member| member.role.votes()));
     assert_eq!(target.members()[1].incarnation, Incarnation(2));
+}
+
+#[test]
+fn a_replacement_waits_until_the_keyspace_has_a_leader() {
+    let cluster = Cluster::new("aaabb").with_orders("a").leaderless();
+    assert_eq!(cluster.risks(replace(1)), "orders behind");
+    assert_eq!(cluster.risks(replace(4)), "");
 }

@@ -18,9 +18,7 @@ impl Drills {
         for node in replicas {
             let name = cluster.plan.client_keyspace();
             let works = |verdict: &Verdict| verdict.is_working(name);
-            let verdict = self
-                .await_verdict(node, "the clients' keyspace works", works)
-                .await?;
+            let verdict = self.await_verdict(node, "the clients' keyspace works", works).await?;
             if verdict.tolerated(name, Domain::Node) == 0 {
                 continue;
             }
