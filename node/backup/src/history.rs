@@ -72,6 +72,12 @@ impl History {
         format!("{}/bases/{}", self.id, point.base_name())
     }
 
+    /// Returns the key of the object that records the size of a base, without the number of bytes at its end.
+    #[must_use]
+    pub fn base_size_prefix(&self, point: Point) -> String {
+        format!("{}/sizes/{}-", self.id, point.encode())
+    }
+
     /// Returns the key of a segment.
     #[must_use]
     pub fn segment_key(&self, name: SegmentName) -> String {

@@ -18,6 +18,7 @@ mod format;
 mod history;
 mod recipients;
 mod restore;
+mod temporary;
 #[cfg(test)]
 mod tests;
 mod timeline;
@@ -30,5 +31,6 @@ pub use restore::{
     ArchiveReader, ArchivedSettings, Comparison, Progress, RestoreError, RestoredKeyspace, StateHash, Target,
     Verification, private_directory,
 };
+pub use temporary::remove_temporary_files_and_exit;
 pub use timeline::{Import, StoredObject, Timeline, Window};
 pub use timestamp::{TimeError, Timestamp};

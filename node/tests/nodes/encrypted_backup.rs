@@ -199,3 +199,38 @@ async fn every_snapshot_command_handles_an_encrypted_file() {
             .await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sigterm_removes_the_temporary_files_of_a_command() {
+    let (mut node, key, _) = Node::prepare().await;
+    node.restart(&key).await;
+    let descriptor = node.await_base(1).await.with_file_name("../keyspace.json");
+    node.0.members[0].kill();
+    // A pipe without a writer blocks each command in its replay.
+    std::fs::remove_file(&descriptor).expect("a descriptor");
+    assert!(
+        Command::new("mkfifo")
+            .arg(descriptor)
+            .status()
+            .expect("mkfifo")
+            .success()
+    );
+    let work = tempfile::tempdir().expect("a directory");
+    let leftover = || std::fs::read_dir(work.path()).expect("a directory").next();
+    for line in ["backup restore default --to plain.snap", "backup verify --work-dir ."] {
+        let mut command = tokio::process::Command::new(env!("CARGO_BIN_EXE_synod"))
+            .args(line.split(' '))
+            .arg(format!("--url=file://{}", node.path("archive").display()))
+            .env("SYNOD_BACKUP_IDENTITY_FILE", node.path("old.key"))
+            .env("SYNOD_ENDPOINTS", format!("127.0.0.1:{}", node.0.members[0].http))
+            .current_dir(work.path())
+            .kill_on_drop(true)
+            .spawn()
+            .expect("a process");
+        let _ = node.0.until("a temporary file appears", async || leftover()).await;
+        let pid = command.id().expect("a running process").to_string();
+        Command::new("kill").args(["-s", "TERM", &pid]).status().expect("kill");
+        assert_eq!(command.wait().await.expect("an exit").code(), Some(143), "{line}");
+        assert!(leftover().is_none(), "{line}");
+    }
+}

@@ -57,10 +57,15 @@ impl Upload {
         Ok(())
     }
 
+    /// Returns the size that the object will have. Nothing may be written afterwards.
+    pub async fn end_content(&mut self) -> Result<u64, BucketError> {
+        let end = std::mem::take(&mut self.encryptor).finish();
+        self.append(end).await.map(|()| self.size)
+    }
+
     /// Sends the rest, and makes the object visible. Returns its stored size.
     pub async fn finish(mut self) -> Result<u64, BucketError> {
-        let end = std::mem::take(&mut self.encryptor).finish();
-        self.append(end).await?;
+        self.end_content().await?;
         if self.multipart.is_none() {
             let payload = self.take_buffer();
             return self.bucket.put_payload(&self.key, payload).await.map(|()| self.size);

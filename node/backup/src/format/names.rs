@@ -53,7 +53,7 @@ pub struct Point {
 }
 
 impl Point {
-    fn encode(self) -> String {
+    pub(crate) fn encode(self) -> String {
         format!("{:020}-{}-{}", self.slot.0, self.revision, self.time.compact())
     }
 

@@ -110,6 +110,17 @@ pub enum RestoreError {
         /// The revision after the import.
         imported: i64,
     },
+    /// The keyspace never had the target revision, and the next state cannot be read at that revision.
+    #[error(
+        "the keyspace never had revision {wanted}, because a rollback or an import skipped it. The next state has \
+         revision {reached}: use --revision {reached}"
+    )]
+    SkippedRevision {
+        /// The target revision.
+        wanted: i64,
+        /// The first revision after it.
+        reached: i64,
+    },
     /// The keyspace had only a part of its data at the target.
     #[error("a restore or migration into this keyspace was unfinished at that point, so it had no usable state")]
     Importing,

@@ -29,7 +29,7 @@ pub use error::RestoreError;
 pub use plan::Target;
 pub use verify::Verification;
 
-use crate::{Bucket, BucketError, Descriptor, History, Timeline, Timestamp};
+use crate::{Bucket, BucketError, Descriptor, History, Timeline, Timestamp, temporary};
 use plan::Plan;
 use replay::Replay;
 
@@ -144,6 +144,7 @@ impl ArchiveReader {
         report: &mut dyn FnMut(Progress<'_>),
     ) -> Result<RestoredKeyspace, RestoreError> {
         let work_dir = to.parent().filter(|dir| *dir != Path::new(""));
+        temporary::register_file(to.with_added_extension("part"));
         let mut found = None;
         let summary = archive::save_from(to, |write| {
             let replayed = self.replay(history, target, work_dir.unwrap_or(Path::new(".")), report)?;
@@ -179,7 +180,8 @@ impl ArchiveReader {
         let bases = self.block_on(history.bases())?;
         let after = target.base(&bases).or(bases.first().copied());
         let segments = self.block_on(history.segments_after(after.map_or(Slot::ZERO, |base| base.name.slot)))?;
-        let Some(mut plan) = Plan::new(&Timeline::new(bases, segments), target) else {
+        let mut recent = Timeline::new(bases, segments);
+        let Some(mut plan) = Plan::new(&recent, target) else {
             return Err(plan::refusal(&self.block_on(history.timeline())?, target));
         };
         if target == Target::Latest {
@@ -192,6 +194,17 @@ impl ArchiveReader {
                 Ok(replayed) => return Ok(replayed),
                 Err(error) => error,
             };
+            if matches!(error, RestoreError::Decrypt { .. }) {
+                // After a change of the keys, a later base may have the very revision that is wanted.
+                recent
+                    .bases
+                    .retain(|base| base.name > plan.base.name && target == Target::Revision(base.name.revision));
+                if let Some(later) = Plan::new(&recent, target) {
+                    report(Progress::Avoiding(&error));
+                    plan = later;
+                    continue;
+                }
+            }
             let Some(url) = error.unusable_object() else {
                 return Err(error);
             };
@@ -234,6 +247,9 @@ impl ArchiveReader {
         replay.apply(self, history, plan, last, &mut advance)?;
         match (target, replay.machine.progress().revision.0) {
             (Target::Revision(_), _) if replay.is_importing() => Err(RestoreError::Importing),
+            (Target::Revision(wanted), reached) if replay.machine.progress().compacted > wanted => {
+                Err(RestoreError::SkippedRevision { wanted, reached })
+            }
             (Target::Revision(wanted), imported) if imported > wanted => {
                 Err(RestoreError::BeforeImport { wanted, imported })
             }
@@ -284,5 +300,5 @@ fn without(history: &History, mut timeline: Timeline, url: &str) -> Timeline {
 pub fn private_directory(parent: &Path) -> std::io::Result<TempDir> {
     let mut builder = tempfile::Builder::new();
     builder.permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700));
-    builder.prefix("synod-restore-").tempdir_in(parent)
+    temporary::register_directory(|| builder.prefix("synod-restore-").tempdir_in(parent))
 }

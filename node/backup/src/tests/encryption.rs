@@ -46,6 +46,9 @@ fn a_restore_needs_exactly_the_keys_of_the_objects_that_it_reads() {
     assert_eq!(keyspace.content_at(Target::Latest), ["k=3"]);
     keyspace.archive_base();
     keyspace.decrypt_with(&[&new]);
+    assert_eq!(keyspace.content_at(Target::Revision(4)), ["k=3"]);
+    let error = keyspace.refusal(Target::Revision(3));
+    assert!(matches!(error, RestoreError::Decrypt { .. }), "{error}");
     assert_eq!(keyspace.content_at(Target::Latest), ["k=3"]);
 }
 

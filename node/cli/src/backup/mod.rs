@@ -15,6 +15,7 @@ mod predecessor;
 mod progress;
 mod restore;
 mod rollback;
+mod signals;
 mod source;
 mod verify;
 
@@ -79,7 +80,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
         Command::Verify(verify) => verify.run(arguments.output),
         Command::Drill(drill) => drill.run(arguments.output),
         Command::Keygen(keygen) => keygen.run(arguments.output),
-        Command::Restore(restore) => restore.run(arguments.output),
+        Command::Restore(restore) => signals::clean_up_on_signal().and_then(|()| restore.run(arguments.output)),
         Command::Rollback(rollback) => rollback.run(arguments.output),
     };
     exit_code("backup", done)
@@ -87,6 +88,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
 
 /// Creates a private temporary directory in `parent`, or else in `TMPDIR`.
 pub(crate) fn work_directory(parent: Option<&Path>) -> Result<TempDir> {
+    signals::clean_up_on_signal()?;
     let parent = parent.map_or_else(std::env::temp_dir, Path::to_owned);
     let created = backup::private_directory(&parent);
     created.with_context(|| format!("cannot create a temporary directory in {}", parent.display()))

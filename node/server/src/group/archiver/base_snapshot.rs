@@ -14,6 +14,7 @@ use storage::tables::Tables;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, watch};
 
+use super::base_sizes;
 use super::chain::Chain;
 use super::destination::{Destination, with_timeout};
 use super::error::ArchiverError;
@@ -108,6 +109,9 @@ async fn send(
             Some(ReaderMessage::Begin(_)) | None => return Err(ArchiverError::Interrupted),
         }
     }
+    // The record comes first, so that a crash leaves no base without one.
+    let size = with_timeout(bytes.min(MAX_PART_BYTES), open.end_content()).await?;
+    base_sizes::record(history, StoredObject { name, bytes: size }).await?;
     let complete = upload.take().ok_or(ArchiverError::Interrupted)?;
     let bytes = with_timeout(bytes.min(MAX_PART_BYTES), complete.finish()).await?;
     Ok(StoredObject { name, bytes })

@@ -9,7 +9,7 @@ use backup::History;
 use tokio::time::Instant;
 use tracing::{Instrument, warn};
 
-use super::destination::exists;
+use super::destination::{exists, with_timeout};
 use super::error::ArchiverError;
 use super::position::Position;
 use super::retention::{self, Listing, purged};
@@ -61,10 +61,11 @@ impl Archiver {
             return Ok(true);
         }
         let mut is_intact = self.chain.is_current(history).await?;
-        if let Some(base) = self.report.position.as_ref().and_then(Position::base) {
-            for key in [history.descriptor_key(), history.base_key(base.into())] {
-                is_intact = is_intact && exists(history.bucket(), &key).await?;
-            }
+        if let Some(window) = self.report.position.as_ref().and_then(|position| position.window) {
+            let (bucket, base) = (history.bucket(), history.base_key(window.base.into()));
+            is_intact = is_intact
+                && exists(bucket, &history.descriptor_key()).await?
+                && with_timeout(0, bucket.size(&base)).await? == Some(window.base_bytes);
         }
         if is_intact && self.destination.is_own() {
             self.chain.answer_claim(&self.source, history).await?;

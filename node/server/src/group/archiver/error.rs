@@ -50,7 +50,7 @@ pub(super) enum ArchiverError {
     TakingOver(Duration),
     #[error("another node has extended the archive")]
     Behind,
-    #[error("objects are missing from the archive, so it needs a new base: check what deletes from the bucket")]
+    #[error("objects are missing from the archive, so it needs a new base: check what deletes or truncates them")]
     ObjectsMissing,
     #[error("the leader does not archive to this URL: give all nodes the same version and the same backup.url")]
     LeaderDoesNotArchive,

@@ -29,6 +29,7 @@
 //! | `segment`, `base_snapshot` | producing the two kinds of objects |
 //! | `retention` | deleting expired objects, and the archives of purged keyspaces |
 
+mod base_sizes;
 mod base_snapshot;
 mod chain;
 mod check;

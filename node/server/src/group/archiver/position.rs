@@ -68,7 +68,7 @@ pub(super) struct KnownWindow {
     pub(super) end: KnownPoint,
     /// The newest base.
     pub(super) base: KnownPoint,
-    base_bytes: u64,
+    pub(super) base_bytes: u64,
 }
 
 /// The end of an archive. Nodes of different builds exchange it as JSON.
@@ -174,6 +174,11 @@ impl Position {
 
     pub(super) fn archived(&self) -> Slot {
         Slot(self.archived)
+    }
+
+    /// Returns whether further segments would extend the window to `revision`.
+    pub(super) fn lacks_revision(&self, revision: i64) -> bool {
+        !self.lacks_base() && self.window.is_some_and(|window| window.end.revision < revision)
     }
 
     /// Returns whether new segments cannot be restored until there is a new base.

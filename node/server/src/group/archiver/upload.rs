@@ -9,6 +9,7 @@ use storage::journal::LoadError;
 use tokio::time::Instant;
 use tracing::{Instrument, info, warn};
 
+use super::base_sizes::BaseSizes;
 use super::destination::{exists, with_timeout};
 use super::error::ArchiverError;
 use super::mutant::{ArchiverMutant, mutated};
@@ -192,7 +193,17 @@ impl Archiver {
     }
 
     async fn resume(&mut self, history: &History) -> Result<(), ArchiverError> {
-        let timeline = history.recent_timeline().await?;
+        let mut timeline = history.recent_timeline().await?;
+        let sizes = BaseSizes::exclude_damaged(history, &mut timeline).await?;
+        let intact = timeline.bases.last().map(|base| base.name.slot);
+        let damaged = sizes.damaged.last().filter(|base| Some(base.slot) > intact);
+        if let Some(base) = damaged {
+            warn!(
+                object = history.base_key(*base),
+                "the newest base does not have the size that was uploaded"
+            );
+            timeline.segments = history.segments_after(intact.unwrap_or(Slot::ZERO)).await?;
+        }
         let has_new_recipients = encryption::have_recipients_changed(&self.destination, history, &timeline).await?;
         let last_segment = timeline
             .segments
@@ -204,7 +215,7 @@ impl Archiver {
             .attach(&self.source, &self.destination, history, offsets)
             .await?;
         let is_leader = self.role == ArchiverRole::Leader;
-        let has_lost_objects = self.has_lost_objects(history, &timeline).await?;
+        let has_lost_objects = damaged.is_some() || self.has_lost_objects(history, &timeline).await?;
         let known = self.report.position.as_ref();
         let found = resume::find_position(
             &self.source,
@@ -265,6 +276,14 @@ impl Archiver {
             return Ok(true);
         }
         let checked = self.archived().max(Slot(self.report.idle_until));
+        // Even an idle entry makes a revision if it follows the commit of a rollback.
+        if let (Some(position), Some(sample)) = (&self.report.position, self.source.progress.newest_sample())
+            && position.archived() < newest
+            && position.lacks_revision(sample.progress.revision.0)
+        {
+            self.lagging_since.get_or_insert(self.source.time_of_next(checked));
+            return Ok(true);
+        }
         if checked >= newest {
             self.report.idle_until = checked.0;
             return Ok(false);

@@ -11,6 +11,7 @@ use backup::{Bucket, History, Point, SegmentName, Timeline, Window};
 use tokio::task::JoinSet;
 use tracing::info;
 
+use super::base_sizes::{self, BaseSizes};
 use super::chain;
 use super::destination::{Destination, with_timeout};
 use super::error::ArchiverError;
@@ -21,7 +22,7 @@ use plan::RetentionPlan;
 const MAX_CONCURRENT_DELETIONS: usize = 8;
 
 /// The directories of a history. Bases are deleted first, so that none loses its log.
-const DIRECTORIES: [&str; 3] = ["bases", "log", "chain"];
+const DIRECTORIES: [&str; 4] = ["bases", "log", "chain", "sizes"];
 
 /// The result of a listing of the whole archive.
 pub(super) enum Listing {
@@ -46,7 +47,8 @@ pub(super) async fn apply(
     known: &Position,
 ) -> Result<Listing, ArchiverError> {
     let _permit = destination.limits.retentions.acquire().await;
-    let timeline = history.timeline().await?;
+    let mut timeline = history.timeline().await?;
+    let sizes = BaseSizes::exclude_damaged(history, &mut timeline).await?;
     let Some(listed) = timeline.archived_ranges().pop().filter(|_| known.matches(&timeline)) else {
         return Ok(Listing::Differs);
     };
@@ -54,10 +56,14 @@ pub(super) async fn apply(
     let objects = timeline.bases.len() + timeline.segments.len();
     let (window, error) = match count_old_bases(history, ages, &timeline).await {
         Ok(old) => {
-            let plan = plan::plan(timeline, old);
+            let needed = timeline.bases[..old].last().map(|base| base.name);
+            let mut plan = plan::plan(timeline, old);
+            plan.bases
+                .extend(sizes.damaged.iter().filter(|base| Some(**base) < needed));
+            plan.bases.sort_unstable();
             (
                 plan.kept.archived_ranges().pop().unwrap_or(listed),
-                execute(history, &plan).await.err(),
+                execute(history, &plan, &sizes).await.err(),
             )
         }
         Err(error) => (listed, Some(error)),
@@ -85,12 +91,20 @@ async fn count_old_bases(history: &History, ages: &ObjectAges, timeline: &Timeli
     Ok(keys.len())
 }
 
-async fn execute(history: &History, plan: &RetentionPlan) -> Result<(), ArchiverError> {
+async fn execute(history: &History, plan: &RetentionPlan, sizes: &BaseSizes) -> Result<(), ArchiverError> {
+    for base in sizes.unrecorded.iter().filter(|base| plan.kept.bases.contains(base)) {
+        base_sizes::record(history, *base).await?;
+    }
     if let Some(oldest) = plan.kept.bases.first().filter(|_| !plan.bases.is_empty()) {
         // The links go first, so that an interrupted run is continued.
         delete_all(history.bucket(), &chain::keys_before(history, oldest.name.slot).await?).await?;
     }
     delete(history, &plan.bases, &plan.segments).await?;
+    // A damaged base keeps its record for as long as it exists.
+    let damaged = sizes.damaged.iter().copied().filter(|base| !plan.bases.contains(base));
+    if let Some(oldest) = plan.kept.bases.iter().map(|base| base.name).chain(damaged).min() {
+        delete_all(history.bucket(), &sizes.keys_before(history, oldest)).await?;
+    }
     match plan.kept.bases.last() {
         Some(newest) => remove_partial_uploads(history, newest.name).await,
         None => Ok(()),

@@ -62,7 +62,7 @@ impl Log {
         ClockReading { wall, monotonic }
     }
 
-    fn propose(&mut self, payload: Bytes) {
+    pub(super) fn propose(&mut self, payload: Bytes) {
         let id = CommandId {
             origin: NodeId(1),
             boot: self.process,

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use backup::{RestoreError, Target};
+use storage::machine::{RollbackCommand, RollbackStep};
 
 use super::super::source::timestamp;
 use super::cluster::Cluster;
@@ -51,7 +52,7 @@ async fn an_idle_keyspace_needs_few_requests() {
     wait(KEEP.as_secs()).await;
     let state = cluster.store.state();
     assert!(
-        state.listings <= 2 && state.requests - state.listings <= 5 * KEEP.as_secs() / 20,
+        state.listings <= 3 && state.requests - state.listings <= 5 * KEEP.as_secs() / 20,
         "{state:?}"
     );
 }
@@ -165,4 +166,54 @@ async fn an_archive_without_links_is_continued_without_a_gap_but_not_by_a_copy()
     write_segments(&upgraded, 2).await;
     upgraded.assert_archived().await;
     assert_eq!(upgraded.store.keys(".snap").await.len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_truncated_base_is_replaced_and_does_not_expire_the_previous_one() {
+    let events: [fn(&mut Cluster); 3] = [|_| {}, Cluster::restart_all, |cluster| cluster.fail_over()];
+    for event in events {
+        let mut cluster = start().await;
+        wait(KEEP.as_secs()).await;
+        write_segments(&cluster, 2).await;
+        let history = cluster.history();
+        let bases = history.bases().await.unwrap();
+        wait(KEEP.as_secs() / 2).await;
+        let (bucket, key) = (history.bucket(), history.base_key(bases[1].name));
+        bucket
+            .put(&key, bucket.get(&key).await.unwrap().slice(..20))
+            .await
+            .unwrap();
+        event(&mut cluster);
+        wait(CHECK_SECONDS).await;
+        assert_eq!(history.bases().await.unwrap().len(), 3);
+        assert_eq!(cluster.leader().metrics.gaps.get(), 1);
+        // Now the truncated base is older than `backup.keep`, but its replacement is not.
+        wait(KEEP.as_secs() - 2 * CHECK_SECONDS).await;
+        cluster.restore(Target::Slot(bases[1].name.slot)).unwrap();
+        wait(2 * KEEP.as_secs()).await;
+        cluster.assert_archived().await;
+        for part in [".snap", "sizes/"] {
+            assert_eq!(cluster.store.keys(part).await.len(), 1, "{part}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_entry_that_completes_a_rollback_is_archived() {
+    let cluster = start().await;
+    let before = cluster.log().revision();
+    for step in [RollbackStep::Begin { floor: 1 }, RollbackStep::Commit { pages: 0 }] {
+        let (number, source) = (1, 1);
+        cluster.log().propose(RollbackCommand { number, source, step }.encode());
+    }
+    wait(3).await;
+    cluster.fail_over();
+    wait(3).await;
+    assert_eq!(cluster.log().revision(), before + 2);
+    cluster.assert_archived().await;
+    let refusal = cluster.restore(Target::Revision(before + 1));
+    assert!(
+        matches!(refusal, Err(RestoreError::SkippedRevision { reached, .. }) if reached == before + 2),
+        "{refusal:?}"
+    );
 }
