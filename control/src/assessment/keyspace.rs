@@ -113,8 +113,10 @@ fn find_quorum_loss(
     let mut started = &all - &in_maintenance;
     started.retain(|node| subject.view.default.votes(*node) || is_new(subject.cluster, &change.next, *node));
     let follows_now = transition.completes(&(&(&voting - &immediate) - &in_maintenance), &started);
+    let is_member = |node: &NodeId| subject.cluster.member(*node).is_some();
+    let has_failed = |node: &NodeId| is_member(node) && !voting.contains(node) && !subject.view.default.votes(*node);
     // A leader needs no election to replace a member that has failed, so the change then repairs the keyspace.
-    if follows_now && subject.log.voting.is_some() && immediate.is_disjoint(&voting) {
+    if follows_now && subject.log.voting.is_some() && immediate.iter().all(has_failed) {
         return None;
     }
     let lost = |follows: bool| {
@@ -129,7 +131,9 @@ fn find_quorum_loss(
     if let Some(missing) = subject.quorum_needing(&holders, &lost(transition.completes(&remaining, &all))) {
         return Some(Problem::QuorumLost(missing));
     }
-    let is_unconfirmed = subject.log.voting.is_none() && losses.replaced.iter().any(|node| subject.has_voter(*node));
+    // If a removed node is added again, the leader may still be following any earlier members of the cluster.
+    let mut voters = losses.replaced.iter().filter(|node| subject.has_voter(**node));
+    let is_unconfirmed = voters.any(|node| subject.log.voting.is_none() || !is_member(node));
     subject
         .current_quorum_needing(&lost(follows_now))
         .or_else(|| subject.uncertain_quorum(&losses.replaced))

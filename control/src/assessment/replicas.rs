@@ -61,18 +61,24 @@ impl<'a> Subject<'a> {
         voting.is_some_and(|voting| self.voters(voting).has_quorum(Phase::Two))
     }
 
-    /// Returns the members that have left the cluster and may still vote, unless the log commits without them.
+    /// Returns whether a leader has confirmed the quorums of both phases.
+    fn has_quorums(&self) -> bool {
+        let voting = self.log.voting.as_ref();
+        voting.is_some_and(|voting| self.voters(voting).missing_quorum().is_none())
+    }
+
+    /// Returns the members that have left the cluster and may still vote, unless the log has its quorums now.
     pub(super) fn possible_holders(&self) -> BTreeSet<NodeId> {
         let nodes = self.members().map(|member| member.node);
         nodes
-            .filter(|node| self.cluster.member(*node).is_none() && !self.commits())
+            .filter(|node| self.cluster.member(*node).is_none() && !self.has_quorums())
             .collect()
     }
 
-    /// Returns the voters that the log has at best with these nodes. Unless it commits now, the members that
+    /// Returns the voters that the log has at best with these nodes. Unless it has its quorums now, the members that
     /// have left the cluster may still vote, and all earlier configurations may be retired.
     fn best_case(&self, nodes: &BTreeSet<NodeId>) -> Voters {
-        if self.commits() {
+        if self.has_quorums() {
             return self.voters(nodes);
         }
         let may_vote = |node| nodes.contains(&node) || self.cluster.member(node).is_none();

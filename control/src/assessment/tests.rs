@@ -508,3 +508,10 @@ fn a_replacement_waits_until_the_keyspace_has_a_leader() {
     assert_eq!(cluster.risks(replace(1)), "orders behind");
     assert_eq!(cluster.risks(replace(4)), "");
 }
+
+#[test]
+fn a_disk_that_votes_in_default_has_not_failed() {
+    let mut cluster = Cluster::new("abc").with("orders", "", "counts 3/1");
+    cluster.0.keyspaces[0].voting = Some([NodeId(1), NodeId(2)].into());
+    assert_eq!(cluster.risks(replace(3)), "orders no-quorum");
+}

@@ -111,9 +111,15 @@ impl MultiLogCluster {
                 (Change::reconfigure(name, next), log, request)
             }
         };
-        Ok(self
-            .admit(view, command, &change, is_forced)?
-            .then_some((target, request)))
+        if !self.admit(view, command, &change, is_forced)? {
+            return Ok(None);
+        }
+        match command.kind {
+            CommandKind::Member(_, MemberEdit::Relabel { .. }) => self.tally.coverage.hit(CoveragePoint::Relabelled),
+            CommandKind::Member(host, MemberEdit::ReplaceDisk) => self.record_repair(view, host),
+            _ => {}
+        }
+        Ok(Some((target, request)))
     }
 
     fn admit(
@@ -131,13 +137,6 @@ impl MultiLogCluster {
         });
         let assessment = assess(&polled, change);
         let Err(refusal) = assessment.admit(ACCEPTED_RISKS) else {
-            match command.kind {
-                CommandKind::Member(_, MemberEdit::Relabel { .. }) => {
-                    self.tally.coverage.hit(CoveragePoint::Relabelled)
-                }
-                CommandKind::Member(host, MemberEdit::ReplaceDisk) => self.record_repair(view, host),
-                _ => {}
-            }
             return Ok(true);
         };
         self.log_control(|| format!("findings: {refusal}"));
