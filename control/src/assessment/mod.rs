@@ -32,7 +32,7 @@ pub use finding::{Assessment, Finding, FollowError, MissingQuorum, PlannedChange
 pub use following::unaccepted_risk;
 pub use readiness::{MemberVotes, assess_creation, assess_step};
 pub use reconfiguration::{find_outsider, may_affect};
-pub use removal::{LocalReplica, logs_needing_node};
+pub use removal::{LocalReplica, logs_needing_node, quorum_needing_removed};
 pub use report::{AssessmentReport, FindingReport, FollowingReport};
 pub use risk::Risk;
 pub use tolerance::{AddedRisk, added_risks, new_region_risk};

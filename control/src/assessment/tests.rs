@@ -515,3 +515,12 @@ fn a_disk_that_votes_in_default_has_not_failed() {
     cluster.0.keyspaces[0].voting = Some([NodeId(1), NodeId(2)].into());
     assert_eq!(cluster.risks(replace(3)), "orders no-quorum");
 }
+
+#[test]
+fn a_deletion_waits_until_the_keyspace_needs_no_removed_node() {
+    for (regions, expected) in [("a", true), ("ab", false)] {
+        let cluster = Cluster::new("aabcd").with_orders(regions).after(remove(1));
+        let missing = quorum_needing_removed(&cluster.0.keyspaces[0].configurations, cluster.present().members());
+        assert_eq!(missing.is_some(), expected, "{regions}");
+    }
+}

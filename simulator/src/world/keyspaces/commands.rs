@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use control::assessment::{Change, Risk, assess, may_affect};
+use control::assessment::{Change, Risk, assess, may_affect, quorum_needing_removed};
 use control::system_chooser::SystemChooser;
 use control::view::{ClusterView, LogView};
 use quorum::goal::{SurvivalGoal, Survive};
@@ -70,6 +70,13 @@ impl MultiLogCluster {
         let propose = |log, change| Ok(Some((log, LogRequest::Propose(Command::Keyspace(change).encode()))));
         let (change, target, request) = match command.kind.clone() {
             CommandKind::Delete => {
+                let cluster = view.default.newest().map_or(&[][..], Configuration::members);
+                if quorum_needing_removed(&subject.configurations, cluster).is_some() {
+                    if !is_forced && self.has_intact_quorums(log) {
+                        return Ok(None);
+                    }
+                    self.records[log].is_sacrificed = true;
+                }
                 let (at, revision) = (self.now.0, 0);
                 return Ok(Some(deletion_request(DeletionCommand::Delete { number, at, revision })));
             }

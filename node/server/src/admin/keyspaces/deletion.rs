@@ -9,6 +9,7 @@
 use std::time::Duration;
 
 use base::clock::unix_time;
+use control::assessment::quorum_needing_removed;
 use quorum::resilience::{DurabilityHazard, FailureDomain};
 use settings::keyspace::DEFAULT;
 use status::NodeStatus;
@@ -17,6 +18,7 @@ use tokio::time::{Instant, sleep};
 use tracing::warn;
 
 use super::error::lacks_quorum;
+use super::home::members_of;
 use super::{DeletionRisk, KeyspaceAdmin, KeyspaceError, catalogue_entry};
 use crate::admin::rollback;
 
@@ -33,6 +35,9 @@ impl KeyspaceAdmin {
         let row = catalogue_entry(&known, name)?;
         if row.deleted.is_some() {
             return Ok(None);
+        }
+        if !accept.contains(&DeletionRisk::LostWrites) {
+            self.check_reversible(row)?;
         }
         let (revision, warning) = match self.seal(row).await? {
             Ok(revision) => (revision, None),
@@ -63,6 +68,27 @@ impl KeyspaceAdmin {
             warn!(keyspace = name, "keyspace deleted without a quorum");
         }
         Ok(warning)
+    }
+
+    /// Checks that a working keyspace could be undeleted.
+    fn check_reversible(&self, row: &Keyspace) -> Result<(), KeyspaceError> {
+        let Some(status) = self
+            .log_of(row)
+            .ok()
+            .map(|log| log.status())
+            .filter(|status| status.can_commit())
+        else {
+            return Ok(());
+        };
+        let cluster = self.pages.requests.status();
+        let Some(missing) = quorum_needing_removed(&status.active_configurations(), members_of(&cluster)?) else {
+            return Ok(());
+        };
+        Err(KeyspaceError::temporary(format!(
+            "{} could not be undeleted, because it still needs removed nodes: it has {missing}. Wait until it has updated its \
+             members, or add --accept-risk lost-writes",
+            row.name
+        )))
     }
 
     /// Proposes `command` in `default`, or `older` while a member may not support it.
