@@ -47,7 +47,7 @@ pub struct Finding {
 pub enum Problem {
     /// No leader has responded, so the effect is unknown.
     NoLeader,
-    /// The log may have or adopt a configuration that the view lacks, and that needs a replaced disk.
+    /// The log may have or adopt a configuration that the view lacks, and that needs a replaced or removed disk.
     Unconfirmed,
     /// The node still votes with the disk that is to be replaced.
     StillRunning(NodeId),
@@ -219,7 +219,7 @@ impl fmt::Display for Finding {
         };
         f.write_str(&match &self.problem {
             Problem::NoLeader => format!("no leader of {log} answers, so {log} may need it"),
-            Problem::Unconfirmed => format!("{log} may need the old disk until it has a leader and has updated its members"),
+            Problem::Unconfirmed => format!("{log} may need the node's disk until it has a leader and has updated its members"),
             Problem::StillRunning(node) => format!("node {node} still votes in {log}"),
             Problem::NeededNow(rejection) => rejection.to_string(),
             Problem::StopsWithNode(phase) => format!("{log} has no quorum of {phase} while the node is stopped"),

@@ -132,7 +132,8 @@ fn find_quorum_loss(
         return Some(Problem::QuorumLost(missing));
     }
     // If a removed node is added again, the leader may still be following any earlier members of the cluster.
-    let mut voters = losses.replaced.iter().filter(|node| subject.has_voter(**node));
+    let given_up = losses.replaced.iter().chain(losses.removed.intersection(&voting));
+    let mut voters = given_up.filter(|node| subject.has_voter(**node));
     let is_unconfirmed = voters.any(|node| subject.log.voting.is_none() || !is_member(node));
     subject
         .current_quorum_needing(&lost(follows_now))

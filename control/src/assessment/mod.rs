@@ -8,6 +8,7 @@
 //!
 //! Callers do not select logs or checks. They only state which risks they accept.
 
+mod deletion;
 mod finding;
 mod following;
 mod keyspace;
@@ -28,11 +29,12 @@ use quorum::goal::SurvivalGoal;
 use quorum::{Configuration, NodeId};
 use storage::machine::PlacementRule;
 
+pub use deletion::{DeletionError, check_deletion};
 pub use finding::{Assessment, Finding, FollowError, MissingQuorum, PlannedChange, Problem, Refusal};
 pub use following::unaccepted_risk;
 pub use readiness::{MemberVotes, assess_creation, assess_step};
 pub use reconfiguration::{find_outsider, may_affect};
-pub use removal::{LocalReplica, logs_needing_node, quorum_needing_removed};
+pub use removal::{LocalReplica, logs_needing_node};
 pub use report::{AssessmentReport, FindingReport, FollowingReport};
 pub use risk::Risk;
 pub use tolerance::{AddedRisk, added_risks, new_region_risk};

@@ -41,10 +41,16 @@ impl MemberVotes {
         let votes = |node| !is_new(node) && self.is_available(node);
         let commits = Voters::new(slice::from_ref(next), votes).has_quorum(Phase::Two);
         // As in the core, a new disk is assumed to be available for elections, because it cannot start before the change.
-        let elects = Voters::new(slice::from_ref(next), |node| votes(node) || is_new(node)).has_quorum(Phase::One);
-        let elects_now = Voters::new(slice::from_ref(present), |node| self.is_available(node)).has_quorum(Phase::One);
+        let stops_elections = |counts: &dyn Fn(NodeId) -> bool| {
+            Voters::new(slice::from_ref(present), counts).has_quorum(Phase::One)
+                && !Voters::new(slice::from_ref(next), |node| counts(node) || is_new(node)).has_quorum(Phase::One)
+        };
+        // The nodes in maintenance may be stopped, stay as they are, or all return.
+        let keeps_elections = !stops_elections(&|node| self.is_available(node))
+            && !stops_elections(&|node| self.lag.contains_key(&node))
+            && !stops_elections(&|node| self.lag.contains_key(&node) || self.in_maintenance.contains(&node));
         let has_leader = voters(next).any(|member| member.role.leads() && votes(member.node));
-        if commits && has_leader && (elects || !elects_now) {
+        if commits && has_leader && keeps_elections {
             return None;
         }
         let missing = voters(next).filter(|member| !votes(member.node) && (has_leader || member.role.leads()));

@@ -98,6 +98,16 @@ fn find_member_conflict(subject: &Subject<'_>, next: &Configuration) -> Option<P
     if let Some(node) = find_outsider(Some(row), None, present, next) {
         return Some(Problem::OutsidePlacement(node));
     }
+    // S5: a member that has left the regions is removed by the leader, and keeps its labels until then.
+    let is_relabeled = |member: &&Member| {
+        present
+            .member(member.node)
+            .is_some_and(|known| known.region != member.region)
+    };
+    let mut relabeled = next.members().iter().filter(is_relabeled);
+    if let Some(member) = relabeled.find(|member| !row.allows(&member.region)) {
+        return Some(Problem::OutsidePlacement(member.node));
+    }
     let chooser = SystemChooser::of(subject.log, &subject.view.round_trips);
     let followed = row.target_configuration_with(next, subject.cluster, |members| chooser.system_for(next, members));
     let followed = followed.ok()?;

@@ -1,8 +1,4 @@
-//! Decides whether a node that has left the cluster can be shut down, and which logs still need it.
-
-use quorum::{Configuration, Member, Voters};
-
-use super::MissingQuorum;
+//! Decides whether a node that has left the cluster can be shut down.
 
 /// A node's replica of a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,12 +17,4 @@ pub struct LocalReplica {
 pub fn logs_needing_node(replicas: impl IntoIterator<Item = LocalReplica>) -> Vec<String> {
     let needed = replicas.into_iter().filter(|replica| !replica.is_retired);
     needed.map(|replica| replica.log).collect()
-}
-
-/// M1: returns a quorum that a keyspace has only with nodes that have left the `cluster`. A deletion would stop their
-/// replicas for good, so that the keyspace could not be undeleted.
-#[must_use]
-pub fn quorum_needing_removed(configurations: &[Configuration], cluster: &[Member]) -> Option<MissingQuorum> {
-    let remaining = Voters::new(configurations, |node| cluster.iter().any(|member| member.node == node));
-    MissingQuorum::newly(&Voters::new(configurations, |_| true), &remaining)
 }

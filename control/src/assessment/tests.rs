@@ -506,6 +506,7 @@ fn a_keyspace_replaces_a_disk_before_it_changes_roles() {
 fn a_replacement_waits_until_the_keyspace_has_a_leader() {
     let cluster = Cluster::new("aaabb").with_orders("a").leaderless();
     assert_eq!(cluster.risks(replace(1)), "orders behind");
+    assert!(cluster.risks(remove(1)).contains("orders behind"));
     assert_eq!(cluster.risks(replace(4)), "");
 }
 
@@ -517,10 +518,24 @@ fn a_disk_that_votes_in_default_has_not_failed() {
 }
 
 #[test]
-fn a_deletion_waits_until_the_keyspace_needs_no_removed_node() {
+fn a_deletion_waits_until_the_keyspace_has_updated_its_members() {
     for (regions, expected) in [("a", true), ("ab", false)] {
         let cluster = Cluster::new("aabcd").with_orders(regions).after(remove(1));
-        let missing = quorum_needing_removed(&cluster.0.keyspaces[0].configurations, cluster.present().members());
-        assert_eq!(missing.is_some(), expected, "{regions}");
+        let result = check_deletion(&cluster.0.keyspaces[0].configurations, cluster.present().members());
+        assert_eq!(result.is_err(), expected, "{regions}");
     }
+    let cluster = Cluster::new("abc");
+    let both = [cluster.present().clone(), cluster.next(replace(1))];
+    assert_eq!(check_deletion(&both, both[1].members()), Err(DeletionError::Changing));
+}
+
+#[test]
+fn a_permit_does_not_hide_that_elections_would_need_a_failed_node() {
+    let cluster = Cluster::new("abc");
+    let next = cluster.next(|proposal| proposal.system = "counts 3/1".parse().expect("a system"));
+    let votes = MemberVotes {
+        lag: [(NodeId(1), 0), (NodeId(3), 0)].into(),
+        in_maintenance: [NodeId(3)].into(),
+    };
+    assert_eq!(votes.find_unready(cluster.present(), &next), Some(NodeId(2)));
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use control::assessment::{Change, Risk, assess, may_affect, quorum_needing_removed};
+use control::assessment::{Change, Risk, assess, check_deletion, may_affect};
 use control::system_chooser::SystemChooser;
 use control::view::{ClusterView, LogView};
 use quorum::goal::{SurvivalGoal, Survive};
@@ -71,7 +71,7 @@ impl MultiLogCluster {
         let (change, target, request) = match command.kind.clone() {
             CommandKind::Delete => {
                 let cluster = view.default.newest().map_or(&[][..], Configuration::members);
-                if quorum_needing_removed(&subject.configurations, cluster).is_some() {
+                if check_deletion(&subject.configurations, cluster).is_err() {
                     if !is_forced && self.has_intact_quorums(log) {
                         return Ok(None);
                     }

@@ -9,12 +9,12 @@
 use std::time::Duration;
 
 use base::clock::unix_time;
-use control::assessment::quorum_needing_removed;
+use control::assessment::check_deletion;
 use quorum::resilience::{DurabilityHazard, FailureDomain};
 use settings::keyspace::DEFAULT;
 use status::NodeStatus;
 use storage::machine::{Command, DeletionCommand, Keyspace, KeyspaceChange};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
 use super::error::lacks_quorum;
@@ -37,7 +37,7 @@ impl KeyspaceAdmin {
             return Ok(None);
         }
         if !accept.contains(&DeletionRisk::LostWrites) {
-            self.check_reversible(row)?;
+            self.wait_until_reversible(row).await?;
         }
         let (revision, warning) = match self.seal(row).await? {
             Ok(revision) => (revision, None),
@@ -70,25 +70,26 @@ impl KeyspaceAdmin {
         Ok(warning)
     }
 
-    /// Checks that a working keyspace could be undeleted.
-    fn check_reversible(&self, row: &Keyspace) -> Result<(), KeyspaceError> {
-        let Some(status) = self
-            .log_of(row)
-            .ok()
-            .map(|log| log.status())
-            .filter(|status| status.can_commit())
-        else {
-            return Ok(());
-        };
+    /// Waits until a working keyspace could be undeleted. One without a quorum fails when it is sealed.
+    async fn wait_until_reversible(&self, row: &Keyspace) -> Result<(), KeyspaceError> {
+        let Ok(log) = self.log_of(row) else { return Ok(()) };
         let cluster = self.pages.requests.status();
-        let Some(missing) = quorum_needing_removed(&status.active_configurations(), members_of(&cluster)?) else {
-            return Ok(());
+        let members = members_of(&cluster)?;
+        let check = |status: &NodeStatus| match check_deletion(&status.active_configurations(), members) {
+            Err(error) if status.can_commit() => Err(error),
+            _ => Ok(()),
         };
-        Err(KeyspaceError::temporary(format!(
-            "{} could not be undeleted, because it still needs removed nodes: it has {missing}. Wait until it has updated its \
-             members, or add --accept-risk lost-writes",
-            row.name
-        )))
+        let reversible = log.wait_for_status(|status| check(status).is_ok());
+        if timeout(self.pages.request_timeout, reversible).await.is_ok() {
+            return Ok(());
+        }
+        check(&log.status()).map_err(|error| {
+            KeyspaceError::temporary(format!(
+                "an undelete of {} might fail, because {error}. Wait until it has updated its members, or add \
+                 --accept-risk lost-writes",
+                row.name
+            ))
+        })
     }
 
     /// Proposes `command` in `default`, or `older` while a member may not support it.
