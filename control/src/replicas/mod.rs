@@ -84,6 +84,9 @@ pub struct ReplicaView<'a> {
 pub enum ReplicaAction {
     /// S1 to S3: examine the directory, and start the replica if [`Keyspace::participation`] allows it.
     Start(Keyspace),
+    /// S7: open the directory of this undeleted keyspace, if [`opens_at_start`] allows it. The newest configuration lacks
+    /// the node, but the one before it may not be retired.
+    Reopen(u64),
     /// Tell the replica of the keyspace with this number to stop.
     Stop(u64),
     /// S8: record in the roster that `member` has left, erase the directory, and call [`ReplicaController::on_erased`].
@@ -110,6 +113,8 @@ struct ReplicaTarget {
     erasure: Option<Erasure>,
     /// Starts as false even if the erasure is reported, because a crash may have undone it.
     is_erased: bool,
+    /// Whether the keyspace was deleted since the replica was last started.
+    was_deleted: bool,
     erase_at: Duration,
     start_at: Duration,
 }
@@ -231,7 +236,8 @@ impl ReplicaController {
             let joined_as = view.replicas.get(&row.number).and_then(|replica| replica.joined_as);
             let target = match previous.remove(&row.number) {
                 Some(target) if self.keyspaces.catalogue.get(&row.name) == Some(row) => target,
-                _ => ReplicaTarget {
+                earlier => ReplicaTarget {
+                    was_deleted: row.deleted.is_some() || earlier.is_some_and(|earlier| earlier.was_deleted),
                     member: row
                         .newest()
                         .and_then(|newest| newest.member(self.node).map(MemberId::of)),
@@ -267,6 +273,13 @@ impl ReplicaController {
         let mut running = view.replicas.values().filter_map(|replica| replica.running);
         if row.deleted.is_some() || now < target.start_at || running.any(|running| running.name == row.name) {
             return None;
+        }
+        if std::mem::take(&mut target.was_deleted)
+            && target.member.is_none()
+            && target.erasure.is_none()
+            && view.replicas.contains_key(&row.number)
+        {
+            return Some(ReplicaAction::Reopen(row.number));
         }
         // A disk becomes trusted within seconds of a start, and the node should then join without a delay.
         if view.is_trusted {

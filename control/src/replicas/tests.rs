@@ -169,3 +169,18 @@ fn a_departed_replica_is_stopped_then_erased_then_reported() {
         "a crash may have undone the erasure"
     );
 }
+
+#[test]
+fn an_undelete_reopens_a_replica_that_was_about_to_leave() {
+    let mut node = TestNode::new(false);
+    let present = node.cluster.row().newest().expect("a configuration");
+    let mut proposal = present.proposal().clone();
+    proposal.members.pop();
+    let next = present.followed_by(proposal).expect("valid");
+    node.cluster.default.change(KeyspaceChange::introduce(1, next));
+    node.delete(1);
+    assert_eq!(node.step(0), []);
+    node.cluster.default.change(KeyspaceChange::Undelete { number: 1 });
+    assert_eq!(node.step(1), [ReplicaAction::Reopen(1)]);
+    assert!(!node.step(2).contains(&ReplicaAction::Reopen(1)));
+}

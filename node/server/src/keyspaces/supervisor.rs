@@ -119,14 +119,27 @@ impl KeyspaceSupervisor {
                 }
             };
             let number = record.number();
-            let member = record.member(self.shared.disk.node);
-            let (joined_as, has_left) = (self.roster.member(number), self.roster.has_left(number, member));
-            if opens_at_start(&known, number, member, joined_as, has_left) {
+            if self.may_open(&known, &record) {
                 self.shared.directory.awaited().add(record.name());
                 self.start_keyspace(record);
             } else {
                 self.closed.insert(number);
             }
+        }
+    }
+
+    fn may_open(&self, known: &storage::machine::Keyspaces, record: &KeyspaceRecord) -> bool {
+        let (number, member) = (record.number(), record.member(self.shared.disk.node));
+        let (joined_as, has_left) = (self.roster.member(number), self.roster.has_left(number, member));
+        opens_at_start(known, number, member, joined_as, has_left)
+    }
+
+    fn reopen_directory(&mut self, number: u64) {
+        let known = self.shared.default.current_state.keyspaces().unwrap_or_default();
+        let records = block_in_place(|| KeyspaceRecord::load_all(&self.shared.settings.data_dir));
+        let record = records.into_iter().flatten().find(|record| record.number() == number);
+        if let Some(record) = record.filter(|record| self.may_open(&known, record)) {
+            self.start_keyspace(record);
         }
     }
 
@@ -273,6 +286,7 @@ impl KeyspaceSupervisor {
         let timeout = self.shared.settings.timing.request_timeout;
         match action {
             ReplicaAction::Start(row) => self.join_keyspace(&row, is_trusted),
+            ReplicaAction::Reopen(number) => self.reopen_directory(number),
             ReplicaAction::Stop(number) => {
                 if let Some(task) = self.tasks.get(&number) {
                     task.halt.send_replace(true);

@@ -104,6 +104,14 @@ impl MultiLogCluster {
         let default = &self.logs[DEFAULT_LOG];
         let disk = default.id(host).incarnation;
         let lists_member = |listed: Configuration| listed.index_of(member.node, member.incarnation).is_some();
+        if let Some(listed) = self.chosen_row(log).and_then(|row| row.newest())
+            && (cluster.ledger().possible())
+                .filter(|known| known.epoch() >= listed.epoch())
+                .all(|known| known.index_of(member.node, member.incarnation).is_none())
+        {
+            // The member has left before it started.
+            return false;
+        }
         let row = self
             .chosen_row(log)
             .filter(|row| row.newest().is_some_and(lists_member));

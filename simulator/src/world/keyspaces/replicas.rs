@@ -54,11 +54,7 @@ impl MultiLogCluster {
     /// Opens the directories that a new process finds.
     fn open_replicas(&mut self, host: NodeIndex, default: &ProcessView) -> Result<ReplicaExecutor, Violation> {
         for log in self.keyspace_logs() {
-            let (member, joined_as) = (Some(self.logs[log].id(host)), self.machines[host.index()].roster[log]);
-            let is_stopped = !self.logs[log].is_lost(host) && !self.logs[log].is_open(host);
-            if is_stopped && opens_at_start(&default.keyspaces, log as u64, member, joined_as, false) {
-                self.in_log(log, |cluster| cluster.reopen_replica(host))?;
-            }
+            self.open_directory(log, host, default)?;
         }
         let ages = self.machines[host.index()].deletion_ages.clone();
         let mut controller = ReplicaController::new(host.node(), self.control.replica_timings, ages);
@@ -67,6 +63,15 @@ impl MultiLogCluster {
             controller,
             request: None,
         })
+    }
+
+    fn open_directory(&mut self, log: usize, host: NodeIndex, default: &ProcessView) -> CheckResult {
+        let (member, joined_as) = (Some(self.logs[log].id(host)), self.machines[host.index()].roster[log]);
+        let is_stopped = !self.logs[log].is_lost(host) && !self.logs[log].is_open(host);
+        if is_stopped && opens_at_start(&default.keyspaces, log as u64, member, joined_as, false) {
+            self.in_log(log, |cluster| cluster.reopen_replica(host))?;
+        }
+        Ok(())
     }
 
     fn local_replica(&self, log: usize, host: NodeIndex) -> Option<(u64, LocalReplica<'static>)> {
@@ -89,6 +94,7 @@ impl MultiLogCluster {
     ) -> CheckResult {
         match action {
             ReplicaAction::Start(row) => self.start_replica(host, default, &row)?,
+            ReplicaAction::Reopen(number) => self.open_directory(number as usize, host, default)?,
             ReplicaAction::Stop(number) => self.in_log(number as usize, |cluster| cluster.stop_replica(host))?,
             ReplicaAction::Erase { row, member } => {
                 self.erase_replica(row.number as usize, member)?;
