@@ -33,7 +33,7 @@ fn collect_routes(dir: &Path, routes: &mut Vec<String>) {
     for entry in fs::read_dir(dir).expect("the sources are readable") {
         let path = entry.expect("the sources are readable").path();
         let name = path.to_string_lossy();
-        if path.is_dir() {
+        if path.is_dir() && !path.ends_with("tests") {
             collect_routes(&path, routes);
         } else if name.ends_with(".rs") && !name.ends_with("tests.rs") {
             let source = fs::read_to_string(&path).expect("the sources are readable");
