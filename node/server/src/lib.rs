@@ -9,6 +9,7 @@
 //! [`KeyspaceSupervisor`] runs the keyspaces other than `default`.
 
 pub mod admin;
+mod announcements;
 mod call_server;
 mod calls;
 mod cluster_logs;
@@ -168,7 +169,7 @@ async fn serve(settings: Arc<Settings>, start: StartOptions, stop_signal: stop::
         state: group.handles.current_state.clone(),
         directory: KeyspaceDirectory::default(),
         caller: CallClient::new(&settings, transport.clone()),
-        announcements: admin::change_lock::Announcements::default(),
+        announcements: announcements::Announcements::default(),
     };
     tokio::spawn(admin::removal::log_until_dispensable(
         logs.default.clone(),

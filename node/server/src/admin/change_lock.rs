@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use control::change_lock::{Announcement, LockDecision};
@@ -12,6 +11,7 @@ use quorum::{Member, NodeId};
 use tokio::time::{Instant, sleep, timeout_at};
 use tracing::warn;
 
+use crate::announcements::AnnouncementGuard;
 use crate::calls::{CallRequest, CallResponse};
 use crate::cluster_logs::ClusterLogs;
 
@@ -25,34 +25,6 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(4);
 /// How long a change waits for others, and how often it checks.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
-
-/// The announcements of the requests that this node is handling. Clones share the same data.
-#[derive(Clone, Default)]
-pub(crate) struct Announcements(Arc<Mutex<BTreeSet<Announcement>>>);
-
-/// Withdraws an announcement when it is dropped.
-pub(super) struct AnnouncementGuard(Announcements, Announcement);
-
-impl Announcements {
-    pub(crate) fn list(&self) -> Vec<Announcement> {
-        self.lock().iter().cloned().collect()
-    }
-
-    fn add(&self, announcement: &Announcement) -> AnnouncementGuard {
-        self.lock().insert(announcement.clone());
-        AnnouncementGuard(self.clone(), announcement.clone())
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeSet<Announcement>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Drop for AnnouncementGuard {
-    fn drop(&mut self) {
-        self.0.lock().remove(&self.1);
-    }
-}
 
 /// Waits until no other change conflicts with one of the keyspace `log`.
 pub(super) async fn acquire(logs: &ClusterLogs, log: &str) -> Result<AnnouncementGuard, RequestError> {
