@@ -10,7 +10,7 @@ import urllib.error
 import urllib.request
 from typing import Any
 
-from clusters import Failed, free_port
+from clusters import Cluster, Failed, free_port
 from restore_nodes import Nodes, require, wait_until
 
 MAPS = "/api/v1/namespaces/default/configmaps"
@@ -19,7 +19,7 @@ MAPS = "/api/v1/namespaces/default/configmaps"
 class ApiServer:
     """A kube-apiserver on loopback that stores its objects in `default`."""
 
-    def __init__(self, cluster: Nodes) -> None:
+    def __init__(self, cluster: Cluster, flags: list[str]) -> None:
         self.port, self.token, self.folder = free_port(socket.SOCK_STREAM), secrets.token_hex(16), cluster.folder
         with open(os.path.join(self.folder, "tokens"), "w") as tokens:
             tokens.write(f"{self.token},admin,admin,system:masters\n")
@@ -27,22 +27,25 @@ class ApiServer:
         self.process = cluster.begin([
             "kube-apiserver", f"--etcd-servers={','.join(map(cluster.url, range(cluster.members)))}", "--cert-dir=.",
             "--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", f"--secure-port={self.port}", "--endpoint-reconciler-type=none",
-            "--token-auth-file=tokens", "--authorization-mode=RBAC", "--service-cluster-ip-range=172.20.0.0/24",
+            "--token-auth-file=tokens", "--service-cluster-ip-range=172.20.0.0/24",
             "--service-account-issuer=https://kubernetes.default.svc", "--service-account-key-file=accounts.key",
-            "--service-account-signing-key-file=accounts.key",
+            "--service-account-signing-key-file=accounts.key", *flags,
         ], cluster.members)
 
     def close(self) -> None:
         self.process.kill()
         self.process.wait()
 
+    def trust(self) -> ssl.SSLContext:
+        trust = ssl.create_default_context(cafile=os.path.join(self.folder, "apiserver.crt"))
+        trust.verify_flags &= ~ssl.VERIFY_X509_STRICT
+        return trust
+
     def open(self, method: str, path: str, body: object = None) -> Any:
         headers = {"Authorization": f"Bearer {self.token}", "Content-Type": "application/json"}
         request = urllib.request.Request(f"https://127.0.0.1:{self.port}{path}", json.dumps(body).encode() if body else None, headers, method=method)
-        trust = ssl.create_default_context(cafile=os.path.join(self.folder, "apiserver.crt"))
-        trust.verify_flags &= ~ssl.VERIFY_X509_STRICT
         try:
-            return urllib.request.urlopen(request, timeout=120, context=trust)
+            return urllib.request.urlopen(request, timeout=120, context=self.trust())
         except urllib.error.HTTPError as error:
             return error
 
@@ -73,7 +76,7 @@ def version(item: Any) -> int:
 
 
 def roll_back_kubernetes(cluster: Nodes) -> bool:
-    with contextlib.closing(ApiServer(cluster)) as server:
+    with contextlib.closing(ApiServer(cluster, ["--authorization-mode=RBAC"])) as server:
         wait_until("the API server is ready", server.is_ready)
         good = {"kept": "good", "changed": "good", "deleted": "good"}
         revision = max(version(server.call("POST", MAPS, config_map(name, value))) for name, value in good.items())
