@@ -13,7 +13,7 @@ use quick_cache::{DefaultHashBuilder, Weighter};
 
 use crate::memory::{MemoryAccount, ResizableCache};
 
-/// The maximum size of the cache.
+/// The maximum size of the cache, unless the memory budget lets it grow.
 const CAPACITY_BYTES: u64 = 32 << 20;
 
 /// The number of shards with separate locks; a power of two.
@@ -50,7 +50,7 @@ impl Weighter<Box<[u8]>, CachedVersion> for ByteWeighter {
 impl CacheShard {
     /// Applies this shard's part of the limit of `memory`. `reported` is the size that `memory` last got for the shard.
     fn fit(&mut self, memory: &MemoryAccount, reported: u64) {
-        self.kept.resize(memory.limit() / SHARDS as u64);
+        self.kept.fit(memory, SHARDS as u64);
         memory.record_change(reported, self.kept.weight());
     }
 }

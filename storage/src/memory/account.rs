@@ -10,6 +10,8 @@ type ReclaimCallback = Box<dyn Fn(&MemoryAccount) + Send>;
 pub struct MemoryAccount {
     used: AtomicU64,
     limit: AtomicU64,
+    /// The size to which a cache may grow within the limit, even if its own maximum is lower.
+    growth_limit: AtomicU64,
     reclaim: Mutex<Option<ReclaimCallback>>,
     /// Counts the memtables of one database. Unlike the database's properties, it can be read without a lock.
     #[cfg(feature = "rocks")]
@@ -21,6 +23,7 @@ impl Default for MemoryAccount {
         MemoryAccount {
             used: AtomicU64::new(0),
             limit: AtomicU64::new(u64::MAX),
+            growth_limit: AtomicU64::new(0),
             reclaim: Mutex::default(),
             #[cfg(feature = "rocks")]
             memtables: std::sync::OnceLock::new(),
@@ -50,7 +53,18 @@ impl MemoryAccount {
         }
     }
 
-    pub(crate) fn limit(&self) -> u64 {
+    pub(super) fn growth_limit(&self) -> u64 {
+        self.growth_limit.load(Ordering::Relaxed)
+    }
+
+    #[cfg(any(test, feature = "rocks"))]
+    pub(crate) fn set_growth_limit(&self, bytes: u64) {
+        self.growth_limit.store(bytes, Ordering::Relaxed);
+    }
+
+    /// Returns the limit in bytes.
+    #[must_use]
+    pub fn limit(&self) -> u64 {
         self.limit.load(Ordering::Relaxed)
     }
 

@@ -19,6 +19,18 @@ const BLOCK_CACHE_STEP_BYTES: u64 = 1 << 20;
 /// The capacity of the block cache until the first rebalancing. RocksDB derives the number of shards from it.
 const INITIAL_BLOCK_CACHE_BYTES: usize = 32 << 20;
 
+/// With growing caches, the block cache may reach the budget divided by this. The page cache keeps the same blocks in
+/// compressed form, so more would gain little.
+const GROWN_BLOCK_CACHE_DIVISOR: u64 = 4;
+
+/// With growing caches, each key cache may reach the budget divided by this, up to a maximum. The maximum bounds the
+/// time for which the applier pauses when a hash table is enlarged.
+const GROWN_KEY_CACHE_DIVISOR: u64 = 8;
+const MAX_KEY_CACHE_BYTES: u64 = 1 << 30;
+
+/// The limit for responses is the budget divided by this.
+const RESPONSE_DIVISOR: u64 = 4;
+
 /// The purpose of the memory in an account.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
@@ -33,6 +45,10 @@ pub enum MemoryKind {
     LogCache,
     /// Memory that cannot be freed. Such an account gets no limit.
     Overhead,
+    /// Requests that are being received or processed. Such an account gets no limit.
+    InFlight,
+    /// Responses that are being built or sent. A process has one such account, whose owner enforces the limit.
+    Response,
 }
 
 /// The part of the available memory that the accounts of one kind share.
@@ -81,13 +97,21 @@ pub struct MemoryUsage {
     pub log_caches: u64,
     /// See [`MemoryKind::Overhead`].
     pub overhead: u64,
+    /// See [`MemoryKind::InFlight`] and [`MemoryKind::Response`].
+    pub in_flight: u64,
 }
 
 impl MemoryUsage {
     /// Returns the sum of all uses.
     #[must_use]
     pub fn total(&self) -> u64 {
-        self.block_cache + self.write_buffers + self.key_caches + self.watch_history + self.log_caches + self.overhead
+        self.block_cache
+            + self.write_buffers
+            + self.key_caches
+            + self.watch_history
+            + self.log_caches
+            + self.overhead
+            + self.in_flight
     }
 
     /// Returns whether the memory that cannot be freed leaves too little for caches and write buffers, so that the
@@ -105,7 +129,7 @@ impl MemoryUsage {
 
     /// Returns the memory that is left for the block cache.
     fn left_for_blocks(&self) -> u64 {
-        let others = self.write_buffers + self.key_caches + self.watch_history;
+        let others = self.write_buffers + self.key_caches + self.watch_history + self.in_flight;
         let left = self.available().saturating_sub(others);
         left.max(self.available() / MIN_BLOCK_CACHE_DIVISOR)
     }
@@ -114,10 +138,11 @@ impl MemoryUsage {
 /// The memory that all stores of a process share. Clones refer to the same budget.
 ///
 /// The budget only lowers the limits of a store's own settings, so a large budget does not make a store use more
-/// memory.
+/// memory, unless it was created [with growing caches](MemoryBudget::with_growing_caches).
 #[derive(Clone)]
 pub struct MemoryBudget {
     block_cache: Cache,
+    caches_grow: bool,
     state: Arc<Mutex<BudgetState>>,
 }
 
@@ -148,7 +173,18 @@ impl MemoryBudget {
         };
         MemoryBudget {
             block_cache: Cache::new_lru_cache(INITIAL_BLOCK_CACHE_BYTES),
+            caches_grow: false,
             state: Arc::new(Mutex::new(state)),
+        }
+    }
+
+    /// Like [`new`](MemoryBudget::new), but the block cache and the key caches may grow beyond the sizes in the stores'
+    /// settings, in proportion to the budget.
+    #[must_use]
+    pub fn with_growing_caches(bytes: u64) -> MemoryBudget {
+        MemoryBudget {
+            caches_grow: true,
+            ..MemoryBudget::new(bytes)
         }
     }
 
@@ -183,7 +219,12 @@ impl MemoryBudget {
     }
 
     fn add(&self, account: &Arc<MemoryAccount>, kind: MemoryKind, block_cache_bytes: u64) {
-        self.lock().accounts.push(RegisteredAccount {
+        let mut state = self.lock();
+        if kind == MemoryKind::Response {
+            // Clients may arrive before the next rebalancing.
+            account.set_limit(state.bytes / RESPONSE_DIVISOR);
+        }
+        state.accounts.push(RegisteredAccount {
             account: Arc::downgrade(account),
             kind,
             block_cache_bytes,
@@ -228,11 +269,27 @@ impl MemoryBudget {
             budget,
             log_caches: used(MemoryKind::LogCache).sum(),
             overhead: used(MemoryKind::Overhead).sum(),
+            in_flight: used(MemoryKind::InFlight).chain(used(MemoryKind::Response)).sum(),
             ..MemoryUsage::default()
         };
+        of_kind(MemoryKind::Response).for_each(|account| account.set_limit(budget / RESPONSE_DIVISOR));
+        if self.caches_grow {
+            max_block_cache = u64::max(max_block_cache, budget / GROWN_BLOCK_CACHE_DIVISOR);
+            let key_cache = (budget / GROWN_KEY_CACHE_DIVISOR).min(MAX_KEY_CACHE_BYTES);
+            of_kind(MemoryKind::KeyCache).for_each(|account| account.set_growth_limit(key_cache));
+        }
         for pool in POOLS {
-            let limit = fair_limit(used(pool.kind).collect(), usage.available() / pool.divisor).max(pool.min_limit);
-            of_kind(pool.kind).for_each(|account| account.set_limit(limit));
+            let (size, uses) = (usage.available() / pool.divisor, used(pool.kind).collect::<Vec<_>>());
+            let (unused, equal_share) = (size.saturating_sub(uses.iter().sum()), size / uses.len().max(1) as u64);
+            let fair = fair_limit(uses, size);
+            for account in of_kind(pool.kind) {
+                let limit = match pool.kind {
+                    // Events for stalled clients cannot be freed on demand, so no account may count on that memory.
+                    MemoryKind::WatchHistory => fair.min((account.used() + unused).max(equal_share)),
+                    _ => fair,
+                };
+                account.set_limit(limit.max(pool.min_limit));
+            }
         }
         usage.write_buffers = used(MemoryKind::WriteBuffer).sum();
         usage.key_caches = used(MemoryKind::KeyCache).sum();
@@ -298,6 +355,35 @@ mod tests {
         };
         assert_eq!([0, 100 * MIB, 900 * MIB].map(capacity_with), [255, 155, 37]);
         assert!(stuck.is_over_limit() && !healthy.is_over_limit());
+    }
+
+    #[test]
+    fn growing_caches_and_responses_follow_the_budget() {
+        let budget = MemoryBudget::with_growing_caches(2048 * MIB);
+        let [keys, responses] = [MemoryKind::KeyCache, MemoryKind::Response].map(|kind| budget.open_account(kind));
+        assert_eq!(responses.limit(), 512 * MIB);
+        let limits = || {
+            budget.rebalance();
+            [
+                budget.lock().block_cache_capacity,
+                keys.growth_limit(),
+                responses.limit(),
+            ]
+            .map(|bytes| bytes / MIB)
+        };
+        assert_eq!(limits(), [512, 256, 512]);
+        responses.set_used(1748 * MIB);
+        assert_eq!(limits(), [300, 256, 512]);
+        budget.resize(32_768 * MIB);
+        assert_eq!(limits(), [8192, 1024, 8192]);
+    }
+
+    #[test]
+    fn watches_get_only_an_equal_share_while_others_hold_the_pool() {
+        let budget = MemoryBudget::new(800 * MIB);
+        let accounts = [100 * MIB, 0, 0, 0].map(|used| account(&budget, MemoryKind::WatchHistory, used));
+        budget.rebalance();
+        assert_eq!(accounts.map(|account| account.limit() / MIB), [100, 25, 25, 25]);
     }
 
     #[test]

@@ -6,10 +6,12 @@ use std::ops::{Deref, DerefMut};
 use quick_cache::unsync::{Cache, DefaultLifecycle};
 use quick_cache::{DefaultHashBuilder, Lifecycle, Weighter};
 
+use super::MemoryAccount;
+
 /// A cache is rebuilt when its `rounding_loss` exceeds this.
 const MAX_ROUNDING_LOSS: f64 = 0.1;
 
-/// A [`Cache`] whose capacity follows a limit, up to a fixed maximum.
+/// A [`Cache`] whose capacity follows a [`MemoryAccount`]. Unused capacity costs no memory.
 pub(crate) struct ResizableCache<K, V, W, L = DefaultLifecycle<K, V>> {
     cache: Cache<K, V, W, DefaultHashBuilder, L>,
     max_bytes: u64,
@@ -34,9 +36,13 @@ impl<K: Eq + Hash, V, W: Weighter<K, V> + Default, L: Lifecycle<K, V> + Default>
         Cache::with(bytes, W::default(), DefaultHashBuilder::default(), L::default())
     }
 
-    /// Sets the capacity to `limit`, or to the maximum if that is lower. Returns whether entries were evicted.
-    pub(crate) fn resize(&mut self, limit: u64) -> bool {
-        let capacity = limit.min(self.max_bytes);
+    /// Sets the capacity to what `memory` allows each of `shards` caches. Returns whether entries were evicted.
+    pub(crate) fn fit(&mut self, memory: &MemoryAccount, shards: u64) -> bool {
+        let max_bytes = self.max_bytes.max(memory.growth_limit() / shards);
+        self.resize(max_bytes.min(memory.limit() / shards))
+    }
+
+    fn resize(&mut self, capacity: u64) -> bool {
         if capacity == self.cache.capacity() {
             return false;
         }
@@ -84,6 +90,19 @@ mod tests {
     }
 
     #[test]
+    fn a_cache_grows_within_its_limit_and_allocates_only_for_entries() {
+        let (mut cache, memory) = (filled(100), MemoryAccount::default());
+        let before = cache.memory_used().total();
+        memory.set_growth_limit(1 << 30);
+        cache.fit(&memory, 2);
+        assert_eq!((cache.capacity(), cache.memory_used().total()), (1 << 29, before));
+        (0..1000).for_each(|key| cache.insert(key, key));
+        assert_eq!(cache.len(), 1000);
+        memory.set_limit(1000);
+        assert!(cache.fit(&memory, 2) && cache.len() <= 500);
+    }
+
+    #[test]
     fn a_cache_that_shrinks_in_small_steps_releases_its_tables() {
         let mut cache = filled(4000);
         let before = cache.memory_used().total();
@@ -92,7 +111,7 @@ mod tests {
         }
         assert!((150..=200).contains(&cache.len()), "{} entries", cache.len());
         assert!(cache.memory_used().total() < before / 4);
-        assert!(!cache.resize(u64::MAX));
+        assert!(!cache.fit(&MemoryAccount::default(), 1));
         assert_eq!(cache.capacity(), 4000);
     }
 

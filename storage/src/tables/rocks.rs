@@ -405,6 +405,8 @@ impl Tables for RocksTables {
 
     fn reclaim(&self) -> Result<(), TablesError> {
         self.collect_all_files()?;
+        let turn = background::MANUAL_COMPACTIONS.wait(&self.interrupted);
+        let _turn = turn.ok_or(TablesError::Closing)?;
         let mut options = CompactOptions::default();
         options.set_exclusive_manual_compaction(false);
         options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);

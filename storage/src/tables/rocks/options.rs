@@ -64,10 +64,11 @@ pub(crate) fn options(settings: StateSettings, budget: Option<&MemoryBudget>) ->
     blocks.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
     blocks.set_partition_filters(true);
 
-    // Keep one insert hint for each kind of row, which speeds up inserting rows in key order.
+    // Keep one insert hint for each kind of row, which speeds up inserting rows in key order. Erase the cached blocks
+    // of deleted files, which would otherwise fill a block cache of any size.
     let mut options = Options::default()
-        .get_options_from_string("memtable_insert_with_hint_prefix_extractor=fixed:1")
-        .expect("RocksDB has this option");
+        .get_options_from_string("memtable_insert_with_hint_prefix_extractor=fixed:1;uncache_aggressiveness=300")
+        .expect("RocksDB has these options");
     background::set_common_options(&mut options);
     options.set_block_based_table_factory(&blocks);
     options.set_prefix_extractor(SliceTransform::create("synod.group", group, Some(has_group)));
