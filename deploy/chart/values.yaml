@@ -85,7 +85,8 @@ continuousBackup:
   region: ""
   # How long a point in time stays restorable; 7d by default.
   keep: ""
-  # Public keys in the age format, to which the archive is encrypted. `synod backup keygen` creates a key pair.
+  # Public keys in the age format, to which the archive and the backup CronJob's snapshots are encrypted.
+  # `synod backup keygen` creates a key pair.
   recipients: []
   # The name of a Secret with credentials. Its keys become environment variables, such as AWS_ACCESS_KEY_ID, and files in
   # /etc/synod/bucket.
@@ -117,6 +118,8 @@ restore: {}
 # More flags of `synod snapshot restore`, by keyspace. Backups hold no placement, so give it here:
 #     {orders: [--regions=eu-west-1, --backup=none], users: [--all-nodes]}
 restoreFlags: {}
+# For encrypted backups: the name of a Secret whose key `identity` has the private keys. Only that Job mounts it.
+restoreIdentitySecret: ""
 
 monitoring:
   # Creates a PodMonitor and a PrometheusRule. On by default wherever the Prometheus operator is installed.

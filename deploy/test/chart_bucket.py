@@ -17,6 +17,7 @@ RULES = [{"to": [{"ipBlock": {"cidr": "10.7.0.0/16"}}]}]
 NODE = "StatefulSet/synod spec template spec containers 0"
 EGRESS = "NetworkPolicy/synod-bucket spec egress"
 DRILL = "CronJob/synod-drill spec jobTemplate spec template spec"
+SNAPSHOT = "CronJob/synod-backup spec jobTemplate spec template spec"
 DAILY: Object = {"schedule": "0 3 * * *"}
 RECIPIENTS = ["age1" + "q" * 58, "age1" + "p" * 58]
 ENCRYPTED: Object = BUCKET | {"recipients": RECIPIENTS, "drill": DAILY | {"identitySecret": "keys"}}
@@ -44,6 +45,10 @@ EFFECTS: list[tuple[Object, list[str], Object]] = [
     ({"continuousBackup": {"url": URL, "drill": DAILY | {"size": "5Gi", "flags": ["--skip=cache"]}}, "manifests": MANIFESTS}, [], {
         f"{DRILL} containers 0 args -2": "--endpoints=synod-2.synod-peers.synod.svc:7480", f"{DRILL} containers 0 args -1": "--skip=cache",
         f"{DRILL} volumes 0 emptyDir sizeLimit": "5Gi", "NetworkPolicy/synod-drill spec policyTypes": ["Ingress"],
+    }),
+    ({"continuousBackup": {"recipients": RECIPIENTS}, "backup": {"schedule": "0 3 * * *"}}, [], {
+        f"{SNAPSHOT} containers 0 args 4": f"--recipient={RECIPIENTS[0]}", f"{SNAPSHOT} containers 0 args 5": f"--recipient={RECIPIENTS[1]}",
+        f"{SNAPSHOT} containers -1 name": "save", f"{SNAPSHOT} initContainers": None,
     }),
 ]
 REJECTIONS: list[tuple[Object, str]] = [

@@ -222,6 +222,7 @@ monitoring: {labels: {}, namespace: monitoring}
     {{- if $path }}{{ $_ := set $config "restore" (set ($config.restore | default dict) $keyspace $path) }}{{ end }}
   {{- end }}
   {{- with $values.restoreFlags }}{{ $_ := set $config "restoreFlags" . }}{{ end }}
+  {{- with $values.restoreIdentitySecret }}{{ $_ := set $config "restoreIdentitySecret" . }}{{ end }}
   {{- $_ := set $config "token" (or $config.operator $backup.allKeyspaces $config.restore) }}
 {{- end }}
 
@@ -240,6 +241,8 @@ monitoring: {labels: {}, namespace: monitoring}
       {{- $_ := set $config.settings $setting $value }}
     {{- end }}
   {{- end }}
+  {{- /* The CronJob's snapshots are encrypted to the same keys, also without a URL. */}}
+  {{- with regexFindAll "(?i)age1[0-9a-z]+" (get $config.settings "backup.recipients") -1 }}{{ $_ := set $config.backup "recipients" . }}{{ end }}
   {{- $url := get $config.settings "backup.url" }}
   {{- $endpoint := get $config.settings "backup.endpoint" }}
   {{- if not $url }}

@@ -51,7 +51,8 @@ spec:
             synod.dev/client: "true"
         spec:
           {{- include "synod.backupPod" . | nindent 10 }}
-          initContainers:
+          {{- /* Reading an encrypted file back would need the private key. `save` verifies the data before it encrypts it. */}}
+          {{ if .backup.recipients }}containers{{ else }}initContainers{{ end }}:
             - name: save
               {{- include "synod.backupContainer" (list . "256Mi") | nindent 14 }}
               args:
@@ -59,6 +60,9 @@ spec:
                 - save
                 - --into=/backups
                 - --keep={{ int .backup.keep }}
+                {{- range .backup.recipients }}
+                - --recipient={{ . }}
+                {{- end }}
                 {{- if .backup.allKeyspaces }}
                 - --all-keyspaces
                 - --token-file=/etc/synod/operators/token
@@ -78,6 +82,7 @@ spec:
                 {{- if .backup.allKeyspaces }}
                 - {name: operators, mountPath: /etc/synod/operators, readOnly: true}
                 {{- end }}
+          {{- if not .backup.recipients }}
           containers:
             - name: verify
               {{- include "synod.backupContainer" (list . "256Mi") | nindent 14 }}
@@ -88,6 +93,7 @@ spec:
                 - --output=json
               volumeMounts:
                 - {name: backups, mountPath: /backups, readOnly: true}
+          {{- end }}
           volumes:
             - name: backups
               persistentVolumeClaim: {claimName: synod-backups}

@@ -4,7 +4,7 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   # A Job's pod template is immutable, so the name changes with the values.
-  name: synod-restore-{{ pick . "restore" "restoreFlags" "image" "imagePullSecrets" "tolerations" | toJson | sha256sum | trunc 8 }}
+  name: synod-restore-{{ pick . "restore" "restoreFlags" "restoreIdentitySecret" "image" "imagePullSecrets" "tolerations" | toJson | sha256sum | trunc 8 }}
   namespace: {{ quote .namespace }}
   labels:
     app.kubernetes.io/name: synod-restore
@@ -39,18 +39,28 @@ spec:
             {{- range until 3 }}
             - --endpoint=synod-{{ . }}.synod-peers:7480
             {{- end }}
+            {{- if $.restoreIdentitySecret }}
+            - --identity=/etc/synod/identity/identity
+            {{- end }}
             {{- range get ($.restoreFlags | default dict) $keyspace | default list }}
             - {{ quote . }}
             {{- end }}
           volumeMounts:
             - {name: backups, mountPath: /backups, readOnly: true}
             - {name: operators, mountPath: /etc/synod/operators, readOnly: true}
+            {{- if $.restoreIdentitySecret }}
+            - {name: identity, mountPath: /etc/synod/identity, readOnly: true}
+            {{- end }}
       {{- end }}
       volumes:
         - name: backups
           persistentVolumeClaim: {claimName: synod-backups}
         - name: operators
           secret: {secretName: synod-operators, defaultMode: 0440}
+        {{- with .restoreIdentitySecret }}
+        - name: identity
+          secret: {secretName: {{ quote . }}, defaultMode: 0440}
+        {{- end }}
 {{- end }}
 {{- end }}
 {{- include "synod.output" (list . "synod.restore") }}
