@@ -9,6 +9,7 @@ use thiserror::Error;
 
 use super::alarms::AlarmState;
 use super::auth::AuthStore;
+use super::change_index::PreviousVersion;
 use super::command::Command;
 use super::configurations::ConfigurationState;
 use super::copying::ImportState;
@@ -31,7 +32,7 @@ use super::record::VersionRecord;
 use super::reply::{CommandResult, Reply, Revision};
 use super::rollback::{RollbackCommand, RollbackState};
 use super::sessions::{DedupResult, Sessions};
-use super::view::{ReadView, ValueRequirement};
+use super::view::{KeyValueRef, ReadView, ValueRequirement};
 use super::write::CommandExecutor;
 use crate::step::{CrashPoint, reached};
 use crate::tables::{RowFinder, TableBatch, Tables, TablesError, ValueSource};
@@ -368,6 +369,12 @@ impl<T: Tables> StateMachine<T> {
         // import opens to clients, watches and the key count index must therefore read the keys from the tables.
         // The same holds for the switch of a rollback.
         let opened = std::mem::take(&mut self.copying.opening) | std::mem::take(&mut self.rollback.has_switched);
+        let is_unindexed = opened || self.copying.is_closed();
+        if is_unindexed {
+            self.shared.changes.restart_after(self.revision);
+        } else {
+            self.pending.index_into(&mut batch, &self.shared.changes);
+        }
         let mut changes = self.shared.feed.collect().filter(|_| !opened);
         self.pending.drain_into(&mut batch, changes.as_mut());
         self.configs.drain_into(&mut batch);
@@ -387,7 +394,7 @@ impl<T: Tables> StateMachine<T> {
         reached(CrashPoint::TableWritten);
         let before = self.shared.progress().revision;
         self.shared.key_counts.record(&mut self.changed);
-        if opened {
+        if is_unindexed {
             self.shared.key_counts.reset(progress.revision.0);
         }
         self.shared.publish_auth(self.users.auth());
@@ -449,26 +456,32 @@ impl<T: Tables> StateMachine<T> {
     }
 
     /// Returns the metadata of a key's newest version, from the cache if possible.
-    pub(super) fn head(&self, key: &[u8], finder: &mut RowFinder<'_>) -> Result<Option<KeyMetadata>, TablesError> {
+    pub(super) fn head(&mut self, key: &[u8], finder: &mut RowFinder<'_>) -> Result<Option<KeyMetadata>, TablesError> {
         if let Some(head) = self.heads.find(key) {
             return Ok(head);
         }
         let mut head = None;
         self.view(i64::MAX)
             .look_up(key, i64::MAX, ValueRequirement::Unneeded, finder, &mut |kv| {
-                head = Some(KeyMetadata {
-                    create_revision: kv.create_revision,
-                    version: kv.version,
-                    lease: kv.lease,
-                });
+                head = Some(kv.into());
                 std::ops::ControlFlow::Break(())
             })?;
-        // The result is not cached here, because a change usually follows and caches the new metadata.
+        self.heads.insert(key, head);
         Ok(head)
     }
 
-    /// Adds a version to the next batch, and to the digest.
-    pub(super) fn add_version(&mut self, key: &Bytes, revision: i64, mut record: VersionRecord<'_>) {
+    /// Adds an imported version to the next batch, and to the digest.
+    pub(super) fn add_version(&mut self, key: &Bytes, revision: i64, record: VersionRecord<'_>) {
+        self.add_version_after(key, revision, record, None);
+    }
+
+    fn add_version_after(
+        &mut self,
+        key: &Bytes,
+        revision: i64,
+        mut record: VersionRecord<'_>,
+        previous: Option<PreviousVersion>,
+    ) {
         let (mut large, mut copied) = (None, 0);
         if let VersionRecord::Put { value, .. } = &mut record {
             large = self.as_large_value(value);
@@ -483,7 +496,7 @@ impl<T: Tables> StateMachine<T> {
         self.digest.bytes(key);
         self.digest
             .joined(&bytes, large.as_ref().map_or(&[], |large| &large.value));
-        self.pending.add(key, revision, bytes, large);
+        self.pending.add(key, revision, previous, bytes, large);
     }
 
     /// Returns `value` with its position in the log, if it is large and part of the batch that is being applied.
@@ -499,23 +512,11 @@ impl<T: Tables> StateMachine<T> {
         })
     }
 
-    /// Gives `key` a new version in `revision`. `before` is the lease that the key was attached to. All changes of keys
-    /// go through this function.
-    pub(super) fn record_change(&mut self, key: &Bytes, revision: i64, record: VersionRecord<'_>, before: i64) {
-        self.add_version(key, revision, record);
-        let head = match record {
-            VersionRecord::Deleted => None,
-            VersionRecord::Put {
-                create_revision,
-                version,
-                lease,
-                ..
-            } => Some(KeyMetadata {
-                create_revision,
-                version,
-                lease,
-            }),
-        };
+    /// Gives `key` a new version in `revision`. `before` is the version that it replaces, or the default if the key
+    /// does not exist. All changes of keys by clients go through this function.
+    pub(super) fn record_change(&mut self, key: &Bytes, revision: i64, record: VersionRecord<'_>, before: KeyMetadata) {
+        self.add_version_after(key, revision, record, Some(before.as_previous()));
+        let head = KeyValueRef::of(key, revision, record).map(KeyMetadata::from);
         if head.is_none_or(|head| head.version == 1) {
             self.changed.push(KeyChange {
                 key: key[..].into(),
@@ -523,7 +524,8 @@ impl<T: Tables> StateMachine<T> {
                 exists: head.is_some(),
             });
         }
-        self.leases.move_key(key, before, head.map_or(0, |head| head.lease));
+        self.leases
+            .move_key(key, before.lease, head.map_or(0, |head| head.lease));
         self.heads.insert(key, head);
     }
 }

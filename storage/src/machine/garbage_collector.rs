@@ -1,6 +1,7 @@
 //! Garbage collection: removes compacted versions from the tables.
 //!
-//! A collection cycle reads all versions once, in short steps, each of which ends with a small batch of deletions.
+//! A collection cycle reads the changes since the previous cycle (`index_scan`), or all versions if the change index
+//! does not cover them (`key_scan`). It runs in short steps, each of which ends with a small batch of deletions.
 //! Writes and reads never wait for the cycle. It removes only versions dropped by a compaction that is already visible
 //! to readers. Reads therefore stay correct: [`Reader`](super::Reader) retries a read if its revision was compacted
 //! while the read ran.
@@ -15,16 +16,21 @@
 //!
 //! A step reads at most 2000 rows or 1 MiB, and the calling thread then sleeps twice as long as it has worked.
 
+mod index_scan;
+mod key_scan;
+
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::compaction_filter::{CompactionFilter, RowStatus};
+use self::index_scan::IndexScan;
+use self::key_scan::KeyScan;
+use super::change_index::ChangePosition;
 use super::key_counter::KeyCounter;
 use super::keys;
 use super::progress::SharedState;
 use super::watch::mutant::{StorageMutant, mutated};
-use crate::tables::{CachePolicy, ScanStep, TableBatch, Tables, TablesError};
+use crate::tables::{TableBatch, Tables, TablesError};
 
 /// Removes compacted versions from the tables. Each call of [`step`](GarbageCollector::step) does a bounded amount of
 /// work.
@@ -34,30 +40,40 @@ pub struct GarbageCollector<T: Tables> {
     done: i64,
     cycle: Option<GcCycle>,
     deletions_missing_at: i64,
-    /// A mutant for tests: tombstones are removed immediately.
-    #[cfg(test)]
-    remove_tombstones_early: bool,
+    /// The revision below which this collector has removed the rows of the change index.
+    index_trimmed: i64,
 }
 
 /// A running garbage collection cycle.
 struct GcCycle {
     /// The compacted revision that the cycle collects up to.
     target: i64,
-    /// The table key of the next row.
-    from: Vec<u8>,
-    /// The prefix that the table keys of the current key's versions share. After a crash, the cycle resumes at this
-    /// prefix.
-    group: Vec<u8>,
-    filter: CompactionFilter,
-    /// The current key's tombstone, which is removed only after all older versions of the key.
-    tombstone: Option<GarbageRow>,
+    scan: GarbageScan,
 }
 
-/// A row to remove.
+/// The phase of a cycle. The keys are scanned only if the index was not sufficient.
+enum GarbageScan {
+    Index(IndexScan),
+    Keys(KeyScan),
+}
+
+/// The findings of one step.
+#[derive(Default)]
+struct Garbage {
+    /// The number of rows or changes read.
+    seen: u64,
+    versions: Vec<GarbageRow>,
+    /// The table keys of obsolete rows of the change index.
+    index_rows: Vec<Vec<u8>>,
+    /// Whether the scan needs another step.
+    has_more: bool,
+}
+
+/// A version to remove.
 struct GarbageRow {
     table_key: Vec<u8>,
-    /// Whether the row's value is large, and stored outside the row.
-    is_apart: bool,
+    /// Whether the value may be stored outside the row.
+    may_be_large: bool,
 }
 
 /// The limits of one garbage collection step.
@@ -128,14 +144,10 @@ impl GcCheckpoint {
 }
 
 impl GcCycle {
-    fn new(target: i64, group: Vec<u8>) -> GcCycle {
-        GcCycle {
-            target,
-            from: group.clone(),
-            group,
-            filter: CompactionFilter::new(target),
-            tombstone: None,
-        }
+    /// Returns a cycle that scans the keys, from the table key `group` on.
+    fn over_keys(target: i64, group: Vec<u8>) -> GcCycle {
+        let scan = GarbageScan::Keys(KeyScan::new(target, group));
+        GcCycle { target, scan }
     }
 }
 
@@ -163,12 +175,10 @@ impl<T: Tables> GarbageCollector<T> {
             deletions_missing_at: checkpoint.bared,
             cycle: checkpoint
                 .sweep
-                .clone()
-                .map(|(target, group)| GcCycle::new(target, group)),
-            #[cfg(test)]
-            remove_tombstones_early: false,
+                .map(|(target, group)| GcCycle::over_keys(target, group)),
+            index_trimmed: 0,
         };
-        sweeper.remove(&[], &checkpoint)?;
+        sweeper.remove(&Garbage::default())?;
         Ok(sweeper)
     }
 
@@ -177,43 +187,53 @@ impl<T: Tables> GarbageCollector<T> {
     /// # Errors
     /// Returns a [`TablesError`], after which the node must stop.
     pub fn step(&mut self, limits: GcLimits) -> Result<Option<GcStepResult>, TablesError> {
-        let compacted = self.shared.progress().compacted;
-        if self.cycle.is_none() {
-            let heard = compacted <= self.shared.feed.processed() || mutated(StorageMutant::SweepHasty);
-            if compacted <= self.done || !heard {
-                return Ok(None);
-            }
-            self.cycle = Some(GcCycle::new(compacted, keys::BEGIN.to_vec()));
-        }
-        let (seen, dropped, ended) = self.scan_rows(limits)?;
-        let cycle = self.cycle.as_ref().expect("a cycle was started above");
-        let target = cycle.target;
-        let checkpoint = if ended {
-            GcCheckpoint {
-                done: target,
-                sweep: None,
-                bared: self.deletions_missing_at,
-            }
-        } else {
-            GcCheckpoint {
-                done: self.done,
-                sweep: Some((target, cycle.group.clone())),
-                bared: self.deletions_missing_at,
-            }
+        let Some(mut cycle) = self.cycle.take().or_else(|| self.begin_cycle()) else {
+            return Ok(None);
         };
-        if ended || !dropped.is_empty() {
-            self.remove(&dropped, &checkpoint)?;
-        }
+        let target = cycle.target;
+        let garbage = match &mut cycle.scan {
+            GarbageScan::Index(scan) => scan.step(&self.shared.tables, target, limits)?,
+            GarbageScan::Keys(scan) => scan.step(&self.shared.tables, target, limits)?,
+        };
+        self.cycle = match &cycle.scan {
+            _ if garbage.has_more => Some(cycle),
+            GarbageScan::Index(IndexScan { collected: None, .. }) => {
+                Some(GcCycle::over_keys(target, keys::BEGIN.to_vec()))
+            }
+            _ => None,
+        };
+        let ended = self.cycle.is_none();
         if ended {
-            self.done = target;
-            self.cycle = None;
-            self.shared.set_collected(target);
+            (self.done, self.index_trimmed) = (target, target);
         }
+        if ended || !garbage.versions.is_empty() || !garbage.index_rows.is_empty() {
+            self.remove(&garbage)?;
+        }
+        self.shared.set_collected(self.done);
         Ok(Some(GcStepResult {
-            seen,
-            removed: dropped.len() as u64,
+            seen: garbage.seen,
+            removed: garbage.versions.len() as u64,
             finished: ended.then_some(target),
         }))
+    }
+
+    /// Begins a cycle, if the store was compacted and the watches no longer need the dropped versions.
+    fn begin_cycle(&self) -> Option<GcCycle> {
+        let target = self.shared.progress().compacted;
+        let is_delivered = target <= self.shared.feed.processed() || mutated(StorageMutant::SweepHasty);
+        (target > self.done && is_delivered).then(|| GcCycle {
+            target,
+            scan: GarbageScan::Index(IndexScan {
+                from: ChangePosition::start_of(self.index_trimmed),
+                collected: Some(self.done).filter(|done| self.shared.changes.covers(*done)),
+            }),
+        })
+    }
+
+    /// Returns the underlying tables.
+    #[must_use]
+    pub fn tables(&self) -> &T {
+        &self.shared.tables
     }
 
     /// Returns the key counter, which can run on any thread. There must be only one.
@@ -238,72 +258,35 @@ impl<T: Tables> GarbageCollector<T> {
         self.shared.tables.flush()
     }
 
-    /// Reads the next rows. Returns the number of rows read, the rows to remove in the order of removal, and whether
-    /// the end of the versions was reached.
-    fn scan_rows(&mut self, limits: GcLimits) -> Result<(u64, Vec<GarbageRow>, bool), TablesError> {
-        let cycle = self.cycle.as_mut().expect("a cycle is running");
-        let (mut seen, mut bytes, mut ended) = (0, 0, true);
-        let mut dropped = Vec::new();
-        let from = cycle.from.clone();
-        self.shared
-            .tables
-            .skim(&from, Some(keys::END), CachePolicy::Once, &mut |table_key, row| {
-                let value = row.head();
-                let this = || GarbageRow {
-                    table_key: table_key.to_vec(),
-                    is_apart: row.is_apart(),
-                };
-                if seen >= limits.rows || bytes >= limits.bytes {
-                    cycle.from = table_key.to_vec();
-                    ended = false;
-                    return ScanStep::Stop;
-                }
-                seen += 1;
-                bytes += (table_key.len() + value.len()) as u64;
-                if let Some((group, _)) = keys::split(table_key)
-                    && group != cycle.group
-                {
-                    dropped.extend(cycle.tombstone.take());
-                    cycle.group = group.to_vec();
-                }
-                match cycle.filter.classify(table_key, value) {
-                    RowStatus::Kept => {}
-                    RowStatus::Hidden => dropped.push(this()),
-                    RowStatus::Tombstone
-                        if is_in_revision(table_key, cycle.target) && !mutated(StorageMutant::DeletionsSwept) => {}
-                    RowStatus::Tombstone => cycle.tombstone = Some(this()),
-                }
-                #[cfg(test)]
-                if self.remove_tombstones_early {
-                    dropped.extend(cycle.tombstone.take());
-                }
-                ScanStep::Next
-            })?;
-        if ended {
-            dropped.extend(cycle.tombstone.take());
-        }
-        Ok((seen, dropped, ended))
-    }
-
-    /// Deletes the rows and stores the checkpoint in one batch.
-    fn remove(&self, dropped: &[GarbageRow], checkpoint: &GcCheckpoint) -> Result<(), TablesError> {
-        let bytes: usize = dropped.iter().map(|row| row.table_key.len() + 16).sum();
+    /// Deletes the rows and stores the checkpoint in one batch. A scan of the index needs no stored position, because
+    /// it deletes the rows that it has read.
+    fn remove(&self, garbage: &Garbage) -> Result<(), TablesError> {
+        let bytes: usize = garbage.versions.iter().map(|row| row.table_key.len() + 16).sum();
         let mut batch = self.shared.tables.batch(bytes + 64);
-        for row in dropped {
-            if row.is_apart {
+        garbage.index_rows.iter().for_each(|table_key| batch.delete(table_key));
+        for row in &garbage.versions {
+            if row.may_be_large {
                 batch.delete_apart(&row.table_key);
             } else {
                 batch.delete(&row.table_key);
             }
         }
+        let checkpoint = GcCheckpoint {
+            done: self.done,
+            sweep: self.cycle.as_ref().and_then(|cycle| match &cycle.scan {
+                GarbageScan::Index(_) => None,
+                GarbageScan::Keys(scan) => Some((cycle.target, scan.group.clone())),
+            }),
+            bared: self.deletions_missing_at,
+        };
         batch.put(keys::GC_PROGRESS, &checkpoint.encode());
         self.shared.tables.write(batch)
     }
 }
 
-/// Returns whether a version belongs to this revision.
-fn is_in_revision(table_key: &[u8], revision: i64) -> bool {
-    keys::split(table_key).is_some_and(|(_, at)| at == revision)
+/// Returns whether a cycle up to `target` keeps a tombstone of `revision`.
+fn keeps_tombstone(revision: i64, target: i64) -> bool {
+    revision == target && !mutated(StorageMutant::DeletionsSwept)
 }
 
 #[cfg(test)]

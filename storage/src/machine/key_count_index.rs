@@ -19,14 +19,16 @@
 //! ```
 //!
 //! A [`KeyCounter`](super::KeyCounter) counts and splits segments in the background. It counts all keys after the node
-//! starts, and later recounts any segment that has grown too long. Until a segment is counted, ranges that contain it
-//! are counted by scanning the tables. The index is not stored on disk.
+//! starts, and later recounts any segment that has grown too long, or has lost most of its keys: the recount leaves
+//! [hints](super::scan_hints) for skipping them. Until a segment is counted, ranges that contain it are counted by
+//! scanning the tables. The index is not stored on disk.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
 
 use tracing::error;
 
+use super::scan_hints::{ListCount, MIN_DELETED_RUN, ScanHint, ScanHints};
 use super::span::KeySpan;
 use crate::memory::MemoryAccount;
 
@@ -105,6 +107,8 @@ struct SegmentTable {
     starts: Vec<Box<[u8]>>,
     /// The number of keys in each segment.
     keys: Vec<u32>,
+    /// The number of deletions in each segment since it was counted.
+    deletions: Vec<u32>,
     /// Whether some segment may need to be counted, split or merged.
     needs_work: bool,
     /// Recent changes, oldest first.
@@ -112,6 +116,9 @@ struct SegmentTable {
     recent_bytes: usize,
     /// All changes after this revision are in `recent`.
     since: i64,
+    hints: ScanHints,
+    /// The revision of the last reset. Reads up to this revision may have missed keys that were added later.
+    reset_at: i64,
 }
 
 impl KeyCountIndex {
@@ -126,7 +133,10 @@ impl KeyCountIndex {
 
     /// Resets the index, because the store has received keys at `revision` that were not recorded.
     pub(super) fn reset(&self, revision: i64) {
-        *self.table() = SegmentTable::new(revision, false);
+        *self.table() = SegmentTable {
+            reset_at: revision,
+            ..SegmentTable::new(revision, false)
+        };
     }
 
     fn queued(&self) -> MutexGuard<'_, Vec<KeyChange>> {
@@ -150,7 +160,7 @@ impl KeyCountIndex {
     fn apply_queued<'l>(&self, mut table: MutexGuard<'l, SegmentTable>) -> MutexGuard<'l, SegmentTable> {
         let queued = std::mem::take(&mut *self.queued());
         queued.into_iter().for_each(|change| table.record(change));
-        let recent = table.recent.capacity() * size_of::<KeyChange>() + table.recent_bytes;
+        let recent = table.recent.capacity() * size_of::<KeyChange>() + table.recent_bytes + table.hints.bytes();
         self.memory
             .set_used((recent + table.starts.len() * SEGMENT_BYTES) as u64);
         table
@@ -178,6 +188,24 @@ impl KeyCountIndex {
         table.count_range(span, revision)
     }
 
+    /// See [`ScanHints::empty_until`]. Does not wait for the lock.
+    pub(super) fn empty_until(&self, key: &[u8], revision: i64) -> Option<Vec<u8>> {
+        self.try_table()?.hints.empty_until(key, revision).map(<[u8]>::to_vec)
+    }
+
+    /// See [`ScanHints::earlier_count`]. Does not wait for the lock.
+    pub(super) fn earlier_count(&self, key: &[u8], range_end: &[u8], revision: i64) -> Option<ListCount> {
+        self.try_table()?.hints.earlier_count(key, range_end, revision).cloned()
+    }
+
+    /// Records the hints of a read. If `hurry` is set, drops them instead of waiting for the lock.
+    pub(super) fn add_hints(&self, hints: Vec<ScanHint>, hurry: bool) {
+        let table = if hurry { self.try_table() } else { Some(self.table()) };
+        if let Some(mut table) = table {
+            table.add_hints(hints);
+        }
+    }
+
     /// Returns whether every segment is counted.
     pub(super) fn is_complete(&self) -> bool {
         !self.table().keys.contains(&UNKNOWN_COUNT)
@@ -195,7 +223,7 @@ impl KeyCountIndex {
             return None;
         }
         table.merge();
-        let at = table.keys.iter().position(|keys| *keys > MAX_SEGMENT_KEYS);
+        let at = (0..table.keys.len()).find(|at| table.needs_count(*at));
         table.needs_work = at.is_some();
         at.map(|at| (table.starts[at].clone(), table.starts.get(at + 1).cloned()))
     }
@@ -215,6 +243,9 @@ impl SegmentTable {
             recent: VecDeque::new(),
             recent_bytes: 0,
             since: revision,
+            deletions: vec![0],
+            hints: ScanHints::default(),
+            reset_at: 0,
         }
     }
 
@@ -223,7 +254,34 @@ impl SegmentTable {
         self.starts.partition_point(|fence| **fence <= *key) - 1
     }
 
+    fn needs_count(&self, at: usize) -> bool {
+        let keys = self.keys[at];
+        keys > MAX_SEGMENT_KEYS || self.deletions[at] >= (keys + 1) * MIN_DELETED_RUN / 2 + MIN_DELETED_RUN
+    }
+
+    /// D16: an empty range is accepted only if all later creations are known, so that they can be cut out of it.
+    fn add_hints(&mut self, hints: Vec<ScanHint>) {
+        let mut oldest = i64::MAX;
+        for hint in hints {
+            match hint {
+                ScanHint::Empty(range) if range.revision >= self.since && range.revision > self.reset_at => {
+                    oldest = oldest.min(range.revision);
+                    self.hints.add_empty(range);
+                }
+                ScanHint::Count(count) if count.revision > self.reset_at => self.hints.add_count(count),
+                ScanHint::Empty(_) | ScanHint::Count(_) => {}
+            }
+        }
+        let later = self.recent.iter().rev().take_while(|change| change.revision > oldest);
+        for change in later.filter(|change| change.exists) {
+            self.hints.key_created(&change.key);
+        }
+    }
+
     fn record(&mut self, change: KeyChange) {
+        if change.exists {
+            self.hints.key_created(&change.key);
+        }
         let at = self.segment_of(&change.key);
         self.count(at, &change);
         self.recent_bytes += change.key.len();
@@ -250,8 +308,9 @@ impl SegmentTable {
             );
             UNKNOWN_COUNT
         });
+        self.deletions[at] = self.deletions[at].saturating_add(u32::from(!change.exists));
         // An empty segment also needs attention, because it may be merged.
-        self.needs_work |= *keys > MAX_SEGMENT_KEYS || *keys == 0;
+        self.needs_work |= self.needs_count(at) || self.keys[at] == 0;
     }
 
     fn count_range(&self, span: KeySpan<'_>, revision: i64) -> Option<RangeCount> {
@@ -307,6 +366,7 @@ impl SegmentTable {
             starts.push(rest);
             keys.push(UNKNOWN_COUNT);
         }
+        self.deletions.splice(at..=at, vec![0; keys.len()]);
         self.starts.splice(at..=at, starts);
         self.keys.splice(at..=at, keys);
         // Apply the changes that happened while the range was being counted.
@@ -338,14 +398,18 @@ impl SegmentTable {
             return;
         }
         let (starts, keys) = (std::mem::take(&mut self.starts), std::mem::take(&mut self.keys));
-        for (fence, keys) in starts.into_iter().zip(keys) {
-            match self.keys.last_mut() {
-                Some(last) if *last != UNKNOWN_COUNT && keys != UNKNOWN_COUNT && *last + keys <= SEGMENT_KEYS => {
-                    *last += keys
+        for ((fence, keys), deletions) in starts.into_iter().zip(keys).zip(std::mem::take(&mut self.deletions)) {
+            match self.keys.last_mut().zip(self.deletions.last_mut()) {
+                Some((last, last_deletions))
+                    if *last != UNKNOWN_COUNT && keys != UNKNOWN_COUNT && *last + keys <= SEGMENT_KEYS =>
+                {
+                    *last += keys;
+                    *last_deletions = last_deletions.saturating_add(deletions);
                 }
                 _ => {
                     self.starts.push(fence);
                     self.keys.push(keys);
+                    self.deletions.push(deletions);
                 }
             }
         }

@@ -59,6 +59,7 @@ impl<T: Tables> KeyCounter<T> {
         wanted: StillWanted<'_>,
     ) -> Result<SegmentCounts, TablesError> {
         let view = ReadView::new(&self.shared.tables, None, at)
+            .with_key_counts(&self.shared.key_counts)
             .without_caching()
             .with_cancellation(wanted);
         let span = to.as_ref().map_or(KeySpan::From(from), |to| KeySpan::Between(from, to));
@@ -85,6 +86,9 @@ impl<T: Tables> KeyCounter<T> {
             }
             ControlFlow::Continue(())
         })?;
+        if self.shared.progress().compacted <= at {
+            view.publish_hints();
+        }
         if result.rest.is_none() {
             result.segments.push((start, keys));
         }

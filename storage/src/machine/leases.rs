@@ -254,8 +254,11 @@ impl<T: Tables> StateMachine<T> {
         let shared = Arc::clone(&self.shared);
         let keys = self.leases.keys_of(id, &shared.tables)?;
         let revision = self.revision + 1;
+        let mut finder = shared.tables.finder();
         for key in &keys {
-            self.record_change(key, revision, VersionRecord::Deleted, id);
+            let mut before = self.head(key, &mut finder)?.unwrap_or_default();
+            before.lease = id;
+            self.record_change(key, revision, VersionRecord::Deleted, before);
         }
         if !keys.is_empty() {
             self.revision = revision;

@@ -1,17 +1,58 @@
-//! A cache of the metadata of recently used keys, so that a put need not read the tables.
+//! A cache of the metadata of recently used keys, so that a put or a comparison need not read the tables.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quick_cache::{Lifecycle, Weighter};
 
+use super::change_index::PreviousVersion;
+use super::view::KeyValueRef;
 use crate::memory::{MemoryAccount, ResizableCache};
+use crate::tables::LARGE_VALUE_BYTES;
 
 /// The metadata of a key's newest version.
-#[derive(Copy, Clone, PartialEq, Eq, Debug)]
+#[derive(Copy, Clone, PartialEq, Eq, Default, Debug)]
 pub(super) struct KeyMetadata {
+    pub(super) mod_revision: i64,
     pub(super) create_revision: i64,
     pub(super) version: i64,
     pub(super) lease: i64,
+    /// Whether the value may be stored outside its row.
+    pub(super) may_be_large: bool,
+}
+
+impl From<KeyValueRef<'_>> for KeyMetadata {
+    fn from(found: KeyValueRef<'_>) -> KeyMetadata {
+        KeyMetadata {
+            mod_revision: found.mod_revision,
+            create_revision: found.create_revision,
+            version: found.version,
+            lease: found.lease,
+            // A large value appears empty to a read that needs no values.
+            may_be_large: found.value.is_empty() || found.value.len() >= LARGE_VALUE_BYTES,
+        }
+    }
+}
+
+impl KeyMetadata {
+    /// Returns this version as the change index records it when it is replaced.
+    pub(super) fn as_previous(self) -> PreviousVersion {
+        PreviousVersion {
+            revision: self.mod_revision,
+            may_be_large: self.may_be_large,
+        }
+    }
+
+    /// Returns this version with an empty key and value.
+    pub(super) fn without_value(self) -> KeyValueRef<'static> {
+        KeyValueRef {
+            key: b"",
+            mod_revision: self.mod_revision,
+            create_revision: self.create_revision,
+            version: self.version,
+            lease: self.lease,
+            value: b"",
+        }
+    }
 }
 
 /// A size-limited cache of key metadata. It stores `None` for keys that do not exist.
@@ -54,13 +95,13 @@ impl Weighter<Box<[u8]>, Option<KeyMetadata>> for ByteWeighter {
 
 /// Returns the memory that an entry uses: the key, the metadata, and its share of the cache's own tables.
 fn weight(key: usize) -> u64 {
-    key as u64 + 112
+    key as u64 + 120
 }
 
 impl CachedMetadata {
     /// Applies the limit of `memory`, and reports the size to it.
     fn fit(&mut self, memory: &MemoryAccount) {
-        self.is_complete &= !self.cache.resize(memory.limit());
+        self.is_complete &= !self.cache.fit(memory, 1);
         memory.set_used(self.cache.weight());
     }
 }
@@ -107,6 +148,10 @@ impl KeyMetadataCache {
             entries.is_complete = false;
             return;
         }
+        if head.is_none() && entries.is_complete {
+            entries.cache.remove(key);
+            return entries.fit(&self.memory);
+        }
         if let Some(mut known) = entries.cache.get_mut(key) {
             *known = head;
             return;
@@ -123,6 +168,8 @@ mod tests {
     use super::*;
 
     const HEAD: Option<KeyMetadata> = Some(KeyMetadata {
+        mod_revision: 2,
+        may_be_large: false,
         create_revision: 2,
         version: 1,
         lease: 0,

@@ -8,13 +8,14 @@
 //! * A **command** ([`Command`]) goes through the log. [`validate()`] rejects invalid commands before they are
 //!   proposed.
 //! * [`StateMachine`] applies chosen entries, and is the only writer. The changes of many entries are collected
-//!   (`pending`) and written to the tables in one batch, together with the applied slot (C2). A put need not read,
-//!   because the metadata of recently used keys is cached (`metadata_cache`).
+//!   (`pending`) and written to the tables in one batch, together with the applied slot (C2). A put or a comparison
+//!   need not read, because the metadata of recently used keys is cached (`metadata_cache`).
 //! * Each **version** of a key is one table key, newest first (`keys`, `record`). Nothing is overwritten, so a reader
 //!   at a revision needs no lock and no snapshot: it looks up the newest version at or before its revision (`view`).
+//! * A local index lists the changes in revision order, for watches and garbage collection (`change_index`).
 //! * Recently read versions are cached (`read_cache`).
 //! * Every page of a range includes the total count, so keys can be counted without reading all of them
-//!   (`key_count_index`, [`KeyCounter`]).
+//!   (`key_count_index`, [`KeyCounter`]). Scans skip long runs of deleted keys (`scan_hints`).
 //! * [`Reader`] reads from any thread, and [`Flusher`] makes changes durable from any thread.
 //!
 //! An error in a request ([`KvError`]) is part of the reply, and is the same on every node. A failure of the tables or
@@ -47,6 +48,7 @@ mod alarms;
 mod apply;
 pub mod auth;
 mod bootstrap;
+mod change_index;
 mod command;
 mod compaction_filter;
 pub(crate) mod configurations;
@@ -77,6 +79,7 @@ mod reader;
 mod record;
 mod reply;
 pub(crate) mod rollback;
+mod scan_hints;
 mod sessions;
 mod span;
 mod state_row;

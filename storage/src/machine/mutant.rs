@@ -117,6 +117,10 @@ paxos::mutants! {
     PartialSwitchCopied = "partial-switch-copied", "B14";
     /// A purge takes effect although the keyspace was undeleted and deleted again.
     LaterDeletionPurged = "later-deletion-purged", "S9";
+    /// The change index is used for revisions that an older build has applied.
+    IndexGapIgnored = "index-gap-ignored", "C10";
+    /// Scans keep skipping a range of deleted keys after a key was created in it.
+    CreationSkipped = "creation-skipped", "D16";
 }
 
 /// A mutant, a test that must fail when the mutant is enabled, and a fragment of the expected failure message.

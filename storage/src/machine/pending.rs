@@ -5,6 +5,7 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
+use super::change_index::{ChangeIndex, PreviousVersion};
 use super::keys;
 use super::record::VersionRecord;
 use super::span::KeySpan;
@@ -26,6 +27,8 @@ pub(super) struct PendingVersions {
 struct PendingVersion {
     revision: i64,
     order: usize,
+    /// The version that it replaces, or `None` if it is imported.
+    previous: Option<PreviousVersion>,
     /// The encoded record, without its value if that is large.
     record: Vec<u8>,
     large: Option<LargeValue>,
@@ -39,7 +42,14 @@ pub(super) struct LargeValue {
 
 impl PendingVersions {
     /// Adds a version, which replaces an earlier one of the same key and revision.
-    pub(super) fn add(&mut self, key: &Bytes, revision: i64, record: Vec<u8>, large: Option<LargeValue>) {
+    pub(super) fn add(
+        &mut self,
+        key: &Bytes,
+        revision: i64,
+        previous: Option<PreviousVersion>,
+        record: Vec<u8>,
+        large: Option<LargeValue>,
+    ) {
         let value = large.as_ref().map_or(0, |large| large.value.len());
         self.bytes += key.len() + record.len() + value + 32;
         self.large_bytes += value;
@@ -47,6 +57,7 @@ impl PendingVersions {
         let version = PendingVersion {
             revision,
             order: self.order,
+            previous,
             record,
             large,
         };
@@ -55,7 +66,12 @@ impl PendingVersions {
                 self.keys.insert(key.clone(), vec![version]);
             }
             Some(versions) => match versions.last_mut() {
-                Some(last) if last.revision == revision => *last = version,
+                Some(last) if last.revision == revision => {
+                    *last = PendingVersion {
+                        previous: last.previous,
+                        ..version
+                    }
+                }
                 _ => versions.push(version),
             },
         }
@@ -81,6 +97,19 @@ impl PendingVersions {
         self.keys.iter().filter_map(newest)
     }
 
+    /// Adds the rows of the change index to a batch. No version may be imported.
+    pub(super) fn index_into(&self, batch: &mut impl TableBatch, index: &ChangeIndex) {
+        let mut ordered = vec![None; self.order];
+        for (key, versions) in &self.keys {
+            for version in versions {
+                let previous = version.previous.unwrap_or_default();
+                let deleted = VersionRecord::is_deletion(&version.record);
+                ordered[version.order - 1] = Some((version.revision, &key[..], deleted, previous));
+            }
+        }
+        index.append(batch, ordered.into_iter().flatten());
+    }
+
     /// Moves all versions into a table batch, and also appends them to `changes` if that is given.
     pub(super) fn drain_into(&mut self, batch: &mut impl TableBatch, mut changes: Option<&mut Vec<FeedChange>>) {
         let mut table_key = Vec::with_capacity(64);
@@ -101,6 +130,7 @@ impl PendingVersions {
                     changes.push(FeedChange {
                         key: key.clone(),
                         revision: version.revision,
+                        previous_revision: version.previous.map(|previous| previous.revision),
                         order: version.order,
                         record,
                     });

@@ -7,6 +7,7 @@ use paxos::Slot;
 
 use super::alarms::Alarms;
 use super::auth::AuthState;
+use super::change_index::ChangeIndex;
 use super::copying::CopyProgress;
 use super::digest::Digest;
 use super::goal::GoalRecord;
@@ -214,6 +215,8 @@ pub(super) struct SharedState<T> {
     published: PublishedProgress,
     /// The key count index, which receives changes before they are published.
     pub(super) key_counts: KeyCountIndex,
+    /// The coverage of the change index.
+    pub(super) changes: ChangeIndex,
     /// The cache of recently read versions.
     pub(super) read_cache: ReadCache,
     auth: RwLock<Arc<AuthState>>,
@@ -242,6 +245,7 @@ impl<T: Tables> SharedState<T> {
     pub(super) fn open(tables: T, empty: bool) -> Result<(Arc<SharedState<T>>, ApplyProgress), TablesError> {
         let progress = ApplyProgress::load(&tables)?;
         let shared = SharedState {
+            changes: ChangeIndex::load(&tables, progress.revision.0)?,
             tables,
             key_counts: KeyCountIndex::new(progress.revision.0, empty),
             read_cache: ReadCache::new(progress.revision.0),

@@ -6,7 +6,9 @@ use std::ops::ControlFlow;
 
 use super::command::{Range, SortOrder, SortTarget};
 use super::error::KvError;
+use super::key_count_index::RangeCount;
 use super::reply::{KeyValue, RangeReply};
+use super::scan_hints::{ListCount, ScanHint};
 use super::span::KeySpan;
 use super::view::{KeyValueRef, ReadView, ValueRequirement};
 use crate::tables::{Tables, TablesError};
@@ -37,7 +39,13 @@ impl Range {
         page: &mut dyn Page,
     ) -> Result<RangeSummary, TablesError> {
         let span = KeySpan::new(&self.key, &self.range_end);
-        let tally = view.count_indexed(span, revision);
+        let indexed = view.count_indexed(span, revision);
+        let is_old_page = indexed.is_none() && self.limit > 0 && self.revision > 0 && !self.range_end.is_empty();
+        let tally = if is_old_page {
+            self.count_from_earlier_page(view, revision)?
+        } else {
+            indexed
+        };
         let mut collector = RangeCollector::new(self, page);
         let mut before = 0;
         let mut counted = false;
@@ -63,7 +71,34 @@ impl Range {
             };
             collector.count = before + tally.keys + behind;
         }
-        collector.finish()
+        let summary = collector.finish()?;
+        if is_old_page && summary.more {
+            view.add_hint(ScanHint::Count(ListCount {
+                revision,
+                key: self.key[..].into(),
+                range_end: self.range_end[..].into(),
+                count: summary.count,
+            }));
+        }
+        Ok(summary)
+    }
+
+    /// Derives the count of this range from that of an earlier page of the same list. Other members may have served
+    /// the pages in between.
+    fn count_from_earlier_page<T: Tables>(
+        &self,
+        view: &ReadView<'_, T>,
+        revision: i64,
+    ) -> Result<Option<RangeCount>, TablesError> {
+        let earlier = view
+            .hint_index()
+            .and_then(|index| index.earlier_count(&self.key, &self.range_end, revision));
+        let Some(earlier) = earlier else { return Ok(None) };
+        Ok(Some(RangeCount {
+            from: self.key[..].into(),
+            to: None,
+            keys: earlier.count - view.count(KeySpan::Between(&earlier.key, &self.key), revision)?,
+        }))
     }
 
     fn passes_filters(&self, found: &KeyValueRef<'_>) -> bool {

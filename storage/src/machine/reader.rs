@@ -135,6 +135,7 @@ impl<T: Tables> Reader<T> {
             }
             let (found, oldest) = read(&view, progress.compacted)?;
             if oldest >= self.shared.progress().compacted {
+                view.publish_hints();
                 return Ok((found, progress.revision));
             }
         }

@@ -1,6 +1,8 @@
 //! The store as it was at some revision.
 
-use std::cell::Cell;
+mod scan;
+
+use std::cell::{Cell, RefCell};
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
@@ -8,12 +10,14 @@ use bytes::Bytes;
 use super::command::{Compare, CompareResult, CompareTarget, Op, Txn};
 use super::key_count_index::{KeyChange, KeyCountIndex, RangeCount};
 use super::keys;
+use super::metadata_cache::KeyMetadata;
 use super::pending::PendingVersions;
 use super::read_cache::ReadCache;
 use super::record::VersionRecord;
 use super::reply::KeyValue;
+use super::scan_hints::ScanHint;
 use super::span::KeySpan;
-use crate::tables::{CachePolicy, RowFinder, ScanStep, StoredRow, Tables, TablesError};
+use crate::tables::{CachePolicy, RowFinder, StoredRow, Tables, TablesError};
 
 /// The view of a reader or a command: the tables and the pending versions, up to a revision.
 pub(super) struct ReadView<'a, T> {
@@ -31,6 +35,8 @@ pub(super) struct ReadView<'a, T> {
     wanted: StillWanted<'a>,
     /// The work since the last check for cancellation.
     work_done: Cell<usize>,
+    /// What the scans of this view have found out.
+    hints: RefCell<Vec<ScanHint>>,
 }
 
 /// A callback that returns whether the caller still needs the result. Long reads call it regularly, and stop when it
@@ -70,12 +76,8 @@ const BYTES_PER_ROW: usize = 1024;
 /// For estimating work: one seek costs about as much as reading this many rows.
 const ROWS_PER_SEEK: usize = 16;
 
-/// After skipping this many versions one by one, a scan seeks instead, because a seek costs about as much as a few
-/// steps.
-const MAX_SKIPS_BEFORE_SEEK: u32 = 4;
-
-/// Called with a key, the revision of its version, and the version.
-type RecordVisitor<'v> = dyn FnMut(&[u8], i64, VersionRecord<'_>) -> ControlFlow<()> + 'v;
+/// The maximum number of hints that one read records.
+const MAX_HINTS: usize = 16 << 10;
 
 /// A borrowed [`KeyValue`].
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
@@ -107,7 +109,27 @@ impl<'a> From<&'a KeyValue> for KeyValueRef<'a> {
     }
 }
 
-impl KeyValueRef<'_> {
+impl<'a> KeyValueRef<'a> {
+    /// Returns the key of a version, or `None` for a deletion.
+    pub(super) fn of(key: &'a [u8], mod_revision: i64, record: VersionRecord<'a>) -> Option<KeyValueRef<'a>> {
+        match record {
+            VersionRecord::Deleted => None,
+            VersionRecord::Put {
+                create_revision,
+                version,
+                lease,
+                value,
+            } => Some(KeyValueRef {
+                key,
+                mod_revision,
+                create_revision,
+                version,
+                lease,
+                value,
+            }),
+        }
+    }
+
     /// Returns an owned copy, with or without the value.
     pub(super) fn to_key_value(self, with_value: bool) -> KeyValue {
         KeyValue {
@@ -138,6 +160,7 @@ impl<'a, T: Tables> ReadView<'a, T> {
             caching: CachePolicy::Again,
             wanted: &|| true,
             work_done: Cell::new(0),
+            hints: RefCell::default(),
         }
     }
 
@@ -181,6 +204,9 @@ impl<'a, T: Tables> ReadView<'a, T> {
     /// Counts the part of a span that the key count index covers. The applier does not wait for the lock of the index,
     /// which a low-priority thread may hold.
     pub(super) fn count_indexed(&self, span: KeySpan<'_>, revision: i64) -> Option<RangeCount> {
+        if let KeySpan::One(_) = span {
+            return None;
+        }
         let hurry = self.changed.is_some() || !(self.wanted)();
         let mut tally = self.key_counts?.count_range(span, revision, hurry)?;
         let changed = self.changed.unwrap_or_default().iter();
@@ -188,6 +214,28 @@ impl<'a, T: Tables> ReadView<'a, T> {
         let difference: i64 = seen.map(KeyChange::difference).sum();
         tally.keys += difference;
         Some(tally)
+    }
+
+    /// Returns the index with the hints of earlier scans, unless this is the view of a command.
+    pub(super) fn hint_index(&self) -> Option<&'a KeyCountIndex> {
+        self.key_counts.filter(|_| self.changed.is_none())
+    }
+
+    /// Keeps a hint for [`ReadView::publish_hints`].
+    pub(super) fn add_hint(&self, hint: ScanHint) {
+        let mut hints = self.hints.borrow_mut();
+        if hints.len() < MAX_HINTS {
+            hints.push(hint);
+        }
+    }
+
+    /// Makes the hints available to other reads. The caller must have checked, after reading, that no revision that it
+    /// has read is compacted.
+    pub(super) fn publish_hints(&self) {
+        let hints = self.hints.take();
+        if let Some(index) = self.hint_index().filter(|_| !hints.is_empty()) {
+            index.add_hints(hints, !(self.wanted)());
+        }
     }
 
     /// Returns the number of keys in `span` at `revision`.
@@ -324,84 +372,8 @@ impl<'a, T: Tables> ReadView<'a, T> {
         damage.map_or(Ok(()), Err)
     }
 
-    /// Visits the versions in the tables that the keys of `span` had at `revision`, including deletions.
-    fn walk_tables(
-        &self,
-        span: KeySpan<'_>,
-        revision: i64,
-        values: &Cell<ValueRequirement>,
-        visit: &mut RecordVisitor<'_>,
-    ) -> Result<(), TablesError> {
-        let (from, end) = match span {
-            KeySpan::One(_) => unreachable!("one key is looked up, not scanned for"),
-            KeySpan::Between(from, end) => (from, keys::floor(end)),
-            KeySpan::From(from) => (from, keys::END.to_vec()),
-        };
-        let from = keys::floor(from);
-        let mut damage = None;
-        // The last visited key, and the prefix of its versions, which is used to skip its older versions.
-        let (mut key, mut shown) = (Vec::new(), Vec::new());
-        let mut steps = 0;
-        let mut look = |table_key: &[u8], row: &mut dyn StoredRow| {
-            if let Err(unwanted) = self.check_cancelled() {
-                damage = Some(unwanted);
-                return ScanStep::Stop;
-            }
-            let skimmed = row.head().len();
-            self.add_work(1 + skimmed / BYTES_PER_ROW);
-            let Some((group, mod_revision)) = keys::split(table_key) else {
-                damage = Some(damaged(table_key));
-                return ScanStep::Stop;
-            };
-            let old = shown == group;
-            if old || mod_revision > revision {
-                steps += 1;
-                if steps < MAX_SKIPS_BEFORE_SEEK {
-                    return ScanStep::Next;
-                }
-                steps = 0;
-                self.add_work(ROWS_PER_SEEK);
-                return ScanStep::Seek(if old {
-                    keys::after_group(table_key)
-                } else {
-                    keys::at_revision(table_key, revision)
-                });
-            }
-            steps = 0;
-            let bytes = match values.get().of(row) {
-                Ok(bytes) => bytes,
-                Err(error) => {
-                    damage = Some(error);
-                    return ScanStep::Stop;
-                }
-            };
-            self.add_work((bytes.len() - skimmed) / BYTES_PER_ROW);
-            let (Some(_), Some(record)) = (keys::parse(table_key, &mut key), VersionRecord::decode(bytes)) else {
-                damage = Some(damaged(table_key));
-                return ScanStep::Stop;
-            };
-            shown.clear();
-            shown.extend_from_slice(group);
-            match visit(&key, mod_revision, record) {
-                ControlFlow::Continue(()) => ScanStep::Next,
-                ControlFlow::Break(()) => ScanStep::Stop,
-            }
-        };
-        self.tables.skim(&from, Some(&end), self.caching, &mut look)?;
-        damage.map_or(Ok(()), Err)
-    }
-
-    /// Returns whether every comparison holds now.
-    pub(super) fn holds(&self, compares: &[Compare]) -> Result<bool, TablesError> {
-        for compare in compares {
-            if !self.compare_holds(compare)? {
-                return Ok(false);
-            }
-        }
-        Ok(true)
-    }
-
-    fn compare_holds(&self, compare: &Compare) -> Result<bool, TablesError> {
+    /// Returns whether a comparison holds now.
+    pub(super) fn compare_holds(&self, compare: &Compare) -> Result<bool, TablesError> {
         let mut any = false;
         let mut all = true;
         let values = ValueRequirement::needed_if(matches!(compare.target, CompareTarget::Value(_)));
@@ -423,25 +395,32 @@ impl<'a, T: Tables> ReadView<'a, T> {
             return Ok(all);
         }
         // A key that does not exist has no value, not even an empty one.
-        let missing = KeyValueRef {
-            key: b"",
-            mod_revision: 0,
-            create_revision: 0,
-            version: 0,
-            lease: 0,
-            value: b"",
-        };
+        let missing = KeyMetadata::default().without_value();
         Ok(!matches!(compare.target, CompareTarget::Value(_)) && compare.holds_for(&missing))
     }
 
-    /// Evaluates the comparisons of a transaction and of the nested transactions that will run, and appends each result
-    /// to `path` in execution order. All comparisons see the state before the first operation.
+    /// Runs [`Txn::select_branches`] on this view.
     pub(super) fn path(&self, txn: &Txn, path: &mut Vec<bool>) -> Result<(), TablesError> {
-        let held = self.holds(&txn.compare)?;
+        txn.select_branches(&mut |compare| self.compare_holds(compare), path)
+    }
+}
+
+impl Txn {
+    /// Evaluates the comparisons of this transaction and of the nested transactions that will run, and appends each
+    /// result to `path` in execution order. All comparisons see the state before the first operation.
+    pub(super) fn select_branches(
+        &self,
+        holds: &mut dyn FnMut(&Compare) -> Result<bool, TablesError>,
+        path: &mut Vec<bool>,
+    ) -> Result<(), TablesError> {
+        let mut held = true;
+        for compare in &self.compare {
+            held = held && holds(compare)?;
+        }
         path.push(held);
-        for op in txn.branch(held) {
+        for op in self.branch(held) {
             if let Op::Txn(nested) = op {
-                self.path(nested, path)?;
+                nested.select_branches(holds, path)?;
             }
         }
         Ok(())
@@ -449,7 +428,7 @@ impl<'a, T: Tables> ReadView<'a, T> {
 }
 
 impl Compare {
-    fn holds_for(&self, found: &KeyValueRef<'_>) -> bool {
+    pub(super) fn holds_for(&self, found: &KeyValueRef<'_>) -> bool {
         let ordering = match &self.target {
             CompareTarget::Version(operand) => found.version.cmp(operand),
             CompareTarget::Create(operand) => found.create_revision.cmp(operand),
@@ -473,22 +452,7 @@ fn visit_record(
     record: VersionRecord<'_>,
     visit: &mut dyn FnMut(KeyValueRef<'_>) -> ControlFlow<()>,
 ) -> ControlFlow<()> {
-    match record {
-        VersionRecord::Deleted => ControlFlow::Continue(()),
-        VersionRecord::Put {
-            create_revision,
-            version,
-            lease,
-            value,
-        } => visit(KeyValueRef {
-            key,
-            mod_revision,
-            create_revision,
-            version,
-            lease,
-            value,
-        }),
-    }
+    KeyValueRef::of(key, mod_revision, record).map_or(ControlFlow::Continue(()), visit)
 }
 
 fn damaged(table_key: &[u8]) -> TablesError {

@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 
 use super::apply::StateMachine;
-use super::command::{Command, DeleteRange, Op, Put, Range, Txn};
+use super::command::{Command, Compare, CompareTarget, DeleteRange, Op, Put, Range, Txn};
 use super::error::KvError;
 use super::metadata_cache::KeyMetadata;
 use super::mutant::{StorageMutant, mutated};
@@ -91,7 +91,7 @@ impl<'m, 't, T: Tables> CommandExecutor<'m, 't, T> {
             Command::DeleteRange(delete) => Reply::DeleteRange(self.delete_range(&delete)?),
             Command::Txn(txn) => {
                 let mut path = Vec::new();
-                self.view().path(&txn, &mut path)?;
+                txn.select_branches(&mut |compare| self.holds(compare), &mut path)?;
                 if let Err(error) = self.check_puts(&txn, &mut path.clone().into_iter())? {
                     return Ok(Err(error));
                 }
@@ -136,6 +136,15 @@ impl<'m, 't, T: Tables> CommandExecutor<'m, 't, T> {
 
     fn view(&self) -> ReadView<'_, T> {
         self.machine.view(self.now())
+    }
+
+    /// Evaluates a comparison, from the metadata cache if it concerns one key and not its value.
+    fn holds(&mut self, compare: &Compare) -> Result<bool, TablesError> {
+        if !compare.range_end.is_empty() || matches!(compare.target, CompareTarget::Value(_)) {
+            return self.view().compare_holds(compare);
+        }
+        let head = self.machine.head(&compare.key, self.finder)?;
+        Ok(compare.holds_for(&head.unwrap_or_default().without_value()))
     }
 
     /// Returns whether the lease that the put names exists, if it names one.
@@ -195,7 +204,7 @@ impl<'m, 't, T: Tables> CommandExecutor<'m, 't, T> {
                 lease,
                 value,
             },
-            head.map_or(0, |head| head.lease),
+            head.unwrap_or_default(),
         );
         self.changed = true;
         Ok(PutReply {
@@ -206,13 +215,13 @@ impl<'m, 't, T: Tables> CommandExecutor<'m, 't, T> {
     fn delete_range(&mut self, delete: &DeleteRange) -> Result<DeleteRangeReply, TablesError> {
         let span = KeySpan::new(&delete.key, &delete.range_end);
         let wants_previous = delete.prev_kv && self.needs_reply;
-        let mut keys: Vec<(Bytes, i64)> = Vec::new();
+        let mut keys: Vec<(Bytes, KeyMetadata)> = Vec::new();
         let mut prev_kvs: Vec<KeyValue> = Vec::new();
         if let (KeySpan::One(key), false) = (span, wants_previous) {
             keys.extend(
                 self.machine
                     .head(key, self.finder)?
-                    .map(|head| (delete.key.clone(), head.lease)),
+                    .map(|head| (delete.key.clone(), head)),
             );
         } else {
             let view = self.view();
@@ -223,18 +232,18 @@ impl<'m, 't, T: Tables> CommandExecutor<'m, 't, T> {
                 &mut |found| {
                     if wants_previous {
                         let previous = found.to_key_value(true);
-                        keys.push((previous.key.clone(), previous.lease));
+                        keys.push((previous.key.clone(), found.into()));
                         prev_kvs.push(previous);
                     } else {
-                        keys.push((Bytes::copy_from_slice(found.key), found.lease));
+                        keys.push((Bytes::copy_from_slice(found.key), found.into()));
                     }
                     ControlFlow::Continue(())
                 },
             )?;
         }
-        for (key, lease) in &keys {
+        for (key, before) in &keys {
             self.machine
-                .record_change(key, self.revision, VersionRecord::Deleted, *lease);
+                .record_change(key, self.revision, VersionRecord::Deleted, *before);
         }
         self.changed |= !keys.is_empty();
         Ok(DeleteRangeReply {

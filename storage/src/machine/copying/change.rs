@@ -132,11 +132,7 @@ impl CopiedVersion {
     }
 
     pub(super) fn head(&self) -> Option<KeyMetadata> {
-        self.put.as_ref().map(|put| KeyMetadata {
-            create_revision: put.create_revision,
-            version: put.version,
-            lease: put.lease,
-        })
+        self.as_key_value().map(KeyMetadata::from)
     }
 
     pub(super) fn as_key_value(&self) -> Option<KeyValueRef<'_>> {

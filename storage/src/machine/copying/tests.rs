@@ -58,7 +58,7 @@ fn original() -> TestStore {
 pub(in crate::machine) fn rows(store: &TestStore) -> Vec<(Vec<u8>, Vec<u8>)> {
     let mut rows = Vec::new();
     let scanned = store.tables().scan(b"", None, &mut |key, value| {
-        rows.push((key.to_vec(), value.to_vec()));
+        rows.extend((key[0] != crate::tables::LOCAL_PREFIX).then(|| (key.to_vec(), value.to_vec())));
         ScanStep::Next
     });
     scanned.expect("memory");

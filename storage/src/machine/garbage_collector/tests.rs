@@ -1,60 +1,80 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use paxos::{Batch, Command as Logged, CommandId, Entry, Slot, Value};
 use proptest::prelude::*;
-use quorum::NodeId;
 
 use super::*;
+use crate::machine::mutant::assert_killed;
 use crate::machine::record::VersionRecord;
-use crate::machine::{Command, Compact, DeleteRange, Put, Range, RangeReply, StateMachine};
-use crate::tables::MemoryTables;
-
-fn entry(slot: u64, command: &Command) -> Entry {
-    let id = CommandId {
-        origin: NodeId(1),
-        boot: 1,
-        sequence: slot,
-    };
-    let payload = command.encode();
-    Entry {
-        slot: Slot(slot),
-        value: Value::Commands(Batch::pack(&[Logged { id, payload }])),
-    }
-}
+use crate::machine::testing::{apply, reopened};
+use crate::machine::{
+    Command, Compact, CompactionFilter, DeleteRange, Put, Range, RangeReply, StateMachine, change_index,
+};
+use crate::tables::{MemoryTables, ScanStep};
 
 #[derive(Clone, Debug)]
 enum Action {
     Put(u8),
     Delete(u8),
     Compact(i64),
+    /// This many steps of a new garbage collector, with one row each.
+    Collect(usize),
+    Restart,
+    /// A put by a build without the change index, followed by an upgrade.
+    UnindexedPut(u8),
+}
+
+const ONE_ROW: GcLimits = GcLimits { rows: 1, bytes: 1 };
+
+fn run(machine: &mut StateMachine<MemoryTables>, action: &Action) {
+    let name = |key: u8| Bytes::copy_from_slice(&[b'a' + key]);
+    let next = machine.progress().revision.0 + 1;
+    match *action {
+        Action::Put(key) => {
+            let (key, value) = (name(key), next.to_string().into());
+            apply(
+                machine,
+                &Command::Put(Put {
+                    key,
+                    value,
+                    ..Put::default()
+                }),
+            );
+        }
+        Action::Delete(key) => {
+            let (key, range_end) = (name(key), name(2 * key + 1));
+            apply(
+                machine,
+                &Command::DeleteRange(DeleteRange {
+                    key,
+                    range_end,
+                    prev_kv: false,
+                }),
+            );
+        }
+        Action::Compact(revision) => _ = apply(machine, &Command::Compact(Compact { revision })),
+        Action::Collect(steps) => {
+            let before = readable(machine);
+            let mut collector = machine.garbage_collector().expect("the checkpoint is valid");
+            for _ in 0..steps {
+                collector.step(ONE_ROW).expect("memory does not fail");
+            }
+            assert_eq!(readable(machine), before, "garbage collection has changed a read");
+        }
+        Action::Restart => *machine = reopened(machine),
+        Action::UnindexedPut(key) => {
+            run(machine, &Action::Put(key));
+            let mut batch = machine.tables().batch(0);
+            batch.delete(&ChangePosition::start_of(next).table_key());
+            machine.tables().write(batch).expect("memory does not fail");
+            run(machine, &Action::Restart);
+        }
+    }
 }
 
 fn machine(history: &[Action]) -> StateMachine<MemoryTables> {
     let mut machine = StateMachine::open(MemoryTables::new(), 1 << 20).expect("empty tables");
-    let entries: Vec<Entry> = history
-        .iter()
-        .enumerate()
-        .map(|(at, what)| {
-            let key = |key: &u8| Bytes::copy_from_slice(&[b'a' + key]);
-            let command = match what {
-                Action::Put(k) => Command::Put(Put {
-                    key: key(k),
-                    value: at.to_string().into(),
-                    ..Put::default()
-                }),
-                Action::Delete(k) => Command::DeleteRange(DeleteRange {
-                    key: key(k),
-                    ..DeleteRange::default()
-                }),
-                Action::Compact(revision) => Command::Compact(Compact { revision: *revision }),
-            };
-            entry(at as u64 + 1, &command)
-        })
-        .collect();
-    machine
-        .apply(&entries, |_| false, |_, _| {})
-        .expect("memory does not fail");
+    history.iter().for_each(|action| run(&mut machine, action));
     machine
 }
 
@@ -118,9 +138,12 @@ fn last_deletions(machine: &StateMachine<MemoryTables>) -> usize {
 
 fn histories() -> impl Strategy<Value = Vec<Action>> {
     let one = prop_oneof![
-        4 => (0..4u8).prop_map(Action::Put),
-        2 => (0..4u8).prop_map(Action::Delete),
-        1 => (0..20i64).prop_map(Action::Compact),
+        16 => (0..4u8).prop_map(Action::Put),
+        8 => (0..4u8).prop_map(Action::Delete),
+        6 => (0..20i64).prop_map(Action::Compact),
+        4 => (0..20usize).prop_map(Action::Collect),
+        1 => Just(Action::Restart),
+        1 => (0..4u8).prop_map(Action::UnindexedPut),
     ];
     prop::collection::vec(one, 1..40)
 }
@@ -131,7 +154,7 @@ proptest! {
     #[test]
     fn garbage_collection_is_invisible_to_reads(history in histories(), rows_at_once in 1..5u64, crash in prop::option::of(0..30u32), flush in 0..20u32) {
         let machine = machine(&history);
-        machine.flusher().flush().expect("memory does not fail");
+        machine.tables().flush().expect("memory does not fail");
         let (before, kept, deletions) = (readable(&machine), rows(&machine), last_deletions(&machine));
         let stride = GcLimits { rows: rows_at_once, bytes: u64::MAX };
         let mut collector = machine.garbage_collector().expect("there is no checkpoint");
@@ -152,38 +175,66 @@ proptest! {
         prop_assert_eq!(last_deletions(&machine), deletions, "a watch may begin there");
         prop_assert_eq!(count(&machine), kept.len() + deletions, "nothing else is left over");
         prop_assert_eq!(machine.reader().collected_revision(), machine.progress().compacted);
+        let trimmed = change_index::scan(machine.tables(), ChangePosition::default(), &mut |change| {
+            assert!(change.position.revision >= machine.progress().compacted, "{change:?} is obsolete");
+            std::ops::ControlFlow::Break(())
+        });
+        prop_assert_eq!(trimmed, Ok(()));
     }
+}
+
+fn a_deleted_key_stays_deleted_after_a_downgrade_and_an_upgrade() {
+    use Action::{Collect, Compact, Delete, Put, UnindexedPut};
+    let machine = machine(&[Put(0), UnindexedPut(0), Delete(0), Put(1), Compact(5), Collect(20)]);
+    assert_eq!(count(&machine), 1);
+}
+
+#[test]
+fn a_gap_in_the_change_index_is_noticed() {
+    assert_killed(&[(
+        StorageMutant::IndexGapIgnored,
+        a_deleted_key_stays_deleted_after_a_downgrade_and_an_upgrade,
+        "has changed a read",
+    )]);
+}
+
+#[test]
+fn a_cycle_reads_only_the_changes_since_the_previous_one() {
+    let mut history: Vec<Action> = (0..100).map(Action::UnindexedPut).collect();
+    history.extend([
+        Action::Put(0),
+        Action::Compact(102),
+        Action::Collect(200),
+        Action::Restart,
+    ]);
+    history.extend((0..10).map(Action::Put).chain([Action::Compact(112)]));
+    let mut collector = machine(&history).garbage_collector().expect("the checkpoint is valid");
+    let step = collector.step(GcLimits::default()).expect("memory does not fail");
+    assert_eq!(
+        step.map(|step| (step.seen, step.removed, step.finished)),
+        Some((11, 10, Some(112)))
+    );
 }
 
 /// Checks that the tests detect a garbage collector that does not remove tombstones last.
 #[test]
 fn removing_tombstones_early_resurrects_deleted_keys() {
-    let machine = machine(&[
-        Action::Put(0),
-        Action::Put(0),
-        Action::Delete(0),
-        Action::Put(1),
-        Action::Compact(5),
-    ]);
+    use Action::{Compact, Delete, Put};
+    let machine = machine(&[Put(0), Put(0), Delete(0), Put(1), Compact(5)]);
     let before = readable(&machine);
     assert_eq!(before[&5].count, 1);
-    let mut collector = machine.garbage_collector().expect("there is no checkpoint");
-    collector.remove_tombstones_early = true;
-    let stride = GcLimits { rows: 1, bytes: 1 };
-    let mut seen = Vec::new();
-    while collector.step(stride).expect("memory does not fail").is_some() {
-        seen.push(readable(&machine) == before);
-    }
-    assert_eq!(
-        seen,
-        [false, false, true, true],
-        "the deleted key is back until its last version is gone"
-    );
+    let mut scan = KeyScan::new(5, keys::BEGIN.to_vec());
+    let mut garbage = scan.step(machine.tables(), 5, ONE_ROW).expect("memory does not fail");
+    assert!(garbage.versions.is_empty());
+    garbage.versions.extend(scan.tombstone);
+    let collector = machine.garbage_collector().expect("there is no checkpoint");
+    collector.remove(&garbage).expect("memory does not fail");
+    assert_eq!(readable(&machine)[&5].count, 2);
 }
 
 #[test]
 fn collection_resumes_after_a_crash_and_ignores_invalid_checkpoints() {
-    let mut history: Vec<Action> = (0..40).map(|at| Action::Put(at % 4)).collect();
+    let mut history: Vec<Action> = (0..40).map(|at| Action::UnindexedPut(at % 4)).collect();
     history.push(Action::Compact(41));
     let machine = machine(&history);
     let stride = GcLimits {
@@ -191,7 +242,8 @@ fn collection_resumes_after_a_crash_and_ignores_invalid_checkpoints() {
         bytes: u64::MAX,
     };
     let mut collector = machine.garbage_collector().expect("there is no checkpoint");
-    for _ in 0..2 {
+    // The first step finds that the change index is empty.
+    for _ in 0..3 {
         collector.step(stride).expect("memory does not fail");
     }
     collector.flush().expect("memory does not fail");
@@ -230,10 +282,10 @@ fn collection_resumes_after_a_crash_and_ignores_invalid_checkpoints() {
         let mut batch = machine.tables().batch(0);
         batch.put(keys::GC_PROGRESS, mark);
         machine.tables().write(batch).expect("memory does not fail");
-        let swept = machine
-            .garbage_collector()
-            .expect("a checkpoint is not needed")
-            .step(GcLimits::default());
+        let mut collector = machine.garbage_collector().expect("a checkpoint is not needed");
+        let swept = collector
+            .step(GcLimits::default())
+            .and(collector.step(GcLimits::default()));
         assert_eq!(
             swept.expect("memory does not fail").and_then(|swept| swept.finished),
             Some(41)

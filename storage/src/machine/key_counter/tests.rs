@@ -4,6 +4,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 
 use super::*;
+use crate::machine::mutant::{StorageMutant, assert_killed};
 use crate::machine::testing::apply;
 use crate::machine::{
     Command, Compact, DeleteRange, KvError, Op, OpResult, Put, Range, ReadError, Reader, Reply, StateMachine, Txn,
@@ -222,6 +223,35 @@ fn count_at(store: &StoreWithModel, back: i64) -> super::super::key_count_index:
     census
         .count_range(KeySpan::Between(b"aa", b"hh"), revision, false)
         .expect("the revision is recent")
+}
+
+fn a_list_has_the_keys_that_are_created_among_deleted_ones() {
+    use Action::{Delete, Put, Read};
+    let mut store = StoreWithModel::open(MemoryTables::new(), vec![BTreeSet::new()]);
+    (0..12).for_each(|key| store.write(&Put(key)));
+    // The first read is at a revision before the creation of key 4.
+    store.run(&[Delete(1, 11), Put(4), Read(0, None, 1, 0), Read(0, None, 0, 0), Put(8)]);
+    (0..5).for_each(|back| store.read(0, None, back, 0));
+}
+
+#[test]
+fn a_creation_splits_an_empty_range() {
+    assert_killed(&[(
+        StorageMutant::CreationSkipped,
+        a_list_has_the_keys_that_are_created_among_deleted_ones,
+        "left: [b\"aa\", b\"al\"]",
+    )]);
+}
+
+#[test]
+fn the_pages_of_an_old_list_have_exact_counts_in_any_order() {
+    let mut store = StoreWithModel::open(MemoryTables::new(), vec![BTreeSet::new()]);
+    (0..128).for_each(|key| store.write(&Action::Put(key * 37 % 128)));
+    for from in (0..128).chain((0..128).map(|key| key * 51 % 128)) {
+        store.read(from, None, 60, 3);
+        store.read(from, Some(90), 60, 3);
+        store.read(from, Some(90), 61, 3);
+    }
 }
 
 #[test]

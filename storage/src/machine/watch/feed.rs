@@ -9,9 +9,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 
-/// The maximum size of the queued changes. If the queue grows larger, the changes are dropped, and the watches read
-/// them from the tables instead.
-const MAX_QUEUED_BYTES: usize = 32 << 20;
+use super::memory::MemoryCharge;
+use crate::memory::MemoryAccount;
+
+/// The maximum size of the queued changes. If the queue exceeds this or half of the watches' memory, the changes are
+/// dropped, and the watches read them from the tables instead.
+const MAX_QUEUED_BYTES: u64 = 32 << 20;
 
 /// Wakes the receiver of the changes.
 type WakeCallback = Arc<dyn Fn() + Send + Sync>;
@@ -27,7 +30,7 @@ pub(in crate::machine) struct ChangeFeed {
 #[derive(Default)]
 struct FeedQueue {
     batches: Vec<ChangeBatch>,
-    bytes: usize,
+    charge: MemoryCharge,
     wake: Option<WakeCallback>,
 }
 
@@ -45,6 +48,8 @@ pub(in crate::machine) struct ChangeBatch {
 pub(in crate::machine) struct FeedChange {
     pub(in crate::machine) key: Bytes,
     pub(in crate::machine) revision: i64,
+    /// The revision of the replaced version, or 0 if the key did not exist. `None` if it is unknown, as in a mirror.
+    pub(in crate::machine) previous_revision: Option<i64>,
     /// The order of the changes within a revision.
     pub(in crate::machine) order: usize,
     pub(in crate::machine) record: Vec<u8>,
@@ -66,9 +71,7 @@ impl ChangeFeed {
 
     /// Queues a published batch.
     pub(in crate::machine) fn push(&self, after: i64, revision: i64, changes: Option<Vec<FeedChange>>) {
-        if changes.is_none() {
-            fence(Ordering::SeqCst);
-        }
+        fence(Ordering::SeqCst);
         if revision == after || !self.wanted.load(Ordering::Acquire) {
             return;
         }
@@ -76,22 +79,24 @@ impl ChangeFeed {
         let bytes = |changes: &Vec<FeedChange>| {
             changes
                 .iter()
-                .map(|change| change.key.len() + change.record.len() + 64)
+                .map(|change| change.key.len() + change.record.len() + size_of::<FeedChange>())
                 .sum()
         };
-        queue.bytes += changes.as_ref().map_or(0, bytes);
+        let mut queued = queue.charge.bytes() + changes.as_ref().map_or(0, bytes);
+        // The hub was already woken for the batches in the queue.
+        let wake = queue.wake.clone().filter(|_| queue.batches.is_empty());
         let mut news = ChangeBatch {
             after,
             revision,
             changes,
         };
-        if queue.bytes > MAX_QUEUED_BYTES {
+        if queued as u64 > MAX_QUEUED_BYTES.min(queue.charge.limit() / 2) {
             queue.batches.clear();
-            queue.bytes = 0;
+            queued = 0;
             news.changes = None;
         }
         queue.batches.push(news);
-        let wake = queue.wake.clone();
+        queue.charge.resize(queued);
         drop(queue);
         if let Some(wake) = wake {
             wake();
@@ -105,15 +110,25 @@ impl ChangeFeed {
         fence(Ordering::SeqCst);
     }
 
-    /// Sets `wake`, which is called for each batch.
+    /// Counts the queue against `account`.
+    pub(super) fn set_account(&self, account: &Arc<MemoryAccount>) {
+        self.queue().charge = MemoryCharge::new(account, 0);
+    }
+
+    /// Sets `wake`, which is called when a batch enters the empty queue.
     pub(super) fn set_waker(&self, wake: WakeCallback) {
-        self.queue().wake = Some(wake);
+        let mut queue = self.queue();
+        queue.wake = Some(Arc::clone(&wake));
+        if !queue.batches.is_empty() {
+            drop(queue);
+            wake();
+        }
     }
 
     /// Takes all batches that were queued since the last call.
     pub(super) fn take(&self) -> Vec<ChangeBatch> {
         let mut queue = self.queue();
-        queue.bytes = 0;
+        queue.charge.resize(0);
         std::mem::take(&mut queue.batches)
     }
 

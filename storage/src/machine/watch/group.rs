@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use super::event::WatchEvent;
 use super::ranges::IntervalTree;
-use super::recent::HistoryScanResult;
+use super::recent::HistoryWindow;
 use crate::machine::span::KeySpan;
 
 /// The events that a watch selects.
@@ -31,8 +31,8 @@ impl EventFilter {
         previous: false,
     };
 
-    pub(super) fn matches(&self, event: &WatchEvent) -> bool {
-        if event.deleted { self.deletions } else { self.puts }
+    pub(super) fn selects(&self, deleted: bool) -> bool {
+        if deleted { self.deletions } else { self.puts }
     }
 }
 
@@ -43,6 +43,8 @@ pub(super) struct WatchGroup {
     pub(super) live: Vec<u64>,
     /// The number of lagging watches.
     pub(super) lagging: usize,
+    /// The first revision whose events were added to the recent events for this group.
+    pub(super) collected_from: i64,
     /// The group's events in the batch that is being distributed.
     pub(super) batch_events: Vec<Arc<WatchEvent>>,
     /// Watches that wait for events from the tables.
@@ -50,7 +52,7 @@ pub(super) struct WatchGroup {
     /// Whether a history scan for the waiting watches is running or queued.
     pub(super) reading: bool,
     /// The events that the last history scan found.
-    pub(super) window: Option<HistoryScanResult>,
+    pub(super) window: Option<HistoryWindow>,
 }
 
 /// The key range and filter of a watch group.
@@ -67,7 +69,23 @@ impl WatchTopic {
     }
 
     pub(super) fn matches(&self, event: &WatchEvent) -> bool {
-        self.wants.matches(event) && self.span().contains(&event.kv.key)
+        self.wants.selects(event.deleted) && self.span().contains(&event.kv.key)
+    }
+
+    /// Returns the topic with the smallest range that contains `keys`, which must belong to this topic.
+    pub(super) fn narrow_to<'k>(&self, keys: impl Iterator<Item = &'k [u8]> + Clone) -> WatchTopic {
+        let Some((first, last)) = keys.clone().min().zip(keys.max()) else {
+            return self.clone();
+        };
+        WatchTopic {
+            key: Bytes::copy_from_slice(first),
+            range_end: if first == last {
+                Bytes::new()
+            } else {
+                [last, &[0]].concat().into()
+            },
+            wants: self.wants,
+        }
     }
 }
 
@@ -82,8 +100,9 @@ pub(super) struct WatchGroups {
 }
 
 impl WatchGroups {
-    /// Returns the number of the group for a topic, and creates the group if necessary.
-    pub(super) fn get_or_create(&mut self, topic: WatchTopic) -> u64 {
+    /// Returns the number of the group for a topic, and creates the group if necessary. `position` is the last
+    /// revision that the hub has distributed.
+    pub(super) fn get_or_create(&mut self, topic: WatchTopic, position: i64) -> u64 {
         if let Some(number) = self.numbers.get(&topic) {
             return *number;
         }
@@ -100,6 +119,7 @@ impl WatchGroups {
             topic,
             live: Vec::new(),
             lagging: 0,
+            collected_from: position + 1,
             batch_events: Vec::new(),
             waiting: VecDeque::new(),
             reading: false,

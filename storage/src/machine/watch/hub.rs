@@ -6,9 +6,12 @@ use std::task::Waker;
 
 use bytes::Bytes;
 
+use super::deferred::DeferredReader;
+use super::discovery::ChangeList;
 use super::group::{EventFilter, WatchGroups, WatchTopic};
 use super::history_scan::HistoryScan;
 use super::mailbox::{CloseReason, Mailbox, WatchError, WatchPayload};
+use super::memory::WatchMemory;
 use super::mutant::{StorageMutant, mutated};
 use super::recent::RecentEvents;
 use crate::machine::StateMachine;
@@ -22,14 +25,14 @@ use crate::tables::Tables;
 /// ([`catch_up`](WatchHub::catch_up), [`next_scan`](WatchHub::next_scan)).
 pub struct WatchHub<T: Tables> {
     pub(super) shared: Arc<SharedState<T>>,
-    pub(super) bounds: WatchLimits,
+    pub(super) memory: WatchMemory,
+    pub(super) deferred: Arc<DeferredReader>,
     /// Every live watch has received everything up to this revision.
     pub(super) position: i64,
     /// Whether the applier collects changes.
     pub(super) listening: bool,
-    /// The size of the events received since the last watch ended, in bytes. Once it exceeds the size of the recent
-    /// events buffer, the hub stops collecting changes.
-    pub(super) unwatched_bytes: usize,
+    /// False if no stream waits for a progress notification, so that the streams need not be checked for each batch.
+    pub(super) may_owe_progress: bool,
     pub(super) recent: RecentEvents,
     pub(super) groups: WatchGroups,
     pub(super) watches: HashMap<u64, WatchState>,
@@ -41,8 +44,12 @@ pub struct WatchHub<T: Tables> {
     pub(super) scans: VecDeque<QueuedScan<T>>,
     /// The number of running history scans.
     pub(super) running: usize,
+    /// The number of queued scans that have started.
+    pub(super) paused: usize,
     /// The groups that keep the result of a history scan (a window), oldest first.
     pub(super) windows: VecDeque<u64>,
+    /// The changes that scans have found and not loaded yet, with their groups, least recently used first.
+    pub(super) change_lists: VecDeque<(u64, Arc<ChangeList>)>,
     pub(super) counts: WatchStats,
     /// The client tasks to wake before the current call returns.
     pub(super) wakes: Vec<Waker>,
@@ -69,7 +76,7 @@ pub struct WatchLimits {
     pub portion_bytes: usize,
     /// The size of the buffer of recent events, from which slightly lagging watches are served.
     pub recent_bytes: usize,
-    /// The maximum size of the events that one history scan keeps.
+    /// The size of the events that one history scan loads.
     pub pass_bytes: usize,
     /// The maximum number of concurrent history scans.
     pub passes: usize,
@@ -82,8 +89,8 @@ impl Default for WatchLimits {
             watches: 1 << 19,
             mailbox_bytes: 1 << 20,
             portion_bytes: 256 << 10,
-            recent_bytes: 32 << 20,
-            pass_bytes: 8 << 20,
+            recent_bytes: 4 << 20,
+            pass_bytes: 1 << 20,
             passes: 4,
         }
     }
@@ -137,9 +144,9 @@ pub(super) struct WatchState {
     /// The index of the watch among its group's live watches, or `None` if it is lagging.
     pub(super) live_index: Option<usize>,
     progress: bool,
-    fragment: bool,
+    pub(super) fragment: bool,
     /// Whether the watch has received events since the last progress notification.
-    has_new_events: bool,
+    pub(super) has_new_events: bool,
 }
 
 pub(super) struct ClientStream {
@@ -179,12 +186,18 @@ impl<T: Tables> StateMachine<T> {
     /// Creates a watch hub for this state machine, starting at its current state. There must be only one.
     #[must_use]
     pub fn hub(&self, bounds: WatchLimits) -> WatchHub<T> {
+        let memory = WatchMemory {
+            account: Arc::clone(&self.shared.watch_memory),
+            limits: bounds,
+        };
+        self.shared.feed.set_account(&memory.account);
         WatchHub {
             shared: Arc::clone(&self.shared),
-            bounds,
+            deferred: DeferredReader::new(Arc::clone(&self.shared), memory.clone()),
+            memory,
             position: 0,
             listening: false,
-            unwatched_bytes: 0,
+            may_owe_progress: false,
             recent: RecentEvents::new(0),
             groups: WatchGroups::default(),
             watches: HashMap::new(),
@@ -193,7 +206,9 @@ impl<T: Tables> StateMachine<T> {
             lagging: VecDeque::new(),
             scans: VecDeque::new(),
             running: 0,
+            paused: 0,
             windows: VecDeque::new(),
+            change_lists: VecDeque::new(),
             counts: WatchStats::default(),
             wakes: Vec::new(),
         }
@@ -254,7 +269,6 @@ impl<T: Tables> WatchHub<T> {
         if !self.listening {
             self.listen();
         }
-        self.unwatched_bytes = 0;
         let progress = self.shared.progress();
         let now = progress.revision.0;
         let Some(client) = self.streams.get_mut(&stream) else {
@@ -265,8 +279,8 @@ impl<T: Tables> WatchHub<T> {
             _ if request.start < 0 => Some(WatchError::Compacted),
             KeySpan::Between(from, end) if from >= end => Some(WatchError::EmptyRange),
             _ if client.watches.contains_key(&request.watch) && request.watch != 0 => Some(WatchError::Duplicate),
-            _ if client.watches.len() >= self.bounds.stream_watches => Some(WatchError::TooMany),
-            _ if self.watches.len() >= self.bounds.watches => Some(WatchError::TooMany),
+            _ if client.watches.len() >= self.memory.limits.stream_watches => Some(WatchError::TooMany),
+            _ if self.watches.len() >= self.memory.limits.watches => Some(WatchError::TooMany),
             _ => None,
         };
         if let Some(refusal) = refusal {
@@ -293,7 +307,7 @@ impl<T: Tables> WatchHub<T> {
         let watch = WatchState {
             stream,
             id,
-            group: self.groups.get_or_create(topic),
+            group: self.groups.get_or_create(topic, self.position),
             mailbox: client.mailbox.clone(),
             next: if request.start == 0 { now + 1 } else { request.start },
             live_index: None,
@@ -385,11 +399,16 @@ impl<T: Tables> WatchHub<T> {
                     .mailbox
                     .put(self.position, WatchPayload::Progress(None), &mut self.wakes);
             }
+        } else {
+            self.may_owe_progress = true;
         }
     }
 
     /// Sends the requested progress notification of each stream whose watches have all caught up.
     pub(super) fn send_all_requested_progress(&mut self) {
+        if !std::mem::take(&mut self.may_owe_progress) {
+            return;
+        }
         let asking = self.streams.iter().filter(|(_, stream)| stream.progress_requested);
         let asking: Vec<u64> = asking.map(|(number, _)| *number).collect();
         asking
@@ -403,12 +422,17 @@ impl<T: Tables> WatchHub<T> {
         WatchStats {
             streams: self.streams.len(),
             watches: self.watches.len(),
+            events: self.counts.events + self.deferred.sent(),
             ..self.counts
         }
     }
 
     /// Makes the applier collect changes from now on.
     pub(super) fn listen(&mut self) {
+        // Garbage collection must wait from now on, although the position is not known yet.
+        self.shared.feed.set_processed(0);
+        // A late batch of earlier watches would keep the feed from waking the hub.
+        self.shared.feed.take();
         self.shared.feed.set_enabled(true);
         self.listening = true;
         self.position = self.shared.progress().revision.0;
@@ -422,9 +446,7 @@ impl<T: Tables> WatchHub<T> {
         self.shared.feed.set_processed(i64::MAX);
         self.shared.feed.take();
         self.listening = false;
-        self.unwatched_bytes = 0;
         self.recent.restart(i64::MAX);
-        self.shared.watch_memory.set_used(0);
     }
 
     /// Marks a watch as up to date, so that it receives new events directly from now on.
@@ -439,7 +461,7 @@ impl<T: Tables> WatchHub<T> {
             self.counts.behind -= 1;
         }
         let (stream, group) = (watch.stream, watch.group);
-        self.groups.prune(group);
+        self.prune_group(group);
         self.send_requested_progress(stream);
     }
 
@@ -457,7 +479,7 @@ impl<T: Tables> WatchHub<T> {
                 }
             }
         }
-        self.groups.prune(watch.group);
+        self.prune_group(watch.group);
     }
 
     /// Ends a watch whose next events are compacted.

@@ -2,15 +2,13 @@
 
 use std::sync::Arc;
 
-use super::event::{EventBatch, WatchEvent};
+use super::event::EventBatch;
 use super::feed::{ChangeBatch, FeedChange};
 use super::hub::{WatchHub, remove_live};
+use super::loader::EventLoader;
 use super::mutant::{StorageMutant, mutated};
-use crate::tables::{RowFinder, Tables, TablesError};
-
-/// The factor by which the buffer of recent events grows while a watch is lagging. A history scan finds only the events
-/// from before it started, so the buffer must keep those that arrive while the watch catches up.
-const LAGGING_BUFFER_FACTOR: usize = 4;
+use crate::machine::record::VersionRecord;
+use crate::tables::{Tables, TablesError};
 
 impl<T: Tables> WatchHub<T> {
     /// Takes the changes since the last call from the feed, and sends them to every live watch.
@@ -24,30 +22,16 @@ impl<T: Tables> WatchHub<T> {
         for batch in self.shared.feed.take() {
             self.process_batch(batch)?;
         }
-        if self.watches.is_empty() && self.unwatched_bytes > self.bounds.recent_bytes {
+        if self.watches.is_empty() {
             self.stop_listening();
         } else {
             self.shared.feed.set_processed(self.position);
         }
-        if self.shared.watch_memory.is_over_limit() {
-            self.recent.trim(self.max_recent_bytes());
-        }
-        self.shared.watch_memory.set_used(self.recent.bytes() as u64);
+        self.recent.trim(self.memory.recent_bytes());
+        self.trim_history();
         self.send_all_requested_progress();
         self.wake();
         Ok(())
-    }
-
-    /// Returns the limit for the buffer of recent events. The limit is higher while a watch is lagging, even beyond the
-    /// share of the memory budget, because the watch will need the events once its client has read the older ones.
-    fn max_recent_bytes(&self) -> usize {
-        let share = usize::try_from(self.shared.watch_memory.limit()).unwrap_or(usize::MAX);
-        let factor = if self.counts.behind > 0 {
-            LAGGING_BUFFER_FACTOR
-        } else {
-            1
-        };
-        self.bounds.recent_bytes.min(share) * factor
     }
 
     fn process_batch(&mut self, batch: ChangeBatch) -> Result<(), TablesError> {
@@ -63,40 +47,45 @@ impl<T: Tables> WatchHub<T> {
         }
         changes.retain(|change| change.revision > self.position);
         changes.sort_unstable_by_key(|change| (change.revision, change.order));
-        let touched = self.distribute(changes)?;
+        let touched = self.distribute(changes, batch.revision)?;
         self.position = batch.revision;
         touched.into_iter().for_each(|group| self.send_to_group(group));
         Ok(())
     }
 
-    /// Distributes the changes to the watch groups. Returns the groups that received events.
-    fn distribute(&mut self, changes: Vec<FeedChange>) -> Result<Vec<u64>, TablesError> {
+    /// Distributes the changes of a batch that ends at revision `last` to the watch groups. Returns the groups that
+    /// received events. Changes that nobody watches are dropped.
+    fn distribute(&mut self, changes: Vec<FeedChange>, last: i64) -> Result<Vec<u64>, TablesError> {
         let shared = Arc::clone(&self.shared);
-        let mut finder: Option<RowFinder<'_>> = None;
+        let mut loader = EventLoader::new(&shared);
         let (mut touched, mut watching) = (Vec::new(), Vec::new());
-        let max_recent_bytes = self.max_recent_bytes();
+        let (max_recent_bytes, mut bytes) = (self.memory.recent_bytes(), 0);
         for change in changes {
-            let event = Arc::new(WatchEvent::new(change)?);
-            self.groups.watching(&event.kv.key, &mut watching);
-            for number in watching.drain(..) {
-                let Some(group) = self.groups.all.get_mut(&number) else {
-                    continue;
-                };
-                if group.live.is_empty() || !group.topic.wants.matches(&event) {
-                    continue;
-                }
-                if group.topic.wants.previous {
-                    // The previous version still exists even if it is compacted, because garbage collection waits until
-                    // the events are sent.
-                    event.load_previous(&shared, finder.get_or_insert_with(|| shared.tables.finder()), 0)?;
-                }
-                if group.batch_events.is_empty() {
-                    touched.push(number);
-                }
-                group.batch_events.push(event.clone());
+            let (deleted, mut with_previous) = (VersionRecord::is_deletion(&change.record), false);
+            self.groups.watching(&change.key, &mut watching);
+            watching.retain(|number| {
+                let group = &self.groups.all[number];
+                let is_selected = group.collected_from <= last && group.topic.wants.selects(deleted);
+                with_previous |= is_selected && group.topic.wants.previous;
+                is_selected
+            });
+            if watching.is_empty() {
+                continue;
             }
-            if self.watches.is_empty() {
-                self.unwatched_bytes += event.size();
+            // Up to the size of the recent events, new events only replace older ones.
+            if bytes > max_recent_bytes && !self.memory.may_keep(bytes) {
+                watching.drain(..).for_each(|group| self.skip_group(group, last));
+                continue;
+            }
+            let event = loader.load_new(change, with_previous, &self.recent)?;
+            bytes += event.size();
+            for number in watching.drain(..) {
+                if let Some(group) = self.groups.all.get_mut(&number).filter(|group| !group.live.is_empty()) {
+                    if group.batch_events.is_empty() {
+                        touched.push(number);
+                    }
+                    group.batch_events.push(event.clone());
+                }
             }
             self.recent.push(event, max_recent_bytes);
         }
@@ -108,6 +97,10 @@ impl<T: Tables> WatchHub<T> {
         let Some(group) = self.groups.all.get_mut(&number) else {
             return;
         };
+        if group.batch_events.is_empty() {
+            return;
+        }
+        let mailbox_bytes = self.memory.mailbox_bytes();
         let events = Arc::new(EventBatch::new(std::mem::take(&mut group.batch_events)));
         // Iterate backwards, because removing a watch moves the last one into its position.
         for place in (0..group.live.len()).rev() {
@@ -125,7 +118,8 @@ impl<T: Tables> WatchHub<T> {
                 }
                 Arc::new(EventBatch::new(later))
             };
-            if watch.mailbox.has_space(events.size, self.bounds.mailbox_bytes) {
+            let has_space = watch.mailbox.has_space(events.size, mailbox_bytes);
+            if has_space && self.memory.may_keep(events.size) {
                 let previous = group.topic.wants.previous;
                 watch.send_events(events, previous, self.position, &mut self.counts, &mut self.wakes);
                 continue;
@@ -135,7 +129,9 @@ impl<T: Tables> WatchHub<T> {
             }
             watch.next = events.first();
             watch.live_index = None;
-            if let Some(client) = self.streams.get_mut(&watch.stream) {
+            if has_space {
+                self.lagging.push_back(number);
+            } else if let Some(client) = self.streams.get_mut(&watch.stream) {
                 client.blocked.push_back(number);
             }
             remove_live(&mut group.live, place, &mut self.watches);
@@ -147,24 +143,33 @@ impl<T: Tables> WatchHub<T> {
     /// Skips to `revision` because the changes up to it are not available. All watches that need those changes become
     /// lagging.
     fn skip(&mut self, revision: i64) {
-        for group in self.groups.all.values_mut() {
-            for place in (0..group.live.len()).rev() {
-                let number = group.live[place];
-                let Some(watch) = self.watches.get_mut(&number) else {
-                    continue;
-                };
-                watch.next = watch.next.max(self.position + 1);
-                if watch.next > revision || mutated(StorageMutant::UnheardSkipped) {
-                    continue;
-                }
-                watch.live_index = None;
-                remove_live(&mut group.live, place, &mut self.watches);
-                group.lagging += 1;
-                self.counts.behind += 1;
-                self.lagging.push_back(number);
-            }
-        }
+        let groups: Vec<u64> = self.groups.all.keys().copied().collect();
+        groups.into_iter().for_each(|group| self.skip_group(group, revision));
         self.position = revision;
         self.recent.restart(revision + 1);
+    }
+
+    /// Makes the watches of one group read their events up to `revision` from the tables.
+    fn skip_group(&mut self, number: u64, revision: i64) {
+        let Some(group) = self.groups.all.get_mut(&number) else {
+            return;
+        };
+        group.collected_from = revision + 1;
+        group.batch_events = Vec::new();
+        for place in (0..group.live.len()).rev() {
+            let number = group.live[place];
+            let Some(watch) = self.watches.get_mut(&number) else {
+                continue;
+            };
+            watch.next = watch.next.max(self.position + 1);
+            if watch.next > revision || mutated(StorageMutant::UnheardSkipped) {
+                continue;
+            }
+            watch.live_index = None;
+            remove_live(&mut group.live, place, &mut self.watches);
+            group.lagging += 1;
+            self.counts.behind += 1;
+            self.lagging.push_back(number);
+        }
     }
 }

@@ -2,8 +2,9 @@
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll, Waker, ready};
 
+use super::deferred::DeferredRevision;
 use super::event::EventBatch;
 
 /// The ordered queue of messages for one client. The size of its events is bounded: a watch whose events do not fit
@@ -15,7 +16,8 @@ pub struct Mailbox {
 
 #[derive(Default)]
 struct MailboxState {
-    messages: VecDeque<WatchMessage>,
+    /// The items, each with its part of `bytes`.
+    messages: VecDeque<(MailboxItem, usize)>,
     /// The total size of the queued events, in bytes.
     bytes: usize,
     /// The highest revision of any message so far.
@@ -24,6 +26,14 @@ struct MailboxState {
     more: bool,
     closed: Option<CloseReason>,
     waker: Option<Waker>,
+}
+
+/// An entry of a mailbox.
+pub enum MailboxItem {
+    /// A message that is in memory.
+    Message(WatchMessage),
+    /// A message whose events must be read while it is sent.
+    Deferred(Box<DeferredRevision>),
 }
 
 /// One message to a client.
@@ -103,16 +113,24 @@ pub struct MailboxDelivery {
 impl Mailbox {
     /// Adds a message, even beyond the size limit. Appends the waiting task, if any, to `wakes`.
     pub(super) fn put(&self, revision: i64, told: WatchPayload, wakes: &mut Vec<Waker>) {
-        let mut inner = self.inner();
-        inner.revision = inner.revision.max(revision);
-        if let WatchPayload::Events { events, .. } = &told {
-            inner.bytes += events.size;
-        }
-        let letter = WatchMessage {
-            revision: inner.revision,
-            told,
+        let bytes = match &told {
+            WatchPayload::Events { events, .. } => events.size,
+            _ => 0,
         };
-        inner.messages.push_back(letter);
+        self.put_item(MailboxItem::Message(WatchMessage { revision, told }), bytes, wakes);
+    }
+
+    /// Like [`put`](Mailbox::put), for an item that takes up `bytes` of the size limit.
+    pub(super) fn put_item(&self, mut item: MailboxItem, bytes: usize, wakes: &mut Vec<Waker>) {
+        let revision = match &mut item {
+            MailboxItem::Message(message) => &mut message.revision,
+            MailboxItem::Deferred(deferred) => &mut deferred.header_revision,
+        };
+        let mut inner = self.inner();
+        inner.revision = inner.revision.max(*revision);
+        *revision = inner.revision;
+        inner.bytes += bytes;
+        inner.messages.push_back((item, bytes));
         wakes.extend(inner.waker.take());
     }
 
@@ -137,26 +155,56 @@ impl Mailbox {
         wakes.extend(inner.waker.take());
     }
 
-    /// Polls for the next message.
+    /// Polls for the next message. A deferred revision is read at once, whatever its size, and the stream is closed if
+    /// that fails. To stay within a memory budget, use [`poll_item`](Mailbox::poll_item).
     ///
     /// # Errors
     /// Returns the [`CloseReason`] once the stream is closed.
     pub fn poll(&self, context: &mut Context<'_>) -> Poll<Result<MailboxDelivery, CloseReason>> {
+        let (item, room) = ready!(self.poll_item(context))?;
+        let letter = match item {
+            MailboxItem::Message(message) => message,
+            MailboxItem::Deferred(deferred) => deferred
+                .read_all()
+                .map_err(|_| *self.inner().closed.get_or_insert(CloseReason::Stopping))?,
+        };
+        Poll::Ready(Ok(MailboxDelivery { letter, room }))
+    }
+
+    /// Polls for the next item. The flag has the meaning of [`MailboxDelivery::room`].
+    ///
+    /// # Errors
+    /// Returns the [`CloseReason`] once the stream is closed.
+    pub fn poll_item(&self, context: &mut Context<'_>) -> Poll<Result<(MailboxItem, bool), CloseReason>> {
         let mut inner = self.inner();
         if let Some(why) = inner.closed {
             return Poll::Ready(Err(why));
         }
-        let Some(letter) = inner.messages.pop_front() else {
+        let Some((item, bytes)) = inner.messages.pop_front() else {
             inner.waker = Some(context.waker().clone());
             return Poll::Pending;
         };
-        if let WatchPayload::Events { events, .. } = &letter.told {
-            inner.bytes -= events.size;
-        }
+        inner.bytes -= bytes;
         // Report space only when the mailbox is empty, so that the next events are fetched in large chunks.
         let room = inner.more && inner.bytes == 0;
         inner.more &= !room;
-        Poll::Ready(Ok(MailboxDelivery { letter, room }))
+        Poll::Ready(Ok((item, room)))
+    }
+
+    /// Returns the queued events of the watches that ask for previous versions.
+    #[cfg(test)]
+    pub(super) fn events_with_previous(&self) -> Vec<Arc<super::WatchEvent>> {
+        let mut found = Vec::new();
+        for (item, _) in &self.inner().messages {
+            if let MailboxItem::Message(message) = item
+                && let WatchPayload::Events {
+                    events, previous: true, ..
+                } = &message.told
+            {
+                found.extend_from_slice(&events.list);
+            }
+        }
+        found
     }
 
     fn inner(&self) -> MutexGuard<'_, MailboxState> {

@@ -20,9 +20,9 @@ use crate::tables::{LOCAL_PREFIX, MemoryTables, ScanStep, TableBatch, Tables};
 pub(super) const LIMITS: WatchLimits = WatchLimits {
     stream_watches: 3,
     watches: 5,
-    mailbox_bytes: 900,
+    mailbox_bytes: 1200,
     portion_bytes: 600,
-    recent_bytes: 500,
+    recent_bytes: 1200,
     pass_bytes: 1500,
     passes: 2,
 };
@@ -52,6 +52,8 @@ pub(super) enum WatchTestAction {
     Restart(bool),
     /// The node installs a peer's snapshot, and clients stay connected.
     InstallSnapshot,
+    /// The memory budget changes the share of the watches.
+    LimitMemory(u64),
 }
 
 pub(super) struct ModelEvent {
@@ -252,7 +254,8 @@ impl WatchSimulation {
             WatchTestAction::Cancel(client, watch) => self.hub.cancel(self.clients[client].stream, watch),
             WatchTestAction::RequestProgress(client) => self.hub.request_progress(self.clients[client].stream),
             WatchTestAction::PeriodicProgress(client) => self.hub.send_periodic_progress(self.clients[client].stream),
-            WatchTestAction::ProcessChanges => self.hub.process_changes().expect("memory does not fail"),
+            WatchTestAction::ProcessChanges => self.process_changes(),
+            WatchTestAction::LimitMemory(bytes) => self.hub.memory.account.set_limit(bytes),
             WatchTestAction::CatchUp => _ = self.hub.catch_up().expect("memory does not fail"),
             WatchTestAction::Scan(which) => {
                 self.scans.extend(self.hub.next_scan());
@@ -273,11 +276,7 @@ impl WatchSimulation {
                 self.scans.clear();
                 (self.machine, self.collector, self.hub) = start(copy(&self.machine, as_peer));
                 for client in &mut self.clients {
-                    let old = std::mem::replace(client, TestClient::open(&mut self.hub));
-                    for seen in old.watches.into_values() {
-                        let start = seen.next;
-                        client.watch(&mut self.hub, WatchSpec { start, ..seen.request });
-                    }
+                    client.reconnect(&mut self.hub);
                 }
             }
             WatchTestAction::InstallSnapshot => {
@@ -289,13 +288,44 @@ impl WatchSimulation {
         }
     }
 
+    /// Distributes new changes. Live watches must get the previous versions even if the store was compacted meanwhile.
+    fn process_changes(&mut self) {
+        let queued = |client: &TestClient| client.mailbox.events_with_previous();
+        let before: Vec<_> = self.clients.iter().map(|client| queued(client).len()).collect();
+        self.hub.process_changes().expect("memory does not fail");
+        for (client, before) in self.clients.iter().zip(before) {
+            for event in &queued(client)[before..] {
+                assert_eq!(
+                    event.previous().is_none(),
+                    event.kv.version == 1,
+                    "wrong previous version of {event:?}"
+                );
+            }
+        }
+    }
+
     /// Reads one message, if there is one, and checks it.
     pub(super) fn read(&mut self, client: usize) -> bool {
         let client = &mut self.clients[client];
-        let Poll::Ready(delivery) = client.mailbox.poll(&mut Context::from_waker(Waker::noop())) else {
+        let Poll::Ready(delivery) = client.mailbox.poll_item(&mut Context::from_waker(Waker::noop())) else {
             return false;
         };
-        let MailboxDelivery { letter, room } = delivery.expect("it was not closed");
+        let (item, room) = delivery.expect("it was not closed");
+        let letter = match item {
+            MailboxItem::Message(message) => message,
+            MailboxItem::Deferred(deferred) => match deferred.read_all() {
+                Ok(message) => message,
+                Err(error) => {
+                    let is_compacted = client.watches[&deferred.watch].next <= self.machine.progress().compacted;
+                    assert!(
+                        error == DeferredReadError::Closed || (error == DeferredReadError::Compacted && is_compacted)
+                    );
+                    self.hub.close(client.stream);
+                    client.reconnect(&mut self.hub);
+                    return true;
+                }
+            },
+        };
         if room {
             self.hub.on_mailbox_space(client.stream);
         }
@@ -309,7 +339,7 @@ impl WatchSimulation {
             self.hub.return_scan(pass);
         }
         for _ in 0..2000 {
-            self.hub.process_changes().expect("memory does not fail");
+            self.process_changes();
             let mut busy = self.hub.catch_up().expect("memory does not fail");
             while let Some(mut pass) = self.hub.next_scan() {
                 pass.step(1000).expect("memory does not fail");
@@ -336,6 +366,15 @@ impl TestClient {
             requested: Vec::new(),
             watches: BTreeMap::new(),
             revision: 0,
+        }
+    }
+
+    /// Resumes all watches on a new stream.
+    fn reconnect(&mut self, hub: &mut WatchHub<MemoryTables>) {
+        let old = std::mem::replace(self, TestClient::open(hub));
+        for seen in old.watches.into_values() {
+            let start = seen.next;
+            self.watch(hub, WatchSpec { start, ..seen.request });
         }
     }
 

@@ -31,6 +31,7 @@ fn steps() -> impl Strategy<Value = Vec<WatchTestAction>> {
         1 => Just(WatchTestAction::DropChanges),
         1 => any::<bool>().prop_map(WatchTestAction::Restart),
         1 => Just(WatchTestAction::InstallSnapshot),
+        2 => prop_oneof![0..1500u64, 1500..30_000u64, Just(u64::MAX)].prop_map(WatchTestAction::LimitMemory),
     ];
     prop::collection::vec(one, 1..120)
 }
@@ -61,6 +62,9 @@ fn run_scenario(steps: Vec<WatchTestAction>) {
         assert!(client.watches.is_empty() || !present || client.revision == now);
     }
     assert_eq!(world.hub.counts().behind, 0);
+    world.hub.close_streams(CloseReason::Stopping);
+    world.step(WatchTestAction::ProcessChanges);
+    assert_eq!(world.hub.memory.account.used(), 0, "memory is in use without watches");
 }
 
 proptest! {
@@ -221,13 +225,7 @@ fn nothing_is_collected_without_watches() {
     let stream = world.clients[0].stream;
     world.clients[0].watch(&mut world.hub, request("a", "", EventFilter::CHANGES));
     world.hub.cancel(stream, 0);
-    for _ in 0..20 {
-        assert!(world.machine.shared.feed.collect().is_some(), "a client may come back");
-        world.step(WatchTestAction::Put(1));
-        world.step(WatchTestAction::ProcessChanges);
-        if !world.hub.listening {
-            break;
-        }
-    }
+    assert!(world.machine.shared.feed.collect().is_some());
+    world.step(WatchTestAction::ProcessChanges);
     assert!(world.machine.shared.feed.collect().is_none());
 }

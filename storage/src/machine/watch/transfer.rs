@@ -40,7 +40,7 @@ impl<T: Tables> WatchHub<T> {
             numbers: self.numbers,
             counts: WatchStats {
                 behind: 0,
-                ..self.counts
+                ..self.counts()
             },
         }
     }
@@ -51,12 +51,13 @@ impl<T: Tables> WatchHub<T> {
         self.numbers = open.numbers;
         self.streams = open.streams;
         self.counts = open.counts;
+        self.may_owe_progress = true;
         if open.watches.is_empty() {
             return;
         }
         self.listen();
         for (number, mut watch, topic) in open.watches {
-            watch.group = self.groups.get_or_create(topic);
+            watch.group = self.groups.get_or_create(topic, self.position);
             if let Some(audience) = self.groups.all.get_mut(&watch.group) {
                 audience.lagging += 1;
                 self.counts.behind += 1;
