@@ -51,6 +51,7 @@ pub use edge::keyspace_selector::{DefaultKeyspaceResolver, KeyspaceResolver};
 use edge::request_budget::RequestBudget;
 pub use edge::routing::KeyspaceServices;
 use reads::budget::ResponseBudget;
+pub use reads::budget::ResponseMemory;
 use reads::readers::ReaderPool;
 use reads::short_reads::ShortReadScheduler;
 pub use serve::{serve, serve_keyspace};
@@ -80,6 +81,8 @@ pub const ETCD_VERSION: &str = "3.5.30";
 #[derive(Clone)]
 pub struct Api {
     inner: Arc<ApiState>,
+    /// The memory limit for outgoing responses.
+    response_budget: Arc<ResponseBudget>,
     /// `None` if watches are not served.
     watches: Option<watch::WatchHandle>,
     /// How long an authentication token is valid.
@@ -109,8 +112,6 @@ struct ApiState {
     metrics: ApiMetrics,
     readers: ReaderPool,
     short_reads: Arc<ShortReadScheduler>,
-    /// The memory limit for outgoing responses.
-    response_budget: Arc<ResponseBudget>,
     /// The memory limit for incoming requests.
     request_budget: Arc<RequestBudget>,
     leases: LeaseHandle,
@@ -171,6 +172,7 @@ impl Api {
         leases: LeaseHandle,
     ) -> Api {
         Api {
+            response_budget: ResponseBudget::unlimited(metrics.reads().answers()),
             inner: Arc::new(ApiState {
                 requests,
                 restored: store.restored(),
@@ -180,7 +182,6 @@ impl Api {
                 identity,
                 limits,
                 default_deadline,
-                response_budget: ResponseBudget::new(metrics.reads().answers()),
                 request_budget: RequestBudget::new(edge::dispatch::max_message_bytes(limits)),
                 readers: ReaderPool::new(metrics.clone()),
                 short_reads: ShortReadScheduler::new(),
@@ -217,6 +218,13 @@ impl Api {
     #[must_use]
     pub fn with_share(self, share: KeyspaceThrottle) -> Api {
         Api { share, ..self }
+    }
+
+    /// Sets the memory that responses share with those of the node's other keyspaces. Without it, they have no limit.
+    #[must_use]
+    pub fn with_response_memory(mut self, memory: Arc<ResponseMemory>) -> Api {
+        self.response_budget = ResponseBudget::new(memory, self.inner.metrics.reads().answers());
+        self
     }
 
     /// Enables logging of slow calls.

@@ -60,6 +60,7 @@ pub(super) fn bind(settings: &Settings) -> Result<BoundPorts, FatalError> {
 pub(super) struct ServiceBuilder {
     pub(super) drain: DrainHandle,
     pub(super) transport: Transport,
+    pub(super) responses: Arc<api::ResponseMemory>,
     pub(super) renewals: RenewalMetrics,
     pub(super) logs: ClusterLogs,
     pub(super) assessor: Arc<dyn ChangeAssessor>,
@@ -257,6 +258,7 @@ impl ServiceBuilder {
             handles.leases.clone(),
         )
         .with_watches(handles.watches.clone())
+        .with_response_memory(self.responses.clone())
         .with_share(handles.throttle.clone())
         .with_slow_requests(handles.slow_requests.clone())
         .with_token_life(settings.timing.auth_token_ttl)

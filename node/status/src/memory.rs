@@ -20,6 +20,8 @@ pub struct MemoryStatus {
     pub watch_history_bytes: u64,
     /// Applied log entries, for peers that lag.
     pub log_cache_bytes: u64,
+    /// Requests and responses of clients.
+    pub in_flight_bytes: u64,
     /// An estimate of the fixed memory of the node and its keyspaces.
     pub overhead_bytes: u64,
 }

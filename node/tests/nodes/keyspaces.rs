@@ -11,6 +11,7 @@ mod purge;
 mod quorum_loss;
 pub(crate) mod raw_client;
 mod regions;
+mod responses;
 mod restore;
 mod routing;
 mod space;

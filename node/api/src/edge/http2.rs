@@ -25,6 +25,7 @@ use super::{compression, reflection};
 use crate::context::host::hosts;
 use crate::context::{CertificateName, ConnectionInfo};
 use crate::deadline;
+use crate::reads::budget::ConnectionUsage;
 
 /// Handles all requests of one HTTP/2 connection.
 #[derive(Clone)]
@@ -32,6 +33,7 @@ pub(crate) struct Http2Service {
     router: ConnectionRouter,
     reached: ConnectionInfo,
     name: Option<CertificateName>,
+    responses: ConnectionUsage,
 }
 
 impl Service<http::Request<Incoming>> for Http2Service {
@@ -66,6 +68,10 @@ impl KvService for Http2Service {
             return refuse(deadline_exceeded());
         }
         let mut extensions = Extensions::new();
+        // Inserting an extension costs time, and the response to such a put has only a header.
+        if !matches!(&message, Message::Put(put) if !put.prev_kv) {
+            extensions.insert(self.responses.clone());
+        }
         if let Some(name) = &self.name {
             extensions.insert(name.clone());
         }
@@ -87,7 +93,12 @@ impl Http2Service {
         reached: ConnectionInfo,
         name: Option<CertificateName>,
     ) -> Http2Service {
-        Http2Service { router, reached, name }
+        Http2Service {
+            router,
+            reached,
+            name,
+            responses: ConnectionUsage::default(),
+        }
     }
 
     /// Handles a gRPC call that hyper has read.
@@ -99,6 +110,8 @@ impl Http2Service {
         let path = request.uri().path();
         if path.starts_with("/etcdserverpb.Cluster/") || path.starts_with("/etcdserverpb.Auth/") {
             request.extensions_mut().insert(self.reached);
+        } else if path.starts_with("/etcdserverpb.KV/") {
+            request.extensions_mut().insert(self.responses.clone());
         }
         if let Some(name) = &self.name {
             request.extensions_mut().insert(name.clone());

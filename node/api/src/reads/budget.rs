@@ -1,192 +1,377 @@
-//! Limits the memory used by responses that clients have not read yet.
+//! Limits the memory of the responses of all keyspaces, from the first byte that is read until the last is sent.
 //!
-//! A response stays in memory until its client has read it, and clients may be slow. While the budget is exceeded,
-//! further large reads wait. Very large responses are built one at a time. A client that has stopped reading cannot
-//! block other clients for long: while the budget is exceeded, the stalled client's response is evicted and its call
-//! fails.
+//! A response holds a [`Reservation`], which grows while the response is built and shrinks while it is sent. If the
+//! [ledger](super::ledger) has no room, the read releases what it has and waits for all that it needs, so reads cannot
+//! deadlock. Small responses have a part of the memory to themselves, which they use without a lock.
+//!
+//! While reads wait, the responses of clients that have stopped reading are evicted, and their calls fail.
 
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use prometheus::IntGauge;
-use tokio::sync::{Notify, Semaphore, SemaphorePermit};
-use tokio::time::timeout;
+use storage::memory::MemoryAccount;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout};
 
-/// No large read starts while more than this many bytes are unsent.
-const BUDGET_BYTES: usize = 64 << 20;
+pub(crate) use super::ledger::ConnectionUsage;
+use super::ledger::{Ledger, Placement, Waiter};
 
-/// Smaller responses are never evicted, because the connection limits already bound their memory.
-const MIN_EVICTABLE_BYTES: usize = 4 << 10;
+/// The size up to which a response is small.
+pub(super) const SMALL_RESPONSE_BYTES: usize = 64 << 10;
 
-/// The maximum number of reads that wait for the budget. Further reads are rejected.
-const MAX_WAITERS: usize = 2048;
+/// The part of the memory that is set aside for small responses is the limit divided by this.
+const SMALL_RESPONSES_DIVISOR: usize = 8;
+
+/// The maximum number of reads that wait for memory, or for a thread. Further reads are rejected.
+pub(super) const MAX_WAITERS: usize = 16 << 10;
+
+/// A response may be evicted once its client has not read anything for this long.
+const STALL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How often stalled responses are looked for while reads wait.
+const EVICTION_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Too many reads are already waiting.
 #[derive(Copy, Clone, Debug)]
 pub(crate) struct QueueFullError;
 
-/// A response may be evicted once its client has not read anything for this long.
-const STALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// The response was evicted, because its client stopped reading while other reads were waiting.
+#[derive(Copy, Clone, Debug)]
+pub(crate) struct EvictedError;
 
-/// Tracks the memory of all unsent responses.
+type ResponseLedger = Ledger<(ClientBudget, oneshot::Sender<Reservation>)>;
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// The memory for the responses of all keyspaces of a node.
+pub struct ResponseMemory {
+    account: Arc<MemoryAccount>,
+    small_bytes: AtomicUsize,
+    ledger: Mutex<ResponseLedger>,
+    has_waiters: AtomicBool,
+    evictable: Mutex<Vec<Weak<UnsentResponse>>>,
+    last_eviction: Mutex<Instant>,
+}
+
+impl ResponseMemory {
+    /// Keeps responses within the limit of `account`, and reports their size to it.
+    #[must_use]
+    pub fn new(account: Arc<MemoryAccount>) -> Arc<ResponseMemory> {
+        Arc::new(ResponseMemory {
+            account,
+            small_bytes: AtomicUsize::new(0),
+            ledger: Mutex::new(Ledger::new()),
+            has_waiters: AtomicBool::new(false),
+            evictable: Mutex::default(),
+            last_eviction: Mutex::new(Instant::now()),
+        })
+    }
+
+    fn limit(&self) -> usize {
+        usize::try_from(self.account.limit()).unwrap_or(usize::MAX)
+    }
+
+    /// Changes the ledger, and wakes the waiters for which it then has room.
+    fn update<T>(&self, change: impl FnOnce(&mut ResponseLedger) -> T) -> T {
+        let (mut ledger, limit) = (lock(&self.ledger), self.limit());
+        ledger.set_capacity(limit - limit / SMALL_RESPONSES_DIVISOR);
+        let result = change(&mut ledger);
+        let admitted = ledger.admit_waiters();
+        self.has_waiters.store(ledger.waiting() > 0, Relaxed);
+        self.account.set_used(ledger.used() as u64);
+        drop(ledger);
+        for (waiter, placement) in admitted {
+            let (client, sender) = waiter.reply;
+            let mut reservation = client.empty();
+            reservation.record(Some(placement), waiter.bytes);
+            // If the read was cancelled just now, the reservation is dropped, and thereby released.
+            let _ = sender.send(reservation);
+        }
+        result
+    }
+
+    fn evict_stalled(&self) {
+        {
+            let mut last = lock(&self.last_eviction);
+            if last.elapsed() < EVICTION_INTERVAL {
+                return;
+            }
+            *last = Instant::now();
+        }
+        // The limit may have been raised.
+        self.update(|_| ());
+        let responses: Vec<_> = lock(&self.evictable).iter().filter_map(Weak::upgrade).collect();
+        for response in responses {
+            let mut state = lock(&response.state);
+            if state.last_read_at.elapsed() >= STALL_TIMEOUT {
+                state.evicted |= !state.chunks.is_empty();
+                state.chunks.clear();
+                state.reservation.shrink_to(0);
+            }
+        }
+    }
+}
+
+/// One keyspace's access to the node's [`ResponseMemory`].
 pub(crate) struct ResponseBudget {
-    bytes: AtomicUsize,
-    available: Notify,
-    unsent: Mutex<Vec<Weak<UnsentResponse>>>,
-    /// The single permit to build a response of unlimited size.
-    unlimited: Semaphore,
-    waiters: Semaphore,
+    memory: Arc<ResponseMemory>,
+    /// The bytes that this keyspace holds.
     gauge: IntGauge,
+}
+
+impl ResponseBudget {
+    pub(crate) fn new(memory: Arc<ResponseMemory>, gauge: IntGauge) -> Arc<ResponseBudget> {
+        Arc::new(ResponseBudget { memory, gauge })
+    }
+
+    pub(crate) fn unlimited(gauge: IntGauge) -> Arc<ResponseBudget> {
+        ResponseBudget::new(ResponseMemory::new(Arc::default()), gauge)
+    }
+
+    /// Returns the budget of a call. A call without a known connection counts as a connection of its own.
+    pub(crate) fn client(self: &Arc<ResponseBudget>, connection: Option<&ConnectionUsage>) -> ClientBudget {
+        ClientBudget {
+            budget: self.clone(),
+            connection: connection.cloned().unwrap_or_default(),
+        }
+    }
+}
+
+/// Reserves memory on behalf of one connection.
+#[derive(Clone)]
+pub(crate) struct ClientBudget {
+    budget: Arc<ResponseBudget>,
+    connection: ConnectionUsage,
+}
+
+/// Removes a waiter from the queue when its read ends or is cancelled.
+struct QueuePosition<'a> {
+    memory: &'a ResponseMemory,
+    ticket: u64,
+}
+
+impl Drop for QueuePosition<'_> {
+    fn drop(&mut self) {
+        self.memory.update(|ledger| ledger.cancel(self.ticket));
+    }
+}
+
+impl ClientBudget {
+    /// Returns a reservation of no bytes.
+    pub(crate) fn empty(&self) -> Reservation {
+        Reservation {
+            client: self.clone(),
+            placement: None,
+            bytes: 0,
+        }
+    }
+
+    /// Returns whether any read of the node waits for memory.
+    pub(crate) fn is_contended(&self) -> bool {
+        self.budget.memory.has_waiters.load(Relaxed)
+    }
+
+    /// Waits for `bytes`. The caller must not hold another reservation. Fails at once if too many reads are waiting.
+    pub(crate) async fn reserve(&self, bytes: usize) -> Result<Reservation, QueueFullError> {
+        let mut reservation = self.empty();
+        if reservation.try_grow_to(bytes) {
+            return Ok(reservation);
+        }
+        let memory = &*self.budget.memory;
+        let (sender, mut granted) = oneshot::channel();
+        let waiter = Waiter {
+            connection: self.connection.clone(),
+            bytes,
+            reply: (self.clone(), sender),
+        };
+        let ticket = memory.update(|ledger| (ledger.waiting() < MAX_WAITERS).then(|| ledger.enqueue(waiter)));
+        let _position = QueuePosition {
+            memory,
+            ticket: ticket.ok_or(QueueFullError)?,
+        };
+        loop {
+            match timeout(EVICTION_INTERVAL, &mut granted).await {
+                Ok(granted) => return granted.map_err(|_closed| QueueFullError),
+                Err(_elapsed) => memory.evict_stalled(),
+            }
+        }
+    }
+
+    /// Takes from the memory for small responses, of which a connection may also hold no more than remains free.
+    fn try_take_small(&self, bytes: usize) -> bool {
+        let memory = &self.budget.memory;
+        let total = memory.small_bytes.fetch_add(bytes, Relaxed) + bytes;
+        let own = self.connection.0.small.fetch_add(bytes, Relaxed) + bytes;
+        let fits = total + own <= memory.limit() / SMALL_RESPONSES_DIVISOR;
+        if !fits {
+            self.release_small(bytes);
+        }
+        fits
+    }
+
+    fn release_small(&self, bytes: usize) {
+        self.budget.memory.small_bytes.fetch_sub(bytes, Relaxed);
+        self.connection.0.small.fetch_sub(bytes, Relaxed);
+    }
+}
+
+/// The memory of one response. It is released when this is dropped.
+pub(crate) struct Reservation {
+    client: ClientBudget,
+    /// `None` while the bytes are taken from the memory for small responses.
+    placement: Option<Placement>,
+    bytes: usize,
+}
+
+impl Reservation {
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Ensures that at least `bytes` are reserved, if that is possible without waiting.
+    pub(crate) fn try_grow_to(&mut self, bytes: usize) -> bool {
+        bytes <= self.bytes || self.grow_to(bytes, None)
+    }
+
+    /// Sets the size regardless of the limit, for memory that is already allocated.
+    pub(crate) fn force(&mut self, bytes: usize) {
+        if bytes > self.bytes {
+            self.grow_to(bytes, Some(Placement::pool(bytes)));
+        } else {
+            self.shrink_to(bytes);
+        }
+    }
+
+    /// Grows the reservation. If there is no room, it is counted at `fallback`, or else remains as it is.
+    fn grow_to(&mut self, bytes: usize, fallback: Option<Placement>) -> bool {
+        let ClientBudget { budget, connection } = &self.client;
+        if self.placement.is_none() && bytes <= SMALL_RESPONSE_BYTES && self.client.try_take_small(bytes - self.bytes) {
+            self.record(None, bytes);
+            return true;
+        }
+        let placement = budget.memory.update(|ledger| {
+            if let Some(old) = self.placement {
+                ledger.remove(connection, old, self.bytes);
+            }
+            let new = ledger.find_room(connection, bytes).or(fallback);
+            match (new, self.placement) {
+                (Some(new), _) => ledger.add(connection, new, bytes),
+                (None, Some(old)) => ledger.add(connection, old, self.bytes),
+                (None, None) => {}
+            }
+            new
+        });
+        if placement.is_some() {
+            if self.placement.is_none() {
+                self.client.release_small(self.bytes);
+            }
+            self.record(placement, bytes);
+        }
+        placement.is_some()
+    }
+
+    fn shrink_to(&mut self, bytes: usize) {
+        if bytes >= self.bytes {
+            return;
+        }
+        let ClientBudget { budget, connection } = &self.client;
+        let placement = match self.placement {
+            None => {
+                self.client.release_small(self.bytes - bytes);
+                None
+            }
+            Some(pool @ Placement::Pool { .. }) => {
+                budget
+                    .memory
+                    .update(|ledger| ledger.remove(connection, pool, self.bytes - bytes));
+                (bytes > 0).then_some(pool)
+            }
+            // The response vacates the slot as soon as its remainder fits into the pool.
+            Some(Placement::Overflow) => budget.memory.update(|ledger| {
+                ledger.remove(connection, Placement::Overflow, self.bytes);
+                let new = ledger.find_room(connection, bytes).filter(|_| bytes > 0)?;
+                ledger.add(connection, new, bytes);
+                Some(new)
+            }),
+        };
+        self.record(placement, bytes);
+    }
+
+    fn record(&mut self, placement: Option<Placement>, bytes: usize) {
+        self.client.budget.gauge.add(bytes as i64 - self.bytes as i64);
+        (self.placement, self.bytes) = (placement, bytes);
+    }
+
+    /// Uses the reservation for these chunks, whatever their size.
+    pub(crate) fn into_response(mut self, chunks: Vec<Bytes>) -> Arc<UnsentResponse> {
+        let queued_bytes = chunks.iter().map(Bytes::len).sum();
+        self.force(queued_bytes);
+        // Reads wait only for memory that is in the ledger.
+        let memory = self.placement.map(|_| self.client.budget.memory.clone());
+        let response = Arc::new(UnsentResponse {
+            state: Mutex::new(UnsentChunks {
+                chunks: chunks.into(),
+                queued_bytes,
+                reservation: self,
+                last_read_at: Instant::now(),
+                evicted: false,
+            }),
+        });
+        if let Some(memory) = memory {
+            let mut evictable = lock(&memory.evictable);
+            if evictable.len() == evictable.capacity() {
+                evictable.retain(|response| response.strong_count() > 0);
+            }
+            evictable.push(Arc::downgrade(&response));
+        }
+        response
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        self.shrink_to(0);
+    }
 }
 
 /// The unsent chunks of one response.
 pub(crate) struct UnsentResponse {
-    budget: Arc<ResponseBudget>,
     state: Mutex<UnsentChunks>,
 }
 
 struct UnsentChunks {
     chunks: VecDeque<Bytes>,
-    bytes: usize,
+    queued_bytes: usize,
+    /// Covers `chunks`, and the chunk that the connection is sending.
+    reservation: Reservation,
     /// When the client last took a chunk.
     last_read_at: Instant,
     evicted: bool,
 }
 
-impl ResponseBudget {
-    pub(crate) fn new(gauge: IntGauge) -> Arc<ResponseBudget> {
-        Arc::new(ResponseBudget {
-            bytes: AtomicUsize::new(0),
-            available: Notify::new(),
-            unsent: Mutex::default(),
-            unlimited: Semaphore::new(1),
-            waiters: Semaphore::new(MAX_WAITERS),
-            gauge,
-        })
-    }
-
-    /// Charges a response to the budget.
-    pub(crate) fn track(self: &Arc<ResponseBudget>, chunks: Vec<Bytes>) -> Arc<UnsentResponse> {
-        let bytes = chunks.iter().map(Bytes::len).sum();
-        self.add(bytes);
-        let answer = Arc::new(UnsentResponse {
-            budget: self.clone(),
-            state: Mutex::new(UnsentChunks {
-                chunks: chunks.into(),
-                bytes,
-                last_read_at: Instant::now(),
-                evicted: false,
-            }),
-        });
-        if bytes >= MIN_EVICTABLE_BYTES {
-            let mut unsent = self.unsent();
-            if unsent.len() == unsent.capacity() {
-                unsent.retain(|answer| answer.strong_count() > 0);
-            }
-            unsent.push(Arc::downgrade(&answer));
-        }
-        answer
-    }
-
-    pub(crate) fn has_capacity(&self) -> bool {
-        self.bytes.load(Ordering::Relaxed) <= BUDGET_BYTES
-    }
-
-    /// Waits until the budget is no longer exceeded. Fails immediately if too many reads are waiting.
-    pub(crate) async fn admit(&self) -> Result<(), QueueFullError> {
-        if self.has_capacity() {
-            return Ok(());
-        }
-        let _place = self.waiters.try_acquire().map_err(|_| QueueFullError)?;
-        self.wait_for_capacity().await;
-        Ok(())
-    }
-
-    async fn wait_for_capacity(&self) {
-        loop {
-            let mut available = std::pin::pin!(self.available.notified());
-            available.as_mut().enable();
-            if self.has_capacity() {
-                return;
-            }
-            if timeout(STALL_TIMEOUT / 10, available).await.is_err() {
-                self.evict_stalled();
-            }
-        }
-    }
-
-    /// Waits for the permit to build a response of unlimited size, and then until the budget is no longer exceeded.
-    pub(crate) async fn acquire_unlimited(&self) -> Result<SemaphorePermit<'_>, QueueFullError> {
-        let _place = self.waiters.try_acquire().map_err(|_| QueueFullError)?;
-        let permit = self.unlimited.acquire().await.map_err(|_closed| QueueFullError)?;
-        self.wait_for_capacity().await;
-        Ok(permit)
-    }
-
-    fn evict_stalled(&self) {
-        let unsent: Vec<_> = self.unsent().iter().filter_map(Weak::upgrade).collect();
-        for answer in unsent {
-            let mut held = answer.state();
-            if held.last_read_at.elapsed() >= STALL_TIMEOUT && held.bytes > 0 {
-                held.evicted = true;
-                held.chunks.clear();
-                let bytes = std::mem::take(&mut held.bytes);
-                drop(held);
-                self.remove(bytes);
-            }
-        }
-    }
-
-    fn unsent(&self) -> MutexGuard<'_, Vec<Weak<UnsentResponse>>> {
-        self.unsent.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn add(&self, bytes: usize) {
-        self.bytes.fetch_add(bytes, Ordering::Relaxed);
-        self.gauge.add(bytes as i64);
-    }
-
-    fn remove(&self, bytes: usize) {
-        let before = self.bytes.fetch_sub(bytes, Ordering::Relaxed);
-        self.gauge.sub(bytes as i64);
-        if before > BUDGET_BYTES && before - bytes <= BUDGET_BYTES {
-            self.available.notify_waiters();
-        }
-    }
-}
-
-/// The response was evicted, because its client stopped reading while other reads were waiting.
-#[derive(Copy, Clone, Debug)]
-pub(crate) struct EvictedError;
-
 impl UnsentResponse {
-    /// Returns the next chunk and releases its share of the budget.
+    /// Returns the next chunk, and releases the memory of the previous one.
     pub(crate) fn next(&self) -> Result<Option<Bytes>, EvictedError> {
-        let mut state = self.state();
+        let state = &mut *lock(&self.state);
         if state.evicted {
             return Err(EvictedError);
         }
+        state.reservation.shrink_to(state.queued_bytes);
         let Some(chunk) = state.chunks.pop_front() else {
             return Ok(None);
         };
-        state.bytes -= chunk.len();
+        state.queued_bytes -= chunk.len();
         state.last_read_at = Instant::now();
-        drop(state);
-        self.budget.remove(chunk.len());
         Ok(Some(chunk))
     }
-
-    fn state(&self) -> MutexGuard<'_, UnsentChunks> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
-impl Drop for UnsentResponse {
-    fn drop(&mut self) {
-        let bytes = std::mem::take(&mut self.state().bytes);
-        self.budget.remove(bytes);
-    }
-}
+#[cfg(test)]
+mod tests;

@@ -4,10 +4,15 @@
 //! |---|---|
 //! | [`scheduling`] | chooses the thread for a read; start here |
 //! | [`short_reads`], [`readers`] | runs short reads; the thread pool for long reads |
-//! | [`range_encoder`] | encodes a range response |
-//! | [`budget`] | the memory limit for unsent responses |
+//! | [`range`] | reads a range within the budget |
+//! | [`range_encoder`], [`chunks`], [`encoded_body`] | encodes a response; its buffers; hands it to the connection |
+//! | [`budget`], [`ledger`] | the memory limit for responses; who gets memory next |
 
 pub(crate) mod budget;
+pub(crate) mod chunks;
+pub(crate) mod encoded_body;
+mod ledger;
+mod range;
 pub(crate) mod range_encoder;
 pub(crate) mod readers;
 pub(crate) mod scheduling;

@@ -3,30 +3,24 @@
 //! A range can be as large as the store. Its keys are copied only once, from storage into the chunks of the message. A
 //! response therefore needs no more memory than its encoded size. Each chunk is freed as soon as it is sent.
 
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 
 use bytes::{BufMut, Bytes, BytesMut};
-use http::{HeaderMap, HeaderValue};
-use hyper::body::{Body, Frame};
-use prost::Message as _;
+use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
-use proto::etcdserverpb::{RangeResponse, ResponseHeader};
+use proto::etcdserverpb::ResponseHeader;
 use storage::machine::{KeyValueRef, Page, RangeSummary};
 use tonic::{Response, Status};
 
-use super::budget::{EvictedError, ResponseBudget, UnsentResponse};
+use super::budget::{Reservation, SMALL_RESPONSE_BYTES, UnsentResponse};
+use super::chunks::ChunkWriter;
+use super::encoded_body::encoded_response;
+pub(crate) use super::encoded_body::{take_encoded, use_encoded_body};
 
 /// The space reserved before the keys: the gRPC prefix, the wrapper field of a streamed response, and the header.
 const RESERVED_FRONT_BYTES: usize = 5 + 6 + 2 + 4 * 11;
 /// The space reserved after the keys, for the fields `more` and `count`.
 const RESERVED_BACK_BYTES: usize = 2 + 11;
-
-/// `MIN_CHUNK_BYTES` is the size of the first chunk, unless the first key needs more. `MAX_CHUNK_BYTES` limits later
-/// chunks, so that a client on a slow link can read a whole chunk before it is considered stalled.
-const MIN_CHUNK_BYTES: usize = 1 << 10;
-const MAX_CHUNK_BYTES: usize = 256 << 10;
 
 /// The message type that carries the response.
 #[derive(Copy, Clone, PartialEq, Eq)]
@@ -37,106 +31,107 @@ pub(crate) enum Framing {
     Streamed,
 }
 
+/// How far a read had come when its encoder was full.
+#[derive(Copy, Clone)]
+pub(crate) struct PartialSize {
+    /// The size of the response, including the key that did not fit.
+    pub(crate) bytes: usize,
+    /// The number of keys in those bytes.
+    pub(crate) keys: usize,
+}
+
 /// Encodes the key-value pairs of a range response into chunks.
 pub(crate) struct RangeEncoder {
-    chunks: Vec<Bytes>,
-    current: BytesMut,
-    /// The encoded size of the key-value pairs so far.
+    writer: ChunkWriter,
+    reservation: Reservation,
+    /// The encoded size of the key-value pairs so far, and their number.
     bytes: usize,
-    /// The size above which no more pairs are accepted.
+    keys: usize,
+    /// The size above which no pair but the first is accepted.
     max_bytes: usize,
-    is_full: bool,
-    framing: Framing,
+    full_at: Option<PartialSize>,
 }
 
 impl RangeEncoder {
-    /// Creates an encoder that stops accepting key-value pairs when they would exceed `max_bytes`.
-    pub(crate) fn new(max_bytes: usize) -> RangeEncoder {
+    /// Creates an encoder that is full at `max_bytes`, or when `reservation` cannot grow.
+    pub(crate) fn new(reservation: Reservation, max_bytes: usize) -> RangeEncoder {
         RangeEncoder {
-            chunks: Vec::new(),
-            current: BytesMut::new(),
+            writer: ChunkWriter::default(),
+            reservation,
             bytes: 0,
+            keys: 0,
             max_bytes,
-            is_full: false,
-            framing: Framing::Unary,
+            full_at: None,
         }
     }
 
-    /// Returns whether the encoder has rejected a pair because of its size limit.
-    pub(crate) fn is_full(&self) -> bool {
-        self.is_full
+    /// Returns the size at which the encoder has rejected a pair, if it has.
+    pub(crate) fn full_at(&self) -> Option<PartialSize> {
+        self.full_at
     }
 
-    /// Ensures that the current chunk has space for `bytes` more bytes.
-    fn reserve(&mut self, bytes: usize) {
-        if self.current.capacity() - self.current.len() >= bytes + RESERVED_BACK_BYTES {
-            return;
+    /// Returns the number of keys that the encoder has accepted.
+    pub(crate) fn keys(&self) -> usize {
+        self.keys
+    }
+
+    /// Reserves memory for `more` bytes, or records that the encoder is full.
+    fn try_reserve(&mut self, more: usize, max_bytes: usize) -> bool {
+        let bytes = RESERVED_FRONT_BYTES + self.bytes + more + RESERVED_BACK_BYTES;
+        // The reservation grows in steps, because it changes counters that all threads share.
+        let step = if bytes <= SMALL_RESPONSE_BYTES {
+            bytes.next_power_of_two()
+        } else {
+            bytes + bytes / 8
+        };
+        let fits = bytes <= max_bytes && (bytes <= self.reservation.bytes() || self.reservation.try_grow_to(step));
+        if !fits {
+            self.full_at = Some(PartialSize {
+                bytes,
+                keys: self.keys + 1,
+            });
         }
-        if self.current.is_empty() {
-            self.current =
-                BytesMut::with_capacity(RESERVED_FRONT_BYTES + MIN_CHUNK_BYTES.max(bytes + RESERVED_BACK_BYTES));
-            self.current.put_bytes(0, RESERVED_FRONT_BYTES);
-            return;
-        }
-        // Chunks grow with the response, so that a large response needs few chunks and a small one wastes little space.
-        let next = BytesMut::with_capacity(
-            (2 * self.bytes)
-                .clamp(MIN_CHUNK_BYTES, MAX_CHUNK_BYTES)
-                .max(bytes + RESERVED_BACK_BYTES),
-        );
-        let chunks = std::mem::replace(&mut self.current, next);
-        self.chunks.push(chunks.freeze());
+        fits
     }
 
-    /// Sets the message type that carries the response.
-    pub(crate) fn with_framing(self, framing: Framing) -> RangeEncoder {
-        RangeEncoder { framing, ..self }
+    /// Allocates the first chunk, with space for a pair of `bytes`.
+    fn start_message(&mut self, bytes: usize) {
+        self.writer = ChunkWriter::with_capacity(RESERVED_FRONT_BYTES + bytes + RESERVED_BACK_BYTES);
+        self.writer.write(&[0; RESERVED_FRONT_BYTES]);
     }
 
-    /// Completes the message, charges it to `budget`, and attaches it to an otherwise empty response.
+    /// Completes the message.
     pub(crate) fn finish(
         mut self,
-        header: &ResponseHeader,
+        framing: Framing,
+        header: Option<&ResponseHeader>,
         summary: RangeSummary,
-        budget: &Arc<ResponseBudget>,
-    ) -> Result<Response<RangeResponse>, Status> {
-        self.reserve(0);
-        if summary.more {
-            encode_key(3, WireType::Varint, &mut self.current);
-            self.current.put_u8(1);
+    ) -> Result<Arc<UnsentResponse>, Status> {
+        if self.keys == 0 {
+            self.start_message(0);
         }
-        encode_int_field(4, summary.count, &mut self.current);
-        self.chunks.push(self.current.freeze());
+        self.writer.write_int_field(3, summary.more.into());
+        self.writer.write_int_field(4, summary.count);
+        let mut chunks = self.writer.finish();
+        let behind_header = chunks.iter().map(Bytes::len).sum::<usize>() - RESERVED_FRONT_BYTES;
 
         let mut front = BytesMut::with_capacity(RESERVED_FRONT_BYTES);
         front.put_bytes(0, 5);
-        let too_large =
-            || Status::out_of_range("synod: the response exceeds the maximum message size: set a limit on the range");
-        if self.framing == Framing::Streamed {
-            let behind_header = self.chunks.iter().map(Bytes::len).sum::<usize>() - RESERVED_FRONT_BYTES;
-            let inner = 1 + encoded_len_varint(header.encoded_len() as u64) + header.encoded_len() + behind_header;
+        if framing == Framing::Streamed {
+            let header_bytes = header.map_or(0, |header| prost::encoding::message::encoded_len(1, header));
             encode_key(1, WireType::LengthDelimited, &mut front);
-            encode_varint(u32::try_from(inner).map_err(|_| too_large())?.into(), &mut front);
+            encode_varint(message_length(header_bytes + behind_header)?.into(), &mut front);
         }
-        encode_key(1, WireType::LengthDelimited, &mut front);
-        encode_varint(header.encoded_len() as u64, &mut front);
-        header.encode(&mut front).expect("the buffer grows as needed");
-        let unused = RESERVED_FRONT_BYTES - front.len();
-        let length = self.chunks.iter().map(Bytes::len).sum::<usize>() - unused - 5;
-        let length = u32::try_from(length).map_err(|_| too_large())?;
+        if let Some(header) = header {
+            prost::encoding::message::encode(1, header, &mut front);
+        }
+        let length = message_length(front.len() - 5 + behind_header)?;
         front[1..5].copy_from_slice(&length.to_be_bytes());
-        let first = std::mem::take(&mut self.chunks[0]);
-        let mut first = first
-            .try_into_mut()
-            .unwrap_or_else(|shared| BytesMut::from(&shared[..]));
+        let unused = RESERVED_FRONT_BYTES - front.len();
+        let mut first = BytesMut::from(std::mem::take(&mut chunks[0]));
         first[unused..RESERVED_FRONT_BYTES].copy_from_slice(&front);
-        self.chunks[0] = first.freeze().slice(unused..);
-
-        let mut response = Response::new(RangeResponse::default());
-        response
-            .extensions_mut()
-            .insert(EncodedMessage(budget.track(self.chunks)));
-        Ok(response)
+        chunks[0] = first.freeze().slice(unused..);
+        Ok(self.reservation.into_response(chunks))
     }
 }
 
@@ -160,101 +155,51 @@ impl Page for RangeEncoder {
                 .map(|(_, number)| 1 + encoded_len_varint(number.cast_unsigned()))
                 .sum::<usize>();
         let whole = 1 + encoded_len_varint(length as u64) + length;
-        if self.bytes > 0 && self.bytes + whole > self.max_bytes {
-            self.is_full = true;
+        let is_first = self.keys == 0;
+        if !self.try_reserve(whole, if is_first { usize::MAX } else { self.max_bytes }) {
             return false;
         }
-        self.reserve(whole);
-        self.bytes += whole;
-        let to = &mut self.current;
-        encode_key(2, WireType::LengthDelimited, to);
-        encode_varint(length as u64, to);
-        encode_bytes_field(1, found.key, to);
-        for (tag, value) in &numbers[..3] {
-            encode_int_field(*tag, *value, to);
+        if is_first {
+            self.start_message(whole);
         }
-        encode_bytes_field(5, found.value, to);
-        encode_int_field(6, found.lease, to);
+        self.bytes += whole;
+        self.keys += 1;
+        let to = &mut self.writer;
+        to.write_field_start(2, WireType::LengthDelimited, length as u64);
+        to.write_bytes_field(1, found.key);
+        for (tag, value) in &numbers[..3] {
+            to.write_int_field(*tag, *value);
+        }
+        to.write_bytes_field(5, found.value);
+        to.write_int_field(6, found.lease);
         true
     }
 
     fn holds(&mut self, bytes: usize) -> bool {
-        self.is_full |= self.bytes + bytes > self.max_bytes;
-        !self.is_full
+        self.try_reserve(bytes, self.max_bytes)
     }
 
     fn clear(&mut self) {
-        *self = RangeEncoder::new(self.max_bytes);
+        (self.writer, self.bytes, self.keys, self.full_at) = (ChunkWriter::default(), 0, 0, None);
     }
 }
 
-/// Encodes a bytes field. As in protobuf, an empty value is omitted.
-fn encode_bytes_field(tag: u32, value: &[u8], to: &mut BytesMut) {
-    if !value.is_empty() {
-        encode_key(tag, WireType::LengthDelimited, to);
-        encode_varint(value.len() as u64, to);
-        to.put_slice(value);
-    }
+/// Returns the length for gRPC's message prefix.
+fn message_length(bytes: usize) -> Result<u32, Status> {
+    u32::try_from(bytes).map_err(|_| {
+        Status::out_of_range("synod: the response exceeds the maximum message size: set a limit on the range")
+    })
 }
 
-/// Encodes an integer field. As in protobuf, 0 is omitted.
-fn encode_int_field(tag: u32, value: i64, to: &mut BytesMut) {
-    if value != 0 {
-        encode_key(tag, WireType::Varint, to);
-        encode_varint(value.cast_unsigned(), to);
-    }
-}
-
-/// A response extension that carries an already encoded message past tonic, which would otherwise encode it again.
-#[derive(Clone)]
-struct EncodedMessage(Arc<UnsentResponse>);
-
-/// Replaces the empty body of a response with its pre-encoded message, if it has one.
-pub(crate) fn use_encoded_body(mut response: http::Response<tonic::body::Body>) -> http::Response<tonic::body::Body> {
-    match response.extensions_mut().remove::<EncodedMessage>() {
-        Some(EncodedMessage(unsent)) => response.map(|_| tonic::body::Body::new(EncodedBody { unsent, ended: false })),
-        None => response,
-    }
-}
-
-/// Removes and returns the pre-encoded message of a response, if it has one.
-pub(crate) fn take_encoded(response: &mut Response<RangeResponse>) -> Option<Arc<UnsentResponse>> {
-    let EncodedMessage(unsent) = response.extensions_mut().remove()?;
-    Some(unsent)
-}
-
-/// A response body that sends a pre-encoded message, followed by the trailers.
-struct EncodedBody {
-    unsent: Arc<UnsentResponse>,
-    ended: bool,
-}
-
-impl Body for EncodedBody {
-    type Data = Bytes;
-    type Error = Status;
-
-    fn poll_frame(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        if self.ended {
-            return Poll::Ready(None);
-        }
-        Poll::Ready(Some(match self.unsent.next() {
-            Ok(Some(chunk)) => Ok(Frame::data(chunk)),
-            Ok(None) => {
-                self.ended = true;
-                let mut trailers = HeaderMap::with_capacity(1);
-                trailers.insert("grpc-status", HeaderValue::from_static("0"));
-                Ok(Frame::trailers(trailers))
-            }
-            Err(EvictedError) => {
-                self.ended = true;
-                Err(Status::unavailable(
-                    "synod: the response was dropped because the client stopped reading while other reads were waiting for memory",
-                ))
-            }
-        }))
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.ended
-    }
+/// Encodes any message, charges it to `reservation`, and attaches it to an otherwise empty response.
+pub(crate) fn encode_message<T: Default>(
+    message: &impl Message,
+    reservation: Reservation,
+) -> Result<Response<T>, Status> {
+    let encoded = message.encode_to_vec();
+    let mut writer = ChunkWriter::with_capacity(5 + encoded.len());
+    writer.write(&[0]);
+    writer.write(&message_length(encoded.len())?.to_be_bytes());
+    writer.write(&encoded);
+    Ok(encoded_response(reservation.into_response(writer.finish())))
 }

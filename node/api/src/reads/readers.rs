@@ -7,7 +7,7 @@
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Instant;
 
@@ -18,11 +18,12 @@ use tokio::sync::oneshot;
 use tokio::time::timeout_at;
 use tracing::error;
 
-/// The maximum number of threads. It is high enough that shorter reads find a free thread while a few long reads run.
-const MAX_THREADS: usize = 8;
+use super::budget::MAX_WAITERS;
 
-/// The maximum number of reads that wait for a thread. Further reads are rejected.
-const MAX_QUEUED_READS: usize = 2048;
+/// The maximum number of threads: one for each core, but enough that shorter reads find a free thread while a few long
+/// reads run.
+static MAX_THREADS: LazyLock<usize> =
+    LazyLock::new(|| std::thread::available_parallelism().map_or(1, usize::from).max(8));
 
 /// A thread pool with a queue of reads. Threads are started on demand.
 pub(crate) struct ReaderPool {
@@ -65,6 +66,12 @@ impl ReaderPool {
             }),
             metrics,
         }
+    }
+
+    /// Returns whether a read would start at once.
+    pub(crate) fn has_free_thread(&self) -> bool {
+        let queue = self.pool.queue();
+        queue.waiting.len() + queue.threads.len() < queue.idle + *MAX_THREADS
     }
 
     /// Runs `read` on the pool, with the deadline `until`. `read` receives a function that reports whether to continue,
@@ -124,10 +131,10 @@ impl PoolState {
 
     fn submit(self: &Arc<PoolState>, read: ReadJob) -> Result<(), ReaderPoolError> {
         let mut queue = self.queue();
-        if queue.waiting.len() >= MAX_QUEUED_READS {
+        if queue.waiting.len() >= MAX_WAITERS {
             return Err(ReaderPoolError::QueueFull);
         }
-        if queue.waiting.len() >= queue.idle && queue.threads.len() < MAX_THREADS {
+        if queue.waiting.len() >= queue.idle && queue.threads.len() < *MAX_THREADS {
             let pool = Arc::clone(self);
             let thread = std::thread::Builder::new()
                 .name("reader".to_owned())
@@ -184,7 +191,7 @@ mod tests {
     /// Blocks every thread until the returned value is dropped.
     async fn occupy(readers: &Arc<ReaderPool>) -> Vec<std::sync::mpsc::SyncSender<()>> {
         let mut held = Vec::new();
-        for _ in 0..MAX_THREADS {
+        for _ in 0..*MAX_THREADS {
             let (hold, released) = sync_channel::<()>(0);
             let (begun, began) = oneshot::channel();
             let readers = readers.clone();
@@ -237,8 +244,9 @@ mod tests {
     async fn a_full_queue_rejects_reads_and_a_panic_affects_no_other_read() {
         let readers = Arc::new(readers());
         let held = occupy(&readers).await;
+        assert!(!readers.has_free_thread());
         let mut waiting = Vec::new();
-        for _ in 0..MAX_QUEUED_READS {
+        for _ in 0..MAX_WAITERS {
             let mut read = Box::pin(readers.read(None, |_| Some(7)));
             let queued = poll_fn(|cx| Poll::Ready(read.as_mut().poll(cx).is_pending())).await;
             assert!(queued);
@@ -249,7 +257,7 @@ mod tests {
         for read in waiting {
             assert_eq!(read.await, Ok(7));
         }
-        for _ in 0..2 * MAX_THREADS {
+        for _ in 0..2 * *MAX_THREADS {
             let broken = readers.read(None, |_| -> Option<()> { panic!("on purpose") }).await;
             assert_eq!(broken, Err(ReaderPoolError::Panicked));
         }

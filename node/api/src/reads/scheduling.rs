@@ -4,36 +4,20 @@
 //! thread would cost more than the read itself, unless [the disk is slow](super::short_reads). The number of visited
 //! keys is not known in advance, so every read starts inline, unless it has a high `limit`. If the read has not
 //! finished after a fraction of a millisecond, it is abandoned and restarted on the [reader pool](super::readers).
-//! Before a range read is restarted, it waits until the [response budget](super::budget) has capacity.
-//!
-//! ```text
-//! inline ─┬─▶ done
-//!         └─▶ wait for budget ─▶ reader pool ─┬─▶ done
-//!                                             └─▶ very large ─▶ wait for the permit ─▶ reader pool ─▶ done
-//! ```
 
-use std::sync::Arc;
 use std::time::Instant;
 
 use engine::requests::RequestError;
 use paxos::{RejectionReason, UnknownOutcome};
-use proto::etcdserverpb::RangeResponse;
-use storage::machine::{Range, RangeSummary, Revision, StillWanted};
+use storage::machine::StillWanted;
 use tokio::time::timeout_at;
 use tonic::metadata::MetadataMap;
-use tonic::{Response, Status};
+use tonic::{Request, Status};
 
-use super::budget::QueueFullError;
-use super::range_encoder::{Framing, RangeEncoder};
+use super::budget::{ClientBudget, QueueFullError, Reservation};
 use super::readers::ReaderPoolError;
 use crate::error::{from_failure, from_read_failure, from_state_error};
 use crate::{Api, AppliedState, StateReadError, deadline};
-
-/// Responses up to this size may be built concurrently. Larger responses are built one at a time.
-const MAX_CONCURRENT_RESPONSE_BYTES: usize = 8 << 20;
-
-/// A range request whose `limit` exceeds this value goes straight to the reader pool, without an inline attempt.
-const MAX_INLINE_LIMIT: i64 = 200;
 
 /// Returns the client's deadline, if it set one. Reads have no other time limit.
 pub(crate) fn read_deadline(metadata: &MetadataMap) -> Option<Instant> {
@@ -48,79 +32,20 @@ pub(crate) async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + S
 }
 
 impl Api {
-    /// Reads a range and encodes the response. The caller must ensure that the local state is recent enough.
-    pub(crate) async fn read_range(
-        &self,
-        range: Range,
-        until: Option<Instant>,
-    ) -> Result<Response<RangeResponse>, Status> {
-        self.read_range_as(Framing::Unary, range, until).await
+    /// Returns the budget for the response to `request`.
+    pub(crate) fn client_budget<T>(&self, request: &Request<T>) -> ClientBudget {
+        self.response_budget.client(request.extensions().get())
     }
 
-    /// Like [`Api::read_range`], but for either message type.
-    pub(crate) async fn read_range_as(
+    /// Waits for `bytes` of memory until the deadline `until`. The caller must not hold another reservation.
+    pub(crate) async fn reserve_response(
         &self,
-        framing: Framing,
-        range: Range,
+        client: &ClientBudget,
+        bytes: usize,
         until: Option<Instant>,
-    ) -> Result<Response<RangeResponse>, Status> {
-        let budget = &self.inner.response_budget;
-        let range = Arc::new(range);
-        // A single key is always read inline, because that is fastest. A range with a high `limit` is not tried inline,
-        // because the attempt would probably be abandoned and the keys would be read twice.
-        if range.range_end.is_empty() || range.limit <= MAX_INLINE_LIMIT && budget.has_capacity() {
-            let range = range.clone();
-            let read = move |store: &dyn AppliedState, wanted: StillWanted<'_>| {
-                let mut read_range = RangeEncoder::new(MAX_CONCURRENT_RESPONSE_BYTES);
-                let found = store.range(&range, &mut read_range, wanted)?;
-                Ok(found.map(|(summary, revision)| (read_range, summary, revision)))
-            };
-            let (result, _) = self.try_read_inline(until, read).await?;
-            if let Some((read_range, summary, revision)) =
-                result.map_err(|state_error| self.state_error(state_error))?
-            {
-                return read_range
-                    .with_framing(framing)
-                    .finish(&self.header(revision), summary, budget);
-            }
-        }
-        self.wait_with_deadline(until, budget.admit()).await?;
-        let (read_range, summary, revision) = match self.read_page(&range, MAX_CONCURRENT_RESPONSE_BYTES, until).await?
-        {
-            Some(read_page) => read_page,
-            None => {
-                let _turn = self.wait_with_deadline(until, budget.acquire_unlimited()).await?;
-                let read_page = self.read_page(&range, usize::MAX, until).await?;
-                let (read_range, summary, revision) =
-                    read_page.ok_or_else(|| Status::internal("synod: the read failed"))?;
-                return read_range
-                    .with_framing(framing)
-                    .finish(&self.header(revision), summary, budget);
-            }
-        };
-        read_range
-            .with_framing(framing)
-            .finish(&self.header(revision), summary, budget)
-    }
-
-    /// Reads a range on the reader pool. Returns `None` if the response would exceed `most` bytes.
-    async fn read_page(
-        &self,
-        range: &Arc<Range>,
-        most: usize,
-        until: Option<Instant>,
-    ) -> Result<Option<(RangeEncoder, RangeSummary, Revision)>, Status> {
-        let range = range.clone();
-        let read = move |store: &dyn AppliedState, wanted: StillWanted<'_>| {
-            let mut read_range = RangeEncoder::new(most);
-            let found = store.range(&range, &mut read_range, wanted)?;
-            Ok(match found {
-                Some((summary, revision)) => Some(Some((read_range, summary, revision))),
-                None if read_range.is_full() => Some(None),
-                None => None,
-            })
-        };
-        self.read_on_pool(until, read).await
+    ) -> Result<Reservation, Status> {
+        // Few calls come here, so the box keeps the futures of all others small.
+        Box::pin(self.wait_with_deadline(until, client.reserve(bytes))).await
     }
 
     /// Runs a read inline if it is quick, and on the reader pool otherwise.
@@ -138,7 +63,7 @@ impl Api {
 
     /// Tries a read with a short time limit. Also returns `read`, so that the caller can run it again if it took too
     /// long.
-    async fn try_read_inline<T, R>(
+    pub(crate) async fn try_read_inline<T, R>(
         &self,
         until: Option<Instant>,
         read: R,
@@ -189,7 +114,7 @@ impl Api {
         result.map_err(|QueueFullError| self.overloaded_error())
     }
 
-    fn state_error(&self, state_error: StateReadError) -> Status {
+    pub(crate) fn state_error(&self, state_error: StateReadError) -> Status {
         from_state_error(state_error, &self.status())
     }
 

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
 use tonic::Status;
 
-use super::budget::QueueFullError;
+use super::budget::{MAX_WAITERS, QueueFullError};
 use super::scheduling::run_blocking;
 
 /// A read that takes at least this long counts as slow.
@@ -23,9 +23,6 @@ const FAST_READS_TO_RECOVER: u32 = 1000;
 
 /// The maximum number of offloaded reads that run concurrently.
 const MAX_OFFLOADED_READS: usize = 32;
-
-/// The maximum number of short reads that wait for a thread. Further reads are rejected.
-const MAX_WAITERS: usize = 2048;
 
 /// Tracks whether short reads are fast, and limits how many are offloaded.
 pub(crate) struct ShortReadScheduler {

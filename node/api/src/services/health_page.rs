@@ -111,7 +111,8 @@ impl Api {
             keys_only: true,
             ..Range::default()
         };
-        let read = self.read_range(any, Some(Instant::now() + PROBE_TIMEOUT)).await;
+        let (client, until) = (self.response_budget.client(None), Instant::now() + PROBE_TIMEOUT);
+        let read = self.read_range(&client, any, Some(until)).await;
         Ok(read.map(drop)?)
     }
 

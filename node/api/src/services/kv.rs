@@ -94,6 +94,7 @@ impl Kv for Api {
 impl Api {
     async fn serve_range(&self, request: Request<RangeRequest>) -> Result<Response<RangeResponse>, Status> {
         let until = read_deadline(request.metadata());
+        let client = self.client_budget(&request);
         let (deadline, request) = self.admit(request)?;
         let (serializable, asked) = (request.serializable, request.revision);
         let range = convert::range(request).map_err(from_kv_error)?;
@@ -103,7 +104,7 @@ impl Api {
         timer.enter(RequestStage::Consensus);
         self.wait_for_read(serializable, asked, throttle.remaining).await?;
         timer.enter(RequestStage::Read);
-        let answer = self.read_range(range, until).await?;
+        let answer = self.read_range(&client, range, until).await?;
         self.check_may_respond()?;
         Ok(answer)
     }

@@ -10,21 +10,24 @@
 //! is a single chunk.
 
 use std::pin::Pin;
+use std::sync::Arc;
 use std::time::Instant;
 
-use bytes::{BufMut, Bytes, BytesMut};
 use engine::requests::RequestError;
 use engine::throttle::RequestCost;
 use futures_util::stream::{Stream, StreamExt, empty, try_unfold};
-use proto::etcdserverpb::{RangeRequest, RangeResponse, RangeStreamResponse};
-use proto::mvccpb::KeyValue;
-use storage::machine::{KeyValueRef, Page, Range, Revision, SortOrder, SortTarget, StillWanted, validate_range};
+use proto::etcdserverpb::{RangeRequest, RangeStreamResponse};
+use storage::machine::{
+    KeyValueRef, Page, Range, RangeSummary, Revision, SortOrder, SortTarget, StillWanted, validate_range,
+};
 use tonic::{Request, Response, Status};
 
 use super::auth::StreamAuth;
 use super::convert;
 use crate::error::{from_failure, from_kv_error};
-use crate::reads::range_encoder::Framing;
+use crate::reads::budget::{ClientBudget, UnsentResponse};
+use crate::reads::encoded_body::encoded_stream;
+use crate::reads::range_encoder::{Framing, RangeEncoder};
 use crate::reads::scheduling::read_deadline;
 use crate::{Api, AppliedState};
 
@@ -40,6 +43,7 @@ impl Api {
         request: Request<RangeRequest>,
     ) -> Result<Response<RangeChunkStream>, Status> {
         let until = read_deadline(request.metadata());
+        let client = self.client_budget(&request);
         let asked = request.get_ref();
         let standing = self.stream_auth_for_range(&request, &asked.key, &asked.range_end);
         let (deadline, request) = self.admit(request)?;
@@ -50,7 +54,7 @@ impl Api {
         let turn = self.throttle(RequestCost::Read, deadline).await?;
         self.wait_for_read(serializable, revision, turn.remaining).await?;
         if range.sort_target != SortTarget::Key {
-            let answer = self.read_range_as(Framing::Streamed, range, until).await?;
+            let answer = self.read_range_as(Framing::Streamed, &client, range, until).await?;
             self.check_may_respond()?;
             // The response carries the pre-encoded message as an extension, which later replaces this empty stream as
             // the body.
@@ -65,13 +69,13 @@ impl Api {
             limit: 0,
             ..range.clone()
         };
-        let count = move |store: &dyn AppliedState, wanted: StillWanted<'_>| {
-            store.range(&counted, &mut RangeChunk::default(), wanted)
-        };
+        let count =
+            move |store: &dyn AppliedState, wanted: StillWanted<'_>| store.range(&counted, &mut Vec::new(), wanted);
         let (whole, now) = self.read(until, count).await?;
         self.check_may_respond()?;
         let rest = RangeCursor {
             api: self.clone(),
+            client,
             auth: standing,
             until,
             count: whole.count,
@@ -85,7 +89,7 @@ impl Api {
                 None => Ok(None),
             }
         });
-        Ok(Response::new(chunks.boxed()))
+        Ok(encoded_stream(chunks.boxed()))
     }
 }
 
@@ -110,6 +114,7 @@ fn check_supported(range: &Range) -> Result<(), Status> {
 /// The part of the range that has not been sent yet.
 struct RangeCursor {
     api: Api,
+    client: ClientBudget,
     auth: StreamAuth,
     until: Option<Instant>,
     range: Range,
@@ -123,87 +128,75 @@ struct RangeCursor {
 
 impl RangeCursor {
     /// Reads the next chunk. Also returns the cursor for the remainder, if any.
-    async fn next(mut self) -> Result<(RangeStreamResponse, Option<RangeCursor>), Status> {
+    async fn next(mut self) -> Result<(Arc<UnsentResponse>, Option<RangeCursor>), Status> {
         if *self.api.inner.leases.stopping.borrow() {
             return Err(from_failure(RequestError::Stopping, &self.api.status()));
         }
-        let range = self.range.clone();
-        let read = move |store: &dyn AppliedState, wanted: StillWanted<'_>| {
-            let mut chunk = RangeChunk::default();
-            let read = store.range(&range, &mut chunk, wanted)?;
-            Ok((read.is_some() || chunk.is_full).then_some(chunk))
-        };
-        let chunk = self.api.read_on_pool(self.until, read).await?;
+        let RangeChunk { encoder, mut last_key } = self.read_chunk().await?;
         self.auth.check()?;
-        let taken = i64::try_from(chunk.kvs.len()).unwrap_or(i64::MAX);
-        let last = chunk.kvs.last().filter(|_| chunk.is_full);
-        let left = last.map(|last| {
-            let mut behind = BytesMut::from(&last.key[..]);
-            behind.put_u8(0);
-            behind.freeze()
-        });
-        let mut answer = RangeResponse {
-            kvs: chunk.kvs,
-            ..RangeResponse::default()
-        };
-        let rest = match left {
-            Some(key) => {
-                self.range.key = key;
-                // A limit of 0 means unlimited. The chunk filled up before the limit was reached, so the remaining
-                // limit is above 0.
-                self.range.limit = if self.range.limit > 0 {
-                    self.range.limit - taken
-                } else {
-                    0
+        if encoder.full_at().is_none() {
+            // The last chunk carries the header and the count.
+            let header = self.api.header(self.start_revision);
+            let summary = RangeSummary {
+                more: self.more,
+                count: self.count,
+            };
+            return Ok((encoder.finish(Framing::Streamed, Some(&header), summary)?, None));
+        }
+        last_key.push(0);
+        self.range.key = last_key.into();
+        // A limit of 0 means unlimited. The chunk filled up before the limit was reached, so the remaining limit is
+        // above 0.
+        if self.range.limit > 0 {
+            self.range.limit -= encoder.keys() as i64;
+        }
+        let summary = RangeSummary { more: false, count: 0 };
+        Ok((encoder.finish(Framing::Streamed, None, summary)?, Some(self)))
+    }
+
+    /// Reads as many keys as the response budget has room for. Waits if it has no room for the first.
+    async fn read_chunk(&self) -> Result<RangeChunk, Status> {
+        let mut reservation = self.client.empty();
+        loop {
+            let range = self.range.clone();
+            let read = move |store: &dyn AppliedState, wanted: StillWanted<'_>| {
+                let mut chunk = RangeChunk {
+                    encoder: RangeEncoder::new(reservation, CHUNK_BYTES),
+                    last_key: Vec::new(),
                 };
-                Some(self)
-            }
-            None => {
-                // The last chunk carries the header and the count.
-                answer.header = Some(self.api.header(self.start_revision));
-                (answer.count, answer.more) = (self.count, self.more);
-                None
-            }
-        };
-        let response = RangeStreamResponse {
-            range_response: Some(answer),
-        };
-        Ok((response, rest))
+                let read = store.range(&range, &mut chunk, wanted)?;
+                Ok((read.is_some() || chunk.encoder.full_at().is_some()).then_some(chunk))
+            };
+            let chunk = self.api.read_on_pool(self.until, read).await?;
+            let Some(first) = chunk.encoder.full_at().filter(|_| chunk.encoder.keys() == 0) else {
+                return Ok(chunk);
+            };
+            drop(chunk);
+            reservation = self.api.reserve_response(&self.client, first.bytes, self.until).await?;
+        }
     }
 }
 
-/// Collects key-value pairs up to the size of a chunk.
-#[derive(Default)]
+/// Encodes one chunk, and remembers where the next one starts.
 struct RangeChunk {
-    kvs: Vec<KeyValue>,
-    bytes: usize,
-    is_full: bool,
+    encoder: RangeEncoder,
+    last_key: Vec<u8>,
 }
 
 impl Page for RangeChunk {
     fn take(&mut self, found: &KeyValueRef<'_>) -> bool {
-        let bytes = found.key.len() + found.value.len();
-        self.is_full = !self.kvs.is_empty() && self.bytes + bytes > CHUNK_BYTES;
-        if !self.is_full {
-            self.bytes += bytes;
-            self.kvs.push(KeyValue {
-                key: Bytes::copy_from_slice(found.key),
-                create_revision: found.create_revision,
-                mod_revision: found.mod_revision,
-                version: found.version,
-                value: Bytes::copy_from_slice(found.value),
-                lease: found.lease,
-            });
+        let fits = self.encoder.take(found);
+        if fits {
+            found.key.clone_into(&mut self.last_key);
         }
-        !self.is_full
+        fits
     }
 
-    /// Only a sorted range has to be buffered, and a streamed range is not sorted, so no limit applies.
-    fn holds(&mut self, _: usize) -> bool {
-        true
+    fn holds(&mut self, bytes: usize) -> bool {
+        self.encoder.holds(bytes)
     }
 
     fn clear(&mut self) {
-        *self = RangeChunk::default();
+        self.encoder.clear();
     }
 }

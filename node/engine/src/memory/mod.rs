@@ -58,7 +58,7 @@ pub fn start(
         warn!(assumed = %ByteSize(ASSUMED_LIMIT_BYTES), "cannot read the memory limit, set limits.memory_budget to a size");
         ASSUMED_LIMIT_BYTES
     });
-    let budget = MemoryBudget::new(size_budget(setting, limit));
+    let budget = MemoryBudget::with_growing_caches(size_budget(setting, limit));
     let overhead = budget.open_account(MemoryKind::Overhead);
     overhead.set_used(NODE_OVERHEAD_BYTES);
     let mut thread = BudgetThread {
@@ -138,7 +138,7 @@ impl BudgetThread {
 
     fn rebalance(&mut self) -> MemoryUsage {
         let usage = self.budget.rebalance();
-        self.metrics.update(&usage);
+        self.metrics.update(&usage, self.limit);
         let mut tracked = usage;
         tracked.overhead = usage.overhead.saturating_sub(self.untracked.bytes);
         self.warn_if_too_small(&tracked);
@@ -201,6 +201,7 @@ pub(crate) fn status(budget: &MemoryBudget) -> MemoryStatus {
         key_cache_bytes: usage.key_caches,
         watch_history_bytes: usage.watch_history,
         log_cache_bytes: usage.log_caches,
+        in_flight_bytes: usage.in_flight,
         overhead_bytes: usage.overhead,
     }
 }

@@ -25,7 +25,8 @@ use super::super::http2::ResponseFuture;
 use super::call::{self, KvReplyFuture, KvService, Message};
 use super::{CallHeaders, FastPathService, frame};
 use crate::reads::budget::ResponseBudget;
-use crate::reads::range_encoder::{self, RangeEncoder};
+use crate::reads::encoded_body::encoded_response;
+use crate::reads::range_encoder::{self, Framing, RangeEncoder};
 
 /// Limits on the work that one request can cause.
 const MAX_YIELDS: i32 = 8;
@@ -64,7 +65,7 @@ impl Kv for EchoKv {
     async fn range(&self, request: Request<RangeRequest>) -> Result<Response<RangeResponse>, Status> {
         let note = note(&request).await?;
         let RangeRequest { key, limit, .. } = request.into_inner();
-        let mut keys = RangeEncoder::new(usize::MAX);
+        let mut keys = RangeEncoder::new(self.budget.client(None).empty(), usize::MAX);
         let value = vec![b'v'; usize::try_from(limit).unwrap_or(0).min(MAX_VALUE_BYTES)];
         for key in [&key, &note] {
             keys.take(&KeyValueRef {
@@ -76,11 +77,9 @@ impl Kv for EchoKv {
                 lease: 0,
             });
         }
-        keys.finish(
-            &ResponseHeader::default(),
-            RangeSummary { more: false, count: 2 },
-            &self.budget,
-        )
+        let summary = RangeSummary { more: false, count: 2 };
+        keys.finish(Framing::Unary, Some(&ResponseHeader::default()), summary)
+            .map(encoded_response)
     }
 
     type RangeStreamStream = crate::services::range_stream::RangeChunkStream;
@@ -140,7 +139,7 @@ pub(super) struct CountingService {
 impl CountingService {
     pub(super) fn new() -> CountingService {
         let gauge = IntGauge::new("bytes", "bytes in flight").expect("a name");
-        let budget = ResponseBudget::new(gauge);
+        let budget = ResponseBudget::unlimited(gauge);
         let gate = watch::Sender::new(true);
         CountingService {
             echo: Arc::new(EchoKv {

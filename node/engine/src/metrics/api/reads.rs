@@ -34,7 +34,7 @@ impl ReadMetrics {
             answers: gauge(
                 registry,
                 "synod_answers_bytes",
-                "Bytes of range responses that clients have not received yet.",
+                "Bytes of KV responses that are being built, or that clients have not received yet.",
             ),
         }
     }

@@ -1,0 +1,131 @@
+use futures_util::FutureExt;
+use tokio::time::sleep;
+
+use super::*;
+
+const MIB: usize = 1 << 20;
+const LIMIT: usize = 128 * MIB;
+
+fn budget() -> Arc<ResponseBudget> {
+    let account = Arc::<MemoryAccount>::default();
+    account.set_limit(LIMIT as u64);
+    ResponseBudget::new(ResponseMemory::new(account), IntGauge::new("bytes", "bytes").unwrap())
+}
+
+fn try_reserve(client: &ClientBudget, bytes: usize) -> Option<Reservation> {
+    let mut reservation = client.empty();
+    reservation.try_grow_to(bytes).then_some(reservation)
+}
+
+/// Makes reservations until there is no more room for one.
+fn fill(client: impl Fn() -> ClientBudget, bytes: usize) -> Vec<Reservation> {
+    std::iter::from_fn(|| try_reserve(&client(), bytes)).collect()
+}
+
+fn respond(budget: &Arc<ResponseBudget>, mebibytes: usize) -> Arc<UnsentResponse> {
+    budget
+        .client(None)
+        .empty()
+        .into_response(vec![Bytes::from(vec![0; MIB]); mebibytes])
+}
+
+fn assert_unused(budget: &ResponseBudget) {
+    let memory = &budget.memory;
+    assert_eq!(
+        (
+            budget.gauge.get(),
+            memory.account.used(),
+            memory.small_bytes.load(Relaxed)
+        ),
+        (0, 0, 0)
+    );
+    assert!(!memory.has_waiters.load(Relaxed));
+}
+
+#[test]
+fn one_connection_leaves_room_for_the_same_responses_of_others() {
+    for bytes in [4096, MIB, 10 * MIB] {
+        let budget = budget();
+        let greedy = budget.client(None);
+        let held = fill(|| greedy.clone(), bytes);
+        assert!((LIMIT / 3..=LIMIT / 2 + bytes).contains(&(held.len() * bytes)));
+        assert!(try_reserve(&budget.client(None), bytes).is_some());
+        drop(held);
+        assert_unused(&budget);
+    }
+}
+
+#[test]
+fn many_connections_leave_room_for_smaller_and_larger_responses() {
+    let budget = budget();
+    let held = fill(|| budget.client(None), 2 * MIB);
+    for bytes in [100, MIB / 2, 10 * MIB] {
+        assert!(try_reserve(&budget.client(None), bytes).is_some(), "{bytes}");
+    }
+    assert!(try_reserve(&held[0].client, 100).is_some());
+}
+
+#[test]
+fn a_reservation_that_cannot_grow_keeps_its_size() {
+    let budget = budget();
+    let oversized = respond(&budget, 500);
+    let mut growing = budget.client(None).empty();
+    for bytes in [10, MIB, 20 * MIB] {
+        assert!(growing.try_grow_to(bytes) && !growing.try_grow_to(LIMIT));
+        assert_eq!(budget.gauge.get() as usize, 500 * MIB + bytes);
+    }
+    growing.force(LIMIT);
+    assert_eq!(budget.memory.account.used() as usize, 500 * MIB + LIMIT);
+    drop((oversized, growing));
+    assert_unused(&budget);
+}
+
+#[tokio::test(start_paused = true)]
+async fn thousands_of_reads_wait_within_the_limit() {
+    let budget = budget();
+    let read = |number: usize| {
+        let client = budget.client(None);
+        tokio::spawn(async move {
+            let _held = client.reserve([1, 2, 5, 70][number % 4] * MIB).await.unwrap();
+            assert!(client.budget.gauge.get() as usize <= LIMIT + 70 * MIB);
+            sleep(Duration::from_millis(1)).await;
+        })
+    };
+    for read in (0..3000).map(read).collect::<Vec<_>>() {
+        read.await.unwrap();
+    }
+    assert_unused(&budget);
+}
+
+#[tokio::test(start_paused = true)]
+async fn oversized_responses_take_turns_unless_the_limit_is_raised() {
+    let budget = budget();
+    let (first, client) = (respond(&budget, 200), budget.client(None));
+    let mut waiting = [(); 4].map(|()| Box::pin(client.reserve(LIMIT)));
+    assert!(waiting.iter_mut().all(|read| read.now_or_never().is_none()));
+    let [cancelled, second, mut third, abandoned] = waiting;
+    drop(cancelled);
+    (0..150).for_each(|_| drop(first.next()));
+    let second = second
+        .now_or_never()
+        .expect("the remainder of the first fits into the pool");
+    assert!(third.as_mut().now_or_never().is_none());
+    budget.memory.account.set_limit(10 * LIMIT as u64);
+    drop((third.await.unwrap(), first, second, abandoned));
+    assert_unused(&budget);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_stalled_response_is_evicted_and_only_for_a_waiting_read() {
+    let budget = budget();
+    let (stalled, slow) = (respond(&budget, 200), respond(&budget, 20));
+    sleep(2 * STALL_TIMEOUT).await;
+    assert!(stalled.next().is_ok());
+    let client = budget.client(None);
+    let waiting = tokio::spawn(async move { client.reserve(LIMIT).await.is_ok() });
+    while !waiting.is_finished() {
+        assert!(slow.next().unwrap().is_some());
+        sleep(STALL_TIMEOUT / 2).await;
+    }
+    assert!(waiting.await.unwrap() && stalled.next().is_err() && slow.next().is_ok());
+}

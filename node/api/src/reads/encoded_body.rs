@@ -1,0 +1,111 @@
+//! Carries encoded messages past tonic, which would otherwise encode them again and buffer them outside the budget.
+
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::task::{Context, Poll, ready};
+
+use bytes::Bytes;
+use futures_util::stream::{BoxStream, StreamExt, empty};
+use http::HeaderMap;
+use hyper::body::{Body, Frame};
+use tonic::{Response, Status};
+
+use super::budget::{EvictedError, UnsentResponse};
+
+type MessageStream = BoxStream<'static, Result<Arc<UnsentResponse>, Status>>;
+
+/// A response extension with the only message of a call.
+#[derive(Clone)]
+struct EncodedMessage(Arc<UnsentResponse>);
+
+/// A response extension with the messages of a streaming call. Extensions must be `Clone` and `Sync`.
+#[derive(Clone)]
+struct EncodedStream(Arc<Mutex<Option<MessageStream>>>);
+
+/// Attaches a message to an otherwise empty response.
+pub(crate) fn encoded_response<T: Default>(message: Arc<UnsentResponse>) -> Response<T> {
+    let mut response = Response::new(T::default());
+    response.extensions_mut().insert(EncodedMessage(message));
+    response
+}
+
+/// Attaches messages to an otherwise empty response. Each is requested only when the previous one has been sent.
+pub(crate) fn encoded_stream<T: Send + 'static>(messages: MessageStream) -> Response<BoxStream<'static, T>> {
+    let mut response = Response::new(empty().boxed());
+    response
+        .extensions_mut()
+        .insert(EncodedStream(Arc::new(Mutex::new(Some(messages)))));
+    response
+}
+
+/// Replaces the empty body of a response with its encoded messages, if it has any.
+pub(crate) fn use_encoded_body(mut response: http::Response<tonic::body::Body>) -> http::Response<tonic::body::Body> {
+    let extensions = response.extensions_mut();
+    let current = extensions.remove().map(|EncodedMessage(message)| message);
+    let rest = extensions
+        .remove()
+        .and_then(|EncodedStream(rest)| rest.lock().unwrap_or_else(PoisonError::into_inner).take());
+    if current.is_none() && rest.is_none() {
+        return response;
+    }
+    response.map(|_| {
+        tonic::body::Body::new(EncodedBody {
+            current,
+            rest,
+            ended: false,
+        })
+    })
+}
+
+/// Removes and returns the encoded message of a response, if it has one.
+pub(crate) fn take_encoded<T>(response: &mut Response<T>) -> Option<Arc<UnsentResponse>> {
+    let EncodedMessage(unsent) = response.extensions_mut().remove()?;
+    Some(unsent)
+}
+
+/// A response body that sends encoded messages, followed by the trailers.
+struct EncodedBody {
+    current: Option<Arc<UnsentResponse>>,
+    rest: Option<MessageStream>,
+    ended: bool,
+}
+
+impl Body for EncodedBody {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        if self.ended {
+            return Poll::Ready(None);
+        }
+        let status = loop {
+            match self.current.as_ref().map_or(Ok(None), |message| message.next()) {
+                Ok(Some(chunk)) => return Poll::Ready(Some(Ok(Frame::data(chunk)))),
+                Ok(None) => self.current = None,
+                Err(EvictedError) => {
+                    self.ended = true;
+                    return Poll::Ready(Some(Err(Status::unavailable(
+                        "synod: the response was dropped because the client stopped reading while other reads were waiting for memory",
+                    ))));
+                }
+            }
+            let Some(rest) = &mut self.rest else {
+                break Status::ok("");
+            };
+            match ready!(rest.poll_next_unpin(cx)) {
+                Some(Ok(message)) => self.current = Some(message),
+                Some(Err(status)) => break status,
+                None => self.rest = None,
+            }
+        };
+        self.ended = true;
+        let mut trailers = HeaderMap::new();
+        Poll::Ready(Some(
+            status.add_header(&mut trailers).map(|()| Frame::trailers(trailers)),
+        ))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.ended
+    }
+}

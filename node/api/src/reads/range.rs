@@ -1,0 +1,152 @@
+//! Reads a range within the [response budget](super::budget).
+//!
+//! The size of a response is not known in advance, so its reservation grows while it is read. While other reads wait
+//! for memory, that would probably fail late. A read then stops as soon as its response is no longer small, estimates
+//! the size from the keys so far, and waits for that much memory.
+//!
+//! ```text
+//! inline ─▶ reader pool ─▶ estimate the size ─▶ wait for memory ─▶ reader pool ─▶ done
+//!   └─▶ done   └─▶ done           ▲─────────── estimate too low ────────┘
+//! ```
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use proto::etcdserverpb::RangeResponse;
+use storage::machine::{Range, RangeSummary, Revision, SortOrder, SortTarget, StillWanted};
+use tonic::{Response, Status};
+
+use super::budget::{ClientBudget, Reservation, SMALL_RESPONSE_BYTES};
+use super::encoded_body::encoded_response;
+use super::range_encoder::{Framing, PartialSize, RangeEncoder};
+use crate::{Api, AppliedState, StateReadError};
+
+/// A range whose `limit` exceeds this value is unlikely to complete inline.
+const MAX_INLINE_LIMIT: i64 = 200;
+
+/// The largest message of gRPC, and thus the largest useful estimate.
+const MAX_ESTIMATE_BYTES: usize = u32::MAX as usize;
+
+/// The result of one attempt to read a range.
+enum ReadAttempt {
+    Complete(RangeEncoder, RangeSummary, Revision),
+    /// The response needs about this many bytes. The attempt's memory has been released.
+    NeedsMemory(usize),
+}
+
+impl Api {
+    /// Reads a range and encodes the response. The caller must ensure that the local state is recent enough.
+    pub(crate) async fn read_range(
+        &self,
+        client: &ClientBudget,
+        range: Range,
+        until: Option<Instant>,
+    ) -> Result<Response<RangeResponse>, Status> {
+        self.read_range_as(Framing::Unary, client, range, until).await
+    }
+
+    /// Like [`Api::read_range`], but for either message type.
+    pub(crate) async fn read_range_as(
+        &self,
+        framing: Framing,
+        client: &ClientBudget,
+        range: Range,
+        until: Option<Instant>,
+    ) -> Result<Response<RangeResponse>, Status> {
+        let range = Arc::new(range);
+        let mut attempt = self.try_range_inline(client, &range, until).await?;
+        loop {
+            let reservation = match attempt {
+                Some(ReadAttempt::Complete(encoder, summary, revision)) => {
+                    return encoder
+                        .finish(framing, Some(&self.header(revision)), summary)
+                        .map(encoded_response);
+                }
+                Some(ReadAttempt::NeedsMemory(bytes)) => self.reserve_response(client, bytes, until).await?,
+                None => client.empty(),
+            };
+            let (range, client) = (range.clone(), client.clone());
+            let read = move |store: &dyn AppliedState, wanted: StillWanted<'_>| {
+                let is_sample = reservation.bytes() == 0 && client.is_contended();
+                let max_bytes = if is_sample { SMALL_RESPONSE_BYTES } else { usize::MAX };
+                read_or_estimate(store, &range, reservation, max_bytes, wanted)
+            };
+            attempt = Some(self.read_on_pool(until, read).await?);
+        }
+    }
+
+    /// Tries to read a range inline. A range that may be large is abandoned early, so that little is read twice.
+    async fn try_range_inline(
+        &self,
+        client: &ClientBudget,
+        range: &Arc<Range>,
+        until: Option<Instant>,
+    ) -> Result<Option<ReadAttempt>, Status> {
+        // A range with a high limit may still have few keys, and must not queue behind long reads then.
+        if !range.range_end.is_empty() && range.limit > MAX_INLINE_LIMIT && self.inner.readers.has_free_thread() {
+            return Ok(None);
+        }
+        let (range, client) = (range.clone(), client.clone());
+        let read = move |store: &dyn AppliedState, wanted: StillWanted<'_>| {
+            let is_short = (1..=MAX_INLINE_LIMIT).contains(&range.limit) && !client.is_contended();
+            let max_bytes = if is_short { usize::MAX } else { SMALL_RESPONSE_BYTES };
+            let mut encoder = RangeEncoder::new(client.empty(), max_bytes);
+            let found = store.range(&range, &mut encoder, wanted)?;
+            Ok(found.map(|(summary, revision)| ReadAttempt::Complete(encoder, summary, revision)))
+        };
+        let (result, _) = self.try_read_inline(until, read).await?;
+        result.map_err(|error| self.state_error(error))
+    }
+}
+
+/// Reads a range, or estimates its size if it does not fit. Returns `None` if the read was cancelled.
+fn read_or_estimate(
+    store: &dyn AppliedState,
+    range: &Range,
+    reservation: Reservation,
+    max_bytes: usize,
+    wanted: StillWanted<'_>,
+) -> Result<Option<ReadAttempt>, StateReadError> {
+    let reserved = reservation.bytes();
+    let mut encoder = RangeEncoder::new(reservation, max_bytes);
+    if let Some((summary, revision)) = store.range(range, &mut encoder, wanted)? {
+        return Ok(Some(ReadAttempt::Complete(encoder, summary, revision)));
+    }
+    let Some(partial) = encoder.full_at() else {
+        return Ok(None);
+    };
+    drop(encoder);
+    // Each estimate at least doubles the previous one, so a read is repeated only a few times.
+    let estimate = estimate_size(store, range, partial, wanted)?;
+    Ok(estimate.map(|bytes| ReadAttempt::NeedsMemory(bytes.max(2 * reserved))))
+}
+
+/// Estimates the size of a response from its first keys and the number of keys in the range.
+fn estimate_size(
+    store: &dyn AppliedState,
+    range: &Range,
+    partial: PartialSize,
+    wanted: StillWanted<'_>,
+) -> Result<Option<usize>, StateReadError> {
+    let filters = [
+        range.min_mod_revision,
+        range.max_mod_revision,
+        range.min_create_revision,
+        range.max_create_revision,
+    ];
+    if filters != [0; 4] || range.sort_target != SortTarget::Key || range.sort_order == SortOrder::Descend {
+        // The count does not tell how many keys pass a filter, or are buffered for sorting.
+        return Ok(Some(2 * partial.bytes));
+    }
+    let counted = Range {
+        count_only: true,
+        ..range.clone()
+    };
+    let found = store.range(&counted, &mut Vec::new(), wanted)?;
+    Ok(found.map(|(RangeSummary { count, .. }, _)| {
+        let keys = if range.limit > 0 { count.min(range.limit) } else { count };
+        let per_key = partial.bytes / partial.keys;
+        let bytes = (per_key + per_key / 4).saturating_mul(keys as usize);
+        bytes.min(MAX_ESTIMATE_BYTES).max(partial.bytes)
+    }))
+}
