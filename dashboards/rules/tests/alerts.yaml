@@ -2598,6 +2598,51 @@ tests:
         exp_samples:
           - value: 0
             labels: '{}'
+  - name: SynodMemoryHigh fires 1
+    interval: 1m
+    input_series:
+      - series: "process_resident_memory_bytes{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "800x60"
+      - series: "synod_memory_budget_bytes{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "500x60"
+      - series: "synod_memory_limit_bytes{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "1000x60"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodMemoryHigh",alertstate="firing"}) > bool 0 or vector(0)'
+        eval_time: 21m
+        exp_samples:
+          - value: 1
+            labels: '{}'
+  - name: SynodMemoryHigh fires 2
+    interval: 1m
+    input_series:
+      - series: "process_resident_memory_bytes{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "950x60"
+      - series: "synod_memory_budget_bytes{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "800x60"
+      - series: "synod_memory_limit_bytes{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "1000x60"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodMemoryHigh",alertstate="firing"}) > bool 0 or vector(0)'
+        eval_time: 21m
+        exp_samples:
+          - value: 1
+            labels: '{}'
+  - name: SynodMemoryHigh silent
+    interval: 1m
+    input_series:
+      - series: "process_resident_memory_bytes{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "625x60"
+      - series: "synod_memory_budget_bytes{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "500x60"
+      - series: "synod_memory_limit_bytes{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "1000x60"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodMemoryHigh",alertstate="firing"}) > bool 0 or vector(0)'
+        eval_time: 21m
+        exp_samples:
+          - value: 0
+            labels: '{}'
   - name: SynodOpenFiles fires
     interval: 1m
     input_series:

@@ -491,6 +491,14 @@ spec:
           annotations:
             summary: "The newest verified backup of {{ $labels.cronjob }} in {{ $labels.namespace }} is {{ $value | humanizeDuration }} old."
             runbook_url: https://synod.example.com/runbooks/SynodBackupStale.md
+        - alert: SynodMemoryHigh
+          expr: "process_resident_memory_bytes{job=\"synod\"} > 1.5 * synod_memory_budget_bytes or process_resident_memory_bytes{job=\"synod\"} > 0.9 * synod_memory_limit_bytes"
+          for: 5m
+          labels:
+            severity: warning
+          annotations:
+            summary: "{{ $labels.node }} uses {{ $value | humanize1024 }}B of memory, which is far above its budget or close to its limit."
+            runbook_url: https://synod.example.com/runbooks/SynodMemoryHigh.md
         - alert: SynodOpenFiles
           expr: "process_open_fds{job=\"synod\"} / process_max_fds{job=\"synod\"} > 0.8"
           for: 10m

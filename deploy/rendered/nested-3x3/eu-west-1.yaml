@@ -1178,6 +1178,16 @@ spec:
       for: 10m
       labels:
         severity: warning
+    - alert: SynodMemoryHigh
+      annotations:
+        runbook_url: https://synod.example.com/runbooks/SynodMemoryHigh.md
+        summary: '{{ $labels.node }} uses {{ $value | humanize1024 }}B of memory,
+          which is far above its budget or close to its limit.'
+      expr: process_resident_memory_bytes{job="synod"} > 1.5 * synod_memory_budget_bytes
+        or process_resident_memory_bytes{job="synod"} > 0.9 * synod_memory_limit_bytes
+      for: 5m
+      labels:
+        severity: warning
     - alert: SynodOpenFiles
       annotations:
         runbook_url: https://synod.example.com/runbooks/SynodOpenFiles.md
