@@ -6,7 +6,7 @@ import time
 
 from kube_client import Client, Watch, in_parallel
 from kube_grpc import CallError
-from kube_objects import LEASE_BYTES, LEASES, PODS, key, put_object, put_pod, value
+from kube_objects import LEASES, PODS, key, put_object, put_pod, value
 from kube_run import Run
 
 BUDGET_MIB, MAX_BUDGET_RATIO = 2048, 1.25
@@ -15,9 +15,9 @@ TICK_SECONDS, UPDATES_PER_TICK = 0.05, 100
 
 
 async def agents(run: Run) -> None:
-    """3,000 agents, each with its own connection, list the same 500 keys at once."""
-    keys, clients = 500, [await run.connect() for _ in range(run.scaled(3000))]
-    await clients[0].write_batches(keys, lambda number: put_object(LEASES, number, LEASE_BYTES))
+    """3,000 agents, each with its own connection, list the same 2,000 small keys at once."""
+    keys, clients = 2000, [await run.connect() for _ in range(run.scaled(3000))]
+    await clients[0].write_batches(keys, lambda number: put_object(LEASES, number, 100))
     await run.settle()
 
     async def is_rejected(client: Client) -> bool:
