@@ -181,7 +181,8 @@ fn a_watch_gets_the_events_that_the_budget_dropped_from_memory() {
         fragment: false,
     };
     let (stream, mailbox) = hub.open(false);
-    hub.watch(stream, watch("unused", 0));
+    // The events of watched keys are kept, even if the watch starts later.
+    hub.watch(stream, watch("key", 1 << 40));
     one.apply(SLOTS);
     hub.process_changes().expect("a healthy disk");
     assert!(budget.rebalance().watch_history > 2 * MIB);

@@ -130,11 +130,46 @@ fn overtaken() -> Vec<WatchTestAction> {
         .collect()
 }
 
+/// Returns the scenarios that the random tests rarely reach.
+fn rare_scenarios() -> [Vec<WatchTestAction>; 5] {
+    use WatchTestAction::{
+        CatchUp, CollectGarbage, Compact, Delete, InstallSnapshot, LimitMemory, ProcessChanges, Put, Scan, Watch,
+    };
+    let compact = [Compact(0), CollectGarbage, CollectGarbage, CollectGarbage];
+    let deferred = [
+        Put(0),
+        Put(1),
+        LimitMemory(0),
+        Delete(0, 2),
+        Watch(0, 0, 5, 2, 0),
+        CatchUp,
+        Scan(0),
+        Scan(0),
+    ];
+    [
+        overtaken(),
+        // A previous version is compacted before the hub has seen the event.
+        [&[Put(0), Watch(0, 0, 5, -1, 0), Put(0)][..], &compact].concat(),
+        // A watch begins at a deletion in the compacted revision.
+        [&[Put(0), Delete(0, 1)][..], &compact, &[Watch(0, 0, 0, 2, 0), Put(0)]].concat(),
+        vec![
+            Put(0),
+            Delete(0, 1),
+            Compact(0),
+            InstallSnapshot,
+            Watch(0, 0, 0, 2, 0),
+            Put(0),
+        ],
+        // A deferred revision is compacted before its client reads it.
+        [&deferred[..], &[Put(2), ProcessChanges], &compact].concat(),
+    ]
+}
+
 /// Checks that the random tests kill every watch mutant.
 #[test]
 fn watch_mutants_are_killed() {
     const MAX_SCENARIOS: usize = 20_000;
-    run_scenario(overtaken());
+    rare_scenarios().into_iter().for_each(run_scenario);
     for &broken in StorageMutant::ALL
         .iter()
         .filter(|mutant| mutant.rule().starts_with('W'))
@@ -159,7 +194,7 @@ fn watch_mutants_are_killed() {
                 .expect("the strategy yields a value")
                 .current()
         };
-        let noticed = notices(overtaken()) || (0..MAX_SCENARIOS).any(|_| notices(scenario()));
+        let noticed = rare_scenarios().into_iter().any(notices) || (0..MAX_SCENARIOS).any(|_| notices(scenario()));
         assert!(noticed, "no scenario fails with {expected:?} under {broken:?}");
     }
 }
