@@ -10,7 +10,11 @@
 //! aside or read without its journal.
 //!
 //! The state does not have to use the value log. If a value came from a snapshot, or the file system has no hard links,
-//! the state stores the value in an ordinary row.
+//! the state stores the value in RocksDB.
+
+mod open_files;
+
+pub(crate) use open_files::OpenFiles;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -18,7 +22,7 @@ use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use paxos::Slot;
 
@@ -107,11 +111,12 @@ pub(crate) fn check_length(dir: &Path, file: u64, length: u64) -> Result<(), Val
     }
 }
 
-/// Reads byte ranges from the value log files of a directory. Only the last file stays open, so that many keyspaces
-/// need few file descriptors.
+/// Reads byte ranges from the value log files of a directory. The reader itself keeps only the last file open, so
+/// that many keyspaces need few file descriptors.
 pub(crate) struct ValueReader<'d> {
     dir: &'d Path,
-    open: Option<(u64, File)>,
+    open: Option<(u64, Arc<File>)>,
+    shared: Option<&'d OpenFiles>,
     buffer: Vec<u8>,
 }
 
@@ -120,7 +125,16 @@ impl<'d> ValueReader<'d> {
         ValueReader {
             dir,
             open: None,
+            shared: None,
             buffer: Vec::new(),
+        }
+    }
+
+    /// Makes this reader share open files with others.
+    pub(crate) fn sharing(self, files: &'d OpenFiles) -> ValueReader<'d> {
+        ValueReader {
+            shared: Some(files),
+            ..self
         }
     }
 
@@ -130,8 +144,11 @@ impl<'d> ValueReader<'d> {
         let (_, file) = match self.open.take().filter(|(number, _)| *number == place.file) {
             Some(open) => self.open.insert(open),
             None => {
-                let file = File::open(self.dir.join(name(place.file))).map_err(failed)?;
-                self.open.insert((place.file, file))
+                let file = match self.shared {
+                    Some(shared) => shared.get(self.dir, place.file),
+                    None => File::open(self.dir.join(name(place.file))).map(Arc::new),
+                };
+                self.open.insert((place.file, file.map_err(failed)?))
             }
         };
         self.buffer.resize(head.len() + place.length as usize, 0);
@@ -241,6 +258,8 @@ pub(crate) mod mutant {
         RemovedUnderReader = "removed-under-reader", "C6";
         /// A value is served without verifying its checksum.
         ValueUnchecked = "value-unchecked", "C7";
+        /// A value row waits in the write buffer, where the reader of its reference does not look for it.
+        ValueRowBuffered = "value-row-buffered", "C11";
     }
 }
 

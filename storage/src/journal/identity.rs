@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 /// when opening it, and to format 4 when creating the first value log file.
 ///
 /// Format 1 has entries, metadata and the identity. Format 2 adds the synced mark, format 3 configuration changes, and
-/// format 4 the value log.
+/// format 4 the value log. The number 5 is taken by the identity in a state with value rows.
 pub const FORMAT: u32 = 4;
 
 /// A node of a cluster, with the incarnation of its disk (A6, A8).

@@ -102,7 +102,7 @@ impl Default for JournalSettings {
         JournalSettings {
             memtable_bytes: 64 << 20,
             large_entry_bytes: 4 << 10,
-            large_value_bytes: 4 << 10,
+            large_value_bytes: crate::tables::LARGE_VALUE_BYTES,
             value_file_bytes: 32 << 20,
             log_block_bytes: 16 << 20,
             max_queued_writes: 16 << 20,

@@ -4,6 +4,8 @@
 //! revision of the change with all bits inverted. Table keys therefore sort by key, and within a key from new to old.
 //! The first table key at or after (key, revision) is the version that a reader at that revision sees. The part before
 //! the revision, which all versions of a key share, is called the key's *group*.
+//!
+//! Table keys from `z` on are reserved for the implementation of the tables.
 
 use crate::tables::SUFFIX_LEN;
 
@@ -48,7 +50,7 @@ pub(super) const GC_PROGRESS: &[u8] = b"i/swept";
 
 const VERSIONS: u8 = b'k';
 /// The first key after all versions.
-pub(super) const END: &[u8] = b"l";
+pub(crate) const END: &[u8] = b"l";
 
 /// Escapes a zero byte inside a key: this byte is inserted after it, so that a key sorts before all longer keys that
 /// begin with it.
@@ -161,7 +163,7 @@ pub(super) fn split(table_key: &[u8]) -> Option<(&[u8], i64)> {
 }
 
 /// A table key before every version.
-pub(super) const BEGIN: &[u8] = &[VERSIONS];
+pub(crate) const BEGIN: &[u8] = &[VERSIONS];
 
 /// Returns whether a table key belongs to a version.
 #[cfg(feature = "rocks")]

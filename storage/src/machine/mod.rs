@@ -76,7 +76,7 @@ mod published;
 mod range;
 mod read_cache;
 mod reader;
-mod record;
+pub(crate) mod record;
 mod reply;
 pub(crate) mod rollback;
 mod scan_hints;

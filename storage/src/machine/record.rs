@@ -67,6 +67,15 @@ impl<'a> VersionRecord<'a> {
     }
 }
 
+/// Returns the number of bytes before the value, if `row` is the record of a put.
+#[cfg(feature = "rocks")]
+pub(crate) fn head_len(row: &[u8]) -> Option<usize> {
+    match VersionRecord::decode(row)? {
+        VersionRecord::Put { value, .. } => Some(row.len() - value.len()),
+        VersionRecord::Deleted => None,
+    }
+}
+
 /// Appends a varint: seven bits per byte, lowest bits first.
 fn push_varint(bytes: &mut Vec<u8>, number: i64) {
     let mut rest = number.cast_unsigned();

@@ -31,6 +31,8 @@ pub(crate) mod installed;
 pub(crate) mod rocks;
 mod slices;
 mod source;
+#[cfg(feature = "rocks")]
+mod sst_files;
 mod staging;
 mod verifier;
 

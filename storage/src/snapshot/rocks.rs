@@ -8,21 +8,20 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
 use paxos::Slot;
-use rocksdb::{Options, SstFileWriter};
+use rocksdb::Options;
 
 use super::header::SnapshotSummary;
 use super::installed;
+use super::sst_files::SstFiles;
 use super::staging::Sink;
 use crate::journal::Identity;
 use crate::machine::{ApplyProgress, BootstrapOptions, progress_row};
 use crate::memory::MemoryBudget;
 use crate::step::{CrashPoint, reached};
 use crate::store::{incoming_dir, put_owner};
+use crate::tables::rocks::value_rows::{RowReference, value_row_key};
 use crate::tables::rocks::{options, rocks_error};
 use crate::tables::{RocksTables, StateSettings, TableBatch, Tables, TablesError};
-
-/// The size after which a new SST file is started.
-const MAX_SST_BYTES: u64 = 64 << 20;
 
 /// RocksDB's options for writing SST files. They must outlive the writers.
 pub struct RocksSinkOptions {
@@ -63,8 +62,9 @@ pub struct RocksSink<'o> {
     skip_row: fn(&[u8]) -> bool,
     /// `DIR/incoming`.
     place: PathBuf,
-    files: Vec<PathBuf>,
-    writer: Option<SstFileWriter<'o>>,
+    rows: SstFiles<'o>,
+    value_rows: SstFiles<'o>,
+    allows_value_rows: bool,
 }
 
 impl<'o> RocksSink<'o> {
@@ -83,8 +83,9 @@ impl<'o> RocksSink<'o> {
             bootstrap: None,
             skip_row: |_| false,
             place,
-            files: Vec::new(),
-            writer: None,
+            rows: SstFiles::new(&options.options, &rows, "rows"),
+            value_rows: SstFiles::new(&options.options, &rows, "values"),
+            allows_value_rows: false,
         })
     }
 
@@ -103,24 +104,23 @@ impl<'o> RocksSink<'o> {
         self
     }
 
-    fn finish_file(&mut self) -> Result<(), TablesError> {
-        if let Some(mut writer) = self.writer.take() {
-            writer
-                .finish()
-                .map_err(|error| rocks_error(&self.place, "written", &error))?;
-            reached(CrashPoint::RowsWritten);
-        }
-        Ok(())
+    /// Makes this sink write large values to [value rows](RocksTables::allow_value_rows), if `allowed` is set.
+    #[must_use]
+    pub fn with_value_rows(mut self, allowed: bool) -> RocksSink<'o> {
+        self.allows_value_rows = allowed;
+        self
     }
 
     /// Ingests the SST files into new tables, adds the `added` progress, and closes them. Returns their temporary
     /// directory.
     fn build(&mut self, slot: Slot, added: Option<ApplyProgress>) -> Result<PathBuf, TablesError> {
-        self.finish_file()?;
+        let finished = self.rows.finish_file().and_then(|()| self.value_rows.finish_file());
+        finished.map_err(|error| rocks_error(&self.place, "written", &error))?;
         let building = self.place.join("building");
         let RocksSinkOptions { settings, budget, .. } = self.options;
         let tables = RocksTables::open_with_budget(&building, true, *settings, budget.as_ref())?;
-        tables.ingest(&self.files)?;
+        tables.ingest(&self.rows.paths)?;
+        tables.ingest(&self.value_rows.paths)?;
         let mut batch = tables.batch(128);
         put_owner(&mut batch, &self.owner);
         installed::mark(&mut batch, slot);
@@ -128,6 +128,9 @@ impl<'o> RocksSink<'o> {
             batch.put(&key, &row);
         }
         tables.write(batch)?;
+        if !self.value_rows.paths.is_empty() {
+            tables.mark_value_rows()?;
+        }
         tables.flush()?;
         drop(tables);
         reached(CrashPoint::Built);
@@ -160,26 +163,14 @@ impl Sink for RocksSink<'_> {
             Some(Some(value)) => &**value,
             Some(None) => return Ok(()),
         };
-        if self
-            .writer
-            .as_ref()
-            .is_some_and(|writer| writer.file_size() >= MAX_SST_BYTES)
-        {
-            self.finish_file()?;
-        }
-        if self.writer.is_none() {
-            let path = self.place.join(format!("rows/{:06}.sst", self.files.len()));
-            let writer = SstFileWriter::create(&self.options.options);
-            writer
-                .open(&path)
-                .map_err(|error| rocks_error(&self.place, "written", &error))?;
-            self.files.push(path);
-            self.writer = Some(writer);
-        }
-        let writer = self.writer.as_mut().expect("the writer was created above");
-        writer
-            .put(key, value)
-            .map_err(|error| rocks_error(&self.place, "written", &error))
+        let written = match RowReference::replacing(key, value).filter(|_| self.allows_value_rows) {
+            Some(reference) => self
+                .rows
+                .put(key, &reference.encode())
+                .and_then(|()| self.value_rows.put(&value_row_key(key), value)),
+            None => self.rows.put(key, value),
+        };
+        written.map_err(|error| rocks_error(&self.place, "written", &error))
     }
 
     fn finish(mut self, summary: &SnapshotSummary) -> Result<Slot, TablesError> {

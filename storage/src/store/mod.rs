@@ -20,7 +20,8 @@ use crate::journal::{Identity, Journal, JournalHooks, JournalSettings, JournalVi
 use crate::machine::{HEAD_CACHE_BYTES, StateMachine};
 use crate::memory::MemoryBudget;
 use crate::snapshot::installed;
-use crate::tables::{RocksTables, StateSettings, TableBatch, Tables, TablesError};
+use crate::tables::rocks::value_rows::OWNER_KEY;
+use crate::tables::{RocksTables, StateSettings, TableBatch, TablesError};
 
 /// The opened and checked data of a node.
 pub struct Store {
@@ -135,9 +136,6 @@ pub(crate) fn journal_unusable_reason(dir: &Path) -> Option<String> {
         Err(error) => Some(format!("{JOURNAL_UNUSABLE_FILE} cannot be read: {error}")),
     }
 }
-
-/// The key of the owner in the state.
-const OWNER_KEY: &[u8] = b"i";
 
 impl Store {
     /// Returns what the directory `dir` contains.
@@ -316,12 +314,12 @@ pub(crate) fn put_owner(batch: &mut impl TableBatch, owner: &Identity) {
 
 /// Returns the owner of the state, if it is known.
 pub(crate) fn owner(tables: &RocksTables) -> Result<Option<Identity>, TablesError> {
-    Ok(tables.get(OWNER_KEY)?.and_then(|owner| Identity::from_bytes(&owner)))
+    Ok(tables.owner()?.and_then(|owner| Identity::from_bytes(&owner)))
 }
 
 /// Describes how the state's owner differs from the expected one, if it does.
 pub(crate) fn owner_mismatch(tables: &RocksTables, expected: &Identity) -> Result<Option<String>, TablesError> {
-    let Some(owner) = tables.get(OWNER_KEY)? else {
+    let Some(owner) = tables.owner()? else {
         return Err(TablesError::Damaged {
             what: "it has no node identity".to_owned(),
         });

@@ -1,16 +1,21 @@
 //! Tables in RocksDB, without its write-ahead log.
 
+mod batch;
 mod collector;
 mod error;
 mod frozen;
 mod links;
+mod lookup;
+mod migration;
 mod options;
 mod references;
+mod resolver;
+pub(crate) mod value_rows;
 mod walk;
 
+pub use batch::RocksBatch;
 pub(crate) use error::rocks_error;
 pub use frozen::RocksSnapshot;
-pub use links::RocksBatch;
 pub use options::StateSettings;
 pub(super) use options::group;
 pub(crate) use options::options;
@@ -21,16 +26,19 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use prometheus::Histogram;
 use rocksdb::{
-    BottommostLevelCompaction, CompactOptions, DB, DBRawIterator, FlushOptions, IngestExternalFileOptions, ReadOptions,
-    WriteBatch, WriteOptions,
+    BottommostLevelCompaction, CompactOptions, DB, FlushOptions, IngestExternalFileOptions, WriteBatch, WriteOptions,
 };
 
+use self::batch::UnflushedDeletions;
 use self::error::{manifest_error, open_error};
 use self::links::ValueLogLinks;
+use self::lookup::GroupFinder;
+use self::migration::LayoutMigration;
 use self::options::filter_bytes;
-use self::references::ValueReference;
-use super::write_buffer::{BufferFillLevel, BufferedRow, WriteBuffer};
-use super::{CachePolicy, RowFinder, ScanStep, StoredRow, Tables, TablesError};
+use self::resolver::scan_whole;
+use self::value_rows::ValueRowStatus;
+use super::write_buffer::{BufferFillLevel, WriteBuffer};
+use super::{CachePolicy, LARGE_VALUE_BYTES, RowFinder, ScanStep, StoredRow, Tables, TablesError};
 use crate::manifest::ShadowDirectory;
 use crate::memory::{MemoryAccount, MemoryBudget};
 use crate::{background, manifest};
@@ -67,6 +75,11 @@ pub struct RocksTables {
     collecting: Mutex<bool>,
     writes: OnceLock<Histogram>,
     links: ValueLogLinks,
+    value_rows: ValueRowStatus,
+    migration: LayoutMigration,
+    deletions: UnflushedDeletions,
+    /// See [`RocksTables::lock_rewrites`].
+    rewriting: Mutex<()>,
 }
 
 impl RocksTables {
@@ -133,7 +146,12 @@ impl RocksTables {
             collecting: Mutex::new(false),
             writes: OnceLock::new(),
             links: ValueLogLinks::default(),
+            value_rows: ValueRowStatus::default(),
+            migration: LayoutMigration::default(),
+            deletions: UnflushedDeletions::default(),
+            rewriting: Mutex::default(),
         };
+        tables.load_value_row_status()?;
         tables.load_links()?;
         Ok(tables)
     }
@@ -142,46 +160,6 @@ impl RocksTables {
     pub fn time_writes(&self, writes: Histogram) {
         // Only the first histogram is used.
         let _ = self.writes.set(writes);
-    }
-
-    /// Returns a cursor on the current tables. After a seek, the cursor is valid only for rows in the same group as the
-    /// key that was sought.
-    fn group_cursor(&self) -> DBRawIterator<'_> {
-        let mut options = ReadOptions::default();
-        options.set_prefix_same_as_start(true);
-        self.db.raw_iterator_opt(options)
-    }
-
-    /// Visits the first row at or after `from` in the same group. That is either the row that `cursor` finds in
-    /// RocksDB, or the buffered row `buffer`, whichever sorts first.
-    fn first_with(
-        &self,
-        cursor: &mut DBRawIterator<'_>,
-        from: &[u8],
-        buffer: Option<BufferedRow>,
-        visit: &mut dyn FnMut(&[u8], &[u8]),
-    ) -> Result<(), TablesError> {
-        cursor.seek(from);
-        let written = cursor.item();
-        if written.is_none() {
-            cursor.status().map_err(|error| self.rocks_error("read", &error))?;
-        }
-        let written = written.filter(|(key, _)| key.len() == from.len() && group(key) == group(from));
-        match (written, buffer) {
-            (Some((key, value)), None) => visit(key, value),
-            (Some((key, value)), Some((newer, _))) if key < &newer[..] => visit(key, value),
-            (_, Some((key, value))) => visit(&key, &value),
-            (None, None) => {}
-        }
-        Ok(())
-    }
-
-    /// Returns the row with exactly this key, without resolving a value log reference.
-    fn get_raw(&self, key: &[u8]) -> Result<Option<Vec<u8>>, TablesError> {
-        if let Some(value) = self.buffer.get(key) {
-            return Ok(Some(value.to_vec()));
-        }
-        self.db.get(key).map_err(|error| self.rocks_error("read", &error))
     }
 
     /// Buffers or writes the rows. Background errors are not checked here, but at each flush and periodically, because
@@ -194,13 +172,16 @@ impl RocksTables {
                 Err(_) => Ok(()),
             },
             Some(BufferFillLevel::TooMany) => self.flush_buffer(),
-            None => {
-                let mut writing = self.writing.lock().expect("no thread panics while it holds the lock");
-                self.write_all(&mut writing)?;
-                *writing = self.write_now(rows);
-                writing.clone()
-            }
+            None => self.write_unbuffered(rows),
         }
+    }
+
+    /// Writes the buffered rows and then `rows` to RocksDB.
+    fn write_unbuffered(&self, rows: WriteBatch) -> Result<(), TablesError> {
+        let mut writing = self.writing.lock().expect("no thread panics while it holds the lock");
+        self.write_all(&mut writing)?;
+        *writing = self.write_now(rows);
+        writing.clone()
     }
 
     /// Writes the buffered rows to RocksDB.
@@ -287,6 +268,29 @@ impl RocksTables {
         Ok(())
     }
 
+    /// Rewrites the files with keys between `from` and `to` without their garbage.
+    fn compact_range(&self, from: Option<&[u8]>, to: Option<&[u8]>) -> Result<(), TablesError> {
+        let turn = background::MANUAL_COMPACTIONS.wait(&self.interrupted);
+        let _turn = turn.ok_or(TablesError::Closing)?;
+        let mut options = CompactOptions::default();
+        options.set_exclusive_manual_compaction(false);
+        options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
+        let mut collecting = self
+            .collecting
+            .lock()
+            .expect("no thread panics while it holds the lock");
+        // This compaction collects garbage in blob files of any age.
+        self.set_blob_gc_cutoff(1.0)?;
+        // RocksDB's API reports no error for a manual compaction.
+        self.db.compact_range_opt(from, to, &options);
+        self.set_blob_gc_cutoff(0.0)?;
+        *collecting = false;
+        if self.interrupted.load(Ordering::Relaxed) {
+            return Err(TablesError::Closing);
+        }
+        self.check_background_writes()
+    }
+
     fn property(&self, name: &str) -> u64 {
         self.db.property_int_value(name).ok().flatten().unwrap_or(0)
     }
@@ -306,16 +310,11 @@ impl Tables for RocksTables {
     type Frozen<'t> = RocksSnapshot<'t>;
 
     fn batch(&self, bytes: usize) -> RocksBatch {
-        RocksBatch::new(bytes)
+        RocksBatch::new(bytes, self.allows_value_rows())
     }
 
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, TablesError> {
-        let mut resolver = self.resolver();
-        let row = self.get_raw(key)?;
-        match row.as_deref().and_then(|row| ValueReference::decode(key, row)) {
-            Some(reference) => Ok(Some(resolver.resolve(reference)?.to_vec())),
-            None => Ok(row),
-        }
+        self.get_whole(key)
     }
 
     fn first_in_group(&self, from: &[u8], visit: &mut dyn FnMut(&[u8], &[u8])) -> Result<(), TablesError> {
@@ -324,20 +323,9 @@ impl Tables for RocksTables {
         read
     }
 
-    /// Reuses one cursor, because creating a cursor costs more than moving it. A new cursor is needed after buffered
-    /// rows were written, which the old one would not see.
     fn finder(&self) -> RowFinder<'_> {
-        let (mut cursor, mut resolver) = (None, self.resolver());
-        Box::new(move |from, visit| {
-            let (buffer, moves) = self.buffer.first_in_group(from);
-            let (_, cursor) = match cursor.take().filter(|(made, _)| *made == moves) {
-                Some(present) => cursor.insert(present),
-                None => cursor.insert((moves, self.group_cursor())),
-            };
-            self.first_with(cursor, from, buffer, &mut |key, row| {
-                resolver.visit_row(key, row, |row| visit(key, row));
-            })
-        })
+        let mut finder = GroupFinder::new(self);
+        Box::new(move |from, visit| finder.find(from, visit))
     }
 
     fn scan(
@@ -346,8 +334,7 @@ impl Tables for RocksTables {
         to: Option<&[u8]>,
         visit: &mut dyn FnMut(&[u8], &[u8]) -> ScanStep,
     ) -> Result<(), TablesError> {
-        self.resolver()
-            .scan(visit, |visit| self.walk_current(from, to, CachePolicy::Again, visit))
+        scan_whole(visit, |visit| self.skim_current(from, to, CachePolicy::Again, visit))
     }
 
     fn skim(
@@ -357,17 +344,14 @@ impl Tables for RocksTables {
         caching: CachePolicy,
         visit: &mut dyn FnMut(&[u8], &mut dyn StoredRow) -> ScanStep,
     ) -> Result<(), TablesError> {
-        let mut resolver = self.resolver();
-        self.walk_current(from, to, caching, &mut |key, row| {
-            resolver.visit_row(key, row, |row| visit(key, row))
-        })
+        self.skim_current(from, to, caching, visit)
     }
 
     fn large_bytes(&self) -> usize {
         self.links
             .journal
             .get()
-            .map_or(usize::MAX, |journal| journal.large_bytes)
+            .map_or(usize::MAX, |journal| journal.large_bytes.max(LARGE_VALUE_BYTES))
     }
 
     fn freeze(&self) -> RocksSnapshot<'_> {
@@ -376,14 +360,11 @@ impl Tables for RocksTables {
 
     fn write(&self, batch: RocksBatch) -> Result<(), TablesError> {
         let _timer = self.writes.get().map(Histogram::start_timer);
-        if batch.is_plain() {
-            self.write_rows(batch.rows)
-        } else {
-            self.write_linked(batch)
-        }
+        self.write_batch(batch)
     }
 
     fn flush(&self) -> Result<(), TablesError> {
+        self.deletions.reset();
         self.flush_buffer()?;
         let mut options = FlushOptions::default();
         options.set_wait(true);
@@ -405,26 +386,7 @@ impl Tables for RocksTables {
 
     fn reclaim(&self) -> Result<(), TablesError> {
         self.collect_all_files()?;
-        let turn = background::MANUAL_COMPACTIONS.wait(&self.interrupted);
-        let _turn = turn.ok_or(TablesError::Closing)?;
-        let mut options = CompactOptions::default();
-        options.set_exclusive_manual_compaction(false);
-        options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
-        let all: Option<&[u8]> = None;
-        let mut collecting = self
-            .collecting
-            .lock()
-            .expect("no thread panics while it holds the lock");
-        // This compaction collects garbage in blob files of any age.
-        self.set_blob_gc_cutoff(1.0)?;
-        // RocksDB's API reports no error for a manual compaction.
-        self.db.compact_range_opt(all, all, &options);
-        self.set_blob_gc_cutoff(0.0)?;
-        *collecting = false;
-        if self.interrupted.load(Ordering::Relaxed) {
-            return Err(TablesError::Closing);
-        }
-        self.check_background_writes()
+        self.compact_range(None, None)
     }
 
     fn interrupt(&self) {

@@ -1,5 +1,8 @@
 //! Tests of the value log's rules on real directories, each with its mutants.
 
+mod costs;
+mod value_rows;
+
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::{Duration, SystemTime};
 
@@ -401,6 +404,11 @@ fn each_rule_holds_and_its_mutant_dies() {
             a_damaged_value_is_not_served,
             "a damaged value is served",
         ),
+        (
+            ValueLogMutant::ValueRowBuffered,
+            value_rows::a_value_row_is_readable_at_once,
+            "is missing",
+        ),
     ];
     assert_killed_with(&cases, mutant::set, mutant::hits);
 }
@@ -437,6 +445,8 @@ fn every_kind_of_put_is_written_once_and_gives_the_state_of_any_other_node() {
     assert!((6 * VALUE_BYTES..7 * VALUE_BYTES).contains(&size), "{size}");
     // Delete the file. Every read must then fail, which shows that the values were stored only there.
     fs::remove_file(first_file(&node.dir, "state")).expect("it is there");
+    // This closes the file.
+    node.collect();
     for key in 1..=6 {
         let key = put(key, 0).key;
         let read = node.store.machine.reader().range(&Range {

@@ -50,7 +50,7 @@ pub use publish::StatusPublisher;
 pub use vote_status::VOTE_REPORTS_SINCE;
 
 use base::clock::Clock;
-use transport::wire::{RELAYS_SINCE, VALUE_LOG_SINCE};
+use transport::wire::{RELAYS_SINCE, VALUE_LOG_SINCE, VALUE_ROWS_SINCE};
 use transport::{InboundFrames, PortWatch, Transport};
 
 use crate::auth_query;
@@ -454,10 +454,14 @@ impl Driver {
         let difference = self.replica.clock_difference();
         self.clock_difference
             .send_if_modified(|known| std::mem::replace(known, difference).is_some() != difference.is_some());
-        // Value logs stay disabled until all members are upgraded, so that a node can still be rolled back to a build
-        // without them.
+        // Value logs and value rows stay disabled until all members are upgraded, so that a node can still be rolled
+        // back to a build without them.
         if !self.journal.allows_value_files() && peer_versions::check(&status, VALUE_LOG_SINCE, "value logs").is_ok() {
             self.journal.allow_value_files();
+        }
+        let tables = self.publisher.reader.tables();
+        if !tables.allows_value_rows() && peer_versions::check(&status, VALUE_ROWS_SINCE, "value rows").is_ok() {
+            tables.allow_value_rows();
         }
     }
 

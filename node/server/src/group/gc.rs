@@ -84,9 +84,11 @@ impl GcTask {
         };
         let (took, removed) = (begun.elapsed(), *removed);
         self.begun = None;
-        if removed > 0 {
+        if removed > 0 && self.sweeper.tables().has_many_unflushed_deletions() {
             // Flush the deletions, because RocksDB only compacts what is in SST files.
             self.sweeper.flush()?;
+        }
+        if removed > 0 {
             info!(revision, removed, ?took, "garbage collection complete");
         } else {
             debug!(revision, "garbage collection found nothing to remove");

@@ -23,6 +23,7 @@ pub(crate) mod disk;
 mod frame_router;
 mod gc;
 mod handles;
+mod layout_migration;
 mod local_reads;
 mod log;
 mod node_parts;

@@ -31,7 +31,10 @@ use transport::InboundFrames;
 use super::controller::ControllerTask;
 use super::gc::GcHandle;
 use super::log::OpenLog;
-use super::{auto_compaction, canary, clock_difference, gc, local_reads, options, replay, reserve, state_flusher};
+use super::{
+    auto_compaction, canary, clock_difference, gc, layout_migration, local_reads, options, replay, reserve,
+    state_flusher,
+};
 
 /// The capacity of the channel from the helper threads to the core. They block when it is full.
 const CORE_CHANNEL_CAPACITY: usize = 4096;
@@ -47,6 +50,7 @@ pub(super) struct GroupRun {
     status: watch::Sender<Arc<NodeStatus>>,
     state_flusher: TaskHandle,
     gc: GcHandle,
+    layout_migration: TaskHandle,
     dispatcher: WatchDispatcher,
     /// The reader that is dropped last, which closes the state.
     reader: Reader<RocksTables>,
@@ -128,6 +132,7 @@ impl GroupRun {
         let state_flusher = state_flusher::start(pool, me.node, reader.clone(), flusher, core.clone(), guard.clone());
         let sweeps = log.metrics.sweeps.clone();
         let gc = gc::start(pool, sweeper, handles.swept.clone(), sweeps, guard.clone());
+        let layout_migration = layout_migration::start(pool, reader.clone(), handles.requests.clone(), guard.clone());
         let (snapshots, progress) = snapshot_manager(log, boot, reader.clone(), core.clone());
         let mut tasks = tasks(log, reader.clone(), core.clone());
         let (blockers, blocker) = watch::channel(None);
@@ -188,6 +193,7 @@ impl GroupRun {
             status,
             state_flusher,
             gc,
+            layout_migration,
             dispatcher,
             reader,
         })
@@ -218,6 +224,7 @@ impl GroupRun {
             drop((self.state_flusher, self.gc));
             let watches = self.dispatcher.detach();
             withdraw_state();
+            drop(self.layout_migration);
             close(self.reader)?;
             Ok(watches)
         })

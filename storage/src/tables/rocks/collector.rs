@@ -2,24 +2,22 @@
 //! to.
 //!
 //! Most files can simply be deleted, because a compaction has dropped all their values. If a file is old or at least
-//! half garbage, its live values are first moved into ordinary rows. RocksDB compresses those rows and collects their
+//! half garbage, its live values are first moved into rows. RocksDB compresses those rows and collects their
 //! garbage, and the number of files stays small.
 
 use std::fs;
 use std::sync::Weak;
 use std::time::{Duration, SystemTime};
 
-use rocksdb::WriteBatch;
-
 use super::RocksTables;
 use super::links::{LinkedFile, LinkedFiles};
 use super::references::{ValueReference, back_ref_key, back_ref_target, value_log_error};
 use crate::step::{self, reached};
-use crate::tables::{CachePolicy, ScanStep, Tables as _, TablesError};
+use crate::tables::{CachePolicy, ScanStep, TableBatch as _, Tables as _, TablesError};
 use crate::values::mutant::{ValueLogMutant, mutated};
 use crate::values::{self, ValueLocation, ValueLogError};
 
-/// The maximum size of the values that one step moves. It is small, because the applier may have to wait for a step.
+/// The maximum size of the values that one step moves.
 const MAX_STEP_BYTES: u64 = 1 << 20;
 
 /// The age of a file at which its values are moved into rows.
@@ -63,12 +61,7 @@ impl RocksTables {
     /// Moves some values into rows, and deletes the files that are no longer needed. Returns whether any file was
     /// marked for collection.
     fn empty_due_files(&self) -> Result<bool, TablesError> {
-        let emptied = {
-            let mut files = self.links.files();
-            let emptied = self.empty_files(&mut files);
-            self.links.update_totals(&files);
-            emptied?
-        };
+        let emptied = self.empty_files()?;
         let was_due = emptied.is_some();
         if let Some(emptied) = emptied.filter(|emptied| !emptied.is_empty()) {
             reached(step::CrashPoint::Moved);
@@ -80,6 +73,8 @@ impl RocksTables {
             files.retired.push_back((self.links.rotate_pin(), emptied));
         }
         self.remove_retired()?;
+        // An idle state needs no open files, and an open file would keep its disk space.
+        self.links.open.close();
         Ok(was_due)
     }
 
@@ -95,33 +90,38 @@ impl RocksTables {
             }
             file.moving |= file.is_due(old);
         }
+        self.links.update_totals(&files);
         Ok(())
     }
 
     /// Moves some values into rows. Returns the files that have no live values left, or `None` if no file is marked for
     /// collection.
-    fn empty_files(&self, files: &mut LinkedFiles) -> Result<Option<Vec<u64>>, TablesError> {
-        let due = files.moving();
+    fn empty_files(&self) -> Result<Option<Vec<u64>>, TablesError> {
+        let _rewriting = self.lock_rewrites();
+        let due = self.links.files().moving();
         if due.is_empty() {
             return Ok(None);
         }
         let mut emptied = Vec::new();
         let mut budget = MAX_STEP_BYTES;
         for number in due {
-            if !self.move_values(files, number, &mut budget)? {
+            if !self.move_values(number, &mut budget)? {
                 break;
             }
             emptied.push(number);
         }
+        let mut files = self.links.files();
         files.linked.retain(|number, _| !emptied.contains(number));
+        self.links.update_totals(&files);
         Ok(Some(emptied))
     }
 
     /// Replaces references to a file with whole rows, until `budget` bytes are used up. Returns whether no
     /// references remain.
-    fn move_values(&self, files: &mut LinkedFiles, file: u64, budget: &mut u64) -> Result<bool, TablesError> {
+    fn move_values(&self, file: u64, budget: &mut u64) -> Result<bool, TablesError> {
         let (mut holders, mut ended) = (Vec::new(), true);
-        let (from, to) = (back_ref_key(file, b""), back_ref_key(file + 1, b""));
+        let from = back_ref_key(file, &self.links.files().linked[&file].unmoved_from);
+        let to = back_ref_key(file + 1, b"");
         self.walk_current(&from, Some(&to), CachePolicy::Once, &mut |holder, row| {
             if *budget == 0 {
                 ended = false;
@@ -131,21 +131,22 @@ impl RocksTables {
             holders.push(holder.to_vec());
             ScanStep::Next
         })?;
-        if holders.is_empty() {
-            return Ok(ended);
-        }
+        let Some(last) = holders.last() else { return Ok(ended) };
         let mut resolver = self.resolver();
-        let mut rows = WriteBatch::default();
-        for holder in holders {
-            let key = back_ref_target(&holder);
+        let (mut rows, mut released) = (self.batch(0), Vec::new());
+        for holder in &holders {
+            let key = back_ref_target(holder);
             let row = self.get_raw(key)?;
             if let Some(reference) = row.as_deref().and_then(|row| ValueReference::decode(key, row)) {
                 rows.put(key, resolver.resolve(reference)?);
-                files.release(reference.place);
+                released.push(reference.place);
             }
             rows.delete(holder);
         }
-        self.write_rows(rows)?;
+        self.write_batch(rows)?;
+        self.links.release(&released);
+        let resume = |linked: &mut LinkedFile| linked.unmoved_from = back_ref_target(last).to_vec();
+        self.links.files().linked.entry(file).and_modify(resume);
         Ok(ended)
     }
 

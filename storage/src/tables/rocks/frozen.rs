@@ -1,10 +1,11 @@
 //! A point-in-time view of the tables, for snapshots, backups and the scrub.
 
-use rocksdb::Snapshot;
+use rocksdb::{ReadOptions, Snapshot};
 
-use super::references::{FilePin, ValueResolver};
-use super::{RocksTables, walk};
-use crate::tables::{ScanStep, TablesError, TablesSnapshot};
+use super::RocksTables;
+use super::references::FilePin;
+use super::resolver::{ValueResolver, scan_whole};
+use crate::tables::{CachePolicy, ScanStep, TablesError, TablesSnapshot};
 
 /// Read-ahead size for scans of a snapshot.
 const READ_AHEAD_BYTES: usize = 1 << 20;
@@ -39,12 +40,18 @@ impl TablesSnapshot for RocksSnapshot<'_> {
         if to.is_some_and(|to| from >= to) {
             return Ok(());
         }
-        let mut options = walk::options(to);
         // Do not evict the data that clients read from the block cache, and read the disk in large blocks.
-        options.fill_cache(false);
-        options.set_readahead_size(READ_AHEAD_BYTES);
-        let cursor = self.snapshot.raw_iterator_opt(options);
-        let resolver = ValueResolver::new(&self.tables.dir, self.pin.clone());
-        resolver.scan(visit, |visit| self.tables.walk(cursor, &[], from, visit))
+        let open = |mut options: ReadOptions| {
+            options.set_readahead_size(READ_AHEAD_BYTES);
+            self.snapshot.raw_iterator_opt(options)
+        };
+        let cursor = open(self.tables.row_options(to, CachePolicy::Once));
+        let mut values = self.tables.value_row_options(from, to, CachePolicy::Once).map(open);
+        let mut resolver = ValueResolver::new(self.tables, self.pin.clone());
+        scan_whole(visit, |visit| {
+            self.tables.walk(cursor, &[], from, &mut |key, row| {
+                resolver.visit_row(key, row, values.as_mut(), |row| visit(key, row))
+            })
+        })
     }
 }

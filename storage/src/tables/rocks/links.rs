@@ -9,65 +9,20 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, RwLock, Weak};
 use std::time::SystemTime;
 
-use bytes::Bytes;
-use rocksdb::WriteBatch;
 use tracing::warn;
 
 use super::RocksTables;
-use super::references::{
-    BACK_REFS, BACK_REFS_END, FilePin, ValueReference, ValueResolver, back_ref_key, value_log_error,
-};
-use crate::tables::{CachePolicy, ScanStep, TableBatch, TablesError, ValueSource};
-use crate::values::{self, SharedValueLog, ValueLocation, ValueLogError};
-
-/// A batch of writes for [`RocksTables`].
-pub struct RocksBatch {
-    pub(super) rows: WriteBatch,
-    /// Rows with large values: key, head, value.
-    large: Vec<(Vec<u8>, Vec<u8>, Bytes, ValueSource)>,
-    /// The keys of removed rows that may be references.
-    removed: Vec<Vec<u8>>,
-}
-
-impl RocksBatch {
-    pub(super) fn new(bytes: usize) -> RocksBatch {
-        RocksBatch {
-            rows: WriteBatch::with_capacity_bytes(bytes),
-            large: Vec::new(),
-            removed: Vec::new(),
-        }
-    }
-
-    /// Returns whether the batch neither adds nor removes a value log reference.
-    pub(super) fn is_plain(&self) -> bool {
-        self.large.is_empty() && self.removed.is_empty()
-    }
-}
-
-impl TableBatch for RocksBatch {
-    fn put(&mut self, key: &[u8], value: &[u8]) {
-        self.rows.put(key, value);
-    }
-
-    fn put_large(&mut self, key: &[u8], head: &[u8], value: &Bytes, source: ValueSource) {
-        self.large.push((key.to_vec(), head.to_vec(), value.clone(), source));
-    }
-
-    fn delete(&mut self, key: &[u8]) {
-        self.rows.delete(key);
-    }
-
-    fn delete_apart(&mut self, key: &[u8]) {
-        self.rows.delete(key);
-        self.removed.push(key.to_vec());
-    }
-}
+use super::references::{BACK_REFS, BACK_REFS_END, FilePin, value_log_error};
+use super::resolver::ValueResolver;
+use crate::tables::{CachePolicy, ScanStep, TablesError, ValueSource};
+use crate::values::{self, OpenFiles, SharedValueLog, ValueLocation, ValueLogError};
 
 /// The state's links to value log files.
 #[derive(Default)]
 pub(super) struct ValueLogLinks {
     pub(super) journal: OnceLock<Arc<SharedValueLog>>,
-    /// Locked while references are added, removed or replaced.
+    pub(super) open: OpenFiles,
+    /// The applier needs this lock, so no thread holds it while it moves or deletes rows.
     files: Mutex<LinkedFiles>,
     /// The guard that each new reader clones, which keeps the files that it may read from being deleted.
     pin: RwLock<FilePin>,
@@ -95,6 +50,8 @@ pub(super) struct LinkedFile {
     pub(super) released: Option<(u64, SystemTime)>,
     /// Whether the file's values are being moved into rows.
     pub(super) moving: bool,
+    /// The table key from which references to the file remain to be replaced.
+    pub(super) unmoved_from: Vec<u8>,
 }
 
 impl ValueLogLinks {
@@ -120,6 +77,33 @@ impl ValueLogLinks {
     /// Returns the size of the dead data in files that only the state still links to.
     pub(super) fn garbage(&self) -> u64 {
         self.garbage.load(Ordering::Relaxed)
+    }
+
+    /// Records a new reference to a value of the slot that is being applied, and returns the value's location. Returns
+    /// `None` if the value is not in a file that the state in `dir` can link to.
+    pub(super) fn acquire(&self, dir: &Path, source: ValueSource, length: usize) -> Option<ValueLocation> {
+        let journal = self.journal.get()?;
+        let place = journal.locate(source, length)?;
+        let mut files = self.files();
+        files.link(journal, dir, place.file).then(|| {
+            files.linked.entry(place.file).or_default().live += u64::from(place.length);
+            self.live.fetch_add(place.length.into(), Ordering::Relaxed);
+            place
+        })
+    }
+
+    /// Records that the references to these values are removed.
+    pub(super) fn release(&self, places: &[ValueLocation]) {
+        if places.is_empty() {
+            return;
+        }
+        let mut files = self.files();
+        for place in places {
+            if let Some(file) = files.linked.get_mut(&place.file) {
+                file.live = file.live.saturating_sub(place.length.into());
+            }
+        }
+        self.update_totals(&files);
     }
 
     /// Recomputes the totals of live data and garbage.
@@ -154,13 +138,6 @@ impl LinkedFiles {
         self.tried.insert(file, linked.is_ok());
         linked.is_ok()
     }
-
-    /// Records that a reference to `place` was removed.
-    pub(super) fn release(&mut self, place: ValueLocation) {
-        if let Some(file) = self.linked.get_mut(&place.file) {
-            file.live = file.live.saturating_sub(place.length.into());
-        }
-    }
 }
 
 impl RocksTables {
@@ -171,7 +148,7 @@ impl RocksTables {
     }
 
     pub(super) fn resolver(&self) -> ValueResolver<'_> {
-        ValueResolver::new(&self.dir, self.links.pin())
+        ValueResolver::new(self, self.links.pin())
     }
 
     /// Finds the value log files of newly opened tables, and checks that each is long enough for all references to it.
@@ -197,41 +174,5 @@ impl RocksTables {
         ends.into_iter()
             .try_for_each(check)
             .map_err(|fault| value_log_error(&self.dir, fault))
-    }
-
-    /// Writes a batch that adds or removes references.
-    pub(super) fn write_linked(&self, batch: RocksBatch) -> Result<(), TablesError> {
-        let RocksBatch {
-            mut rows,
-            large,
-            removed,
-        } = batch;
-        let mut files = self.links.files();
-        for (key, head, value, source) in large {
-            let place = self.links.journal.get().and_then(|journal| {
-                let place = journal.locate(source, value.len())?;
-                files.link(journal, &self.dir, place.file).then_some(place)
-            });
-            let Some(place) = place else {
-                rows.put(key, [&head[..], &value].concat());
-                continue;
-            };
-            let mut held = Vec::new();
-            place.encode(&mut held);
-            rows.put(back_ref_key(place.file, &key), held);
-            rows.put(key, ValueReference::new(&head, &value, place).encode());
-            files.linked.entry(place.file).or_default().live += u64::from(place.length);
-        }
-        for key in removed {
-            // Read the row again, because its value may have been moved from the value log into the row since the
-            // garbage collector saw it.
-            let row = self.get_raw(&key)?;
-            if let Some(reference) = row.as_deref().and_then(|row| ValueReference::decode(&key, row)) {
-                rows.delete(back_ref_key(reference.place.file, &key));
-                files.release(reference.place);
-            }
-        }
-        self.links.update_totals(&files);
-        self.write_rows(rows)
     }
 }

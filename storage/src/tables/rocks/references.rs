@@ -12,7 +12,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::machine::keys;
-use crate::tables::{ScanStep, StoredRow, TablesError};
+use crate::tables::TablesError;
 use crate::values::mutant::{ValueLogMutant, mutated};
 use crate::values::{self, ValueLocation, ValueLogError, ValueReader};
 
@@ -28,7 +28,7 @@ pub(super) const BACK_REFS_END: &[u8] = b"i/w";
 pub(super) struct ValueReference<'r> {
     pub(super) place: ValueLocation,
     checksum: u32,
-    head: &'r [u8],
+    pub(super) head: &'r [u8],
 }
 
 impl<'r> ValueReference<'r> {
@@ -48,6 +48,19 @@ impl<'r> ValueReference<'r> {
         row.extend_from_slice(&self.checksum.to_le_bytes());
         row.extend_from_slice(self.head);
         row
+    }
+
+    /// Reads the value, and returns the whole row.
+    pub(super) fn read<'f>(self, files: &'f mut ValueReader<'_>) -> Result<&'f [u8], ValueLogError> {
+        let row = files.read(self.head, self.place)?;
+        // C7: a value is verified on every read.
+        if crc32c::crc32c(&row[self.head.len()..]) != self.checksum && !mutated(ValueLogMutant::ValueUnchecked) {
+            let (offset, name) = (self.place.offset, values::name(self.place.file));
+            return Err(ValueLogError::Damaged(format!(
+                "the value at byte {offset} of {name} has a wrong checksum"
+            )));
+        }
+        Ok(row)
     }
 
     /// Decodes a reference. Returns `None` for an ordinary row.
@@ -93,89 +106,3 @@ pub(super) fn value_log_error(dir: &Path, fault: ValueLogError) -> TablesError {
 /// A guard that keeps value log files from being deleted (C6). It covers every file that the tables refer to when the
 /// guard is taken or at any later time.
 pub(super) type FilePin = Arc<()>;
-
-/// Reads the values of references.
-pub(super) struct ValueResolver<'t> {
-    dir: &'t Path,
-    files: ValueReader<'t>,
-    _pin: FilePin,
-}
-
-impl<'t> ValueResolver<'t> {
-    /// Creates a resolver for rows that are read after `pin` was taken.
-    pub(super) fn new(dir: &'t Path, pin: FilePin) -> ValueResolver<'t> {
-        ValueResolver {
-            dir,
-            files: ValueReader::new(dir),
-            _pin: pin,
-        }
-    }
-
-    /// Passes a stored row to `visit`, and resolves its reference only if `visit` requests the whole row.
-    pub(super) fn visit_row<R>(
-        &mut self,
-        key: &[u8],
-        mut row: &[u8],
-        visit: impl FnOnce(&mut dyn StoredRow) -> R,
-    ) -> R {
-        match ValueReference::decode(key, row) {
-            Some(reference) => visit(&mut LazyRow {
-                reference,
-                resolver: self,
-            }),
-            None => visit(&mut row),
-        }
-    }
-
-    /// Passes the rows that `walk` finds to `visit`, with their references resolved.
-    pub(super) fn scan(
-        mut self,
-        visit: &mut dyn FnMut(&[u8], &[u8]) -> ScanStep,
-        walk: impl FnOnce(&mut dyn FnMut(&[u8], &[u8]) -> ScanStep) -> Result<(), TablesError>,
-    ) -> Result<(), TablesError> {
-        let mut unread = Ok(());
-        walk(&mut |key, row| {
-            let whole = ValueReference::decode(key, row).map_or(Ok(row), |reference| self.resolve(reference));
-            whole.map(|row| visit(key, row)).unwrap_or_else(|error| {
-                unread = Err(error);
-                ScanStep::Stop
-            })
-        })?;
-        unread
-    }
-
-    /// Reads the value of a reference, and returns the whole row.
-    pub(super) fn resolve(&mut self, reference: ValueReference<'_>) -> Result<&[u8], TablesError> {
-        let ValueReference { place, checksum, head } = reference;
-        let row = self
-            .files
-            .read(head, place)
-            .map_err(|fault| value_log_error(self.dir, fault))?;
-        // C7: a value is verified on every read.
-        if crc32c::crc32c(&row[head.len()..]) != checksum && !mutated(ValueLogMutant::ValueUnchecked) {
-            let (offset, name) = (place.offset, values::name(place.file));
-            let what = format!("the value at byte {offset} of {name} has a wrong checksum");
-            return Err(value_log_error(self.dir, ValueLogError::Damaged(what)));
-        }
-        Ok(row)
-    }
-}
-
-struct LazyRow<'r, 't> {
-    reference: ValueReference<'r>,
-    resolver: &'r mut ValueResolver<'t>,
-}
-
-impl StoredRow for LazyRow<'_, '_> {
-    fn head(&self) -> &[u8] {
-        self.reference.head
-    }
-
-    fn is_apart(&self) -> bool {
-        true
-    }
-
-    fn whole(&mut self) -> Result<&[u8], TablesError> {
-        self.resolver.resolve(self.reference)
-    }
-}

@@ -1,0 +1,156 @@
+//! Tests that the cost of a request follows the size of its response. They count what RocksDB reads on this thread.
+
+use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
+
+use super::value_rows::{all_keys, random_value};
+use super::*;
+use crate::machine::{Compare, CompareResult, CompareTarget, DeleteRange};
+
+const KEYS: u64 = 400;
+const POD_BYTES: usize = 3000;
+
+/// What RocksDB has done.
+struct ReadCost {
+    /// The number of steps and seeks of cursors, and of lookups.
+    rows: u64,
+    /// The size of the blocks read from files.
+    bytes: u64,
+}
+
+fn measure(work: impl FnOnce()) -> ReadCost {
+    set_perf_stats(PerfStatsLevel::EnableCount);
+    let mut context = PerfContext::default();
+    context.reset();
+    work();
+    let rows = [
+        PerfMetric::InternalKeySkippedCount,
+        PerfMetric::SeekChildSeekCount,
+        PerfMetric::GetFromMemtableCount,
+    ];
+    ReadCost {
+        rows: rows.map(|metric| context.metric(metric)).iter().sum(),
+        bytes: context.metric(PerfMetric::BlockReadByte),
+    }
+}
+
+impl TestNode {
+    fn with_pods() -> TestNode {
+        let mut node = TestNode::without_value_log();
+        node.tables().allow_value_rows();
+        node.run_all((0..KEYS).map(|key| {
+            Op::Put(Put {
+                value: random_value(key, POD_BYTES),
+                ..put(key, 0)
+            })
+        }));
+        node
+    }
+
+    /// Runs operations in one transaction, and then the key counter.
+    fn run_all(&mut self, operations: impl Iterator<Item = Op>) {
+        self.run(&Command::Txn(Txn {
+            success: operations.collect(),
+            ..Txn::default()
+        }));
+        self.tables().flush().expect("a healthy disk");
+        let mut counter = self
+            .store
+            .machine
+            .garbage_collector()
+            .expect("a healthy disk")
+            .key_counter();
+        while counter.step(&|| true).expect("a healthy disk") {}
+    }
+
+    /// Returns the cost of a range with this count.
+    fn cost(&self, range: &Range, count: u64) -> ReadCost {
+        measure(|| {
+            let read = self.store.machine.reader().range_while(range, &|| true);
+            assert_eq!(read.map(|(reply, _)| reply.count as u64), Ok(count));
+        })
+    }
+}
+
+#[test]
+fn a_scan_of_keys_reads_no_values() {
+    let node = TestNode::with_pods();
+    let keys = node.cost(
+        &Range {
+            keys_only: true,
+            ..all_keys()
+        },
+        KEYS,
+    );
+    assert!(keys.rows >= KEYS && keys.bytes < KEYS * 100);
+    assert!(node.cost(&all_keys(), KEYS).bytes > (KEYS - 5) * POD_BYTES as u64);
+}
+
+#[test]
+fn a_list_skips_deleted_keys() {
+    let mut node = TestNode::with_pods();
+    let deleted = (0..KEYS).filter(|key| key % 100 != 50).map(|key| put(key, 0).key);
+    node.run_all(deleted.map(|key| {
+        Op::DeleteRange(DeleteRange {
+            key,
+            ..DeleteRange::default()
+        })
+    }));
+    assert!(
+        node.cost(
+            &Range {
+                count_only: true,
+                ..all_keys()
+            },
+            4
+        )
+        .rows
+            < KEYS / 5
+    );
+    let list = node.cost(&all_keys(), 4);
+    assert!(list.rows < KEYS / 5 && list.bytes < 25 * POD_BYTES as u64);
+}
+
+#[test]
+fn only_the_first_page_of_an_old_list_reads_the_remaining_keys() {
+    let mut node = TestNode::with_pods();
+    node.run_all((KEYS..KEYS + 100).map(|key| Op::Put(put(key, 0))));
+    let page = |first| Range {
+        key: put(first, 0).key,
+        limit: 10,
+        revision: 2,
+        keys_only: true,
+        ..all_keys()
+    };
+    assert!(node.cost(&page(0), KEYS).rows >= KEYS);
+    // Two other members serve the pages in between.
+    for first in (30..KEYS - 30).step_by(30) {
+        assert!(node.cost(&page(first), KEYS - first).rows < 60);
+    }
+}
+
+#[test]
+fn a_compare_and_swap_reads_nothing_and_its_compaction_little() {
+    let mut node = TestNode::with_pods();
+    let swap = |key| {
+        Command::Txn(Txn {
+            compare: vec![Compare {
+                key: put(key, 0).key,
+                range_end: Bytes::new(),
+                target: CompareTarget::Mod(2),
+                result: CompareResult::Equal,
+            }],
+            success: vec![Op::Put(put(key, 1))],
+            failure: Vec::new(),
+        })
+    };
+    assert_eq!(measure(|| _ = node.run(&swap(0))).rows, 0);
+    node.compact();
+    node.tables()
+        .flush()
+        .and(node.tables().reclaim())
+        .expect("a healthy disk");
+    node.run(&swap(1));
+    assert_eq!(node.store.machine.progress().revision.0, 4);
+    assert!(measure(|| node.compact()).rows < KEYS / 5);
+    assert!(!node.tables().has_many_unflushed_deletions());
+}
