@@ -1,5 +1,7 @@
 //! Tests that watch clients miss no event and receive none twice when nodes fail.
 
+#[path = "watches/large_revision.rs"]
+mod large_revision;
 #[path = "watches/resuming.rs"]
 mod resuming;
 #[path = "watches/script.rs"]

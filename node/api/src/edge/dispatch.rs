@@ -117,7 +117,8 @@ impl<A: Kv + Lease + Cluster + Maintenance + Watch + Lock + Election + Clone> Se
         } else if path.starts_with("/etcdserverpb.Maintenance/") {
             self.maintenance.clone().call(request)
         } else if path.starts_with("/etcdserverpb.Watch/") {
-            self.watch.clone().call(request)
+            let call = self.watch.clone().call(request);
+            Box::pin(async move { call.await.map(crate::watch::use_encoded_body) })
         } else if path.starts_with("/etcdserverpb.Cluster/") {
             self.cluster.clone().call(RequestHost::attach(request))
         } else if path.starts_with("/v3lockpb.Lock/") {

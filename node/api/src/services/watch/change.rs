@@ -5,7 +5,7 @@ use std::task::{Poll, ready};
 
 use bytes::Bytes;
 use storage::machine::Revision;
-use storage::machine::watch::{EventFilter, WatchError, WatchPayload, WatchSpec};
+use storage::machine::watch::{EventFilter, MailboxItem, WatchError, WatchPayload, WatchSpec};
 use tonic::Status;
 
 use super::closed_status;
@@ -42,8 +42,9 @@ impl Api {
         ))?;
         poll_fn(|context| {
             loop {
-                let notification = match ready!(registration.mailbox.poll(context)) {
-                    Ok(delivery) => delivery.letter.told,
+                let notification = match ready!(registration.mailbox.poll_item(context)) {
+                    Ok((MailboxItem::Message(message), _)) => message.told,
+                    Ok((MailboxItem::Deferred(_), _)) => return Poll::Ready(Ok(())),
                     Err(closed) => return Poll::Ready(Err(closed_status(closed))),
                 };
                 return Poll::Ready(match notification {

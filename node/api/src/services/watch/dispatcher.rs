@@ -108,8 +108,9 @@ impl Inbox {
     }
 
     fn notify_updates(&self) {
-        self.pending().has_updates = true;
-        self.changed.notify_one();
+        if !std::mem::replace(&mut self.pending().has_updates, true) {
+            self.changed.notify_one();
+        }
     }
 
     fn push(&self, command: WatchCommand) {

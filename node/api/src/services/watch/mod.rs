@@ -13,8 +13,11 @@
 //! at their next revision. Clients therefore miss no event when the node stops. When the node installs a snapshot,
 //! streams stay open and continue from the new state.
 
+mod body;
 mod change;
+mod deferred;
 mod dispatcher;
+mod encoder;
 mod responses;
 mod stream;
 
@@ -25,6 +28,7 @@ use storage::machine::watch::CloseReason;
 use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
 
+pub(crate) use body::use_encoded_body;
 pub use dispatcher::{WatchDispatcher, WatchHandle, WatchIntervals};
 use proto::etcdserverpb::WatchRequest;
 use proto::etcdserverpb::watch_server::Watch;
@@ -41,9 +45,9 @@ pub(crate) const STREAM_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 #[tonic::async_trait]
 impl Watch for Api {
-    type WatchStream = WatchResponseStream;
+    type WatchStream = body::NoResponses;
 
-    async fn watch(&self, request: Request<Streaming<WatchRequest>>) -> Result<Response<WatchResponseStream>, Status> {
+    async fn watch(&self, request: Request<Streaming<WatchRequest>>) -> Result<Response<Self::WatchStream>, Status> {
         let needs_leader = needs_leader(request.metadata());
         let viewer = WatchAuth::from_request(&request);
         let (_, requests) = self.admit(request)?;
@@ -52,7 +56,7 @@ impl Watch for Api {
             return Err(not_served("watching"));
         };
         let registration = watches.open(needs_leader).await?;
-        Ok(Response::new(WatchResponseStream::new(
+        Ok(body::into_response(WatchResponseStream::new(
             self.clone(),
             watches,
             registration,

@@ -1,15 +1,13 @@
 //! Converts between etcd's watch messages and those of the watch hub.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
-use prost::Message;
 use proto::etcdserverpb::watch_create_request::FilterType;
 use proto::etcdserverpb::{ResponseHeader, WatchCreateRequest, WatchResponse};
-use proto::mvccpb;
-use storage::machine::watch::{EventFilter, WatchError, WatchEvent, WatchMessage, WatchPayload};
-use storage::machine::{KeyValue, KvError, watch};
+use storage::machine::watch::{EventFilter, WatchError, WatchPayload};
+use storage::machine::{KvError, watch};
 use tonic::Status;
+
+use super::encoder::{BatchEncoder, FrameQueue};
 
 /// The watch id in responses that apply to the whole stream and not to a single watch.
 const NO_WATCH_ID: i64 = -1;
@@ -37,20 +35,18 @@ pub(super) fn request(wire: WatchCreateRequest) -> watch::WatchSpec {
     }
 }
 
-/// Converts a notification from the hub to one or more `responses`. Events are split into responses of about `most`
-/// bytes.
-pub(super) fn push_responses(
-    letter: WatchMessage,
+/// Encodes a notification from the hub. If it has events, returns their encoder instead.
+pub(super) fn begin(
+    payload: WatchPayload,
     header: ResponseHeader,
-    most: usize,
-    responses: &mut impl Extend<WatchResponse>,
-) {
+    frames: &mut FrameQueue,
+) -> Result<Option<BatchEncoder>, Status> {
     let empty = WatchResponse {
         header: Some(header),
         watch_id: NO_WATCH_ID,
         ..WatchResponse::default()
     };
-    let response = match letter.told {
+    let response = match payload {
         WatchPayload::Created(watch_id) => WatchResponse {
             watch_id,
             created: true,
@@ -83,18 +79,15 @@ pub(super) fn push_responses(
             previous,
             fragment,
         } => {
-            let parts = split_events(&events.list, previous, fragment, most);
-            let last = parts.len() - 1;
-            responses.extend(parts.into_iter().enumerate().map(|(part, events)| WatchResponse {
+            let envelope = WatchResponse {
                 watch_id: watch,
-                fragment: fragment && part < last,
-                events,
-                ..empty.clone()
-            }));
-            return;
+                fragment,
+                ..empty
+            };
+            return Ok(Some(BatchEncoder::new(envelope, events, previous)));
         }
     };
-    responses.extend([response]);
+    frames.push_response(&response, 0).map(|()| None)
 }
 
 fn reason(refusal: WatchError) -> String {
@@ -104,50 +97,6 @@ fn reason(refusal: WatchError) -> String {
         WatchError::Compacted => KvError::Compacted.to_string(),
         WatchError::TooMany => "etcdserver: too many requests".to_owned(),
         WatchError::Denied => "etcdserver: permission denied".to_owned(),
-    }
-}
-
-/// Encodes events and splits them into parts of about `most` bytes. A single revision is split only for clients that
-/// accept fragments.
-fn split_events(events: &[Arc<WatchEvent>], previous: bool, fragment: bool, most: usize) -> Vec<Vec<Bytes>> {
-    let mut parts = vec![Vec::new()];
-    let (mut bytes, mut last) = (0, 0);
-    for event in events {
-        let encoded = event.encoded(previous, encode);
-        let whole = fragment || event.revision() != last;
-        if bytes > 0 && bytes + encoded.len() > most && whole {
-            parts.push(Vec::new());
-            bytes = 0;
-        }
-        (bytes, last) = (bytes + encoded.len(), event.revision());
-        parts.last_mut().expect("there is one from the start").push(encoded);
-    }
-    parts
-}
-
-fn encode(event: &WatchEvent, with_previous: bool) -> Bytes {
-    let kind = if event.deleted {
-        mvccpb::event::EventType::Delete
-    } else {
-        mvccpb::event::EventType::Put
-    };
-    let previous = event.previous().filter(|_| with_previous);
-    let wire = mvccpb::Event {
-        r#type: kind.into(),
-        kv: Some(key_value(&event.kv)),
-        prev_kv: previous.map(key_value),
-    };
-    wire.encode_to_vec().into()
-}
-
-fn key_value(kv: &KeyValue) -> mvccpb::KeyValue {
-    mvccpb::KeyValue {
-        key: kv.key.clone(),
-        create_revision: kv.create_revision,
-        mod_revision: kv.mod_revision,
-        version: kv.version,
-        value: kv.value.clone(),
-        lease: kv.lease,
     }
 }
 
@@ -169,6 +118,7 @@ mod tests {
     use std::task::{Context, Poll, Waker};
 
     use paxos::{Batch, Command, CommandId, Entry, Slot, Value};
+    use prost::Message;
     use quorum::NodeId;
     use storage::machine::{Op, Put, StateMachine, Txn};
     use storage::tables::MemoryTables;
@@ -223,9 +173,18 @@ mod tests {
         }
         hub.return_scan(pass);
         hub.catch_up().expect("memory does not fail");
-        let mut responses: Vec<WatchResponse> = Vec::new();
+        let (mut frames, mut sent) = (FrameQueue::default(), Vec::new());
         while let Poll::Ready(Ok(delivery)) = mailbox.poll(&mut Context::from_waker(Waker::noop())) {
-            push_responses(delivery.letter, ResponseHeader::default(), most, &mut responses);
+            if let Some(mut batch) = begin(delivery.letter.told, ResponseHeader::default(), &mut frames).unwrap() {
+                assert!(batch.encode(&mut frames, most).unwrap());
+            }
+            sent.extend(frames.pop().unwrap());
+        }
+        let (mut rest, mut responses) = (&sent[..], Vec::new());
+        while let Some((&[0, ref length @ ..], after)) = rest.split_first_chunk::<5>() {
+            let message;
+            (message, rest) = after.split_at(u32::from_be_bytes(*length) as usize);
+            responses.push(WatchResponse::decode(message).unwrap());
         }
         assert!(responses.remove(0).created);
         responses

@@ -5,16 +5,19 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use bytes::Bytes;
 use engine::metrics::StreamGuard;
+use futures_util::stream::BoxStream;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{WatchRequest, WatchResponse};
 use storage::machine::Revision;
-use storage::machine::watch::{WatchError, WatchPayload};
+use storage::machine::watch::{MailboxItem, WatchError, WatchPayload};
 use tokio::time::{Sleep, sleep};
 use tonic::{Status, Streaming};
 
 use super::dispatcher::{StreamRegistration, WatchCommand, WatchHandle};
-use super::{closed_status, responses};
+use super::encoder::{BatchEncoder, FrameQueue};
+use super::{closed_status, deferred, responses};
 use crate::Api;
 use crate::services::auth::WatchAuth;
 
@@ -22,22 +25,30 @@ use crate::services::auth::WatchAuth;
 /// authorized again when the barrier completes.
 type PendingRecheck = (WatchRequest, Pin<Box<dyn Future<Output = ()> + Send>>);
 
+/// Events of which only a part is encoded so far.
+enum UnsentEvents {
+    InMemory(BatchEncoder),
+    Deferred(BoxStream<'static, Result<Bytes, Status>>),
+}
+
 /// The response stream of a watch call. The connection polls it whenever it can send, and the client's requests are
 /// read only then. A client that does not read responses therefore cannot send requests either.
-pub struct WatchResponseStream {
+pub(super) struct WatchResponseStream {
     api: Api,
     watches: WatchHandle,
     registration: StreamRegistration,
     /// `None` once the client has closed its side.
     requests: Option<Streaming<WatchRequest>>,
     auth: WatchAuth,
-    ready: VecDeque<WatchResponse>,
+    frames: FrameQueue,
+    unsent: Option<UnsentEvents>,
     recheck: Option<PendingRecheck>,
     /// The errors of denied watches whose responses have not been sent yet.
     denied: VecDeque<Status>,
     /// The timer for the next progress notification; `None` while no watch requests them.
     progress_timer: Option<Pin<Box<Sleep>>>,
-    ended: bool,
+    /// The error that ends the stream after the queued frames.
+    error: Option<Status>,
     _open: StreamGuard,
 }
 
@@ -56,11 +67,12 @@ impl WatchResponseStream {
             registration,
             requests: Some(requests),
             auth,
-            ready: VecDeque::new(),
+            frames: FrameQueue::default(),
+            unsent: None,
             recheck: None,
             denied: VecDeque::new(),
             progress_timer: None,
-            ended: false,
+            error: None,
         }
     }
 
@@ -131,70 +143,82 @@ impl WatchResponseStream {
         let interval = self.watches.intervals().progress;
         interval + interval.mul_f64(self.registration.stream_id as f64 * 0.618 % 1.0 / 10.0)
     }
-}
 
-impl tokio_stream::Stream for WatchResponseStream {
-    type Item = Result<WatchResponse, Status>;
+    /// Returns the next bytes for the client, or the error that ends the stream. Small responses share a frame.
+    pub(super) fn poll_frame(&mut self, context: &mut Context<'_>) -> Poll<Result<Bytes, Status>> {
+        while self.error.is_none()
+            && !self.frames.is_full()
+            && let Poll::Ready(result) = self.poll_step(context)
+        {
+            self.error = result.err();
+        }
+        let next = self.frames.pop().map(Ok).or_else(|| self.error.clone().map(Err));
+        next.map_or(Poll::Pending, Poll::Ready)
+    }
 
-    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        let this = &mut *self;
-        if this.ended {
-            return Poll::Ready(None);
+    /// Does the next piece of work. Returns `Pending` if there is none.
+    fn poll_step(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Status>> {
+        match &mut self.unsent {
+            Some(UnsentEvents::InMemory(batch)) => {
+                if batch.encode(&mut self.frames, self.api.inner.limits.max_request_bytes)? {
+                    self.unsent = None;
+                }
+            }
+            Some(UnsentEvents::Deferred(frames)) => match ready!(frames.as_mut().poll_next(context)) {
+                Some(frame) => self.frames.push_frame(frame?),
+                None => self.unsent = None,
+            },
+            None => {
+                // Handle one request even while events are waiting to be sent. Otherwise, a busy watch could prevent
+                // the client from creating other watches on the stream, or from cancelling the busy watch.
+                let request = self.poll_request(context)?;
+                if self.poll_mailbox(context)?.is_pending() && request.is_pending() {
+                    ready!(self.poll_progress_timer(context));
+                }
+            }
         }
-        // Handle one request even while events are waiting to be sent. Otherwise, a busy watch could prevent the client
-        // from creating other watches on the stream, or from cancelling the busy watch.
-        if let Poll::Ready(Err(status)) = this.poll_request(context) {
-            this.ended = true;
-            return Poll::Ready(Some(Err(status)));
+        Poll::Ready(Ok(()))
+    }
+
+    /// Begins to send the next item of the mailbox.
+    fn poll_mailbox(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Status>> {
+        let (item, has_space) = ready!(self.registration.mailbox.poll_item(context)).map_err(closed_status)?;
+        self.api.reauthorize_watches(&mut self.auth)?;
+        if has_space {
+            self.watches
+                .send(WatchCommand::MailboxDrained(self.registration.stream_id));
         }
-        loop {
-            if let Some(response) = this.ready.pop_front() {
-                return Poll::Ready(Some(Ok(response)));
-            }
-            match this.registration.mailbox.poll(context) {
-                Poll::Ready(Ok(delivery)) => {
-                    if let Err(status) = this.api.reauthorize_watches(&mut this.auth) {
-                        this.ended = true;
-                        return Poll::Ready(Some(Err(status)));
-                    }
-                    if delivery.room {
-                        this.watches
-                            .send(WatchCommand::MailboxDrained(this.registration.stream_id));
-                    }
-                    let header = this.api.header(Revision(delivery.letter.revision));
-                    if let WatchPayload::Refused(WatchError::Denied) = delivery.letter.told {
-                        let reason = this.denied.pop_front().expect("each denial has a queued error");
-                        this.ready.push_back(responses::denied(header, &reason));
-                        continue;
-                    }
-                    let most = this.api.inner.limits.max_request_bytes;
-                    responses::push_responses(delivery.letter, header, most, &mut this.ready);
-                    continue;
+        match item {
+            MailboxItem::Message(message) => {
+                let header = self.api.header(Revision(message.revision));
+                if let WatchPayload::Refused(WatchError::Denied) = message.told {
+                    let reason = self.denied.pop_front().expect("each denial has a queued error");
+                    self.frames.push_response(&responses::denied(header, &reason), 0)?;
+                } else {
+                    self.unsent = responses::begin(message.told, header, &mut self.frames)?.map(UnsentEvents::InMemory);
                 }
-                Poll::Ready(Err(closed)) => {
-                    this.ended = true;
-                    return Poll::Ready(Some(Err(closed_status(closed))));
-                }
-                Poll::Pending => {}
             }
-            match this.poll_request(context) {
-                Poll::Ready(Ok(())) => continue,
-                Poll::Ready(Err(status)) => {
-                    this.ended = true;
-                    return Poll::Ready(Some(Err(status)));
-                }
-                Poll::Pending => {}
+            MailboxItem::Deferred(revision) => {
+                let envelope = WatchResponse {
+                    header: Some(self.api.header(Revision(revision.header_revision))),
+                    watch_id: revision.watch,
+                    ..WatchResponse::default()
+                };
+                let frames = deferred::frames(*revision, envelope, self.api.inner.limits.max_request_bytes);
+                self.unsent = Some(UnsentEvents::Deferred(frames));
             }
-            let interval = this.interval();
-            if let Some(progress_timer) = &mut this.progress_timer
-                && progress_timer.as_mut().poll(context).is_ready()
-            {
-                this.watches
-                    .send(WatchCommand::ProgressTick(this.registration.stream_id));
-                progress_timer.set(sleep(interval));
-                continue;
-            }
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_progress_timer(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        let Some(timer) = &mut self.progress_timer else {
             return Poll::Pending;
-        }
+        };
+        ready!(timer.as_mut().poll(context));
+        self.progress_timer = Some(Box::pin(sleep(self.interval())));
+        self.watches
+            .send(WatchCommand::ProgressTick(self.registration.stream_id));
+        Poll::Ready(())
     }
 }
