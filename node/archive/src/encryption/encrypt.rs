@@ -1,97 +1,91 @@
 //! Encrypts a stream piece by piece.
 
+use std::cell::OnceCell;
 use std::collections::HashSet;
-use std::io::{self, Write};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use age::stream::StreamWriter;
+use age::secrecy::ExposeSecret;
 use age_core::format::{FileKey, Stanza};
 use bytes::Bytes;
 use settings::recipients::Recipients;
 
 use super::RECIPIENTS_TAG;
-
-const IN_MEMORY: &str = "writing to memory does not fail";
+use super::payload::PayloadWriter;
 
 /// Produces one age file. Without recipients, it returns its input unchanged.
 #[derive(Default)]
 pub struct Encryptor {
-    stream: Option<StreamWriter<SharedBuffer>>,
-    output: SharedBuffer,
+    payload: Option<PayloadWriter>,
+    /// The bytes that were not returned yet.
+    output: Vec<u8>,
 }
 
 impl Encryptor {
     /// Begins a file with a new random key.
     #[must_use]
     pub fn new(recipients: &Recipients) -> Encryptor {
-        let output = SharedBuffer::default();
-        let stream = (!recipients.is_empty()).then(|| {
-            let listed = ListedRecipients(recipients);
-            let header = age::Encryptor::with_recipients(std::iter::once(&listed as &dyn age::Recipient));
-            let header = header.expect("the keys were checked when they were parsed");
-            header.wrap_output(output.clone()).expect(IN_MEMORY)
-        });
-        Encryptor { stream, output }
+        if recipients.is_empty() {
+            return Encryptor::default();
+        }
+        let listed = ListedRecipients {
+            recipients,
+            file_key: OnceCell::new(),
+        };
+        let header = age::Encryptor::with_recipients(std::iter::once(&listed as &dyn age::Recipient));
+        let header = header.expect("the keys were checked when they were parsed");
+        let mut output = Vec::new();
+        drop(
+            header
+                .wrap_output(&mut output)
+                .expect("writing to memory does not fail"),
+        );
+        let file_key = listed.file_key.get().expect("the header has the wrapped key");
+        let nonce = output.last_chunk().expect("the nonce follows the header");
+        let payload = Some(PayloadWriter::new(file_key.expose_secret(), nonce));
+        Encryptor { payload, output }
     }
 
     /// Takes the next plaintext, and returns the next bytes of the file.
     #[must_use]
     pub fn update(&mut self, plaintext: Bytes) -> Bytes {
-        let Some(stream) = &mut self.stream else {
+        let Some(payload) = &mut self.payload else {
             return plaintext;
         };
-        stream.write_all(&plaintext).expect(IN_MEMORY);
-        self.output.take()
+        payload.write(&plaintext, &mut self.output);
+        std::mem::take(&mut self.output).into()
     }
 
     /// Returns the last bytes of the file.
     #[must_use]
-    pub fn finish(self) -> Bytes {
-        self.stream
-            .map_or_else(Bytes::new, |stream| stream.finish().expect(IN_MEMORY).take())
+    pub fn finish(mut self) -> Bytes {
+        if let Some(payload) = self.payload {
+            payload.finish(&mut self.output);
+        }
+        self.output.into()
     }
 }
 
 /// Writes the stanza with the key IDs, and then one for each key.
-struct ListedRecipients<'r>(&'r Recipients);
+struct ListedRecipients<'r> {
+    recipients: &'r Recipients,
+    /// The key that `age` has generated.
+    file_key: OnceCell<FileKey>,
+}
 
 impl age::Recipient for ListedRecipients<'_> {
     fn wrap_file_key(&self, file_key: &FileKey) -> Result<(Vec<Stanza>, HashSet<String>), age::EncryptError> {
+        self.file_key
+            .get_or_init(|| FileKey::init_with_mut(|copy| copy.copy_from_slice(file_key.expose_secret())));
         let mut stanzas = vec![Stanza {
             tag: RECIPIENTS_TAG.to_owned(),
-            args: self.0.key_ids(),
+            args: self.recipients.key_ids(),
             body: Vec::new(),
         }];
         let mut labels = HashSet::new();
-        for key in self.0.keys() {
+        for key in self.recipients.keys() {
             let (wrapped, own_labels) = key.wrap_file_key(file_key)?;
             stanzas.extend(wrapped);
             labels.extend(own_labels);
         }
         Ok((stanzas, labels))
-    }
-}
-
-/// The output of a [`StreamWriter`], which gives no access to its writer before the end.
-#[derive(Clone, Default)]
-struct SharedBuffer(Arc<Mutex<Vec<u8>>>);
-
-impl SharedBuffer {
-    fn lock(&self) -> MutexGuard<'_, Vec<u8>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn take(&self) -> Bytes {
-        std::mem::take(&mut *self.lock()).into()
-    }
-}
-
-impl Write for SharedBuffer {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.lock().write(bytes)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
     }
 }

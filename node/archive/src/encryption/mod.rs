@@ -6,6 +6,7 @@
 mod decrypt;
 mod encrypt;
 mod identities;
+mod payload;
 #[cfg(test)]
 mod tests;
 

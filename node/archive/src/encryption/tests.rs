@@ -6,8 +6,10 @@ use super::*;
 
 fn encrypt(recipients: &str, plaintext: &[u8]) -> Vec<u8> {
     let mut encryptor = Encryptor::new(&recipients.parse().unwrap());
-    let mut pieces: Vec<_> = plaintext
+    let (start, rest) = plaintext.split_at(plaintext.len().min(200_000));
+    let mut pieces: Vec<_> = start
         .chunks(50_000)
+        .chain([rest])
         .map(|piece| encryptor.update(piece.to_vec().into()))
         .collect();
     pieces.push(encryptor.finish());
@@ -25,8 +27,8 @@ fn open(file: &[u8], key: &KeyPair) -> Result<Vec<u8>, DecryptError> {
 fn each_recipient_and_nobody_else_can_decrypt() {
     for generate in [KeyPair::generate, KeyPair::generate_post_quantum] {
         let [first, second, other] = [generate(), generate(), generate()];
-        for length in [0, 1, 65_536, 200_000] {
-            let plaintext = vec![7; length];
+        for length in [0, 1, 65_535, 65_536, 65_537, 131_072, 400_000] {
+            let plaintext: Vec<u8> = (0..251).cycle().take(length).collect();
             let file = encrypt(&format!("{},{}", first.recipient, second.recipient), &plaintext);
             assert!(open(&file, &first).unwrap() == plaintext && open(&file, &second).unwrap() == plaintext);
             let error = open(&file, &other).unwrap_err().to_string();
