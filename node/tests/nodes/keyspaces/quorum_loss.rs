@@ -1,5 +1,6 @@
 //! A keyspace that has permanently lost its quorum is deleted, and bootstrapped again from the remaining data.
 
+use futures_util::future::join_all;
 use rustix::process::Signal;
 use tonic::Status;
 
@@ -97,7 +98,17 @@ async fn a_keyspace_without_most_of_its_directories_is_deleted_only_with_the_ris
     let add = format!("member add n4 --region region-4 --address {address} --out n4.join.toml");
     let add: Vec<&str> = add.split(' ').collect();
     let delete = ["keyspace", "delete", "orders", "--accept-risk", "lost-writes"];
-    let (added, told) = tokio::join!(run_ok(&cluster, &add), run_failing(&cluster, &delete[..3]));
+    let added = run_ok(&cluster, &add).await;
+    // A deletion holds the change lock until its seal times out, which is longer than the other waits for it.
+    let delete_concurrently = async || {
+        let told = join_all([(); 2].map(|()| run_failing(&cluster, &delete[..3])))
+            .await
+            .concat();
+        told.contains("another administrator's change").then_some(told)
+    };
+    let told = cluster
+        .until("a deletion waits for the other", delete_concurrently)
+        .await;
     assert!(
         added.contains("the keyspace orders cannot update its members"),
         "{added}"

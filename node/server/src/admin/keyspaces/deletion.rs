@@ -28,9 +28,18 @@ const UNSEEN_REVISIONS: i64 = 1_000_000_000;
 /// How often an undelete checks whether the keyspace is served again.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
+/// The result of an attempt to seal a log.
+enum SealOutcome {
+    /// The log ends with this revision.
+    Sealed { revision: i64 },
+    /// The log has no quorum, or is not served on this node. An administrator may override this error.
+    Unavailable(KeyspaceError),
+}
+
 impl KeyspaceAdmin {
     /// Deletes a keyspace. Returns a warning if its log could not be sealed.
     pub(super) async fn delete(&self, name: &str, accept: &[DeletionRisk]) -> Result<Option<String>, KeyspaceError> {
+        let _lock = self.lock_changes(name).await?;
         let known = self.read_catalogue().await?;
         let row = catalogue_entry(&known, name)?;
         if row.deleted.is_some() {
@@ -40,8 +49,8 @@ impl KeyspaceAdmin {
             self.wait_until_reversible(row).await?;
         }
         let (revision, warning) = match self.seal(row).await? {
-            Ok(revision) => (revision, None),
-            Err(unsealed) => {
+            SealOutcome::Sealed { revision } => (revision, None),
+            SealOutcome::Unavailable(unsealed) => {
                 let warning = self.accept_unsealed(row, accept).ok_or(unsealed)?;
                 // Without a replica, the only hint is the revision that an earlier restore had to exceed.
                 let earlier = rollback::read_tombstone(&self.pages, name)
@@ -105,17 +114,20 @@ impl KeyspaceAdmin {
         Ok(())
     }
 
-    /// Seals the log, so that it accepts no more writes, and returns its last revision. If the log has no quorum or is
-    /// not served on this node, returns `Ok(Err(error))`, because an administrator may override that error.
-    async fn seal(&self, row: &Keyspace) -> Result<Result<i64, KeyspaceError>, KeyspaceError> {
+    /// Seals the log, so that it accepts no more writes.
+    async fn seal(&self, row: &Keyspace) -> Result<SealOutcome, KeyspaceError> {
         let log = match self.log_of(row) {
             Ok(log) => log,
-            Err(reason) => return Ok(Err(KeyspaceError::unserved(&row.name, &reason))),
+            Err(reason) => return Ok(SealOutcome::Unavailable(KeyspaceError::unserved(&row.name, &reason))),
         };
         let seal = Command::Keyspace(KeyspaceChange::Seal { sealed: true }).encode();
         match log.propose(seal, self.pages.request_timeout).await {
-            Ok(applied) => Ok(applied.result.map(|_| Ok(applied.revision.0))?),
-            Err(failure) if lacks_quorum(failure) => Ok(Err(KeyspaceError::request_failed(&row.name, failure))),
+            Ok(applied) => Ok(applied.result.map(|_| SealOutcome::Sealed {
+                revision: applied.revision.0,
+            })?),
+            Err(failure) if lacks_quorum(failure) => Ok(SealOutcome::Unavailable(KeyspaceError::request_failed(
+                &row.name, failure,
+            ))),
             Err(failure) => Err(KeyspaceError::request_failed(&row.name, failure)),
         }
     }
