@@ -96,7 +96,13 @@ impl History {
 
     /// Writes a segment, and returns its stored size.
     pub async fn put_segment(&self, name: SegmentName, bytes: Bytes) -> Result<u64, BucketError> {
-        self.bucket.put_encrypted(&self.segment_key(name), bytes).await
+        let key = self.segment_key(name);
+        let (payload, checksum) = self.bucket.encrypt(bytes);
+        if let Some(checksum) = checksum {
+            self.record_checksum(&key, checksum).await?;
+        }
+        let size = payload.content_length() as u64;
+        self.bucket.put_payload(&key, payload).await.map(|()| size)
     }
 
     /// Begins to write a base, which is a backup file of the state at `point`.

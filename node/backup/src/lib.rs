@@ -8,6 +8,7 @@
 //! | `bucket` | access to S3, Google Cloud Storage, Azure Blob Storage and directories |
 //! | `format` | the names and contents of objects |
 //! | `history` | the objects of one keyspace |
+//! | `records` | checksums, and the markers of forks and of clock skew |
 //! | `timeline` | what can be restored, computed from the names of objects |
 //! | `restore` | replays a history into a backup file, and verifies it |
 //!
@@ -17,6 +18,7 @@ mod bucket;
 mod format;
 mod history;
 mod recipients;
+mod records;
 mod restore;
 mod temporary;
 #[cfg(test)]

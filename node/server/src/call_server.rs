@@ -54,6 +54,7 @@ pub(crate) async fn run(
                     (Ok(CallRequest::ChangeKeyspace(request)), _) => keyspaces.serve_forwarded(request).await,
                     (Ok(CallRequest::Serving(query)), _) => CallResponse::Serving(serving_check.report(&query).await),
                     (Ok(CallRequest::Announcements), _) => CallResponse::Announcements(logs.announcements.list()),
+                    (Ok(CallRequest::Clock), _) => CallResponse::Clock(backup::Timestamp::now().0),
                     (Err(error), _) => CallResponse::Later(format!("that node cannot decode the request: {error}")),
                 }
             };

@@ -46,6 +46,8 @@ pub(crate) enum CallRequest {
     Serving(ServingQuery),
     /// Asks which administrators' changes the responder is making. Sent before a change is assessed.
     Announcements,
+    /// Asks for the responder's wall clock. Sent by a node that uploads a continuous backup.
+    Clock,
 }
 
 /// The content of [`CallRequest::Serving`].
@@ -80,6 +82,8 @@ pub(crate) enum CallResponse {
     Serving(BTreeMap<u64, ServingReport>),
     /// The changes that the responder is making.
     Announcements(Vec<Announcement>),
+    /// The responder's Unix time in milliseconds.
+    Clock(i64),
     /// The request cannot be served now, for the given reason. A retry at the same node or at another node may succeed.
     Later(String),
     /// The request is rejected, for this reason. An administrator must act.

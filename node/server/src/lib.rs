@@ -129,6 +129,7 @@ async fn serve(settings: Arc<Settings>, start: StartOptions, stop_signal: stop::
     let (memory, _memory_thread) =
         engine::memory::start(settings.limits.memory_budget, start.release_memory, &registry)
             .map_err(during("cannot start the thread of the memory budget"))?;
+    let responses = api::ResponseMemory::new(memory.open_account(storage::memory::MemoryKind::Response));
     let node = NodeParts {
         clock,
         memory,
@@ -137,7 +138,7 @@ async fn serve(settings: Arc<Settings>, start: StartOptions, stop_signal: stop::
         peer_versions: PeerVersions::load(&settings.data_dir),
         frame_router: switch,
         pools: BackgroundPools::start()?,
-        archivers: ArchiverRuntime::start(&settings)?,
+        archivers: ArchiverRuntime::start(&settings, CallClient::new(&settings, transport.clone()))?,
         draining: signs.begun.clone(),
         in_maintenance: on_leave.subscribe(),
         goal_changes: Arc::new(Semaphore::new(MAX_CONCURRENT_GOAL_CHANGES)),
@@ -189,6 +190,7 @@ async fn serve(settings: Arc<Settings>, start: StartOptions, stop_signal: stop::
     ));
     tokio::spawn(absence.clone().run());
     let edges = ServiceBuilder {
+        responses,
         serving_check: ServingCheck::new(&settings, ports.client_tls.clone(), &node, &logs),
         drain: drain.clone(),
         transport: transport.clone(),

@@ -32,4 +32,6 @@ pub struct BackupStatus {
     pub error: Option<String>,
     /// The reason why expired objects could not be deleted, if the last attempt failed.
     pub retention_error: Option<String>,
+    /// The reason why the last upload can be restored only by revision, if clocks disagreed.
+    pub clock_error: Option<String>,
 }

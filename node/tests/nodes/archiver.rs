@@ -13,7 +13,7 @@ use storage::machine::Command;
 use storage::machine::auth::AuthChange;
 use tonic::transport::Channel;
 
-use crate::support::admin::{move_leader, run_ok, run_until};
+use crate::support::admin::{move_leader, run_failing, run_ok, run_until};
 use crate::support::writer::Writers;
 use crate::support::{Cluster, put};
 use bucket::{ACCESS_KEY, Behaviour, MockBucket, SECRET_KEY};
@@ -151,7 +151,7 @@ async fn the_archive_has_every_write_across_a_failover_and_a_crash_of_all_nodes(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_second_cluster_has_its_own_history_and_a_rolled_back_one_is_refused() {
+async fn a_rolled_back_cluster_and_a_second_one_have_their_own_histories() {
     let directory = tempfile::tempdir().expect("a directory");
     let (url, bucket) = local_archive(directory.path());
     let mut cluster = prepare(1, &url);
@@ -173,16 +173,29 @@ async fn a_second_cluster_has_its_own_history_and_a_rolled_back_one_is_refused()
     std::fs::rename(&copy, &data).expect("moved");
     cluster.members[0].arguments.clear();
     start(&mut cluster, false).await;
-    await_error(&cluster, 0, "another history").await;
-    // The log passes the end of the archive, which must not be mistaken for its own past.
-    write(&cluster, 0, 20, 1).await;
-    let errors = async || cluster.members[0].metric_sum("synod_backup_errors_total").await;
-    let before = errors().await;
-    let failed_again = async || (errors().await >= before + 2.0).then_some(());
-    cluster.until("two more attempts fail", failed_again).await;
-    assert_eq!(window_ends(&bucket).await, [revision]);
+    await_backup(&cluster, 0, "it has a new ID", |backup| backup.history > first).await;
+    let own = await_archived(&cluster, 0, write(&cluster, 0, 20, 1).await).await;
+    let histories = History::list(&bucket).await.expect("a listing");
+    for (history, end) in histories.iter().zip([revision, own.archived_revision]) {
+        let window = history.timeline().await.expect("a listing").windows().pop();
+        assert_eq!(window.map(|window| window.to.revision), Some(end));
+    }
+    let restore = ["backup", "restore", "default", "--to", "default.snap"];
+    let text = run_failing(&cluster, &restore).await;
+    assert!(
+        text.contains(&format!("has the ID {}", own.history.expect("an ID"))),
+        "{text}"
+    );
+    run_ok(&cluster, &["backup", "rollback", "default", "--latest", "--dry-run"]).await;
 
+    // Even as the only history, the one that both have used must be selected explicitly.
     cluster.members[0].kill();
+    std::fs::remove_dir_all(directory.path().join(histories[1].id().to_string())).expect("removed");
+    let (url, id) = (bucket.url().to_string(), first.as_deref().expect("an ID"));
+    let text = run_failing(&cluster, &[&restore[..], &["--url", &url]].concat()).await;
+    assert!(text.contains("two clusters have used"), "{text}");
+    run_ok(&cluster, &[&restore[..], &["--url", &url, "--cluster", id]].concat()).await;
+
     std::fs::remove_dir_all(&data).expect("removed");
     start(&mut cluster, true).await;
     assert_ne!(await_archived(&cluster, 0, 1).await.history, first);

@@ -134,13 +134,14 @@ impl Bucket {
         self.put_payload(key, payload).await.map(|()| true)
     }
 
-    /// Writes an object in one request, encrypted if the bucket has recipients. Returns the stored size.
-    pub(crate) async fn put_encrypted(&self, key: &str, plaintext: Bytes) -> Result<u64, BucketError> {
+    /// Returns the content to store and, if the bucket has recipients, the CRC-32C of that ciphertext.
+    pub(crate) fn encrypt(&self, plaintext: Bytes) -> (PutPayload, Option<u32>) {
         let mut encryptor = Encryptor::new(&self.recipients);
         let pieces = [encryptor.update(plaintext), encryptor.finish()];
         let payload: PutPayload = pieces.into_iter().filter(|piece| !piece.is_empty()).collect();
-        let size = payload.content_length() as u64;
-        self.put_payload(key, payload).await.map(|()| size)
+        let checksum = (!self.recipients.is_empty())
+            .then(|| payload.iter().fold(0, |sum, piece| crc32c::crc32c_append(sum, piece)));
+        (payload, checksum)
     }
 
     /// Begins to write a large object, which is encrypted if the bucket has recipients.
@@ -157,7 +158,7 @@ impl Bucket {
     }
 
     /// Reads a part of an object.
-    pub(crate) async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes, BucketError> {
+    pub async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes, BucketError> {
         let path = self.path(key)?;
         self.read(key, || self.client.store.get_range(&path, range.clone()))
             .await
@@ -276,7 +277,7 @@ impl Bucket {
         response
     }
 
-    async fn put_payload(&self, key: &str, payload: PutPayload) -> Result<(), BucketError> {
+    pub(crate) async fn put_payload(&self, key: &str, payload: PutPayload) -> Result<(), BucketError> {
         self.prepare_directory().await?;
         let written = self.client.store.put(&self.path(key)?, payload).await;
         written.map(drop).map_err(self.failure(key))

@@ -18,6 +18,7 @@ pub struct Upload {
     encryptor: Encryptor,
     /// The number of bytes after encryption.
     size: u64,
+    checksum: Option<u32>,
     buffer: Vec<Bytes>,
     buffered: usize,
     /// `None` while the object fits into one request.
@@ -29,6 +30,7 @@ impl Upload {
         Upload {
             encryptor: Encryptor::new(&bucket.recipients),
             size: 0,
+            checksum: (!bucket.recipients.is_empty()).then_some(0),
             bucket,
             key: key.to_owned(),
             buffer: Vec::new(),
@@ -45,6 +47,7 @@ impl Upload {
 
     async fn append(&mut self, mut bytes: Bytes) -> Result<(), BucketError> {
         self.size += bytes.len() as u64;
+        self.checksum = self.checksum.map(|sum| crc32c::crc32c_append(sum, &bytes));
         while !bytes.is_empty() {
             if self.buffered == PART_BYTES {
                 let sent = self.send_part().await;
@@ -61,6 +64,12 @@ impl Upload {
     pub async fn end_content(&mut self) -> Result<u64, BucketError> {
         let end = std::mem::take(&mut self.encryptor).finish();
         self.append(end).await.map(|()| self.size)
+    }
+
+    /// Returns the CRC-32C of the ciphertext so far, or `None` without encryption.
+    #[must_use]
+    pub fn checksum(&self) -> Option<u32> {
+        self.checksum
     }
 
     /// Sends the rest, and makes the object visible. Returns its stored size.

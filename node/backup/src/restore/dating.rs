@@ -40,9 +40,11 @@ impl ArchiveReader {
                 .map(|base| (base, base.slot > before.slot))
         });
         let Some((after, is_late)) = next.filter(|_| before.time < time) else {
+            self.check_clock(history, before, before)?;
             return Ok((before.slot, None));
         };
         check_order(&timeline, &marks, time.max(after.time.minus(2 * MAX_CLOCK_SKEW)))?;
+        self.check_clock(history, before, after)?;
         if !is_late {
             return Ok((before.slot, None));
         }
@@ -59,6 +61,14 @@ impl ArchiveReader {
             return Err(RestoreError::Undated { before, after });
         }
         Ok((before.slot, Some(after.time)))
+    }
+
+    /// H5: fails if a clock that others contradicted has dated any slot from `point` to `next`.
+    pub(super) fn check_clock(&self, history: &History, point: Point, next: Point) -> Result<(), RestoreError> {
+        if self.block_on(history.has_clock_skew(point.slot..=next.slot))? {
+            return Err(RestoreError::ClockSkew { point });
+        }
+        Ok(())
     }
 }
 

@@ -87,6 +87,16 @@ pub enum RestoreError {
         /// The next point.
         after: Point,
     },
+    /// The times around the target are from a clock that others contradicted.
+    #[error(
+        "the times around {} are unreliable, because the uploading node's clock differed from the store's or the other \
+         members'. Use --revision",
+        describe(*.point)
+    )]
+    ClockSkew {
+        /// The last point before the target, according to that clock.
+        point: Point,
+    },
     /// The times in the archive run backwards around the target.
     #[error(
         "the time is ambiguous, because a node's clock was wrong: the archive has {}, and then {}. Use --revision",

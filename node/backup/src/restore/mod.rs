@@ -182,7 +182,12 @@ impl ArchiveReader {
         let segments = self.block_on(history.segments_after(after.map_or(Slot::ZERO, |base| base.name.slot)))?;
         let mut recent = Timeline::new(bases, segments);
         let Some(mut plan) = Plan::new(&recent, target) else {
-            return Err(plan::refusal(&self.block_on(history.timeline())?, target));
+            let refusal = plan::refusal(&self.block_on(history.timeline())?, target);
+            if let (Target::Time(_), RestoreError::AfterEnd { end, .. }) = (target, &refusal) {
+                // Callers take the end of an idle keyspace for its state at any later time.
+                self.check_clock(history, *end, *end)?;
+            }
+            return Err(refusal);
         };
         if target == Target::Latest {
             // Another attempt must not end earlier.

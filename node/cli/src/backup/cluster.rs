@@ -14,7 +14,7 @@ use super::omissions::Omissions;
 use super::placement::{DestinationState, placement_of, resolve_unplaced};
 use super::restore::{RestoreArgs, rebuild, restored_json};
 use super::source::choices;
-use super::work_directory;
+use super::{origin, work_directory};
 use crate::PrintFormat;
 use crate::keyspace::PlacementChoice;
 use crate::output::print_step;
@@ -45,7 +45,7 @@ pub(super) fn restore(
         .with("--cluster", cluster);
     let mut omissions = Omissions::new(args, live, &command, output);
     if let Some(dir) = &args.to {
-        write_files(args, reader, &histories, dir, &mut omissions, output)?;
+        write_files(args, live, reader, &histories, dir, &mut omissions, output)?;
         return omissions.into_result();
     }
     let dir = work_directory(args.work_dir.as_deref())?;
@@ -55,7 +55,7 @@ pub(super) fn restore(
             .context("--all needs a new cluster, or --skip default")?;
     }
     // Every file is rebuilt and checked before anything changes.
-    let rebuilt = rebuild_all(args, reader, &histories, dir.path(), &mut omissions)?;
+    let rebuilt = rebuild_all(args, live, reader, &histories, dir.path(), &mut omissions)?;
     let mut checked = Vec::new();
     // `default` is checked first, because it tells whether this is the wrong cluster.
     for mut one in rebuilt.into_iter().rev() {
@@ -96,6 +96,7 @@ pub(super) fn restore(
 /// Writes `dir/NAME.snap` for each keyspace, or none of these files.
 fn write_files(
     args: &RestoreArgs,
+    live: &LiveCluster<'_>,
     reader: &ArchiveReader,
     histories: &[History],
     dir: &Path,
@@ -106,7 +107,7 @@ fn write_files(
     let named = || dir.display().to_string();
     std::fs::create_dir_all(dir).with_context(named)?;
     let work = work_directory(Some(dir))?;
-    let rebuilt = rebuild_all(args, reader, histories, work.path(), omissions)?;
+    let rebuilt = rebuild_all(args, live, reader, histories, work.path(), omissions)?;
     for one in &rebuilt {
         // An interrupted run may have written the same state.
         let (file, summary) = (place(&one.name), &one.restored.summary);
@@ -148,6 +149,7 @@ fn select_cluster(args: &RestoreArgs, reader: &ArchiveReader) -> Result<Vec<Hist
 /// because its users apply to the cluster as soon as it is restored.
 fn rebuild_all(
     args: &RestoreArgs,
+    live: &LiveCluster<'_>,
     reader: &ArchiveReader,
     histories: &[History],
     dir: &Path,
@@ -162,8 +164,9 @@ fn rebuild_all(
             // An idle keyspace uploads nothing.
             Err(RestoreError::AfterEnd { .. }) => rebuild(reader, history, Target::Latest, &file),
             restored => restored,
-        };
-        restored.map(|restored| RebuiltKeyspace {
+        }?;
+        origin::check(&args.source, live, reader, history, restored.summary.revision)?;
+        anyhow::Ok(RebuiltKeyspace {
             name,
             file,
             restored,

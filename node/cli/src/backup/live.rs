@@ -101,7 +101,7 @@ impl<'n> LiveCluster<'n> {
             return None;
         }
         let (status, log) = NodeBackup::fetch(self.nodes, &id.keyspace).ok()?;
-        (log == id.id).then_some(status)
+        (log == id.id && (status.history.is_none() || status.owns(id))).then_some(status)
     }
 
     /// If the history `id` at `url` is no longer extended because of a placement, says what happens instead.

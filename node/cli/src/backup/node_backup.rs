@@ -22,7 +22,7 @@ pub(super) struct NodeBackup {
     pub(super) endpoint: Option<String>,
     pub(super) region: Option<String>,
     /// The ID under which the cluster archives.
-    history: Option<String>,
+    pub(super) history: Option<String>,
     pub(super) lag_seconds: f64,
     pub(super) error: Option<String>,
 }

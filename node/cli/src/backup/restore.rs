@@ -3,20 +3,20 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
-use backup::{ArchiveReader, History, RestoreError, RestoredKeyspace, Target, TimeError, Timestamp};
+use backup::{ArchiveReader, History, RestoreError, RestoredKeyspace, Target};
 use clap::{ArgGroup, Args};
-use paxos::Slot;
 use serde_json::{Value, json};
 use settings::keyspace::DEFAULT;
 use status::PlacementStatus;
 
 use super::command_line::PrintedCommand;
 use super::live::LiveCluster;
-use super::node_backup::NodeBackup;
+use super::node_backup::{NodeBackup, hex};
 use super::placement::{DestinationState, RestorePlacement, not_empty, placement_of};
+use super::point::PointArgs;
 use super::progress::ProgressDisplay;
 use super::source::{SourceArgs, choices};
-use super::{fetch_tombstone, protect_revisions, work_directory};
+use super::{fetch_tombstone, origin, protect_revisions, work_directory};
 use crate::PrintFormat;
 use crate::keyspace::{AdminTarget, backup_text};
 use crate::snapshot::{RevisionBump, check_restore, format_summary, send_restore};
@@ -54,18 +54,8 @@ pub(super) struct RestoreArgs {
     /// Leaves out this keyspace; may be repeated
     #[arg(long, value_name = "NAME", requires = "all", conflicts_with = "name")]
     pub(super) skip: Vec<String>,
-    /// Restores the state at this time: '2026-12-26 10:15:00Z', '2026-12-26T11:15+01:00' or '10 minutes ago'
-    #[arg(long, value_name = "TIME", value_parser = parse_time)]
-    at: Option<Timestamp>,
-    /// Restores the state right after the write with this revision
-    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(i64).range(1..))]
-    revision: Option<i64>,
-    /// Restores the state after this slot of the log; resumes an interrupted restore
-    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(..u64::MAX))]
-    slot: Option<u64>,
-    /// Restores the end of the archive; this is the default
-    #[arg(long)]
-    latest: bool,
+    #[command(flatten)]
+    point: PointArgs,
     /// The keyspace of a running cluster to restore into; created if missing
     #[arg(long, value_name = "NAME", conflicts_with = "to")]
     keyspace: Option<String>,
@@ -85,10 +75,6 @@ pub(super) struct RestoreArgs {
     pub(super) bump: RevisionBump,
     #[command(flatten)]
     pub(super) admin: AdminTarget,
-}
-
-pub(super) fn parse_time(text: &str) -> Result<Timestamp, TimeError> {
-    Timestamp::parse(text, Timestamp::now())
 }
 
 impl RestoreArgs {
@@ -111,7 +97,11 @@ impl RestoreArgs {
         }
         let [history] = &histories[..] else {
             let choices = choices(&reader, &histories)?;
-            bail!("the archive has several keyspaces named {name}. Select one:{choices}");
+            let own = histories.iter().map(History::id).find(|id| live.owns(id));
+            let own = own
+                .map(|id| format!("\nThe running cluster has the ID {}.", hex(id.cluster_id)))
+                .unwrap_or_default();
+            bail!("the archive has several keyspaces named {name}. Select one:{choices}{own}");
         };
         if let Some(successor) = live.successor(reader.bucket().url(), history.id()) {
             eprintln!("warning: this archive lacks the newest changes, because {name} {successor}");
@@ -124,7 +114,12 @@ impl RestoreArgs {
         }
         let restored = match (&self.keyspace, &self.to) {
             (Some(new), _) => self.restore_into(new, bump, &live, &reader, history)?,
-            (None, file) => self.rebuild(&reader, history, file.as_deref().context("give --keyspace or --to")?)?,
+            (None, file) => self.rebuild(
+                &live,
+                &reader,
+                history,
+                file.as_deref().context("give --keyspace or --to")?,
+            )?,
         };
         match output {
             PrintFormat::Json => println!("{:#}", restored_json(name, &restored)),
@@ -138,9 +133,7 @@ impl RestoreArgs {
     }
 
     pub(super) fn target(&self) -> Target {
-        let slot = self.slot.map(|slot| Target::Slot(Slot(slot)));
-        let point = self.at.map(Target::Time).or(self.revision.map(Target::Revision));
-        point.or(slot).unwrap_or(Target::Latest)
+        self.point.target()
     }
 
     /// Adds the last placement of the selected keyspace if it is purged, so that its own URL is still found.
@@ -174,9 +167,21 @@ impl RestoreArgs {
         found.is_some_and(|found| found.deleted.is_none() && found.unserved.is_none() && !found.restoring)
     }
 
-    fn rebuild(&self, reader: &ArchiveReader, history: &History, file: &Path) -> Result<RestoredKeyspace> {
+    fn rebuild(
+        &self,
+        live: &LiveCluster<'_>,
+        reader: &ArchiveReader,
+        history: &History,
+        file: &Path,
+    ) -> Result<RestoredKeyspace> {
         let rebuilt = rebuild(reader, history, self.target(), file);
-        rebuilt.with_context(|| format!("{} is not restored", history.id().keyspace))
+        let failed = || format!("{} is not restored", history.id().keyspace);
+        let restored = rebuilt.with_context(failed)?;
+        if let Err(error) = origin::check(&self.source, live, reader, history, restored.summary.revision) {
+            std::fs::remove_file(file).with_context(|| file.display().to_string())?;
+            return Err(error.context(failed()));
+        }
+        Ok(restored)
     }
 
     /// Rebuilds the state in a temporary file, and restores that file into the keyspace `name`.
@@ -191,7 +196,7 @@ impl RestoreArgs {
         self.placement.check_keyspace(&self.admin, name, None)?;
         let dir = work_directory(self.work_dir.as_deref())?;
         let file = dir.path().join("restored.snap");
-        let restored = self.rebuild(reader, history, &file)?;
+        let restored = self.rebuild(live, reader, history, &file)?;
         let (id, tombstone) = (history.id(), fetch_tombstone(&self.admin.nodes, name)?);
         // A copy from before a keyspace was placed or moved must not bring its data back to other regions.
         let adopted = restored.settings.placement.as_ref();

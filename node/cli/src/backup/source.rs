@@ -219,6 +219,11 @@ impl SourceArgs {
         self.cluster.as_ref().is_none_or(is_cluster) && self.id.as_ref().is_none_or(|wanted| *wanted == hex(id.id))
     }
 
+    /// Returns whether `--cluster` selects this history's cluster by its ID.
+    pub(super) fn has_cluster_id(&self, id: &HistoryId) -> bool {
+        self.cluster == Some(hex(id.cluster_id))
+    }
+
     /// Returns whether `--id` selects one history, which need not be a current one.
     pub(super) fn has_id(&self) -> bool {
         self.id.is_some()

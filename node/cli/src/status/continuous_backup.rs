@@ -60,7 +60,10 @@ fn other_keyspaces(keyspaces: &[KeyspaceSummary]) -> String {
 }
 
 fn is_healthy(backup: &BackupStatus) -> bool {
-    backup.window_start.is_some() && backup.error.is_none() && backup.retention_error.is_none()
+    backup.window_start.is_some()
+        && backup.error.is_none()
+        && backup.retention_error.is_none()
+        && backup.clock_error.is_none()
 }
 
 fn describe(backup: &BackupStatus) -> String {
@@ -80,6 +83,9 @@ fn describe(backup: &BackupStatus) -> String {
     text += &format!(", lag {:.0} s", backup.lag_seconds);
     if let Some(error) = &backup.error {
         text += &format!("; ARCHIVING FAILS: {error}");
+    }
+    if let Some(error) = &backup.clock_error {
+        text += &format!("; restorable only by revision: {error}");
     }
     if let Some(error) = &backup.retention_error {
         text += &format!("; expired objects are not deleted: {error}");

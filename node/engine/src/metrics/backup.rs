@@ -66,7 +66,7 @@ const PLACEMENT_GAUGES: [PlacementGauge; 2] = [
 pub struct BackupMetrics {
     /// Uploaded bytes, by `kind`: `base` or `segment`.
     pub uploaded_bytes: IntCounterVec,
-    /// Failed operations, by `operation`: `list`, `segment`, `base` or `retention`.
+    /// Failed operations, by `operation`: `list`, `segment`, `base`, `retention`, `scrub` or `clock`.
     pub errors: IntCounterVec,
     /// How often the journal no longer had the next slot to archive, or the bucket had lost objects.
     pub gaps: IntCounter,
@@ -111,7 +111,7 @@ impl BackupMetrics {
         for kind in ["base", "segment"] {
             metrics.uploaded_bytes.with_label_values(&[kind]);
         }
-        for operation in ["list", "segment", "base", "retention"] {
+        for operation in ["list", "segment", "base", "retention", "scrub", "clock"] {
             metrics.errors.with_label_values(&[operation]);
         }
         metrics

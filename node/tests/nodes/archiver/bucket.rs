@@ -1,4 +1,4 @@
-//! A small S3 server on loopback that records requests, and fails on demand. It has no multipart uploads.
+//! A small S3 server on loopback that records requests, and fails on demand. It has no clock and no multipart uploads.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -144,7 +144,7 @@ async fn serve(
             );
         }
         let head = format!(
-            "HTTP/1.1 {status} -\r\n{content_range}Content-Length: {}\r\nETag: \"1\"\r\nLast-Modified: Thu, 01 Jan 2026 00:00:00 GMT\r\n\r\n",
+            "HTTP/1.1 {status} -\r\n{content_range}Content-Length: {}\r\nETag: \"1\"\r\n\r\n",
             body.len()
         );
         let body = if method == "HEAD" { &[][..] } else { &body };

@@ -188,7 +188,9 @@ async fn a_damaged_or_missing_base_is_reported_although_another_is_usable() {
     bases.sort();
     node.await_archived("orders", "cluster", node.write("new").await).await;
     let intact = fs::read(&bases[1]).expect("a base");
-    // The size never changes, so the node does not repair the archive.
+    // With its size unchanged and without its checksum, the node does not repair the encrypted base.
+    let history = bases[1].ancestors().nth(2).expect("a directory");
+    fs::rename(history.join("checksums"), node.archives.path().join("checksums")).expect("moved");
     let file = fs::File::options().write(true).open(&bases[1]).expect("a base");
     let last = intact.len() - 1;
     file.write_all_at(&[!intact[last]], last as u64).expect("damaged");

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use backup::{Target, Timestamp};
+use backup::Target;
 use clap::{ArgGroup, Args};
 use paxos::Slot;
 use serde_json::{Value, json};
@@ -22,7 +22,7 @@ use storage::machine::{RollbackPhase, RollbackProgress, RollbackStep};
 use self::keyspace::LiveKeyspace;
 use self::plan::RollbackPlan;
 use super::live::is_same_archive;
-use super::restore::parse_time;
+use super::point::PointArgs;
 use super::source::SourceArgs;
 use crate::PrintFormat;
 use crate::keyspace::AdminTarget;
@@ -48,18 +48,8 @@ Examples:
 pub(super) struct RollbackArgs {
     /// The keyspace
     name: String,
-    /// Returns to the state at this time: '2026-12-26 10:15:00Z', '2026-12-26T11:15+01:00' or '10 minutes ago'
-    #[arg(long, value_name = "TIME", value_parser = parse_time)]
-    at: Option<Timestamp>,
-    /// Returns to the state right after the write with this revision
-    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(i64).range(1..))]
-    revision: Option<i64>,
-    /// Returns to the state after this slot of the log
-    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(..u64::MAX))]
-    slot: Option<u64>,
-    /// Returns to the end of the archive
-    #[arg(long)]
-    latest: bool,
+    #[command(flatten)]
+    point: PointArgs,
     /// Discards the copy that an interrupted rollback has left on the replicas
     #[arg(long, conflicts_with = "dry_run")]
     abort: bool,
@@ -138,17 +128,10 @@ impl RollbackArgs {
         self.finish(&mut keyspace, &plan, &progress, output)
     }
 
-    fn target(&self) -> Target {
-        let point = self.at.map(Target::Time).or(self.revision.map(Target::Revision));
-        point
-            .or(self.slot.map(Slot).map(Target::Slot))
-            .unwrap_or(Target::Latest)
-    }
-
     fn print_plan(&self, plan: &RollbackPlan, current: i64, output: PrintFormat) {
         let (name, leases) = (&self.name, plan.steps.inventory.leases);
         // For other targets, the archive may only know the time of a much earlier state.
-        let time = self.at.map(|_| plan.restored.time);
+        let time = self.point.at.map(|_| plan.restored.time);
         let dated = time.map(|time| format!(" of {time}")).unwrap_or_default();
         let (revision, keys) = (plan.restored.summary.revision, plan.restored.summary.keys);
         let text = format!(

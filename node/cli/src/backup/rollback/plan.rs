@@ -10,10 +10,10 @@ use super::RollbackArgs;
 use super::keyspace::LiveKeyspace;
 use crate::backup::command_line::PrintedCommand;
 use crate::backup::live::{LiveCluster, is_same_archive};
-use crate::backup::node_backup::NodeBackup;
+use crate::backup::node_backup::{NodeBackup, hex};
 use crate::backup::restore::{last_archived_revision, rebuild};
 use crate::backup::source::choices;
-use crate::backup::{fetch_tombstone, work_directory};
+use crate::backup::{fetch_tombstone, origin, work_directory};
 use crate::snapshot::MAX_JOURNAL_BYTES;
 
 /// More revisions than a lost keyspace can have served after the end of its archive.
@@ -37,7 +37,8 @@ pub(super) struct RollbackPlan {
 impl RollbackPlan {
     pub(super) fn build(args: &RollbackArgs, keyspace: &LiveKeyspace<'_>) -> Result<RollbackPlan> {
         let (name, command) = (&args.name, PrintedCommand::current("rollback"));
-        let reader = args.source.open(&LiveCluster::fetch(&args.admin.nodes), Some(name))?;
+        let cluster = LiveCluster::fetch(&args.admin.nodes);
+        let reader = args.source.open(&cluster, Some(name))?;
         reader.bucket().wait_for_first_response();
         let is_live = match_live_history(args, keyspace)?;
         let histories = args.source.select(&reader, Some(name))?;
@@ -53,7 +54,8 @@ impl RollbackPlan {
         };
         let dir = work_directory(args.work_dir.as_deref())?;
         let file = dir.path().join("rollback.snap");
-        let restored = rebuild(&reader, history, args.target(), &file)?;
+        let restored = rebuild(&reader, history, args.point.target(), &file)?;
+        origin::check(&args.source, &cluster, &reader, history, restored.summary.revision)?;
         let largest = keyspace.read_limits()?.max_request_bytes;
         // With a bump, the steps have only the newest version of each key.
         let steps = RestoreSteps::check(&file, 1, largest)?;
@@ -69,7 +71,7 @@ impl RollbackPlan {
             source: steps.source ^ largest as u64,
             floor: floor.max(restored.summary.revision),
             url: reader.bucket().url().clone(),
-            command: command.pinned(history.id(), args.target(), &restored),
+            command: command.pinned(history.id(), args.point.target(), &restored),
             restored,
             steps,
             _dir: dir,
@@ -123,12 +125,18 @@ impl RollbackPlan {
 /// Returns a function that recognizes the history of the running keyspace.
 fn match_live_history(args: &RollbackArgs, keyspace: &LiveKeyspace<'_>) -> Result<impl Fn(&History) -> bool + use<>> {
     let status = keyspace.read_status()?;
-    // The ID of `default` is the same in all clusters with one name.
-    let cluster = (args.name == DEFAULT)
-        .then(|| NodeBackup::fetch_with_id(&args.admin.nodes))
-        .transpose()?;
+    // The ID of `default` is the same in all clusters with one name, and that of any keyspace in a copy of the disks.
+    let cluster = match status.backup.and_then(|backup| backup.history) {
+        None => NodeBackup::fetch_with_id(&args.admin.nodes)?.history,
+        known => known,
+    };
+    let (log, is_default) = (status.cluster_id, args.name == DEFAULT);
     Ok(move |history: &History| {
-        history.id().id == status.cluster_id && cluster.as_ref().is_none_or(|cluster| cluster.owns(history.id()))
+        let id = history.id();
+        id.id == log
+            && cluster
+                .as_ref()
+                .map_or(!is_default, |cluster| *cluster == hex(id.cluster_id))
     })
 }
 

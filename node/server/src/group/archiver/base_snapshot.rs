@@ -14,8 +14,9 @@ use storage::tables::Tables;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, watch};
 
-use super::base_sizes;
 use super::chain::Chain;
+use super::clock_check::ClockCheck;
+use super::damage;
 use super::destination::{Destination, with_timeout};
 use super::error::ArchiverError;
 use super::routing::wait_for_stop;
@@ -46,6 +47,7 @@ pub(super) async fn upload(
     destination: &Destination,
     history: &History,
     chain: &Chain,
+    clock: &ClockCheck,
     descriptor: &Descriptor,
     mut stopping: watch::Receiver<bool>,
 ) -> Result<StoredObject<Point>, ArchiverError> {
@@ -59,6 +61,7 @@ pub(super) async fn upload(
             destination,
             history,
             chain,
+            clock,
             source.replica.read_state(source)?,
             &mut upload,
         )
@@ -81,6 +84,7 @@ async fn send(
     destination: &Destination,
     history: &History,
     chain: &Chain,
+    clock: &ClockCheck,
     mut messages: mpsc::Receiver<ReaderMessage>,
     upload: &mut Option<Upload>,
 ) -> Result<StoredObject<Point>, ArchiverError> {
@@ -95,6 +99,7 @@ async fn send(
     }
     source.check_destination(destination)?;
     chain.extend(source, history, name.slot).await?;
+    clock.check(source, history, name.slot..=name.slot).await?;
     let open = upload.insert(history.upload_base(name));
     let mut bytes = 0;
     loop {
@@ -109,9 +114,12 @@ async fn send(
             Some(ReaderMessage::Begin(_)) | None => return Err(ArchiverError::Interrupted),
         }
     }
-    // The record comes first, so that a crash leaves no base without one.
+    // The records come first, so that a crash leaves no base without them.
     let size = with_timeout(bytes.min(MAX_PART_BYTES), open.end_content()).await?;
-    base_sizes::record(history, StoredObject { name, bytes: size }).await?;
+    damage::record_size(history, StoredObject { name, bytes: size }).await?;
+    if let Some(checksum) = open.checksum() {
+        with_timeout(0, history.record_checksum(&history.base_key(name), checksum)).await?;
+    }
     let complete = upload.take().ok_or(ArchiverError::Interrupted)?;
     let bytes = with_timeout(bytes.min(MAX_PART_BYTES), complete.finish()).await?;
     Ok(StoredObject { name, bytes })

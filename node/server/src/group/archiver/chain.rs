@@ -3,7 +3,8 @@
 //! A copy of a cluster's disks has the same IDs as the original, but chooses other entries. So an uploader appends a
 //! *link* before it uploads any slot. The link names the last command up to some slot, and is stored under the slot of
 //! the previous link with a conditional put. A node appends only to a link that matches its own log. Of two histories,
-//! only one can create the next link, and every object, however long its upload takes, belongs to that history.
+//! only one can create the next link, and every object, however long its upload takes, belongs to that history. The other
+//! cluster takes a new history ID (H7).
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -223,16 +224,15 @@ async fn verify(source: &LogSource, history: &History, link: Link) -> Result<boo
         }
         source.replica.catch_up().await?;
     }
-    let (bucket, forked) = (history.bucket(), format!("{}/forked", directory(history)));
     if source.replica.applied() >= slot {
         match link.last_command.zip(find_last_command(source, slot).await?) {
             Some((linked, own)) if linked == own => return Ok(true),
             // The journal was trimmed during a long outage. The same happens in time to a cluster that was refused.
-            None if !exists(bucket, &forked).await? => return Ok(false),
+            None if !with_timeout(0, history.is_forked()).await? => return Ok(false),
             _ => {}
         }
     }
-    with_timeout(0, bucket.create(&forked, Bytes::new())).await?;
+    with_timeout(0, history.record_fork()).await?;
     Err(ArchiverError::Diverged(slot))
 }
 

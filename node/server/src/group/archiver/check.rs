@@ -11,8 +11,10 @@ use tracing::{Instrument, warn};
 
 use super::destination::{exists, with_timeout};
 use super::error::ArchiverError;
+use super::mutant::{ArchiverMutant, mutated};
 use super::position::Position;
 use super::retention::{self, Listing, purged};
+use super::scrub::{ScrubObject, ScrubPass, Scrubber};
 use super::task::{Archiver, ArchiverRole, JobResult};
 
 /// The number of objects that one request lists.
@@ -30,6 +32,8 @@ pub(super) struct CheckSchedule {
     pages: u32,
     changed: Option<Instant>,
     is_job_running: bool,
+    is_scrub_running: bool,
+    scrub_cursor: Option<ScrubObject>,
     /// The errors of the last listing, and of the last run for purged keyspaces.
     errors: (Option<String>, Option<String>),
     /// The number of purged keyspaces at the last run for their archives, and its time if some of them remain.
@@ -97,7 +101,12 @@ impl Archiver {
         } else if schedule.is_listing_due(destination.check_interval(), longest) {
             schedule.listed = Some(Instant::now());
             let known = position.clone();
-            let job = async move { JobResult::Listing(retention::apply(&destination, &history, &ages, &known).await) };
+            let job = async move {
+                JobResult::Listing(
+                    history.clone(),
+                    retention::apply(&destination, &history, &ages, &known).await,
+                )
+            };
             self.jobs.spawn(job.in_current_span());
         } else {
             return;
@@ -105,7 +114,7 @@ impl Archiver {
         schedule.is_job_running = true;
     }
 
-    pub(super) fn finish_listing(&mut self, result: Result<Listing, ArchiverError>) {
+    pub(super) fn finish_listing(&mut self, history: History, result: Result<Listing, ArchiverError>) {
         let error = match result {
             Ok(Listing::Differs) => {
                 self.uploader.distrust_position();
@@ -117,7 +126,7 @@ impl Archiver {
                 has_lost_start,
                 error,
             }) => {
-                self.schedule.pages = u32::try_from(objects.div_ceil(OBJECTS_PER_PAGE)).unwrap_or(u32::MAX);
+                self.schedule.pages = u32::try_from(objects.len().div_ceil(OBJECTS_PER_PAGE)).unwrap_or(u32::MAX);
                 if has_lost_start {
                     warn!(restorable_from = %window.from.time, "older objects are missing from the archive");
                     self.source.metrics.gaps.inc();
@@ -125,6 +134,7 @@ impl Archiver {
                 if let Some(position) = &mut self.report.position {
                     position.set_window_start(&window);
                 }
+                self.start_scrub(history, &objects);
                 error
             }
             Err(error) => {
@@ -135,6 +145,31 @@ impl Archiver {
         };
         self.schedule.errors.0 = error.as_ref().map(ToString::to_string);
         self.finish_retention(error);
+    }
+
+    /// Starts to read back the listed objects, unless the previous pass still runs.
+    fn start_scrub(&mut self, history: History, objects: &[ScrubObject]) {
+        if self.schedule.is_scrub_running || mutated(ArchiverMutant::ContentNotChecked) {
+            return;
+        }
+        self.schedule.is_scrub_running = true;
+        let pass = ScrubPass::plan(objects, &mut self.schedule.scrub_cursor);
+        let (source, destination) = (self.source.clone(), self.destination.clone());
+        let scrubber = Scrubber {
+            source,
+            destination,
+            history,
+        };
+        self.jobs
+            .spawn(async move { JobResult::Scrub(scrubber.run(pass).await) }.in_current_span());
+    }
+
+    pub(super) fn finish_scrub(&mut self, has_changed: bool) {
+        self.schedule.is_scrub_running = false;
+        if has_changed {
+            self.uploader.distrust_position();
+            self.schedule.record_change();
+        }
     }
 
     /// Takes the result of a run for purged keyspaces: whether all their archives are removed.

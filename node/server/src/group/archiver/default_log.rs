@@ -1,4 +1,4 @@
-//! What the archivers of all keyspaces need from `default`: the catalogue, and the cluster's history ID.
+//! What the archivers of all keyspaces need from `default`: the catalogue, the history ID, and the members' clocks.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,9 +8,12 @@ use engine::peer_versions;
 use quorum::Epoch;
 use status::Role;
 use storage::machine::{Command, Keyspace, KeyspaceChange, Keyspaces, PlacementBackup};
+use tokio::sync::Mutex;
+use tokio::time::Instant;
 use tracing::debug;
 use transport::wire::KEYSPACES_SINCE;
 
+use super::clock_check::ClockSample;
 use super::error::ArchiverError;
 use super::replica::Replica;
 use crate::group::options::random_u64;
@@ -23,6 +26,10 @@ pub(super) struct DefaultLog {
     replica: Arc<dyn Replica>,
     /// The last history ID that was read, for the time when no state is open; 0 until it is known.
     history_id: AtomicU64,
+    /// Held while the history ID is replaced, which several keyspaces may want at once.
+    replacement: Mutex<()>,
+    /// The last samples of the other members' clocks, and when they were taken.
+    member_clocks: Mutex<Option<(Instant, Vec<ClockSample>)>>,
 }
 
 impl DefaultLog {
@@ -30,6 +37,8 @@ impl DefaultLog {
         DefaultLog {
             replica,
             history_id: AtomicU64::new(0),
+            replacement: Mutex::default(),
+            member_clocks: Mutex::default(),
         }
     }
 
@@ -57,11 +66,30 @@ impl DefaultLog {
         Some(self.history_id.load(Ordering::Relaxed)).filter(|id| *id != 0)
     }
 
+    /// Returns samples of the other members' clocks that are at most `max_age` old.
+    pub(super) async fn member_clocks(&self, max_age: Duration) -> Vec<ClockSample> {
+        let mut cached = self.member_clocks.lock().await;
+        if let Some((_, samples)) = cached.as_ref().filter(|(at, _)| at.elapsed() < max_age) {
+            return samples.clone();
+        }
+        let samples = self.replica.read_member_clocks().await;
+        *cached = Some((Instant::now(), samples.clone()));
+        samples
+    }
+
     /// Gives the cluster a history ID, unless it has one. Only the leader of `default` calls this.
     pub(super) async fn create_history_id(&self) -> Result<(), ArchiverError> {
-        if self.current_catalogue().await?.followed == 0 {
+        self.replace_history_id(0).await
+    }
+
+    /// Gives the cluster a new history ID, if it still has `old`.
+    pub(super) async fn replace_history_id(&self, old: u64) -> Result<(), ArchiverError> {
+        let _turn = self.replacement.lock().await;
+        if self.current_catalogue().await?.followed == old {
             peer_versions::check(&self.replica.status(), KEYSPACES_SINCE, "continuous backups")?;
-            let cluster = Epoch(random_u64().max(1));
+            // The field only grows (S4), so a replacement leaves most of the range for later ones.
+            let range = if old == 0 { u64::MAX } else { (u64::MAX - old) / 16 };
+            let cluster = Epoch(old.saturating_add(1 + random_u64() % range.max(1)));
             let command = Command::Keyspace(KeyspaceChange::Follow { cluster }).encode();
             self.replica.propose(command).await?;
         }

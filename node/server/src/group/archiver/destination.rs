@@ -19,6 +19,8 @@ const MAX_SEGMENTS: usize = 8;
 const MAX_BASES: usize = 2;
 /// The maximum number of logs that apply retention at a time, each with a listing of its whole archive in memory.
 const MAX_RETENTIONS: usize = 2;
+/// The maximum number of objects that are read back at a time.
+const MAX_SCRUBS: usize = 2;
 
 /// The timeout of a request without content, including the client's retries.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
@@ -79,6 +81,7 @@ pub(super) struct UploadLimits {
     pub(super) segments: Permits,
     pub(super) bases: Permits,
     pub(super) retentions: Permits,
+    pub(super) scrubs: Permits,
 }
 
 impl Default for UploadLimits {
@@ -87,6 +90,7 @@ impl Default for UploadLimits {
             segments: Permits(Semaphore::new(MAX_SEGMENTS)),
             bases: Permits(Semaphore::new(MAX_BASES)),
             retentions: Permits(Semaphore::new(MAX_RETENTIONS)),
+            scrubs: Permits(Semaphore::new(MAX_SCRUBS)),
         }
     }
 }

@@ -5,11 +5,12 @@ use settings::keyspace::DEFAULT;
 
 use super::destination::{Destination, with_timeout};
 use super::error::ArchiverError;
+use super::mutant::{ArchiverMutant, mutated};
 
 /// Returns whether a new base is needed so that each of this node's recipients can restore the newest state.
 ///
 /// # Errors
-/// If the archive is encrypted and this node lacks the setting, which is more likely an omission than a decision.
+/// H8: if the archive is encrypted and this node lacks the setting, which is more likely an omission than a decision.
 pub(super) async fn have_recipients_changed(
     destination: &Destination,
     history: &History,
@@ -23,7 +24,7 @@ pub(super) async fn have_recipients_changed(
     if found.is_empty() && history.id().keyspace != DEFAULT && !destination.is_own() {
         found = recipients_of_default(history).await?;
     }
-    if found.iter().any(Option::is_some) {
+    if found.iter().any(Option::is_some) && !mutated(ArchiverMutant::PlaintextUploaded) {
         return Err(ArchiverError::RecipientsMissing);
     }
     Ok(false)

@@ -39,7 +39,7 @@ pub(super) enum ArchiverError {
     Interrupted,
     #[error(
         "the archive has another history at slot {0}: the disks of this cluster were copied or rolled back, or a copy \
-         of them writes to this URL. Set backup.url, or the keyspace's own URL, to a new location"
+         of them writes to this URL. This cluster continues under a new ID"
     )]
     Diverged(Slot),
     #[error(
@@ -50,7 +50,7 @@ pub(super) enum ArchiverError {
     TakingOver(Duration),
     #[error("another node has extended the archive")]
     Behind,
-    #[error("objects are missing from the archive, so it needs a new base: check what deletes or truncates them")]
+    #[error("objects are missing from the archive, so it needs a new base: check what deletes or damages them")]
     ObjectsMissing,
     #[error("the leader does not archive to this URL: give all nodes the same version and the same backup.url")]
     LeaderDoesNotArchive,

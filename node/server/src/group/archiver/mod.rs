@@ -25,14 +25,17 @@
 //! | `resume` | finding the place at which to extend it |
 //! | `chain` | keeping a copied or rolled-back cluster from extending it |
 //! | `check` | comparing what the archiver knows with the bucket |
+//! | `scrub`, `damage` | finding damaged objects, and recording them |
+//! | `clock_check` | comparing the node's clock with others |
 //! | `position` | what an archiver knows about the archive, and when a new base is due |
 //! | `segment`, `base_snapshot` | producing the two kinds of objects |
 //! | `retention` | deleting expired objects, and the archives of purged keyspaces |
 
-mod base_sizes;
 mod base_snapshot;
 mod chain;
 mod check;
+mod clock_check;
+mod damage;
 mod default_log;
 mod destination;
 mod encryption;
@@ -43,6 +46,7 @@ mod replica;
 mod resume;
 mod retention;
 mod routing;
+mod scrub;
 mod segment;
 mod source;
 mod task;
@@ -64,6 +68,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tracing::{Instrument, warn};
 
+use crate::calls::CallClient;
 use crate::group::GroupHandles;
 use default_log::DefaultLog;
 use destination::Destinations;
@@ -83,6 +88,7 @@ pub struct ArchiverRuntime {
     /// `None` only while this value is dropped.
     runtime: Option<Runtime>,
     destinations: Arc<Destinations>,
+    caller: CallClient,
     /// Set when `default` starts, which it does before all other logs.
     default: OnceLock<Arc<DefaultLog>>,
 }
@@ -90,7 +96,7 @@ pub struct ArchiverRuntime {
 impl ArchiverRuntime {
     /// Starts the runtime, also without `backup.url`, because a keyspace may have a URL of its own. Makes no request to
     /// a bucket.
-    pub(crate) fn start(settings: &Settings) -> Result<Arc<ArchiverRuntime>, FatalError> {
+    pub(crate) fn start(settings: &Settings, caller: CallClient) -> Result<Arc<ArchiverRuntime>, FatalError> {
         let destinations = Destinations::new(&settings.backup).map_err(during("backup.url is invalid"))?;
         let runtime = Builder::new_multi_thread()
             .worker_threads(1)
@@ -102,6 +108,7 @@ impl ArchiverRuntime {
         Ok(Arc::new(ArchiverRuntime {
             runtime: Some(runtime),
             destinations: Arc::new(destinations),
+            caller,
             default: OnceLock::new(),
         }))
     }
@@ -128,6 +135,7 @@ impl ArchiverRuntime {
             requests: handles.requests.clone(),
             state: handles.current_state.clone(),
             journal: Arc::downgrade(journal),
+            caller: self.caller.clone(),
             timeout: settings.timing.request_timeout,
         });
         if settings.keyspace.is_none() {

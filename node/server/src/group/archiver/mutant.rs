@@ -10,6 +10,16 @@ pub(super) enum ArchiverMutant {
     WallClockTrusted,
     /// H4: no mark says that its entries have no time.
     MarksNeverLate,
+    /// H3: the times of files count as a second clock.
+    DirectoryClockTrusted,
+    /// H5: times that other clocks contradict are not marked.
+    ClockSkewIgnored,
+    /// H6: the content of objects is never read back.
+    ContentNotChecked,
+    /// H7: a cluster whose archive another has extended stays without one.
+    HistoryIdKept,
+    /// H8: a node without `backup.recipients` adds plaintext to an encrypted archive.
+    PlaintextUploaded,
 }
 
 #[cfg(test)]

@@ -4,30 +4,42 @@ use std::pin::Pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use backup::Timestamp;
 use bytes::Bytes;
 use engine::current_state::StateHandle;
 use engine::requests::RequestHandle;
 use engine::steady_clock::ClockReading;
 use paxos::{Slot, Value};
+use quorum::Member;
 use status::NodeStatus;
 use storage::journal::{Journal, LoadError};
 use storage::machine::Keyspaces;
 use tokio::sync::mpsc;
+use tokio::time::{Instant, timeout_at};
 
 use super::base_snapshot::{self, ReaderMessage};
+use super::clock_check::ClockSample;
 use super::error::ArchiverError;
 use super::source::LogSource;
+use crate::calls::{CallClient, CallRequest, CallResponse};
 
 /// The bytes that are read from the journal at a time.
 const PAGE_BYTES: usize = 256 << 10;
 /// The timeout of a query to the leader.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long the members may take to report their clocks.
+const CLOCK_TIMEOUT: Duration = Duration::from_millis(1500);
+/// The first wire version that answers [`CallRequest::Clock`].
+const CLOCK_SINCE: u16 = 12;
 
 pub(super) type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// One node's replica of a log.
 pub(super) trait Replica: Send + Sync {
     fn clocks(&self) -> ClockReading;
+
+    /// Reads the wall clocks of the other members that respond.
+    fn read_member_clocks(&self) -> BoxFuture<'_, Vec<ClockSample>>;
 
     fn status(&self) -> Arc<NodeStatus>;
 
@@ -58,12 +70,34 @@ pub(super) struct NodeReplica {
     pub(super) state: Arc<StateHandle>,
     /// A weak reference, so that a slow archiver does not keep a stopped log open.
     pub(super) journal: Weak<Journal>,
+    pub(super) caller: CallClient,
     pub(super) timeout: Duration,
 }
 
 impl Replica for NodeReplica {
     fn clocks(&self) -> ClockReading {
         ClockReading::now()
+    }
+
+    fn read_member_clocks(&self) -> BoxFuture<'_, Vec<ClockSample>> {
+        let status = self.status();
+        let members = status.newest().map_or(&[][..], |newest| &newest.configuration.members);
+        let responds = |member: &&Member| {
+            let known = status.member(member.node.0);
+            known.is_some_and(|known| known.connected && known.wire_version >= Some(CLOCK_SINCE))
+        };
+        let peers = self.caller.peers(members.iter().filter(responds));
+        Box::pin(async move {
+            let (earliest, deadline) = (self.clocks().monotonic, Instant::now() + CLOCK_TIMEOUT);
+            let (mut calls, mut samples) = (self.caller.call_all(&peers, &CallRequest::Clock), Vec::new());
+            while let Ok(Some(call)) = timeout_at(deadline, calls.join_next()).await {
+                if let Ok((_, Ok(CallResponse::Clock(time)))) = call {
+                    let (time, latest) = (Timestamp(time), self.clocks().monotonic);
+                    samples.push(ClockSample { time, earliest, latest });
+                }
+            }
+            samples
+        })
     }
 
     fn status(&self) -> Arc<NodeStatus> {

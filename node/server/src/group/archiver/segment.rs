@@ -9,6 +9,7 @@ use storage::journal::LoadError;
 use storage::machine::Command;
 
 use super::chain::Chain;
+use super::clock_check::ClockCheck;
 use super::destination::{Destination, with_timeout};
 use super::error::ArchiverError;
 use super::source::LogSource;
@@ -58,6 +59,7 @@ pub(super) async fn upload(
     destination: &Destination,
     history: &History,
     chain: &Chain,
+    clock: &ClockCheck,
     after: Slot,
     marks: Arc<[Mark]>,
 ) -> Result<UploadedSegment, ArchiverError> {
@@ -70,6 +72,9 @@ pub(super) async fn upload(
     let size = bytes.len();
     destination.throttle(size).await;
     chain.extend(source, history, to).await?;
+    clock
+        .check(source, history, segment.name.first..=segment.name.last)
+        .await?;
     with_timeout(size, history.put_segment(segment.name, bytes)).await?;
     source.count_upload("segment", size as u64);
     Ok(segment)

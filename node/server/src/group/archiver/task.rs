@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use backup::{Point, StoredObject};
+use backup::{History, Point, StoredObject};
 use engine::backup::{BackupProgress, FLUSH_QUERY, REPORT_QUERY};
 use paxos::Slot;
 use serde::{Deserialize, Serialize};
@@ -15,6 +15,7 @@ use tracing::{info, warn};
 
 use super::chain::{Chain, Link};
 use super::check::CheckSchedule;
+use super::clock_check::ClockCheck;
 use super::destination::Destination;
 use super::error::ArchiverError;
 use super::position::Position;
@@ -49,13 +50,16 @@ pub(super) struct Report {
     pub(super) idle_until: u64,
     error: Option<String>,
     pub(super) retention_error: Option<String>,
+    clock_error: Option<String>,
 }
 
 /// The result of work that runs beside the rounds.
 pub(super) enum JobResult {
     /// A base for this history ID.
     Base(u64, Result<StoredObject<Point>, ArchiverError>),
-    Listing(Result<Listing, ArchiverError>),
+    Listing(History, Result<Listing, ArchiverError>),
+    /// Whether an object was found to be damaged or repaired.
+    Scrub(bool),
     PurgedRetention(Result<bool, ArchiverError>),
 }
 
@@ -82,6 +86,7 @@ pub(super) struct Archiver {
     pub(super) report: Report,
     pub(super) uploader: UploaderState,
     pub(super) chain: Arc<Chain>,
+    pub(super) clock: Arc<ClockCheck>,
     pub(super) schedule: CheckSchedule,
     pub(super) ages: Arc<ObjectAges>,
     /// Whether this node cannot date the period between the archive's last mark and its own next one.
@@ -105,6 +110,7 @@ impl Archiver {
             // `default` checks the cluster's bucket for all logs.
             has_access: !source.is_default() && !destination.is_own(),
             chain: Arc::default(),
+            clock: Arc::new(ClockCheck::new(destination.check_interval())),
             schedule: CheckSchedule::default(),
             ages: Arc::new(ObjectAges::new(source.replica.clone(), destination.settings.keep)),
             is_next_mark_late: true,
@@ -148,10 +154,16 @@ impl Archiver {
         let mut delay = interval;
         self.publish();
         self.source.replica.wait_for_recovery().await;
+        let mut history = None;
         loop {
             let begun = Instant::now();
+            let previous = std::mem::replace(&mut history, self.source.default.history_id());
+            if previous.is_some() && previous != history {
+                // Nothing that is known or in progress applies to the new directory.
+                *self = Archiver::new(self.source.clone(), self.destination.clone(), self.stopping.clone());
+            }
             // Reading the clock in each round lets a correction settle in an idle keyspace, too.
-            self.source.now();
+            self.clock.observe(&self.source);
             let error = failure(self.run_round().await);
             delay = match &error {
                 Some(_) => (delay * 2).min(MAX_RETRY_DELAY).max(interval),
@@ -211,10 +223,17 @@ impl Archiver {
         let is_recent =
             |(at, ballot): &(Instant, String)| at.elapsed() < IDLE_QUERY_INTERVAL && *ballot == status.ballot;
         self.reported.as_ref().is_some_and(is_recent)
+            && self.current_position().is_some()
             && self.lagging_since.is_none()
             && self.report.error.is_none()
             && !self.lacks_unarchived_slots(status)
             && self.source.newest_slot() <= Some(Slot(self.report.idle_until))
+    }
+
+    /// Returns the end of the archive, unless it is that of another history ID than this node knows.
+    fn current_position(&self) -> Option<&Position> {
+        let (id, position) = (self.source.default.history_id(), self.report.position.as_ref());
+        position.filter(|position| id.is_none_or(|id| id == position.history))
     }
 
     /// Returns whether this node could not continue the archive from its journal.
@@ -285,10 +304,11 @@ impl Archiver {
         let (settings, progress) = (&self.destination.settings, &self.source.progress);
         if self.role != ArchiverRole::Follower {
             self.report.error = self.error.clone().or_else(|| self.uploader.error());
+            self.report.clock_error = self.clock.error().map(|error| error.to_string());
         }
         self.report.head = self.chain.proven_head();
         self.report.url.clone_from(&self.destination.url);
-        let position = self.report.position.as_ref();
+        let position = self.current_position();
         let archived = position.map_or(Slot::ZERO, Position::archived);
         let needed = self.chain.needs_slots_after(archived);
         progress.retain_after((self.role != ArchiverRole::Waiting).then_some(needed));
@@ -311,6 +331,7 @@ impl Archiver {
             last_base: window.map(|window| window.base.unix_seconds()),
             error: self.error.clone().or_else(|| self.report.error.clone()),
             retention_error: self.report.retention_error.clone(),
+            clock_error: self.report.clock_error.clone(),
         };
         let report = serde_json::to_vec(&self.report).expect("a report always serializes");
         progress.publish(status, self.lagging_since, report.into());

@@ -9,7 +9,7 @@ use storage::journal::LoadError;
 use tokio::time::Instant;
 use tracing::{Instrument, info, warn};
 
-use super::base_sizes::BaseSizes;
+use super::damage::Damage;
 use super::destination::{exists, with_timeout};
 use super::error::ArchiverError;
 use super::mutant::{ArchiverMutant, mutated};
@@ -97,19 +97,33 @@ impl Archiver {
         }
         let history = History::new(self.destination.bucket().await?, id);
         self.uploader.is_flush_wanted = self.source.progress.take_flush_request();
-        let extended = self.extend(&history, newest).await;
-        extended.inspect_err(|error| self.note_failure(error))?;
+        self.extend_or_fork(&history, newest).await?;
         if mutated(ArchiverMutant::BucketNotChecked) {
             return Ok(());
         }
         let checked = self.check(&history).await;
         if !checked.inspect_err(|_| self.source.count_error("list"))? {
             self.uploader.distrust_position();
-            let extended = self.extend(&history, newest).await;
-            extended.inspect_err(|error| self.note_failure(error))?;
+            self.extend_or_fork(&history, newest).await?;
         }
         self.start_listing(&history);
         Ok(())
+    }
+
+    /// H7: if another cluster has extended the history, leaves it to that cluster. Nothing on the disks or in the bucket
+    /// tells which of the two is the original, so both must end up with an archive.
+    async fn extend_or_fork(&mut self, history: &History, newest: Slot) -> Result<(), ArchiverError> {
+        let Err(error) = self.extend(history, newest).await else {
+            return Ok(());
+        };
+        self.note_failure(&error);
+        if matches!(error, ArchiverError::Diverged(_)) && !mutated(ArchiverMutant::HistoryIdKept) {
+            with_timeout(0, history.record_fork()).await?;
+            self.source.default.replace_history_id(history.id().cluster_id).await?;
+            warn!(history = %history.id(), "the archive has another history, continuing under a new cluster ID");
+            self.source.metrics.gaps.inc();
+        }
+        Err(error)
     }
 
     async fn extend(&mut self, history: &History, newest: Slot) -> Result<(), ArchiverError> {
@@ -194,15 +208,16 @@ impl Archiver {
 
     async fn resume(&mut self, history: &History) -> Result<(), ArchiverError> {
         let mut timeline = history.recent_timeline().await?;
-        let sizes = BaseSizes::exclude_damaged(history, &mut timeline).await?;
+        let damage = Damage::exclude(history, &mut timeline).await?;
         let intact = timeline.bases.last().map(|base| base.name.slot);
-        let damaged = sizes.damaged.last().filter(|base| Some(base.slot) > intact);
+        let damaged = damage.objects.bases.last().filter(|base| Some(base.name.slot) > intact);
         if let Some(base) = damaged {
             warn!(
-                object = history.base_key(*base),
-                "the newest base does not have the size that was uploaded"
+                object = history.base_key(base.name),
+                "the newest base is not what was uploaded"
             );
             timeline.segments = history.segments_after(intact.unwrap_or(Slot::ZERO)).await?;
+            Damage::exclude(history, &mut timeline).await?;
         }
         let has_new_recipients = encryption::have_recipients_changed(&self.destination, history, &timeline).await?;
         let last_segment = timeline
@@ -334,6 +349,7 @@ impl Archiver {
                 &self.destination,
                 history,
                 &self.chain,
+                &self.clock,
                 self.archived(),
                 marks.clone(),
             );
@@ -370,9 +386,10 @@ impl Archiver {
         uploader.is_base_running = true;
         let (source, destination) = (self.source.clone(), self.destination.clone());
         let (history, stopping) = (history.clone(), self.stopping.clone());
-        let (chain, ages) = (self.chain.clone(), self.ages.clone());
+        let (chain, clock, ages) = (self.chain.clone(), self.clock.clone(), self.ages.clone());
         let job = async move {
-            let uploaded = base_snapshot::upload(&source, &destination, &history, &chain, &descriptor, stopping).await;
+            let uploaded =
+                base_snapshot::upload(&source, &destination, &history, &chain, &clock, &descriptor, stopping).await;
             if let Ok(base) = &uploaded {
                 ages.record_write(history.base_key(base.name));
             }
@@ -381,11 +398,12 @@ impl Archiver {
         self.jobs.spawn(job.in_current_span());
     }
 
-    /// Takes the result of a base or of retention.
+    /// Takes the result of work that ran beside the rounds.
     pub(super) fn finish_job(&mut self, result: JobResult) {
         match result {
             JobResult::Base(history, result) => self.finish_base(history, result),
-            JobResult::Listing(result) => self.finish_listing(result),
+            JobResult::Listing(history, result) => self.finish_listing(history, result),
+            JobResult::Scrub(has_changed) => self.finish_scrub(has_changed),
             JobResult::PurgedRetention(result) => self.finish_purges(result),
         }
     }

@@ -2,15 +2,19 @@
 //!
 //! The monotonic clock is enough for an object that this process has written, or has known for that long. Otherwise the
 //! node's wall clock, less its jumps ahead, and the clock of the object store must both say so.
+//!
+//! A directory may have the node's own clock, so no wall clock counts there. Instead, leaders store the ages that they have
+//! measured, and their successors count on from those.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use backup::{History, Timestamp};
+use backup::{BucketErrorKind, History, Timestamp};
 use bytes::Bytes;
 use engine::steady_clock::ClockReading;
 use tokio::time::Instant;
+use tracing::warn;
 
 use crate::group::archiver::destination::with_timeout;
 use crate::group::archiver::error::ArchiverError;
@@ -23,13 +27,38 @@ pub(super) fn probe_key(history: &History) -> String {
     format!("{}/clock", history.id())
 }
 
+/// Returns the key of the object in a directory that has the measured age of each key.
+pub(super) fn ages_key(history: &History) -> String {
+    format!("{}/ages.json", history.id())
+}
+
+/// A lower bound on the age of an object.
+#[derive(Copy, Clone)]
+struct KnownAge {
+    /// The age at the time `at`.
+    initial: Duration,
+    at: Instant,
+    /// Whether this process has written the object.
+    is_exact: bool,
+}
+
+impl KnownAge {
+    fn new(initial: Duration, is_exact: bool) -> KnownAge {
+        let at = Instant::now();
+        KnownAge { initial, at, is_exact }
+    }
+
+    fn current(self) -> Duration {
+        self.initial.saturating_add(self.at.elapsed())
+    }
+}
+
 /// What an archiver knows about the ages of bases and of records of purges.
 pub(in crate::group::archiver) struct ObjectAges {
     replica: Arc<dyn Replica>,
     started: ClockReading,
     keep: Duration,
-    /// When each key was first seen, and whether it was written at that time.
-    seen: Mutex<BTreeMap<String, (Instant, bool)>>,
+    seen: Mutex<BTreeMap<String, KnownAge>>,
 }
 
 impl ObjectAges {
@@ -43,17 +72,51 @@ impl ObjectAges {
     }
 
     pub(in crate::group::archiver) fn record_write(&self, key: String) {
-        self.lock().insert(key, (Instant::now(), true));
+        self.lock().insert(key, KnownAge::new(Duration::ZERO, true));
     }
 
     /// Records that `keys` are all the objects of `history` whose age matters.
-    pub(super) fn record_listing(&self, history: &History, keys: &[String]) {
-        let (prefix, mut seen) = (history.id().to_string(), self.lock());
+    pub(super) async fn record_listing(&self, history: &History, keys: &[String]) {
+        let prefix = history.id().to_string();
         // A young object may have been written after the listing.
-        seen.retain(|key, (at, _)| !key.starts_with(&prefix) || at.elapsed() < self.keep || keys.contains(key));
+        self.lock()
+            .retain(|key, age| !key.starts_with(&prefix) || age.current() < self.keep || keys.contains(key));
         for key in keys {
-            seen.entry(key.clone()).or_insert((Instant::now(), false));
+            self.raise(key, Duration::ZERO);
         }
+        // A full disk must not prevent the deletions that free it.
+        if history.bucket().url().is_local()
+            && !keys.is_empty()
+            && let Err(error) = self.merge_stored(history, keys).await
+        {
+            warn!(%error, "failed to store the ages of the archive's objects");
+        }
+    }
+
+    /// Records that `key` is at least `age` old, and returns its known age.
+    fn raise(&self, key: &str, age: Duration) -> Duration {
+        let (mut seen, given) = (self.lock(), KnownAge::new(age, false));
+        let known = seen.entry(key.to_owned()).or_insert(given);
+        if !known.is_exact && known.current() < age {
+            *known = given;
+        }
+        known.current()
+    }
+
+    /// Adopts the stored ages, and stores the current ones. A lost or outdated object only delays retention.
+    async fn merge_stored(&self, history: &History, keys: &[String]) -> Result<(), ArchiverError> {
+        let (bucket, object) = (history.bucket(), ages_key(history));
+        let stored: BTreeMap<String, u64> = match with_timeout(0, bucket.get(&object)).await {
+            Err(ArchiverError::Bucket(error)) if error.kind == BucketErrorKind::NotFound => BTreeMap::new(),
+            json => serde_json::from_slice(&json?).unwrap_or_default(),
+        };
+        let mut current = BTreeMap::new();
+        for key in keys {
+            let age = Duration::from_secs(stored.get(key).copied().unwrap_or(0));
+            current.insert(key.clone(), self.raise(key, age).as_secs());
+        }
+        let json = serde_json::to_vec(&current).expect("texts and numbers always serialize");
+        with_timeout(0, bucket.put(&object, json.into())).await
     }
 
     /// Returns whether `time` is older than `backup.keep` according to this node alone.
@@ -73,9 +136,10 @@ impl ObjectAges {
             return Ok(timestamp(self.replica.clocks().wall).since(time) >= self.keep);
         }
         let seen = self.lock().get(key).copied();
+        let has_own_clock = !history.bucket().url().is_local() || mutated(ArchiverMutant::DirectoryClockTrusted);
         match seen {
-            Some((at, _)) if at.elapsed() >= self.keep => return Ok(true),
-            Some((_, false)) if self.seems_expired(time) => {}
+            Some(age) if age.current() >= self.keep => return Ok(true),
+            Some(age) if !age.is_exact && has_own_clock && self.seems_expired(time) => {}
             _ => return Ok(false),
         }
         // A store reveals its clock only in the time of an object. Some buckets refuse to overwrite one.
@@ -86,7 +150,7 @@ impl ObjectAges {
         Ok(now.since(with_timeout(0, bucket.modified(key)).await?) >= self.keep)
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, (Instant, bool)>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, KnownAge>> {
         // No code under this lock can leave the data inconsistent.
         self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -11,18 +11,19 @@ use backup::{Bucket, History, Point, SegmentName, Timeline, Window};
 use tokio::task::JoinSet;
 use tracing::info;
 
-use super::base_sizes::{self, BaseSizes};
 use super::chain;
+use super::damage::{self, Damage};
 use super::destination::{Destination, with_timeout};
 use super::error::ArchiverError;
 use super::position::Position;
+use super::scrub::{self, ScrubObject};
 use ages::ObjectAges;
 use plan::RetentionPlan;
 
 const MAX_CONCURRENT_DELETIONS: usize = 8;
 
 /// The directories of a history. Bases are deleted first, so that none loses its log.
-const DIRECTORIES: [&str; 4] = ["bases", "log", "chain", "sizes"];
+const DIRECTORIES: [&str; 6] = ["bases", "log", "chain", "sizes", "checksums", "clocks"];
 
 /// The result of a listing of the whole archive.
 pub(super) enum Listing {
@@ -31,7 +32,7 @@ pub(super) enum Listing {
     Matches {
         /// The newest window that remains.
         window: Window,
-        objects: usize,
+        objects: Vec<ScrubObject>,
         /// Whether that window has lost points that had not expired.
         has_lost_start: bool,
         /// The reason why expired objects remain.
@@ -48,22 +49,25 @@ pub(super) async fn apply(
 ) -> Result<Listing, ArchiverError> {
     let _permit = destination.limits.retentions.acquire().await;
     let mut timeline = history.timeline().await?;
-    let sizes = BaseSizes::exclude_damaged(history, &mut timeline).await?;
+    let damage = Damage::exclude(history, &mut timeline).await?;
     let Some(listed) = timeline.archived_ranges().pop().filter(|_| known.matches(&timeline)) else {
         return Ok(Listing::Differs);
     };
     let has_moved = known.window.is_some_and(|known| known.start.slot < listed.from.slot.0);
-    let objects = timeline.bases.len() + timeline.segments.len();
-    let (window, error) = match count_old_bases(history, ages, &timeline).await {
+    let objects = scrub::list_objects(&timeline, &damage);
+    let (window, error) = match count_old_bases(history, ages, &timeline, &damage).await {
         Ok(old) => {
             let needed = timeline.bases[..old].last().map(|base| base.name);
             let mut plan = plan::plan(timeline, old);
-            plan.bases
-                .extend(sizes.damaged.iter().filter(|base| Some(**base) < needed));
+            let bases = damage.objects.bases.iter().map(|base| base.name);
+            plan.bases.extend(bases.filter(|base| Some(*base) < needed));
+            let segments = damage.objects.segments.iter().map(|segment| segment.name);
+            plan.segments
+                .extend(segments.filter(|segment| needed.is_some_and(|needed| segment.last <= needed.slot)));
             plan.bases.sort_unstable();
             (
                 plan.kept.archived_ranges().pop().unwrap_or(listed),
-                execute(history, &plan, &sizes).await.err(),
+                execute(history, &plan, &damage).await.err(),
             )
         }
         Err(error) => (listed, Some(error)),
@@ -78,12 +82,18 @@ pub(super) async fn apply(
 }
 
 /// Returns the number of bases before the first that is not older than `backup.keep`.
-async fn count_old_bases(history: &History, ages: &ObjectAges, timeline: &Timeline) -> Result<usize, ArchiverError> {
+async fn count_old_bases(
+    history: &History,
+    ages: &ObjectAges,
+    timeline: &Timeline,
+    damage: &Damage,
+) -> Result<usize, ArchiverError> {
     let keys: Vec<_> = timeline.bases.iter().map(|base| history.base_key(base.name)).collect();
-    ages.record_listing(history, &keys);
-    // The age of the first base decides only about the segments before it.
-    let is_first_relevant = !plan::plan(timeline.clone(), 1).segments.is_empty();
-    for (index, key) in keys.iter().enumerate().skip(usize::from(!is_first_relevant)) {
+    // The age of the first base decides only about the segments and the damaged objects before it.
+    let skipped =
+        usize::from(plan::plan(timeline.clone(), 1).segments.is_empty() && damage.objects == Timeline::default());
+    ages.record_listing(history, &keys[skipped..]).await;
+    for (index, key) in keys.iter().enumerate().skip(skipped) {
         if !ages.is_expired(history, key, timeline.bases[index].name.time).await? {
             return Ok(index);
         }
@@ -91,24 +101,48 @@ async fn count_old_bases(history: &History, ages: &ObjectAges, timeline: &Timeli
     Ok(keys.len())
 }
 
-async fn execute(history: &History, plan: &RetentionPlan, sizes: &BaseSizes) -> Result<(), ArchiverError> {
-    for base in sizes.unrecorded.iter().filter(|base| plan.kept.bases.contains(base)) {
-        base_sizes::record(history, *base).await?;
+async fn execute(history: &History, plan: &RetentionPlan, damage: &Damage) -> Result<(), ArchiverError> {
+    for base in damage.unrecorded.iter().filter(|base| plan.kept.bases.contains(base)) {
+        damage::record_size(history, *base).await?;
     }
     if let Some(oldest) = plan.kept.bases.first().filter(|_| !plan.bases.is_empty()) {
         // The links go first, so that an interrupted run is continued.
         delete_all(history.bucket(), &chain::keys_before(history, oldest.name.slot).await?).await?;
     }
     delete(history, &plan.bases, &plan.segments).await?;
+    if let Some(oldest) = plan.kept.bases.first().filter(|_| !plan.bases.is_empty()) {
+        delete_records_before(history, oldest.name).await?;
+    }
     // A damaged base keeps its record for as long as it exists.
-    let damaged = sizes.damaged.iter().copied().filter(|base| !plan.bases.contains(base));
+    let damaged = damage
+        .objects
+        .bases
+        .iter()
+        .map(|base| base.name)
+        .filter(|base| !plan.bases.contains(base));
     if let Some(oldest) = plan.kept.bases.iter().map(|base| base.name).chain(damaged).min() {
-        delete_all(history.bucket(), &sizes.keys_before(history, oldest)).await?;
+        delete_all(history.bucket(), &damage.keys_before(history, oldest)).await?;
     }
     match plan.kept.bases.last() {
         Some(newest) => remove_partial_uploads(history, newest.name).await,
         None => Ok(()),
     }
+}
+
+/// Deletes the checksums and clock records of the slots before `base`.
+async fn delete_records_before(history: &History, base: Point) -> Result<(), ArchiverError> {
+    let (bucket, end) = (history.bucket(), format!("{:020}", base.slot.0));
+    for directory in ["checksums", "clocks"] {
+        let directory = format!("{}/{directory}", history.id());
+        let mut records = bucket.list(&directory, "", |name| Some(name.to_owned())).await?;
+        records.retain(|record| record.name < end);
+        let keys: Vec<_> = records
+            .iter()
+            .map(|record| format!("{directory}/{}", record.name))
+            .collect();
+        delete_all(bucket, &keys).await?;
+    }
+    Ok(())
 }
 
 /// Removes what killed uploaders have left of the objects before `base`. All names begin with a slot.

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use settings::keyspace::DEFAULT;
 use tracing::info;
 
-use super::ages::{ObjectAges, probe_key};
+use super::ages::{ObjectAges, ages_key, probe_key};
 use super::{DIRECTORIES, delete_all};
 use crate::group::archiver::default_log::backup_choice;
 use crate::group::archiver::destination::{Destination, with_timeout};
@@ -85,7 +85,7 @@ async fn remove_if_expired(source: &LogSource, history: &History, ages: &ObjectA
     let Some(purged) = time_of_purge(source, history, ages).await? else {
         return Ok(true);
     };
-    ages.record_listing(history, &[record_key(history)]);
+    ages.record_listing(history, &[record_key(history)]).await;
     if !ages.is_expired(history, &record_key(history), purged).await? {
         return Ok(false);
     }
@@ -101,10 +101,15 @@ async fn remove_if_expired(source: &LogSource, history: &History, ages: &ObjectA
         delete_all(bucket, &keys).await?;
     }
     // The record is deleted last, so that an interrupted removal is continued.
-    for key in [probe_key(history), history.descriptor_key(), record_key(history)] {
+    for key in [
+        probe_key(history),
+        ages_key(history),
+        history.descriptor_key(),
+        record_key(history),
+    ] {
         with_timeout(0, bucket.delete(&key)).await?;
     }
-    ages.record_listing(history, &[]);
+    ages.record_listing(history, &[]).await;
     info!(keyspace = %history.id().keyspace, "removed the archive of a purged keyspace");
     Ok(true)
 }

@@ -4,7 +4,8 @@ use std::path::PathBuf;
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard};
 use std::time::Duration;
 
-use backup::{ArchiveReader, History, RestoreError, Target};
+use archive::encryption::{Identities, KeyPair};
+use backup::{ArchiveReader, History, RestoreError, Target, Timeline};
 use bytes::Bytes;
 use engine::backup::{BackupProgress, ProgressSample};
 use engine::metrics::BackupMetrics;
@@ -17,7 +18,8 @@ use settings::{Settings, SettingsLayers};
 use status::{BackupStatus, MemberStatus, NodeStatus, Role};
 use storage::journal::LoadError;
 use storage::machine::{
-    AdoptedPlacement, ApplyProgress, Command, Keyspaces, PlacementBackup, PlacementRule, Put, StateMachine, Txn,
+    AdoptedPlacement, ApplyProgress, Command, KeyspaceChange, Keyspaces, PlacementBackup, PlacementRule, Put,
+    StateMachine, Txn,
 };
 use storage::snapshot::{MemorySink, SnapshotStager};
 use storage::tables::MemoryTables;
@@ -25,14 +27,17 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
 use super::super::base_snapshot::{self, ReaderMessage};
+use super::super::clock_check::ClockSample;
 use super::super::default_log::DefaultLog;
 use super::super::destination::Destination;
 use super::super::error::ArchiverError;
 use super::super::replica::{BoxFuture, Replica};
-use super::super::source::{LazyMetrics, LogSource};
+use super::super::source::{LazyMetrics, LogSource, timestamp};
 use super::super::task::Archiver;
-use super::store::{FaultyStore, URL};
+use super::store::FaultyStore;
 use super::{KEEP, TrueClock};
+
+static KEY: LazyLock<KeyPair> = LazyLock::new(KeyPair::generate);
 
 /// What identifies a state: its progress, and the hash of its keys.
 pub(super) type StateHash = (ApplyProgress, u32);
@@ -49,11 +54,13 @@ pub(super) struct Log {
     machine: StateMachine<MemoryTables>,
     progress: [Arc<BackupProgress>; 2],
     process: u64,
+    /// The history ID, which the log of `default` would store.
+    history: u64,
     clock: TrueClock,
 }
 
 impl Log {
-    fn clocks(&self, node: usize) -> ClockReading {
+    pub(super) fn clocks(&self, node: usize) -> ClockReading {
         let (monotonic, error) = (self.clock.now(), self.clock_errors[node]);
         let wall = Duration::new(
             monotonic.as_secs().saturating_add_signed(error),
@@ -131,6 +138,16 @@ impl Replica for SimulatedReplica {
         self.log().clocks(self.node)
     }
 
+    fn read_member_clocks(&self) -> BoxFuture<'_, Vec<ClockSample>> {
+        let other = self.log().clocks(self.node ^ 1);
+        let sample = ClockSample {
+            time: timestamp(other.wall),
+            earliest: other.monotonic,
+            latest: other.monotonic,
+        };
+        Box::pin(async move { vec![sample] })
+    }
+
     fn status(&self) -> Arc<NodeStatus> {
         let log = self.log();
         Arc::new(NodeStatus {
@@ -141,7 +158,10 @@ impl Replica for SimulatedReplica {
             },
             ballot: log.leader.to_string(),
             trimmed: log.trimmed,
-            members: vec![MemberStatus::default()],
+            members: vec![MemberStatus {
+                wire_version: Some(u16::MAX),
+                ..MemberStatus::default()
+            }],
             ..NodeStatus::default()
         })
     }
@@ -152,7 +172,7 @@ impl Replica for SimulatedReplica {
 
     fn keyspaces(&self) -> Option<Arc<Keyspaces>> {
         Some(Arc::new(Keyspaces {
-            followed: 1,
+            followed: self.log().history,
             ..Keyspaces::default()
         }))
     }
@@ -183,7 +203,13 @@ impl Replica for SimulatedReplica {
     }
 
     fn propose(&self, command: Bytes) -> BoxFuture<'_, Result<(), ArchiverError>> {
-        self.log().propose(command);
+        match Command::decode(&command) {
+            Ok(Command::Keyspace(KeyspaceChange::Follow { cluster })) => {
+                assert!(cluster.0 > self.log().history, "the state machine rejects a smaller ID");
+                self.log().history = cluster.0;
+            }
+            _ => self.log().propose(command),
+        }
         Box::pin(async { Ok(()) })
     }
 
@@ -212,21 +238,31 @@ impl Drop for Process {
 /// A keyspace whose own URL is that of the store.
 pub(super) struct Cluster {
     pub(super) store: FaultyStore,
+    /// Whether a node gets `backup.recipients` when it starts.
+    pub(super) is_encrypted: bool,
     settings: Arc<Settings>,
     log: Arc<Mutex<Log>>,
     processes: [Option<Process>; 2],
 }
 
 impl Cluster {
-    pub(super) fn start(seed: u64) -> Cluster {
-        Cluster::from_entries(FaultyStore::new(seed), "production", 1, &[])
+    pub(super) fn start(store: FaultyStore, is_encrypted: bool, clock_errors: [i64; 2]) -> Cluster {
+        let mut cluster = Cluster::from_entries(store, "production", 1, &[]);
+        cluster.is_encrypted = is_encrypted;
+        cluster.log().clock_errors = clock_errors;
+        cluster.restart_all();
+        cluster
     }
 
     /// Starts a copy of the disks as they were `age` slots ago, with `bucket` in `backup.url`.
     pub(super) fn start_copy(&self, age: usize, bucket: &str) -> Cluster {
         let log = self.log();
         let entries = &log.entries[..log.entries.len().saturating_sub(age)];
-        Cluster::from_entries(self.store.clone(), bucket, log.process + 1, entries)
+        let mut copy = Cluster::from_entries(self.store.clone(), bucket, log.process + 1, entries);
+        copy.is_encrypted = self.is_encrypted;
+        copy.log().history = log.history;
+        copy.restart_all();
+        copy
     }
 
     fn from_entries(
@@ -244,18 +280,18 @@ impl Cluster {
             machine: StateMachine::open(MemoryTables::new(), 1 << 10).unwrap(),
             progress: [(); 2].map(|()| Arc::new(BackupProgress::new(None))),
             process,
+            history: 1,
             clock: store.clock,
         };
         entries.iter().for_each(|entry| log.apply(entry.0.clone(), entry.1));
         log.propose(Command::Txn(Txn::default()).encode());
-        let mut cluster = Cluster {
+        Cluster {
             store,
+            is_encrypted: false,
             settings: Arc::new(settings(bucket)),
             log: Arc::new(Mutex::new(log)),
             processes: [None, None],
-        };
-        cluster.restart_all();
-        cluster
+        }
     }
 
     pub(super) fn log(&self) -> MutexGuard<'_, Log> {
@@ -267,7 +303,7 @@ impl Cluster {
     }
 
     pub(super) fn restart(&mut self, node: usize) {
-        let choice = PlacementBackup::Url(URL.to_owned());
+        let choice = PlacementBackup::Url(self.store.url.to_owned());
         let rule = PlacementRule {
             backup: choice.clone(),
             ..PlacementRule::default()
@@ -293,7 +329,13 @@ impl Cluster {
             progress,
             metrics: Arc::new(metrics),
         };
-        let destination = Destination::with_bucket(self.settings.backup.clone(), choice, &self.store.bucket());
+        let mut settings = self.settings.backup.clone();
+        settings.recipients = self.is_encrypted.then(|| KEY.recipient.parse().unwrap());
+        let bucket = self
+            .store
+            .bucket_of(&self.log, node)
+            .with_recipients(settings.recipients.clone().unwrap_or_default());
+        let destination = Destination::with_bucket(settings, choice, &bucket);
         let (stop, stopping) = watch::channel(false);
         let task = tokio::spawn(Archiver::new(source.clone(), Arc::new(destination), stopping).run());
         self.processes[node] = Some(Process {
@@ -341,13 +383,41 @@ impl Cluster {
         self.leader().progress.status().unwrap()
     }
 
-    pub(super) fn is_refused(&self) -> bool {
-        let status = self.status();
-        status.window_start.is_none() && status.error.is_some_and(|error| error.contains("another history"))
+    /// Returns whether the cluster has left its first history to another.
+    pub(super) fn has_new_history(&self) -> bool {
+        self.log().history != 1
+    }
+
+    pub(super) fn identities() -> Identities {
+        let mut identities = Identities::default();
+        identities.add(&KEY.identity_file).unwrap();
+        identities
+    }
+
+    /// Returns the objects of the history that the test has not damaged.
+    pub(super) async fn intact_timeline(&self) -> Timeline {
+        let history = self.history();
+        let mut timeline = history.timeline().await.unwrap();
+        let is_intact = |key: String| {
+            !self
+                .store
+                .state()
+                .damaged
+                .iter()
+                .any(|path| path.as_ref().ends_with(&key))
+        };
+        timeline.bases.retain(|base| is_intact(history.base_key(base.name)));
+        timeline
+            .segments
+            .retain(|segment| is_intact(history.segment_key(segment.name)));
+        timeline
     }
 
     pub(super) fn history(&self) -> History {
-        History::new(self.store.reliable_bucket(), self.leader().history_id().unwrap())
+        History::new(
+            self.store.reliable_bucket().with_identities(Cluster::identities()),
+            self.leader().history_id().unwrap(),
+        )
     }
 
     /// Restores a target to a file, and hashes that. No simulated time passes.
@@ -375,7 +445,10 @@ impl Cluster {
     /// Asserts that the status shows everything as archived, and that this is true.
     pub(super) async fn assert_archived(&self) {
         let (status, revision) = (self.status(), self.log().revision());
-        assert!(status.error.is_none() && status.lag_seconds == 0.0, "{status:?}");
+        assert!(
+            status.error.is_none() && status.lag_seconds == 0.0,
+            "not archived: {status:?}"
+        );
         assert_eq!(status.archived_revision, revision, "{status:?}");
         let state = self.restore(Target::Latest).expect("false status: the restore fails");
         assert!(
@@ -386,7 +459,7 @@ impl Cluster {
             state.0.revision.0, revision,
             "false status: the newest changes are missing"
         );
-        let window = self.history().timeline().await.unwrap().windows().pop().unwrap();
+        let window = self.intact_timeline().await.windows().pop().unwrap();
         assert_eq!(
             status.window_start,
             Some(window.from.time.0.cast_unsigned().div_ceil(1000))

@@ -5,8 +5,10 @@ use std::time::Duration;
 use backup::{RestoreError, Target};
 use storage::machine::{RollbackCommand, RollbackStep};
 
+use super::super::mutant::{ACTIVE, ArchiverMutant};
 use super::super::source::timestamp;
 use super::cluster::Cluster;
+use super::store::{DIRECTORY_URL, FaultyStore, URL};
 use super::{KEEP, MONTH_SECONDS, wait};
 
 /// One check, and the rounds that act on it.
@@ -20,7 +22,11 @@ async fn write_segments(cluster: &Cluster, count: usize) {
 }
 
 async fn start() -> Cluster {
-    let cluster = Cluster::start(0);
+    start_with(URL, false, [0; 2]).await
+}
+
+async fn start_with(url: &'static str, is_encrypted: bool, clock_errors: [i64; 2]) -> Cluster {
+    let cluster = Cluster::start(FaultyStore::new(0, url), is_encrypted, clock_errors);
     wait(2).await;
     write_segments(&cluster, 4).await;
     cluster
@@ -49,10 +55,13 @@ async fn an_idle_keyspace_needs_few_requests() {
     wait(4 * KEEP.as_secs()).await;
     cluster.store.state().requests = 0;
     cluster.store.state().listings = 0;
+    cluster.store.state().downloads = 0;
     wait(KEEP.as_secs()).await;
     let state = cluster.store.state();
     assert!(
-        state.listings <= 3 && state.requests - state.listings <= 5 * KEEP.as_secs() / 20,
+        state.listings <= 3
+            && state.downloads <= 5
+            && state.requests - state.listings - state.downloads <= 5 * KEEP.as_secs() / 20,
         "{state:?}"
     );
 }
@@ -60,16 +69,26 @@ async fn an_idle_keyspace_needs_few_requests() {
 #[tokio::test(start_paused = true)]
 async fn a_copy_with_another_backup_url_does_not_take_the_archive_of_an_idle_original() {
     let original = start().await;
-    let mut copy = original.start_copy(0, "staging");
+    let copy = original.start_copy(0, "staging");
     write_segments(&copy, 50).await;
-    assert!(copy.is_refused(), "{:?}", copy.status());
-    original.assert_archived().await;
-    // Now it can neither compare its log with the archive, nor remember the result.
-    copy.trim();
-    copy.restart_all();
-    drop(original);
-    write_segments(&copy, 50).await;
-    assert!(copy.is_refused(), "{:?}", copy.status());
+    assert_separated(&original, &copy).await;
+}
+
+async fn assert_separated(first: &Cluster, second: &Cluster) {
+    assert!(!first.has_new_history() && second.has_new_history());
+    assert!(first.history().is_forked().await.unwrap() && !second.history().is_forked().await.unwrap());
+    first.assert_archived().await;
+    second.assert_archived().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_original_gets_a_new_archive_if_a_fresh_copy_uploads_first() {
+    let original = start().await;
+    let copy = original.start_copy(0, "production");
+    write_segments(&copy, 1).await;
+    wait(CHECK_SECONDS).await;
+    assert_separated(&copy, &original).await;
+    assert_eq!(original.leader().metrics.gaps.get(), 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -87,31 +106,33 @@ async fn of_two_equal_clusters_only_the_first_to_write_continues() {
     wait(2).await;
     write_segments(&original, 1).await;
     write_segments(&copy, 3).await;
-    assert!(copy.is_refused(), "{:?}", copy.status());
-    original.assert_archived().await;
+    assert_separated(&original, &copy).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_wrong_clock_deletes_nothing_and_restarts_do_not_prevent_retention() {
-    let mut cluster = start().await;
-    wait(KEEP.as_secs()).await;
-    write_segments(&cluster, 2).await;
-    let bases = cluster.store.keys(".snap").await;
-    assert_eq!(bases.len(), 2);
-    cluster.log().clock_errors = [MONTH_SECONDS; 2];
-    for _ in 0..4 {
-        wait(CHECK_SECONDS).await;
-        cluster.restart_all();
+    // In a directory, the time between the last listing and a restart does not count.
+    for (url, restarts) in [(URL, 6), (DIRECTORY_URL, 8)] {
+        let mut cluster = start_with(url, false, [0; 2]).await;
+        wait(KEEP.as_secs()).await;
+        write_segments(&cluster, 2).await;
+        let bases = cluster.store.keys(".snap").await;
+        assert_eq!(bases.len(), 2);
+        cluster.log().clock_errors = [MONTH_SECONDS; 2];
+        for _ in 0..4 {
+            wait(CHECK_SECONDS).await;
+            cluster.restart_all();
+        }
+        assert_eq!(cluster.store.keys(".snap").await, bases);
+        cluster.log().clock_errors = [0; 2];
+        for _ in 0..restarts {
+            cluster.restart_all();
+            wait(CHECK_SECONDS).await;
+        }
+        assert_eq!(cluster.store.keys(".snap").await, bases[1..]);
+        assert!(cluster.store.keys("chain/").await.len() <= 2);
+        cluster.assert_archived().await;
     }
-    assert_eq!(cluster.store.keys(".snap").await, bases);
-    cluster.log().clock_errors = [0; 2];
-    for _ in 0..6 {
-        cluster.restart_all();
-        wait(CHECK_SECONDS).await;
-    }
-    assert_eq!(cluster.store.keys(".snap").await, bases[1..]);
-    assert!(cluster.store.keys("chain/").await.len() <= 2);
-    cluster.assert_archived().await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -161,11 +182,10 @@ async fn an_archive_without_links_is_continued_without_a_gap_but_not_by_a_copy()
     upgraded.store.lose(&upgraded.store.keys("chain/").await).await;
     let copy = upgraded.start_copy(3, "production");
     write_segments(&copy, 10).await;
-    assert!(copy.is_refused(), "{:?}", copy.status());
     upgraded.restart_all();
     write_segments(&upgraded, 2).await;
-    upgraded.assert_archived().await;
-    assert_eq!(upgraded.store.keys(".snap").await.len(), 1);
+    assert_separated(&upgraded, &copy).await;
+    assert_eq!(upgraded.history().bases().await.unwrap().len(), 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -216,4 +236,90 @@ async fn an_idle_entry_that_completes_a_rollback_is_archived() {
         matches!(refusal, Err(RestoreError::SkippedRevision { reached, .. }) if reached == before + 2),
         "{refusal:?}"
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn times_are_refused_if_other_clocks_contradict_the_uploader_from_the_start() {
+    for (url, clock_errors, is_confirmed) in [
+        (URL, [0, 6], true),
+        (URL, [6, 0], false),
+        (URL, [-6, -6], false),
+        (DIRECTORY_URL, [0, 0], true),
+        (DIRECTORY_URL, [-6, 0], false),
+    ] {
+        let cluster = start_with(url, false, clock_errors).await;
+        let (time, revision) = (timestamp(cluster.store.clock.now()), cluster.log().revision());
+        wait(1).await;
+        write_segments(&cluster, 5).await;
+        match cluster.restore(Target::Time(time)) {
+            Ok(state) if is_confirmed => assert_eq!(state.0.revision.0, revision),
+            Err(RestoreError::ClockSkew { .. }) if !is_confirmed => {}
+            other => panic!("{url}, {clock_errors:?}: {other:?}"),
+        }
+        assert_eq!(cluster.status().clock_error.is_none(), is_confirmed);
+        cluster.assert_archived().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn times_from_before_a_correction_of_the_clock_are_refused_although_they_are_uploaded_after_it() {
+    let cluster = start_with(URL, false, [-6, 0]).await;
+    cluster.store.state().fault_percent = 100;
+    write_segments(&cluster, 20).await;
+    let time = timestamp(cluster.store.clock.now());
+    write_segments(&cluster, 10).await;
+    cluster.log().clock_errors = [0; 2];
+    wait(400).await;
+    cluster.store.state().fault_percent = 0;
+    write_segments(&cluster, 30).await;
+    let refusal = cluster.restore(Target::Time(time));
+    assert!(matches!(refusal, Err(RestoreError::ClockSkew { .. })), "{refusal:?}");
+    let recent = timestamp(cluster.store.clock.now()).minus(Duration::from_secs(3));
+    assert_eq!(
+        cluster.restore(Target::Time(recent)).unwrap().0.revision.0,
+        cluster.log().revision() - 1
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn damage_that_keeps_the_size_is_reported_and_repaired_also_by_a_new_process() {
+    for (part, is_encrypted) in [("/bases/", false), ("/bases/", true), ("/log/", false), ("/log/", true)] {
+        let mut cluster = start_with(URL, is_encrypted, [0; 2]).await;
+        wait(2 * CHECK_SECONDS).await;
+        assert_eq!(cluster.store.keys(".damaged").await, []);
+        cluster.store.damage(&cluster.store.keys(part).await[0]).await;
+        cluster.restart_all();
+        wait(CHECK_SECONDS).await;
+        cluster.assert_archived().await;
+        assert_eq!(cluster.leader().metrics.gaps.get(), 1, "{part}");
+        wait(2 * KEEP.as_secs()).await;
+        for part in [
+            "/log/",
+            ".damaged",
+            "clocks/00000000000000000001",
+            "checksums/00000000000000000002",
+        ] {
+            assert_eq!(cluster.store.keys(part).await, []);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_without_recipients_adds_nothing_to_an_encrypted_archive() {
+    for mutant in [None, Some(ArchiverMutant::PlaintextUploaded)] {
+        ACTIVE.set(mutant);
+        let mut cluster = start_with(URL, true, [0; 2]).await;
+        let before = cluster.intact_timeline().await;
+        cluster.is_encrypted = false;
+        cluster.restart_all();
+        // The follower tries to upload, too.
+        cluster.log().is_leader_silent = true;
+        write_segments(&cluster, 5).await;
+        assert_eq!(cluster.intact_timeline().await == before, mutant.is_none());
+        let is_reported = cluster
+            .status()
+            .error
+            .is_some_and(|error| error.contains("backup.recipients"));
+        assert_eq!(is_reported, mutant.is_none());
+    }
 }

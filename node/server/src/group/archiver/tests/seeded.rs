@@ -1,17 +1,19 @@
 //! Random faults. `ARCHIVER_SEEDS=FIRST..END` selects other seeds.
 
+use std::io::Read;
 use std::time::Duration;
 
+use archive::encryption::decrypt;
 use backup::{Segment, Target};
 
 use super::super::mutant::{ACTIVE, ArchiverMutant};
 use super::super::source::timestamp;
 use super::cluster::Cluster;
+use super::store::{DIRECTORY_URL, FaultyStore, URL};
 use super::{KEEP, MONTH_SECONDS, Random, wait};
 
-/// Seeds in which a copy takes the name of a deleted link, the first base has a wrong time, and a base arrives after its
-/// timeout.
-const RARE_CASES: [u64; 3] = [18, 36, 235];
+/// Seeds in which a damaged segment, and a damaged base, are older than the first intact base.
+const RARE_CASES: [u64; 2] = [24, 67];
 const STEPS: usize = 120;
 /// The longest time that the store delays a request, the archiver's retries, and then one listing of an idle archive.
 const RECOVERY_SECONDS: u64 = 100 + KEEP.as_secs();
@@ -23,7 +25,7 @@ fn restores_are_right_or_refused_and_the_status_becomes_true() {
             let (first, end) = range.split_once("..").expect("FIRST..END");
             (first.parse().unwrap()..end.parse().unwrap()).collect()
         }
-        Err(_) => (0..12).chain(RARE_CASES).collect(),
+        Err(_) => (0..13).chain(RARE_CASES).collect(),
     };
     let failures: Vec<(u64, String)> = seeds
         .into_iter()
@@ -35,10 +37,14 @@ fn restores_are_right_or_refused_and_the_status_becomes_true() {
 #[test]
 fn each_mutant_is_detected() {
     for (mutant, first_seed, message) in [
-        (ArchiverMutant::ForeignLinkAccepted, 6, "false status"),
-        (ArchiverMutant::BucketNotChecked, 1, "false status"),
-        (ArchiverMutant::WallClockTrusted, 4, "deleted too early"),
+        (ArchiverMutant::ForeignLinkAccepted, 18, "false status"),
+        (ArchiverMutant::BucketNotChecked, 2, "false status"),
+        (ArchiverMutant::WallClockTrusted, 8, "deleted too early"),
         (ArchiverMutant::MarksNeverLate, 9, "is restored as"),
+        (ArchiverMutant::DirectoryClockTrusted, 1, "deleted too early"),
+        (ArchiverMutant::ClockSkewIgnored, 3, "is restored as"),
+        (ArchiverMutant::ContentNotChecked, 7, "false status"),
+        (ArchiverMutant::HistoryIdKept, 0, "not archived"),
     ] {
         ACTIVE.set(Some(mutant));
         let detects = |seed: &u64| find_failure(*seed).is_some_and(|failure| failure.contains(message));
@@ -76,10 +82,22 @@ struct Simulation {
 }
 
 async fn run(seed: u64) {
-    let original = Cluster::start(seed);
-    let store = original.store.clone();
+    let mut random = Random(seed);
+    let store = FaultyStore::new(seed, [URL, DIRECTORY_URL][random.index(2)]);
+    let clock_errors = [0, 1].map(|node| {
+        if random.below(3) == 0 {
+            clock_error(&mut random, node)
+        } else {
+            0
+        }
+    });
+    let original = Cluster::start(store.clone(), random.below(3) == 0, clock_errors);
+    println!(
+        "{store}, encrypted: {}, clock errors: {clock_errors:?}",
+        original.is_encrypted
+    );
     let mut simulation = Simulation {
-        random: Random(seed),
+        random,
         clusters: vec![original],
         started: store.clock.now(),
     };
@@ -107,27 +125,36 @@ async fn run(seed: u64) {
     simulation.check_status().await;
 }
 
+/// Returns an error in seconds. Those of the two nodes differ, because nothing shows an error that all clocks share.
+fn clock_error(random: &mut Random, node: usize) -> i64 {
+    [0, 0, 45, -45, MONTH_SECONDS, -MONTH_SECONDS][random.index(6)] << node
+}
+
 #[derive(Copy, Clone, Debug)]
 enum Fault {
     Requests,
     LostObject,
+    DamagedObject,
     EmptiedBucket,
     Restart,
     Failover,
     SilentLeader,
     ClockJump,
+    RestartWithOtherClock,
     TrimmedJournal,
     CopiedDisks,
 }
 
-const FAULTS: [Fault; 9] = [
+const FAULTS: [Fault; 11] = [
     Fault::Requests,
     Fault::LostObject,
+    Fault::DamagedObject,
     Fault::EmptiedBucket,
     Fault::Restart,
     Fault::Failover,
     Fault::SilentLeader,
     Fault::ClockJump,
+    Fault::RestartWithOtherClock,
     Fault::TrimmedJournal,
     Fault::CopiedDisks,
 ];
@@ -146,7 +173,7 @@ impl Simulation {
             Fault::Requests => store.state().fault_percent = [0, 5, 30, 100][random.index(4)],
             Fault::LostObject => {
                 let keys = store
-                    .keys([".seg", ".snap", "chain/", "keyspace.json"][random.index(4)])
+                    .keys(["/log/", "/bases/", "chain/", "keyspace.json"][random.index(4)])
                     .await;
                 store
                     .lose(keys.get(random.index(keys.len().max(1))).cloned().as_slice())
@@ -156,8 +183,19 @@ impl Simulation {
             Fault::Restart => cluster.restart(random.index(2)),
             Fault::Failover => cluster.fail_over(),
             Fault::SilentLeader => cluster.log().is_leader_silent ^= true,
-            Fault::ClockJump => {
-                cluster.log().clock_errors[random.index(2)] = [0, MONTH_SECONDS, -MONTH_SECONDS][random.index(3)];
+            Fault::ClockJump | Fault::RestartWithOtherClock => {
+                let node = random.index(2);
+                cluster.log().clock_errors[node] = clock_error(random, node);
+                if matches!(fault, Fault::RestartWithOtherClock) {
+                    cluster.restart(node);
+                }
+            }
+            Fault::DamagedObject => {
+                let keys = store.keys(["/log/", "/bases/"][random.index(2)]).await;
+                if let Some(key) = keys.get(random.index(keys.len().max(1))) {
+                    println!("{key}");
+                    store.damage(key).await;
+                }
             }
             Fault::TrimmedJournal => cluster.trim(),
             Fault::CopiedDisks if has_copy => {}
@@ -198,16 +236,16 @@ impl Simulation {
         let state = self.clusters[0].store.state();
         for (deleted, at) in &state.deleted {
             let slot = &deleted.filename().unwrap()[..20];
-            let mut bases = state
-                .written
-                .iter()
-                .filter(|(key, _)| key.extension() == Some("snap") && *key != deleted);
+            let history = deleted.as_ref().rsplitn(3, '/').last().unwrap();
+            let mut bases = state.written.iter().filter(|(key, _)| {
+                key.extension() == Some("snap") && *key != deleted && key.as_ref().starts_with(history)
+            });
             let is_replaced = bases.any(|(key, written)| key.filename().unwrap() >= slot && *written + KEEP <= *at);
             assert!(is_replaced, "{deleted} was deleted too early");
         }
     }
 
-    /// A cluster either reports that the archive has another history, or can be restored from its own objects.
+    /// Each cluster can be restored from its own objects, and only a copy makes one change its history ID.
     async fn check_status(&self) {
         println!(
             "{:#?}",
@@ -220,15 +258,21 @@ impl Simulation {
                 .collect::<Option<Vec<_>>>()
         );
         for cluster in &self.clusters {
-            if self.clusters.len() > 1 && cluster.is_refused() {
-                continue;
-            }
+            assert!(self.clusters.len() > 1 || !cluster.has_new_history());
             cluster.assert_archived().await;
             let history = cluster.history();
-            let timeline = history.timeline().await.unwrap();
+            let timeline = cluster.intact_timeline().await;
             for stored in timeline.chain_after(timeline.windows().pop().unwrap().from.slot) {
                 let bytes = history.bucket().get(&history.segment_key(stored.name)).await.unwrap();
-                for entry in Segment::decode(history.id(), stored.name, &bytes).unwrap().entries {
+                let mut plaintext = Vec::new();
+                decrypt(&bytes[..], &Cluster::identities())
+                    .unwrap()
+                    .read_to_end(&mut plaintext)
+                    .unwrap();
+                for entry in Segment::decode(history.id(), stored.name, &plaintext.into())
+                    .unwrap()
+                    .entries
+                {
                     let own = cluster.log().entries[usize::try_from(entry.slot.0).unwrap() - 1]
                         .0
                         .clone();

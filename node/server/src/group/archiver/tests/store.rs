@@ -1,7 +1,7 @@
 //! An object store in memory that loses and delays requests.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::{Duration, UNIX_EPOCH};
 
 use async_trait::async_trait;
@@ -16,13 +16,19 @@ use object_store::{
 };
 use tokio::time::sleep;
 
+use super::cluster::Log;
 use super::{Random, TrueClock};
 
 pub(super) const URL: &str = "s3://bucket";
+/// A store with this URL dates each object by the clock of its writer, as a local directory does.
+pub(super) const DIRECTORY_URL: &str = "file:///simulated";
 
 #[derive(Clone, Debug)]
 pub(super) struct FaultyStore {
     pub(super) clock: TrueClock,
+    pub(super) url: &'static str,
+    /// The node whose clock dates the objects, in place of the true one.
+    writer: Option<(Weak<Mutex<Log>>, usize)>,
     is_reliable: bool,
     objects: Arc<InMemory>,
     state: Arc<Mutex<StoreState>>,
@@ -40,17 +46,25 @@ pub(super) struct StoreState {
     pub(super) deleted: Vec<(Path, Duration)>,
     /// When each object was last written, including deleted ones.
     pub(super) written: BTreeMap<Path, Duration>,
+    /// The same times, as the store reports them.
+    modified: BTreeMap<Path, Duration>,
+    /// The objects that were damaged after their last write.
+    pub(super) damaged: BTreeSet<Path>,
+    /// How many of the requests have read the content of a base or segment.
+    pub(super) downloads: u64,
     random: Random,
 }
 
 impl FaultyStore {
-    pub(super) fn new(seed: u64) -> FaultyStore {
+    pub(super) fn new(seed: u64, url: &'static str) -> FaultyStore {
         let state = StoreState {
             random: Random(!seed),
             ..StoreState::default()
         };
         FaultyStore {
             clock: TrueClock::start(),
+            url,
+            writer: None,
             is_reliable: false,
             objects: Arc::default(),
             state: Arc::new(Mutex::new(state)),
@@ -61,8 +75,14 @@ impl FaultyStore {
         self.state.lock().unwrap()
     }
 
-    pub(super) fn bucket(&self) -> Bucket {
-        Bucket::with_store(&URL.parse().unwrap(), Arc::new(self.clone()))
+    /// Returns the client of a node.
+    pub(super) fn bucket_of(&self, log: &Arc<Mutex<Log>>, node: usize) -> Bucket {
+        let writer = (self.url == DIRECTORY_URL).then(|| (Arc::downgrade(log), node));
+        FaultyStore { writer, ..self.clone() }.bucket()
+    }
+
+    fn bucket(&self) -> Bucket {
+        Bucket::with_store(&self.url.parse().unwrap(), Arc::new(self.clone()))
     }
 
     /// Returns a client without faults.
@@ -90,6 +110,15 @@ impl FaultyStore {
         for key in keys {
             self.objects.delete(key).await.unwrap();
         }
+    }
+
+    /// Changes one byte of an object, but neither its size nor its time.
+    pub(super) async fn damage(&self, key: &Path) {
+        let mut bytes = self.objects.get(key).await.unwrap().bytes().await.unwrap().to_vec();
+        let at = self.state().random.index(bytes.len());
+        bytes[at] = bytes[at].wrapping_add(101);
+        self.objects.put(key, bytes.into()).await.unwrap();
+        self.state().damaged.insert(key.clone());
     }
 
     /// Runs a request. It takes effect even if the client has given up or has crashed.
@@ -121,7 +150,7 @@ impl FaultyStore {
 
 impl std::fmt::Display for FaultyStore {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(URL)
+        f.write_str(self.url)
     }
 }
 
@@ -131,7 +160,12 @@ impl ObjectStore for FaultyStore {
         let (store, key) = (self.clone(), key.clone());
         self.serve(async move {
             let result = store.objects.put_opts(&key, payload, options).await?;
-            store.state().written.insert(key, store.clock.now());
+            let writer = store.writer.as_ref();
+            let time = writer.and_then(|(log, node)| Some(log.upgrade()?.lock().unwrap().clocks(*node).wall));
+            let mut state = store.state();
+            state.damaged.remove(&key);
+            state.modified.insert(key.clone(), time.unwrap_or(store.clock.now()));
+            state.written.insert(key, store.clock.now());
             Ok(result)
         })
         .await
@@ -142,10 +176,11 @@ impl ObjectStore for FaultyStore {
     }
 
     async fn get_opts(&self, key: &Path, options: GetOptions) -> Result<GetResult> {
+        self.state().downloads += u64::from(!options.head && matches!(key.extension(), Some("snap" | "seg")));
         let (store, key) = (self.clone(), key.clone());
         self.serve(async move {
             let mut result = store.objects.get_opts(&key, options).await?;
-            result.meta.last_modified = (UNIX_EPOCH + store.state().written[&key]).into();
+            result.meta.last_modified = (UNIX_EPOCH + store.state().modified[&key]).into();
             Ok(result)
         })
         .await

@@ -15,10 +15,11 @@ const COMMANDS = [
 const archived = (view) => view.protection.filter(({ backup }) => backup);
 
 /** Returns the severity and the state of a backup in a few words. */
-function state({ error, lag_seconds, window_start, retention_error }) {
+function state({ error, lag_seconds, window_start, retention_error, clock_error }) {
   if (error) return ["bad", `archiving fails: ${error}`];
   if (lag_seconds > MAX_LAG) return ["bad", "archiving is behind"];
   if (window_start === null) return ["warn", "nothing can be restored yet"];
+  if (clock_error) return ["warn", `restorable only by revision: ${clock_error}`];
   if (retention_error) return ["warn", `expired objects are not deleted: ${retention_error}`];
   return ["good", "archiving works"];
 }
