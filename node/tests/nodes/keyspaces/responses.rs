@@ -15,7 +15,7 @@ const KEYS: usize = 80;
 const VALUE_BYTES: usize = 500_000;
 
 async fn connect(cluster: &Cluster) -> KvClient<Channel> {
-    let client = KvClient::connect(cluster.members[0].endpoint()).await;
+    let client = cluster.members[0].client().await;
     client.expect("the node listens").max_decoding_message_size(usize::MAX)
 }
 
