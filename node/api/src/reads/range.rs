@@ -30,6 +30,8 @@ const MAX_ESTIMATE_BYTES: usize = u32::MAX as usize;
 /// The result of one attempt to read a range.
 enum ReadAttempt {
     Complete(RangeEncoder, RangeSummary, Revision),
+    /// The inline attempt stopped at this size.
+    Sampled(PartialSize),
     /// The response needs about this many bytes. The attempt's memory has been released.
     NeedsMemory(usize),
 }
@@ -56,20 +58,26 @@ impl Api {
         let range = Arc::new(range);
         let mut attempt = self.try_range_inline(client, &range, until).await?;
         loop {
-            let reservation = match attempt {
+            let (reservation, sample) = match attempt {
                 Some(ReadAttempt::Complete(encoder, summary, revision)) => {
                     return encoder
                         .finish(framing, Some(&self.header(revision)), summary)
                         .map(encoded_response);
                 }
-                Some(ReadAttempt::NeedsMemory(bytes)) => self.reserve_response(client, bytes, until).await?,
-                None => client.empty(),
+                Some(ReadAttempt::NeedsMemory(bytes)) => (self.reserve_response(client, bytes, until).await?, None),
+                Some(ReadAttempt::Sampled(partial)) => (client.empty(), Some(partial)),
+                None => (client.empty(), None),
             };
             let (range, client) = (range.clone(), client.clone());
             let read = move |store: &dyn AppliedState, wanted: StillWanted<'_>| {
-                let is_sample = reservation.bytes() == 0 && client.is_contended();
-                let max_bytes = if is_sample { SMALL_RESPONSE_BYTES } else { usize::MAX };
-                read_or_estimate(store, &range, reservation, max_bytes, wanted)
+                let expects_to_wait = reservation.bytes() == 0 && client.is_contended();
+                match (expects_to_wait, sample) {
+                    (true, Some(partial)) => {
+                        Ok(estimate_size(store, &range, partial, wanted)?.map(ReadAttempt::NeedsMemory))
+                    }
+                    (true, None) => read_or_estimate(store, &range, reservation, SMALL_RESPONSE_BYTES, wanted),
+                    (false, _) => read_or_estimate(store, &range, reservation, usize::MAX, wanted),
+                }
             };
             attempt = Some(self.read_on_pool(until, read).await?);
         }
@@ -91,8 +99,10 @@ impl Api {
             let is_short = (1..=MAX_INLINE_LIMIT).contains(&range.limit) && !client.is_contended();
             let max_bytes = if is_short { usize::MAX } else { SMALL_RESPONSE_BYTES };
             let mut encoder = RangeEncoder::new(client.empty(), max_bytes);
-            let found = store.range(&range, &mut encoder, wanted)?;
-            Ok(found.map(|(summary, revision)| ReadAttempt::Complete(encoder, summary, revision)))
+            Ok(match store.range(&range, &mut encoder, wanted)? {
+                Some((summary, revision)) => Some(ReadAttempt::Complete(encoder, summary, revision)),
+                None => encoder.full_at().map(ReadAttempt::Sampled),
+            })
         };
         let (result, _) = self.try_read_inline(until, read).await?;
         result.map_err(|error| self.state_error(error))
