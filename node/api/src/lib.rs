@@ -14,6 +14,7 @@
 //! | [`edge`] | turns the bytes of a connection into service calls |
 //! | [`services`] | implements the calls |
 //! | [`reads`] | schedules reads of the state |
+//! | [`request_memory`] | limits the memory of requests |
 //! | [`error`] | converts errors to those of etcd |
 //! | [`store`], [`context`], [`deadline`], [`descriptors`] | shared types and helpers |
 //!
@@ -33,6 +34,7 @@ mod edge;
 pub mod error;
 pub mod listen;
 mod reads;
+mod request_memory;
 mod serve;
 mod services;
 mod store;
@@ -54,6 +56,7 @@ use reads::budget::ResponseBudget;
 pub use reads::budget::ResponseMemory;
 use reads::readers::ReaderPool;
 use reads::short_reads::ShortReadScheduler;
+pub use request_memory::RequestMemory;
 pub use serve::{serve, serve_keyspace};
 pub use services::backup_page::backup_page;
 pub use services::client_url::KeyspaceUrls;
@@ -83,6 +86,10 @@ pub struct Api {
     inner: Arc<ApiState>,
     /// The memory limit for outgoing responses.
     response_budget: Arc<ResponseBudget>,
+    /// The maximum size of the response to a transaction or a write.
+    max_reply_bytes: usize,
+    /// The memory limit for incoming requests.
+    request_budget: Arc<RequestBudget>,
     /// `None` if watches are not served.
     watches: Option<watch::WatchHandle>,
     /// How long an authentication token is valid.
@@ -112,8 +119,6 @@ struct ApiState {
     metrics: ApiMetrics,
     readers: ReaderPool,
     short_reads: Arc<ShortReadScheduler>,
-    /// The memory limit for incoming requests.
-    request_budget: Arc<RequestBudget>,
     leases: LeaseHandle,
     /// Becomes true once the state has caught up, after a restart, with the position that it had reached before the
     /// restart.
@@ -182,7 +187,6 @@ impl Api {
                 identity,
                 limits,
                 default_deadline,
-                request_budget: RequestBudget::new(edge::dispatch::max_message_bytes(limits)),
                 readers: ReaderPool::new(metrics.clone()),
                 short_reads: ShortReadScheduler::new(),
                 metrics,
@@ -195,6 +199,11 @@ impl Api {
                 snapshots: Arc::new(Semaphore::new(MAX_CONCURRENT_SNAPSHOTS)),
                 backups: Arc::new(Semaphore::new(1)),
             }),
+            max_reply_bytes: u32::MAX as usize,
+            request_budget: RequestBudget::new(
+                RequestMemory::without_budget(),
+                edge::dispatch::max_message_bytes(limits),
+            ),
             watches: None,
             token_life: DEFAULT_AUTH_TOKEN_TTL,
             share: KeyspaceThrottle::new(&Registry::new()),
@@ -224,6 +233,22 @@ impl Api {
     #[must_use]
     pub fn with_response_memory(mut self, memory: Arc<ResponseMemory>) -> Api {
         self.response_budget = ResponseBudget::new(memory, self.inner.metrics.reads().answers());
+        self
+    }
+
+    /// Sets the maximum size of the response to a transaction or a write.
+    #[must_use]
+    pub fn with_max_reply_bytes(self, max_reply_bytes: usize) -> Api {
+        Api {
+            max_reply_bytes,
+            ..self
+        }
+    }
+
+    /// Sets the memory that requests share with those of the node's other keyspaces.
+    #[must_use]
+    pub fn with_request_memory(mut self, memory: Arc<RequestMemory>) -> Api {
+        self.request_budget = RequestBudget::new(memory, self.request_budget.max_message_bytes());
         self
     }
 

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use storage::machine::auth::AuthState;
 use storage::machine::{
-    Alarms, CopyProgress, KvError, Page, Range, RangeSummary, Revision, StillWanted, StoreHash, Txn, TxnReply,
+    Alarms, CopyProgress, DeferredReads, KvError, Page, Range, RangeSummary, ReplyPages, Revision, StillWanted,
+    StoreHash, Txn, TxnReply,
 };
 use storage::snapshot::SnapshotOrigin;
 use tokio::sync::watch;
@@ -56,11 +57,27 @@ pub trait AppliedState: Send + Sync + 'static {
         wanted: StillWanted<'_>,
     ) -> Result<Option<(RangeSummary, Revision)>, StateReadError>;
 
-    /// Evaluates a read-only transaction.
+    /// Evaluates a read-only transaction. Its keys go to `pages`, and the ranges of the reply are empty.
     ///
     /// # Errors
     /// As [`AppliedState::range`].
-    fn read_txn(&self, txn: &Txn, wanted: StillWanted<'_>) -> Result<Option<(TxnReply, Revision)>, StateReadError>;
+    fn read_txn(
+        &self,
+        txn: &Txn,
+        pages: &mut dyn ReplyPages,
+        wanted: StillWanted<'_>,
+    ) -> Result<Option<(TxnReply, Revision)>, StateReadError>;
+
+    /// Reads the keys that the reply of an applied write lacks.
+    ///
+    /// # Errors
+    /// As [`AppliedState::range`].
+    fn read_deferred(
+        &self,
+        reads: &DeferredReads,
+        pages: &mut dyn ReplyPages,
+        wanted: StillWanted<'_>,
+    ) -> Result<Option<()>, StateReadError>;
 
     /// Returns the users and roles.
     fn auth(&self) -> Arc<AuthState>;

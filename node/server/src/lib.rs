@@ -129,7 +129,7 @@ async fn serve(settings: Arc<Settings>, start: StartOptions, stop_signal: stop::
     let (memory, _memory_thread) =
         engine::memory::start(settings.limits.memory_budget, start.release_memory, &registry)
             .map_err(during("cannot start the thread of the memory budget"))?;
-    let responses = api::ResponseMemory::new(memory.open_account(storage::memory::MemoryKind::Response));
+    let api_memory = listeners::ApiMemory::new(&settings.limits, &memory);
     let node = NodeParts {
         clock,
         memory,
@@ -190,7 +190,7 @@ async fn serve(settings: Arc<Settings>, start: StartOptions, stop_signal: stop::
     ));
     tokio::spawn(absence.clone().run());
     let edges = ServiceBuilder {
-        responses,
+        memory: api_memory,
         serving_check: ServingCheck::new(&settings, ports.client_tls.clone(), &node, &logs),
         drain: drain.clone(),
         transport: transport.clone(),

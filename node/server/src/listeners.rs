@@ -6,11 +6,13 @@ use api::listen::{self, Port, PortTls, RejectionMetrics, TrafficMetrics};
 use api::{Api, KeyspaceResolver, KeyspaceServices};
 use base::failure::{FatalError, during};
 use engine::drain::{DrainHandle, DrainSignals};
+use engine::memory::{QueueLimits, max_response_bytes};
 use engine::metrics::{ApiMetrics, NodeGauges, QuorumAnalyzer, QuorumGauges, RecentStats, RenewalMetrics};
 use engine::requests::ChangeAssessor;
 use prometheus::Registry;
 use settings::Settings;
 use storage::machine::RequestLimits;
+use storage::memory::{MemoryBudget, MemoryKind};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tracing::error;
@@ -55,12 +57,32 @@ pub(super) fn bind(settings: &Settings) -> Result<BoundPorts, FatalError> {
     })
 }
 
+/// The memory that the client APIs of all logs share.
+#[derive(Clone)]
+pub(super) struct ApiMemory {
+    requests: Arc<api::RequestMemory>,
+    responses: Arc<api::ResponseMemory>,
+    max_reply_bytes: usize,
+}
+
+impl ApiMemory {
+    pub(super) fn new(limits: &settings::Limits, memory: &MemoryBudget) -> ApiMemory {
+        let budget = memory.usage().budget;
+        let large_bytes = QueueLimits::new(limits, budget).large_requests;
+        ApiMemory {
+            requests: api::RequestMemory::new(large_bytes, memory.open_account(MemoryKind::InFlight)),
+            responses: api::ResponseMemory::new(memory.open_account(MemoryKind::Response)),
+            max_reply_bytes: max_response_bytes(budget),
+        }
+    }
+}
+
 /// The node-wide parts from which the client API and the admin routes of each log are built.
 #[derive(Clone)]
 pub(super) struct ServiceBuilder {
     pub(super) drain: DrainHandle,
     pub(super) transport: Transport,
-    pub(super) responses: Arc<api::ResponseMemory>,
+    pub(super) memory: ApiMemory,
     pub(super) renewals: RenewalMetrics,
     pub(super) logs: ClusterLogs,
     pub(super) assessor: Arc<dyn ChangeAssessor>,
@@ -258,7 +280,9 @@ impl ServiceBuilder {
             handles.leases.clone(),
         )
         .with_watches(handles.watches.clone())
-        .with_response_memory(self.responses.clone())
+        .with_response_memory(self.memory.responses.clone())
+        .with_max_reply_bytes(self.memory.max_reply_bytes)
+        .with_request_memory(self.memory.requests.clone())
         .with_share(handles.throttle.clone())
         .with_slow_requests(handles.slow_requests.clone())
         .with_token_life(settings.timing.auth_token_ttl)

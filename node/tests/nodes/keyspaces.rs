@@ -19,6 +19,7 @@ mod start;
 mod tenants;
 mod values;
 mod votes;
+mod write_memory;
 
 use std::time::Instant;
 

@@ -13,6 +13,7 @@ use super::change_index::PreviousVersion;
 use super::command::Command;
 use super::configurations::ConfigurationState;
 use super::copying::ImportState;
+use super::deferred_reads::ReadRecorder;
 use super::digest::Digest;
 use super::encoding::CommandDecodeError;
 use super::error::KvError;
@@ -59,6 +60,7 @@ pub struct StateMachine<T: Tables> {
     pub(super) goal_state: GoalState,
     pub(super) rollback: RollbackState,
     pub(super) tombstones: TombstoneState,
+    pub(super) recorder: ReadRecorder,
     /// The batch of the slot that is being applied.
     batch: Bytes,
     /// Nothing is applied once the store has reached this revision.
@@ -130,6 +132,7 @@ impl<T: Tables> StateMachine<T> {
             compacted: progress.compacted,
             applied: progress.applied,
             digest: Digest(progress.digest),
+            recorder: ReadRecorder::default(),
             batch: Bytes::new(),
             final_revision: i64::MAX,
             error: None,
@@ -306,6 +309,9 @@ impl<T: Tables> StateMachine<T> {
                     break;
                 }
                 let wants = wanted(command.id);
+                if wants {
+                    self.recorder.begin_command(command.id, self.revision);
+                }
                 let result = match (self.sessions.record(command.id), Command::decode(&command.payload)) {
                     // X1: no client sees this result, because the client got its response when the command first took
                     // effect.
@@ -317,6 +323,7 @@ impl<T: Tables> StateMachine<T> {
                     }
                 };
                 if wants {
+                    self.recorder.end_command(&self.shared.pins, self.compacted);
                     answers.push((
                         command.id,
                         CommandResult {

@@ -217,9 +217,9 @@ impl<T: Tables> GarbageCollector<T> {
         }))
     }
 
-    /// Begins a cycle, if the store was compacted and the watches no longer need the dropped versions.
+    /// Begins a cycle, if the store was compacted and no watch or deferred read needs the dropped versions.
     fn begin_cycle(&self) -> Option<GcCycle> {
-        let target = self.shared.progress().compacted;
+        let target = self.shared.pins.collectable(self.shared.progress().compacted);
         let is_delivered = target <= self.shared.feed.processed() || mutated(StorageMutant::SweepHasty);
         (target > self.done && is_delivered).then(|| GcCycle {
             target,

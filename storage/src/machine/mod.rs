@@ -53,6 +53,7 @@ mod command;
 mod compaction_filter;
 pub(crate) mod configurations;
 mod copying;
+mod deferred_reads;
 pub(crate) mod digest;
 mod encoding;
 mod error;
@@ -105,6 +106,7 @@ pub use copying::{
     MirrorOrigin, MirrorPage, MirrorRange, MirrorRejection, MirrorStep, SourceObservation, SwitchOutcome, SwitchStep,
     SyncRound,
 };
+pub use deferred_reads::{DeferredReads, ReadDelegate, ReplyPages};
 pub use encoding::{CommandDecodeError, FORMAT, MAX_DEPTH};
 pub use error::KvError;
 pub use garbage_collector::{GarbageCollector, GcLimits, GcStepResult};

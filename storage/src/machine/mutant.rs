@@ -121,6 +121,8 @@ paxos::mutants! {
     IndexGapIgnored = "index-gap-ignored", "C10";
     /// Scans keep skipping a range of deleted keys after a key was created in it.
     CreationSkipped = "creation-skipped", "D16";
+    /// Garbage collection does not wait for the deferred reads of a write.
+    PinIgnored = "pin-ignored", "X5";
 }
 
 /// A mutant, a test that must fail when the mutant is enabled, and a fragment of the expected failure message.

@@ -9,6 +9,7 @@ use super::alarms::Alarms;
 use super::auth::AuthState;
 use super::change_index::ChangeIndex;
 use super::copying::CopyProgress;
+use super::deferred_reads::CompactionPins;
 use super::digest::Digest;
 use super::goal::GoalRecord;
 use super::key_count_index::KeyCountIndex;
@@ -234,6 +235,8 @@ pub(super) struct SharedState<T> {
     /// A compacted revision for which the tombstones in that same revision may be missing. That happens if a build
     /// without watches removed them, or if the state came from a peer.
     deletions_missing_at: AtomicI64,
+    /// The compacted revisions that deferred reads depend on.
+    pub(super) pins: CompactionPins,
     /// Applied changes, for the watches.
     pub(super) feed: ChangeFeed,
     /// The memory of the watch hub's recent events.
@@ -261,6 +264,7 @@ impl<T: Tables> SharedState<T> {
             unflushed: AtomicU64::new(0),
             collected: AtomicI64::new(NEVER_COMPACTED),
             deletions_missing_at: AtomicI64::new(progress.compacted),
+            pins: CompactionPins::default(),
             feed: ChangeFeed::new(),
             watch_memory: Arc::default(),
         };

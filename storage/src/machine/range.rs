@@ -83,6 +83,28 @@ impl Range {
         Ok(summary)
     }
 
+    /// Like [`Range::read_into`], but reads each of the consecutive `parts` of the range at its own revision.
+    pub(super) fn read_parts_into<T: Tables>(
+        &self,
+        view: &ReadView<'_, T>,
+        parts: &[(KeySpan<'_>, i64)],
+        page: &mut dyn Page,
+    ) -> Result<RangeSummary, TablesError> {
+        let mut collector = RangeCollector::new(self, page);
+        let values = Cell::new(collector.values());
+        for &(span, revision) in parts {
+            view.walk_changing(span, revision, &values, &mut |found| {
+                let flow = collector.take(&found);
+                values.set(collector.values());
+                flow
+            })?;
+            if collector.is_full {
+                break;
+            }
+        }
+        collector.finish()
+    }
+
     /// Derives the count of this range from that of an earlier page of the same list. Other members may have served
     /// the pages in between.
     fn count_from_earlier_page<T: Tables>(

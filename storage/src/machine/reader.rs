@@ -6,6 +6,7 @@ use paxos::Slot;
 use thiserror::Error;
 
 use super::command::{Op, Range, Txn};
+use super::deferred_reads::ReplyPages;
 use super::error::KvError;
 use super::hash::{StoreHash, hash};
 use super::progress::{ApplyProgress, SharedState};
@@ -103,16 +104,49 @@ impl<T: Tables> Reader<T> {
     /// # Panics
     /// Panics if the transaction could write.
     pub fn txn_while(&self, txn: &Txn, wanted: StillWanted<'_>) -> Result<(TxnReply, Revision), ReadError> {
-        assert!(
-            txn.is_read_only(),
-            "a transaction that could write must not be evaluated as a read"
-        );
         self.read_consistent(wanted, |view, compacted| {
-            let mut path = Vec::new();
-            view.path(txn, &mut path)?;
-            let oldest = check_ranges(txn, view.now, compacted, &mut path.clone().into_iter())?;
-            Ok((evaluate(view, txn, compacted, &mut path.into_iter())?, oldest))
+            evaluate(view, txn, compacted, &mut |range, at| range.read(view, at))
         })
+    }
+
+    /// Like [`txn_while`](Reader::txn_while), but passes all keys to `pages`. The ranges of the reply are empty.
+    ///
+    /// # Errors
+    /// Fails as [`page_while`](Reader::page_while) does.
+    ///
+    /// # Panics
+    /// Panics if the transaction could write.
+    pub fn txn_pages_while(
+        &self,
+        txn: &Txn,
+        pages: &mut dyn ReplyPages,
+        wanted: StillWanted<'_>,
+    ) -> Result<(TxnReply, Revision), ReadError> {
+        self.read_consistent(wanted, |view, compacted| {
+            pages.clear();
+            let mut operation = 0;
+            evaluate(view, txn, compacted, &mut |range, at| {
+                pages.begin(operation, false);
+                operation += 1;
+                let summary = range.read_into(view, at, pages)?;
+                pages.end(summary);
+                Ok(RangeReply::default())
+            })
+        })
+    }
+
+    /// Returns the view at the published revision `now`.
+    pub(super) fn view<'a>(&'a self, now: i64, wanted: StillWanted<'a>) -> ReadView<'a, T> {
+        let view = ReadView::new(&self.shared.tables, None, now)
+            .with_key_counts(&self.shared.key_counts)
+            .with_cancellation(wanted);
+        // Only quick reads, which run on normal threads, use the cache. Long reads run on low-priority threads, and must
+        // not hold the cache's locks, because the applier needs them too.
+        if wanted() {
+            view
+        } else {
+            view.with_read_cache(&self.shared.read_cache)
+        }
     }
 
     /// Runs `read` on the current state. `read` also returns the oldest revision that it used. If the store was
@@ -125,14 +159,7 @@ impl<T: Tables> Reader<T> {
     ) -> Result<(R, Revision), ReadError> {
         loop {
             let progress = self.shared.progress();
-            let mut view = ReadView::new(&self.shared.tables, None, progress.revision.0)
-                .with_key_counts(&self.shared.key_counts)
-                .with_cancellation(wanted);
-            if !wanted() {
-                // Only quick reads, which run on normal threads, use the cache. Long reads run on low-priority threads,
-                // and must not hold the cache's locks, because the applier needs them too.
-                view = view.with_read_cache(&self.shared.read_cache);
-            }
+            let view = self.view(progress.revision.0, wanted);
             let (found, oldest) = read(&view, progress.compacted)?;
             if oldest >= self.shared.progress().compacted {
                 view.publish_hints();
@@ -255,18 +282,42 @@ fn quick_then_unlimited<R>(read: impl Fn(StillWanted<'_>) -> Result<R, ReadError
     }
 }
 
+/// Reads a range at a revision.
+type ReadRange<'a> = dyn FnMut(&Range, i64) -> Result<RangeReply, TablesError> + 'a;
+
+/// Evaluates a read-only transaction. Also returns the oldest revision that it has read.
 fn evaluate<T: Tables>(
     view: &ReadView<'_, T>,
     txn: &Txn,
     compacted: i64,
+    read: &mut ReadRange<'_>,
+) -> Result<(TxnReply, i64), ReadError> {
+    assert!(
+        txn.is_read_only(),
+        "a transaction that could write must not be evaluated as a read"
+    );
+    let mut path = Vec::new();
+    view.path(txn, &mut path)?;
+    let oldest = check_ranges(txn, view.now, compacted, &mut path.clone().into_iter())?;
+    Ok((
+        evaluate_branch(view, txn, compacted, &mut path.into_iter(), read)?,
+        oldest,
+    ))
+}
+
+fn evaluate_branch<T: Tables>(
+    view: &ReadView<'_, T>,
+    txn: &Txn,
+    compacted: i64,
     path: &mut std::vec::IntoIter<bool>,
+    read: &mut ReadRange<'_>,
 ) -> Result<TxnReply, ReadError> {
     let succeeded = next(path);
     let mut responses = Vec::new();
     for op in txn.branch(succeeded) {
         let result = match op {
-            Op::Range(range) => OpResult::Range(range.read(view, range.read_revision(view.now, compacted)?)?),
-            Op::Txn(nested) => OpResult::Txn(evaluate(view, nested, compacted, path)?),
+            Op::Range(range) => OpResult::Range(read(range, range.read_revision(view.now, compacted)?)?),
+            Op::Txn(nested) => OpResult::Txn(evaluate_branch(view, nested, compacted, path, read)?),
             Op::Put(_) | Op::DeleteRange(_) => unreachable!("the transaction only reads"),
         };
         responses.push(OpReply {

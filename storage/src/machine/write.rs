@@ -177,7 +177,13 @@ impl<'m, 't, T: Tables> CommandExecutor<'m, 't, T> {
 
     fn put(&mut self, put: &Put) -> Result<PutReply, TablesError> {
         let head = self.machine.head(&put.key, self.finder)?;
-        let wants_previous = put.prev_kv && self.needs_reply;
+        let is_deferred = put.prev_kv && head.is_some() && self.machine.recorder.defers();
+        if is_deferred {
+            self.machine
+                .recorder
+                .record_read(whole_range(&put.key, &Bytes::new()), false);
+        }
+        let wants_previous = put.prev_kv && self.needs_reply && !is_deferred;
         let previous = if head.is_some() && (wants_previous || put.ignore_value) {
             let view = self.view();
             view.find(&put.key, view.now)?
@@ -214,7 +220,8 @@ impl<'m, 't, T: Tables> CommandExecutor<'m, 't, T> {
 
     fn delete_range(&mut self, delete: &DeleteRange) -> Result<DeleteRangeReply, TablesError> {
         let span = KeySpan::new(&delete.key, &delete.range_end);
-        let wants_previous = delete.prev_kv && self.needs_reply;
+        let is_deferred = delete.prev_kv && self.machine.recorder.defers();
+        let wants_previous = delete.prev_kv && self.needs_reply && !is_deferred;
         let mut keys: Vec<(Bytes, KeyMetadata)> = Vec::new();
         let mut prev_kvs: Vec<KeyValue> = Vec::new();
         if let (KeySpan::One(key), false) = (span, wants_previous) {
@@ -245,6 +252,11 @@ impl<'m, 't, T: Tables> CommandExecutor<'m, 't, T> {
             self.machine
                 .record_change(key, self.revision, VersionRecord::Deleted, *before);
         }
+        if is_deferred && !keys.is_empty() {
+            self.machine
+                .recorder
+                .record_read(whole_range(&delete.key, &delete.range_end), true);
+        }
         self.changed |= !keys.is_empty();
         Ok(DeleteRangeReply {
             deleted: keys.len() as i64,
@@ -252,7 +264,11 @@ impl<'m, 't, T: Tables> CommandExecutor<'m, 't, T> {
         })
     }
 
-    fn range(&self, range: &Range) -> Result<RangeReply, TablesError> {
+    fn range(&mut self, range: &Range) -> Result<RangeReply, TablesError> {
+        if self.machine.recorder.defers() {
+            self.machine.recorder.record_read(range.clone(), false);
+            return Ok(RangeReply::default());
+        }
         let view = self.view();
         let revision = range
             .read_revision(view.now, self.machine.compacted)
@@ -272,6 +288,15 @@ impl<'m, 't, T: Tables> CommandExecutor<'m, 't, T> {
                 Op::Txn(nested) => OpResult::Txn(self.txn(nested, path)?),
             };
             if self.needs_reply {
+                let recorder = &mut self.machine.recorder;
+                match (op, &result) {
+                    (Op::Txn(_), _) => {}
+                    (Op::Put(put), _) => recorder.end_operation(Some((put.key.clone(), Bytes::new()))),
+                    (Op::DeleteRange(delete), OpResult::DeleteRange(reply)) if reply.deleted > 0 => {
+                        recorder.end_operation(Some((delete.key.clone(), delete.range_end.clone())));
+                    }
+                    _ => recorder.end_operation(None),
+                }
                 responses.push(OpReply {
                     revision: Revision(self.now()),
                     result,
@@ -279,6 +304,15 @@ impl<'m, 't, T: Tables> CommandExecutor<'m, 't, T> {
             }
         }
         Ok(TxnReply { succeeded, responses })
+    }
+}
+
+/// Returns the read of all keys of a put or a deletion.
+fn whole_range(key: &Bytes, range_end: &Bytes) -> Range {
+    Range {
+        key: key.clone(),
+        range_end: range_end.clone(),
+        ..Range::default()
     }
 }
 

@@ -9,11 +9,15 @@ use std::task::{Context, Poll, ready};
 use bytes::{Bytes, BytesMut};
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use futures_util::stream::{BoxStream, StreamExt};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use hyper::body::Frame;
 use tokio::task::JoinHandle;
 use tonic::Status;
 use tonic::body::Body;
+
+use crate::reads::budget::{Reservation, UnsentResponse};
+use crate::reads::encoded_body::{budgeted_message, converted_chunks};
 
 const ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
 const GZIP: HeaderValue = HeaderValue::from_static("gzip");
@@ -38,12 +42,16 @@ pub(crate) fn compress(mut answer: http::Response<Body>) -> http::Response<Body>
         return answer;
     }
     answer.headers_mut().insert(ENCODING, GZIP);
+    let buffered = budgeted_message(&answer).filter(|message| message.queued_bytes() <= MAX_COMPRESSED_BYTES);
+    let reservation = buffered.map(UnsentResponse::take_reservation);
     answer.map(|plain| {
         Body::new(CompressedBody {
             inner: plain,
             buffer: BytesMut::new(),
             passthrough_bytes: 0,
             task: None,
+            reservation,
+            compressed: None,
         })
     })
 }
@@ -56,6 +64,9 @@ struct CompressedBody {
     /// The number of bytes left of the current message, if that message is sent uncompressed.
     passthrough_bytes: usize,
     task: Option<JoinHandle<Bytes>>,
+    /// The memory of the only message, until it is compressed.
+    reservation: Option<Reservation>,
+    compressed: Option<BoxStream<'static, Result<Bytes, Status>>>,
 }
 
 impl CompressedBody {
@@ -94,7 +105,17 @@ impl hyper::body::Body for CompressedBody {
                 self.task = None;
                 let done =
                     done.map_err(|error| Status::internal(format!("synod: failed to compress the response: {error}")));
-                return Poll::Ready(Some(done.map(Frame::data)));
+                // The buffer still has the capacity of the message.
+                self.buffer = BytesMut::from(&self.buffer[..]);
+                match (done, self.reservation.take()) {
+                    (Ok(message), Some(reservation)) => self.compressed = Some(converted_chunks(&message, reservation)),
+                    (done, _) => return Poll::Ready(Some(done.map(Frame::data))),
+                }
+            }
+            if let Some(compressed) = &mut self.compressed
+                && let Some(chunk) = ready!(compressed.poll_next_unpin(cx))
+            {
+                return Poll::Ready(Some(chunk.map(Frame::data)));
             }
             if let Some(data) = self.next() {
                 return Poll::Ready(Some(Ok(Frame::data(data))));

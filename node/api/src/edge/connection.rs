@@ -26,7 +26,7 @@ use tonic::body::Body;
 
 use super::http2::ResponseFuture;
 
-const STREAM_WINDOW: u32 = 1 << 20;
+pub(super) const STREAM_WINDOW: u32 = 1 << 20;
 const CONNECTION_WINDOW: u32 = 8 << 20;
 /// The maximum number of concurrent requests on a connection. The limit is high because a proxy or a load generator may
 /// use a single connection.

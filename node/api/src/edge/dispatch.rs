@@ -65,7 +65,7 @@ struct Services<A> {
 impl ServiceRouter {
     /// Returns the memory budget for partially received requests.
     pub(crate) fn request_budget(&self) -> &Arc<RequestBudget> {
-        &self.api.inner.request_budget
+        &self.api.request_budget
     }
 
     pub(crate) fn new(api: Api) -> ServiceRouter {
@@ -107,11 +107,9 @@ impl<A: Kv + Lease + Cluster + Maintenance + Watch + Lock + Election + Clone> Se
         B: tonic::codegen::Body<Data: Send, Error: Into<StdError> + Send> + Send + 'static,
     {
         let path = request.uri().path();
-        if matches!(path, "/etcdserverpb.KV/Range" | "/etcdserverpb.KV/RangeStream") {
+        if path.starts_with("/etcdserverpb.KV/") {
             let call = self.kv.clone().call(request);
             Box::pin(async move { call.await.map(range_encoder::use_encoded_body) })
-        } else if path.starts_with("/etcdserverpb.KV/") {
-            self.kv.clone().call(request)
         } else if path.starts_with("/etcdserverpb.Lease/") {
             self.lease.clone().call(request)
         } else if path.starts_with("/etcdserverpb.Maintenance/") {

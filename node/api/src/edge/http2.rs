@@ -21,11 +21,13 @@ use super::fast_path::call::{KvReply, KvReplyFuture, KvService, Message};
 use super::fast_path::{CallHeaders, FastPathService};
 use super::request_budget::{BudgetedBody, larger_than_max};
 use super::routing::ConnectionRouter;
+use super::stream_window::{WindowUpdates, WindowedBody};
 use super::{compression, reflection};
 use crate::context::host::hosts;
 use crate::context::{CertificateName, ConnectionInfo};
 use crate::deadline;
 use crate::reads::budget::ConnectionUsage;
+use crate::request_memory::RequestReservation;
 
 /// Handles all requests of one HTTP/2 connection.
 #[derive(Clone)]
@@ -34,6 +36,7 @@ pub(crate) struct Http2Service {
     reached: ConnectionInfo,
     name: Option<CertificateName>,
     responses: ConnectionUsage,
+    windows: WindowUpdates,
 }
 
 impl Service<http::Request<Incoming>> for Http2Service {
@@ -44,6 +47,8 @@ impl Service<http::Request<Incoming>> for Http2Service {
     fn call(&self, mut request: http::Request<Incoming>) -> ResponseFuture {
         if !is_grpc(request.headers()) || request.uri().path().starts_with(reflection::PREFIX) {
             request.extensions_mut().insert(self.reached);
+            let window = self.windows.window_of(request.headers_mut());
+            let request = request.map(|body| WindowedBody { body, window });
             let page = self.router.handle_http(request.map(axum::body::Body::new));
             return ResponseFuture::plain(Box::pin(async move { Ok(page.await?.map(Body::new)) }));
         }
@@ -80,7 +85,11 @@ impl KvService for Http2Service {
     }
 }
 
-impl FastPathService for Http2Service {}
+impl FastPathService for Http2Service {
+    fn window_updates(&self) -> &WindowUpdates {
+        &self.windows
+    }
+}
 
 /// Returns the error for a request whose deadline expired before it could be executed.
 fn deadline_exceeded() -> Status {
@@ -98,6 +107,7 @@ impl Http2Service {
             reached,
             name,
             responses: ConnectionUsage::default(),
+            windows: WindowUpdates::default(),
         }
     }
 
@@ -106,19 +116,25 @@ impl Http2Service {
         if deadline::is_expired(request.headers()) {
             return ResponseFuture::error(deadline_exceeded());
         }
+        let window = self.windows.window_of(request.headers_mut());
+        let mut reservation = None;
         // Inserting an extension costs time, and only these services need the addresses.
         let path = request.uri().path();
         if path.starts_with("/etcdserverpb.Cluster/") || path.starts_with("/etcdserverpb.Auth/") {
             request.extensions_mut().insert(self.reached);
         } else if path.starts_with("/etcdserverpb.KV/") {
             request.extensions_mut().insert(self.responses.clone());
+            request
+                .extensions_mut()
+                .insert(reservation.insert(RequestReservation::default()).clone());
         }
         if let Some(name) = &self.name {
             request.extensions_mut().insert(name.clone());
         }
         ResponseFuture {
             compressed: compression::is_gzip(request.headers()),
-            inner: calls.call(request.map(|body| BudgetedBody::new(body, calls.request_budget().clone()))),
+            inner: calls
+                .call(request.map(|body| BudgetedBody::new(body, calls.request_budget().clone(), window, reservation))),
         }
     }
 }

@@ -9,6 +9,7 @@
 //! | [`dispatch`] | routes a gRPC call to its service |
 //! | [`gateway`] | the JSON gateway |
 //! | [`request_budget`], [`compression`] | the memory limit for incoming requests; gzip for responses |
+//! | [`stream_window`] | holds back large requests at their clients |
 //! | [`reflection`] | gRPC reflection and health, for generic tools |
 
 pub(crate) mod compression;
@@ -22,3 +23,4 @@ pub(crate) mod reflection;
 pub(crate) mod rejection;
 pub(crate) mod request_budget;
 pub(crate) mod routing;
+mod stream_window;

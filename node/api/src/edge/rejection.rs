@@ -23,6 +23,7 @@ use super::fast_path::call::{KvReply, KvReplyFuture, KvService, Message};
 use super::fast_path::{CallHeaders, ConnectionError, FastPathConnection, FastPathService};
 use super::gateway;
 use super::http2::{ResponseFuture, is_grpc};
+use super::stream_window::{WindowUpdates, WindowedBody};
 use crate::error::RETRY_NEXT_ENDPOINT;
 
 /// How long to wait for the remaining body of a rejected request. Many clients do not read the response until they have
@@ -134,6 +135,7 @@ impl RequestRejection {
         let service = RejectingService {
             rejection: self,
             rejected: rejected.clone(),
+            windows: WindowUpdates::default(),
         };
         FastPathConnection::new(socket, read, service, async move { rejected.notified().await }).await
     }
@@ -167,6 +169,7 @@ struct RejectingService {
     rejection: RequestRejection,
     /// Notified for each request.
     rejected: Arc<Notify>,
+    windows: WindowUpdates,
 }
 
 impl Service<Request<Incoming>> for RejectingService {
@@ -174,7 +177,9 @@ impl Service<Request<Incoming>> for RejectingService {
     type Error = Infallible;
     type Future = ResponseFuture;
 
-    fn call(&self, request: Request<Incoming>) -> ResponseFuture {
+    fn call(&self, mut request: Request<Incoming>) -> ResponseFuture {
+        let window = self.windows.window_of(request.headers_mut());
+        let request = request.map(|body| WindowedBody { body, window });
         self.rejected.notify_one();
         let response = self.rejection.clone().respond(request.map(Body::new));
         ResponseFuture::plain(Box::pin(async move { Ok(response.await.map(tonic::body::Body::new)) }))
@@ -188,4 +193,8 @@ impl KvService for RejectingService {
     }
 }
 
-impl FastPathService for RejectingService {}
+impl FastPathService for RejectingService {
+    fn window_updates(&self) -> &WindowUpdates {
+        &self.windows
+    }
+}

@@ -3,7 +3,7 @@
 //! A partially received message occupies memory, although its client may be slow and has not been authenticated yet.
 //! The total size of such messages is therefore limited across all connections. If a message does not arrive in a
 //! single chunk, memory for its full size is reserved, and the rest must arrive within a timeout. Most messages arrive
-//! in a single chunk and need no reservation.
+//! in a single chunk and need no reservation. A KV call keeps its [memory](crate::request_memory) until it has ended.
 
 use std::fmt::Display;
 use std::pin::Pin;
@@ -14,19 +14,17 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt;
 use hyper::body::{Body, Frame};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Sleep, sleep, timeout};
 use tonic::Status;
 use tonic::codegen::StdError;
 
-/// The maximum total size of all partially received messages.
-const BUDGET_BYTES: usize = 64 << 20;
+use super::stream_window::{INITIAL_WINDOW, StreamWindow};
+use crate::request_memory::{
+    RequestClass, RequestMemory, RequestPermit, RequestReservation, RequestShare, too_many_requests,
+};
 
-/// The number of bytes that one semaphore permit stands for.
-const BYTES_PER_PERMIT: usize = 1 << 10;
-
-/// The maximum number of messages that wait for a reservation. Further messages are rejected.
-const MAX_WAITERS: usize = 2048;
+/// The part of a message that a client can send before it has a reservation.
+const UNRESERVED_BYTES: usize = INITIAL_WINDOW as usize;
 
 /// How long a message may wait for its reservation, and then how long it may take to arrive.
 const RECEIVE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -36,8 +34,7 @@ const PREFIX_LEN: usize = 5;
 
 /// The memory budget for all partially received messages.
 pub(crate) struct RequestBudget {
-    memory: Arc<Semaphore>,
-    waiters: Semaphore,
+    pub(crate) memory: RequestShare,
     /// The maximum message size. Longer messages need no reservation, because the decoder rejects them as soon as it
     /// sees their length prefix.
     max_message_bytes: usize,
@@ -45,25 +42,28 @@ pub(crate) struct RequestBudget {
 }
 
 impl RequestBudget {
-    pub(crate) fn new(max_message_bytes: usize) -> Arc<RequestBudget> {
+    pub(crate) fn new(memory: Arc<RequestMemory>, max_message_bytes: usize) -> Arc<RequestBudget> {
         Arc::new(RequestBudget {
-            memory: Arc::new(Semaphore::new(BUDGET_BYTES / BYTES_PER_PERMIT)),
-            waiters: Semaphore::new(MAX_WAITERS),
+            memory: RequestShare::new(memory),
             max_message_bytes,
             timeout: RECEIVE_TIMEOUT,
         })
     }
 
     /// Reserves `bytes` bytes, waiting until they are available.
-    async fn reserve(&self, bytes: usize) -> Result<OwnedSemaphorePermit, Status> {
-        let full = || Status::resource_exhausted("etcdserver: too many requests");
-        let units = u32::try_from(bytes.min(BUDGET_BYTES).div_ceil(BYTES_PER_PERMIT)).unwrap_or(u32::MAX);
-        if let Ok(memory) = Arc::clone(&self.memory).try_acquire_many_owned(units) {
+    async fn reserve(&self, bytes: usize) -> Result<RequestPermit, Status> {
+        if let Some(memory) = self.memory.try_reserve(RequestClass::Large, bytes) {
             return Ok(memory);
         }
-        let _place = self.waiters.try_acquire().map_err(|_| full())?;
-        let memory = timeout(self.timeout, Arc::clone(&self.memory).acquire_many_owned(units)).await;
-        memory.ok().and_then(Result::ok).ok_or_else(full)
+        let start = self
+            .memory
+            .try_reserve(RequestClass::Waiting, bytes.min(UNRESERVED_BYTES));
+        let start = start.ok_or_else(too_many_requests)?;
+        if bytes <= UNRESERVED_BYTES {
+            return Ok(start);
+        }
+        let memory = timeout(self.timeout, self.memory.reserve(bytes)).await;
+        memory.ok().flatten().ok_or_else(too_many_requests)
     }
 
     /// Reads a body of at most `most` bytes. The reservation lasts until the result is dropped.
@@ -72,7 +72,10 @@ impl RequestBudget {
         let memory = self.reserve(size_hint.map_or(most, |length| length.min(most))).await?;
         let read = timeout(self.timeout, collect_body(body, most)).await;
         let bytes = read.map_err(|_elapsed| timeout_error(self.timeout))??;
-        Ok(BufferedBody { bytes, _room: memory })
+        Ok(BufferedBody {
+            bytes,
+            permit: size_hint.map(|_| memory),
+        })
     }
 
     /// Returns the maximum size of a message.
@@ -115,7 +118,17 @@ fn timeout_error(timeout: Duration) -> Status {
 /// A complete request body, together with its reservation.
 pub(crate) struct BufferedBody {
     pub(crate) bytes: Bytes,
-    _room: OwnedSemaphorePermit,
+    /// `None` if the length was not announced, so that far more than the body's size was reserved.
+    permit: Option<RequestPermit>,
+}
+
+impl BufferedBody {
+    /// Frees the body, and returns its memory for the decoded request.
+    pub(crate) fn into_reservation(self) -> Option<RequestReservation> {
+        let reservation = RequestReservation::default();
+        reservation.keep(self.permit?);
+        Some(reservation)
+    }
 }
 
 /// A gRPC request body that reserves memory for each partially received message.
@@ -124,31 +137,53 @@ pub(crate) struct BudgetedBody<B> {
     budget: Arc<RequestBudget>,
     progress: MessageTracker,
     message: ReservationState,
+    /// The stream's window, until the first message is admitted.
+    window: Option<StreamWindow>,
+    /// For a KV call: keeps the memory of the complete message.
+    reservation: Option<RequestReservation>,
 }
+
+type PermitFuture = Pin<Box<dyn Future<Output = Result<RequestPermit, Status>> + Send>>;
 
 /// The reservation state of the message that is being received.
 enum ReservationState {
     /// No message is partially received.
     Idle,
-    /// The first chunk has arrived. It is not passed on until memory for the whole message has been reserved.
-    Reserving(
-        Pin<Box<dyn Future<Output = Result<OwnedSemaphorePermit, Status>> + Send>>,
-        Frame<Bytes>,
-    ),
+    /// The start of the message has arrived. It is not passed on until memory for all of it has been reserved.
+    Reserving(PermitFuture, BytesMut),
     /// The memory is reserved, and the message must be complete before the timer fires.
-    Receiving {
-        end: Pin<Box<Sleep>>,
-        _reservation: OwnedSemaphorePermit,
-    },
+    Receiving(Pin<Box<Sleep>>, RequestPermit),
 }
 
-impl<B> BudgetedBody<B> {
-    pub(crate) fn new(body: B, budget: Arc<RequestBudget>) -> BudgetedBody<B> {
+impl<B: Body> BudgetedBody<B> {
+    pub(super) fn new(
+        body: B,
+        budget: Arc<RequestBudget>,
+        window: Option<StreamWindow>,
+        reservation: Option<RequestReservation>,
+    ) -> BudgetedBody<B> {
         BudgetedBody {
             body,
             budget,
             progress: MessageTracker::default(),
             message: ReservationState::Idle,
+            window,
+            reservation,
+        }
+    }
+
+    /// Records that the received bytes are passed on to the decoder.
+    fn admit(&mut self) {
+        if self.progress.missing == 0
+            && let ReservationState::Receiving(_, permit) = std::mem::replace(&mut self.message, ReservationState::Idle)
+            && let Some(reservation) = self.reservation.take()
+        {
+            reservation.keep(permit);
+        }
+        if !self.body.is_end_stream()
+            && let Some(window) = self.window.take()
+        {
+            window.open();
         }
     }
 }
@@ -159,49 +194,49 @@ impl<B: Body<Data = Bytes, Error: Into<StdError>> + Unpin> Body for BudgetedBody
 
     fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let this = self.get_mut();
-        match &mut this.message {
-            ReservationState::Idle => {}
-            ReservationState::Reserving(room, _) => {
-                let room = ready!(room.as_mut().poll(cx));
-                let ReservationState::Reserving(_, frame) =
-                    std::mem::replace(&mut this.message, ReservationState::Idle)
-                else {
-                    unreachable!("the state was matched above")
-                };
-                return Poll::Ready(Some(room.map(|room| {
-                    let end = Box::pin(sleep(this.budget.timeout));
-                    this.message = ReservationState::Receiving {
-                        end,
-                        _reservation: room,
-                    };
-                    frame
-                })));
+        loop {
+            match &mut this.message {
+                ReservationState::Idle => {}
+                ReservationState::Reserving(permit, start) => match permit.as_mut().poll(cx) {
+                    Poll::Ready(permit) => {
+                        let start = std::mem::take(start).freeze();
+                        this.message = ReservationState::Idle;
+                        this.message = ReservationState::Receiving(Box::pin(sleep(this.budget.timeout)), permit?);
+                        this.admit();
+                        return Poll::Ready(Some(Ok(Frame::data(start))));
+                    }
+                    // Bytes that stay in hyper use up the connection's window, which the admitted requests need.
+                    Poll::Pending if start.len() < UNRESERVED_BYTES && this.progress.missing > 0 => {}
+                    Poll::Pending => return Poll::Pending,
+                },
+                ReservationState::Receiving(end, _) => {
+                    if end.as_mut().poll(cx).is_ready() {
+                        this.message = ReservationState::Idle;
+                        return Poll::Ready(Some(Err(timeout_error(this.budget.timeout))));
+                    }
+                }
             }
-            ReservationState::Receiving { end, .. } => {
-                if end.as_mut().poll(cx).is_ready() {
-                    this.message = ReservationState::Idle;
-                    return Poll::Ready(Some(Err(timeout_error(this.budget.timeout))));
+            let frame = match ready!(Pin::new(&mut this.body).poll_frame(cx)) {
+                Some(Ok(frame)) => frame,
+                Some(Err(error)) => return Poll::Ready(Some(Err(Status::from_error(error.into())))),
+                None => return Poll::Ready(None),
+            };
+            let Some(data) = frame.data_ref() else {
+                return Poll::Ready(Some(Ok(frame)));
+            };
+            match (this.progress.advance(data), &mut this.message) {
+                (_, ReservationState::Reserving(_, start)) => start.extend_from_slice(data),
+                (Some(length), ReservationState::Idle) if length <= this.budget.max_message_bytes => {
+                    let budget = this.budget.clone();
+                    let permit = Box::pin(async move { budget.reserve(length).await });
+                    this.message = ReservationState::Reserving(permit, BytesMut::from(&data[..]));
+                }
+                _ => {
+                    this.admit();
+                    return Poll::Ready(Some(Ok(frame)));
                 }
             }
         }
-        let frame = match ready!(Pin::new(&mut this.body).poll_frame(cx)) {
-            Some(Ok(frame)) => frame,
-            Some(Err(error)) => return Poll::Ready(Some(Err(Status::from_error(error.into())))),
-            None => return Poll::Ready(None),
-        };
-        let unfinished = frame.data_ref().and_then(|data| this.progress.advance(data));
-        let has_room = matches!(this.message, ReservationState::Receiving { .. });
-        match unfinished {
-            None => this.message = ReservationState::Idle,
-            Some(length) if has_room || length > this.budget.max_message_bytes => {}
-            Some(length) => {
-                let budget = this.budget.clone();
-                let room = Box::pin(async move { budget.reserve(length).await });
-                this.message = ReservationState::Reserving(room, frame);
-                return Pin::new(this).poll_frame(cx);
-            }
-        }
-        Poll::Ready(Some(Ok(frame)))
     }
 
     fn is_end_stream(&self) -> bool {
@@ -258,13 +293,15 @@ mod tests {
 
     use futures_util::stream::{iter, pending};
 
+    use super::super::stream_window::{STREAM_ID_HEADER, WindowUpdates};
     use super::*;
+
+    const UNIT: usize = 64 << 10;
 
     fn intake(units: usize, timeout: Duration) -> Arc<RequestBudget> {
         Arc::new(RequestBudget {
-            memory: Arc::new(Semaphore::new(units)),
-            waiters: Semaphore::new(1),
-            max_message_bytes: BUDGET_BYTES,
+            memory: RequestShare::new(RequestMemory::new(units * UNIT, Arc::default())),
+            max_message_bytes: usize::MAX,
             timeout,
         })
     }
@@ -278,7 +315,7 @@ mod tests {
     fn arrival(intake: &Arc<RequestBudget>, chunks: &[&[u8]]) -> BudgetedBody<axum::body::Body> {
         let chunks: Vec<_> = chunks.iter().map(|chunk| Bytes::copy_from_slice(chunk)).collect();
         let chunks = iter(chunks).map(Ok::<_, std::convert::Infallible>).chain(pending());
-        BudgetedBody::new(axum::body::Body::from_stream(chunks), intake.clone())
+        BudgetedBody::new(axum::body::Body::from_stream(chunks), intake.clone(), None, None)
     }
 
     async fn next(arrival: &mut BudgetedBody<axum::body::Body>) -> Result<usize, Status> {
@@ -305,18 +342,28 @@ mod tests {
     #[tokio::test]
     async fn partial_messages_of_all_clients_share_one_budget() {
         let intake = intake(4, RECEIVE_TIMEOUT);
-        let large = message(2 * BYTES_PER_PERMIT);
+        let large = message(2 * UNIT);
         let (begun, rest) = large.split_at(100);
         let mut first = arrival(&intake, &[begun, rest]);
         let mut second = arrival(&intake, &[begun, rest]);
         for begins in [&mut first, &mut second] {
             assert_eq!(next(begins).await.ok(), Some(100));
         }
-        let mut third = arrival(&intake, &[begun, rest]);
+        let mut third = arrival(&intake, &[begun]);
+        let updates = WindowUpdates::default();
+        let mut headers = http::HeaderMap::new();
+        headers.insert(STREAM_ID_HEADER, 5.into());
+        third.window = updates.window_of(&mut headers);
         let waits = poll_fn(|cx| Poll::Ready(Pin::new(&mut third).poll_frame(cx).is_pending())).await;
         assert!(waits, "the budget is too small for a third message");
+        assert!(updates.take().is_empty());
+        // A short message does not wait behind long ones.
+        assert_eq!(
+            next(&mut arrival(&intake, &[&message(200)[..100]])).await.ok(),
+            Some(100)
+        );
         // A message that arrives in one chunk needs no reservation.
-        let small = message(3 * BYTES_PER_PERMIT);
+        let small = message(3 * UNIT);
         assert_eq!(next(&mut arrival(&intake, &[&small])).await.ok(), Some(small.len()));
         assert_eq!(next(&mut first).await.ok(), Some(rest.len()));
         assert_eq!(
@@ -324,14 +371,15 @@ mod tests {
             Some(100),
             "the first message is complete and has released its reservation"
         );
+        assert_eq!(updates.take(), [5]);
         drop((second, third));
-        assert_eq!(intake.memory.available_permits(), 4);
+        assert!(intake.memory.try_reserve(RequestClass::Large, 4 * UNIT).is_some());
     }
 
     #[tokio::test]
     async fn an_incomplete_message_times_out() {
         let intake = intake(4, Duration::from_millis(1));
-        let begun = &message(4 * BYTES_PER_PERMIT)[..100];
+        let begun = &message(4 * UNIT)[..100];
         let mut endless = arrival(&intake, &[begun]);
         assert_eq!(next(&mut endless).await.ok(), Some(100));
         let mut late = arrival(&intake, &[begun]);
@@ -339,14 +387,10 @@ mod tests {
         assert_eq!(refused.message(), "etcdserver: too many requests");
         let ended = next(&mut endless).await.expect_err("nothing more comes");
         assert_eq!(ended.code(), tonic::Code::DeadlineExceeded);
-        assert_eq!(intake.memory.available_permits(), 4);
+        assert!(intake.memory.try_reserve(RequestClass::Large, 4 * UNIT).is_some());
 
         let slow = axum::body::Body::from_stream(pending::<Result<Bytes, std::convert::Infallible>>());
-        let ended = intake
-            .read(slow, 2 * BYTES_PER_PERMIT)
-            .await
-            .err()
-            .expect("nothing comes");
+        let ended = intake.read(slow, 2 * UNIT).await.err().expect("nothing comes");
         assert_eq!(ended.code(), tonic::Code::DeadlineExceeded);
     }
 }

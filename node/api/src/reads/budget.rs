@@ -357,6 +357,18 @@ struct UnsentChunks {
 }
 
 impl UnsentResponse {
+    /// Returns the size of the chunks that have not been taken yet.
+    pub(crate) fn queued_bytes(&self) -> usize {
+        lock(&self.state).queued_bytes
+    }
+
+    /// Passes the reservation to a caller that converts the whole message, so that taking chunks releases nothing.
+    pub(crate) fn take_reservation(&self) -> Reservation {
+        let reservation = &mut lock(&self.state).reservation;
+        let empty = reservation.client.empty();
+        std::mem::replace(reservation, empty)
+    }
+
     /// Returns the next chunk, and releases the memory of the previous one.
     pub(crate) fn next(&self) -> Result<Option<Bytes>, EvictedError> {
         let state = &mut *lock(&self.state);

@@ -1,7 +1,8 @@
 //! Writes a protobuf message into separately allocated chunks, so that its memory is freed while it is sent.
 
 use bytes::Bytes;
-use prost::encoding::{WireType, encode_key, encode_varint};
+use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
+use storage::machine::KeyValueRef;
 
 /// The minimum size of all chunks but the first.
 const MIN_CHUNK_BYTES: usize = 1 << 10;
@@ -12,6 +13,16 @@ const MAX_CHUNK_BYTES: usize = 32 << 10;
 
 /// The maximum size of a field's key and one varint.
 const MAX_FIELD_START_BYTES: usize = 5 + 10;
+
+/// Returns the encoded length of a key-value pair, and that of a field that contains it.
+pub(super) fn key_value_lengths(found: &KeyValueRef<'_>) -> (usize, usize) {
+    let field = |number: u64| if number == 0 { 0 } else { 1 + encoded_len_varint(number) };
+    let bytes = |length: usize| field(length as u64) + length;
+    let numbers = [found.create_revision, found.mod_revision, found.version, found.lease];
+    let numbers: usize = numbers.iter().map(|number| field(number.cast_unsigned())).sum();
+    let length = bytes(found.key.len()) + bytes(found.value.len()) + numbers;
+    (length, bytes(length))
+}
 
 #[derive(Default)]
 pub(crate) struct ChunkWriter {
@@ -70,6 +81,17 @@ impl ChunkWriter {
         if value != 0 {
             self.write_field_start(tag, WireType::Varint, value.cast_unsigned());
         }
+    }
+
+    /// Writes a field with a key-value pair of the [encoded length](key_value_lengths) `length`.
+    pub(super) fn write_key_value(&mut self, tag: u32, found: &KeyValueRef<'_>, length: usize) {
+        self.write_field_start(tag, WireType::LengthDelimited, length as u64);
+        self.write_bytes_field(1, found.key);
+        self.write_int_field(2, found.create_revision);
+        self.write_int_field(3, found.mod_revision);
+        self.write_int_field(4, found.version);
+        self.write_bytes_field(5, found.value);
+        self.write_int_field(6, found.lease);
     }
 
     pub(crate) fn finish(mut self) -> Vec<Bytes> {

@@ -10,7 +10,8 @@ use http::HeaderMap;
 use hyper::body::{Body, Frame};
 use tonic::{Response, Status};
 
-use super::budget::{EvictedError, UnsentResponse};
+use super::budget::{EvictedError, Reservation, UnsentResponse};
+use super::chunks::ChunkWriter;
 
 type MessageStream = BoxStream<'static, Result<Arc<UnsentResponse>, Status>>;
 
@@ -41,7 +42,7 @@ pub(crate) fn encoded_stream<T: Send + 'static>(messages: MessageStream) -> Resp
 /// Replaces the empty body of a response with its encoded messages, if it has any.
 pub(crate) fn use_encoded_body(mut response: http::Response<tonic::body::Body>) -> http::Response<tonic::body::Body> {
     let extensions = response.extensions_mut();
-    let current = extensions.remove().map(|EncodedMessage(message)| message);
+    let current = extensions.get().map(|EncodedMessage(message)| message.clone());
     let rest = extensions
         .remove()
         .and_then(|EncodedStream(rest)| rest.lock().unwrap_or_else(PoisonError::into_inner).take());
@@ -61,6 +62,28 @@ pub(crate) fn use_encoded_body(mut response: http::Response<tonic::body::Body>) 
 pub(crate) fn take_encoded<T>(response: &mut Response<T>) -> Option<Arc<UnsentResponse>> {
     let EncodedMessage(unsent) = response.extensions_mut().remove()?;
     Some(unsent)
+}
+
+/// Returns the only message of a response's body, if that message is in the budget.
+pub(crate) fn budgeted_message<B>(response: &http::Response<B>) -> Option<&UnsentResponse> {
+    response.extensions().get().map(|EncodedMessage(message)| &**message)
+}
+
+/// Keeps the compressed or translated form of a message in the budget, in place of the original.
+pub(crate) fn converted_chunks(bytes: &[u8], reservation: Reservation) -> BoxStream<'static, Result<Bytes, Status>> {
+    let mut writer = ChunkWriter::with_capacity(bytes.len());
+    writer.write(bytes);
+    let unsent = reservation.into_response(writer.finish());
+    futures_util::stream::iter(std::iter::from_fn(move || {
+        unsent.next().map_err(eviction_status).transpose()
+    }))
+    .boxed()
+}
+
+fn eviction_status(_: EvictedError) -> Status {
+    Status::unavailable(
+        "synod: the response was dropped because the client stopped reading while other reads were waiting for memory",
+    )
 }
 
 /// A response body that sends encoded messages, followed by the trailers.
@@ -84,9 +107,7 @@ impl Body for EncodedBody {
                 Ok(None) => self.current = None,
                 Err(EvictedError) => {
                     self.ended = true;
-                    return Poll::Ready(Some(Err(Status::unavailable(
-                        "synod: the response was dropped because the client stopped reading while other reads were waiting for memory",
-                    ))));
+                    return Poll::Ready(Some(Err(eviction_status(EvictedError))));
                 }
             }
             let Some(rest) = &mut self.rest else {

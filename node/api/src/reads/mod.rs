@@ -6,6 +6,7 @@
 //! | [`short_reads`], [`readers`] | runs short reads; the thread pool for long reads |
 //! | [`range`] | reads a range within the budget |
 //! | [`range_encoder`], [`chunks`], [`encoded_body`] | encodes a response; its buffers; hands it to the connection |
+//! | [`reply`], [`reply_encoder`] | read and encode the keys in the response to a transaction or a write |
 //! | [`budget`], [`ledger`] | the memory limit for responses; who gets memory next |
 
 pub(crate) mod budget;
@@ -15,5 +16,7 @@ mod ledger;
 mod range;
 pub(crate) mod range_encoder;
 pub(crate) mod readers;
+mod reply;
+mod reply_encoder;
 pub(crate) mod scheduling;
 pub(crate) mod short_reads;

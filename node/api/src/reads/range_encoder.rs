@@ -6,15 +6,13 @@
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use prost::Message;
-use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
+use prost::encoding::{WireType, encode_key, encode_varint};
 use proto::etcdserverpb::ResponseHeader;
 use storage::machine::{KeyValueRef, Page, RangeSummary};
-use tonic::{Response, Status};
+use tonic::Status;
 
 use super::budget::{Reservation, SMALL_RESPONSE_BYTES, UnsentResponse};
-use super::chunks::ChunkWriter;
-use super::encoded_body::encoded_response;
+use super::chunks::{ChunkWriter, key_value_lengths};
 pub(crate) use super::encoded_body::{take_encoded, use_encoded_body};
 
 /// The space reserved before the keys: the gRPC prefix, the wrapper field of a streamed response, and the header.
@@ -137,24 +135,7 @@ impl RangeEncoder {
 
 impl Page for RangeEncoder {
     fn take(&mut self, found: &KeyValueRef<'_>) -> bool {
-        let numbers = [
-            (2, found.create_revision),
-            (3, found.mod_revision),
-            (4, found.version),
-            (6, found.lease),
-        ];
-        let bytes = |bytes: &[u8]| match bytes.len() {
-            0 => 0,
-            length => 1 + encoded_len_varint(length as u64) + length,
-        };
-        let length = bytes(found.key)
-            + bytes(found.value)
-            + numbers
-                .iter()
-                .filter(|(_, number)| *number != 0)
-                .map(|(_, number)| 1 + encoded_len_varint(number.cast_unsigned()))
-                .sum::<usize>();
-        let whole = 1 + encoded_len_varint(length as u64) + length;
+        let (length, whole) = key_value_lengths(found);
         let is_first = self.keys == 0;
         if !self.try_reserve(whole, if is_first { usize::MAX } else { self.max_bytes }) {
             return false;
@@ -164,14 +145,7 @@ impl Page for RangeEncoder {
         }
         self.bytes += whole;
         self.keys += 1;
-        let to = &mut self.writer;
-        to.write_field_start(2, WireType::LengthDelimited, length as u64);
-        to.write_bytes_field(1, found.key);
-        for (tag, value) in &numbers[..3] {
-            to.write_int_field(*tag, *value);
-        }
-        to.write_bytes_field(5, found.value);
-        to.write_int_field(6, found.lease);
+        self.writer.write_key_value(2, found, length);
         true
     }
 
@@ -185,21 +159,8 @@ impl Page for RangeEncoder {
 }
 
 /// Returns the length for gRPC's message prefix.
-fn message_length(bytes: usize) -> Result<u32, Status> {
+pub(super) fn message_length(bytes: usize) -> Result<u32, Status> {
     u32::try_from(bytes).map_err(|_| {
         Status::out_of_range("synod: the response exceeds the maximum message size: set a limit on the range")
     })
-}
-
-/// Encodes any message, charges it to `reservation`, and attaches it to an otherwise empty response.
-pub(crate) fn encode_message<T: Default>(
-    message: &impl Message,
-    reservation: Reservation,
-) -> Result<Response<T>, Status> {
-    let encoded = message.encode_to_vec();
-    let mut writer = ChunkWriter::with_capacity(5 + encoded.len());
-    writer.write(&[0]);
-    writer.write(&message_length(encoded.len())?.to_be_bytes());
-    writer.write(&encoded);
-    Ok(encoded_response(reservation.into_response(writer.finish())))
 }

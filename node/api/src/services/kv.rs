@@ -12,7 +12,7 @@ use proto::etcdserverpb::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse,
     RangeRequest, RangeResponse, RequestOp, TxnRequest, TxnResponse,
 };
-use storage::machine::{Compact, StillWanted, validate_range, validate_txn};
+use storage::machine::{Compact, OpResult, validate_range, validate_txn};
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status};
 
@@ -21,7 +21,8 @@ use super::open_stream::needs_leader;
 use super::range_stream::RangeChunkStream;
 use crate::error::{from_failure, from_kv_error, from_read_failure, state_unavailable};
 use crate::reads::scheduling::read_deadline;
-use crate::{Api, AppliedState, deadline};
+use crate::request_memory::RequestReservation;
+use crate::{Api, deadline};
 
 /// Returns whether a transaction is serializable. As in etcd, it must consist only of serializable ranges. A
 /// transaction with only comparisons has no way to request this, and is linearizable.
@@ -94,6 +95,7 @@ impl Kv for Api {
 impl Api {
     async fn serve_range(&self, request: Request<RangeRequest>) -> Result<Response<RangeResponse>, Status> {
         let until = read_deadline(request.metadata());
+        let _memory = RequestReservation::of(&request);
         let client = self.client_budget(&request);
         let (deadline, request) = self.admit(request)?;
         let (serializable, asked) = (request.serializable, request.revision);
@@ -110,45 +112,65 @@ impl Api {
     }
 
     async fn serve_put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
+        let memory = RequestReservation::of(&request);
+        let has_reads = request.get_ref().prev_kv;
+        let reader = has_reads.then(|| (self.client_budget(&request), read_deadline(request.metadata())));
         let (deadline, request) = self.admit(request)?;
-        let (revision, reply) = self
-            .propose(ClientOperation::Put, convert::put(request), deadline)
+        let (revision, reply, reads) = self
+            .propose(ClientOperation::Put, convert::put(request), memory.as_ref(), deadline)
             .await?;
-        Ok(Response::new(convert::put_response(self.header(revision), reply)))
+        let Some((reads, (client, until))) = reads.zip(reader) else {
+            return Ok(Response::new(convert::put_response(self.header(revision), reply)));
+        };
+        // The box keeps the futures of writes without reads small.
+        Box::pin(self.read_deferred(&client, (revision, OpResult::Put(reply)), reads, until)).await
     }
 
     async fn serve_delete_range(
         &self,
         request: Request<DeleteRangeRequest>,
     ) -> Result<Response<DeleteRangeResponse>, Status> {
+        let memory = RequestReservation::of(&request);
+        let (client, until) = (self.client_budget(&request), read_deadline(request.metadata()));
         let (deadline, request) = self.admit(request)?;
         let delete = convert::delete_range(request);
-        let (revision, reply) = self.propose(ClientOperation::Delete, delete, deadline).await?;
-        let response = convert::delete_range_response(self.header(revision), reply);
-        Ok(Response::new(response))
+        let (revision, reply, reads) = self
+            .propose(ClientOperation::Delete, delete, memory.as_ref(), deadline)
+            .await?;
+        let Some(reads) = reads else {
+            return Ok(Response::new(convert::delete_range_response(
+                self.header(revision),
+                reply,
+            )));
+        };
+        Box::pin(self.read_deferred(&client, (revision, OpResult::DeleteRange(reply)), reads, until)).await
     }
 
     async fn serve_txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
-        let until = read_deadline(request.metadata());
+        let memory = RequestReservation::of(&request);
+        let (client, until) = (self.client_budget(&request), read_deadline(request.metadata()));
         let (deadline, request) = self.admit(request)?;
         let (serializable, asked) = (is_serializable(&request), max_requested_revision(&request));
         let bytes = prost::Message::encoded_len(&request);
         let txn = convert::txn(request)?;
-        let (revision, reply) = if txn.is_read_only() {
+        if txn.is_read_only() {
             validate_txn(&txn, self.inner.limits).map_err(from_kv_error)?;
             let mut timer = self.timer("Txn", bytes);
             let throttle = self.throttle(RequestCost::Read, deadline).await?;
             timer.enter(RequestStage::Consensus);
             self.wait_for_read(serializable, asked, throttle.remaining).await?;
             timer.enter(RequestStage::Read);
-            let read = move |store: &dyn AppliedState, wanted: StillWanted<'_>| store.read_txn(&txn, wanted);
-            let (reply, revision) = self.read(until, read).await?;
+            let response = Box::pin(self.read_txn(&client, txn, until)).await?;
             self.check_may_respond()?;
-            (revision, reply)
-        } else {
-            self.propose(ClientOperation::Txn, txn, deadline).await?
+            return Ok(response);
+        }
+        let (revision, reply, reads) = self
+            .propose(ClientOperation::Txn, txn, memory.as_ref(), deadline)
+            .await?;
+        let Some(reads) = reads else {
+            return Ok(Response::new(convert::txn_response(self.header(revision), reply)));
         };
-        Ok(Response::new(convert::txn_response(self.header(revision), reply)))
+        Box::pin(self.read_deferred(&client, (revision, OpResult::Txn(reply)), reads, until)).await
     }
 
     /// Compacts the store on every node. With `physical`, the call also waits until this node has removed the old
@@ -157,7 +179,7 @@ impl Api {
         let (deadline, CompactionRequest { revision: at, physical }) = self.admit(request)?;
         self.confirm_auth_disabled(deadline).await?;
         let compact = Compact { revision: at };
-        let (revision, ()) = self.propose(ClientOperation::Compact, compact, deadline).await?;
+        let (revision, (), _) = self.propose(ClientOperation::Compact, compact, None, deadline).await?;
         if physical {
             let swept = self
                 .inner

@@ -8,13 +8,14 @@ use engine::slow_requests::RequestStage;
 use engine::throttle::RequestCost;
 use storage::machine::auth::AuthChange;
 use storage::machine::{
-    AlarmChange, Command, CommandResult, Compact, DeleteRange, DeleteRangeReply, KvError, LeaseGrant, LeaseRevoke, Put,
-    PutReply, Reply, Revision, Txn, TxnReply, validate,
+    AlarmChange, Command, CommandResult, Compact, DeferredReads, DeleteRange, DeleteRangeReply, KvError, LeaseGrant,
+    LeaseRevoke, Put, PutReply, Reply, Revision, Txn, TxnReply, validate,
 };
 use tonic::Status;
 
 use crate::Api;
 use crate::error::{from_failure, from_kv_error};
+use crate::request_memory::RequestReservation;
 
 /// A client command that can be proposed to the log and has a typed reply.
 pub(crate) trait ProposableCommand {
@@ -63,25 +64,30 @@ proposals! {
 }
 
 impl Api {
-    /// Validates, throttles and proposes a KV command, and records its metrics.
+    /// Validates, throttles and proposes a KV command, and records its metrics. The reply lacks the keys of the
+    /// deferred reads.
     pub(crate) async fn propose<P: ProposableCommand>(
         &self,
         operation: ClientOperation,
         proposal: P,
+        reservation: Option<&RequestReservation>,
         deadline: Duration,
-    ) -> Result<(Revision, P::Reply), Status> {
+    ) -> Result<(Revision, P::Reply, Option<Box<DeferredReads>>), Status> {
         let command = proposal.command();
         validate(&command, self.inner.limits).map_err(from_kv_error)?;
         self.check_space_for(&command, deadline).await?;
-        let payload = self.encode(&command);
+        let payload = self.request_budget.memory.charge(self.encode(&command), reservation)?;
         // Drop the command, so that a large request is in memory only once while it waits.
         drop(command);
         let mut timer = self.timer(P::METHOD, payload.len());
         let turn = self.throttle(RequestCost::Write(payload.len()), deadline).await?;
         timer.enter(RequestStage::Consensus);
-        let proposed = self.inner.requests.propose(payload, turn.remaining);
+        let proposed = self.inner.requests.propose_deferring_reads(payload, turn.remaining);
         let forwarded = self.status().leader != Some(self.inner.identity.member);
-        self.read_reply::<P>(self.inner.metrics.proposal(operation, forwarded, proposed).await)
+        let answer = self.inner.metrics.proposal(operation, forwarded, proposed).await;
+        let (applied, reads) = answer.map_err(|failure| from_failure(failure, &self.status()))?;
+        let (revision, reply) = self.read_reply::<P>(Ok(applied))?;
+        Ok((revision, reply, reads))
     }
 
     /// Validates and proposes a command that is not a KV operation, without throttling or KV metrics.
@@ -93,7 +99,7 @@ impl Api {
         let command = proposal.command();
         validate(&command, self.inner.limits).map_err(from_kv_error)?;
         self.check_space_for(&command, deadline).await?;
-        let payload = self.encode(&command);
+        let payload = self.request_budget.memory.charge(self.encode(&command), None)?;
         let mut timer = self.timer(P::METHOD, payload.len());
         timer.enter(RequestStage::Consensus);
         self.read_reply::<P>(self.inner.requests.propose(payload, deadline).await)

@@ -60,7 +60,7 @@ impl Applier {
     /// Starts the thread. `failed` is called once if a write to the state machine fails or a newer process has
     /// superseded this one. The node must then stop.
     pub fn start<T: Tables>(
-        (machine, mark): (StateMachine<T>, Option<AppliedMark>),
+        (mut machine, mark): (StateMachine<T>, Option<AppliedMark>),
         me: MemberId,
         boot: u64,
         waiters: Arc<PendingRequests>,
@@ -73,6 +73,7 @@ impl Applier {
             reason = "the driver must never wait here; the core's window and its limit of bytes in memory are the bound"
         )]
         let (sender, entries) = channel();
+        machine.defer_reads(waiters.clone());
         let work = ApplierThread {
             machine,
             mark,

@@ -440,6 +440,7 @@ impl Driver {
         self.peers.sync_with_core(&self.replica, &self.transport);
         self.replica.on_logged_term(now, self.leases.term());
         self.retain_unarchived_slots();
+        self.memory.record_log(self.replica.status().log_bytes);
         self.publish();
     }
 

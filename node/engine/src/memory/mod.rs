@@ -1,6 +1,7 @@
 //! Sizes the node's [memory budget](storage::memory), and runs the thread that enforces it.
 
 mod limit;
+mod queues;
 mod resident;
 
 use std::io;
@@ -16,6 +17,7 @@ use status::MemoryStatus;
 use storage::memory::{MemoryAccount, MemoryBudget, MemoryKind, MemoryUsage};
 use tracing::{info, warn};
 
+pub use self::queues::QueueLimits;
 use self::resident::UntrackedMemory;
 use crate::metrics::MemoryMetrics;
 
@@ -75,6 +77,13 @@ pub fn start(
     thread.rebalance();
     let worker = Worker::start("memory", move |stopped| thread.run(stopped))?;
     Ok((budget, worker))
+}
+
+/// Returns the size of the largest response that fits into the memory limit beside a full `budget`.
+#[must_use]
+pub fn max_response_bytes(budget: u64) -> usize {
+    let spare = limit::read().unwrap_or(ASSUMED_LIMIT_BYTES).saturating_sub(budget);
+    u32::try_from((spare - spare / 4).max(budget / 4)).unwrap_or(u32::MAX) as usize
 }
 
 /// Returns the size of the budget under this memory limit, and logs both.
@@ -161,6 +170,8 @@ impl BudgetThread {
 /// Counts the memory of one log that is outside its store against the budget, until it is dropped.
 pub struct LogMemory {
     log_cache: Arc<MemoryAccount>,
+    /// Entries that wait for a quorum, the journal or the applier.
+    backlog: Arc<MemoryAccount>,
     /// How much of `limits.cache_bytes` the entries do not use yet.
     unused_cache_bytes: usize,
     _overhead: Arc<MemoryAccount>,
@@ -174,9 +185,16 @@ impl LogMemory {
         overhead.set_used(KEYSPACE_OVERHEAD_BYTES);
         LogMemory {
             log_cache: budget.open_account(MemoryKind::LogCache),
+            backlog: budget.open_account(MemoryKind::InFlight),
             unused_cache_bytes: cache_bytes,
             _overhead: overhead,
         }
+    }
+
+    /// Records the size of all entries that the core holds. The queues of the journal and the applier share their memory.
+    pub(crate) fn record_log(&self, bytes: usize) {
+        self.backlog
+            .set_used((bytes as u64).saturating_sub(self.log_cache.used()));
     }
 
     /// Records that an entry of `bytes` is applied. The core evicts entries only when its cache is full.

@@ -8,7 +8,6 @@ use std::time::Instant;
 
 use paxos::{RejectionReason, UnknownOutcome};
 use prometheus::{Histogram, HistogramVec, IntCounter, IntCounterVec, IntGauge, Registry};
-use storage::machine::CommandResult;
 
 use super::{counters, gauge, geo_histograms};
 use crate::requests::RequestError;
@@ -266,12 +265,12 @@ impl ApiMetrics {
     }
 
     /// Counts and times one proposal.
-    pub async fn proposal(
+    pub async fn proposal<T>(
         &self,
         operation: ClientOperation,
         forwarded: bool,
-        proposal: impl Future<Output = Result<CommandResult, RequestError>>,
-    ) -> Result<CommandResult, RequestError> {
+        proposal: impl Future<Output = Result<T, RequestError>>,
+    ) -> Result<T, RequestError> {
         let inner = &*self.inner;
         let begin = Instant::now();
         let mut abandoned = AbandonGuard {
@@ -426,10 +425,10 @@ mod tests {
             .expect_err("no client may write");
         let refused = async { Err(RequestError::Refused(RejectionReason::NoQuorum)) };
         metrics
-            .proposal(ClientOperation::Put, true, refused)
+            .proposal::<()>(ClientOperation::Put, true, refused)
             .await
             .expect_err("it is refused");
-        drop(metrics.proposal(ClientOperation::Put, true, std::future::pending()));
+        drop(metrics.proposal::<()>(ClientOperation::Put, true, std::future::pending()));
         let totals = metrics.totals();
         assert_eq!(
             (totals.ok, totals.failed, totals.proposals, totals.rejected),

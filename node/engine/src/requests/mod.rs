@@ -32,7 +32,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use paxos::{Input, Outcome, RejectionReason, RequestId, RiskWaivers, Slot, Time, UnknownOutcome};
 use quorum::{Configuration, Epoch};
-use storage::machine::CommandResult;
+use storage::machine::{CommandResult, DeferredReads};
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::{Instant, timeout_at};
 
@@ -188,7 +188,23 @@ impl RequestHandle {
     /// After [`RequestError::Refused`] the command was certainly not executed. After [`RequestError::Unknown`] or
     /// [`RequestError::Stopping`] it may have been.
     pub async fn propose(&self, command: Bytes, deadline: Duration) -> Result<CommandResult, RequestError> {
-        self.call(ProposeRequest(command), self.deadlines(deadline)).await
+        let (applied, _) = self
+            .call(ProposeRequest::<false>(command), self.deadlines(deadline))
+            .await?;
+        Ok(applied)
+    }
+
+    /// Like [`RequestHandle::propose`] for a validated command, but leaves reading the keys of the reply to the caller.
+    ///
+    /// # Errors
+    /// As [`RequestHandle::propose`].
+    pub async fn propose_deferring_reads(
+        &self,
+        command: Bytes,
+        deadline: Duration,
+    ) -> Result<(CommandResult, Option<Box<DeferredReads>>), RequestError> {
+        self.call(ProposeRequest::<true>(command), self.deadlines(deadline))
+            .await
     }
 
     /// Waits until this node's state includes every write that was acknowledged before this call.
@@ -320,7 +336,7 @@ impl RequestHandle {
             Err(mpsc::error::TrySendError::Closed(())) => return Err(request),
         };
         let id = R::NUMBER(numbers);
-        let waiter = PendingRequests::register(waiters, id);
+        let waiter = PendingRequests::register(waiters, id, R::DEFERS_READS);
         permit.send(request.input(id, deadlines.core));
         Ok(Ok(waiter))
     }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use paxos::{Input, Outcome, RequestId, RiskWaivers, Slot, Time, TransferRejection};
 use quorum::{Configuration, NodeId};
-use storage::machine::CommandResult;
+use storage::machine::{CommandResult, DeferredReads};
 
 use super::{ConfigChange, CoreResponse, SequenceNumbers};
 
@@ -15,6 +15,9 @@ pub(super) trait CoreRequest: Sized {
     /// Returns the request's sequence number. Commands have a sequence of their own.
     const NUMBER: fn(&mut SequenceNumbers) -> RequestId = SequenceNumbers::next_other;
 
+    /// Whether the caller executes the reads of its command itself.
+    const DEFERS_READS: bool = false;
+
     /// Converts the request into an input for the core.
     fn input(self, id: RequestId, deadline: Time) -> Input;
 
@@ -23,10 +26,12 @@ pub(super) trait CoreRequest: Sized {
 }
 
 /// An encoded command for the log.
-pub(super) struct ProposeRequest(pub(super) Bytes);
+pub(super) struct ProposeRequest<const DEFERS_READS: bool>(pub(super) Bytes);
 
-impl CoreRequest for ProposeRequest {
-    type Answer = CommandResult;
+impl<const DEFERS_READS: bool> CoreRequest for ProposeRequest<DEFERS_READS> {
+    type Answer = (CommandResult, Option<Box<DeferredReads>>);
+
+    const DEFERS_READS: bool = DEFERS_READS;
 
     const NUMBER: fn(&mut SequenceNumbers) -> RequestId = SequenceNumbers::next_command;
 
@@ -35,9 +40,9 @@ impl CoreRequest for ProposeRequest {
         Input::Propose { id, payload, deadline }
     }
 
-    fn read(answer: CoreResponse) -> Result<CommandResult, CoreResponse> {
+    fn read(answer: CoreResponse) -> Result<Self::Answer, CoreResponse> {
         match answer {
-            CoreResponse::Applied(applied) => Ok(applied),
+            CoreResponse::Applied(applied, reads) => Ok((applied, reads)),
             other @ CoreResponse::Outcome(_) => Err(other),
         }
     }

@@ -4,15 +4,15 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use paxos::{Outcome, RequestId};
-use storage::machine::CommandResult;
+use paxos::{CommandId, Outcome, RequestId};
+use storage::machine::{CommandResult, DeferredReads, ReadDelegate};
 use tokio::sync::oneshot;
 
 /// The response to a waiting request.
 #[derive(Debug)]
 pub enum CoreResponse {
-    /// The command was applied.
-    Applied(CommandResult),
+    /// The command was applied. Its reply lacks the keys of the deferred reads, if there are any.
+    Applied(CommandResult, Option<Box<DeferredReads>>),
     /// The core's outcome: for example, a read may be served, or the request failed.
     Outcome(Outcome),
 }
@@ -21,7 +21,14 @@ pub enum CoreResponse {
 /// different locks.
 const SHARDS: usize = 16;
 
-type RequestShard = HashMap<RequestId, oneshot::Sender<CoreResponse>>;
+type RequestShard = HashMap<RequestId, Waiter>;
+
+struct Waiter {
+    sender: oneshot::Sender<CoreResponse>,
+    /// Whether the caller executes the reads of its command itself.
+    defers_reads: bool,
+    reads: Option<Box<DeferredReads>>,
+}
 
 /// The table of waiting requests. Dropping or closing it fails all of them.
 #[derive(Default)]
@@ -32,13 +39,20 @@ pub struct PendingRequests {
 
 impl PendingRequests {
     /// Registers a request. If the table is closed, the waiter fails at once.
-    pub(super) fn register(waiters: &Arc<PendingRequests>, id: RequestId) -> PendingRequest {
+    pub(super) fn register(waiters: &Arc<PendingRequests>, id: RequestId, defers_reads: bool) -> PendingRequest {
         let (sender, receiver) = oneshot::channel();
         let mut shard = waiters.shard(id);
         // Read the flag under the shard's lock. `close` sets the flag before it takes that lock, so either this code
         // sees the flag or `close` sees the new entry.
         if !waiters.closed.load(Ordering::SeqCst) {
-            let earlier = shard.insert(id, sender);
+            let earlier = shard.insert(
+                id,
+                Waiter {
+                    sender,
+                    defers_reads,
+                    reads: None,
+                },
+            );
             assert!(earlier.is_none(), "request {} is registered twice", id.0);
         }
         drop(shard);
@@ -52,7 +66,7 @@ impl PendingRequests {
 
     /// Completes a request whose command the applier has applied.
     pub fn applied(&self, id: RequestId, applied: CommandResult) {
-        self.answer(id, CoreResponse::Applied(applied));
+        self.answer(id, |reads| CoreResponse::Applied(applied, reads));
     }
 
     /// Returns whether a client still waits for this request.
@@ -63,7 +77,7 @@ impl PendingRequests {
 
     /// Completes a request with the core's outcome.
     pub fn outcome(&self, id: RequestId, outcome: Outcome) {
-        self.answer(id, CoreResponse::Outcome(outcome));
+        self.answer(id, |_| CoreResponse::Outcome(outcome));
     }
 
     /// Fails all pending and future requests, because the node is stopping.
@@ -86,17 +100,32 @@ impl PendingRequests {
         self.len() == 0
     }
 
-    fn answer(&self, id: RequestId, answer: CoreResponse) {
+    fn answer(&self, id: RequestId, answer: impl FnOnce(Option<Box<DeferredReads>>) -> CoreResponse) {
         // Remove the entry first, so that the waker runs without the lock.
         let waiting = self.shard(id).remove(&id);
-        if let Some(sender) = waiting {
+        if let Some(Waiter { sender, reads, .. }) = waiting {
             // The client may have just disconnected.
-            let _ = sender.send(answer);
+            let _ = sender.send(answer(reads));
         }
     }
 
     fn shard(&self, id: RequestId) -> MutexGuard<'_, RequestShard> {
         lock(&self.shards[id.0 as usize % SHARDS])
+    }
+}
+
+impl ReadDelegate for PendingRequests {
+    /// If the client has gone, the reads are deferred and then dropped.
+    fn defers(&self, id: CommandId) -> bool {
+        let id = RequestId(id.sequence);
+        self.shard(id).get(&id).is_none_or(|waiter| waiter.defers_reads)
+    }
+
+    fn accept(&self, id: CommandId, reads: DeferredReads) {
+        let id = RequestId(id.sequence);
+        if let Some(waiter) = self.shard(id).get_mut(&id) {
+            waiter.reads = Some(Box::new(reads));
+        }
     }
 }
 

@@ -5,16 +5,12 @@ use std::time::Duration;
 
 use base::clock::unix_time;
 use control::leadership::base_reluctance;
+use engine::memory::QueueLimits;
 use paxos::{MemberId, Options};
 use settings::Settings;
 use settings::restored::RESTORE_EPOCH;
 use status::NodeStatus;
 use storage::journal::Identity;
-
-/// E6: the lower and upper bound of the backlog limit, which is the number of bytes that may wait for the journal or
-/// for the state machine. The limit is twice the bytes that a leader may have in flight, clamped to these bounds. The
-/// journal's own queue limit is higher.
-const BACKLOG_BYTES: (usize, usize) = (128 << 20, 512 << 20);
 
 /// Log entries are trimmed once this many bytes can be removed.
 const TRIM_BYTES: u64 = 4 << 20;
@@ -40,7 +36,8 @@ pub(crate) fn identity(settings: &Settings, me: MemberId) -> Identity {
 }
 
 /// Returns the core's options for a log whose home region is `home`.
-pub(super) fn options(settings: &Settings, me: MemberId, boot: u64, home: &str) -> Options {
+pub(super) fn options(settings: &Settings, me: MemberId, boot: u64, home: &str, memory_budget: u64) -> Options {
+    let queues = QueueLimits::new(&settings.limits, memory_budget);
     let (timing, limits) = (&settings.timing, &settings.limits);
     let region = settings.member().map_or("", |member| &member.region);
     Options {
@@ -58,15 +55,12 @@ pub(super) fn options(settings: &Settings, me: MemberId, boot: u64, home: &str) 
         lending: super::local_reads::options(settings),
         hand_back: settings.failback_delay,
         max_batch_bytes: limits.largest_batch(),
-        max_inflight_bytes: limits.max_inflight_bytes,
+        max_inflight_bytes: queues.in_flight,
         batch_interval: timing.batch_interval,
         eager_slots: limits.eager_slots,
         max_queued: limits.max_queued,
-        max_queued_bytes: limits.max_queued_bytes,
-        max_backlog_bytes: limits
-            .max_inflight_bytes
-            .saturating_mul(2)
-            .clamp(BACKLOG_BYTES.0, BACKLOG_BYTES.1),
+        max_queued_bytes: queues.queued,
+        max_backlog_bytes: queues.backlog,
         cache_bytes: limits.cache_bytes,
         keep_slots: limits.keep_slots,
         keep_bytes: limits.keep_bytes as u64,

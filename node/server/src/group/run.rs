@@ -96,7 +96,13 @@ impl GroupRun {
             WatchIntervals::new(&settings.timing).leaderless,
         );
         let mut replica = Replica::new(
-            options::options(settings, me, boot, settings.home(&reader.keyspaces().home)),
+            options::options(
+                settings,
+                me,
+                boot,
+                settings.home(&reader.keyspaces().home),
+                node.memory.usage().budget,
+            ),
             recovered,
             options::random_u64(),
             clock.now(),

@@ -12,7 +12,8 @@ use engine::current_state::{NoStateError, StateHandle};
 use engine::guard::StateErrorHandler;
 use storage::machine::auth::AuthState;
 use storage::machine::{
-    Alarms, CopyProgress, Page, Range, RangeSummary, ReadError, Reader, Revision, StillWanted, StoreHash, Txn, TxnReply,
+    Alarms, CopyProgress, DeferredReads, Page, Range, RangeSummary, ReadError, Reader, ReplyPages, Revision,
+    StillWanted, StoreHash, Txn, TxnReply,
 };
 use storage::snapshot::{CHUNK_BYTES, SnapshotOrigin, SnapshotSource};
 use storage::tables::{RocksTables, TablesError};
@@ -116,8 +117,22 @@ impl AppliedState for LocalState {
         self.read(wanted, |reader| reader.page_while(range, page, wanted))
     }
 
-    fn read_txn(&self, txn: &Txn, wanted: StillWanted<'_>) -> Result<Option<(TxnReply, Revision)>, StateReadError> {
-        self.read(wanted, |reader| reader.txn_while(txn, wanted))
+    fn read_txn(
+        &self,
+        txn: &Txn,
+        pages: &mut dyn ReplyPages,
+        wanted: StillWanted<'_>,
+    ) -> Result<Option<(TxnReply, Revision)>, StateReadError> {
+        self.read(wanted, |reader| reader.txn_pages_while(txn, pages, wanted))
+    }
+
+    fn read_deferred(
+        &self,
+        reads: &DeferredReads,
+        pages: &mut dyn ReplyPages,
+        wanted: StillWanted<'_>,
+    ) -> Result<Option<()>, StateReadError> {
+        self.read(wanted, |reader| reader.read_deferred(reads, pages, wanted))
     }
 
     fn auth(&self) -> Arc<AuthState> {

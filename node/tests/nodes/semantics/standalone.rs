@@ -20,8 +20,8 @@ use status::{ConfigurationStatus, NodeStatus};
 use storage::machine::auth::{AuthChange, AuthState};
 use storage::machine::watch::WatchLimits;
 use storage::machine::{
-    self, Alarms, CommandResult, GuardedCommand, Page, Range, RangeSummary, ReadError, Reader, RequestLimits, Revision,
-    StateMachine, StillWanted, StoreHash, Txn, TxnReply,
+    self, Alarms, CommandResult, DeferredReads, GuardedCommand, Page, Range, RangeSummary, ReadError, Reader,
+    ReplyPages, RequestLimits, Revision, StateMachine, StillWanted, StoreHash, Txn, TxnReply,
 };
 use storage::snapshot::{CHUNK_BYTES, SnapshotOrigin, SnapshotSource};
 use storage::tables::{MemoryTables, TablesError};
@@ -222,6 +222,7 @@ impl InstantLog {
 }
 
 async fn serve(mut inbox: RequestInbox, mut log: InstantLog, keeper: Arc<LeaseTable>, clock: Clock) {
+    log.machine.defer_reads(inbox.waiters.clone());
     while let Some(input) = inbox.inputs.recv().await {
         match input {
             Input::Propose { id, payload, .. } => {
@@ -348,8 +349,22 @@ impl AppliedState for InMemoryState {
         found(self.reader.page_while(range, page, wanted))
     }
 
-    fn read_txn(&self, txn: &Txn, wanted: StillWanted<'_>) -> Result<Option<(TxnReply, Revision)>, StateReadError> {
-        found(self.reader.txn_while(txn, wanted))
+    fn read_txn(
+        &self,
+        txn: &Txn,
+        pages: &mut dyn ReplyPages,
+        wanted: StillWanted<'_>,
+    ) -> Result<Option<(TxnReply, Revision)>, StateReadError> {
+        found(self.reader.txn_pages_while(txn, pages, wanted))
+    }
+
+    fn read_deferred(
+        &self,
+        reads: &DeferredReads,
+        pages: &mut dyn ReplyPages,
+        wanted: StillWanted<'_>,
+    ) -> Result<Option<()>, StateReadError> {
+        found(self.reader.read_deferred(reads, pages, wanted))
     }
 
     fn auth(&self) -> Arc<AuthState> {

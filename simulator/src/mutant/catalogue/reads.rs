@@ -99,6 +99,13 @@ waits for all proposals whose votes others hear.",
             expected: Elsewhere(RealTime),
         },
         CatalogueEntry {
+            name: "pin-ignored",
+            title: "A reply that is collected before it is read",
+            change: "Garbage collection does not wait for the deferred reads of a write.",
+            outcome: "The response to a put lacks the previous version of its key.",
+            expected: Elsewhere(RealTime),
+        },
+        CatalogueEntry {
             name: "index-gap-ignored",
             title: "A gap in the change index",
             change: "The change index is used for revisions that an older build has applied.",

@@ -65,6 +65,7 @@ mod tests {
             (":path", b"/a/b"),
             (":authority", authority),
             ("content-type", b"x"),
+            ("synod-stream", b"1"),
         ];
         fields
             .map(|(name, value)| [vec![0], literal(name.as_bytes()), literal(value)].concat())

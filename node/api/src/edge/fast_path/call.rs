@@ -97,11 +97,7 @@ pub(crate) async fn handle(handler: Arc<impl Kv>, request: Request<Message>) -> 
     let answered = match message {
         Message::Range(message) => {
             let request = Request::from_parts(metadata, extensions, message);
-            let answered = handler.range(request).await;
-            answered.and_then(|mut response| {
-                take_encoded(&mut response)
-                    .map_or_else(|| encode_response(response), |unsent| Ok(KvReply::Chunked(unsent)))
-            })
+            handler.range(request).await.and_then(encode_response)
         }
         Message::Put(message) => {
             let request = Request::from_parts(metadata, extensions, message);
@@ -119,7 +115,10 @@ pub(crate) async fn handle(handler: Arc<impl Kv>, request: Request<Message>) -> 
     answered.unwrap_or_else(KvReply::Error)
 }
 
-fn encode_response(response: Response<impl prost::Message>) -> Result<KvReply, Status> {
+fn encode_response(mut response: Response<impl prost::Message>) -> Result<KvReply, Status> {
+    if let Some(unsent) = take_encoded(&mut response) {
+        return Ok(KvReply::Chunked(unsent));
+    }
     let message = response.into_inner();
     let length = message.encoded_len();
     let prefix_length = u32::try_from(length)

@@ -22,6 +22,7 @@ use tonic::{Request, Response, Status};
 
 use super::super::connection::MAX_RESET_STREAMS;
 use super::super::http2::ResponseFuture;
+use super::super::stream_window::{WindowUpdates, WindowedBody};
 use super::call::{self, KvReplyFuture, KvService, Message};
 use super::{CallHeaders, FastPathService, frame};
 use crate::reads::budget::ResponseBudget;
@@ -134,6 +135,7 @@ pub(super) struct CountingService {
     pub(super) echo: Arc<EchoKv>,
     pub(super) fast: Arc<AtomicUsize>,
     pub(super) slow: Arc<AtomicUsize>,
+    windows: WindowUpdates,
 }
 
 impl CountingService {
@@ -148,6 +150,7 @@ impl CountingService {
             }),
             fast: Arc::default(),
             slow: Arc::default(),
+            windows: WindowUpdates::default(),
         }
     }
 }
@@ -157,7 +160,9 @@ impl Service<http::Request<Incoming>> for CountingService {
     type Error = Infallible;
     type Future = ResponseFuture;
 
-    fn call(&self, request: http::Request<Incoming>) -> ResponseFuture {
+    fn call(&self, mut request: http::Request<Incoming>) -> ResponseFuture {
+        let window = self.windows.window_of(request.headers_mut());
+        let request = request.map(|body| WindowedBody { body, window });
         self.slow.fetch_add(1, Ordering::Relaxed);
         let answer = KvServer::from_arc(self.echo.clone()).call(request);
         ResponseFuture::plain(Box::pin(
@@ -175,7 +180,11 @@ impl KvService for CountingService {
     }
 }
 
-impl FastPathService for CountingService {}
+impl FastPathService for CountingService {
+    fn window_updates(&self) -> &WindowUpdates {
+        &self.windows
+    }
+}
 
 /// The connection preface, followed by an empty SETTINGS frame.
 pub(super) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";

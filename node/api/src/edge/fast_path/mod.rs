@@ -49,7 +49,8 @@ use h2::Reason;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::time::{Instant, Sleep, sleep};
 
-use super::connection::{HyperConnection, HyperService};
+use super::connection::{HyperConnection, HyperService, STREAM_WINDOW};
+use super::stream_window::{INITIAL_WINDOW, WindowUpdates};
 use call::{KvReply, KvReplyFuture, KvService};
 pub(crate) use headers::CallHeaders;
 use pipe::{FastPathEnd, pipe};
@@ -68,7 +69,10 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(50);
 pub(crate) type ConnectionError = Box<dyn Error + Send + Sync>;
 
 /// A service that handles both the fast path's calls and hyper's requests.
-pub(crate) trait FastPathService: KvService + HyperService + Clone + Unpin + Send + 'static {}
+pub(crate) trait FastPathService: KvService + HyperService + Clone + Unpin + Send + 'static {
+    /// Returns the streams whose [windows](super::stream_window) the service has opened.
+    fn window_updates(&self) -> &WindowUpdates;
+}
 
 /// A client's HTTP/2 connection. The fast path serves ordinary KV calls, and forwards everything else to hyper.
 pub(crate) struct FastPathConnection<S, C> {
@@ -203,6 +207,10 @@ where
             }
             if let Err(reason) = self.responses.relay(&mut self.hyper_output) {
                 self.fail(reason);
+            }
+            // These frames follow hyper's, because its settings must be the first frame of a connection.
+            for stream in self.service.window_updates().take() {
+                frame::write_window_update(stream, STREAM_WINDOW - INITIAL_WINDOW, &mut self.responses.out);
             }
             self.responses.fill();
             if let Some(more) = self.responses.grant() {

@@ -11,9 +11,11 @@ use bytes::BytesMut;
 use h2::Reason;
 
 use super::super::connection::{MAX_RESET_STREAMS, MAX_STREAMS};
+use super::super::stream_window::STREAM_ID_HEADER;
 use super::call::{Message, is_single_message};
 use super::frame::{self, FrameHeader};
 use super::headers::{HeaderList, HpackDecoder};
+use super::hpack;
 use super::responses::ResponseWriter;
 
 /// The HTTP/2 connection preface.
@@ -29,9 +31,9 @@ const WINDOW_UPDATE_THRESHOLD: u32 = 256 << 10;
 const MAX_CONTINUATIONS: usize = 10;
 /// The identifier of the setting that limits the dynamic table for responses.
 const HEADER_TABLE_SIZE: u16 = 1;
-const INITIAL_WINDOW_SIZE: u16 = 4;
+pub(super) const INITIAL_WINDOW_SIZE: u16 = 4;
 /// The length of one setting in a SETTINGS frame.
-const SETTING_LEN: usize = 6;
+pub(super) const SETTING_LEN: usize = 6;
 /// The length of the priority fields in a HEADERS frame.
 const PRIORITY_LEN: usize = 5;
 
@@ -92,6 +94,15 @@ pub(super) struct RequestReader {
     cancelled: usize,
     /// The number of requests that hyper is handling.
     pub(super) hyper_requests: usize,
+}
+
+/// Returns the header block of a request for hyper, with its stream id as the last field.
+fn encode_request(fields: &HeaderList, stream: u32) -> BytesMut {
+    let mut block = fields.encode_literal();
+    block.extend_from_slice(&[0]);
+    hpack::write_string(STREAM_ID_HEADER.as_bytes(), &mut block);
+    hpack::write_string(stream.to_string().as_bytes(), &mut block);
+    block
 }
 
 impl RequestReader {
@@ -190,7 +201,12 @@ impl RequestReader {
             && let Some(pending) = self.release(0)
         {
             self.last_forwarded = pending.stream;
-            frame::write_headers(0, pending.stream, &pending.fields.encode_literal(), &mut self.forward);
+            frame::write_headers(
+                0,
+                pending.stream,
+                &encode_request(&pending.fields, pending.stream),
+                &mut self.forward,
+            );
             if let Ok(window @ 1..) = u32::try_from(pending.window) {
                 frame::write_window_update(pending.stream, window, &mut self.forward);
             }
@@ -296,7 +312,11 @@ impl RequestReader {
             }
             self.forward_pending(stream);
             self.last_forwarded = stream;
-        } else if self.find(stream).is_some() {
+            let block = encode_request(&fields, stream);
+            frame::write_headers(head.flags & frame::END_STREAM, stream, &block, &mut self.forward);
+            return Ok(());
+        }
+        if self.find(stream).is_some() {
             self.forward_pending(stream);
         } else if self.is_closed_here(stream) {
             return Ok(());

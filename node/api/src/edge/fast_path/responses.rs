@@ -12,9 +12,11 @@ use futures_util::future::AbortHandle;
 use h2::Reason;
 use tonic::Status;
 
+use super::super::stream_window::INITIAL_WINDOW;
 use super::call::KvReply;
 use super::frame::{self, FrameHeader};
 use super::hpack;
+use super::requests::{INITIAL_WINDOW_SIZE, SETTING_LEN};
 use crate::reads::budget::{EvictedError, UnsentResponse};
 
 /// The default flow-control window of a connection and of each stream.
@@ -342,6 +344,14 @@ impl ResponseWriter {
         self.out.extend_from_slice(frame);
         if head.kind == frame::SETTINGS && head.has_flag(frame::ACK) {
             self.acknowledge();
+        } else if head.kind == frame::SETTINGS {
+            // Each stream gets the rest of hyper's window once there is memory for its request.
+            let (settings, _) = self.out[attach_task + frame::HEADER_LEN..].as_chunks_mut::<SETTING_LEN>();
+            for [high, low, value @ ..] in settings {
+                if u16::from_be_bytes([*high, *low]) == INITIAL_WINDOW_SIZE {
+                    *value = INITIAL_WINDOW.to_be_bytes();
+                }
+            }
         } else if head.kind == frame::GOAWAY {
             self.sent_goaway = true;
             // hyper does not know the fast path's streams, so the last stream id in its GOAWAY may be too low.

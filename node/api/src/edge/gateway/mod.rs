@@ -33,6 +33,8 @@ use super::dispatch::ServiceRouter;
 use super::http2::rewrite_size_error;
 use crate::context::ConnectionInfo;
 use crate::descriptors::DESCRIPTOR_POOL;
+use crate::reads::budget::UnsentResponse;
+use crate::reads::encoded_body::{budgeted_message, converted_chunks};
 use stream::MessageReader;
 
 /// The factor by which a JSON request may exceed the gRPC limit. Base64 adds a third, and the rest allows for field
@@ -96,9 +98,8 @@ async fn translate(
     let intake = calls.request_budget();
     let json = intake.read(body, JSON_SIZE_FACTOR * intake.max_message_bytes()).await?;
     let frames = frames(&json.bytes, &method)?;
-    // Release the JSON body's reservation in the request budget. Once decoded, the request is no larger than a gRPC
-    // request.
-    drop(json);
+    // Other calls may last indefinitely, so they release their memory here.
+    let reservation = json.into_reservation().filter(|_| call.starts_with("etcdserverpb.KV/"));
     // A watch client keeps reading events after it has sent its request, so the request stream must stay open.
     let body = if call == websocket::WATCH {
         let first = futures_util::stream::iter([Ok::<_, std::convert::Infallible>(frames)]);
@@ -110,12 +111,16 @@ async fn translate(
     if let Some(Extension(reached)) = reached {
         request.extensions_mut().insert(reached);
     }
+    if let Some(reservation) = reservation {
+        request.extensions_mut().insert(reservation);
+    }
     // The call is infallible, because errors are returned as a gRPC status.
     let Ok(mut response) = calls.call(request).await;
     rewrite_size_error(response.headers_mut());
     if let Some(status) = Status::from_header_map(response.headers()).filter(|status| status.code() != Code::Ok) {
         return Err(status);
     }
+    let memory = budgeted_message(&response).map(UnsentResponse::take_reservation);
     let mut answers = MessageReader::new(response.into_body());
     let output = method.output();
     if method.is_server_streaming() {
@@ -126,7 +131,14 @@ async fn translate(
         .next()
         .await
         .unwrap_or_else(|| Err(Status::internal("synod: the call returned no response")))?;
-    Ok(json_response(Body::from(to_json(&output, message)?)))
+    drop(answers);
+    let json = to_json(&output, message)?;
+    let Some(memory) = memory else {
+        return Ok(json_response(Body::from(json)));
+    };
+    let mut response = json_response(Body::from_stream(converted_chunks(&json, memory)));
+    response.headers_mut().insert(header::CONTENT_LENGTH, json.len().into());
+    Ok(response)
 }
 
 /// Returns the descriptor of a method such as `etcdserverpb.KV/Range`, if the API has it.

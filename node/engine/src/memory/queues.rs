@@ -1,0 +1,45 @@
+//! The limits of the queues between the stages of a write, which follow from the memory budget at startup.
+
+use settings::Limits;
+
+/// A log may process large requests of the budget divided by this. Each exists in up to three copies.
+const LARGE_REQUESTS_DIVISOR: u64 = 16;
+
+/// With less than this, large writes would hardly overlap.
+const MIN_LARGE_REQUEST_BYTES: usize = 16 << 20;
+
+/// E6: the lower and upper bound of the backlog limit if the budget is large. The limit is twice the bytes that a
+/// leader may have in flight, clamped to these bounds. The journal's own queue limit is higher.
+const BACKLOG_BYTES: (usize, usize) = (128 << 20, 512 << 20);
+
+/// The number of bytes that one log may hold in each stage.
+#[derive(Copy, Clone, Debug)]
+pub struct QueueLimits {
+    /// Large requests of this node's clients, from their first byte until they are answered.
+    pub large_requests: usize,
+    /// Commands that wait to be proposed or forwarded, including those that peers have forwarded.
+    pub queued: usize,
+    /// Commands that are proposed and not yet chosen.
+    pub in_flight: usize,
+    /// Entries that wait for the journal or for the applier.
+    pub backlog: usize,
+}
+
+impl QueueLimits {
+    /// Lowers the limits of the settings to what a memory budget of `budget` bytes allows.
+    #[must_use]
+    pub fn new(limits: &Limits, budget: u64) -> QueueLimits {
+        let share = usize::try_from(budget / LARGE_REQUESTS_DIVISOR).unwrap_or(usize::MAX);
+        let share = share.max(MIN_LARGE_REQUEST_BYTES).max(limits.largest_batch());
+        let backlog = limits.max_inflight_bytes.saturating_mul(2);
+        QueueLimits {
+            // Requests should wait at the socket, where a full queue would reject them.
+            large_requests: share.min(limits.max_queued_bytes.max(limits.max_inflight_bytes)),
+            queued: limits.max_queued_bytes.min(share.saturating_mul(4)),
+            in_flight: limits.max_inflight_bytes.min(share),
+            backlog: backlog
+                .clamp(BACKLOG_BYTES.0, BACKLOG_BYTES.1)
+                .min(share.saturating_mul(2)),
+        }
+    }
+}
