@@ -123,9 +123,10 @@ async fn a_rollback_that_could_not_be_undone_needs_consent() {
     let histories = children(archive.path().to_owned()).flat_map(children);
     for segment in histories.flat_map(|history| children(history.join("log"))) {
         if segment.to_string_lossy().contains("-3-2") {
-            // The size stays the same, so the node notices nothing.
-            let size = std::fs::read(&segment).expect("a segment").len();
-            std::fs::write(segment, vec![0; size]).expect("written");
+            // The node cannot check an encrypted object without a recorded checksum, so it does not repair this.
+            let replacement = archive.path().join("replacement");
+            std::fs::write(&replacement, "age-encryption.org/v1\n").expect("written");
+            std::fs::rename(replacement, segment).expect("replaced");
         }
     }
     let rollback = "backup rollback default --revision 2 --yes";
