@@ -30,7 +30,7 @@ use super::key_counter::KeyCounter;
 use super::keys;
 use super::progress::SharedState;
 use super::watch::mutant::{StorageMutant, mutated};
-use crate::tables::{TableBatch, Tables, TablesError};
+use crate::tables::{LARGE_VALUE_BYTES, TableBatch, Tables, TablesError};
 
 /// Removes compacted versions from the tables. Each call of [`step`](GarbageCollector::step) does a bounded amount of
 /// work.
@@ -264,8 +264,9 @@ impl<T: Tables> GarbageCollector<T> {
         let bytes: usize = garbage.versions.iter().map(|row| row.table_key.len() + 16).sum();
         let mut batch = self.shared.tables.batch(bytes + 64);
         garbage.index_rows.iter().for_each(|table_key| batch.delete(table_key));
+        let has_lower_threshold = self.tables().large_bytes() < LARGE_VALUE_BYTES;
         for row in &garbage.versions {
-            if row.may_be_large {
+            if row.may_be_large || has_lower_threshold {
                 batch.delete_apart(&row.table_key);
             } else {
                 batch.delete(&row.table_key);

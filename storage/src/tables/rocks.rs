@@ -38,7 +38,7 @@ use self::options::filter_bytes;
 use self::resolver::scan_whole;
 use self::value_rows::ValueRowStatus;
 use super::write_buffer::{BufferFillLevel, WriteBuffer};
-use super::{CachePolicy, LARGE_VALUE_BYTES, RowFinder, ScanStep, StoredRow, Tables, TablesError};
+use super::{CachePolicy, RowFinder, ScanStep, StoredRow, Tables, TablesError};
 use crate::manifest::ShadowDirectory;
 use crate::memory::{MemoryAccount, MemoryBudget};
 use crate::{background, manifest};
@@ -351,7 +351,7 @@ impl Tables for RocksTables {
         self.links
             .journal
             .get()
-            .map_or(usize::MAX, |journal| journal.large_bytes.max(LARGE_VALUE_BYTES))
+            .map_or(usize::MAX, |journal| journal.large_bytes)
     }
 
     fn freeze(&self) -> RocksSnapshot<'_> {
