@@ -138,6 +138,11 @@ impl<'d> ValueReader<'d> {
         }
     }
 
+    /// Returns the result of the last read.
+    pub(crate) fn into_last_read(self) -> Vec<u8> {
+        self.buffer
+    }
+
     /// Returns `head` followed by the bytes at `place`.
     pub(crate) fn read(&mut self, head: &[u8], place: ValueLocation) -> Result<&[u8], ValueLogError> {
         let failed = |error| ValueLogError::from_io(place.file, &error);

@@ -154,7 +154,7 @@ pub(super) fn after_group(table_key: &[u8]) -> Vec<u8> {
 
 /// Splits a version's table key into its group (the prefix that all versions of the key share) and its revision.
 /// Returns `None` for other rows.
-pub(super) fn split(table_key: &[u8]) -> Option<(&[u8], i64)> {
+pub(crate) fn split(table_key: &[u8]) -> Option<(&[u8], i64)> {
     let (group, suffix) = table_key.split_at_checked(table_key.len().checked_sub(SUFFIX_LEN)?)?;
     if group.first() != Some(&VERSIONS) {
         return None;

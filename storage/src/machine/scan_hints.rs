@@ -24,6 +24,8 @@ const HINT_OVERHEAD_BYTES: usize = 96;
 /// The maximum number of list counts.
 const MAX_LIST_COUNTS: usize = 1024;
 
+type Key = Box<[u8]>;
+
 /// The range `from..to` has no key at `revision`.
 #[derive(Clone, Debug)]
 pub(super) struct EmptyRange {
@@ -52,7 +54,7 @@ pub(super) enum ScanHint {
 #[derive(Default)]
 pub(super) struct ScanHints {
     /// Disjoint ranges, as start, end and revision. Each is empty from that revision on.
-    empty: BTreeMap<Box<[u8]>, (Box<[u8]>, i64)>,
+    empty: BTreeMap<Key, (Key, i64)>,
     /// The oldest count comes first.
     counts: VecDeque<ListCount>,
     bytes: usize,

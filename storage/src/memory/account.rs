@@ -57,6 +57,11 @@ impl MemoryAccount {
         self.growth_limit.load(Ordering::Relaxed)
     }
 
+    /// Returns the capacity of a cache whose size without a budget is `default_bytes`.
+    pub(crate) fn cache_capacity(&self, default_bytes: u64) -> u64 {
+        default_bytes.max(self.growth_limit()).min(self.limit())
+    }
+
     #[cfg(any(test, feature = "rocks"))]
     pub(crate) fn set_growth_limit(&self, bytes: u64) {
         self.growth_limit.store(bytes, Ordering::Relaxed);

@@ -38,8 +38,7 @@ impl<K: Eq + Hash, V, W: Weighter<K, V> + Default, L: Lifecycle<K, V> + Default>
 
     /// Sets the capacity to what `memory` allows each of `shards` caches. Returns whether entries were evicted.
     pub(crate) fn fit(&mut self, memory: &MemoryAccount, shards: u64) -> bool {
-        let max_bytes = self.max_bytes.max(memory.growth_limit() / shards);
-        self.resize(max_bytes.min(memory.limit() / shards))
+        self.resize(memory.cache_capacity(self.max_bytes.saturating_mul(shards)) / shards)
     }
 
     fn resize(&mut self, capacity: u64) -> bool {

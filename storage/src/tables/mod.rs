@@ -42,8 +42,8 @@ pub const SUFFIX_LEN: usize = 8;
 /// First byte of keys that are not part of the state: they differ between nodes, and are not in snapshots.
 pub const LOCAL_PREFIX: u8 = b'i';
 
-/// Values of at least this size are stored outside their rows, so that scans can skip them.
-pub(crate) const LARGE_VALUE_BYTES: usize = 1 << 10;
+/// Values of at least this size may be stored outside their rows. It includes the Leases of Kubernetes.
+pub(crate) const LARGE_VALUE_BYTES: usize = 400;
 
 /// Ordered byte keys with values. Any thread may write and read; batches are written one after the other.
 pub trait Tables: Send + Sync + 'static {

@@ -8,6 +8,7 @@ mod links;
 mod lookup;
 mod migration;
 mod options;
+mod reference_cache;
 mod references;
 mod resolver;
 pub(crate) mod value_rows;
@@ -40,7 +41,7 @@ use self::value_rows::ValueRowStatus;
 use super::write_buffer::{BufferFillLevel, WriteBuffer};
 use super::{CachePolicy, RowFinder, ScanStep, StoredRow, Tables, TablesError};
 use crate::manifest::ShadowDirectory;
-use crate::memory::{MemoryAccount, MemoryBudget};
+use crate::memory::{MemoryAccount, MemoryBudget, MemoryKind};
 use crate::{background, manifest};
 
 /// While blob garbage collection is on, compactions rewrite the live values in the oldest blob files. This is the
@@ -112,7 +113,11 @@ impl RocksTables {
         options.set_error_if_exists(create);
         let db = DB::open(&options, dir).map_err(|error| open_error(dir, &error))?;
         crate::info_log::remove_oversized(dir);
-        RocksTables::from_db(db, dir, None, settings, memory)
+        let tables = RocksTables::from_db(db, dir, None, settings, memory)?;
+        if let Some(budget) = budget {
+            budget.register(&tables.links.recent.memory, MemoryKind::KeyCache);
+        }
+        Ok(tables)
     }
 
     /// Opens the tables in `dir` for reading only; nothing in the directory is changed.

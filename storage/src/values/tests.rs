@@ -460,12 +460,12 @@ fn every_kind_of_put_is_written_once_and_gives_the_state_of_any_other_node() {
 }
 
 #[test]
-fn a_trimmed_file_is_deleted_when_it_is_half_garbage_or_old() {
+fn a_trimmed_file_is_deleted_when_the_files_are_half_garbage_or_it_is_old() {
     let mut node = TestNode::new();
     node.fill(0..3 * VALUES_PER_FILE);
     assert_eq!((node.files("journal"), node.files("state")), (vec![], vec![1, 2, 3]));
-    // Overwrite all values in the first file, most of those in the second, and one in the third.
-    for key in (0..VALUES_PER_FILE + 7).chain([2 * VALUES_PER_FILE]) {
+    // Overwrite all values in the first file, most of those in the second, and three in the third.
+    for key in (0..VALUES_PER_FILE + 7).chain(2 * VALUES_PER_FILE..2 * VALUES_PER_FILE + 3) {
         node.run(&Command::Put(put(key, 100 + key)));
     }
     node.compact();

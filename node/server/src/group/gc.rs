@@ -34,6 +34,8 @@ struct GcTask {
     metrics: GcMetrics,
     /// When the current collection began, and how many versions it has removed.
     begun: Option<(Instant, u64)>,
+    /// Whether the last step has worked on value log files.
+    is_emptying_files: bool,
 }
 
 pub(super) fn start(
@@ -49,6 +51,7 @@ pub(super) fn start(
         swept,
         metrics,
         begun: None,
+        is_emptying_files: false,
     };
     let mut rest = MIN_POLL_INTERVAL;
     let collector = pool.spawn(rest, move || {
@@ -72,7 +75,9 @@ pub(super) fn start(
 impl GcTask {
     /// Runs one step, and returns whether there was any work.
     fn run_step(&mut self) -> Result<bool, TablesError> {
-        let collected = self.sweeper.collect()?;
+        // Each deletion of files costs a flush, so the files that a cycle empties are deleted together after it.
+        let collected = (self.begun.is_none() || self.is_emptying_files) && self.sweeper.collect()?;
+        self.is_emptying_files = collected;
         let Some(swept) = self.sweeper.step(GcLimits::default())? else {
             return Ok(collected);
         };

@@ -1,4 +1,5 @@
-//! Runs the state's migration to value rows in the background, while there is space for it.
+//! Runs the state's migration to value rows in the background, while there is space for it. Near the quota, has the
+//! values in the value log moved to rows, where they are compressed.
 
 use std::time::{Duration, Instant};
 
@@ -23,11 +24,8 @@ pub(super) fn start(
     guard: StateErrorHandler,
 ) -> TaskHandle {
     pool.spawn(POLL_INTERVAL, move || {
-        if !has_space(&requests.status()) {
-            return Some(POLL_INTERVAL);
-        }
         let begin = Instant::now();
-        match reader.tables().migrate_layout() {
+        match step(reader.tables(), &requests.status()) {
             Ok(true) => Some(begin.elapsed() * PAUSE_FACTOR),
             Ok(false) => Some(POLL_INTERVAL),
             Err(TablesError::Closing) => None,
@@ -37,6 +35,14 @@ pub(super) fn start(
             }
         }
     })
+}
+
+/// Returns whether there is more to do.
+fn step(tables: &RocksTables, status: &NodeStatus) -> Result<bool, TablesError> {
+    if status.store_quota_bytes > 0 && status.store_bytes > status.store_quota_bytes / 4 * 3 {
+        tables.expire_value_files()?;
+    }
+    Ok(has_space(status) && tables.migrate_layout()?)
 }
 
 /// Returns whether the migration's temporary copies fit into the quota, and its compactions onto the disk. A store

@@ -14,6 +14,9 @@ use crate::tables::{ScanStep, StoredRow, Tables, TablesError};
 /// steps.
 const MAX_SKIPS_BEFORE_SEEK: u32 = 4;
 
+/// After steps were not enough, a scan seeks this many times before it tries steps again.
+const DIRECT_SEEKS: u32 = 4;
+
 /// Called with a key, the revision of its version, and the version.
 type RecordVisitor<'v> = dyn FnMut(&[u8], i64, VersionRecord<'_>) -> ControlFlow<()> + 'v;
 
@@ -26,6 +29,8 @@ struct VersionScan<'s, 'a, T> {
     group: Vec<u8>,
     /// The number of versions skipped since the last visit or seek.
     skipped: u32,
+    /// The number of further seeks that need no steps first. Neighbouring keys tend to have equally many versions.
+    direct_seeks: u32,
     deleted: DeletedRun,
 }
 
@@ -58,6 +63,7 @@ impl<T: Tables> ReadView<'_, T> {
             key: Vec::new(),
             group: Vec::new(),
             skipped: 0,
+            direct_seeks: 0,
             deleted: DeletedRun::default(),
         };
         let mut result = Ok(());
@@ -112,9 +118,11 @@ impl<T: Tables> VersionScan<'_, '_, T> {
     /// Skips a version. `target` returns the table key of the next relevant one.
     fn skip_version(&mut self, target: impl FnOnce() -> Vec<u8>) -> ScanStep {
         self.skipped += 1;
-        if self.skipped < MAX_SKIPS_BEFORE_SEEK {
-            return ScanStep::Next;
-        }
+        self.direct_seeks = match self.direct_seeks.checked_sub(1) {
+            Some(left) => left,
+            None if self.skipped < MAX_SKIPS_BEFORE_SEEK => return ScanStep::Next,
+            None => DIRECT_SEEKS,
+        };
         self.seek(target())
     }
 

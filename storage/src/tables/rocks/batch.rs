@@ -99,6 +99,14 @@ impl RocksTables {
         self.rewriting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Returns the stored row of a version that the caller then replaces or deletes.
+    pub(super) fn read_for_rewrite(&self, key: &[u8]) -> Result<Option<Vec<u8>>, TablesError> {
+        self.links
+            .recent
+            .remove(key)
+            .map_or_else(|| self.get_raw(key), |row| Ok(Some(row)))
+    }
+
     pub(super) fn write_batch(&self, mut batch: RocksBatch) -> Result<(), TablesError> {
         let _rewriting = (!batch.removed.is_empty()).then(|| self.lock_rewrites());
         self.add_large_values(&mut batch);
@@ -127,7 +135,9 @@ impl RocksTables {
             let mut encoded = Vec::with_capacity(size_of_val(&place));
             place.encode(&mut encoded);
             batch.rows.put(back_ref_key(place.file, &key), encoded);
-            batch.rows.put(key, ValueReference::new(&head, &value, place).encode());
+            let row = ValueReference::new(&head, &value, place).encode();
+            self.links.recent.insert(&key, &row);
+            batch.rows.put(key, row);
         }
     }
 
@@ -135,7 +145,7 @@ impl RocksTables {
     fn delete_large_values(&self, batch: &mut RocksBatch) -> Result<(), TablesError> {
         let mut released = Vec::new();
         for key in &batch.removed {
-            let row = self.get_raw(key)?.unwrap_or_default();
+            let row = self.read_for_rewrite(key)?.unwrap_or_default();
             let mut bytes = row.len() as u64;
             if let Some(reference) = ValueReference::decode(key, &row) {
                 batch.rows.delete(back_ref_key(reference.place.file, key));

@@ -1,9 +1,9 @@
 //! Garbage collection of the [value log](crate::values) files that the journal has trimmed but the state still links
 //! to.
 //!
-//! Most files can simply be deleted, because a compaction has dropped all their values. If a file is old or at least
-//! half garbage, its live values are first moved into rows. RocksDB compresses those rows and collects their
-//! garbage, and the number of files stays small.
+//! Most files can simply be deleted, because a compaction has dropped all their values. If a file is old, its live
+//! values are first moved into rows. RocksDB compresses those rows and collects their garbage, and the number of files
+//! stays small. The same happens to the files with the least live data while all files together are half garbage.
 
 use std::fs;
 use std::sync::Weak;
@@ -27,11 +27,27 @@ impl LinkedFile {
     fn is_due(&self, old: Duration) -> bool {
         let is_old = |changed: SystemTime| changed.elapsed().unwrap_or_default() >= old;
         self.released
-            .is_some_and(|(bytes, changed)| 2 * self.live <= bytes || is_old(changed))
+            .is_some_and(|(_, changed)| self.live == 0 || is_old(changed))
     }
 }
 
 impl LinkedFiles {
+    /// Marks the trimmed files with the most garbage, until less than half of the others is garbage. Waiting for that
+    /// lets more values become garbage before they are moved.
+    fn limit_garbage(&mut self) {
+        let excess = |file: &LinkedFile| {
+            file.released
+                .map_or(0, |(bytes, _)| bytes as i64 - 2 * file.live as i64)
+        };
+        let mut staying: Vec<_> = self.linked.values_mut().filter(|file| !file.moving).collect();
+        staying.sort_by_key(|file| excess(file));
+        let mut total: i64 = staying.iter().map(|file| excess(file)).sum();
+        while let Some(file) = staying.pop_if(|_| total > 0) {
+            total -= excess(file);
+            file.moving = true;
+        }
+    }
+
     /// Returns the files whose values are being moved, those with the least live data first.
     fn moving(&self) -> Vec<u64> {
         let moving = self.linked.iter().filter(|(_, file)| file.moving);
@@ -48,9 +64,18 @@ impl RocksTables {
         self.empty_due_files()
     }
 
+    /// Makes [`collect`](crate::tables::Tables::collect) compress the values in all files that the journal has trimmed
+    /// so far, and drop their garbage.
+    ///
+    /// # Errors
+    /// Returns a [`TablesError`] if a file is missing.
+    pub fn expire_value_files(&self) -> Result<(), TablesError> {
+        self.mark_due_files(Duration::ZERO)
+    }
+
     /// Moves the live values out of all files that the journal has trimmed so far, and deletes those files.
     pub(super) fn collect_all_files(&self) -> Result<(), TablesError> {
-        self.mark_due_files(Duration::ZERO)?;
+        self.expire_value_files()?;
         // Ignore files that become due in the meantime, so that the loop terminates.
         let due = self.links.files().moving();
         let is_left = || self.links.files().moving().iter().any(|file| due.contains(file));
@@ -78,7 +103,7 @@ impl RocksTables {
         Ok(was_due)
     }
 
-    /// Marks for collection the files that are half garbage, or at least `old` in age.
+    /// Marks for collection the files that have too much garbage, or are at least `old` in age.
     fn mark_due_files(&self, old: Duration) -> Result<(), TablesError> {
         let (journal, mut files) = (self.links.journal.get(), self.links.files());
         for (number, file) in &mut files.linked {
@@ -90,6 +115,7 @@ impl RocksTables {
             }
             file.moving |= file.is_due(old);
         }
+        files.limit_garbage();
         self.links.update_totals(&files);
         Ok(())
     }
@@ -136,7 +162,7 @@ impl RocksTables {
         let (mut rows, mut released) = (self.batch(0), Vec::new());
         for holder in &holders {
             let key = back_ref_target(holder);
-            let row = self.get_raw(key)?;
+            let row = self.read_for_rewrite(key)?;
             if let Some(reference) = row.as_deref().and_then(|row| ValueReference::decode(key, row)) {
                 rows.put(key, resolver.resolve(reference)?);
                 released.push(reference.place);

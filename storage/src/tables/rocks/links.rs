@@ -12,6 +12,7 @@ use std::time::SystemTime;
 use tracing::warn;
 
 use super::RocksTables;
+use super::reference_cache::ReferenceCache;
 use super::references::{BACK_REFS, BACK_REFS_END, FilePin, value_log_error};
 use super::resolver::ValueResolver;
 use crate::tables::{CachePolicy, ScanStep, TablesError, ValueSource};
@@ -22,6 +23,7 @@ use crate::values::{self, OpenFiles, SharedValueLog, ValueLocation, ValueLogErro
 pub(super) struct ValueLogLinks {
     pub(super) journal: OnceLock<Arc<SharedValueLog>>,
     pub(super) open: OpenFiles,
+    pub(super) recent: ReferenceCache,
     /// The applier needs this lock, so no thread holds it while it moves or deletes rows.
     files: Mutex<LinkedFiles>,
     /// The guard that each new reader clones, which keeps the files that it may read from being deleted.

@@ -75,10 +75,13 @@ impl RocksTables {
 
     /// Returns the whole row with exactly this key.
     pub(super) fn get_whole(&self, key: &[u8]) -> Result<Option<Vec<u8>>, TablesError> {
-        let mut resolver = self.resolver();
-        let Some(row) = self.get_raw(key)? else { return Ok(None) };
+        let resolver = self.resolver();
+        let cached = self.links.recent.get(key);
+        let Some(row) = cached.map_or_else(|| self.get_raw(key), |row| Ok(Some(row)))? else {
+            return Ok(None);
+        };
         if let Some(reference) = ValueReference::decode(key, &row) {
-            return Ok(Some(resolver.resolve(reference)?.to_vec()));
+            return resolver.into_row(reference).map(Some);
         }
         if !self.has_value_rows() || RowReference::decode(key, &row).is_none() {
             return Ok(Some(row));

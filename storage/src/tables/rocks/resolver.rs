@@ -55,6 +55,12 @@ impl<'t> ValueResolver<'t> {
         visit(&mut row)
     }
 
+    /// Like [`ValueResolver::resolve`], for a single row.
+    pub(super) fn into_row(mut self, reference: ValueReference<'_>) -> Result<Vec<u8>, TablesError> {
+        self.resolve(reference)?;
+        Ok(self.files.into_last_read())
+    }
+
     /// Reads a value from the value log, and returns the whole row.
     pub(super) fn resolve(&mut self, reference: ValueReference<'_>) -> Result<&[u8], TablesError> {
         reference

@@ -18,9 +18,12 @@ use rocksdb::{DBRawIterator, WriteBatch};
 use super::RocksTables;
 use crate::machine::keys;
 use crate::machine::record::head_len;
-use crate::tables::{LARGE_VALUE_BYTES, StoredRow, TablesError};
+use crate::tables::{StoredRow, TablesError};
 
 const REFERENCE_TAG: u8 = 0xfd;
+
+/// Smaller values stay in their versions, because reading past them costs less than a second lookup.
+const MIN_VALUE_BYTES: usize = 1 << 10;
 
 /// The key prefix of all value rows.
 pub(super) const VALUE_ROWS: &[u8] = b"z";
@@ -50,12 +53,12 @@ pub(crate) struct RowReference<'r> {
 impl<'r> RowReference<'r> {
     /// Returns the reference that replaces `row`, if that is a version with a large value.
     pub(crate) fn replacing(key: &[u8], row: &'r [u8]) -> Option<RowReference<'r>> {
-        if row.len() <= LARGE_VALUE_BYTES || !keys::is_version(key) {
+        if row.len() <= MIN_VALUE_BYTES || !keys::is_version(key) {
             return None;
         }
         let (head, value) = row.split_at(head_len(row)?);
         let length = row.len().try_into().ok()?;
-        (value.len() >= LARGE_VALUE_BYTES).then_some(RowReference { length, head })
+        (value.len() >= MIN_VALUE_BYTES).then_some(RowReference { length, head })
     }
 
     pub(crate) fn encode(self) -> Vec<u8> {

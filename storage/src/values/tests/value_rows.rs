@@ -155,6 +155,7 @@ fn a_snapshot_installs_in_either_layout() {
     source.tables().reclaim().expect("a healthy disk");
     assert!(!source.can_be_downgraded());
     source.fill(10..14);
+    source.assert_has(&source.rows());
     for allowed in [false, true] {
         let (dir, options) = (
             TestNode::new().stopped(),

@@ -42,6 +42,8 @@ const SLOTS_BEFORE_STAGING: u64 = 200;
 const KEYS: u64 = 200;
 /// Some values are padded to this size, at which they go to the value log.
 const LARGE_VALUE_BYTES: usize = 48;
+/// The size from which a value gets a value row when it leaves the value log.
+const VALUE_ROW_BYTES: usize = 1024;
 /// The maximum number of puts in flight.
 const MAX_IN_FLIGHT: usize = 64;
 const ME: MemberId = MemberId {
@@ -236,6 +238,8 @@ fn copy(reader: &Reader<RocksTables>, directory: &Path) -> Result<Slot, Snapshot
     let mut source = SnapshotSource::new(reader.freeze(), origin, reader.rows(), 64 << 10)?;
     let options = RocksSinkOptions::new(settings().state);
     let sink = RocksSink::begin(directory, &identity(), &options)?;
+    // Every other snapshot has the old layout, and is migrated.
+    let sink = sink.with_value_rows(source.header().progress.applied.0 % 2 == 0);
     let mut staging = SnapshotStager::new(cluster, source.header().progress.applied, sink);
     let mut number = 0;
     while let Some(chunk) = source.chunk(number)? {
@@ -273,6 +277,7 @@ impl SingleNode {
         let store = Store::open(directory, &identity(), settings(), hooks, &Registry::new());
         let store = store.unwrap_or_else(|error| exit_with_error(&format!("refused: {error}")));
         store.journal.allow_value_files();
+        store.machine.tables().allow_value_rows();
         if directory.join("state.damaged").exists() {
             exit_with_error("refused: the state was set aside");
         }
@@ -304,7 +309,10 @@ impl SingleNode {
                 print_lines(&format!("flushed {slot}\n"));
                 let _ = sender.send(Input::Flushed(slot));
                 // Collect the value log files that the journal has trimmed, which contain mostly garbage.
-                let collected = collector.tables().collect();
+                let collected = collector
+                    .tables()
+                    .collect()
+                    .and_then(|_| collector.tables().migrate_layout());
                 collected.unwrap_or_else(|error| exit_with_error(&error.to_string()));
             }
         });
@@ -367,7 +375,11 @@ impl SingleNode {
             // Vary the sizes, so that some journal commits have only large values, some only small values, and some
             // both.
             let is_large = request % 256 < 128 && request % 4 == 0;
-            let filled = if is_large { LARGE_VALUE_BYTES } else { 0 };
+            let filled = match (is_large, request % 128) {
+                (true, 0) => VALUE_ROW_BYTES,
+                (true, _) => LARGE_VALUE_BYTES,
+                (false, _) => 0,
+            };
             let value = format!("{:.<filled$}", format!("{}.{request}", self.boot));
             let _ = writeln!(lines, "put {request} {key} {value}");
             let put = Put {
