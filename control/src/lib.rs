@@ -12,6 +12,7 @@
 //! | [`leadership`] | how reluctant a node is to lead, and when a leader gives way |
 //! | [`permits`] | when a node may stop, and which keyspaces stop with it |
 //! | [`join`] | whether an empty disk is admitted, and whether a new member becomes a voter |
+//! | [`node_access`] | which calls a node may make, and whether its certificates may be revoked |
 //! | [`replicas`] | which replicas a node starts, stops and erases |
 //! | [`system_chooser`] | the quorum system that goes with a change of members |
 //! | [`serving`] | whether a node can serve a keyspace as its present replicas do |
@@ -30,6 +31,7 @@ pub mod join;
 pub mod leadership;
 pub mod members;
 pub mod mutant;
+pub mod node_access;
 pub mod permits;
 pub mod replicas;
 pub mod serving;

@@ -27,6 +27,10 @@ paxos::mutants! {
     TenantCaDropped = "tenant-ca-dropped", "U5";
     /// A node that reaches no replica assumes that the keyspace has no client CA.
     SilenceMeansNoCa = "silence-means-no-ca", "U5";
+    /// A node executes a change that a removed node has forwarded.
+    RemovedNodeForwards = "removed-node-forwards", "U7";
+    /// The certificate of a node is revoked although a log needs that node.
+    NeededNodeRevoked = "needed-node-revoked", "U8";
     /// A node with an empty disk is admitted whatever the assessment finds.
     JoinUnassessed = "join-unassessed", "V7";
     /// A maintenance permit names no keyspace that it stops, except `default`.

@@ -101,10 +101,12 @@ async fn serve_connections(port: Port, owner: PortOwner, stop: watch::Receiver<b
             };
             // When a keyspace restarts, its clients must reconnect.
             let closed = listen::stopped(reception.fallback.stop.clone());
+            let expiring = guest.socket.certificate_expiring();
             let stop = async move {
                 tokio::select! {
                     () = listen::stopped(stopping) => {}
                     () = closed => {}
+                    () = expiring => {}
                 }
             };
             match guest.version {

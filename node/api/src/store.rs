@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use quorum::NodeId;
 use storage::machine::auth::AuthState;
 use storage::machine::{
     Alarms, CopyProgress, DeferredReads, KvError, Page, Range, RangeSummary, ReplyPages, Revision, StillWanted,
@@ -81,6 +82,9 @@ pub trait AppliedState: Send + Sync + 'static {
 
     /// Returns the users and roles.
     fn auth(&self) -> Arc<AuthState>;
+
+    /// Returns whether all certificates of a node are revoked.
+    fn is_node_revoked(&self, node: NodeId) -> bool;
 
     /// Returns the active alarms.
     fn alarms(&self) -> Arc<Alarms>;

@@ -9,11 +9,14 @@
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 
+use control::node_access::ALL_CERTIFICATES;
 use paxos::Slot;
+use quorum::NodeId;
 use status::NodeStatus;
 use storage::machine::auth::AuthState;
 use storage::machine::{
-    AdoptedPlacement, Alarms, CopyProgress, Keyspaces, MaintenancePermits, Reader, Revision, ScrubResult, StillWanted,
+    AccessRecords, AdoptedPlacement, Alarms, CopyProgress, Keyspaces, MaintenancePermits, Reader, Revision,
+    ScrubResult, StillWanted,
 };
 use storage::tables::{RocksTables, TablesError};
 
@@ -34,11 +37,12 @@ struct StateCell {
     generation: u64,
     /// Whether the node is stopping, so that no further state will be opened.
     ended: bool,
-    /// This field and the next four cache the last values of the previous state, for use while no state is open.
+    /// This field and the next five cache the last values of the previous state, for use while no state is open.
     revision: i64,
     applied: Slot,
     auth: Arc<AuthState>,
     alarms: Arc<Alarms>,
+    access: Option<Arc<AccessRecords>>,
     placement: Option<Arc<AdoptedPlacement>>,
     /// The highest slot that clients may have seen applied before the current state was opened.
     visible_slot: Slot,
@@ -91,6 +95,7 @@ impl StateHandle {
         (now.revision, now.applied) = (progress.revision.0, progress.applied);
         now.auth = reader.auth();
         now.alarms = reader.alarms();
+        now.access = Some(reader.access());
         now.placement = reader.placement();
         drop(now);
         reader.interrupt();
@@ -193,10 +198,28 @@ impl StateHandle {
             .map_or_else(|| now.placement.clone(), Reader::placement)
     }
 
+    /// Returns whether all certificates of a node are known to be revoked, so that no new member can use its number.
+    #[must_use]
+    pub fn is_node_revoked(&self, node: NodeId) -> bool {
+        let revocation = self.access().and_then(|all| all.revoked_nodes.get(&node).copied());
+        revocation.is_some_and(|revocation| revocation.issued_before == ALL_CERTIFICATES)
+    }
+
     /// Returns the maintenance permits, or `None` while no complete state is open.
     #[must_use]
     pub fn permits(&self) -> Option<Arc<MaintenancePermits>> {
         self.read().complete_reader().map(Reader::maintenance_permits)
+    }
+
+    /// Returns the admin tokens and revoked certificates, or `None` while the state is incomplete, because it may then
+    /// lack a revocation that this node has already enforced.
+    #[must_use]
+    pub fn access(&self) -> Option<Arc<AccessRecords>> {
+        let now = self.read();
+        if !now.is_complete() {
+            return None;
+        }
+        now.reader.as_ref().map(Reader::access).or_else(|| now.access.clone())
     }
 
     /// Returns whether the state has applied every slot that clients may already have seen on this node, and the

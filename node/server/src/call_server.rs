@@ -2,12 +2,15 @@
 
 use std::sync::Arc;
 
+use base::audit::{Actor, Event, Outcome};
 use quorum::NodeId;
 use status::NodeStatus;
 use tokio::sync::{Semaphore, mpsc};
-use transport::IncomingCall;
+use transport::{IncomingCall, NodeCertificate};
 
 use crate::admin::keyspaces::KeyspaceAdmin;
+use crate::admin::leadership;
+use crate::call_access;
 use crate::calls::{CallRequest, CallResponse};
 use crate::cluster_logs::ClusterLogs;
 use crate::self_join::JoinHandler;
@@ -25,39 +28,19 @@ pub(crate) async fn run(
     serving_check: Arc<ServingCheck>,
 ) {
     let permits = Arc::new(Semaphore::new(MAX_CONCURRENT_CALLS));
+    let server = Arc::new(CallServer {
+        logs,
+        keyspaces,
+        join_handler,
+        serving_check,
+    });
     while let Ok(permit) = permits.clone().acquire_owned().await
         && let Some(mut call) = calls.recv().await
     {
-        let (logs, keyspaces, join_handler) = (logs.clone(), keyspaces.clone(), join_handler.clone());
-        let serving_check = serving_check.clone();
+        let server = server.clone();
         tokio::spawn(async move {
-            let (from, question) = (&call.from, serde_json::from_slice(&call.request));
-            let answering = async {
-                match (question, &join_handler) {
-                    (Ok(CallRequest::HasRun), _) => has_run(&logs.default.status(), from.node),
-                    (Ok(CallRequest::Admit(applicant)), Some(join_handler)) => {
-                        join_handler.admit(from, applicant).await
-                    }
-                    (Ok(CallRequest::Admit(_)), None) => {
-                        CallResponse::Later("self_join.role is not set on that node".to_owned())
-                    }
-                    (Ok(CallRequest::Voters(names)), _) => CallResponse::Voters(logs.voters_of_served(names).await),
-                    (Ok(CallRequest::IsSuperseded(incarnation)), _) => {
-                        CallResponse::IsSuperseded(is_superseded(&logs.default.status(), from.node, incarnation))
-                    }
-                    (Ok(CallRequest::Keyspaces(names)), _) => {
-                        CallResponse::Keyspaces(keyspaces.served_statuses(&names))
-                    }
-                    (Ok(CallRequest::Reports(ids)), _) => {
-                        CallResponse::Reports(logs.directory.reports(&ids, &logs.default.status()))
-                    }
-                    (Ok(CallRequest::ChangeKeyspace(request)), _) => keyspaces.serve_forwarded(request).await,
-                    (Ok(CallRequest::Serving(query)), _) => CallResponse::Serving(serving_check.report(&query).await),
-                    (Ok(CallRequest::Announcements), _) => CallResponse::Announcements(logs.announcements.list()),
-                    (Ok(CallRequest::Clock), _) => CallResponse::Clock(backup::Timestamp::now().0),
-                    (Err(error), _) => CallResponse::Later(format!("that node cannot decode the request: {error}")),
-                }
-            };
+            let peer = Actor::new(format!("node:{}", call.from.identity.node), Some(call.address));
+            let answering = server.respond(&call.from, &peer, &call.request);
             let answer = tokio::select! {
                 biased;
                 // The caller has disconnected, so cancel the work. A joining node may already be calling another peer,
@@ -68,6 +51,52 @@ pub(crate) async fn run(
             let _ = (call.response).send(serde_json::to_vec(&answer).expect("a response always serializes"));
             drop(permit);
         });
+    }
+}
+
+/// The parts of the node that respond to calls.
+struct CallServer {
+    logs: ClusterLogs,
+    keyspaces: Arc<KeyspaceAdmin>,
+    join_handler: Option<Arc<JoinHandler>>,
+    serving_check: Arc<ServingCheck>,
+}
+
+impl CallServer {
+    /// Authorizes and serves a call. `peer` is the calling node, as the audit log names it.
+    async fn respond(&self, from: &NodeCertificate, peer: &Actor, request: &[u8]) -> CallResponse {
+        let (logs, node) = (&self.logs, from.identity.node);
+        let request: CallRequest = match serde_json::from_slice(request) {
+            Ok(request) => request,
+            Err(error) => return CallResponse::Later(format!("that node cannot decode the request: {error}")),
+        };
+        if let Err(error) = call_access::authorize(logs, node, request.kind()).await {
+            Event::new("peer.call", peer).reason(&error).record(Outcome::Denied);
+            // This node may lag, and a command should go on to its next endpoint.
+            return CallResponse::Later(error.to_string());
+        }
+        match request {
+            CallRequest::HasRun => has_run(&logs.default.status(), node),
+            CallRequest::Admit(applicant) => match &self.join_handler {
+                Some(join_handler) => join_handler.admit(from, peer, applicant).await,
+                None => CallResponse::Later("self_join.role is not set on that node".to_owned()),
+            },
+            CallRequest::Voters(names) => CallResponse::Voters(logs.voters_of_served(names).await),
+            CallRequest::IsSuperseded(incarnation) => {
+                CallResponse::IsSuperseded(is_superseded(&logs.default.status(), node, incarnation))
+            }
+            CallRequest::Keyspaces(names) => CallResponse::Keyspaces(self.keyspaces.served_statuses(&names)),
+            CallRequest::Reports(ids) => CallResponse::Reports(logs.directory.reports(&ids, &logs.default.status())),
+            CallRequest::ChangeKeyspace(request) => self.keyspaces.serve_forwarded(request, peer, node).await,
+            CallRequest::ForwardChange(change) => {
+                let caller = Actor::new(change.caller, change.address);
+                self.keyspaces.serve_forwarded(change.request, &caller, node).await
+            }
+            CallRequest::MoveLeader(transfer) => leadership::serve_forwarded(logs, node, transfer).await,
+            CallRequest::Serving(query) => CallResponse::Serving(self.serving_check.report(&query).await),
+            CallRequest::Announcements => CallResponse::Announcements(logs.announcements.list()),
+            CallRequest::Clock => CallResponse::Clock(backup::Timestamp::now().0),
+        }
     }
 }
 

@@ -1,17 +1,20 @@
 //! Request-response calls between nodes, outside any log: the messages and the client side.
 //! [`call_server`](crate::call_server) is the server side.
 //!
-//! A call needs only a certificate from the cluster's CA, and uses a connection of its own. So a node can make calls
-//! before it has an identity, after it has lost it, and about a keyspace that it does not serve. Requests and responses
-//! are JSON, and are exchanged between different builds.
+//! A call needs a certificate from the cluster's CA, and uses a connection of its own. So a node can make calls
+//! before it has an identity, after it has lost it, and about a keyspace that it does not serve. The responder checks
+//! the membership that each [kind](CallRequest::kind) of call requires. Requests and responses are JSON,
+//! and are exchanged between different builds.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use control::change_lock::Announcement;
+use control::node_access::CallKind;
 use control::serving::ServingReport;
 use control::verdict::ReplicaReport;
-use quorum::{Member, NodeId, Proposal};
+use quorum::{Incarnation, Member, NodeId, Proposal};
 use serde::{Deserialize, Serialize};
 use settings::{PeerCertificateFiles, Settings};
 use status::KeyspaceStatus;
@@ -40,14 +43,61 @@ pub(crate) enum CallRequest {
     /// Asks for the health of the logs with these IDs. Sent by a node without a current replica of them.
     Reports(BTreeSet<u64>),
     /// Forwards the body of a `POST /v1/keyspaces`, whose sender the caller has authenticated. Sent by a node outside the
-    /// keyspace's placement.
+    /// keyspace's placement, if either node is below wire version 12.
     ChangeKeyspace(serde_json::Value),
+    /// Like [`CallRequest::ChangeKeyspace`], with the origin of the request.
+    ForwardChange(ForwardedChange),
     /// Asks how the responder serves some keyspaces, or would serve them. Sent before a move, and by a new member.
     Serving(ServingQuery),
     /// Asks which administrators' changes the responder is making. Sent before a change is assessed.
     Announcements,
     /// Asks for the responder's wall clock. Sent by a node that uploads a continuous backup.
     Clock,
+    /// Forwards a leadership transfer that the caller has authorized. Sent by a follower to its leader.
+    MoveLeader(ForwardedTransfer),
+}
+
+/// The content of [`CallRequest::MoveLeader`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct ForwardedTransfer {
+    pub(crate) keyspace: String,
+    /// The new leader; `None` lets the leader choose.
+    pub(crate) to: Option<NodeId>,
+    /// The administrator's name and address, for the audit log.
+    pub(crate) caller: String,
+    pub(crate) address: Option<std::net::SocketAddr>,
+    /// The incarnation of the node that forwards the request.
+    pub(crate) incarnation: Option<Incarnation>,
+}
+
+impl CallRequest {
+    /// Returns the kind of the call, which determines who may make it (U7).
+    pub(crate) fn kind(&self) -> CallKind {
+        match self {
+            Self::HasRun | Self::Admit(_) | Self::IsSuperseded(_) => CallKind::OwnMembership,
+            Self::Voters(_)
+            | Self::Keyspaces(_)
+            | Self::Reports(_)
+            | Self::Serving(_)
+            | Self::Announcements
+            | Self::Clock => CallKind::Status,
+            Self::ChangeKeyspace(_) => CallKind::Change(None),
+            Self::ForwardChange(change) => CallKind::Change(change.incarnation),
+            Self::MoveLeader(transfer) => CallKind::Change(transfer.incarnation),
+        }
+    }
+}
+
+/// The content of [`CallRequest::ForwardChange`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct ForwardedChange {
+    /// The body of the `POST /v1/keyspaces`.
+    pub(crate) request: serde_json::Value,
+    /// The administrator's name and address, as in the audit log.
+    pub(crate) caller: String,
+    pub(crate) address: Option<SocketAddr>,
+    /// The incarnation of the forwarding node.
+    pub(crate) incarnation: Option<Incarnation>,
 }
 
 /// The content of [`CallRequest::Serving`].
@@ -84,6 +134,8 @@ pub(crate) enum CallResponse {
     Announcements(Vec<Announcement>),
     /// The responder's Unix time in milliseconds.
     Clock(i64),
+    /// The new leader after a forwarded transfer.
+    LeaderMoved(NodeId),
     /// The request cannot be served now, for the given reason. A retry at the same node or at another node may succeed.
     Later(String),
     /// The request is rejected, for this reason. An administrator must act.
@@ -129,6 +181,8 @@ pub(crate) enum CallError {
 #[derive(Clone)]
 pub(crate) struct CallClient {
     me: NodeId,
+    /// `None` while the node has no identity.
+    pub(crate) incarnation: Option<Incarnation>,
     certificates: PeerCertificateFiles,
     transport: Transport,
     /// Addresses to dial instead of those in the configuration.
@@ -139,6 +193,7 @@ impl CallClient {
     pub(crate) fn new(settings: &Settings, transport: Transport) -> CallClient {
         CallClient {
             me: settings.node,
+            incarnation: settings.member().map(|member| member.incarnation),
             certificates: settings.certificates.clone(),
             transport,
             dial: settings.dial.clone(),

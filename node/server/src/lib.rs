@@ -10,6 +10,8 @@
 
 pub mod admin;
 mod announcements;
+mod audit;
+mod call_access;
 mod call_server;
 mod calls;
 mod cluster_logs;
@@ -22,6 +24,7 @@ mod maintenance;
 mod options;
 mod peer_port;
 mod renewal;
+mod revoked_nodes;
 mod self_join;
 mod serving_check;
 mod stop;
@@ -155,7 +158,15 @@ async fn serve(settings: Arc<Settings>, start: StartOptions, stop_signal: stop::
     };
     let mut group = Group::start(node.clone(), settings.clone(), me, &registry, found)?;
     let roster = roster.expect("the store was opened");
+    // The audit file may be in the data directory, which must stay empty until the store is created.
+    let _audit_log = audit::AuditLog::start(&settings, &registry).map_err(during("cannot start the audit log"))?;
     stop_signal.enable_graceful_shutdown();
+    tokio::spawn(revoked_nodes::enforce(
+        group.handles.current_state.clone(),
+        settings.cluster.clone(),
+        transport.clone(),
+        ports.client_tls.iter().chain(&ports.http_tls).cloned().collect(),
+    ));
     let renewals = RenewalMetrics::new(&registry);
     tokio::spawn(renewal::run(
         settings.certificates.clone(),

@@ -19,6 +19,7 @@ use tracing::error;
 use transport::Transport;
 
 use crate::admin::keyspaces::KeyspaceAdmin;
+use crate::admin::revocations::RevocationAdmin;
 use crate::cluster_logs::ClusterLogs;
 use crate::directory::{AdminState, DrillRecord, Observer, OpenKeyspace, OtherKeyspaces};
 use crate::group::GroupHandles;
@@ -35,7 +36,7 @@ pub(super) struct BoundPorts {
     /// The dedicated ports of other keyspaces, by keyspace name.
     keyspaces: Vec<(String, TcpListener)>,
     pub(super) client_tls: Option<PortTls>,
-    http_tls: Option<PortTls>,
+    pub(super) http_tls: Option<PortTls>,
 }
 
 pub(super) fn bind(settings: &Settings) -> Result<BoundPorts, FatalError> {
@@ -176,7 +177,13 @@ impl ServiceBuilder {
             }
             empty.send_replace(true);
         });
-        let leaves = http::maintenance::router(self.maintenance, &pages);
+        let revocations = RevocationAdmin {
+            logs: self.logs.clone(),
+            transport: self.transport.clone(),
+        };
+        let leaves = http::maintenance::router(self.maintenance)
+            .merge(http::leadership::router(self.logs.clone()))
+            .merge(http::revocations::router(revocations));
         let pages = tokio::spawn(http::serve(pages, catalogue, leaves, operators, stopping.clone()));
         async move {
             if let Err(panic) = clients.await {
@@ -260,7 +267,9 @@ impl ServiceBuilder {
             .keyspace_name()
             .unwrap_or(settings::keyspace::DEFAULT)
             .to_owned();
-        handles.requests.set_assessor(name, Arc::downgrade(&self.assessor));
+        handles
+            .requests
+            .set_assessor(name.clone(), Arc::downgrade(&self.assessor));
         let metrics = ApiMetrics::new(&registry);
         let identity = api::MemberIdentity {
             cluster: settings.cluster_id().0,
@@ -279,6 +288,8 @@ impl ServiceBuilder {
             metrics.clone(),
             handles.leases.clone(),
         )
+        .with_keyspace_name(&name)
+        .with_cluster_operations(settings.client_port_operations)
         .with_watches(handles.watches.clone())
         .with_response_memory(self.memory.responses.clone())
         .with_max_reply_bytes(self.memory.max_reply_bytes)

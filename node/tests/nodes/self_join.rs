@@ -3,6 +3,7 @@
 mod availability;
 mod identities;
 mod keyspaces;
+mod revocation;
 
 use status::NodeStatus;
 

@@ -1,6 +1,7 @@
 //! Tests the transport on loopback, with real sockets and certificates, and several transports in one process.
 
 mod refusals;
+mod validity;
 
 use std::{collections::BTreeMap, path::Path, time::Duration};
 

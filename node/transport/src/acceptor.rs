@@ -2,15 +2,17 @@
 
 use std::{
     sync::{Arc, Mutex, PoisonError},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
+use base::audit::{Actor, Event, Outcome};
 use bytes::{Buf, Bytes};
 use quinn::{Connection, ConnectionError, Endpoint, ReadError, ReadExactError, RecvStream};
 use quorum::NodeId;
 use tokio::{
     sync::{Semaphore, mpsc},
     task::JoinSet,
+    time::timeout,
 };
 use tracing::{debug, info, warn};
 
@@ -18,10 +20,10 @@ use super::{
     FrameSink, InboundFrames, TrafficClass, call,
     frames::FrameDecoder,
     handle::SharedState,
-    link::peer_identity,
     parity::RecoveringStream,
     quic::{CLOSE_MALFORMED, CLOSE_REFUSED, CLOSE_REPLACED, CLOSE_SHUTDOWN},
     rejection::PeerRejection,
+    validity::NodeCertificate,
     wire::{HELLO_LEN, StreamHello, StreamKind, WireError},
 };
 
@@ -29,6 +31,8 @@ use super::{
 const MAX_HANDSHAKES: usize = 64;
 /// The maximum number of parity datagrams that are queued for one stream's reader. Further datagrams are dropped.
 const MAX_QUEUED_PARITY: usize = 1024;
+/// How long a peer may still deliver frames over a connection that it has replaced.
+const REPLACED_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The channel receivers for parity datagrams, one per class. When the stream of a class opens, its reader takes the
 /// receiver.
@@ -58,7 +62,9 @@ pub(super) async fn accept(shared: Arc<SharedState>, endpoint: Endpoint, inbound
         tokio::spawn(async move {
             let admitted = admit(&shared, incoming).await;
             drop(permit);
-            if let Some((peer, connection)) = admitted {
+            if let Some((certificate, connection)) = admitted {
+                let peer = certificate.identity.node;
+                tokio::spawn(monitor_certificate(shared.clone(), connection.clone(), certificate));
                 serve(shared, peer, connection, inbound).await;
             }
         });
@@ -66,7 +72,7 @@ pub(super) async fn accept(shared: Arc<SharedState>, endpoint: Endpoint, inbound
 }
 
 /// Completes the handshake, and accepts or rejects the peer.
-async fn admit(shared: &Arc<SharedState>, incoming: quinn::Incoming) -> Option<(NodeId, Connection)> {
+async fn admit(shared: &Arc<SharedState>, incoming: quinn::Incoming) -> Option<(NodeCertificate, Connection)> {
     let address = incoming.remote_address();
     let connection = match async { incoming.accept()?.await }.await {
         Ok(connection) => connection,
@@ -84,15 +90,15 @@ async fn admit(shared: &Arc<SharedState>, incoming: quinn::Incoming) -> Option<(
         connection.close(CLOSE_SHUTDOWN, b"shutting down");
         return None;
     }
-    let peer = match verify_peer(shared, &connection) {
-        Ok(peer) => peer,
+    let certificate = match verify_peer(shared, &connection) {
+        Ok(certificate) => certificate,
         Err(rejection) => {
             reject(shared, Some(&connection), &rejection, &address);
             return None;
         }
     };
     if call::is_call(&connection) {
-        tokio::spawn(call::serve(shared.clone(), connection));
+        tokio::spawn(call::serve(shared.clone(), connection, certificate));
         return None;
     }
     if shared.settings.calls_only {
@@ -100,17 +106,18 @@ async fn admit(shared: &Arc<SharedState>, incoming: quinn::Incoming) -> Option<(
         return None;
     }
     match send_welcome(shared, &connection).await {
-        Ok(()) => Some((peer, connection)),
+        Ok(()) => Some((certificate, connection)),
         Err(error) => {
-            debug!(peer = peer.0, %address, %error, "peer disconnected during handshake");
+            debug!(peer = certificate.identity.node.0, %address, %error, "peer disconnected during handshake");
             None
         }
     }
 }
 
-/// Reads the peer's identity from its certificate, and checks that it is another node of this cluster.
-fn verify_peer(shared: &SharedState, connection: &Connection) -> Result<NodeId, PeerRejection> {
-    let identity = peer_identity(connection).map_err(|error| PeerRejection::BadCertificate(error.to_string()))?;
+/// Reads the peer's certificate, and checks that it is not revoked and belongs to another node of this cluster.
+fn verify_peer(shared: &SharedState, connection: &Connection) -> Result<NodeCertificate, PeerRejection> {
+    let certificate = shared.certificates.check(connection)?;
+    let identity = &certificate.identity;
     let own = &shared.settings.identity;
     if identity.cluster != own.cluster {
         return Err(PeerRejection::WrongCluster(format!(
@@ -123,7 +130,17 @@ fn verify_peer(shared: &SharedState, connection: &Connection) -> Result<NodeId, 
             "it presents the certificate of {identity}, which is this node"
         )));
     }
-    Ok(identity.node)
+    Ok(certificate)
+}
+
+/// Closes a connection when the peer's certificate expires or is revoked.
+async fn monitor_certificate(shared: Arc<SharedState>, connection: Connection, certificate: NodeCertificate) {
+    tokio::select! {
+        _ = connection.closed() => {}
+        rejection = shared.certificates.close_when_invalid(&connection, &certificate) => {
+            reject(&shared, None, &rejection, &connection.remote_address());
+        }
+    }
 }
 
 async fn send_welcome(shared: &SharedState, connection: &Connection) -> Result<(), ConnectionError> {
@@ -146,6 +163,17 @@ fn reject(
         connection.close(CLOSE_REFUSED, rejection.to_string().as_bytes());
     }
     shared.metrics.rejected(rejection);
+    if let PeerRejection::Revoked(node) = rejection
+        && shared
+            .log_limiter
+            .admit(&format!("revoked {node}"), Instant::now())
+            .is_some()
+    {
+        let actor = Actor::new(format!("node:{node}"), Some(*address));
+        Event::new("peer.connect", &actor)
+            .reason(rejection)
+            .record(Outcome::Denied);
+    }
     let reason = rejection.reason();
     match shared.log_limiter.admit(&format!("refused {reason}"), Instant::now()) {
         Some(suppressed) => warn!(%address, reason, suppressed, error = %rejection, "peer connection rejected"),
@@ -156,7 +184,14 @@ fn reject(
 /// Reads a peer's streams until its connection closes.
 async fn serve(shared: Arc<SharedState>, peer: NodeId, connection: Connection, inbound: impl FrameSink) {
     if let Some(before) = shared.register_inbound(peer, &connection) {
-        before.close(CLOSE_REPLACED, b"replaced by a newer connection");
+        // After a renewal, the peer closes the old connection itself, once its last frames have arrived.
+        let may_be_renewal = before.remote_address() == connection.remote_address();
+        tokio::spawn(async move {
+            if may_be_renewal {
+                let _ = timeout(REPLACED_TIMEOUT, before.closed()).await;
+            }
+            before.close(CLOSE_REPLACED, b"replaced by a newer connection");
+        });
     }
     info!(peer = peer.0, address = %connection.remote_address(), "accepted a connection from peer");
 

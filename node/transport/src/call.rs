@@ -19,10 +19,9 @@ use tokio::time::timeout;
 
 use super::handle::SharedState;
 use super::identity::server_name;
-use super::link::peer_identity;
 use super::quic::{CLOSE_REFUSED, CLOSE_SHUTDOWN};
 use super::rejection::PeerRejection;
-use super::{Credentials, Identity, IdentityError, PeerAddress, Transport, TransportError};
+use super::{Credentials, NodeCertificate, PeerAddress, Transport, TransportError};
 
 /// The ALPN protocol of calls.
 pub(super) const ALPN: &[u8] = b"synod-call";
@@ -40,8 +39,10 @@ const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 /// An incoming call.
 #[derive(Debug)]
 pub struct IncomingCall {
-    /// The caller, from its certificate.
-    pub from: Identity,
+    /// The caller's certificate.
+    pub from: NodeCertificate,
+    /// The caller's address.
+    pub address: SocketAddr,
     /// The request.
     pub request: Vec<u8>,
     /// The channel for the response. It is closed when the caller disconnects.
@@ -76,7 +77,7 @@ pub enum PeerCallError {
     /// The handshake failed.
     #[error("it runs an older version, or a certificate was rejected ({0})")]
     Handshake(ConnectionError),
-    /// The peer rejected the call.
+    /// One of the two nodes has rejected the other.
     #[error(transparent)]
     Rejected(PeerRejection),
     /// The callee does not accept calls yet.
@@ -88,9 +89,6 @@ pub enum PeerCallError {
     /// The callee dropped the call without a response.
     #[error("it dropped the request")]
     Dropped,
-    /// The caller's certificate does not identify a node.
-    #[error(transparent)]
-    Identity(#[from] IdentityError),
     /// The connection was lost.
     #[error(transparent)]
     Connection(#[from] ConnectionError),
@@ -123,6 +121,11 @@ pub async fn call(
     let endpoint = transport.shared.endpoint().ok_or(PeerCallError::Stopping)?;
     let connection = timeout(CALL_STEP_TIMEOUT, dial(&endpoint, credentials, to)).await;
     let connection = connection.map_err(|_elapsed| PeerCallError::Timeout)??;
+    transport
+        .shared
+        .certificates
+        .check(&connection)
+        .map_err(PeerCallError::Rejected)?;
     let exchange = async {
         send(&connection, question).await?;
         receive(&connection).await
@@ -159,7 +162,7 @@ pub(super) fn is_call(connection: &Connection) -> bool {
 }
 
 /// Delivers the request of an incoming call, and sends the response.
-pub(super) async fn serve(shared: Arc<SharedState>, connection: Connection) {
+pub(super) async fn serve(shared: Arc<SharedState>, connection: Connection, from: NodeCertificate) {
     let exchange = async {
         let calls = shared.calls.borrow().clone();
         let calls = calls.ok_or(PeerCallError::Starting)?;
@@ -168,9 +171,9 @@ pub(super) async fn serve(shared: Arc<SharedState>, connection: Connection) {
             .await
             .map_err(|_elapsed| PeerCallError::Timeout)??;
         let (answer, answered) = oneshot::channel();
-        let from = peer_identity(&connection)?;
         place.send(IncomingCall {
-            from,
+            from: from.clone(),
+            address: connection.remote_address(),
             request: question,
             response: answer,
         });
@@ -181,6 +184,7 @@ pub(super) async fn serve(shared: Arc<SharedState>, connection: Connection) {
     };
     tokio::select! {
         _ = connection.closed() => {}
+        _ = shared.certificates.close_when_invalid(&connection, &from) => {}
         exchanged = exchange => {
             let reason = exchanged.err().map(|error| error.to_string()).unwrap_or_default();
             connection.close(CLOSE_REFUSED, reason.as_bytes());

@@ -27,6 +27,7 @@ use super::{
     quic,
     rejection::{LogRateLimiter, PeerRejection},
     tls::CertificateExpiry,
+    validity::{CertificateChecker, NodeCertificate, RevokedNodes},
     wire::{StreamHello, StreamKind},
 };
 
@@ -43,8 +44,9 @@ pub struct Transport {
 #[derive(Debug)]
 pub(super) struct SharedState {
     pub(super) settings: TransportSettings,
-    /// The configuration for dialling; replaced when the certificate is renewed.
-    client: RwLock<ClientConfig>,
+    /// The configuration for dialling, and the certificate in it; replaced when the certificate is renewed.
+    client: RwLock<(ClientConfig, NodeCertificate)>,
+    pub(super) certificates: CertificateChecker,
     pub(super) local_address: SocketAddr,
     pub(super) metrics: TransportMetrics,
     pub(super) log_limiter: LogRateLimiter,
@@ -82,7 +84,10 @@ impl Transport {
         settings.check()?;
         settings.check_identity(&settings.credentials)?;
         let endpoint = quic::endpoint(&settings)?;
-        let client = quic::client_config(&settings.credentials)?;
+        let client = (
+            quic::client_config(&settings.credentials)?,
+            settings.credentials.certificate()?,
+        );
         let local_address = endpoint.local_addr().map_err(|source| TransportError::Listen {
             address: settings.listen,
             source,
@@ -94,6 +99,7 @@ impl Transport {
             settings,
             endpoint: Mutex::new(Some(endpoint.clone())),
             client: RwLock::new(client),
+            certificates: CertificateChecker::default(),
             local_address,
             metrics,
             log_limiter: LogRateLimiter::default(),
@@ -203,7 +209,8 @@ impl Transport {
         }
     }
 
-    /// Uses these credentials for all new connections, and returns their expiry. Existing connections stay open.
+    /// Uses these credentials for all new connections, and returns their expiry. If the certificate has changed, existing
+    /// connections are replaced without a pause.
     ///
     /// # Errors
     /// Fails without changing anything if the certificate belongs to another node, has expired, or does not match its
@@ -217,7 +224,7 @@ impl Transport {
             return Err(TransportError::Tls(CredentialsError::Expired));
         }
         let (client, server) = (
-            quic::client_config(&credentials)?,
+            (quic::client_config(&credentials)?, credentials.certificate()?),
             quic::server_config(settings, &credentials)?,
         );
         *self.shared.client.write().unwrap_or_else(PoisonError::into_inner) = client;
@@ -226,6 +233,19 @@ impl Transport {
         }
         self.shared.metrics.expiry(expiry);
         Ok(expiry)
+    }
+
+    /// Replaces the set of revoked certificates, and closes the connections that use one of them.
+    pub fn set_revoked(&self, revoked: Arc<RevokedNodes>) {
+        self.shared.certificates.revoked.send_replace(revoked);
+    }
+
+    /// Returns the certificate that a node uses, which may be this node. Returns `None` if it is not connected.
+    pub fn certificate_of(&self, node: NodeId) -> Option<NodeCertificate> {
+        if node == self.shared.settings.identity.node {
+            return Some(self.shared.client().1);
+        }
+        self.shared.inbound_certificate(node)
     }
 
     /// Exports the expiry of another certificate as a metric. `at` is a Unix timestamp.
@@ -312,9 +332,15 @@ impl SharedState {
         self.endpoint.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Returns the current configuration for dialling.
-    pub(super) fn client(&self) -> ClientConfig {
+    /// Returns the current configuration for dialling, and the certificate in it.
+    pub(super) fn client(&self) -> (ClientConfig, NodeCertificate) {
         self.client.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Returns the certificate of a peer's latest inbound connection.
+    pub(super) fn inbound_certificate(&self, node: NodeId) -> Option<NodeCertificate> {
+        let connection = self.accepted().get(&node)?.clone();
+        NodeCertificate::of_peer(&connection).ok()
     }
 
     /// Returns the link to a peer or guest.

@@ -35,6 +35,10 @@
 //! node's certificate. A connection with an untrusted CA, another cluster or an unexpected name is rejected, counted in
 //! `synod_peer_rejections_total{reason}`, and logged with a rate limit ([`rejection`]).
 //!
+//! A connection is closed when the certificate of its other end expires or is revoked ([`validity`]). After either node
+//! has renewed its certificate, the dialling node opens a new connection before it closes the old one, so sending never
+//! pauses. The last frames of the old connection may then arrive after the first ones of the new connection.
+//!
 //! A **guest** is a node of this cluster that connects to this node, but is not among its configured peers. This
 //! happens when one of the two nodes was down during a membership change. Frames for a guest are sent to its source
 //! address for as long as it stays connected. A node without any data cannot connect as a peer, but can make a
@@ -68,6 +72,7 @@ mod quic;
 pub mod rejection;
 mod settings;
 pub mod tls;
+pub mod validity;
 pub mod wire;
 mod writer;
 
@@ -84,6 +89,7 @@ pub use identity::{Identity, IdentityError};
 pub use port_probe::PortWatch;
 pub use settings::{CongestionControl, PeerAddress, QueueLimits, TransportSettings};
 pub use tls::{CertificateExpiry, Credentials};
+pub use validity::{NodeCertificate, RevokedNodes};
 
 /// The priority class of a frame. Each class has its own queue and its own stream, so classes never block each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -1,5 +1,7 @@
 //! The link to one peer: dials it, sends frames while connected, and reconnects.
 
+mod replacement;
+
 use std::{
     io,
     net::SocketAddr,
@@ -14,21 +16,27 @@ use std::{
 use futures_util::{FutureExt, future::OptionFuture};
 use quinn::{Connection, ConnectionError, SendStream};
 use quorum::NodeId;
-use tokio::{net::lookup_host, sync::Notify, task::JoinSet, time::timeout};
+use tokio::{
+    net::lookup_host,
+    sync::{Notify, oneshot},
+    task::JoinSet,
+    time::timeout,
+};
 use tracing::{debug, info, warn};
 
 use super::{
-    Identity, TrafficClass,
+    TrafficClass,
     backoff::Backoff,
     congestion::{RecentRoundTrips, recent_round_trips},
     frames::Frame,
     handle::SharedState,
-    identity::{IdentityError, server_name},
+    identity::server_name,
     metrics::{DropReason, GaugeUpdater, PeerMetrics},
     port_probe::PortProbe,
     queue::{FrameQueue, PushOutcome},
     quic::{self, CLOSE_REFUSED, CLOSE_REPLACED, CLOSE_SHUTDOWN, PacketOrdering},
     rejection::PeerRejection,
+    validity::NodeCertificate,
     wire::{HELLO_LEN, PACKING_SINCE, StreamHello, StreamKind, WireError},
     writer::write,
 };
@@ -56,6 +64,8 @@ pub(super) struct PeerLink {
     /// inbound connection.
     configured: Mutex<Option<String>>,
     pub(super) queues: [FrameQueue; 3],
+    /// Held by the task that drains each queue, because a queue wakes only one task.
+    pub(super) writer_locks: [tokio::sync::Mutex<()>; 3],
     connected: AtomicBool,
     outbound: Mutex<Option<OutboundConnection>>,
     /// The wire version of the latest connection, or 0 if there has been none.
@@ -77,6 +87,9 @@ struct OutboundConnection {
     /// The negotiated wire version.
     version: u16,
     recent_round_trips: RecentRoundTrips,
+    /// The certificates that the two nodes presented in the handshake.
+    own_certificate: NodeCertificate,
+    peer_certificate: NodeCertificate,
 }
 
 /// Why a dial failed.
@@ -117,6 +130,7 @@ impl PeerLink {
             metrics: shared.metrics.peer(node),
             configured: Mutex::new(configured.map(str::to_owned)),
             queues: [settings.control, settings.replication, settings.bulk].map(FrameQueue::new),
+            writer_locks: Default::default(),
             connected: AtomicBool::new(false),
             outbound: Mutex::new(None),
             last_version: AtomicU16::new(0),
@@ -241,10 +255,14 @@ impl PeerLink {
             match result {
                 Ok(outbound) => {
                     let since = Instant::now();
-                    reached = Some(outbound.connection.remote_address());
-                    let connection = outbound.connection.clone();
-                    self.run_connection(shared, outbound, order).await;
-                    order = PacketOrdering::observed_by(connection.congestion_state());
+                    let mut next = Some(outbound);
+                    while let Some(outbound) = next {
+                        reached = Some(outbound.connection.remote_address());
+                        next = self.run_connection(shared, &outbound, order).await;
+                        if next.is_none() {
+                            order = PacketOrdering::observed_by(outbound.connection.congestion_state());
+                        }
+                    }
                     if since.elapsed() >= STABLE_CONNECTION_TIME {
                         backoff.reset();
                         attempts = 0;
@@ -307,24 +325,37 @@ impl PeerLink {
         failures: u32,
     ) -> Result<OutboundConnection, DialError> {
         let address = self.address(shared, reached, attempts).await?;
+        let limit = (DIAL_TIMEOUT + failures * (DIAL_TIMEOUT / 4)).min(MAX_DIAL_TIMEOUT);
+        self.connect(shared, address, order, limit).await
+    }
+
+    async fn connect(
+        &self,
+        shared: &SharedState,
+        address: SocketAddr,
+        order: PacketOrdering,
+        limit: Duration,
+    ) -> Result<OutboundConnection, DialError> {
         let name = server_name(&shared.settings.identity.cluster, self.node);
         let endpoint = shared.endpoint().ok_or(quinn::ConnectError::EndpointStopping)?;
-        let config = quic::with_transport_config(shared.client(), &shared.settings, order);
+        let (config, own_certificate) = shared.client();
+        let config = quic::with_transport_config(config, &shared.settings, order);
         let connecting = endpoint.connect_with(config, address, &name)?;
         drop(endpoint);
-        let limit = (DIAL_TIMEOUT + failures * (DIAL_TIMEOUT / 4)).min(MAX_DIAL_TIMEOUT);
         timeout(limit, async {
             let connection = connecting.await?;
             let result = self.await_welcome(shared, &connection).await;
             if let Err(DialError::Rejected(rejection)) = &result {
                 connection.close(CLOSE_REFUSED, rejection.to_string().as_bytes());
             }
-            let (hello, version) = result?;
+            let (hello, version, peer_certificate) = result?;
             Ok(OutboundConnection {
                 recent_round_trips: recent_round_trips(&connection),
                 connection,
                 incarnation: hello.incarnation,
                 version,
+                own_certificate,
+                peer_certificate,
             })
         })
         .await
@@ -336,10 +367,10 @@ impl PeerLink {
         &self,
         shared: &SharedState,
         connection: &Connection,
-    ) -> Result<(StreamHello, u16), DialError> {
+    ) -> Result<(StreamHello, u16, NodeCertificate), DialError> {
         let wrong = |text: String| DialError::Rejected(PeerRejection::WrongIdentity(text));
-        let identity = peer_identity(connection)
-            .map_err(|error| DialError::Rejected(PeerRejection::BadCertificate(error.to_string())))?;
+        let certificate = shared.certificates.check(connection).map_err(DialError::Rejected)?;
+        let identity = &certificate.identity;
         if identity.cluster != shared.settings.identity.cluster || identity.node != self.node {
             return Err(wrong(format!("its certificate belongs to {identity}")));
         }
@@ -366,31 +397,36 @@ impl PeerLink {
             return Err(wrong(format!("it claims to be node {}", hello.from.0)));
         }
         shared.check_cluster(hello.cluster_id).map_err(DialError::Rejected)?;
-        Ok((hello, version))
+        Ok((hello, version, certificate))
     }
 
     /// Sends queued frames until the connection closes. If the connection was set up for in-order delivery (`order`)
-    /// and reordering is detected, closes it so that it is reopened with different settings.
+    /// and reordering is detected, closes it so that it is reopened with different settings. After a renewal, returns
+    /// the connection that replaces this one.
     async fn run_connection(
         self: &Arc<Self>,
         shared: &SharedState,
-        outbound: OutboundConnection,
+        outbound: &OutboundConnection,
         order: PacketOrdering,
-    ) {
+    ) -> Option<OutboundConnection> {
         let connection = outbound.connection.clone();
         let address = connection.remote_address();
         let streams = match self.open_streams(shared, &connection).await {
             Ok(streams) => streams,
             Err(error) => {
                 connection.close(CLOSE_SHUTDOWN, b"no stream");
-                return self.report_disconnect(shared, &error);
+                self.disconnect();
+                self.report_disconnect(shared, &error);
+                return None;
             }
         };
         let probe = PortProbe::open(shared.local_address, address).map(Arc::new);
-        let mut writers = JoinSet::new();
+        let (mut writers, mut in_use) = (JoinSet::new(), Vec::new());
         for (class, stream) in TrafficClass::ALL.into_iter().zip(streams) {
             self.queues[class.index()].open();
             let packs = outbound.version >= PACKING_SINCE;
+            let (sender, replaced) = oneshot::channel();
+            in_use.push(sender);
             writers.spawn(write(
                 self.clone(),
                 class,
@@ -398,10 +434,11 @@ impl PeerLink {
                 connection.clone(),
                 packs,
                 probe.clone(),
+                replaced,
             ));
         }
         self.last_version.store(outbound.version, Ordering::Relaxed);
-        *self.outbound() = Some(outbound);
+        *self.outbound() = Some(outbound.clone());
         self.connected.store(true, Ordering::Release);
         self.record_loss();
         self.metrics.up.set(1);
@@ -414,17 +451,26 @@ impl PeerLink {
             .as_ref()
             .map(|probe| probe.run(self.node, &shared.port_watchers, &self.metrics));
         let mut probing = pin!(OptionFuture::from(probing).fuse());
+        let mut ended = pin!(self.wait_for_replacement(shared, outbound, order));
         let end = loop {
             tokio::select! {
                 _ = &mut probing => {}
-                error = connection.closed() => break Some(error),
+                ended = &mut ended => match ended {
+                    Ok(next) => {
+                        drop(in_use);
+                        tokio::spawn(self.clone().close_replaced(connection, writers));
+                        return Some(next);
+                    }
+                    Err(error) => break Some(error),
+                },
                 _ = tick.tick() => {
                     gauges.update(&connection, &self.metrics);
                     if order == PacketOrdering::InOrder && PacketOrdering::observed_by(connection.congestion_state()) == PacketOrdering::Reordered {
                         info!(peer = self.node.0, "packet reordering detected, reconnecting to peer with a longer loss timeout");
                         connection.close(CLOSE_REPLACED, b"packet reordering detected");
                         self.metrics.reconnects.inc();
-                        return self.disconnect();
+                        self.disconnect();
+                        return None;
                     }
                 }
                 _ = stopping.wait_for(|stopping| *stopping) => break None,
@@ -440,6 +486,7 @@ impl PeerLink {
         if let Some(error) = end {
             self.report_disconnect(shared, &error);
         }
+        None
     }
 
     async fn open_streams(
@@ -514,14 +561,4 @@ impl PeerLink {
     fn outbound(&self) -> MutexGuard<'_, Option<OutboundConnection>> {
         self.outbound.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-/// Returns the identity in the certificate of the node at the other end.
-pub(super) fn peer_identity(connection: &Connection) -> Result<Identity, IdentityError> {
-    let chain = connection
-        .peer_identity()
-        .and_then(|any| any.downcast::<Vec<rustls_pki_types::CertificateDer<'static>>>().ok())
-        .ok_or(IdentityError::NoCertificate)?;
-    let leaf = chain.first().ok_or(IdentityError::NoCertificate)?;
-    Identity::from_certificate(leaf)
 }

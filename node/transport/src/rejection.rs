@@ -7,6 +7,7 @@ use std::{
 };
 
 use quinn::ConnectionError;
+use quorum::NodeId;
 
 /// TLS alerts (RFC 8446, section 6) as QUIC transports them: 0x100 plus the alert.
 mod alert {
@@ -27,6 +28,9 @@ pub enum PeerRejection {
     /// The certificate is no longer, or not yet, valid.
     #[error("its certificate is not valid at this time ({0})")]
     Expired(String),
+    /// An administrator has revoked the certificate of this node.
+    #[error("the certificate of node {0} is revoked: see `synod member revoked`")]
+    Revoked(NodeId),
     /// The peer's certificate is missing or invalid.
     #[error("its certificate cannot be accepted ({0})")]
     BadCertificate(String),
@@ -49,9 +53,10 @@ pub enum PeerRejection {
 
 impl PeerRejection {
     /// All values of the label `reason`.
-    pub const REASONS: [&'static str; 8] = [
+    pub const REASONS: [&'static str; 9] = [
         "unknown_ca",
         "expired",
+        "revoked",
         "bad_certificate",
         "wrong_identity",
         "wrong_cluster",
@@ -65,6 +70,7 @@ impl PeerRejection {
         match self {
             PeerRejection::UnknownCa(_) => "unknown_ca",
             PeerRejection::Expired(_) => "expired",
+            PeerRejection::Revoked(_) => "revoked",
             PeerRejection::BadCertificate(_) => "bad_certificate",
             PeerRejection::WrongIdentity(_) => "wrong_identity",
             PeerRejection::WrongCluster(_) => "wrong_cluster",

@@ -13,7 +13,7 @@ use rustls::{RootCertStore, client::Resumption, server::WebPkiClientVerifier};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 
 use super::pem::{self, PemError, provider};
-use super::{CredentialsError, Identity, TransportError};
+use super::{CredentialsError, Identity, NodeCertificate, TransportError};
 
 /// The ALPN protocol of peer connections. The handshake fails with any unknown protocol.
 pub(super) const ALPN: &[u8] = b"synod-peer";
@@ -60,6 +60,11 @@ impl Credentials {
     /// Returns the identity in the node's own certificate.
     pub fn identity(&self) -> Result<Identity, TransportError> {
         Identity::from_certificate(self.leaf()).map_err(tls)
+    }
+
+    /// Returns the node's own certificate.
+    pub(super) fn certificate(&self) -> Result<NodeCertificate, TransportError> {
+        NodeCertificate::from_chain(&self.chain).map_err(tls)
     }
 
     /// Returns the expiry of the node's certificate and of the CA that issued it. Other trusted CAs are ignored and may

@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use quinn::{Connection, SendStream};
+use tokio::sync::oneshot;
 
 use super::{
     TrafficClass,
@@ -19,7 +20,8 @@ use super::{
 /// Approximate size of one write to a stream.
 const WRITE_BYTES: usize = 256 << 10;
 
-/// Writes one class's queue to its stream, combining all queued frames into a few large chunks.
+/// Writes one class's queue to its stream, combining all queued frames into a few large chunks. When the sender of
+/// `replaced` is dropped, it leaves the queue to the next connection's writer, and finishes the stream.
 pub(super) async fn write(
     link: Arc<PeerLink>,
     class: TrafficClass,
@@ -27,7 +29,9 @@ pub(super) async fn write(
     connection: Connection,
     packs: bool,
     probe: Option<Arc<PortProbe>>,
+    mut replaced: oneshot::Receiver<()>,
 ) {
+    let exclusive = link.writer_locks[class.index()].lock().await;
     let queue = &link.queues[class.index()];
     let mut batch = Vec::new();
     let mut encoder = FrameEncoder::default();
@@ -36,6 +40,7 @@ pub(super) async fn write(
     loop {
         tokio::select! {
             biased;
+            _ = &mut replaced => break,
             more = queue.drain(&mut batch, WRITE_BYTES) => if !more { break },
             () = cover.due() => {
                 cover.send();
@@ -71,6 +76,7 @@ pub(super) async fn write(
             link.record_loss();
         }
     }
+    drop(exclusive);
     if stream.finish().is_ok() {
         let _ = stream.stopped().await;
     }

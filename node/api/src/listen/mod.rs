@@ -12,9 +12,11 @@
 //! * [`http`]: serves HTTP/1.1, and rejects connections
 //! * [`tls`]: a port's certificates; `client_verifier` verifies client certificates, and `tenants` loads the CAs of
 //!   keyspaces
+//! * `client_validity`: ends a connection whose certificate has expired or was revoked
 //! * [`RejectionMetrics`]: counts rejected connections by reason
 //! * [`TrafficMetrics`]: counts the bytes from and to clients
 
+mod client_validity;
 mod client_verifier;
 pub mod http;
 mod rejection_metrics;
@@ -268,8 +270,9 @@ async fn negotiate(
         (Some(tls), true) => {
             let (stream, result) = tls.accept(stream).await.map_err(NegotiationError::Handshake)?;
             certificate_name = tls::name(&stream);
+            let validity = tls.monitor(&stream, from, result.tenant.clone());
             handshake = Some(result);
-            ClientSocket::tls(stream)
+            ClientSocket::tls(stream, validity)
         }
         (None, true) => {
             let mut stream = stream;

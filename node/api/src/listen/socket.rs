@@ -12,6 +12,7 @@ use tokio::time::{Sleep, sleep};
 use tokio_rustls::server::TlsStream;
 
 use super::TrafficCounter;
+use super::client_validity::{self, ClientValidity};
 
 /// How long to wait for the client to close the connection after this side has shut down.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -25,6 +26,9 @@ pub struct ClientSocket {
     traffic: Option<TrafficCounter>,
     /// The linger timer, which starts when this side shuts down.
     linger: Option<Pin<Box<Sleep>>>,
+    /// Set if the client has presented a certificate. Reads and writes fail once that is invalid, which ends every
+    /// protocol on the socket.
+    validity: Option<ClientValidity>,
 }
 
 enum Transport {
@@ -50,16 +54,18 @@ impl ClientSocket {
             unread: BytesMut::new(),
             traffic: None,
             linger: None,
+            validity: None,
         }
     }
 
     /// Wraps a TLS connection after its handshake.
-    pub fn tls(stream: TlsStream<TcpStream>) -> ClientSocket {
+    pub(super) fn tls(stream: TlsStream<TcpStream>, validity: Option<ClientValidity>) -> ClientSocket {
         ClientSocket {
             stream: Transport::Tls(Box::new(stream)),
             unread: BytesMut::new(),
             traffic: None,
             linger: None,
+            validity,
         }
     }
 
@@ -74,6 +80,15 @@ impl ClientSocket {
         ClientSocket { unread, ..self }
     }
 
+    /// Resolves shortly before the client's certificate expires, when the connection should be closed gracefully.
+    pub fn certificate_expiring(&self) -> impl Future<Output = ()> + use<> {
+        client_validity::expiring(self.validity.as_ref())
+    }
+
+    fn check_certificate(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
+        self.validity.as_mut().map_or(Ok(()), |validity| validity.check(cx))
+    }
+
     fn record_sent(&self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
         if let (Some(traffic), Poll::Ready(Ok(bytes))) = (&self.traffic, &written) {
             traffic.sent.inc_by(*bytes as u64);
@@ -84,6 +99,7 @@ impl ClientSocket {
 
 impl AsyncRead for ClientSocket {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        self.check_certificate(cx)?;
         if !self.unread.is_empty() {
             let length = self.unread.len().min(buffer.remaining());
             buffer.put_slice(&self.unread[..length]);
@@ -105,6 +121,7 @@ impl AsyncRead for ClientSocket {
 
 impl AsyncWrite for ClientSocket {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.check_certificate(cx)?;
         let written = either!(self.as_mut(), inner => Pin::new(inner).poll_write(cx, bytes));
         self.record_sent(written)
     }
@@ -114,6 +131,7 @@ impl AsyncWrite for ClientSocket {
         cx: &mut Context<'_>,
         bytes: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        self.check_certificate(cx)?;
         let written = either!(self.as_mut(), inner => Pin::new(inner).poll_write_vectored(cx, bytes));
         self.record_sent(written)
     }

@@ -1,8 +1,9 @@
 //! TLS for TCP ports: loads and reloads certificates, performs handshakes, and explains handshake failures.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::{fmt, io};
 
 use base::clock::unix_time;
@@ -12,7 +13,7 @@ use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{Acceptor, NoServerSessionStorage};
 use rustls::version::{TLS12, TLS13};
 use rustls::{AlertDescription, CertificateError, PeerIncompatible, ServerConfig};
-use rustls_pki_types::CertificateDer;
+use rustls_pki_types::{CertificateDer, UnixTime};
 use settings::{PortTlsSettings, TlsVersion};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -20,9 +21,11 @@ use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
 use tracing::{error, info, warn};
 use transport::pem::{self, PemError, provider};
+use transport::validity::{NodeCertificate, RevokedNodes, chain_expiry};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::{FromDer, GeneralName};
 
+use super::client_validity::ClientValidity;
 use super::tenants::{KeyspaceCaDirectory, KeyspaceCas};
 use super::{CrlError, RejectReason, client_verifier, find_subdomain};
 use crate::context::{CertificateName, TlsHandshake};
@@ -143,6 +146,24 @@ struct ServerConfigs {
     certificate_hosts: Arc<[String]>,
     /// When the node's certificate expires, as a Unix timestamp.
     expires_at: i64,
+    /// The verifiers of the port (`None`) and of the keyspaces with their own CA; empty if no certificate is revoked.
+    crl_verifiers: BTreeMap<Option<String>, Arc<dyn ClientCertVerifier>>,
+}
+
+impl ServerConfigs {
+    /// Returns whether the CRL revokes a client's certificate or one of its issuers.
+    fn is_revoked(&self, tenant: Option<String>, chain: &[CertificateDer<'_>]) -> bool {
+        let verifier = self.crl_verifiers.get(&tenant).or(self.crl_verifiers.get(&None));
+        verifier
+            .zip(chain.split_first())
+            .is_some_and(|(verifier, (leaf, issuers))| {
+                let verified = verifier.verify_client_cert(leaf, issuers, UnixTime::now());
+                matches!(
+                    verified,
+                    Err(rustls::Error::InvalidCertificate(CertificateError::Revoked))
+                )
+            })
+    }
 }
 
 /// How a port determines the keyspace of a client.
@@ -161,7 +182,8 @@ pub struct PortTls {
     protocols: Protocols,
     keyspace_source: KeyspaceSource,
     tenants: Option<Arc<KeyspaceCaDirectory>>,
-    configs: Arc<Mutex<Arc<ServerConfigs>>>,
+    configs: watch::Sender<Arc<ServerConfigs>>,
+    revoked_nodes: watch::Sender<Arc<RevokedNodes>>,
     /// The file contents that were loaded at startup.
     initial_contents: Arc<TlsFileContents>,
 }
@@ -208,7 +230,8 @@ impl PortTls {
             protocols,
             keyspace_source: KeyspaceSource::Domain(None),
             tenants,
-            configs: Arc::new(Mutex::new(Arc::new(configs))),
+            configs: watch::Sender::new(Arc::new(configs)),
+            revoked_nodes: watch::Sender::default(),
             initial_contents: Arc::new(initial_contents),
         })
     }
@@ -271,7 +294,7 @@ impl PortTls {
                 configs.expires_at,
                 remarks.is_empty() && configs.keyspaces.values().all(Result::is_ok),
             );
-            *self.configs.lock().unwrap_or_else(PoisonError::into_inner) = configs;
+            self.configs.send_replace(configs);
             on_reload(Some(expires_at), is_valid);
             for remark in remarks {
                 warn!("client_tls.keyspace_ca_dir: {remark}");
@@ -314,8 +337,33 @@ impl PortTls {
     }
 
     fn configs(&self) -> Arc<ServerConfigs> {
-        // The value is replaced as a whole, so it stays valid after a panic.
-        self.configs.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.configs.borrow().clone()
+    }
+
+    /// Rejects these certificates of nodes, which are valid client certificates if the port trusts the cluster's CA.
+    pub fn set_revoked_nodes(&self, revoked: Arc<RevokedNodes>) {
+        self.revoked_nodes.send_replace(revoked);
+    }
+
+    /// Starts to monitor the certificate of an accepted client, if it has one.
+    pub(super) fn monitor(
+        &self,
+        stream: &TlsStream<TcpStream>,
+        client: SocketAddr,
+        tenant: Option<String>,
+    ) -> Option<ClientValidity> {
+        let chain = stream.get_ref().1.peer_certificates()?.to_vec();
+        let (expires_at, node) = (chain_expiry(&chain)?, NodeCertificate::from_chain(&chain).ok());
+        let (configs, nodes) = (self.configs.clone(), self.revoked_nodes.clone());
+        let revoked = async move {
+            let (mut configs, mut nodes) = (configs.subscribe(), nodes.subscribe());
+            tokio::select! {
+                _ = configs.wait_for(|configs| configs.is_revoked(tenant.clone(), &chain)) => {}
+                _ = nodes.wait_for(|revoked| node.as_ref().is_some_and(|node| revoked.contains(node))) => {}
+            }
+        };
+        let name = name(stream).map(|name| name.0).unwrap_or_default();
+        Some(ClientValidity::new(client, name, expires_at, revoked))
     }
 
     /// Performs the TLS handshake with a client.
@@ -361,13 +409,18 @@ fn build_configs(
         })?,
         None => client_verifier::RevokedCertificates::new(),
     };
-    let build_verifier = |authorities: &[u8], required| {
+    let mut crl_verifiers = BTreeMap::new();
+    let mut build_verifier = |tenant: Option<&String>, authorities: &[u8], required| {
         let authorities = pem::certificates("CA certificate", authorities)?;
-        client_verifier::verifier(authorities, required, revoked.clone())
+        let verifier = client_verifier::verifier(authorities, required, revoked.clone())?;
+        if !revoked.is_empty() {
+            crl_verifiers.insert(tenant.cloned(), verifier.clone());
+        }
+        Ok::<_, PemError>(verifier)
     };
     let default_config = match ca {
         Some(ca) => {
-            let verifier = build_verifier(&content.ca, ca.required);
+            let verifier = build_verifier(None, &content.ca, ca.required);
             configure(Some(verifier.map_err(in_file(&ca.file))?))?
         }
         None => configure(None)?,
@@ -375,7 +428,7 @@ fn build_configs(
     let keyspaces = content.keyspaces.by_keyspace.iter().map(|(name, authorities)| {
         let verifier = authorities
             .clone()
-            .and_then(|authorities| build_verifier(&authorities, true).map_err(|error| error.to_string()));
+            .and_then(|authorities| build_verifier(Some(name), &authorities, true).map_err(|error| error.to_string()));
         let config = verifier.and_then(|verifier| configure(Some(verifier)).map_err(|error| error.to_string()));
         let config = config.inspect_err(|reason| {
             error!(keyspace = %name, %reason, "keyspace CA cannot be used, rejecting the keyspace's clients");
@@ -388,6 +441,7 @@ fn build_configs(
         waived: content.keyspaces.waived.clone(),
         certificate_hosts: host_names(&chain[0]).unwrap_or_default().into(),
         expires_at,
+        crl_verifiers,
     })
 }
 

@@ -58,7 +58,8 @@ impl Cluster for Api {
                     return Err(Status::failed_precondition("etcdserver: Peer URLs already exists"));
                 }
                 let used = |node| proposal.members.iter().any(|member| member.node == node);
-                let node = (1..).map(NodeId).find(|node| !used(*node)).unwrap_or(NodeId(u64::MAX));
+                let is_free = |node: &NodeId| !used(*node) && !self.inner.store.is_node_revoked(*node);
+                let node = (1..).map(NodeId).find(is_free).unwrap_or(NodeId(u64::MAX));
                 let life = Incarnation(proposal.epoch.0);
                 let role = if request.is_learner { Role::Learner } else { Role::Voter };
                 let member = peer.to_member(node, life, role, &proposal.members)?;

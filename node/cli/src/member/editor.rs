@@ -16,6 +16,8 @@ pub(super) struct MemberEditor<'a> {
 pub(super) struct NewMember<'a> {
     pub(super) name: &'a str,
     pub(super) node: Option<NodeId>,
+    /// The numbers that are skipped if `node` is not set.
+    pub(super) revoked: &'a [NodeId],
     pub(super) region: &'a str,
     pub(super) zone: &'a str,
     pub(super) address: &'a str,
@@ -53,7 +55,7 @@ impl MemberEditor<'_> {
 
     /// Adds a learner.
     pub(super) fn add(&self, new: &NewMember<'_>) -> Result<Configuration> {
-        let used = |node: NodeId| self.current.member(node).is_some();
+        let used = |node: NodeId| self.current.member(node).is_some() || new.revoked.contains(&node);
         let free = (1..).map(NodeId).find(|node| !used(*node)).unwrap_or(NodeId(u64::MAX));
         let mut proposal = self.current.proposal().clone();
         let mut member = Member {
@@ -140,6 +142,7 @@ mod tests {
         let new = NewMember {
             name: "n3",
             node: None,
+            revoked: &[],
             region: " r1",
             zone: "r1 ",
             address: "http://h:3/",

@@ -12,6 +12,7 @@ use settings::normalize::{host_and_port, trimmed};
 
 use super::activity::{self, MemberActivity};
 use super::editor::{MemberEditor, NewMember};
+use super::revocation::fetch_revoked;
 use super::{AddArgs, JoinArgs, ReplaceArgs, change_member};
 use crate::PrintFormat;
 use crate::output::print_step;
@@ -41,9 +42,17 @@ pub(super) fn add(add: &AddArgs) -> Result<()> {
         }
     } else {
         check_unused(live.newest(), add)?;
+        // Older versions have no list, and the cluster rejects a revoked number in any case.
+        let revoked = fetch_revoked(admin).unwrap_or_default().into_iter();
+        let revoked = Vec::from_iter(
+            revoked
+                .filter(|entry| entry.issued_before.is_none())
+                .map(|entry| entry.node),
+        );
         let new = NewMember {
             name,
             node: add.node.map(NodeId),
+            revoked: &revoked,
             region: &add.region,
             zone: add.zone.as_deref().unwrap_or(&add.region),
             address: &add.address,

@@ -1,17 +1,19 @@
 //! `synod member`: lists and changes the members of a running cluster.
 //!
-//! Each change is shorthand for a reconfiguration ([`reconfigure`]) that affects one member.
+//! Each change of the members is shorthand for a reconfiguration ([`reconfigure`]) that affects one member.
 
 mod activity;
 mod editor;
 mod join;
 mod list;
+mod revocation;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::{Args, Subcommand, ValueEnum};
+use client::survey::admin::keyspace_of;
 use client::survey::keyspace_endpoints::KeyspaceEndpoints;
 use quorum::{Configuration, Role};
 use settings::normalize::{host_and_port, trimmed};
@@ -43,6 +45,12 @@ enum Command {
     Role(RoleArgs),
     /// Removes a node
     Remove(MemberArgs),
+    /// Revokes the certificates of a node, so that it can neither connect nor join
+    Revoke(revocation::RevokeArgs),
+    /// Lists the nodes whose certificates are revoked
+    Revoked(revocation::RevokedArgs),
+    /// Accepts the certificates of a revoked node again
+    Allow(revocation::AllowArgs),
     /// Replaces a node that has lost its disk, under the same number, and writes its new join document
     Replace(ReplaceArgs),
     /// Changes the address, region, zone or URL of a member
@@ -63,7 +71,7 @@ Exit codes: 0 success; 1 the change was rejected, or no node responded.")]
 struct AddArgs {
     /// The name of the new node; must be unique
     name: String,
-    /// The node number [default: the first unused one]
+    /// The node number [default: the first one that is neither used nor revoked]
     #[arg(long)]
     node: Option<u64>,
     /// The node's region
@@ -211,6 +219,9 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
     let (options, result) = match &arguments.command {
         Command::List(args) => return exit_code("member", list::run(args)),
         Command::Join(args) => return exit_code("member", join::reissue(args)),
+        Command::Revoke(args) => return exit_code("member", revocation::revoke(args)),
+        Command::Revoked(args) => return exit_code("member", revocation::list(args)),
+        Command::Allow(args) => return exit_code("member", revocation::allow(args)),
         Command::Add(args) => (&args.options, join::add(args)),
         Command::Promote(args) => (&args.options, set_role(&args.options, &args.member, Role::Voter)),
         Command::Demote(args) => (&args.options, set_role(&args.options, &args.member, Role::Learner)),
@@ -235,15 +246,25 @@ fn change_member(
 fn run_remove(change: &MemberArgs) -> Result<()> {
     let options = &change.options;
     let live = ClusterStatus::fetch_all(&options.common.admin)?;
-    let is_gone = MemberEditor::new(live.newest()).find(&change.member).is_err();
-    let was_there = live
-        .previous()
-        .is_some_and(|older| MemberEditor::new(&older).find(&change.member).is_ok());
-    if is_gone && was_there {
+    let find = |members: &Configuration| {
+        MemberEditor::new(members)
+            .find(&change.member)
+            .map(|member| member.node)
+    };
+    let (node, after) = match (find(live.newest()), live.previous().map(|older| find(&older))) {
         // The command is being repeated, and the earlier change has not finished.
-        return reconfigure(&live, live.newest(), &options.common, options.dry_run, options.output);
+        (Err(_), Some(Ok(node))) => (node, live.newest().clone()),
+        (node, _) => (node?, MemberEditor::of(&live).remove(&change.member)?),
+    };
+    reconfigure(&live, &after, &options.common, options.dry_run, options.output)?;
+    let is_keyspace = |endpoint: &String| keyspace_of(endpoint).is_some();
+    if !options.dry_run && !options.common.admin.endpoints.iter().any(is_keyspace) {
+        // Programs read the last line of standard output.
+        eprintln!(
+            "the certificate of node {node} stays valid, so its holder can connect and join again. Unless you will reuse it: synod member revoke {node}"
+        );
     }
-    change_member(options, |goal| goal.remove(&change.member))
+    Ok(())
 }
 
 fn run_update(update: &UpdateArgs) -> Result<()> {

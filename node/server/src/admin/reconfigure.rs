@@ -159,6 +159,16 @@ async fn make_change(
         .await
 }
 
+/// Returns an error message if `next` adds a node to the cluster that could never connect.
+fn find_revoked_newcomer(state: &AdminState, next: &Configuration) -> Option<String> {
+    let (default, status) = (&state.others.as_ref()?.present, state.requests.status());
+    let mut nodes = next.members().iter().map(|member| member.node);
+    let node = nodes.find(|node| status.member(node.0).is_none() && default.is_node_revoked(*node))?;
+    Some(format!(
+        "all certificates of node {node} are revoked. Use another number, or accept a new certificate: synod member allow {node} --issued-since FILE"
+    ))
+}
+
 /// Returns the requested configuration, or the reason why the nodes cannot use it.
 fn validate(state: &AdminState, proposal: Proposal) -> Result<Configuration, String> {
     let next = Configuration::new(proposal).map_err(|faults| {
@@ -169,6 +179,7 @@ fn validate(state: &AdminState, proposal: Proposal) -> Result<Configuration, Str
         .as_ref()
         .and_then(|others| others.host_name_conflict(next.members()));
     conflict
+        .or_else(|| find_revoked_newcomer(state, &next))
         .or_else(|| unsupported_reason(&state.requests.status(), &next))
         .map_or(Ok(next), Err)
 }

@@ -139,6 +139,10 @@ impl AppliedState for LocalState {
         self.present.auth()
     }
 
+    fn is_node_revoked(&self, node: quorum::NodeId) -> bool {
+        self.present.is_node_revoked(node)
+    }
+
     fn alarms(&self) -> Arc<Alarms> {
         self.present.alarms()
     }

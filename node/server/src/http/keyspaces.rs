@@ -8,13 +8,14 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use axum::routing::{get, post};
-use axum::{Json, Router, middleware};
+use axum::routing::get;
+use axum::{Extension, Json, Router};
+use base::audit::Actor;
 use serde_json::json;
 use status::KeyspaceStatus;
 use tracing::info;
 
-use super::admin_auth;
+use super::audit::AuditEntry;
 pub use crate::admin::keyspaces::{
     DeletionRisk, InitialPlacement, KeyspaceRequest, KeyspaceRouteSources, no_quorum_advice,
 };
@@ -22,16 +23,34 @@ use crate::admin::keyspaces::{KeyspaceAdmin, KeyspaceError};
 use crate::directory::AdminState;
 
 pub(super) fn router(pages: Arc<AdminState>, catalogue: KeyspaceRouteSources) -> Router {
-    let admit = middleware::from_fn_with_state(pages.clone(), admin_auth::authenticate);
     Router::new()
-        .route("/v1/keyspaces", post(change))
-        .route_layer(admit)
-        .route("/v1/keyspaces", get(list))
+        .route("/v1/keyspaces", get(list).post(change))
         .with_state(KeyspaceAdmin::new(pages, catalogue))
 }
 
-async fn change(State(admin): State<Arc<KeyspaceAdmin>>, Json(request): Json<KeyspaceRequest>) -> Response {
-    match admin.execute_or_forward(request).await {
+/// Describes a request for the audit log, and returns whether it is a dry run. A backup URL may contain credentials, so
+/// it is left out.
+pub(super) fn inspect(body: &[u8], audit: &AuditEntry) -> bool {
+    let Ok(request) = serde_json::from_slice::<KeyspaceRequest>(body) else {
+        return false;
+    };
+    match &request {
+        KeyspaceRequest::Place { regions, .. } => audit.detail("regions", regions.join(",")),
+        KeyspaceRequest::Move { home, .. } => audit.detail("home", home),
+        _ => {}
+    }
+    let (action, name, is_dry_run) = request.describe();
+    audit.action(action);
+    audit.keyspace(name);
+    is_dry_run
+}
+
+async fn change(
+    State(admin): State<Arc<KeyspaceAdmin>>,
+    Extension(actor): Extension<Actor>,
+    Json(request): Json<KeyspaceRequest>,
+) -> Response {
+    match admin.execute_or_forward(request, &actor).await {
         Ok(mut response) => {
             response["outcome"] = json!("done");
             Json(response).into_response()
@@ -58,5 +77,27 @@ impl IntoResponse for KeyspaceError {
         };
         let answer = json!({ "outcome": "refused", "reason": reason, "again": retryable });
         (code, Json(answer)).into_response()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use base::audit::Event;
+
+    use super::*;
+
+    #[test]
+    fn only_an_unambiguous_dry_run_counts_as_one() {
+        let audit = AuditEntry::new(Event::automatic("test", ""));
+        let reads = |more: &str| format!(r#"{{"reads":{{"name":"a","everywhere":true{more}}}}}"#);
+        assert!(inspect(reads(r#","dry_run":true"#).as_bytes(), &audit));
+        for body in [
+            reads(""),
+            reads(r#","dry_run":false,"dry_run":true"#),
+            reads(r#","dry_run":true},"purge":{"name":"a""#),
+            r#"{"purge":{"name":"a","dry_run":true}}"#.to_owned(),
+        ] {
+            assert!(!inspect(body.as_bytes(), &audit), "{body}");
+        }
     }
 }

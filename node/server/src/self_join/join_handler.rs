@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use base::audit::{Actor, Event, Outcome};
 use base::clock::Clock;
 use control::join::{self, Admission, JoinError, JoinRequest, MemberHistory};
 use control::permits::may_hold;
@@ -11,11 +12,13 @@ use paxos::RiskWaivers;
 use quorum::{Member, NodeId};
 use tokio::time::{sleep, timeout};
 use tracing::warn;
-use transport::Identity;
+use transport::{Identity, NodeCertificate};
 
+use super::audit::record_change;
 use crate::calls::{CallResponse, JoinGrant};
 use crate::cluster_logs::ClusterLogs;
 use crate::directory::OtherKeyspaces;
+use crate::revoked_nodes;
 
 /// Interval at which the members are checked for changes.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -37,6 +40,8 @@ enum JoinRequestError {
     },
     #[error("{0}")]
     HostNameTaken(String),
+    #[error("the certificate of node {0} is revoked: see `synod member revoked`")]
+    Revoked(NodeId),
     #[error(transparent)]
     Refused(#[from] JoinError),
     #[error("the leaders have not answered in time")]
@@ -48,7 +53,9 @@ enum JoinRequestError {
 impl From<JoinRequestError> for CallResponse {
     fn from(error: JoinRequestError) -> CallResponse {
         let is_retryable = match &error {
-            JoinRequestError::WrongCertificate { .. } | JoinRequestError::HostNameTaken(_) => false,
+            JoinRequestError::WrongCertificate { .. }
+            | JoinRequestError::HostNameTaken(_)
+            | JoinRequestError::Revoked(_) => false,
             JoinRequestError::Refused(error) => error.is_retryable(),
             JoinRequestError::Timeout | JoinRequestError::Change(_) => true,
         };
@@ -99,8 +106,9 @@ impl JoinHandler {
         history
     }
 
-    /// Handles a join request from a node that has called with the certificate of `from`.
-    pub(crate) async fn admit(&self, from: &Identity, joiner: Member) -> CallResponse {
+    /// Handles a join request from a node that has called with `certificate`. `peer` names it in the audit log.
+    pub(crate) async fn admit(&self, certificate: &NodeCertificate, peer: &Actor, joiner: Member) -> CallResponse {
+        let from = &certificate.identity;
         if (joiner.node, &joiner.region) != (from.node, &from.region) {
             return CallResponse::from(JoinRequestError::WrongCertificate {
                 node: joiner.node,
@@ -108,18 +116,31 @@ impl JoinHandler {
                 certificate: from.clone(),
             });
         }
-        match timeout(REQUEST_TIMEOUT, self.change_members(joiner)).await {
+        match timeout(REQUEST_TIMEOUT, self.change_members(certificate, peer, joiner)).await {
             Ok(Ok(admission)) => CallResponse::Admitted(Box::new(admission)),
             Ok(Err(error)) => error.into(),
             Err(_elapsed) => JoinRequestError::Timeout.into(),
         }
     }
 
-    async fn change_members(&self, member: Member) -> Result<JoinGrant, JoinRequestError> {
+    async fn change_members(
+        &self,
+        certificate: &NodeCertificate,
+        peer: &Actor,
+        member: Member,
+    ) -> Result<JoinGrant, JoinRequestError> {
         let _admitting = self.admitting.lock().await;
         let (node, name) = (member.node, member.name.clone());
         let view = self.logs.view_of(|row| may_hold(row, node)).await;
         let view = view.map_err(|_incomplete| JoinError::Starting)?;
+        let event = Event::new("member.join", peer).target(&name);
+        // U8: this node may have lagged when it accepted the connection. The view has made it catch up.
+        let revoked = revoked_nodes::read(&self.logs.state, &certificate.identity.cluster);
+        if revoked.ok_or(JoinError::Starting)?.contains(certificate) {
+            let error = JoinRequestError::Revoked(node);
+            event.reason(&error).record(Outcome::Denied);
+            return Err(error);
+        }
         let status = self.logs.default.status();
         let genesis = status.genesis.clone().ok_or(JoinError::Starting)?;
         let is_connected = status.member(node.0).is_some_and(|known| known.connected);
@@ -130,7 +151,9 @@ impl JoinHandler {
         }
         let introduced = next.proposal().clone();
         let change = self.logs.default.reconfigure(next, RiskWaivers::NONE, CHANGE_TIMEOUT);
-        let epoch = change.await?.epoch;
+        let epoch = record_change(event.reason("self-join with an empty disk"), change)
+            .await?
+            .epoch;
         warn!(%node, name, %epoch, "self-join: assigned a new identity to a node with an empty disk");
         Ok(JoinGrant {
             genesis,

@@ -21,6 +21,7 @@
 //! * [`join_handler`]: the node that handles the request
 //! * [`promotion`]: a new member becomes a voter
 
+mod audit;
 mod bootstrap;
 mod join_handler;
 pub(crate) mod joiner;

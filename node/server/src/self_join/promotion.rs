@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use base::audit::Event;
 use control::join::{PromotionError, PromotionPlan, UnsafePromotionError, promote};
 use engine::requests::RequestError;
 use paxos::{MemberId, RiskWaivers};
@@ -12,6 +13,7 @@ use settings::join::write_atomically;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
+use super::audit::record_change;
 use crate::cluster_logs::{ClusterLogs, ViewError};
 
 /// The marker file in the data directory of a node that has never been a voter and should become one.
@@ -89,9 +91,8 @@ async fn attempt(logs: &ClusterLogs, me: MemberId, role: Role) -> Result<(), Att
     }
     let view = logs.view().await?;
     if let Some(next) = promote(&view, me, role)? {
-        logs.default
-            .reconfigure(next, RiskWaivers::NONE, CHANGE_TIMEOUT)
-            .await?;
+        let event = Event::automatic("member.promote", "the self-joined learner has caught up").target(me.node);
+        record_change(event, logs.default.reconfigure(next, RiskWaivers::NONE, CHANGE_TIMEOUT)).await?;
     }
     Ok(())
 }

@@ -1,6 +1,8 @@
 //! Tests the client port: with any host name, with and without TLS, and with gRPC and JSON.
 
+mod audit;
 mod authority;
+mod certificate_validity;
 mod json;
 mod logs;
 mod metrics;

@@ -371,6 +371,10 @@ impl AppliedState for InMemoryState {
         self.reader.auth()
     }
 
+    fn is_node_revoked(&self, _: quorum::NodeId) -> bool {
+        false
+    }
+
     fn alarms(&self) -> Arc<Alarms> {
         self.reader.alarms()
     }

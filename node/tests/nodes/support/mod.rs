@@ -2,6 +2,7 @@
 #![allow(dead_code, reason = "each test uses its part")]
 
 pub(crate) mod admin;
+pub(crate) mod certificates;
 pub(crate) mod lease_holder;
 pub(crate) mod observe;
 mod ports;

@@ -136,5 +136,19 @@ pub(super) const CONTROL_PLANE: Chapter = Chapter {
             outcome: "A short partition during a move opens the keyspace to other tenants.",
             expected: Elsewhere(Replies),
         },
+        CatalogueEntry {
+            name: "removed-node-forwards",
+            title: "A change from a removed node",
+            change: "A node executes a change that a removed node has forwarded.",
+            outcome: "A token that only the removed node still accepts deletes a keyspace.",
+            expected: Elsewhere(Replies),
+        },
+        CatalogueEntry {
+            name: "needed-node-revoked",
+            title: "Revoking a node that is needed",
+            change: "The certificate of a node is revoked although a log needs that node.",
+            outcome: "A keyspace that has not followed the removal loses its quorum.",
+            expected: Elsewhere(Liveness),
+        },
     ],
 };

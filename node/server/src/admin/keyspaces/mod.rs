@@ -20,6 +20,7 @@ mod request;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::audit::Actor;
 use quorum::NodeId;
 use serde_json::{Value, json};
 use storage::machine::{Command, Keyspace, KeyspaceChange, Keyspaces, KvError};
@@ -86,11 +87,15 @@ impl KeyspaceAdmin {
 
     /// Executes a request, at a replica if it needs one and this node has none. If no replica responds, this node
     /// handles the request as it does for any keyspace that it does not serve.
-    pub(crate) async fn execute_or_forward(&self, request: KeyspaceRequest) -> Result<Value, KeyspaceError> {
+    pub(crate) async fn execute_or_forward(
+        &self,
+        request: KeyspaceRequest,
+        actor: &Actor,
+    ) -> Result<Value, KeyspaceError> {
         let known = self.wait_for_catalogue().await?;
         let row = request.needed_replica().and_then(|name| known.catalogue.get(name));
         if let Some(row) = row.filter(|row| self.is_remote(row))
-            && let Some(response) = self.forward(row, &request).await
+            && let Some(response) = self.forward(row, &request, actor).await
         {
             return response;
         }

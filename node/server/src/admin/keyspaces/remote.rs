@@ -4,6 +4,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use base::audit::{Actor, Event};
+use quorum::NodeId;
 use serde_json::Value;
 use status::KeyspaceStatus;
 use storage::machine::Keyspace;
@@ -13,7 +15,10 @@ use tokio::time::{Instant, timeout};
 use transport::PeerAddress;
 
 use super::{KeyspaceAdmin, KeyspaceError, KeyspaceRequest};
-use crate::calls::{CallRequest, CallResponse};
+use crate::calls::{CallRequest, CallResponse, ForwardedChange};
+
+/// The first wire version that answers [`CallRequest::ForwardChange`].
+const FORWARD_CHANGE_SINCE: u16 = 12;
 
 /// How many replicas of a keyspace are asked before a request gives up.
 const MAX_ATTEMPTS: usize = 2;
@@ -69,10 +74,22 @@ impl KeyspaceAdmin {
         &self,
         row: &Keyspace,
         request: &KeyspaceRequest,
+        actor: &Actor,
     ) -> Option<Result<Value, KeyspaceError>> {
-        let call = CallRequest::ChangeKeyspace(serde_json::to_value(request).ok()?);
+        let (request, status) = (serde_json::to_value(request).ok()?, self.pages.requests.status());
         let (caller, mut last) = (self.catalogue.caller.as_ref()?, None);
         for replica in self.replicas(row).iter().take(MAX_ATTEMPTS) {
+            let version = status.member(replica.node.0).and_then(|member| member.wire_version);
+            let call = if version.is_some_and(|version| version < FORWARD_CHANGE_SINCE) {
+                CallRequest::ChangeKeyspace(request.clone())
+            } else {
+                CallRequest::ForwardChange(ForwardedChange {
+                    request: request.clone(),
+                    caller: actor.name.clone(),
+                    address: actor.address,
+                    incarnation: caller.incarnation,
+                })
+            };
             match caller.call(replica, &call).await {
                 Ok(CallResponse::KeyspaceChanged(response)) => return Some(Ok(response)),
                 Ok(CallResponse::Never(reason)) => return Some(Err(KeyspaceError::permanent(reason))),
@@ -83,13 +100,22 @@ impl KeyspaceAdmin {
         last
     }
 
-    /// Executes a request that another node has forwarded. It is never forwarded again.
-    pub(crate) async fn serve_forwarded(&self, request: Value) -> CallResponse {
-        let executed = match serde_json::from_value(request) {
-            Ok(request) => self.execute(request).await,
-            Err(error) => Err(KeyspaceError::temporary(format!(
-                "a replica cannot decode the request: {error}"
-            ))),
+    /// Executes a request of `actor` that the node `via` has forwarded. It is never forwarded again.
+    pub(crate) async fn serve_forwarded(&self, request: Value, actor: &Actor, via: NodeId) -> CallResponse {
+        let request: KeyspaceRequest = match serde_json::from_value(request) {
+            Ok(request) => request,
+            Err(error) => return CallResponse::Later(format!("a replica cannot decode the request: {error}")),
+        };
+        let (action, name, is_dry_run) = request.describe();
+        let executed = if is_dry_run {
+            self.execute(request).await
+        } else {
+            let event = Event::new(action, actor)
+                .keyspace(name)
+                .detail("via", format!("node:{via}"));
+            let (event, executed) = event.during(self.execute(request)).await;
+            event.record_result(&executed.as_ref().map_err(|error| &error.reason));
+            executed
         };
         match executed {
             Ok(response) => CallResponse::KeyspaceChanged(response),

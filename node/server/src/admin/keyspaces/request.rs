@@ -142,6 +142,22 @@ pub enum DeletionRisk {
 }
 
 impl KeyspaceRequest {
+    /// Returns the action in the audit log, the name of the keyspace, and whether the request is a dry run.
+    pub(crate) fn describe(&self) -> (&'static str, &str, bool) {
+        match self {
+            KeyspaceRequest::Create { name, .. } => ("keyspace.create", name, false),
+            KeyspaceRequest::CheckCreate { name, .. } => ("keyspace.create", name, true),
+            KeyspaceRequest::Place { name, dry_run, .. } => ("keyspace.place", name, *dry_run),
+            KeyspaceRequest::Move { name, .. } => ("keyspace.move", name, false),
+            KeyspaceRequest::Reads { name, dry_run, .. } => ("keyspace.reads", name, *dry_run),
+            KeyspaceRequest::Goal { name, dry_run, .. } => ("keyspace.goal", name, *dry_run),
+            KeyspaceRequest::Limit { name, .. } => ("keyspace.limit", name, false),
+            KeyspaceRequest::Delete { name, .. } => ("keyspace.delete", name, false),
+            KeyspaceRequest::Undelete { name } => ("keyspace.undelete", name, false),
+            KeyspaceRequest::Purge { name } => ("keyspace.purge", name, false),
+        }
+    }
+
     /// Returns the name of the keyspace if the request needs a replica of it.
     pub(super) fn needed_replica(&self) -> Option<&str> {
         match self {

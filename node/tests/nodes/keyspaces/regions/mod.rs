@@ -3,6 +3,7 @@
 mod member_changes;
 mod moves;
 mod refusals;
+mod removed_node;
 mod residency;
 mod verdict;
 

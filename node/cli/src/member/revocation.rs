@@ -1,0 +1,184 @@
+//! `synod member revoke`, `allow` and `revoked`.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use backup::Timestamp;
+use clap::Args;
+use client::survey::admin::AdminCredentials;
+use client::survey::cluster_status::{ClusterStatus, Endpoints};
+use quorum::NodeId;
+use serde_json::json;
+use server::http::revocations::{PATH, RevocationRequest, RevokedNode};
+use tabled::builder::Builder;
+use tabled::settings::Style;
+use transport::{NodeCertificate, pem};
+
+use super::editor::MemberEditor;
+use crate::PrintFormat;
+use crate::admin_request::AdminRequest;
+
+/// The request for the list.
+const LIST: AdminRequest<'static> = AdminRequest {
+    method: "GET",
+    path: PATH,
+    json: "",
+    processing_time: Duration::ZERO,
+    feature: "revoked certificates",
+};
+
+/// The timeout for the response to a change. It is longer than the node's own timeouts together.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(40);
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  synod member remove eu-3
+  synod member revoke 6
+
+  # a member whose key has leaked, once it runs with a new key and certificate
+  synod member revoke eu-2 --issued-before certs/node-5.pem
+
+Exit codes: 0 success; 1 the change was rejected, or no node responded.")]
+pub(super) struct RevokeArgs {
+    /// The node's number, or the name of a member
+    node: String,
+    /// Revokes only the certificates that are older than this one [default: all, including future ones]
+    #[arg(long, value_name = "FILE")]
+    issued_before: Option<PathBuf>,
+    /// Disconnects the node even if a keyspace needs it
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    options: ChangeOptions,
+}
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Example, to give the number of a revoked node to a new one:
+  synod member allow 6 --issued-since certs/node-6.pem")]
+pub(super) struct AllowArgs {
+    /// The node's number, or the name of a member
+    node: String,
+    /// Accepts only this certificate and newer ones [default: all, including those that were revoked]
+    #[arg(long, value_name = "FILE")]
+    issued_since: Option<PathBuf>,
+    #[command(flatten)]
+    options: ChangeOptions,
+}
+
+#[derive(Debug, Args)]
+struct ChangeOptions {
+    #[command(flatten)]
+    operator: AdminCredentials,
+    #[command(flatten)]
+    common: RevokedArgs,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct RevokedArgs {
+    /// Output format
+    #[arg(short, long, value_enum, default_value = "table")]
+    output: PrintFormat,
+    #[command(flatten)]
+    admin: Endpoints,
+}
+
+pub(super) fn revoke(args: &RevokeArgs) -> Result<()> {
+    let (node, force) = (find_node(&args.node, &args.options.common.admin)?, args.force);
+    let issued_before = args
+        .issued_before
+        .as_ref()
+        .map(|file| read_issue_time(file, node))
+        .transpose()?;
+    change(
+        &args.options,
+        node,
+        RevocationRequest::Revoke {
+            node,
+            issued_before,
+            force,
+        },
+    )
+}
+
+pub(super) fn allow(args: &AllowArgs) -> Result<()> {
+    let node = find_node(&args.node, &args.options.common.admin)?;
+    let issued_since = args
+        .issued_since
+        .as_ref()
+        .map(|file| read_issue_time(file, node))
+        .transpose()?;
+    change(&args.options, node, RevocationRequest::Allow { node, issued_since })
+}
+
+pub(super) fn list(args: &RevokedArgs) -> Result<()> {
+    let revoked = fetch_revoked(&args.admin)?;
+    match args.output {
+        PrintFormat::Json => println!("{:#}", json!(revoked)),
+        PrintFormat::Table if revoked.is_empty() => println!("no certificate is revoked"),
+        PrintFormat::Table => {
+            let mut table = Builder::default();
+            table.push_record(["node", "revoked", "at"]);
+            for entry in &revoked {
+                table.push_record([entry.node.to_string(), describe(entry), format_time(entry.revoked_at)]);
+            }
+            println!("{}", table.build().with(Style::sharp()));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the revocations, as the first node that responds knows them.
+pub(super) fn fetch_revoked(admin: &Endpoints) -> Result<Vec<RevokedNode>> {
+    LIST.send(admin, &AdminCredentials::default())
+}
+
+fn change(options: &ChangeOptions, node: NodeId, request: RevocationRequest) -> Result<()> {
+    let body = serde_json::to_string(&request)?;
+    let request = AdminRequest {
+        method: "POST",
+        json: &body,
+        processing_time: REQUEST_TIMEOUT,
+        ..LIST
+    };
+    let revoked: Vec<RevokedNode> = request.send(&options.common.admin, &options.operator)?;
+    match (options.common.output, revoked.iter().find(|entry| entry.node == node)) {
+        (PrintFormat::Json, _) => println!("{:#}", json!(revoked)),
+        (PrintFormat::Table, Some(entry)) => println!("node {node}: {} are revoked", describe(entry)),
+        (PrintFormat::Table, None) => println!("node {node}: no certificate is revoked"),
+    }
+    Ok(())
+}
+
+fn find_node(text: &str, admin: &Endpoints) -> Result<NodeId> {
+    if let Ok(number) = text.trim().parse() {
+        return Ok(NodeId(number));
+    }
+    let live = ClusterStatus::fetch(admin)?;
+    let node = MemberEditor::new(live.newest()).find(text).map(|member| member.node);
+    node.context("name a removed node by its number")
+}
+
+/// Returns the start of the validity period of the certificate in `file`, which must belong to `node`.
+fn read_issue_time(file: &Path, node: NodeId) -> Result<i64> {
+    let read = || -> Result<i64> {
+        let certificate = NodeCertificate::from_chain(&pem::certificates("certificate", &std::fs::read(file)?)?)?;
+        let owner = certificate.identity;
+        ensure!(owner.node == node, "it belongs to {owner}, not to node {node}");
+        Ok(certificate.issued_at)
+    };
+    read().with_context(|| format!("cannot use {}", file.display()))
+}
+
+fn describe(entry: &RevokedNode) -> String {
+    match entry.issued_before {
+        Some(time) => format!("certificates with notBefore earlier than {}", format_time(time)),
+        None => "all certificates".to_owned(),
+    }
+}
+
+fn format_time(seconds: i64) -> String {
+    Timestamp(seconds.saturating_mul(1000)).to_string()
+}

@@ -1,0 +1,195 @@
+//! Revokes the certificates of a node, and allows them again (U8).
+
+use std::time::Duration;
+
+use base::clock::unix_time;
+use control::node_access::{ALL_CERTIFICATES, Revocation, RevocationError, check_revocation};
+use control::view::DEFAULT_KEYSPACE;
+use engine::peer_versions::{self, VersionError};
+use engine::requests::RequestError;
+use quorum::NodeId;
+use serde::{Deserialize, Serialize};
+use storage::machine::{AccessCommand, AccessRecords, NodeRevocation};
+use transport::Transport;
+
+use super::change_lock;
+use crate::cluster_logs::{ClusterLogs, LEADER_TIMEOUT};
+
+/// The first wire version that applies an [`AccessCommand`].
+const REVOCATIONS_SINCE: u16 = 12;
+
+/// The timeout for committing a change.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// An administrator's request, which is safe to repeat. Times are the starts of certificates' validity periods, as Unix
+/// timestamps.
+#[derive(Copy, Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+pub enum RevocationRequest {
+    /// Revokes certificates. Those that are already revoked stay so.
+    Revoke {
+        /// The node.
+        node: NodeId,
+        /// Revokes only the certificates from before this time.
+        issued_before: Option<i64>,
+        /// Whether to disconnect a node that a log needs.
+        #[serde(default)]
+        force: bool,
+    },
+    /// Accepts certificates again. It revokes none.
+    Allow {
+        /// The node.
+        node: NodeId,
+        /// Accepts only the certificates from this time on.
+        issued_since: Option<i64>,
+    },
+}
+
+/// A node with revoked certificates. Times are Unix timestamps.
+#[derive(Copy, Clone, Debug, Serialize, Deserialize)]
+pub struct RevokedNode {
+    /// The node.
+    pub node: NodeId,
+    /// The time of the revocation.
+    pub revoked_at: i64,
+    /// If set, only the certificates whose validity begins before this time are revoked.
+    pub issued_before: Option<i64>,
+}
+
+/// The reason why a request has failed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RevocationRequestError {
+    #[error(transparent)]
+    Refused(#[from] RevocationError),
+    #[error(
+        "{} nodes are revoked already: allow those whose certificates have expired",
+        AccessRecords::MAX_REVOKED_NODES
+    )]
+    TooMany,
+    #[error(transparent)]
+    Version(#[from] VersionError),
+    #[error("{0}. Repeat the command, or try another node (--endpoints)")]
+    Request(#[from] RequestError),
+}
+
+/// Lists and changes the revocations.
+pub(crate) struct RevocationAdmin {
+    pub(crate) logs: ClusterLogs,
+    pub(crate) transport: Transport,
+}
+
+impl RevocationAdmin {
+    /// Returns the revocations that this node has applied.
+    pub(crate) fn list(&self) -> Result<Vec<RevokedNode>, RevocationRequestError> {
+        let records = self.logs.state.access().ok_or(RequestError::StateIncomplete)?;
+        let nodes = records.revoked_nodes.iter().map(|(node, record)| RevokedNode {
+            node: *node,
+            revoked_at: record.revoked_at,
+            issued_before: Some(record.issued_before).filter(|time| *time != ALL_CERTIFICATES),
+        });
+        Ok(nodes.collect())
+    }
+
+    /// Executes a request.
+    pub(crate) async fn execute(&self, request: RevocationRequest) -> Result<(), RevocationRequestError> {
+        let default = &self.logs.default;
+        // Neither the members nor the revocations may change between the check and the proposal.
+        let _lock = change_lock::acquire(&self.logs, DEFAULT_KEYSPACE).await?;
+        default.read_barrier(LEADER_TIMEOUT).await?;
+        let records = self.logs.state.access().ok_or(RequestError::StateIncomplete)?;
+        let Some(command) = plan(request, &records, unix_time().as_secs().cast_signed()) else {
+            return Ok(());
+        };
+        peer_versions::check(&default.status(), REVOCATIONS_SINCE, "revoked certificates")?;
+        if let RevocationRequest::Revoke {
+            node,
+            issued_before,
+            force,
+        } = request
+        {
+            let view = self.logs.view().await.map_err(|_| RequestError::StateIncomplete)?;
+            let revocation = Revocation {
+                node,
+                issued_before: issued_before.unwrap_or(ALL_CERTIFICATES),
+                in_use: self.transport.certificate_of(node).map(|used| used.issued_at),
+                force,
+            };
+            check_revocation(&view, &revocation)?;
+        }
+        let applied = default.propose(command.encode(), COMMIT_TIMEOUT).await?;
+        let took_effect = applied.result.is_ok_and(|reply| AccessCommand::took_effect(&reply));
+        if !took_effect && matches!(command, AccessCommand::RevokeNode { .. }) {
+            return Err(RevocationRequestError::TooMany);
+        }
+        Ok(())
+    }
+}
+
+/// Returns the command for a request, or `None` if the request would change nothing.
+fn plan(request: RevocationRequest, records: &AccessRecords, now: i64) -> Option<AccessCommand> {
+    let set = |node, revoked_at, issued_before| AccessCommand::RevokeNode {
+        node,
+        revocation: NodeRevocation {
+            revoked_at,
+            issued_before,
+        },
+    };
+    match request {
+        RevocationRequest::Revoke {
+            node, issued_before, ..
+        } => {
+            let (present, limit) = (
+                records.revoked_nodes.get(&node),
+                issued_before.unwrap_or(ALL_CERTIFICATES),
+            );
+            present
+                .is_none_or(|present| present.issued_before < limit)
+                .then(|| set(node, now, limit))
+        }
+        RevocationRequest::Allow { node, issued_since } => {
+            let present = records.revoked_nodes.get(&node)?;
+            match issued_since {
+                Some(limit) => (limit < present.issued_before).then(|| set(node, present.revoked_at, limit)),
+                None => Some(AccessCommand::AllowNode { node }),
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn revoking_allows_nothing_and_allowing_revokes_nothing() {
+        let (node, mut records) = (NodeId(4), AccessRecords::default());
+        let revoke = |issued_before| RevocationRequest::Revoke {
+            node,
+            issued_before,
+            force: false,
+        };
+        let allow = |issued_since| RevocationRequest::Allow { node, issued_since };
+        let record = |issued_before| NodeRevocation {
+            revoked_at: 7,
+            issued_before,
+        };
+        let set = |limit| {
+            Some(AccessCommand::RevokeNode {
+                node,
+                revocation: record(limit),
+            })
+        };
+        assert_eq!(plan(allow(Some(100)), &records, 7), None);
+        records.revoked_nodes.insert(node, record(100));
+        for (request, expected) in [
+            (revoke(Some(99)), None),
+            (revoke(Some(101)), set(101)),
+            (revoke(None), set(ALL_CERTIFICATES)),
+            (allow(Some(101)), None),
+            (allow(Some(99)), set(99)),
+            (allow(None), Some(AccessCommand::AllowNode { node })),
+        ] {
+            assert_eq!(plan(request, &records, 7), expected, "{request:?}");
+        }
+    }
+}

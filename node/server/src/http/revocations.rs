@@ -1,0 +1,68 @@
+//! The admin routes for revoked node certificates. `POST` takes a [`RevocationRequest`]. Both it and `GET` return all
+//! [revoked nodes](RevokedNode).
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use axum::{Extension, Json, Router};
+use engine::requests::RequestError;
+use serde_json::json;
+
+use super::audit::AuditEntry;
+use crate::admin::revocations::{RevocationAdmin, RevocationRequestError};
+pub use crate::admin::revocations::{RevocationRequest, RevokedNode};
+
+/// The path of both routes.
+pub const PATH: &str = "/v1/revocations";
+
+pub(crate) fn router(admin: RevocationAdmin) -> Router {
+    Router::new()
+        .route(PATH, get(list).post(change))
+        .with_state(Arc::new(admin))
+}
+
+async fn list(State(admin): State<Arc<RevocationAdmin>>) -> Result<Json<Vec<RevokedNode>>, RevocationRequestError> {
+    admin.list().map(Json)
+}
+
+async fn change(
+    State(admin): State<Arc<RevocationAdmin>>,
+    Extension(audit): Extension<AuditEntry>,
+    Json(request): Json<RevocationRequest>,
+) -> Result<Json<Vec<RevokedNode>>, RevocationRequestError> {
+    let (node, field, time) = match request {
+        RevocationRequest::Revoke {
+            node,
+            issued_before,
+            force,
+        } => {
+            audit.detail("force", force);
+            (node, "issued_before", issued_before)
+        }
+        RevocationRequest::Allow { node, issued_since } => {
+            audit.action("member.allow");
+            (node, "issued_since", issued_since)
+        }
+    };
+    audit.target(node);
+    if let Some(time) = time {
+        audit.detail(field, time);
+    }
+    admin.execute(request).await?;
+    admin.list().map(Json)
+}
+
+impl IntoResponse for RevocationRequestError {
+    fn into_response(self) -> Response {
+        let (code, outcome) = match self {
+            Self::Refused(_) | Self::TooMany => (StatusCode::CONFLICT, "refused"),
+            Self::Request(RequestError::Unknown(_)) => (StatusCode::GATEWAY_TIMEOUT, "unknown"),
+            Self::Version(_) | Self::Request(_) => (StatusCode::SERVICE_UNAVAILABLE, "refused"),
+        };
+        let body = json!({ "outcome": outcome, "reason": self.to_string(), "again": code.is_server_error() });
+        (code, Json(body)).into_response()
+    }
+}

@@ -1,0 +1,82 @@
+//! `synod member revoke` and `allow`.
+
+use quorum::NodeId;
+use transport::Identity;
+
+use super::{SELF_JOIN_SETTINGS, await_voter, eventually, lose_disk};
+use crate::support::Cluster;
+use crate::support::admin::{run_failing, run_until, synod};
+use crate::support::certificates::issue_for_seconds;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_revoked_node_joins_again_only_with_a_newer_certificate_that_was_allowed() {
+    let mut cluster = Cluster::prepare_with(3, "majority", &[], SELF_JOIN_SETTINGS);
+    cluster.members.iter_mut().for_each(|member| member.start(true));
+    cluster.leader().await;
+    run_until(
+        &cluster,
+        &["keyspace", "create", "orders", "--home=region-1"],
+        "is led from",
+    )
+    .await;
+    let refusal = run_failing(&cluster, &["member", "revoke", "n3", "--force"]).await;
+    assert!(refusal.contains("Remove it first"), "{refusal}");
+    let removal = synod(&cluster, &["member", "remove", "n3", "--accept-risk=one-node-stops"]).await;
+    assert!(
+        String::from_utf8_lossy(&removal.stderr).contains("synod member revoke 3"),
+        "{removal:?}"
+    );
+    run_until(&cluster, &["member", "revoke", "3"], "all certificates are revoked").await;
+    cluster.await_message(2, "node 3 is revoked").await;
+    for member in &cluster.members[..2] {
+        let is_listed = async || {
+            member
+                .get("/v1/revocations")
+                .await
+                .is_some_and(|list| list.contains("revoked_at"))
+        };
+        eventually(&cluster, "the revocation is applied", is_listed).await;
+    }
+    run_until(&cluster, &["member", "revoked"], "all certificates").await;
+    let add = [
+        "member",
+        "add",
+        "new",
+        "--node=3",
+        "--region=r",
+        "--address=127.0.0.1:1",
+    ];
+    let refusal = run_failing(&cluster, &add).await;
+    assert!(refusal.contains("synod member allow 3"), "{refusal}");
+
+    // The new certificate is allowed while the node still has the old one.
+    let [certs, new] = ["certs", "new"].map(|name| cluster.directory.path().join(name));
+    std::fs::create_dir(&new).expect("created");
+    for file in ["ca.pem", "ca.key"] {
+        std::fs::copy(certs.join(file), new.join(file)).expect("copied");
+    }
+    issue_for_seconds(
+        &new,
+        &Identity::new("test", NodeId(3), "region-3").expect("valid"),
+        3600,
+    );
+    run_until(
+        &cluster,
+        &["member", "allow", "3", "--issued-since=new/node-3.pem"],
+        "earlier than",
+    )
+    .await;
+    lose_disk(&mut cluster, false);
+    eventually(&cluster, "self-join is rejected", async || {
+        let log = cluster.members[2].read_log();
+        log.lines()
+            .any(|line| line.contains("self-join not admitted") && line.contains("is revoked"))
+    })
+    .await;
+    cluster.members[2].kill();
+    for file in ["node-3.pem", "node-3.key"] {
+        std::fs::rename(new.join(file), certs.join(file)).expect("moved");
+    }
+    cluster.members[2].start(false);
+    await_voter(&cluster, 3, 2).await;
+}

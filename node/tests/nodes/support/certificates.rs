@@ -1,0 +1,58 @@
+//! Issues certificates with exact validity periods, and revocation lists.
+
+use std::fs;
+use std::path::Path;
+
+use cli::certs::CertificateFiles;
+use rcgen::{
+    CertificateParams, CertificateRevocationListParams, Issuer, KeyIdMethod, KeyPair, RevokedCertParams, SanType,
+};
+use time::{Duration, OffsetDateTime};
+use transport::Identity;
+
+fn issuer(directory: &Path) -> Issuer<'static, KeyPair> {
+    let files = CertificateFiles::for_ca(directory);
+    let [certificate, key] = [files.certificate, files.key].map(|file| fs::read_to_string(file).expect("a CA"));
+    Issuer::from_ca_cert_pem(&certificate, KeyPair::from_pem(&key).expect("a key")).expect("a CA")
+}
+
+/// Replaces a node's certificate in the CA's `directory` with one that expires in `seconds`. It is newer than those of
+/// `synod certs`, and its serial number is the node's number.
+pub(crate) fn issue_for_seconds(directory: &Path, identity: &Identity, seconds: i64) -> CertificateFiles {
+    let mut params = CertificateParams::new([identity.server_name(), "127.0.0.1".to_owned()]).expect("names");
+    params
+        .subject_alt_names
+        .push(SanType::URI(identity.uri().try_into().expect("ASCII")));
+    let now = OffsetDateTime::now_utc();
+    (params.not_before, params.not_after) = (now - Duration::MINUTE, now + Duration::seconds(seconds));
+    params.serial_number = Some(identity.node.0.into());
+    let key = KeyPair::generate().expect("a key");
+    let certificate = params.signed_by(&key, &issuer(directory)).expect("signed");
+    let files = CertificateFiles {
+        certificate: directory.join(format!("node-{}.pem", identity.node)),
+        key: directory.join(format!("node-{}.key", identity.node)),
+    };
+    fs::write(&files.certificate, certificate.pem()).expect("written");
+    fs::write(&files.key, key.serialize_pem()).expect("written");
+    files
+}
+
+/// Writes `crl.pem`, which revokes one serial number.
+pub(crate) fn write_crl(directory: &Path, serial: u64) {
+    let now = OffsetDateTime::now_utc();
+    let params = CertificateRevocationListParams {
+        this_update: now,
+        next_update: now + Duration::DAY,
+        crl_number: 1.into(),
+        issuing_distribution_point: None,
+        revoked_certs: vec![RevokedCertParams {
+            serial_number: serial.into(),
+            revocation_time: now,
+            reason_code: None,
+            invalidity_date: None,
+        }],
+        key_identifier_method: KeyIdMethod::Sha256,
+    };
+    let list = params.signed_by(&issuer(directory)).expect("signed");
+    fs::write(directory.join("crl.pem"), list.pem().expect("PEM")).expect("written");
+}

@@ -1,0 +1,94 @@
+//! Open connections whose certificates expire, are renewed or are revoked.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use transport::{PeerCallError, RevokedNodes, call, rejection::PeerRejection};
+
+use super::*;
+use crate::support::certificates::issue_for_seconds;
+
+const REJECTIONS: &str = "synod_peer_rejections_total";
+
+fn valid_for(ca: &TestCa, node: u64, seconds: i64) -> Credentials {
+    let files = issue_for_seconds(ca.dir.path(), &identity(node), seconds);
+    Credentials::load(&ca.ca(), &files.certificate, &files.key).expect("loads")
+}
+
+/// Connects node 1 and node 2, which has these credentials.
+async fn connect(ca: &TestCa, credentials: Credentials) -> [TestNode; 2] {
+    let one = TestNode::start(settings(1, ca.credentials(&identity(1)))).await;
+    let two = TestNode::start(settings(2, credentials)).await;
+    one.set_peers(&[(2, two.port())]);
+    two.set_peers(&[(1, one.port())]);
+    let nodes = [one, two];
+    await_links(&nodes, true).await;
+    nodes
+}
+
+async fn await_links([one, two]: &[TestNode; 2], connected: bool) {
+    let links = || {
+        [
+            one.transport.is_connected(NodeId(2)),
+            two.transport.is_connected(NodeId(1)),
+        ]
+    };
+    until(&format!("connected = {connected}"), || links() == [connected; 2]).await;
+}
+
+#[tokio::test]
+async fn an_expired_certificate_ends_both_connections_until_it_is_renewed() {
+    let ca = TestCa::create(CLUSTER);
+    let nodes = connect(&ca, valid_for(&ca, 2, 6)).await;
+    await_links(&nodes, false).await;
+    nodes[0].wait_for_count(REJECTIONS, "expired").await;
+    nodes[1].transport.renew(valid_for(&ca, 2, 600)).expect("valid");
+    await_links(&nodes, true).await;
+}
+
+#[tokio::test]
+async fn no_frame_is_lost_during_a_renewal_or_when_the_old_certificate_expires() {
+    let ca = TestCa::create(CLUSTER);
+    let old = valid_for(&ca, 2, 10);
+    let end = old.expiry().expect("valid").node + 2;
+    let mut nodes = connect(&ca, old).await;
+    nodes[1].transport.renew(valid_for(&ca, 2, 600)).expect("valid");
+    let (mut missing, mut number) = (BTreeSet::new(), 0);
+    until("all frames until after the expiry", || {
+        let is_over = base::clock::unix_time().as_secs().cast_signed() > end;
+        for (node, (from, to)) in nodes.iter_mut().zip([(1, 2), (2, 1)]) {
+            if !is_over {
+                number += 1;
+                let frame = frame(from, to, TrafficClass::Replication, number);
+                missing.insert(frame.to_vec());
+                assert!(node.transport.send(NodeId(to), TrafficClass::Replication, frame));
+            }
+            while let Ok(batch) = node.inbound.try_recv() {
+                assert!(batch.frames.iter().all(|frame| missing.remove(&frame[..])));
+            }
+        }
+        is_over && missing.is_empty()
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_revocation_ends_connections_and_calls_but_spares_a_newer_certificate() {
+    let ca = TestCa::create(CLUSTER);
+    let nodes = connect(&ca, ca.credentials(&identity(2))).await;
+    let [one, two] = &nodes;
+    let old = two.transport.certificate_of(NodeId(2)).expect("its own");
+    one.transport.set_revoked(Arc::new(RevokedNodes {
+        cluster: CLUSTER.to_owned(),
+        issued_before: [(NodeId(2), old.issued_at + 1)].into(),
+    }));
+    await_links(&nodes, false).await;
+    one.wait_for_count(REJECTIONS, "revoked").await;
+    let called = call(&one.transport, &ca.credentials(&identity(1)), &peer(2, two.port()), b"").await;
+    assert!(
+        matches!(called, Err(PeerCallError::Rejected(PeerRejection::Revoked(NodeId(2))))),
+        "{called:?}"
+    );
+    two.transport.renew(valid_for(&ca, 2, 600)).expect("valid");
+    await_links(&nodes, true).await;
+}
