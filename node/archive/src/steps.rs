@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use base::space::CompressedSizeEstimator;
+use quorum::NodeId;
 use ring::digest::{SHA256, digest};
 use storage::machine::auth::{Role, User};
-use storage::machine::{ApplyProgress, CompactionFilter, CopiedVersion, CopyStep, CopyTotals, StateRow};
+use storage::machine::{AccessRecords, ApplyProgress, CompactionFilter, CopiedVersion, CopyStep, CopyTotals, StateRow};
 use storage::snapshot::{CHUNK_BYTES, SnapshotError, SnapshotVerifier};
 use storage::tables::TablesError;
 
@@ -34,6 +35,8 @@ pub struct RestoreSteps {
     pub raw_bytes: u64,
     /// The estimated size of the keys and values in a store, after compression.
     pub stored_bytes: u64,
+    /// The nodes whose certificates the saved cluster had revoked. No step restores that.
+    pub revoked_nodes: Vec<NodeId>,
     progress: ApplyProgress,
     /// The checksum of each chunk, to detect that the file has changed since it was verified.
     chunks: Vec<[u8; 4]>,
@@ -59,7 +62,7 @@ impl RestoreSteps {
         let mut size = CompressedSizeEstimator::default();
         let (mut inventory, mut chunks) = (CopyTotals::default(), Vec::new());
         let (mut leases, mut last_key) = (BTreeSet::from([0]), Default::default());
-        let (facts, progress) = read(&saved, bump, &mut |checksum, items, progress| {
+        let (facts, progress, revoked_nodes) = read(&saved, bump, &mut |checksum, items, progress| {
             chunks.push(checksum);
             for item in items {
                 item.check_size(largest, file)?;
@@ -94,6 +97,7 @@ impl RestoreSteps {
             inventory,
             raw_bytes: size.raw(),
             stored_bytes: size.compressed(),
+            revoked_nodes,
             progress,
             chunks,
             step_bytes: largest.min(CHUNK_BYTES),
@@ -148,18 +152,22 @@ impl RestoreSteps {
 type ChunkCallback<'t, E> = dyn FnMut([u8; 4], Vec<StepItem>, ApplyProgress) -> Result<(), E> + 't;
 
 /// Reads the file, and passes its items to `take`. If `bump` is above 0, the store will be compacted at its new
-/// revision, so the versions that this compaction would remove are skipped.
+/// revision, so the versions that this compaction would remove are skipped. Also returns the revoked nodes.
 fn read<E: From<ArchiveError>>(
     saved: &BackupFile,
     bump: u64,
     take: &mut ChunkCallback<'_, E>,
-) -> Result<(BackupSummary, ApplyProgress), E> {
+) -> Result<(BackupSummary, ApplyProgress, Vec<NodeId>), E> {
     let (mut verifier, mut callback_error, mut progress) = (SnapshotVerifier::new(), None, None);
     // A store that is compacted at its newest revision keeps only the newest versions.
     let mut leftovers = CompactionFilter::new(if bump > 0 { i64::MAX } else { -1 });
+    let mut revoked_nodes = Vec::new();
     let facts = saved.read(&mut |chunk| {
         let mut items = Vec::new();
         verifier.take(chunk, &mut |key, value| {
+            if let Some(records) = AccessRecords::from_row(key, value) {
+                revoked_nodes.extend(records.revoked_nodes.into_keys());
+            }
             if !leftovers.drops(key, value) {
                 items.extend(StateRow::read(key, value)?.and_then(StepItem::of));
             }
@@ -176,7 +184,7 @@ fn read<E: From<ArchiveError>>(
         })
     });
     let facts = facts.map_err(|error| callback_error.unwrap_or_else(|| error.into()))?;
-    Ok((facts, progress.expect("a checked file has a piece")))
+    Ok((facts, progress.expect("a checked file has a piece"), revoked_nodes))
 }
 
 impl StepItem {

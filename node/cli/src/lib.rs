@@ -7,6 +7,7 @@
 #[macro_use]
 extern crate base;
 
+mod admin_request;
 mod backup;
 mod bootstrap;
 pub mod certs;
@@ -36,6 +37,7 @@ mod reference;
 mod snapshot;
 mod start;
 mod status;
+mod token;
 
 use std::process::ExitCode;
 
@@ -88,6 +90,7 @@ enum Command {
     Maintenance(maintenance::Arguments),
     Drain(drain::Arguments),
     LogLevel(log_level::Arguments),
+    Token(token::Arguments),
     Disk(disk::Arguments),
     Certs(certs::Args),
     Demo(demo::Args),
@@ -121,6 +124,7 @@ fn execute(command: Command, release_memory: fn()) -> ExitCode {
         Command::Maintenance(arguments) => maintenance::run(&arguments),
         Command::Drain(arguments) => drain::run(&arguments),
         Command::LogLevel(arguments) => log_level::run(&arguments),
+        Command::Token(arguments) => token::run(&arguments),
         Command::Disk(arguments) => disk::run(&arguments),
         Command::Certs(arguments) => output::exit_code("certs", certs::run(arguments).map_err(Into::into)),
         Command::Demo(arguments) => demo::run(&arguments),

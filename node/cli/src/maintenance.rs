@@ -3,9 +3,9 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand};
-use client::survey::admin::{AdminCredentials, request, split_keyspace};
+use client::survey::admin::AdminCredentials;
 use client::survey::cluster_status::Endpoints;
 use serde_json::Value;
 use server::http::maintenance::{PATH, PermitRequest, PermitStatus, RESPONSE_TIMEOUT};
@@ -14,6 +14,7 @@ use tabled::builder::Builder;
 use tabled::settings::Style;
 
 use crate::PrintFormat;
+use crate::admin_request::AdminRequest;
 use crate::output::exit_code;
 
 /// Lists the nodes in maintenance, or requests or ends a maintenance permit
@@ -173,36 +174,18 @@ fn end_permit(about: &NodeArgs) -> Result<String> {
 /// Sends the request to each endpoint in turn, until one accepts it or rejects it permanently. After a temporary
 /// rejection the next endpoint is tried, because that node may be in contact with more keyspace leaders.
 fn send_request(admin: &Endpoints, operator: &AdminCredentials, method: &str, path: &str, json: &str) -> Result<Value> {
-    admin.trust.install();
-    let timeout = admin.timeout
-        + if method == "GET" {
+    let request = AdminRequest {
+        method,
+        path,
+        json,
+        processing_time: if method == "GET" {
             Duration::ZERO
         } else {
             RESPONSE_TIMEOUT
-        };
-    let (mut refusal, mut failures) = (None, Vec::new());
-    for endpoint in admin.endpoints.iter().map(|endpoint| split_keyspace(endpoint).0) {
-        let (code, body) = match request(method, endpoint, path, json, operator, timeout) {
-            Ok(response) => response,
-            Err(reason) => {
-                failures.push(reason.to_string());
-                continue;
-            }
-        };
-        let response: Value = serde_json::from_str(&body).unwrap_or_default();
-        match (code, response["reason"].as_str()) {
-            (200, _) => return Ok(response),
-            (_, Some(reason)) if response["again"] == true => {
-                _ = refusal.get_or_insert(format!("try again later: {reason}"))
-            }
-            (_, Some(reason)) => bail!("{reason}"),
-            (404, None) => failures.push(format!(
-                "{endpoint} runs an older version that does not support maintenance permits"
-            )),
-            _ => failures.push(format!("{endpoint}: {}", body.trim())),
-        }
-    }
-    Err(anyhow!(refusal.unwrap_or_else(|| failures.join("\n"))))
+        },
+        feature: "maintenance permits",
+    };
+    request.send(admin, operator)
 }
 
 fn format_seconds(seconds: u64) -> String {

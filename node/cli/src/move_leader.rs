@@ -6,23 +6,35 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow};
 use clap::Args;
 use client::connection;
+use client::survey::admin::{AdminCredentials, get, split_keyspace};
+use client::survey::cluster_status::Endpoints;
 use proto::etcdserverpb::cluster_client::ClusterClient;
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::{MemberListRequest, MoveLeaderRequest, StatusRequest};
+use server::http::leadership::{self, LeaderMoved};
 use settings::parse_duration;
-use tonic::Request;
+use status::NodeStatus;
+use tonic::{Code, Request};
 
+use crate::admin_request::AdminRequest;
 use crate::output::exit_code;
+
+/// The time that a node may spend on a request at its admin port.
+const PROCESSING_TIME: Duration = Duration::from_secs(6);
 
 /// Transfers leadership to another node
 ///
 /// The leader waits until its proposals are chosen, and the new leader takes over immediately. Writes pause for about
 /// two round trips, and none is rejected.
+///
+/// With --admin-endpoints, the request goes to the admin port, where it needs the role maintainer. Otherwise it goes to
+/// the client port. If that denies it, the command tries the admin ports in `SYNOD_ENDPOINTS`, or 127.0.0.1:7480.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
   synod move-leader
   synod move-leader --to euw1-a --endpoints 10.1.0.1:2379,10.2.0.1:2379
+  synod move-leader --keyspace orders --admin-endpoints 10.1.0.1:7480 --token-file oncall.token
 
 Exit codes: 0 leadership was transferred; 1 the transfer failed, or no node responded.")]
 pub(super) struct Arguments {
@@ -39,6 +51,14 @@ pub(super) struct Arguments {
         default_value = "127.0.0.1:2379"
     )]
     endpoints: Vec<String>,
+    /// Admin addresses (listen.http) of members, comma-separated, to use instead of the client addresses
+    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
+    admin_endpoints: Vec<String>,
+    /// The keyspace, with --admin-endpoints [default: default]
+    #[arg(long, value_name = "NAME", requires = "admin_endpoints")]
+    keyspace: Option<String>,
+    #[command(flatten)]
+    credentials: AdminCredentials,
     /// Timeout for the transfer
     #[arg(long, value_parser = parse_duration, default_value = "5s")]
     timeout: Duration,
@@ -62,6 +82,9 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
 
 /// Transfers leadership, and returns the old and the new leader.
 async fn move_leader(arguments: &Arguments) -> Result<(u64, u64)> {
+    if !arguments.admin_endpoints.is_empty() {
+        return move_at_admin_port(arguments, arguments.admin_endpoints.clone());
+    }
     let mut reasons = Vec::new();
     for endpoint in &arguments.endpoints {
         match find_leader(endpoint, arguments.timeout).await {
@@ -70,6 +93,36 @@ async fn move_leader(arguments: &Arguments) -> Result<(u64, u64)> {
         }
     }
     Err(anyhow!(reasons.join("; ")))
+}
+
+fn move_at_admin_port(arguments: &Arguments, endpoints: Vec<String>) -> Result<(u64, u64)> {
+    let (keyspace, to) = (arguments.keyspace.clone(), arguments.to.clone());
+    let request = AdminRequest {
+        method: "POST",
+        path: leadership::PATH,
+        json: &serde_json::to_string(&leadership::MoveLeaderRequest { keyspace, to })?,
+        processing_time: PROCESSING_TIME,
+        feature: "leadership transfers on its admin port",
+    };
+    let nodes = Endpoints {
+        endpoints,
+        timeout: arguments.timeout,
+        trust: arguments.trust.clone(),
+    };
+    let LeaderMoved { from, to } = request.send(&nodes, &arguments.credentials)?;
+    Ok((from, to))
+}
+
+/// Returns the first default admin endpoint that belongs to the log with this ID, and not to some other cluster.
+fn find_admin_endpoint(cluster_id: u64, timeout: Duration) -> Option<String> {
+    let endpoints = std::env::var("SYNOD_ENDPOINTS").unwrap_or_else(|_| "127.0.0.1:7480".to_owned());
+    let mut nodes = endpoints
+        .split(',')
+        .map(|endpoint| split_keyspace(endpoint).0.to_owned());
+    nodes.find(|node| {
+        let status = get(node, "/v1/status", timeout).unwrap_or_default();
+        serde_json::from_str(&status).is_ok_and(|status: NodeStatus| status.cluster_id == cluster_id)
+    })
 }
 
 /// Returns the leader known to the member at `endpoint`, and that leader's client endpoint.
@@ -110,13 +163,21 @@ async fn request_transfer(leader: u64, endpoint: &str, arguments: &Arguments) ->
     let mut client = MaintenanceClient::new(channel);
     let mut request = Request::new(MoveLeaderRequest { target_id });
     request.set_timeout(arguments.timeout);
-    client
-        .move_leader(request)
-        .await
-        .map_err(|status| named(&status.message()))?;
+    let denial = match client.move_leader(request).await {
+        Ok(_) => None,
+        Err(status) if status.code() == Code::PermissionDenied => Some(named(&status.message())),
+        Err(status) => return Err(named(&status.message())),
+    };
     let status = client.status(StatusRequest {}).await;
-    let now = status.map_err(|status| named(&status.message()))?.into_inner().leader;
-    Ok((leader, now))
+    let status = status.map_err(|status| named(&status.message()))?.into_inner();
+    let Some(denial) = denial else {
+        return Ok((leader, status.leader));
+    };
+    let admin = status
+        .header
+        .and_then(|header| find_admin_endpoint(header.cluster_id, arguments.timeout));
+    let admin = admin.with_context(|| format!("{denial}; --admin-endpoints sends the request to the admin port"))?;
+    move_at_admin_port(arguments, vec![admin])
 }
 
 /// Resolves a member's name or number to its number.

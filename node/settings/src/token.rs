@@ -1,7 +1,8 @@
-//! Reads the admin token from a file with one line.
+//! Reads admin tokens from a file. Each line is `TOKEN [ROLE [NAME]]`, empty, or a comment.
 
 use std::path::{Path, PathBuf};
 
+use storage::machine::AdminRole;
 use thiserror::Error;
 
 use super::text::{self, TextError};
@@ -22,27 +23,84 @@ pub enum TokenError {
         /// The reason for the failure.
         cause: TextError,
     },
-    /// The content of this file is not a valid token.
+    /// The file has no token, or an invalid one.
     #[error(
-        "{} does not hold one word of {} to {} printable ASCII characters; generate a token with: openssl rand -hex 32",
+        "{} does not hold one word of {} to {} printable ASCII characters per line; generate a token with: openssl rand -hex 32",
         .0.display(), MIN_TOKEN_LEN, MAX_TOKEN_LEN
     )]
     Malformed(PathBuf),
+    /// The text after a token is invalid. It may be a secret, so the message does not quote it.
+    #[error(
+        "{}, line {line}: only a role (viewer, backup, maintainer or admin) and a name may follow a token",
+        path.display()
+    )]
+    InvalidSuffix {
+        /// The file.
+        path: PathBuf,
+        /// The line, counted from 1.
+        line: usize,
+    },
 }
 
-/// Reads the token from a file, and trims the whitespace around it.
+/// A text is not the name of a token.
+#[derive(Debug, Error)]
+#[error("the name of a token has 1 to 63 letters, digits, -, _, . or @, and starts with a letter or digit")]
+pub struct TokenNameError;
+
+/// One token of a file.
+pub struct FileToken {
+    /// The token itself.
+    pub secret: String,
+    /// The role, which is `admin` unless the line has another.
+    pub role: AdminRole,
+    /// The name for the audit log, if the line has one.
+    pub name: Option<String>,
+}
+
+/// Validates the name of a token.
+pub fn check_name(name: &str) -> Result<(), TokenNameError> {
+    let is_plain = name
+        .bytes()
+        .all(|byte| byte.is_ascii_alphanumeric() || b"-_.@".contains(&byte));
+    let is_valid = is_plain && name.len() <= 63 && name.starts_with(|first: char| first.is_ascii_alphanumeric());
+    is_valid.then_some(()).ok_or(TokenNameError)
+}
+
+/// Reads the first token of a file, which is the one that a command sends.
 pub fn read(path: &Path) -> Result<String, TokenError> {
+    Ok(read_all(path)?.swap_remove(0).secret)
+}
+
+/// Reads all tokens of a file. There is at least one.
+pub fn read_all(path: &Path) -> Result<Vec<FileToken>, TokenError> {
     let text = text::read(path).map_err(|cause| TokenError::Unreadable {
         path: path.to_owned(),
         cause,
     })?;
-    let word = text.trim();
-    let plain = word.bytes().all(|byte| byte.is_ascii_graphic());
-    if plain && (MIN_TOKEN_LEN..=MAX_TOKEN_LEN).contains(&word.len()) {
-        Ok(word.to_owned())
-    } else {
-        Err(TokenError::Malformed(path.to_owned()))
+    // A file with a single word has no comments, because a token may start with `#`.
+    let has_comments = text.split_whitespace().nth(1).is_some();
+    let mut tokens = Vec::new();
+    for (line, content) in (1..).zip(text.lines()) {
+        let mut words = content.split_whitespace();
+        let Some(secret) = words.next().filter(|word| !(has_comments && word.starts_with('#'))) else {
+            continue;
+        };
+        let is_plain = secret.bytes().all(|byte| byte.is_ascii_graphic());
+        if !is_plain || !(MIN_TOKEN_LEN..=MAX_TOKEN_LEN).contains(&secret.len()) {
+            return Err(TokenError::Malformed(path.to_owned()));
+        }
+        let (role, name) = (words.next().map_or(Ok(AdminRole::Admin), str::parse), words.next());
+        let (Ok(role), Ok(()), None) = (role, name.map_or(Ok(()), check_name), words.next()) else {
+            let path = path.to_owned();
+            return Err(TokenError::InvalidSuffix { path, line });
+        };
+        let (secret, name) = (secret.to_owned(), name.map(str::to_owned));
+        tokens.push(FileToken { secret, role, name });
     }
+    if tokens.is_empty() {
+        return Err(TokenError::Malformed(path.to_owned()));
+    }
+    Ok(tokens)
 }
 
 #[cfg(test)]
@@ -54,11 +112,37 @@ mod tests {
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("token");
         assert!(matches!(read(&path), Err(TokenError::Unreadable { .. })));
-        std::fs::write(&path, "0123456789abcdef\n").expect("written");
-        assert_eq!(read(&path).expect("a token"), "0123456789abcdef");
-        for bad in ["", "short", "0123456789 abcdef", "0123456789abcdef\n0123456789abcdef"] {
+        for good in ["0123456789abcdef", "#123456789abcdef"] {
+            std::fs::write(&path, format!("\n {good}\r\n")).expect("written");
+            assert_eq!(read(&path).expect("a token"), good);
+        }
+        for bad in [
+            "",
+            "short",
+            "0123456789 abcdef",
+            "0123456789abcdef\nshort",
+            "# a comment",
+        ] {
             std::fs::write(&path, bad).expect("written");
             assert!(matches!(read(&path), Err(TokenError::Malformed(_))), "{bad}");
         }
+        for bad in ["bakcup", "backup a/b", "backup a b"] {
+            std::fs::write(&path, format!("\n0123456789abcdef {bad}")).expect("written");
+            assert!(
+                matches!(read(&path), Err(TokenError::InvalidSuffix { line: 2, .. })),
+                "{bad}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_file_may_have_several_tokens_and_comments() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        let text = "#the-disabled-token\nthe-first-valid-token\n\nthe-second-valid-token backup nightly\n";
+        std::fs::write(&file, text).expect("written");
+        assert_eq!(read(file.path()).expect("a token"), "the-first-valid-token");
+        let all = read_all(file.path()).expect("tokens");
+        let found: Vec<_> = all.iter().map(|token| (token.role, token.name.as_deref())).collect();
+        assert_eq!(found, [(AdminRole::Admin, None), (AdminRole::Backup, Some("nightly"))]);
     }
 }

@@ -36,6 +36,7 @@ mod leadership_transfer;
 mod long_absence;
 mod lossy_links;
 mod maintenance;
+mod named_tokens;
 mod node_restarts;
 mod outdated_disk;
 mod output;

@@ -59,6 +59,8 @@ pub const GUARDED_QUERIES_SINCE: u16 = 12;
 pub const SERVING_REPORTS_SINCE: u16 = 12;
 /// The first version with rollbacks, and with tombstones of deleted keyspaces.
 pub const ROLLBACK_SINCE: u16 = 12;
+/// The first version with named admin tokens and revoked node certificates.
+pub const ACCESS_RECORDS_SINCE: u16 = 12;
 /// The first version whose builds open a state with value rows.
 pub const VALUE_ROWS_SINCE: u16 = 12;
 /// Length of a hello in bytes.

@@ -7,6 +7,7 @@ use paxos::{CommandId, Configurations, Entry, Slot, Value};
 use quorum::{Configuration, NodeId};
 use thiserror::Error;
 
+use super::access::{AccessCommand, AccessState};
 use super::alarms::AlarmState;
 use super::auth::AuthStore;
 use super::change_index::PreviousVersion;
@@ -60,6 +61,7 @@ pub struct StateMachine<T: Tables> {
     pub(super) goal_state: GoalState,
     pub(super) rollback: RollbackState,
     pub(super) tombstones: TombstoneState,
+    pub(super) access: AccessState,
     pub(super) recorder: ReadRecorder,
     /// The batch of the slot that is being applied.
     batch: Bytes,
@@ -112,7 +114,10 @@ impl<T: Tables> StateMachine<T> {
         shared.publish_permits(&permit_state.permits);
         let goal_state = GoalState::load(&shared.tables)?;
         shared.publish_goal(goal_state.record.as_ref());
+        let access = AccessState::load(&shared.tables)?;
+        shared.publish_access(&access.records);
         Ok(StateMachine {
+            access,
             rollback: RollbackState::load(&shared.tables)?,
             tombstones: TombstoneState::load(&shared.tables)?,
             goal_state,
@@ -357,6 +362,9 @@ impl<T: Tables> StateMachine<T> {
         if let Some(command) = DeletionCommand::decode(payload) {
             return self.apply_deletion(command);
         }
+        if let Some(command) = AccessCommand::decode(payload) {
+            return Ok(self.change_access(command));
+        }
         self.change_goal(GoalCommand::decode(payload).ok_or(KvError::Malformed)?);
         Ok(Reply::Keyspace(None))
     }
@@ -395,6 +403,7 @@ impl<T: Tables> StateMachine<T> {
         self.goal_state.drain_into(&mut batch);
         self.rollback.drain_into(&mut batch);
         self.tombstones.drain_into(&mut batch);
+        self.access.drain_into(&mut batch);
         batch.put(keys::META, &self.encode_progress(progress));
         reached(CrashPoint::TableWrite);
         self.shared.tables.write(batch)?;
@@ -410,6 +419,7 @@ impl<T: Tables> StateMachine<T> {
         self.shared.publish_placement(self.keyspace_state.adopted.as_ref());
         self.shared.publish_permits(&self.permit_state.permits);
         self.shared.publish_goal(self.goal_state.record.as_ref());
+        self.shared.publish_access(&self.access.records);
         self.shared.publish(progress, bytes);
         // Publish the import's progress after the revision, so that a client that is admitted to the newly opened store
         // never sees it empty.
@@ -420,7 +430,7 @@ impl<T: Tables> StateMachine<T> {
 
     /// Encodes the progress row in the oldest format that supports everything in this state.
     fn encode_progress(&self, progress: ApplyProgress) -> [u8; PROGRESS_ROW_LEN] {
-        if self.rollback.was_ever_used() || self.tombstones.was_ever_used() {
+        if self.rollback.was_ever_used() || self.tombstones.was_ever_used() || self.access.was_ever_used {
             progress.encode_with_rollback()
         } else if self.goal_state.was_ever_used || self.keyspace_state.has_placements {
             progress.encode_with_goal()

@@ -5,6 +5,7 @@
 
 use std::borrow::Cow;
 
+use super::access::is_access_row;
 use super::auth::{SecretHasher, seal_row};
 use super::copying::is_finished_copy;
 use super::goal::is_goal_row;
@@ -49,6 +50,7 @@ impl BootstrapOptions {
             is_permits_row,
             is_goal_row,
             is_rollback_row,
+            is_access_row,
         ];
         if cluster_specific.iter().any(|is_specific| is_specific(table_key)) || is_finished_copy(table_key, value)? {
             return Ok(None);

@@ -11,7 +11,8 @@ use super::keyspaces::KeyspaceChange;
 /// The newest command format that this build writes and reads. The first byte of every payload is the oldest format
 /// that supports its command, so that an older build stops only at a command that it does not know. Format 6 has only
 /// the [`GoalCommand`](super::GoalCommand) and the [`PlacementCommand`](super::PlacementCommand), and format 7 only
-/// the [`RollbackCommand`](super::RollbackCommand) and the [`DeletionCommand`](super::DeletionCommand).
+/// the [`RollbackCommand`](super::RollbackCommand), the [`DeletionCommand`](super::DeletionCommand) and the
+/// [`AccessCommand`](super::AccessCommand).
 pub const FORMAT: u8 = 7;
 
 /// The format of the commands that all builds understand: puts, deletions and transactions.

@@ -161,6 +161,9 @@ fn row(table_key: &[u8], value: &[u8], newest: i64, key: &mut Vec<u8>) -> Result
     if table_key == keys::GOAL && super::goal::decode(value).is_none() {
         return Err("does not hold a survival goal".to_owned());
     }
+    if table_key == keys::ACCESS && super::AccessRecords::from_row(table_key, value).is_none() {
+        return Err("does not hold admin tokens and revocations".to_owned());
+    }
     if table_key == keys::COPY && copying::decode(value).is_err() {
         return Err("does not hold the progress of a copy".to_owned());
     }

@@ -45,6 +45,8 @@ pub(super) const GOAL: &[u8] = b"q";
 pub(super) const ROLLBACK: &[u8] = b"u";
 /// The tombstones of deleted keyspaces. The row is absent until there is one.
 pub(super) const TOMBSTONES: &[u8] = b"w";
+/// The admin tokens and revoked certificates. The row is absent until their first change.
+pub(super) const ACCESS: &[u8] = b"x";
 /// The progress of this node's garbage collector. This row is local to the node.
 pub(super) const GC_PROGRESS: &[u8] = b"i/swept";
 

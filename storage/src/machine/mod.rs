@@ -42,8 +42,9 @@
 //! in use can be returned to an earlier state (`rollback`).
 //!
 //! `keyspaces` lists the other keyspaces, each of which has its own state machine. `maintenance` lists the nodes that
-//! may stop. `goal` stores the log's survival goal.
+//! may stop. `goal` stores the log's survival goal, and `access` the admin tokens and revoked certificates.
 
+pub(crate) mod access;
 mod alarms;
 mod apply;
 pub mod auth;
@@ -92,6 +93,7 @@ mod view;
 pub mod watch;
 mod write;
 
+pub use access::{AccessCommand, AccessRecords, AdminRole, NodeRevocation, TokenRecord, UnknownRoleError};
 pub use alarms::{Alarm, AlarmChange, Alarms};
 pub use apply::{ApplyError, HEAD_CACHE_BYTES, StateMachine};
 pub use bootstrap::BootstrapOptions;

@@ -121,6 +121,8 @@ paxos::mutants! {
     IndexGapIgnored = "index-gap-ignored", "C10";
     /// Scans keep skipping a range of deleted keys after a key was created in it.
     CreationSkipped = "creation-skipped", "D16";
+    /// A backup contains the admin tokens.
+    TokensBackedUp = "tokens-backed-up", "U6";
     /// Garbage collection does not wait for the deferred reads of a write.
     PinIgnored = "pin-ignored", "X5";
 }

@@ -5,6 +5,7 @@ use std::sync::{Arc, RwLock};
 
 use paxos::Slot;
 
+use super::access::AccessRecords;
 use super::alarms::Alarms;
 use super::auth::AuthState;
 use super::change_index::ChangeIndex;
@@ -49,7 +50,7 @@ const FORMAT_KEYSPACES: u8 = 6;
 const FORMAT_IMPORTS: u8 = 7;
 /// The format from the first survival goal on, and while there is a placement. Builds without these reject it.
 const FORMAT_GOALS: u8 = 8;
-/// The format from the first rollback or tombstone of a keyspace on. Builds without these reject it.
+/// The format from the first rollback, tombstone of a keyspace or access record on. Builds without these reject it.
 const FORMAT_ROLLBACKS: u8 = 9;
 const ROW_LEN_FORMAT_1: usize = 1 + 8 + 8 + 8;
 pub(super) const PROGRESS_ROW_LEN: usize = ROW_LEN_FORMAT_1 + 8;
@@ -90,7 +91,7 @@ impl ApplyProgress {
         self.encode_as(FORMAT_GOALS)
     }
 
-    /// Like [`encode`](ApplyProgress::encode), for a state with a rollback or the tombstone of a keyspace.
+    /// Like [`encode`](ApplyProgress::encode), for a state with a rollback, a tombstone or access records.
     pub(super) fn encode_with_rollback(self) -> [u8; PROGRESS_ROW_LEN] {
         self.encode_as(FORMAT_ROLLBACKS)
     }
@@ -225,6 +226,7 @@ pub(super) struct SharedState<T> {
     keyspaces: RwLock<Arc<Keyspaces>>,
     copy_progress: RwLock<Option<Arc<CopyProgress>>>,
     permits: RwLock<Arc<MaintenancePermits>>,
+    access: RwLock<Arc<AccessRecords>>,
     goal: RwLock<Option<Arc<GoalRecord>>>,
     placement: RwLock<Option<Arc<AdoptedPlacement>>>,
     flushed: RwLock<Slot>,
@@ -258,6 +260,7 @@ impl<T: Tables> SharedState<T> {
             keyspaces: RwLock::default(),
             copy_progress: RwLock::default(),
             permits: RwLock::default(),
+            access: RwLock::default(),
             goal: RwLock::default(),
             placement: RwLock::default(),
             flushed: RwLock::new(progress.applied),
@@ -336,6 +339,18 @@ impl<T: Tables> SharedState<T> {
                 .copy_progress
                 .write()
                 .expect("no thread panics while it holds the lock") = copy_progress.cloned();
+        }
+    }
+
+    /// Returns the admin tokens and revoked certificates.
+    pub(super) fn access(&self) -> Arc<AccessRecords> {
+        Arc::clone(&self.access.read().expect("no thread panics while it holds the lock"))
+    }
+
+    /// Publishes the admin tokens and revoked certificates.
+    pub(super) fn publish_access(&self, access: &Arc<AccessRecords>) {
+        if !Arc::ptr_eq(&self.access(), access) {
+            *self.access.write().expect("no thread panics while it holds the lock") = Arc::clone(access);
         }
     }
 

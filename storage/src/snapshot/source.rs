@@ -2,6 +2,7 @@
 
 use super::chunk::{ChunkWriter, SnapshotChunk};
 use super::header::{SnapshotHeader, SnapshotOrigin, SnapshotTotals};
+use crate::machine::access::remove_tokens;
 use crate::machine::auth::{SecretHasher, seal_row};
 use crate::machine::rollback::UnfinishedSwitch;
 use crate::machine::{ApplyProgress, CompactionFilter, configurations};
@@ -70,7 +71,8 @@ impl<F: TablesSnapshot> SnapshotSource<F> {
         })
     }
 
-    /// Makes this source hash the token signing secret, so that readers of a backup cannot sign tokens.
+    /// Makes this source hash the token signing secret, so that readers of a backup cannot sign tokens, and omit
+    /// the admin tokens.
     #[must_use]
     pub fn for_backup(self, seal: SecretHasher) -> SnapshotSource<F> {
         SnapshotSource {
@@ -122,7 +124,7 @@ impl<F: TablesSnapshot> SnapshotSource<F> {
                 return ScanStep::Next;
             }
             let value = match self.seal {
-                Some(seal) => seal_row(key, value, seal),
+                Some(seal) => remove_tokens(key, seal_row(key, value, seal)),
                 None => value.into(),
             };
             if writer.rows > 0 && writer.len() + key.len() + value.len() > limit {

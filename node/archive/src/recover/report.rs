@@ -7,7 +7,7 @@ use base::clock::unix_time;
 use paxos::{Ballot, Slot, Value};
 use quorum::NodeId;
 use storage::RecoveredDisk;
-use storage::machine::{Command, DeletionCommand, GoalCommand, Op, PlacementCommand, RollbackCommand};
+use storage::machine::{AccessCommand, Command, DeletionCommand, GoalCommand, Op, PlacementCommand, RollbackCommand};
 
 use super::decide::SlotOutcome;
 use super::{ConfigurationHistory, LostCluster, format_nodes, member_index};
@@ -254,6 +254,9 @@ fn describe(value: &Value) -> String {
                         }
                         Err(_) if DeletionCommand::decode(&command.payload).is_some() => {
                             "the deletion or purge of a keyspace".to_owned()
+                        }
+                        Err(_) if AccessCommand::decode(&command.payload).is_some() => {
+                            "a change of admin tokens or revoked certificates".to_owned()
                         }
                         Err(error) => error.to_string(),
                     });

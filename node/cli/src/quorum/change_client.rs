@@ -39,6 +39,7 @@ pub(super) fn send(
             request.accept.retain(|risk| risk.has_waiver());
             send(endpoint, request, credentials)
         }
+        Ok((401 | 403, body)) => bail!("{endpoint}: {}", body.trim()),
         Ok((_, body)) => {
             serde_json::from_str(&body).map_err(|_| anyhow!("unexpected response from {endpoint}: {}", body.trim()))
         }

@@ -137,9 +137,24 @@ pub(crate) fn is_unwritten_restore(info: &ImportInfo, steps: &RestoreSteps) -> b
     import.source == steps.source && revision.abs_diff(import.revision) <= steps.inventory.leases.saturating_sub(leases)
 }
 
+/// U6: says that a restore leaves the access records as they are. This cluster may have the name and the CA of the saved
+/// one, and would then accept the certificates that were revoked there.
+fn report_access_records(steps: &RestoreSteps) {
+    eprintln!(
+        "note: named admin tokens and revocations of node certificates are not restored. If this cluster has the name and \
+         the CA of the saved one, repeat every `synod member revoke`, including those after the backup"
+    );
+    for node in &steps.revoked_nodes {
+        eprintln!("warning: the saved cluster had revoked certificates of node {node}: synod member revoke {node}");
+    }
+}
+
 /// Proposes all steps that the existing keyspace `name` lacks.
 pub(crate) fn send_restore(admin: &AdminTarget, name: &str, steps: &RestoreSteps) -> Result<()> {
     let mut sender = ImportStepSender::new(name, admin)?;
+    if name == DEFAULT {
+        report_access_records(steps);
+    }
     // The log takes any new revision for a write. Without one, it decides, because this node may lag.
     let has_only_expired = fetch_terms(&sender.endpoints, admin.nodes.timeout).is_ok_and(|info| {
         is_unwritten_restore(&info, steps) && info.revision > info.copied.map(|import| import.revision)

@@ -223,9 +223,14 @@ fn restore_node(args: &RestoreArgs, settings: &Path, bump: u64) -> Result<Backup
     if bucket::parse_url(&args.file)?.is_some_and(|url| bucket::is_directory(&url)) {
         bail!("give the URL of one backup that ends with .snap, so that every node is restored from the same one");
     }
-    read_backup(&args.file, &args.bucket, |file| {
+    let summary = read_backup(&args.file, &args.bucket, |file| {
         Ok(archive::restore(file, &settings, bump, identity)?)
-    })
+    })?;
+    eprintln!(
+        "note: the new cluster has no named admin tokens and no revoked certificates. Use the token in admin.token_file, \
+         or without that setting the node's own machine. If a key of the old cluster was stolen, use a new CA"
+    );
+    Ok(summary)
 }
 
 pub(super) fn format_summary(facts: &BackupSummary, output: PrintFormat) -> String {

@@ -94,7 +94,7 @@ pub struct KeyspaceConflictError {
 /// The credentials for the admin port.
 #[derive(Clone, Debug, Default, Args)]
 pub struct AdminCredentials {
-    /// File with the admin token, for nodes that set admin.token_file. Other nodes accept changes only from their own machine
+    /// File with a token from `synod token create` or from admin.token_file. A node without that setting needs no token from its own machine
     #[arg(long, value_name = "FILE", env = token_variable(), value_parser = TokenFileParser)]
     pub token_file: Option<PathBuf>,
     /// The client certificate for a node on this machine whose admin port requires one.

@@ -1,165 +1,203 @@
 //! Authentication of administrators on the admin port.
 //!
-//! Without an admin token (`admin.token_file`), administrators must connect from the node's own machine: over loopback,
-//! through `ssh`, or through `kubectl exec` or `port-forward`, where Kubernetes checks the administrator's permissions.
-//! With a token, every request must carry it, even over loopback, because a proxy next to the node may make all
-//! requests look local.
+//! A caller presents a token from `admin.token_file`, or a named token. The file needs no state, so it also works on a
+//! node that has lost its disk. Named tokens are checked against this node's state, which needs no quorum.
+//!
+//! Without a token file, a caller on the node's own machine needs no token: over loopback, through `ssh`, or through
+//! `kubectl exec` or `port-forward`, where Kubernetes checks the administrator's permissions. With the file, every
+//! request needs a token, because a proxy next to the node may make all requests look local.
 //!
 //! Any web page in a browser on this machine can send requests. With DNS rebinding, a malicious page can make its own
 //! host name resolve to this node, and the browser would treat both as the same site. So a request without a token must
 //! address the node by IP address or as `localhost`, which such a page cannot do.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::path::Path;
-use std::sync::Arc;
 
 use api::listen::http::is_address;
-use axum::extract::{ConnectInfo, Request, State};
-use axum::http::{StatusCode, header};
-use axum::middleware::Next;
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use ring::digest::{SHA256, digest};
 use settings::token;
-use tracing::warn;
+use storage::machine::AdminRole;
+use thiserror::Error;
 
-use super::AdminState;
+use super::{AdminState, refusal};
+use crate::admin::tokens::{self, VerifyError};
 
-/// The reason why a request is not authenticated.
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum AdminAuthError {
-    /// The request comes from another machine, and the node has no token.
-    RemoteClient(IpAddr),
-    /// The request addresses this node by a host name, which an attacker may control through DNS rebinding.
-    HostNameUsed,
-    /// The request has no token, or a wrong one.
-    InvalidToken,
-    /// The node cannot read its own token.
-    TokenUnreadable(String),
+/// An authenticated caller.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Caller {
+    /// The name in the audit log.
+    pub(super) name: String,
+    pub(super) role: AdminRole,
 }
 
-/// The middleware that passes on requests from administrators and rejects all others.
-pub(super) async fn authenticate(
-    State(pages): State<Arc<AdminState>>,
-    ConnectInfo(peer): ConnectInfo<SocketAddr>,
-    request: Request,
-    next: Next,
-) -> Response {
-    let headers = request.headers();
-    let header = |name| headers.get(name).and_then(|value| value.to_str().ok());
-    let (host, authorization) = (header(header::HOST), header(header::AUTHORIZATION));
-    match check_admin(
-        pages.admin_token_file.as_deref(),
-        peer.ip(),
-        host.unwrap_or_default(),
-        authorization,
-    ) {
-        Ok(()) => next.run(request).await,
-        Err(denied) => {
-            warn!(%peer, path = request.uri().path(), reason = ?denied, "admin request rejected: authentication failed");
-            denied.into_response()
+/// What a request tells about its caller.
+pub(super) struct Credentials<'r> {
+    peer: IpAddr,
+    host: &'r str,
+    token: Option<&'r str>,
+}
+
+/// The reason why a request is denied.
+#[derive(Debug, PartialEq, Eq, Error)]
+pub(super) enum AdminAuthError {
+    #[error(
+        "this node accepts admin requests from its own machine only, not from {0}: run the command there (with Kubernetes \
+         through kubectl exec or port-forward), use a token from `synod token create`, or set admin.token_file on the node"
+    )]
+    RemoteClient(IpAddr),
+    #[error(
+        "this node accepts admin requests only if they name it by its address: use http://127.0.0.1:PORT, or set \
+         admin.token_file on the node"
+    )]
+    HostNameUsed,
+    #[error(
+        "this node accepts admin requests only with its admin token or a named token: name the file that holds it with \
+         --token-file or in SYNOD_ADMIN_TOKEN_FILE"
+    )]
+    InvalidToken,
+    #[error("this node cannot read its admin token: admin.token_file {0}")]
+    TokenUnreadable(String),
+    #[error(transparent)]
+    NamedToken(#[from] VerifyError),
+    #[error("permission denied: the token has the role {role}, and this request needs the role {needed}")]
+    InsufficientRole { role: AdminRole, needed: AdminRole },
+}
+
+impl Credentials<'_> {
+    pub(super) fn of(peer: IpAddr, headers: &HeaderMap) -> Credentials<'_> {
+        let header = |name| headers.get(name).and_then(|value| value.to_str().ok());
+        let authorization = header(header::AUTHORIZATION).and_then(|value| value.split_once(' '));
+        let bearer = authorization.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
+        Credentials {
+            peer: peer.to_canonical(),
+            host: header(header::HOST).unwrap_or_default(),
+            token: bearer.map(|(_, token)| token.trim()),
         }
     }
 }
 
-fn check_admin(
-    file: Option<&Path>,
-    peer: IpAddr,
-    host: &str,
-    authorization: Option<&str>,
-) -> Result<(), AdminAuthError> {
-    let Some(file) = file else {
-        return match peer.to_canonical() {
-            own if own.is_loopback() && is_address(host) => Ok(()),
-            own if own.is_loopback() => Err(AdminAuthError::HostNameUsed),
-            other => Err(AdminAuthError::RemoteClient(other)),
-        };
-    };
-    // Read the file for each request: admin requests are rare, and the file may be replaced.
-    let word = token::read(file).map_err(|error| AdminAuthError::TokenUnreadable(error.to_string()))?;
-    let authorization = authorization.and_then(|authorization| authorization.split_once(' '));
-    let authorization = authorization.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
-    // Compare hashes, so that the timing reveals nothing about the token.
-    let hash = |word: &str| digest(&SHA256, word.as_bytes());
-    match authorization {
-        Some((_, authorization)) if hash(authorization.trim()).as_ref() == hash(&word).as_ref() => Ok(()),
-        _ => Err(AdminAuthError::InvalidToken),
+/// Identifies the caller. A named token has only its own role, even where no token is needed.
+pub(super) async fn authenticate(
+    default: &AdminState,
+    credentials: &Credentials<'_>,
+) -> Result<Caller, AdminAuthError> {
+    let file = default.admin_token_file.as_deref();
+    let in_file = file.map(|file| check_file(file, credentials.token));
+    match (in_file, credentials.token.filter(|token| tokens::is_secret(token))) {
+        (Some(Ok(caller)), _) => Ok(caller),
+        (_, Some(secret)) => {
+            let (name, role) = tokens::verify(default, secret).await?;
+            let name = format!("token:{name}");
+            Ok(Caller { name, role })
+        }
+        (Some(Err(error)), None) => Err(error),
+        (None, None) => check_local(credentials),
     }
+}
+
+pub(super) fn check_role(role: AdminRole, needed: AdminRole) -> Result<(), AdminAuthError> {
+    let error = AdminAuthError::InsufficientRole { role, needed };
+    role.includes(needed).then_some(()).ok_or(error)
+}
+
+fn check_local(credentials: &Credentials<'_>) -> Result<Caller, AdminAuthError> {
+    match credentials.peer {
+        own if own.is_loopback() && is_address(credentials.host) => Ok(Caller {
+            name: "local".to_owned(),
+            role: AdminRole::Admin,
+        }),
+        own if own.is_loopback() => Err(AdminAuthError::HostNameUsed),
+        other => Err(AdminAuthError::RemoteClient(other)),
+    }
+}
+
+fn check_file(file: &Path, presented: Option<&str>) -> Result<Caller, AdminAuthError> {
+    // Read the file for each request: admin requests are rare, and the file may be replaced.
+    let all = token::read_all(file).map_err(|error| AdminAuthError::TokenUnreadable(error.to_string()))?;
+    // Compare hashes, so that the timing reveals nothing about the token.
+    let hash = presented.map(tokens::hash);
+    let found = all.into_iter().find(|token| Some(tokens::hash(&token.secret)) == hash);
+    let found = found.ok_or(AdminAuthError::InvalidToken)?;
+    let suffix = found.name.map(|name| format!(":{name}")).unwrap_or_default();
+    Ok(Caller {
+        name: format!("token-file{suffix}"),
+        role: found.role,
+    })
 }
 
 impl IntoResponse for AdminAuthError {
     fn into_response(self) -> Response {
-        match self {
-            AdminAuthError::RemoteClient(peer) => (
-                StatusCode::FORBIDDEN,
-                format!(
-                    "this node accepts admin requests from its own machine only, not from {peer}: run the command there (with Kubernetes \
-                     through kubectl exec or port-forward), or set admin.token_file on the node\n"
-                ),
-            )
-                .into_response(),
-            AdminAuthError::HostNameUsed => (
-                StatusCode::FORBIDDEN,
-                "this node accepts admin requests only if they name it by its address: use \
-                 http://127.0.0.1:PORT, or set admin.token_file on the node\n",
-            )
-                .into_response(),
-            AdminAuthError::InvalidToken => (
-                StatusCode::UNAUTHORIZED,
-                [(header::WWW_AUTHENTICATE, "Bearer")],
-                "this node accepts admin requests only with its admin token: name the file that holds it with --token-file \
-                 or in SYNOD_ADMIN_TOKEN_FILE\n",
-            )
-                .into_response(),
-            AdminAuthError::TokenUnreadable(reason) => (
-                StatusCode::SERVICE_UNAVAILABLE,
-                format!("this node cannot read its admin token: admin.token_file {reason}\n"),
-            )
-                .into_response(),
-        }
+        use AdminAuthError::{HostNameUsed, InsufficientRole, InvalidToken, NamedToken, RemoteClient, TokenUnreadable};
+        let code = match self {
+            // Commands try their next endpoint after this response.
+            NamedToken(VerifyError::StateIncomplete | VerifyError::Removed) => {
+                return refusal(StatusCode::SERVICE_UNAVAILABLE, &self);
+            }
+            TokenUnreadable(_) => StatusCode::SERVICE_UNAVAILABLE,
+            InvalidToken | NamedToken(_) => StatusCode::UNAUTHORIZED,
+            RemoteClient(_) | HostNameUsed | InsufficientRole { .. } => StatusCode::FORBIDDEN,
+        };
+        (code, [(header::WWW_AUTHENTICATE, "Bearer")], format!("{self}\n")).into_response()
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use status::NodeStatus;
 
-    fn from(peer: &str) -> IpAddr {
-        peer.parse().expect("an address")
-    }
+    use super::*;
+    use crate::http::tests::test_state;
 
     const HOST: &str = "127.0.0.1:7480";
 
-    #[test]
-    fn without_a_token_only_the_machine_itself_may_change_something() {
-        for own in ["127.0.0.1", "127.9.9.9", "::1", "::ffff:127.0.0.1"] {
-            assert_eq!(check_admin(None, from(own), HOST, None), Ok(()), "{own}");
-            for name in ["", "example.org:7480", "127.0.0.1.example.org"] {
-                let refused = check_admin(None, from(own), name, None);
-                assert_eq!(refused, Err(AdminAuthError::HostNameUsed), "{name}");
-                let answer = refused.expect_err("refused").into_response();
-                assert_eq!(answer.status(), StatusCode::FORBIDDEN);
-            }
-        }
-        for other in ["10.1.0.1", "0.0.0.0", "::ffff:10.1.0.1", "2001:db8::1", "fe80::1"] {
-            let refused = check_admin(None, from(other), HOST, Some("Bearer 0123456789abcdef"));
-            assert_eq!(refused, Err(AdminAuthError::RemoteClient(from(other).to_canonical())));
-            let answer = refused.expect_err("refused").into_response();
-            assert_eq!(answer.status(), StatusCode::FORBIDDEN);
+    /// Authenticates at a node without a state. Returns the caller's name and role, or the status code.
+    async fn check(file: Option<&Path>, peer: &str, host: &str, authorization: &str) -> Result<String, u16> {
+        let mut state = std::sync::Arc::into_inner(test_state(NodeStatus::default())).unwrap();
+        state.admin_token_file = file.map(Path::to_owned);
+        let headers = [(header::HOST, host), (header::AUTHORIZATION, authorization)];
+        let headers = HeaderMap::from_iter(headers.map(|(name, value)| (name, value.parse().unwrap())));
+        match authenticate(&state, &Credentials::of(peer.parse().unwrap(), &headers)).await {
+            Ok(Caller { name, role }) => Ok(format!("{name} {role}")),
+            Err(error) => Err(error.into_response().status().as_u16()),
         }
     }
 
-    #[test]
-    fn with_a_token_every_request_needs_it_and_it_may_be_renewed() {
+    #[tokio::test]
+    async fn without_a_token_only_the_machine_itself_may_change_something() {
+        for authorization in ["", "Bearer 0123456789abcdef"] {
+            for own in ["127.0.0.1", "127.9.9.9", "::1", "::ffff:127.0.0.1"] {
+                assert_eq!(check(None, own, HOST, authorization).await.unwrap(), "local admin");
+                for name in ["", "example.org:7480", "127.0.0.1.example.org"] {
+                    assert_eq!(check(None, own, name, authorization).await, Err(403), "{name}");
+                }
+            }
+            for other in ["10.1.0.1", "0.0.0.0", "::ffff:10.1.0.1", "2001:db8::1", "fe80::1"] {
+                assert_eq!(check(None, other, HOST, authorization).await, Err(403), "{other}");
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn a_node_without_a_state_accepts_no_named_token() {
+        let named = format!("Bearer synod_{}", "0".repeat(64));
+        assert_eq!(check(None, "127.0.0.1", HOST, &named).await, Err(503));
+    }
+
+    #[tokio::test]
+    async fn with_a_token_every_request_needs_it_and_it_may_be_renewed() {
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("token");
-        let write = |word: &str| std::fs::write(&path, word).expect("written");
-        let check_admin = |peer: &str, authorization: Option<&str>| {
-            check_admin(Some(&path), from(peer), "db-1.example.org", authorization)
-        };
-        write("0123456789abcdef\n");
+        let write = |text: &str| std::fs::write(&path, text).expect("written");
         for peer in ["127.0.0.1", "10.1.0.1"] {
-            assert_eq!(check_admin(peer, Some("Bearer 0123456789abcdef")), Ok(()));
-            assert_eq!(check_admin(peer, Some("bearer 0123456789abcdef ")), Ok(()));
+            let check = async |authorization| check(Some(&path), peer, "db-1.example.org", authorization).await;
+            write("0123456789abcdef\nfedcba9876543210 backup nightly\n");
+            for right in ["Bearer 0123456789abcdef", "bearer 0123456789abcdef "] {
+                assert_eq!(check(right).await.unwrap(), "token-file admin");
+            }
+            let second = check("Bearer fedcba9876543210").await;
+            assert_eq!(second.unwrap(), "token-file:nightly backup");
             for wrong in [
                 "Bearer 0123456789abcdeg",
                 "Basic 0123456789abcdef",
@@ -167,26 +205,13 @@ mod tests {
                 "Bearer ",
                 "",
             ] {
-                assert_eq!(
-                    check_admin(peer, Some(wrong)),
-                    Err(AdminAuthError::InvalidToken),
-                    "{wrong}"
-                );
+                assert_eq!(check(wrong).await, Err(401), "{wrong}");
             }
-            assert_eq!(check_admin(peer, None), Err(AdminAuthError::InvalidToken));
+            write("another word that is");
+            assert_eq!(check("Bearer 0123456789abcdef").await, Err(503));
+            write("fedcba9876543210");
+            assert_eq!(check("Bearer 0123456789abcdef").await, Err(401));
+            assert_eq!(check("Bearer fedcba9876543210").await.unwrap(), "token-file admin");
         }
-        write("another word that is");
-        assert_eq!(
-            check_admin("127.0.0.1", Some("Bearer 0123456789abcdef"))
-                .map_err(IntoResponse::into_response)
-                .map_err(|answer| answer.status()),
-            Err(StatusCode::SERVICE_UNAVAILABLE)
-        );
-        write("fedcba9876543210");
-        assert_eq!(
-            check_admin("10.1.0.1", Some("Bearer 0123456789abcdef")),
-            Err(AdminAuthError::InvalidToken)
-        );
-        assert_eq!(check_admin("10.1.0.1", Some("Bearer fedcba9876543210")), Ok(()));
     }
 }

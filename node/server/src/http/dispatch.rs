@@ -3,18 +3,19 @@
 //! The keyspace is chosen before any router sees the request, because a router would add its own path parameters to the
 //! request.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use api::KeyspaceResolver;
 use api::listen::{Host, RequestRejection, hosts, strip_domain};
 use axum::Router;
-use axum::extract::{Request, State};
+use axum::extract::{ConnectInfo, Request, State};
 use axum::http::Uri;
 use axum::response::Response;
 use settings::keyspace::DEFAULT;
-use tonic::codegen::Service as _;
 
-use crate::directory::KeyspaceDirectory;
+use super::authorization;
+use crate::directory::{AdminState, KeyspaceDirectory};
 
 /// The routes for probes and scrapers, for which the host name alone selects a keyspace.
 const HOST_ROUTED_PATHS: [&str; 4] = ["livez", "readyz", "health", "metrics"];
@@ -29,29 +30,47 @@ const WRONG_PORT_MESSAGE: &str = "this is the admin port (listen.http); the API 
 struct KeyspaceDispatcher {
     /// The routes of the node and of `default`.
     own: Router,
+    /// The state of `default`, which has the tokens.
+    default: Arc<AdminState>,
     directory: KeyspaceDirectory,
     names: Arc<dyn KeyspaceResolver>,
 }
 
 /// Returns a router that serves the node's `own` routes and those of its keyspaces.
-pub(super) fn router(own: Router, directory: KeyspaceDirectory, names: Arc<dyn KeyspaceResolver>) -> Router {
-    let dispatcher = KeyspaceDispatcher { own, directory, names };
+pub(super) fn router(
+    own: Router,
+    default: Arc<AdminState>,
+    directory: KeyspaceDirectory,
+    names: Arc<dyn KeyspaceResolver>,
+) -> Router {
+    let dispatcher = KeyspaceDispatcher {
+        own,
+        default,
+        directory,
+        names,
+    };
     Router::new().fallback(dispatch).with_state(Arc::new(dispatcher))
 }
 
-async fn dispatch(State(dispatcher): State<Arc<KeyspaceDispatcher>>, mut request: Request) -> Response {
-    let pages = match by_path(request.uri()) {
+async fn dispatch(
+    State(dispatcher): State<Arc<KeyspaceDispatcher>>,
+    ConnectInfo(peer): ConnectInfo<SocketAddr>,
+    mut request: Request,
+) -> Response {
+    let (keyspace, pages) = match by_path(request.uri()) {
         Some((name, page)) => {
             *request.uri_mut() = page;
-            dispatcher.routes_of(&name)
+            let pages = dispatcher.routes_of(&name);
+            (name, pages)
         }
-        None => dispatcher.by_host(&request),
+        // A host name selects another keyspace only for public routes, which are not audited.
+        None => (DEFAULT.to_owned(), dispatcher.by_host(&request)),
     };
     match pages {
         Ok(_) if request.uri().path().starts_with("/v3") => {
             RequestRejection::not_found(WRONG_PORT_MESSAGE).respond(request).await
         }
-        Ok(mut pages) => pages.call(request).await.unwrap_or_else(|never| match never {}),
+        Ok(pages) => authorization::serve(&dispatcher.default, peer, &keyspace, pages, request).await,
         Err(refusal) => refusal.respond(request).await,
     }
 }

@@ -11,12 +11,11 @@ use std::time::{Duration, Instant};
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use axum::routing::{get, post};
+use axum::routing::get;
 use axum::{Json, Router};
 use engine::drain::DrainTimeouts;
 use serde::{Deserialize, Serialize};
 
-use super::require_admin;
 use crate::admin::stop_intent::IntentCell;
 pub use crate::admin::stop_intent::{INTENT_LIFETIME, StopIntent};
 use crate::directory::AdminState;
@@ -57,9 +56,8 @@ pub(super) async fn drain(State(pages): State<Arc<AdminState>>, Json(request): J
 /// The path of a node's [`StopIntent`]. Any client may `GET` it; `POST` is for administrators.
 pub const INTENT_PATH: &str = "/v1/drain/intent";
 
-pub(crate) fn intent_router(pages: &Arc<AdminState>) -> Router {
-    let announce = Router::new().route(INTENT_PATH, post(announce_intent));
-    let routes = require_admin(announce, pages).route(INTENT_PATH, get(show_intent));
+pub(crate) fn intent_router() -> Router {
+    let routes = Router::new().route(INTENT_PATH, get(show_intent).post(announce_intent));
     routes.with_state(Arc::default())
 }
 

@@ -12,7 +12,6 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 
-use super::require_admin;
 use crate::directory::AdminState;
 
 /// A `GET` returns the [`StateHash`] of a state that has every acknowledged write.
@@ -31,9 +30,8 @@ pub struct DrillSuccess {
 
 type ErrorResponse = (StatusCode, String);
 
-pub(super) fn router(pages: &Arc<AdminState>) -> Router<Arc<AdminState>> {
-    let routes = Router::new().route(HASH_PATH, get(hash)).route(PATH, post(record));
-    require_admin(routes, pages)
+pub(super) fn router() -> Router<Arc<AdminState>> {
+    Router::new().route(HASH_PATH, get(hash)).route(PATH, post(record))
 }
 
 async fn hash(State(log): State<Arc<AdminState>>) -> Result<Json<StateHash>, ErrorResponse> {

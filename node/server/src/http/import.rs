@@ -10,7 +10,8 @@ use std::sync::Arc;
 use axum::extract::{DefaultBodyLimit, Path, State};
 use axum::http::StatusCode;
 use axum::routing::{get, post};
-use axum::{Json, Router};
+use axum::{Extension, Json, Router};
+use base::audit::Outcome;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -18,10 +19,10 @@ use engine::capacity::CapacityError;
 use engine::requests::RequestError;
 use paxos::RejectionReason;
 use serde::{Deserialize, Serialize};
-use storage::machine::{Command, CopyChange, KvError, MirrorPage};
+use storage::machine::{Command, CopyChange, CopyStep, KvError, MirrorPage, MirrorStep};
 use transport::frames::MAX_FRAME;
 
-use super::require_admin;
+use super::audit::AuditEntry;
 use crate::admin::import::{self, ImportError};
 pub use crate::admin::import::{ImportInfo, StepResponse};
 use crate::directory::AdminState;
@@ -67,14 +68,13 @@ pub(super) type ErrorResponse = (StatusCode, String);
 
 /// Returns the routes under `/v1/migration`, and the same routes under their old name `/v1/copy`. The CLI calls the old
 /// paths, because nodes of every version serve them.
-pub(super) fn router(pages: &Arc<AdminState>) -> Router<Arc<AdminState>> {
+pub(super) fn router() -> Router<Arc<AdminState>> {
     let routes = |[steps, rollback, precheck, read_page, address]: [&str; 5]| {
-        let changes = Router::new()
+        Router::new()
             .route(steps, post(propose).layer(DefaultBodyLimit::max(MAX_BODY_BYTES)))
             .route(rollback, post(roll_back))
             .route(precheck, post(check))
-            .route(read_page, post(page));
-        require_admin(changes, pages)
+            .route(read_page, post(page))
             .route(steps, get(import_info))
             .route(&format!("{address}/{{name}}"), get(has_address))
     };
@@ -94,10 +94,38 @@ async fn import_info(State(log): State<Arc<AdminState>>) -> Result<Json<ImportIn
 
 async fn propose(
     State(log): State<Arc<AdminState>>,
+    Extension(audit): Extension<AuditEntry>,
     Json(request): Json<StepRequest>,
 ) -> Result<Json<StepResponse>, ErrorResponse> {
-    let payload = STANDARD.decode(request.command).unwrap_or_default();
-    render(import::propose(&log, payload.into()).await)
+    let payload = Bytes::from(STANDARD.decode(request.command).unwrap_or_default());
+    match audited_action(&payload) {
+        Some(action) => audit.action(action),
+        None => audit.skip(),
+    }
+    let result = import::propose(&log, payload).await;
+    if let Ok(Err(rejection)) = &result {
+        audit.reason(rejection);
+        audit.record(Outcome::Failed);
+    }
+    render(result)
+}
+
+/// Returns the action of a step that begins or ends an import. The many steps in between are not audited.
+fn audited_action(payload: &Bytes) -> Option<&'static str> {
+    let Ok(Command::Copy(change)) = Command::decode(payload) else {
+        return None;
+    };
+    match change.step {
+        CopyStep::Begin { .. } => Some("restore.begin"),
+        CopyStep::Open(_) => Some("restore.finish"),
+        CopyStep::Mirror(change) => match change.step {
+            MirrorStep::Claim(_) => Some("migration.begin"),
+            MirrorStep::Open { .. } => Some("migration.finish"),
+            MirrorStep::Abandon => Some("migration.abort"),
+            _ => None,
+        },
+        _ => None,
+    }
 }
 
 async fn has_address(State(log): State<Arc<AdminState>>, Path(name): Path<String>) -> Json<bool> {

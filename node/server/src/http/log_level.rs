@@ -1,11 +1,13 @@
 //! `/v1/log-level`: shows and changes the log level of this process. A restart returns to the configured level.
 
-use axum::Json;
 use axum::http::StatusCode;
+use axum::{Extension, Json};
 use base::log_filter;
 use serde::{Deserialize, Serialize};
 use settings::parse_log_level;
 use tracing::warn;
+
+use super::audit::AuditEntry;
 
 /// The path of this route.
 pub const PATH: &str = "/v1/log-level";
@@ -38,9 +40,13 @@ pub(super) async fn show() -> LogLevelResult {
     Ok(Json(LogLevel { level, configured }))
 }
 
-pub(super) async fn change(Json(request): Json<LogLevelRequest>) -> LogLevelResult {
+pub(super) async fn change(
+    Extension(audit): Extension<AuditEntry>,
+    Json(request): Json<LogLevelRequest>,
+) -> LogLevelResult {
     let directives = request.level.as_deref().map(parse_log_level).transpose();
     let directives = directives.map_err(|fault| (StatusCode::BAD_REQUEST, format!("level: {fault}\n")))?;
+    audit.target(directives.as_deref().unwrap_or("as configured"));
     // Log this before the change, which may hide warnings.
     warn!(
         new_level = directives.as_deref().unwrap_or("as configured"),

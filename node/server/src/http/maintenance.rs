@@ -12,7 +12,7 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
-use axum::{Json, Router};
+use axum::{Extension, Json, Router};
 use control::permits;
 use quorum::NodeId;
 use serde::{Deserialize, Serialize};
@@ -21,8 +21,8 @@ use status::MemberStatus;
 use storage::machine::{MaintenancePermits, PermitKind};
 use tokio::time::timeout;
 
-use super::{drain, require_admin};
-use crate::directory::AdminState;
+use super::audit::AuditEntry;
+use super::drain;
 use crate::maintenance::{MAX_PERMIT_SECONDS, MaintenanceManager, PermitError};
 
 /// The old path of these routes, which nodes of every version serve.
@@ -72,15 +72,15 @@ pub struct StopPreview {
     pub stops: Vec<String>,
 }
 
-pub(crate) fn router(manager: Arc<MaintenanceManager>, admin_state: &Arc<AdminState>) -> Router {
+pub(crate) fn router(manager: Arc<MaintenanceManager>) -> Router {
     let routes = |path: &str| {
-        let restricted = Router::new()
+        Router::new()
             .route(path, post(request_permit))
-            .route(&format!("{path}/{{node}}"), get(preview_stop).delete(end));
-        require_admin(restricted, admin_state).route(path, get(list))
+            .route(&format!("{path}/{{node}}"), get(preview_stop).delete(end))
+            .route(path, get(list))
     };
     let router = routes(STANDARD_PATH).merge(routes(PATH)).with_state(manager);
-    router.merge(drain::intent_router(admin_state))
+    router.merge(drain::intent_router())
 }
 
 async fn list(State(manager): State<Arc<MaintenanceManager>>) -> Result<Json<Value>, PermitError> {
@@ -93,9 +93,12 @@ async fn list(State(manager): State<Arc<MaintenanceManager>>) -> Result<Json<Val
 
 async fn request_permit(
     State(manager): State<Arc<MaintenanceManager>>,
+    Extension(audit): Extension<AuditEntry>,
     Json(request): Json<PermitRequest>,
 ) -> Result<Json<PermitStatus>, PermitError> {
     let seconds = request.seconds;
+    audit.target(&request.node);
+    audit.detail("seconds", seconds);
     if !(1..=MAX_PERMIT_SECONDS).contains(&seconds) {
         return Err(PermitError::InvalidDuration(seconds));
     }
@@ -104,6 +107,7 @@ async fn request_permit(
         (false, true) => PermitKind::Taken,
         (false, false) => PermitKind::Granted,
     };
+    audit.detail("kind", kind.name());
     let member = find_member(&manager, &request.node)?;
     let node = NodeId(member.node);
     let granted = timeout(
@@ -131,9 +135,11 @@ async fn preview_stop(
 }
 
 async fn end(
+    Extension(audit): Extension<AuditEntry>,
     State(manager): State<Arc<MaintenanceManager>>,
     Path(node): Path<String>,
 ) -> Result<Json<Value>, PermitError> {
+    audit.target(&node);
     let member = find_member(&manager, &node)?;
     manager.cancel(NodeId(member.node)).await?;
     Ok(Json(json!({ "outcome": "done" })))

@@ -16,24 +16,32 @@
 //! * `/v1/log-level`: the log level of this process ([`log_level`]).
 //! * `/v1/maintenance`: the nodes that may stop ([`maintenance`]).
 //! * `/v1/keyspaces`: lists and changes keyspaces ([`keyspaces`]).
+//! * `POST /v1/move-leader`: transfers leadership ([`leadership`]).
+//! * `/v1/tokens`: named admin tokens ([`tokens`]).
 //! * `/keyspaces/NAME/…`: the routes of one keyspace (`dispatch`).
 //!
-//! Any client that reaches the port may read the cluster's status. Only administrators may read keys and make changes
-//! (`admin_auth`).
+//! Any client that reaches the port may read the cluster's status. Everything else needs a role ([`routes`]), which
+//! `authorization` checks before a request reaches any handler.
 
 mod admin_auth;
+mod audit;
+mod authorization;
 mod console;
 mod dispatch;
 pub mod drain;
 pub mod drill;
 pub mod import;
 pub mod keyspaces;
+pub mod leadership;
 pub mod log_level;
 pub mod maintenance;
 pub mod reconfigure;
 #[cfg(test)]
 mod reference_tests;
+pub mod revocations;
 pub mod rollback;
+pub mod routes;
+pub mod tokens;
 
 pub use keyspaces::KeyspaceRouteSources;
 
@@ -45,7 +53,7 @@ use axum::extract::{Query, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
-use axum::{Json, Router, middleware};
+use axum::{Json, Router};
 use engine::metrics::{LastCommit, QuorumHealth, etcd, openmetrics};
 use engine::probes::{CheckNameParam, ProbeError, ProbeRequest, UrlQuery, live_checks, ready_checks};
 use prometheus::TextEncoder;
@@ -71,7 +79,7 @@ pub async fn serve(
 ) {
     let directory = keyspaces.directory.clone();
     let own = router(pages.clone(), port.tls.is_some()).merge(keyspaces::router(pages.clone(), keyspaces));
-    let router = dispatch::router(own.merge(more), directory, port.resolver.clone());
+    let router = dispatch::router(own.merge(more), pages.clone(), directory, port.resolver.clone());
     let (clients, stopping) = (pages.listen.clients, stop.clone());
     let serve = move |guest: AcceptedConnection| {
         let (router, stop) = (router.clone(), listen::stopped(stopping.clone()));
@@ -114,32 +122,30 @@ pub fn client_port_routes(pages: Arc<AdminState>) -> Router {
         .fallback(async move || (StatusCode::NOT_FOUND, elsewhere.clone()))
 }
 
-/// Restricts these routes to administrators.
-pub(crate) fn require_admin<S: Clone + Send + Sync + 'static>(routes: Router<S>, pages: &Arc<AdminState>) -> Router<S> {
-    routes.route_layer(middleware::from_fn_with_state(pages.clone(), admin_auth::authenticate))
+/// Returns the response to a request that had no effect. After status 503 it may succeed later, or on another node.
+fn refusal(code: StatusCode, reason: &impl ToString) -> Response {
+    let again = code == StatusCode::SERVICE_UNAVAILABLE;
+    let body = json!({ "outcome": "refused", "reason": reason.to_string(), "again": again });
+    (code, Json(body)).into_response()
 }
 
 fn router(pages: Arc<AdminState>, has_tls: bool) -> Router {
-    let drain = require_admin(
-        Router::new()
-            .route("/v1/drain", post(drain::drain))
-            .route(log_level::PATH, get(log_level::show).post(log_level::change)),
-        &pages,
-    );
-    let of_the_node = drain.merge(console::router(&pages, has_tls)).with_state(pages.clone());
+    let of_the_node = Router::new()
+        .route("/v1/drain", post(drain::drain))
+        .route(log_level::PATH, get(log_level::show).post(log_level::change))
+        .merge(tokens::router())
+        .merge(console::router(has_tls))
+        .with_state(pages.clone());
     log_routes(pages.clone())
         .merge(of_the_node)
         .route("/v1/verdict", get(verdict).with_state(pages))
 }
 
-/// Returns the routes that every log has.
+/// Returns the routes that every log has. They must be served through [`serve`], which authorizes the requests.
 pub fn log_routes(pages: Arc<AdminState>) -> Router {
-    let changes = Router::new()
+    Router::new()
         .route("/v1/reconfigure", post(reconfigure::reconfigure))
         .route_service(BACKUP_PATH, pages.backup.clone())
-        .route_layer(middleware::from_fn_with_state(pages.clone(), admin_auth::authenticate));
-    Router::new()
-        .merge(changes)
         .route("/livez", get(livez))
         .route("/livez/{check}", get(livez))
         .route("/readyz", get(readyz))
@@ -148,9 +154,9 @@ pub fn log_routes(pages: Arc<AdminState>) -> Router {
         .route("/metrics", get(metrics))
         .route("/health", get(health))
         .route("/v1/status", get(status))
-        .merge(drill::router(&pages))
-        .merge(import::router(&pages))
-        .merge(rollback::router(&pages))
+        .merge(drill::router())
+        .merge(import::router())
+        .merge(rollback::router())
         .with_state(pages.clone())
         .merge(pages.checks.clone())
 }
@@ -173,6 +179,9 @@ async fn status(State(pages): State<Arc<AdminState>>) -> Response {
         let mut node = pages.requests.status();
         if let Some(others) = pages.others.as_ref().filter(|_| node.may_stop.is_some()) {
             Arc::make_mut(&mut node).needed_by = Some(crate::admin::removal::needed_by(&node, &others.directory));
+        }
+        if node.client_port_unprotected && pages.state.auth().enabled {
+            Arc::make_mut(&mut node).client_port_unprotected = false;
         }
         Json(StatusResponse {
             node: &node,

@@ -7,17 +7,53 @@
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
+use base::audit::Outcome;
+use quorum::{Member, Proposal};
 
+use super::audit::AuditEntry;
 use crate::admin::reconfigure::execute;
 pub use crate::admin::reconfigure::{ChangeRequest, ChangeResponse};
 use crate::directory::AdminState;
 
-pub(super) async fn reconfigure(State(state): State<Arc<AdminState>>, Json(request): Json<ChangeRequest>) -> Response {
+/// Describes a request for the audit log, and returns whether it is a dry run.
+pub(super) fn inspect(body: &[u8], audit: &AuditEntry) -> bool {
+    serde_json::from_slice(body).is_ok_and(|request: ChangeRequest| {
+        audit.detail("epoch", request.configuration.epoch);
+        audit.detail("system", &request.configuration.system);
+        request.dry_run
+    })
+}
+
+fn describe_member_changes(before: &Proposal, after: &Proposal, audit: &AuditEntry) {
+    let has = |proposal: &Proposal, member: &Member| proposal.members.iter().any(|other| other.node == member.node);
+    let different = after.members.iter().filter(|member| !before.members.contains(member));
+    let (changed, added): (Vec<_>, Vec<_>) = different.partition(|member| has(before, member));
+    let removed = before.members.iter().filter(|member| !has(after, member)).collect();
+    for (change, members) in [("added", added), ("changed", changed), ("removed", removed)] {
+        let names: Vec<&str> = members.iter().map(|member| member.name.as_str()).collect();
+        if !names.is_empty() {
+            audit.detail(change, names.join(","));
+        }
+    }
+}
+
+pub(super) async fn reconfigure(
+    State(state): State<Arc<AdminState>>,
+    Extension(audit): Extension<AuditEntry>,
+    Json(request): Json<ChangeRequest>,
+) -> Response {
+    if let Some(newest) = state.requests.status().newest() {
+        describe_member_changes(&newest.configuration, &request.configuration, &audit);
+    }
     let response = execute(&state, request).await;
+    if let ChangeResponse::Refused { reason, .. } = &response {
+        audit.reason(reason);
+        audit.record(Outcome::Failed);
+    }
     let code = match response {
         ChangeResponse::Chosen { .. } | ChangeResponse::Assessed(_) => StatusCode::OK,
         ChangeResponse::Refused { again: false, .. } => StatusCode::CONFLICT,

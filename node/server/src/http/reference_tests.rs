@@ -79,6 +79,19 @@ fn every_route_is_documented() {
 }
 
 #[test]
+fn every_route_has_a_role() {
+    let mut paths = Vec::new();
+    collect_routes(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"), &mut paths);
+    // Some literals lack their parameter, and the console's calls lack their prefix.
+    let has_row = |path: &String| {
+        let forms = [path.clone(), format!("{path}/a"), path.replace("/v3/", "/console/v3/")];
+        forms.iter().any(|form| super::routes::with_path(form).next().is_some())
+    };
+    paths.retain(|path| !FRAGMENTS.contains(&path.as_str()) && !has_row(path));
+    assert!(paths.is_empty(), "add these routes to routes.rs: {paths:?}");
+}
+
+#[test]
 fn every_status_field_is_documented() {
     let member = "[[member]]\nnode = 1\nname = \"n1\"\nregion = \"r\"\naddress = \"h:1\"\n";
     let configuration: Proposal = toml::from_str(member).expect("a valid configuration");

@@ -7,15 +7,16 @@ use std::sync::Arc;
 use axum::extract::{DefaultBodyLimit, Path, State};
 use axum::http::StatusCode;
 use axum::routing::{get, post};
-use axum::{Json, Router};
+use axum::{Extension, Json, Router};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
 use engine::capacity::CapacityError;
 use serde::{Deserialize, Serialize};
-use storage::machine::{KeyspaceTombstone, KvError, RollbackCommand};
+use storage::machine::{KeyspaceTombstone, KvError, RollbackCommand, RollbackStep};
 
+use super::audit::AuditEntry;
 use super::import::{ErrorResponse, MAX_BODY_BYTES, render};
-use super::require_admin;
 use crate::admin::import::ImportError;
 use crate::admin::rollback;
 pub use crate::admin::rollback::{RollbackStatus, check_versions};
@@ -44,18 +45,29 @@ impl RollbackRequest {
     }
 }
 
-pub(super) fn router(pages: &Arc<AdminState>) -> Router<Arc<AdminState>> {
+pub(super) fn router() -> Router<Arc<AdminState>> {
     let steps = Router::new().route(PATH, post(execute).layer(DefaultBodyLimit::max(MAX_BODY_BYTES)));
-    require_admin(steps, pages).route(&format!("{TOMBSTONES_PATH}/{{name}}"), get(tombstone))
+    steps.route(&format!("{TOMBSTONES_PATH}/{{name}}"), get(tombstone))
 }
 
 async fn execute(
     State(log): State<Arc<AdminState>>,
+    Extension(audit): Extension<AuditEntry>,
     Json(request): Json<RollbackRequest>,
 ) -> Result<Json<RollbackStatus>, ErrorResponse> {
-    let payload = request
+    let payload: Option<Bytes> = request
         .command
         .map(|text| STANDARD.decode(text).unwrap_or_default().into());
+    match payload
+        .as_deref()
+        .and_then(RollbackCommand::decode)
+        .map(|command| command.step)
+    {
+        Some(RollbackStep::Begin { .. }) => audit.action("rollback.begin"),
+        Some(RollbackStep::Commit { .. }) => audit.action("rollback.commit"),
+        Some(RollbackStep::Close) => audit.action("rollback.close"),
+        _ => audit.skip(),
+    }
     let reason = match rollback::execute(&log, payload).await {
         Err(ImportError::Rejected(KvError::OtherCopy)) => "another rollback has begun meanwhile".to_owned(),
         Err(ImportError::Capacity(error)) if error != CapacityError::Unmeasured => error.to_string(),

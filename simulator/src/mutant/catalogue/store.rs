@@ -2,7 +2,7 @@
 
 use super::ExpectedResult::{Elsewhere, Killed};
 use super::{CatalogueEntry, Chapter};
-use crate::verification::checker::Property::{ExactlyOnce, Watches};
+use crate::verification::checker::Property::{ExactlyOnce, Replies, Watches};
 
 pub(super) const WATCHES: Chapter = Chapter {
     title: "Watches",
@@ -107,6 +107,13 @@ the permission may have changed.",
             change: "A write that was accepted before authentication was enabled takes effect after that.",
             outcome: "No node has checked the permissions of its client, and the log has the write after authentication was enabled.",
             expected: Killed(ExactlyOnce),
+        },
+        CatalogueEntry {
+            name: "tokens-backed-up",
+            title: "Admin tokens in a backup",
+            change: "A backup contains the admin tokens.",
+            outcome: "A client who may save a snapshot of `default` reads their names and hashes.",
+            expected: Elsewhere(Replies),
         },
     ],
 };

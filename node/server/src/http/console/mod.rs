@@ -36,7 +36,7 @@ struct ConsoleState {
 }
 
 /// Returns the console's routes. With TLS on the admin ports, this node cannot read those of its peers.
-pub(super) fn router(pages: &Arc<AdminState>, has_tls: bool) -> Router<Arc<AdminState>> {
+pub(super) fn router(has_tls: bool) -> Router<Arc<AdminState>> {
     let console = ConsoleState {
         peers: PeerStatusCache::new(has_tls),
         compute: ComputeQueue::default(),
@@ -46,5 +46,5 @@ pub(super) fn router(pages: &Arc<AdminState>, has_tls: bool) -> Router<Arc<Admin
         .route("/v1/what-if", post(what_if::answer))
         .route_layer(Extension(Arc::new(console)))
         .merge(files::router())
-        .merge(keys::router(pages))
+        .merge(keys::router())
 }

@@ -41,8 +41,8 @@ async function ask(path, options) {
   const text = await response.text();
   const json = response.headers.get("Content-Type")?.startsWith("application/json");
   if (response.ok && json) return JSON.parse(text);
-  if (!json) throw new ResponseError(response.status, text.trim(), response.status === 401 ? "admin" : null);
-  const { message = text } = JSON.parse(text);
+  if (!json) throw new ResponseError(response.status, text.trim(), response.headers.has("WWW-Authenticate") ? "admin" : null);
+  const { reason = text, message = reason } = JSON.parse(text);
   const needsLogin = response.status === 401 || /user name is empty|invalid auth token/.test(message);
   throw new ResponseError(response.status, message, needsLogin ? "user" : null);
 }

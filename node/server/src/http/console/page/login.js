@@ -6,7 +6,7 @@ import { html } from "./dom.js";
 /** The form of each kind of login, and what to do with its values. */
 const LOGINS = {
   admin: {
-    title: "This node shows keys only to administrators. The admin token is in the file named by the setting admin.token_file.",
+    title: "This node shows keys only to administrators. Enter a token from synod token create, or from the file in admin.token_file.",
     fields: [["token", "Admin token", "password"]],
     refused: "Invalid admin token.",
     enter: async ({ token }) => setAdminToken(token.trim()),
@@ -29,7 +29,8 @@ export function showLogin(root, keyspace, refusal, again) {
     root.replaceChildren(html("p", { class: "bad", role: "alert" }, refusal.message));
     return;
   }
-  const fault = html("p", { class: "bad", role: "alert" }, tried.has(refusal.login) ? login.refused : "");
+  const repeated = tried.has(refusal.login) ? login.refused : "";
+  const fault = html("p", { class: "bad", role: "alert" }, refusal.code === 401 || refusal.login === "user" ? repeated : refusal.message);
   tried.delete(refusal.login);
   const submit = async (event) => {
     event.preventDefault();

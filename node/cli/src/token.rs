@@ -1,0 +1,158 @@
+//! `synod token`: creates, lists and revokes named admin tokens.
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::Result;
+use base::clock::unix_time;
+use clap::{Args, Subcommand};
+use client::survey::admin::AdminCredentials;
+use client::survey::cluster_status::Endpoints;
+use serde::de::{DeserializeOwned, IgnoredAny};
+use server::http::tokens::{CreatedToken, MAX_CLOCK_SKEW_SECONDS, PATH, TokenList, TokenRequest, timestamp};
+use settings::parse_duration;
+use settings::token::{TokenNameError, check_name};
+use storage::machine::AdminRole;
+use tabled::builder::Builder;
+use tabled::settings::Style;
+
+use crate::PrintFormat;
+use crate::admin_request::AdminRequest;
+use crate::output::exit_code;
+
+/// The time that a node may spend on a read and a write of the log.
+const PROCESSING_TIME: Duration = Duration::from_secs(15);
+
+/// Creates, lists and revokes named tokens for the admin port
+///
+/// Every node accepts a token, also without a quorum. These commands need the role admin. They do not cover the tokens
+/// in admin.token_file.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  synod token create oncall --role viewer --expires 30d >oncall.token
+  synod token list
+  synod token revoke oncall
+
+Exit codes: 0 success; 1 the request was rejected, or no node responded.")]
+pub(super) struct Arguments {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Creates a token, and prints its secret, which cannot be shown again
+    Create {
+        /// The name of the token, which the audit log shows
+        #[arg(value_parser = parse_name)]
+        name: String,
+        /// One of viewer (dry runs), backup (reads all data), maintainer (permits, drains, leadership) and admin
+        #[arg(long)]
+        role: AdminRole,
+        /// The lifetime, such as 12h or 30d [default: unlimited]
+        #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+        expires: Option<Duration>,
+        #[command(flatten)]
+        cluster: ClusterArgs,
+    },
+    /// Lists the tokens, without their secrets
+    List {
+        /// Output format
+        #[arg(short, long, value_enum, default_value = "table")]
+        output: PrintFormat,
+        #[command(flatten)]
+        cluster: ClusterArgs,
+    },
+    /// Revokes a token, and frees its name
+    Revoke {
+        /// The name of the token
+        #[arg(value_parser = parse_name)]
+        name: String,
+        #[command(flatten)]
+        cluster: ClusterArgs,
+    },
+}
+
+#[derive(Debug, Args)]
+struct ClusterArgs {
+    #[command(flatten)]
+    nodes: Endpoints,
+    #[command(flatten)]
+    credentials: AdminCredentials,
+}
+
+impl ClusterArgs {
+    fn send<T: DeserializeOwned>(&self, method: &str, path: &str, json: &str) -> Result<T> {
+        let request = AdminRequest {
+            method,
+            path,
+            json,
+            processing_time: PROCESSING_TIME,
+            feature: "named tokens",
+        };
+        request.send(&self.nodes, &self.credentials)
+    }
+}
+
+fn parse_name(text: &str) -> Result<String, TokenNameError> {
+    check_name(text).map(|()| text.to_owned())
+}
+
+pub(super) fn run(arguments: &Arguments) -> ExitCode {
+    let done = match &arguments.command {
+        Command::Create {
+            name,
+            role,
+            expires,
+            cluster,
+        } => create(cluster, name, *role, *expires),
+        Command::List { output, cluster } => list(cluster, *output),
+        Command::Revoke { name, cluster } => cluster
+            .send("DELETE", &format!("{PATH}/{name}"), "")
+            .map(|IgnoredAny| format!("the token {name} is revoked")),
+    };
+    exit_code("token", done.map(|text| println!("{text}")))
+}
+
+fn create(cluster: &ClusterArgs, name: &str, role: AdminRole, lifetime: Option<Duration>) -> Result<String> {
+    let request = TokenRequest {
+        name: name.to_owned(),
+        role,
+        expires_in_seconds: lifetime.map(|lifetime| lifetime.as_secs()),
+    };
+    let CreatedToken { secret, status } = cluster.send("POST", PATH, &serde_json::to_string(&request)?)?;
+    let expiry = status.expires_at.map(|at| format!("expires at {}", timestamp(at)));
+    let expiry = expiry.as_deref().unwrap_or("does not expire");
+    eprintln!("the token {name} has the role {role}, and {expiry}. Its secret cannot be shown again");
+    let skew = status.created_at.abs_diff(unix_time().as_secs());
+    if lifetime.is_some() && skew > MAX_CLOCK_SKEW_SECONDS {
+        eprintln!("warning: the clocks of the node and this machine differ by {skew} s, so the expiry may be wrong");
+    }
+    Ok(secret)
+}
+
+fn list(cluster: &ClusterArgs, output: PrintFormat) -> Result<String> {
+    let list: TokenList = cluster.send("GET", PATH, "")?;
+    if list.stale {
+        eprintln!("warning: the node has no quorum, so this list may be outdated");
+    }
+    if output == PrintFormat::Json {
+        return Ok(serde_json::to_string_pretty(&list)?);
+    }
+    if list.tokens.is_empty() {
+        return Ok("there are no named tokens".to_owned());
+    }
+    let mut table = Builder::default();
+    table.push_record(["name", "role", "expires", "created", "created by"]);
+    for token in list.tokens {
+        let expires = match token.expires_at.map(timestamp) {
+            None => "never".to_owned(),
+            Some(at) if token.expired => format!("{at} (expired)"),
+            Some(at) => at.to_string(),
+        };
+        let created = timestamp(token.created_at).to_string();
+        table.push_record([token.name, token.role.to_string(), expires, created, token.created_by]);
+    }
+    Ok(table.build().with(Style::sharp()).to_string())
+}

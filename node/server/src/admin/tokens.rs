@@ -1,0 +1,289 @@
+//! Creates, lists, revokes and verifies named admin tokens, whose hashes are in the state of `default`.
+
+use std::sync::Arc;
+
+use backup::Timestamp;
+use base::audit::Actor;
+use base::clock::unix_time;
+use engine::peer_versions::{self, VersionError};
+use engine::requests::RequestError;
+use ring::digest::{SHA256, digest};
+use ring::rand::SystemRandom;
+use serde::{Deserialize, Serialize};
+use settings::token::{TokenNameError, check_name};
+use storage::machine::{AccessCommand, AccessRecords, AdminRole, KvError, TokenRecord};
+use thiserror::Error;
+use transport::wire::ACCESS_RECORDS_SINCE;
+
+use crate::directory::AdminState;
+
+/// The start of every secret, by which nodes and secret scanners recognize it. 64 hexadecimal digits follow.
+const SECRET_PREFIX: &str = "synod_";
+
+/// The longest lifetime of a token that expires, in days.
+const MAX_LIFETIME_DAYS: u64 = 3650;
+
+/// How long before its creation a token that expires is accepted, in seconds. Without this bound, a node whose clock is
+/// far ahead would create tokens that outlast their lifetime, and one whose clock was reset would accept expired ones.
+pub const MAX_CLOCK_SKEW_SECONDS: u64 = 300;
+
+/// A request for a new token.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct TokenRequest {
+    /// The name, which the audit log shows.
+    pub name: String,
+    /// The role.
+    pub role: AdminRole,
+    /// The lifetime; `None` for a token that does not expire.
+    #[serde(default)]
+    pub expires_in_seconds: Option<u64>,
+}
+
+/// A token without its hash. Times are in seconds since 1970.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct TokenStatus {
+    /// The name.
+    pub name: String,
+    /// The role.
+    pub role: AdminRole,
+    /// The caller who created the token.
+    pub created_by: String,
+    /// The time of the creation.
+    pub created_at: u64,
+    /// The time from which the token is rejected, if there is one.
+    pub expires_at: Option<u64>,
+    /// Whether that time has passed on this node.
+    pub expired: bool,
+}
+
+/// A new token. No node keeps its secret.
+#[derive(Serialize, Deserialize)]
+pub struct CreatedToken {
+    /// The secret.
+    pub secret: String,
+    /// The token's other properties.
+    #[serde(flatten)]
+    pub status: TokenStatus,
+}
+
+/// All tokens.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct TokenList {
+    /// The tokens, by name.
+    pub tokens: Vec<TokenStatus>,
+    /// Whether the list may be outdated, because the node has no quorum.
+    pub stale: bool,
+}
+
+/// The reason why a named token is not accepted.
+#[derive(Debug, PartialEq, Eq, Error)]
+pub(crate) enum VerifyError {
+    #[error("this node does not know the token: it was revoked, or belongs to another cluster")]
+    Unknown,
+    #[error("the token {name} expired at {at}; this node's clock shows {now}")]
+    Expired {
+        name: String,
+        at: Timestamp,
+        now: Timestamp,
+    },
+    #[error("the token {name} was created at {at}, but this node's clock shows {now}: correct the nodes' clocks")]
+    NotYetValid {
+        name: String,
+        at: Timestamp,
+        now: Timestamp,
+    },
+    #[error(
+        "this node does not know the named tokens until it has caught up: use another node, or the token in admin.token_file"
+    )]
+    StateIncomplete,
+    #[error(
+        "this node was removed, and no longer learns which tokens are revoked: use another node, or the token in admin.token_file"
+    )]
+    Removed,
+}
+
+/// The reason why a token was not created or revoked.
+#[derive(Debug, Error)]
+pub(crate) enum TokenChangeError {
+    #[error(transparent)]
+    InvalidName(#[from] TokenNameError),
+    #[error("the lifetime of a token must be between 1 s and {MAX_LIFETIME_DAYS} days")]
+    InvalidLifetime,
+    #[error(
+        "the token {0} already exists, and its secret cannot be shown again: choose another name, or revoke it first"
+    )]
+    Exists(String),
+    #[error("there are {} tokens already: revoke some", AccessRecords::MAX_TOKENS)]
+    TooMany,
+    #[error("there is no token {0}; `synod token list` shows all")]
+    NotFound(String),
+    #[error("the operating system provides no random numbers")]
+    NoRandomness,
+    #[error(transparent)]
+    NoRecords(#[from] VerifyError),
+    #[error(transparent)]
+    Version(#[from] VersionError),
+    #[error(transparent)]
+    Request(#[from] RequestError),
+    #[error(transparent)]
+    Rejected(#[from] KvError),
+}
+
+/// Returns whether a text has the form of a named token's secret.
+pub(crate) fn is_secret(text: &str) -> bool {
+    let digits = text.strip_prefix(SECRET_PREFIX);
+    digits.is_some_and(|digits| digits.len() == 64 && digits.bytes().all(|digit| digit.is_ascii_hexdigit()))
+}
+
+/// Hashes a secret. It has 256 random bits, so it needs neither a salt nor a slow hash function.
+pub(crate) fn hash(secret: &str) -> [u8; 32] {
+    let hash = digest(&SHA256, secret.as_bytes());
+    hash.as_ref().try_into().expect("a SHA-256 has 32 bytes")
+}
+
+/// Returns the name and the role of the token with this secret. A token that this node knows needs no other node.
+pub(crate) async fn verify(default: &AdminState, secret: &str) -> Result<(String, AdminRole), VerifyError> {
+    let check = || find_valid(&*local_records(default)?, secret, unix_time().as_secs());
+    match check() {
+        // Another node may have created the token a moment ago.
+        Err(VerifyError::Unknown) if catch_up(default).await => check(),
+        result => result,
+    }
+}
+
+fn find_valid(records: &AccessRecords, secret: &str, now: u64) -> Result<(String, AdminRole), VerifyError> {
+    let hash = hash(secret);
+    let found = records.tokens.iter().find(|(_, token)| token.hash == hash);
+    let (name, token) = found.ok_or(VerifyError::Unknown)?;
+    let name = name.clone();
+    match token.expires_at {
+        Some(at) if now >= at => {
+            let (at, now) = (timestamp(at), timestamp(now));
+            Err(VerifyError::Expired { name, at, now })
+        }
+        Some(_) if now + MAX_CLOCK_SKEW_SECONDS < token.created_at => {
+            let (at, now) = (timestamp(token.created_at), timestamp(now));
+            Err(VerifyError::NotYetValid { name, at, now })
+        }
+        _ => Ok((name, token.role)),
+    }
+}
+
+/// Converts a time in seconds since 1970.
+#[must_use]
+pub fn timestamp(seconds: u64) -> Timestamp {
+    Timestamp(seconds.cast_signed().saturating_mul(1000))
+}
+
+fn local_records(default: &AdminState) -> Result<Arc<AccessRecords>, VerifyError> {
+    if default.requests.status().may_stop.is_some() {
+        return Err(VerifyError::Removed);
+    }
+    default.state.access().ok_or(VerifyError::StateIncomplete)
+}
+
+/// Waits until the state has every acknowledged change, and returns whether it has. In an outage it does not wait.
+async fn catch_up(default: &AdminState) -> bool {
+    let requests = &default.requests;
+    requests.status().has_healthy_leader() && requests.read_barrier(default.request_timeout).await.is_ok()
+}
+
+pub(crate) async fn list(default: &AdminState) -> Result<TokenList, VerifyError> {
+    let stale = !catch_up(default).await;
+    let records = local_records(default)?;
+    let tokens = records.tokens.iter().map(|(name, token)| status(name, token)).collect();
+    Ok(TokenList { tokens, stale })
+}
+
+fn status(name: &str, token: &TokenRecord) -> TokenStatus {
+    TokenStatus {
+        name: name.to_owned(),
+        role: token.role,
+        created_by: token.created_by.clone(),
+        created_at: token.created_at,
+        expires_at: token.expires_at,
+        expired: token.expires_at.is_some_and(|at| unix_time().as_secs() >= at),
+    }
+}
+
+pub(crate) async fn create(
+    default: &AdminState,
+    request: TokenRequest,
+    creator: &Actor,
+) -> Result<CreatedToken, TokenChangeError> {
+    let (name, lifetime) = (request.name, request.expires_in_seconds);
+    check_name(&name)?;
+    if lifetime.is_some_and(|seconds| !(1..=MAX_LIFETIME_DAYS * 86_400).contains(&seconds)) {
+        return Err(TokenChangeError::InvalidLifetime);
+    }
+    peer_versions::check(&default.requests.status(), ACCESS_RECORDS_SINCE, "named tokens")?;
+    let (secret, now) = (generate_secret()?, unix_time().as_secs());
+    let token = TokenRecord {
+        hash: hash(&secret),
+        role: request.role,
+        created_by: creator.name.clone(),
+        created_at: now,
+        expires_at: lifetime.map(|seconds| now + seconds),
+    };
+    let status = status(&name, &token);
+    if propose(default, AccessCommand::CreateToken { name, token }).await? {
+        Ok(CreatedToken { secret, status })
+    } else if local_records(default)?.tokens.len() >= AccessRecords::MAX_TOKENS {
+        Err(TokenChangeError::TooMany)
+    } else {
+        Err(TokenChangeError::Exists(status.name))
+    }
+}
+
+fn generate_secret() -> Result<String, TokenChangeError> {
+    let random = ring::rand::generate::<[u8; 32]>(&SystemRandom::new()).map_err(|_| TokenChangeError::NoRandomness)?;
+    Ok(SECRET_PREFIX.to_owned() + &random.expose().map(|byte| format!("{byte:02x}")).concat())
+}
+
+/// Revokes a token. If it exists, the log already has entries of this format, so no member's version can prevent that.
+pub(crate) async fn revoke(default: &AdminState, name: String) -> Result<(), TokenChangeError> {
+    check_name(&name)?;
+    default.requests.read_barrier(default.request_timeout).await?;
+    if !local_records(default)?.tokens.contains_key(&name) {
+        return Err(TokenChangeError::NotFound(name));
+    }
+    propose(default, AccessCommand::RevokeToken { name }).await.map(drop)
+}
+
+/// Proposes a command, and returns whether it took effect.
+async fn propose(default: &AdminState, command: AccessCommand) -> Result<bool, TokenChangeError> {
+    let applied = default.requests.propose(command.encode(), default.request_timeout);
+    Ok(AccessCommand::took_effect(&applied.await?.result?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_token_is_valid_only_around_its_lifetime_and_one_without_expiry_needs_no_clock() {
+        let secret = generate_secret().unwrap();
+        assert!(is_secret(&secret));
+        let check = |presented: &str, expires_at, now| {
+            let token = TokenRecord {
+                hash: hash(&secret),
+                role: AdminRole::Backup,
+                created_by: String::new(),
+                created_at: 1000,
+                expires_at,
+            };
+            let mut records = AccessRecords::default();
+            records.tokens.insert("a".to_owned(), token);
+            find_valid(&records, presented, now)
+        };
+        for (expires_at, now) in [(Some(2000), 700), (Some(2000), 1999), (None, 0), (None, 1 << 40)] {
+            assert_eq!(check(&secret, expires_at, now), Ok(("a".to_owned(), AdminRole::Backup)));
+        }
+        let [early, late] = [699, 2000].map(|now| check(&secret, Some(2000), now));
+        assert!(matches!(early, Err(VerifyError::NotYetValid { .. })), "{early:?}");
+        assert!(matches!(late, Err(VerifyError::Expired { .. })), "{late:?}");
+        let other = generate_secret().unwrap();
+        assert_eq!(check(&other, None, 1000), Err(VerifyError::Unknown));
+    }
+}

@@ -1,0 +1,89 @@
+//! `/v1/tokens`: lists, creates and revokes named admin tokens.
+
+use std::sync::Arc;
+
+use axum::extract::{Path, State};
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{delete, get};
+use axum::{Extension, Json, Router};
+use base::audit::{Actor, Outcome};
+use engine::requests::RequestError;
+use serde_json::json;
+use settings::token::check_name;
+
+use super::audit::AuditEntry;
+use super::refusal;
+use crate::admin::tokens::{self, TokenChangeError};
+pub use crate::admin::tokens::{CreatedToken, MAX_CLOCK_SKEW_SECONDS, TokenList, TokenRequest, TokenStatus, timestamp};
+use crate::directory::AdminState;
+
+/// A `GET` returns the [`TokenList`], and a `POST` of a [`TokenRequest`] returns a [`CreatedToken`]. A `DELETE` of this
+/// path followed by `/NAME` revokes a token.
+pub const PATH: &str = "/v1/tokens";
+
+pub(super) fn router() -> Router<Arc<AdminState>> {
+    Router::new()
+        .route(PATH, get(list).post(create))
+        .route("/v1/tokens/{name}", delete(revoke))
+}
+
+async fn list(State(default): State<Arc<AdminState>>) -> Response {
+    match tokens::list(&default).await {
+        Ok(list) => Json(list).into_response(),
+        Err(error) => refusal(StatusCode::SERVICE_UNAVAILABLE, &error),
+    }
+}
+
+async fn create(
+    State(default): State<Arc<AdminState>>,
+    Extension(actor): Extension<Actor>,
+    Extension(audit): Extension<AuditEntry>,
+    Json(request): Json<TokenRequest>,
+) -> Response {
+    audit_name(&audit, &request.name);
+    audit.detail("role", request.role);
+    if let Some(seconds) = request.expires_in_seconds {
+        audit.detail("expires_in_seconds", seconds);
+    }
+    match tokens::create(&default, request, &actor).await {
+        Ok(created) => ([(header::CACHE_CONTROL, "no-store")], Json(created)).into_response(),
+        Err(error) => reject(&audit, &error),
+    }
+}
+
+async fn revoke(
+    State(default): State<Arc<AdminState>>,
+    Extension(audit): Extension<AuditEntry>,
+    Path(name): Path<String>,
+) -> Response {
+    audit_name(&audit, &name);
+    match tokens::revoke(&default, name).await {
+        Ok(()) => Json(json!({ "outcome": "done" })).into_response(),
+        Err(error) => reject(&audit, &error),
+    }
+}
+
+/// An invalid name may be a secret that was passed by mistake, so it is not logged.
+fn audit_name(audit: &AuditEntry, name: &str) {
+    if check_name(name).is_ok() {
+        audit.target(name);
+    }
+}
+
+fn reject(audit: &AuditEntry, error: &TokenChangeError) -> Response {
+    audit.reason(error);
+    let code = match error {
+        TokenChangeError::Request(RequestError::Unknown(_) | RequestError::Stopping) => {
+            let reason = format!("{error}; `synod token list` shows whether the token exists");
+            let body = json!({ "outcome": "unknown", "reason": reason, "again": true });
+            return (StatusCode::SERVICE_UNAVAILABLE, Json(body)).into_response();
+        }
+        TokenChangeError::InvalidName(_) | TokenChangeError::InvalidLifetime => StatusCode::BAD_REQUEST,
+        TokenChangeError::NotFound(_) => StatusCode::NOT_FOUND,
+        TokenChangeError::Exists(_) | TokenChangeError::TooMany => StatusCode::CONFLICT,
+        _ => StatusCode::SERVICE_UNAVAILABLE,
+    };
+    audit.record(Outcome::Failed);
+    refusal(code, error)
+}

@@ -1,0 +1,178 @@
+//! Named admin tokens: their roles, rotation, revocation, and what outages and restores do to them.
+
+mod roles;
+
+use std::cell::{Cell, RefCell};
+
+use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use crate::support::admin::{run_failing, run_ok, synod};
+use crate::support::{Cluster, Member};
+
+/// The token in the file `token`, which is the nodes' `admin.token_file`.
+const FILE_TOKEN: &str = "the-emergency-token";
+
+async fn start_with_token_file(regions: &[&str]) -> Cluster {
+    let mut cluster = Cluster::prepare_in_regions(regions, "majority");
+    std::fs::write(cluster.directory.path().join("token"), FILE_TOKEN).expect("written");
+    for member in &mut cluster.members {
+        member.configure("\n[admin]\ntoken_file = \"token\"\n");
+        member.start(true);
+    }
+    cluster.leader().await;
+    cluster
+}
+
+fn words(line: &str) -> Vec<&str> {
+    line.split(' ').collect()
+}
+
+/// Sends a request such as `GET /health`, without a token if `token` is empty. Returns the status code and the body.
+async fn send(member: &Member, token: &str, request: &str, body: &str) -> Option<(u16, String)> {
+    let authorization = match token {
+        "" => String::new(),
+        token => format!("Authorization: Bearer {token}\r\n"),
+    };
+    let request = format!(
+        "{request} HTTP/1.1\r\nHost: localhost\r\n{authorization}Content-Type: application/json\r\n\
+         Content-Length: {}\r\nConnection: close\r\n\r\n{body}",
+        body.len()
+    );
+    let mut stream = tokio::net::TcpStream::connect(("127.0.0.1", member.http)).await.ok()?;
+    stream.write_all(request.as_bytes()).await.ok()?;
+    let mut response = Vec::new();
+    stream.read_to_end(&mut response).await.ok()?;
+    let response = String::from_utf8_lossy(&response);
+    let (head, body) = response.split_once("\r\n\r\n")?;
+    Some((head.split(' ').nth(1)?.parse().ok()?, body.to_owned()))
+}
+
+/// Returns the status code of a request that any role may make.
+async fn try_token(member: &Member, token: &str) -> Option<u16> {
+    Some(send(member, token, "GET /v1/log-level", "").await?.0)
+}
+
+async fn await_code(cluster: &Cluster, index: usize, token: &str, code: u16) {
+    let has_code = async || (try_token(&cluster.members[index], token).await? == code).then_some(());
+    cluster
+        .until(&format!("status {code} at index {index}"), has_code)
+        .await;
+}
+
+/// Creates a token, writes it to a file with its name, and returns it.
+async fn create(cluster: &Cluster, name: &str, flags: &str) -> String {
+    let output = run_ok(cluster, &words(&format!("token create {name} {flags}"))).await;
+    std::fs::write(cluster.directory.path().join(name), &output).expect("written");
+    output.trim().to_owned()
+}
+
+/// Replaces a token three times while every node is asked continuously. Returns the last one, whose name is `job-3`.
+async fn rotate_under_load(cluster: &Cluster) -> String {
+    let flags = "--role viewer --token-file token";
+    let current = RefCell::new(create(cluster, "job-0", flags).await);
+    let (rounds, is_done) = (Cell::new(0), Cell::new(false));
+    let load = async {
+        while !is_done.get() {
+            for member in &cluster.members {
+                let token = current.borrow().clone();
+                assert_eq!(try_token(member, &token).await, Some(200), "{}", cluster.logs());
+            }
+            rounds.set(rounds.get() + 1);
+        }
+    };
+    let rotation = async {
+        for old in 0..3 {
+            current.replace(create(cluster, &format!("job-{}", old + 1), flags).await);
+            let round = rounds.get();
+            let is_unused = async || (rounds.get() > round).then_some(());
+            cluster.until("the old token is unused", is_unused).await;
+            run_ok(cluster, &words(&format!("token revoke job-{old} --token-file token"))).await;
+        }
+        is_done.set(true);
+    };
+    tokio::join!(load, rotation);
+    current.into_inner()
+}
+
+#[tokio::test]
+async fn tokens_are_rotated_revoked_on_every_node_and_checked_without_a_quorum() {
+    let mut cluster = start_with_token_file(&["a", "b", "c", "d", "e"]).await;
+    let kept = create(&cluster, "kept", "--role admin --token-file token").await;
+    let revoked = rotate_under_load(&cluster).await;
+
+    await_code(&cluster, 4, &revoked, 200).await;
+    cluster.members[4].kill();
+    cluster.leader().await;
+    run_ok(&cluster, &words("token revoke job-3 --token-file kept")).await;
+    cluster.members[4].start(false);
+    for member in &cluster.members {
+        let is_current = async || (send(member, "", "GET /readyz/linearizable_read", "").await?.0 == 200).then_some(());
+        cluster.until("the node has caught up", is_current).await;
+        assert_eq!(try_token(member, &revoked).await, Some(401));
+    }
+
+    // A node without peers rebuilds its lost state from its journal, and never accepts the revoked token meanwhile.
+    cluster.members[4].stop();
+    cluster.members[..4].iter_mut().for_each(Member::kill);
+    std::fs::remove_dir_all(cluster.members[4].data().join("state")).expect("a state");
+    cluster.members[4].start(false);
+    let alone = &cluster.members[4];
+    let is_rebuilt = async || {
+        assert_ne!(try_token(alone, &revoked).await?, 200);
+        assert_eq!(try_token(alone, FILE_TOKEN).await?, 200);
+        (try_token(alone, &kept).await? == 200).then_some(())
+    };
+    cluster.until("the node knows its tokens", is_rebuilt).await;
+    assert_eq!(try_token(alone, &revoked).await, Some(401));
+    let list = run_ok(&cluster, &words("token list -o json --token-file kept")).await;
+    let list: Value = serde_json::from_str(&list).expect("JSON");
+    let found = json!([list["stale"], list["tokens"][0]["name"], list["tokens"][1]]);
+    assert_eq!(found, json!([true, "kept", null]));
+    for log in cluster.members.iter().map(Member::read_log) {
+        assert!([&kept, &revoked, FILE_TOKEN].iter().all(|token| !log.contains(token)));
+    }
+}
+
+#[tokio::test]
+async fn a_restore_revives_no_token_and_locks_no_administrator_out() {
+    let mut old = Cluster::start(1, "majority").await;
+    let token = create(&old, "revoked-later", "--role viewer").await;
+    let duplicate = run_failing(&old, &words("token create revoked-later --role admin")).await;
+    assert!(duplicate.contains("already exists"), "{duplicate}");
+    // This cluster has no token file, so the same request would succeed without any token.
+    let denied = run_failing(&old, &words("token list --token-file revoked-later")).await;
+    assert!(denied.contains("needs the role admin"), "{denied}");
+    run_ok(&old, &words("member revoke 7")).await;
+    let file = old.directory.path().join("backup.snap").display().to_string();
+    run_ok(
+        &old,
+        &["snapshot", "save", &file, "--endpoints", &old.members[0].endpoint()],
+    )
+    .await;
+    let content = std::fs::read(&file).expect("a backup");
+    assert!(!String::from_utf8_lossy(&content).contains("revoked-later"));
+    run_ok(&old, &words("token revoke revoked-later")).await;
+    assert_eq!(try_token(&old.members[0], &token).await, Some(401));
+    old.members[0].kill();
+
+    let restore = async |cluster: &Cluster, flags: &str, note: &str| {
+        let output = synod(cluster, &words(&format!("snapshot restore {file} {flags}"))).await;
+        let text = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success() && text.contains(note), "{text}");
+    };
+    let running = Cluster::start(1, "majority").await;
+    let own = create(&running, "own", "--role admin").await;
+    restore(&running, "--keyspace default --token-file own", "synod member revoke 7").await;
+    assert_eq!(try_token(&running.members[0], &token).await, Some(401));
+    assert_eq!(try_token(&running.members[0], &own).await, Some(200));
+    drop(running);
+
+    let mut new = Cluster::prepare_as("other", 1, "majority");
+    let flags = format!("--settings {}", new.members[0].settings().display());
+    restore(&new, &flags, "no named admin tokens").await;
+    new.members[0].start(false);
+    new.leader().await;
+    await_code(&new, 0, &token, 401).await;
+    create(&new, "revoked-later", "--role admin").await;
+}
