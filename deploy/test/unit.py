@@ -57,6 +57,7 @@ token_file = "certificates/operators.token"
 EVERY_PATH = """
 SYNOD_JOIN=/etc/synod/certificates/joining
 SYNOD_OPERATORS_TOKEN_FILE=/etc/synod/certificates/operators.token
+SYNOD_AUDIT_FILE=/var/lib/synod/audit.jsonl
 SYNOD_CLIENT_TLS_CERT_FILE=/etc/synod/certificates/clients/server.pem
 SYNOD_CLIENT_TLS_KEY_FILE=/etc/synod/certificates/clients/server.key
 SYNOD_CLIENT_TLS_TRUSTED_CA_FILE=/etc/synod/certificates/ca.pem

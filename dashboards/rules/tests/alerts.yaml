@@ -2574,6 +2574,30 @@ tests:
         exp_samples:
           - value: 0
             labels: '{}'
+  - name: SynodAuditLogFailing fires
+    interval: 1m
+    input_series:
+      - series: "synod_audit_file_failing{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "1x30"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodAuditLogFailing",alertstate="firing"}) > bool 0 or vector(0)'
+        eval_time: 21m
+        exp_samples:
+          - value: 1
+            labels: '{}'
+  - name: SynodAuditLogFailing silent
+    interval: 1m
+    input_series:
+      - series: "synod_audit_file_failing{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "0x3 1x3 0x30"
+      - series: "synod_audit_events_dropped_total{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "7x36"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodAuditLogFailing",alertstate="firing"}) > bool 0 or vector(0)'
+        eval_time: 21m
+        exp_samples:
+          - value: 0
+            labels: '{}'
   - name: SynodBackupStale fires
     interval: 1m
     input_series:

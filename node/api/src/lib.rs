@@ -106,6 +106,10 @@ pub struct Api {
     origins: Arc<AllowedOrigins>,
     /// How clients address this keyspace; `None` for `default`.
     keyspace_urls: Option<Arc<KeyspaceUrls>>,
+    /// The keyspace's name in the audit log.
+    keyspace: Arc<str>,
+    /// Whether clients may change membership and leadership.
+    cluster_operations: bool,
     /// The auth revision at which the current request was authorized; `None` while authentication is disabled.
     auth_revision: Option<AuthRevision>,
 }
@@ -212,8 +216,24 @@ impl Api {
             starting_keyspaces: None,
             origins: Arc::new(AllowedOrigins::none()),
             keyspace_urls: None,
+            keyspace: settings::keyspace::DEFAULT.into(),
+            cluster_operations: true,
             auth_revision: None,
         }
+    }
+
+    /// Sets the keyspace's name in the audit log.
+    #[must_use]
+    pub fn with_keyspace_name(mut self, name: &str) -> Api {
+        self.keyspace = name.into();
+        self
+    }
+
+    /// Sets whether clients may change membership and leadership.
+    #[must_use]
+    pub fn with_cluster_operations(mut self, allowed: bool) -> Api {
+        self.cluster_operations = allowed;
+        self
     }
 
     /// Sets how long authentication tokens are valid.

@@ -173,6 +173,7 @@ fn overview(
                     + &blockers(&keyspaces)
                     + &reads(&live, &keyspaces)
                     + &continuous_backup::summary(&live, &keyspaces)
+                    + &client_port_warning(&live)
                     + &advice(&live, &now),
                 keyspaces,
                 verdict,
@@ -180,6 +181,19 @@ fn overview(
         }
         Err(error) => (error.to_string(), Vec::new(), Err(VerdictError::NoMember)),
     }
+}
+
+/// Returns an extra line if clients can bypass admin access.
+fn client_port_warning(live: &ClusterStatus) -> String {
+    let open = live.nodes.iter().filter(|(_, status)| status.client_port_unprotected);
+    let names: Vec<&str> = open.map(|(_, status)| status.name.as_str()).collect();
+    if names.is_empty() {
+        return String::new();
+    }
+    format!(
+        "\nwarning: any client of {} can change membership and leadership; set admin.client_port_operations = false",
+        names.join(", ")
+    )
 }
 
 /// Returns an extra line if another quorum system would commit as fast and survive more. It is left out during

@@ -14,7 +14,7 @@ use super::normalize::{host_and_port, trimmed};
 use super::validation::SettingError;
 
 /// The keys with a single string or number as their value. Environment variables and flags can set them too.
-pub(super) const SCALAR_KEYS: [&str; 82] = [
+pub(super) const SCALAR_KEYS: [&str; 84] = [
     "cluster",
     "node",
     "data_dir",
@@ -26,6 +26,8 @@ pub(super) const SCALAR_KEYS: [&str; 82] = [
     "listen.domain",
     "listen.keyspaces",
     "admin.token_file",
+    "admin.client_port_operations",
+    "audit.file",
     "credentials",
     "certificates.ca_file",
     "certificates.cert_file",
@@ -232,7 +234,7 @@ impl SettingsReader {
     }
 
     /// Takes an optional path.
-    fn optional_path(&mut self, key: &'static str) -> Option<PathBuf> {
+    pub(super) fn optional_path(&mut self, key: &'static str) -> Option<PathBuf> {
         #[cfg(test)]
         self.paths.insert(key);
         self.known.insert(key);

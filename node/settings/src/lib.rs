@@ -120,6 +120,10 @@ pub struct Settings {
     pub keyspace_ports: Vec<(String, SocketAddr)>,
     /// The admin token file. Without one, changes are accepted only from this machine.
     pub admin_token_file: Option<PathBuf>,
+    /// Whether the client port accepts changes of membership and leadership.
+    pub client_port_operations: bool,
+    /// The file of the audit log; `None` means the ordinary log.
+    pub audit_file: Option<PathBuf>,
     /// The node's certificate for its peers.
     pub certificates: PeerCertificateFiles,
     /// TLS for the client port; `None` means plaintext.
@@ -284,6 +288,10 @@ impl Settings {
         let domain = keys.or("listen.domain", None, keyspace::domain);
         let keyspace_ports = keys.or("listen.keyspaces", Vec::new(), keyspace::ports);
         let admin_token_file = read_admin_token(keys);
+        let client_port_operations = keys.or("admin.client_port_operations", true, |text| {
+            text.parse().map_err(|_| "is neither true nor false".to_owned())
+        });
+        let audit_file = keys.optional_path("audit.file");
         let certificates = PeerCertificateFiles::read(keys);
         let served = tls::read(keys);
         let timing = TimingSettings::read(keys);
@@ -348,6 +356,8 @@ impl Settings {
             domain: domain?,
             keyspace_ports: keyspace_ports?,
             admin_token_file: admin_token_file?,
+            client_port_operations: client_port_operations?,
+            audit_file,
             certificates: certificates?,
             client_tls: served.clients,
             http_tls: served.http,

@@ -114,6 +114,9 @@ pub struct NodeStatus {
     /// The size of the store above which clients cannot add data; 0 if there is no quota.
     #[serde(default)]
     pub store_quota_bytes: u64,
+    /// Whether clients without admin access or a login can change membership and leadership through this node.
+    #[serde(default)]
+    pub client_port_unprotected: bool,
     /// The epoch of the current configuration.
     pub epoch: u64,
     /// The current quorum system, as text.

@@ -4,10 +4,10 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use proto::etcdserverpb::auth_server::AuthServer;
-use proto::etcdserverpb::cluster_server::{Cluster, ClusterServer};
+use proto::etcdserverpb::cluster_server::ClusterServer;
 use proto::etcdserverpb::kv_server::{Kv, KvServer};
 use proto::etcdserverpb::lease_server::{Lease, LeaseServer};
-use proto::etcdserverpb::maintenance_server::{Maintenance, MaintenanceServer};
+use proto::etcdserverpb::maintenance_server::MaintenanceServer;
 use proto::etcdserverpb::watch_server::{Watch, WatchServer};
 use proto::v3electionpb::election_server::{Election, ElectionServer};
 use proto::v3lockpb::lock_server::{Lock, LockServer};
@@ -45,18 +45,19 @@ pub(crate) struct ServiceRouter {
     unguarded: Services<Api>,
     /// The services that are used while authentication is enabled.
     guarded: Services<AuthGuard>,
+    /// The administrative services are always guarded, because the guard also records their audit events.
     auth: AuthServer<AuthGuard>,
+    cluster: ClusterServer<AuthGuard>,
+    maintenance: MaintenanceServer<AuthGuard>,
 }
 
-/// All services that are subject to permission checks.
+/// The services that skip the guard while authentication is disabled.
 #[derive(Clone)]
 struct Services<A> {
     /// The handler that `kv` wraps. The fast path calls this handler directly.
     handler: Arc<A>,
     kv: KvServer<A>,
     lease: LeaseServer<A>,
-    cluster: ClusterServer<A>,
-    maintenance: MaintenanceServer<A>,
     watch: WatchServer<A>,
     lock: LockServer<A>,
     election: ElectionServer<A>,
@@ -74,12 +75,14 @@ impl ServiceRouter {
             unguarded: Services::new(api.clone(), largest),
             guarded: Services::new(api.guarded(), largest),
             auth: AuthServer::new(api.guarded()).accept_compressed(Gzip),
+            cluster: ClusterServer::new(api.guarded()).accept_compressed(Gzip),
+            maintenance: MaintenanceServer::new(api.guarded()).accept_compressed(Gzip),
             api,
         }
     }
 }
 
-impl<A: Kv + Lease + Cluster + Maintenance + Watch + Lock + Election + Clone> Services<A> {
+impl<A: Kv + Lease + Watch + Lock + Election + Clone> Services<A> {
     fn new(api: A, largest: usize) -> Services<A> {
         // tonic decompresses requests. Responses are compressed by the `compression` module.
         let handler = Arc::new(api.clone());
@@ -91,11 +94,9 @@ impl<A: Kv + Lease + Cluster + Maintenance + Watch + Lock + Election + Clone> Se
             lease: LeaseServer::new(api.clone())
                 .accept_compressed(Gzip)
                 .max_encoding_message_size(usize::MAX),
-            cluster: ClusterServer::new(api.clone()).accept_compressed(Gzip),
             watch: WatchServer::new(api.clone())
                 .accept_compressed(Gzip)
                 .max_encoding_message_size(usize::MAX),
-            maintenance: MaintenanceServer::new(api.clone()).accept_compressed(Gzip),
             lock: LockServer::new(api.clone()).accept_compressed(Gzip),
             election: ElectionServer::new(api).accept_compressed(Gzip),
             handler,
@@ -112,13 +113,9 @@ impl<A: Kv + Lease + Cluster + Maintenance + Watch + Lock + Election + Clone> Se
             Box::pin(async move { call.await.map(range_encoder::use_encoded_body) })
         } else if path.starts_with("/etcdserverpb.Lease/") {
             self.lease.clone().call(request)
-        } else if path.starts_with("/etcdserverpb.Maintenance/") {
-            self.maintenance.clone().call(request)
         } else if path.starts_with("/etcdserverpb.Watch/") {
             let call = self.watch.clone().call(request);
             Box::pin(async move { call.await.map(crate::watch::use_encoded_body) })
-        } else if path.starts_with("/etcdserverpb.Cluster/") {
-            self.cluster.clone().call(RequestHost::attach(request))
         } else if path.starts_with("/v3lockpb.Lock/") {
             self.lock.clone().call(request)
         } else if path.starts_with("/v3electionpb.Election/") {
@@ -155,8 +152,13 @@ impl ServiceRouter {
     where
         B: tonic::codegen::Body<Data: Send, Error: Into<StdError> + Send> + Send + 'static,
     {
-        if request.uri().path().starts_with("/etcdserverpb.Auth/") {
+        let path = request.uri().path();
+        if path.starts_with("/etcdserverpb.Auth/") {
             self.auth.clone().call(request)
+        } else if path.starts_with("/etcdserverpb.Cluster/") {
+            self.cluster.clone().call(RequestHost::attach(request))
+        } else if path.starts_with("/etcdserverpb.Maintenance/") {
+            self.maintenance.clone().call(request)
         } else if self.api.is_auth_enabled() {
             self.guarded.call(request)
         } else {

@@ -120,7 +120,10 @@ impl Http2Service {
         let mut reservation = None;
         // Inserting an extension costs time, and only these services need the addresses.
         let path = request.uri().path();
-        if path.starts_with("/etcdserverpb.Cluster/") || path.starts_with("/etcdserverpb.Auth/") {
+        if path.starts_with("/etcdserverpb.Cluster/")
+            || path.starts_with("/etcdserverpb.Auth/")
+            || path.starts_with("/etcdserverpb.Maintenance/")
+        {
             request.extensions_mut().insert(self.reached);
         } else if path.starts_with("/etcdserverpb.KV/") {
             request.extensions_mut().insert(self.responses.clone());

@@ -9,6 +9,7 @@
 
 use std::time::Duration;
 
+use base::audit::{Event, Outcome};
 use base::space::DiskReserve;
 use engine::capacity::needs_full_disks;
 use quorum::Phase;
@@ -60,6 +61,14 @@ impl Api {
         let raise = true;
         let change = Command::Alarm(AlarmChange { raise, alarm, member });
         // If this fails, the next request that exceeds the quota raises the alarm.
-        let _ = self.inner.requests.propose(self.encode(&change), deadline).await;
+        let applied = self.inner.requests.propose(self.encode(&change), deadline).await;
+        if applied.is_ok_and(|applied| applied.result.is_ok()) {
+            Event::automatic("alarm.change", "the store has reached its quota")
+                .keyspace(&self.keyspace)
+                .target(member)
+                .detail("alarm", status::NO_SPACE)
+                .detail("change", "ACTIVATE")
+                .record(Outcome::Succeeded);
+        }
     }
 }

@@ -28,6 +28,7 @@
 //! * [`SnapshotMetrics`]: snapshots sent and received
 
 mod api;
+mod audit;
 mod backup;
 mod canary;
 mod commits;
@@ -58,6 +59,7 @@ mod watches;
 mod writes;
 
 pub use api::{ApiMetrics, ClientOperation, Consistency, ResultCode, StreamGuard};
+pub use audit::AuditMetrics;
 pub use backup::BackupMetrics;
 pub use canary::CanaryMetrics;
 pub use commits::{CommitTracker, LastCommit};

@@ -98,6 +98,9 @@ pub(super) fn fixed_status(settings: &Settings) -> NodeStatus {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         reluctance: settings.reluctance,
         store_quota_bytes: settings.quota_bytes,
+        // Without a token, the clients of a loopback port have admin access anyway. `/v1/status` also considers users.
+        client_port_unprotected: settings.client_port_operations
+            && (settings.admin_token_file.is_some() || !settings.listen.clients.ip().is_loopback()),
         admitted_in: settings.introduced.as_ref().map_or(0, |_| u64::MAX),
         ..NodeStatus::default()
     }

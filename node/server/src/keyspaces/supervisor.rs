@@ -8,6 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::audit::{Event, Outcome};
+use bytes::Bytes;
 use control::replicas::{
     LocalReplica, ReplicaAction, ReplicaController, ReplicaTimings, ReplicaView, RunningReplica, opens_at_start,
 };
@@ -17,7 +19,7 @@ use engine::resource_limits::MAX_CONCURRENT_OPENS;
 use paxos::MemberId;
 use settings::Settings;
 use settings::keyspace::KeyspaceRecord;
-use storage::machine::{Keyspace, Keyspaces};
+use storage::machine::{Command, DeletionCommand, Keyspace, KeyspaceChange, Keyspaces};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::{JoinHandle, JoinSet, block_in_place};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
@@ -304,10 +306,30 @@ impl KeyspaceSupervisor {
                     .spawn(async move { default.read_barrier(timeout).await.map(drop) });
             }
             ReplicaAction::Propose(command) => {
-                self.request
-                    .spawn(async move { default.propose(command, timeout).await.map(drop) });
+                let purge = self.describe_purge(&command);
+                self.request.spawn(async move {
+                    let applied = default.propose(command, timeout).await;
+                    match (purge, &applied) {
+                        (Some(event), Ok(applied)) if applied.result.is_ok() => event.record(Outcome::Succeeded),
+                        (Some(event), Err(RequestError::Unknown(_))) => event.record(Outcome::Unknown),
+                        _ => {}
+                    }
+                    applied.map(drop)
+                });
             }
         }
+    }
+
+    /// Returns the audit event for `command` if it purges a keyspace.
+    fn describe_purge(&self, command: &Bytes) -> Option<Event> {
+        let number = match (DeletionCommand::decode(command), Command::decode(command)) {
+            (Some(DeletionCommand::Purge { number, .. }), _)
+            | (_, Ok(Command::Keyspace(KeyspaceChange::Purge { number }))) => number,
+            _ => return None,
+        };
+        let keyspaces = self.shared.default.current_state.keyspaces()?;
+        let row = keyspaces.catalogue.values().find(|row| row.number == number)?;
+        Some(Event::automatic("keyspace.purge", "the grace period after its deletion has ended").keyspace(&row.name))
     }
 
     /// Finds or creates the directory of a keyspace that is not running on this node, and starts it.
@@ -375,7 +397,12 @@ impl KeyspaceSupervisor {
             KeyspaceRecord::remove(data_dir, number).map(|()| had_replica)
         });
         match erased {
-            Ok(true) => info!(keyspace, number, "erased replica of keyspace that is placed elsewhere"),
+            Ok(true) => {
+                info!(keyspace, number, "erased replica of keyspace that is placed elsewhere");
+                Event::automatic("replica.erase", "the keyspace is placed elsewhere")
+                    .keyspace(keyspace)
+                    .record(Outcome::Succeeded);
+            }
             Ok(false) => {}
             Err(error) => return warn!(keyspace, %error, "failed to erase replica, will retry"),
         }

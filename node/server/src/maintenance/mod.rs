@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
+use base::audit::{Event, Outcome};
 use base::clock::Clock;
 use control::assessment::Refusal;
 use control::permits::{
@@ -231,6 +232,12 @@ impl MaintenanceManager {
             && self.propose(change).await?
         {
             info!(%node, reason = reason.to_string(), "maintenance permit ended");
+            // The admin port records a cancellation with its caller.
+            if !matches!(reason, EndReason::Cancelled) {
+                Event::automatic("maintenance.end", reason)
+                    .target(node)
+                    .record(Outcome::Succeeded);
+            }
         }
         Ok(())
     }

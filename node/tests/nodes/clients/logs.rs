@@ -8,9 +8,11 @@ use crate::support::{Cluster, Member, TIMEOUT, put};
 
 const JSON_LOG: &str = "[log]\nformat = \"json\"\n";
 
+/// Returns the lines of the log, without the audit events, which do not depend on its level.
 fn events(member: &Member) -> Vec<Value> {
     let log = member.read_log();
-    log.lines().filter_map(|line| serde_json::from_str(line).ok()).collect()
+    let lines = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+    lines.filter(|line| line["message"] != "audit").collect()
 }
 
 /// Writes through a node until it has logged an event that matches `wanted`, and returns that event.

@@ -107,6 +107,16 @@ impl ClientCredentials {
         }
     }
 
+    /// Returns the caller's name in the audit log, unless it has no valid credentials.
+    pub(super) fn audit_name(&self, auth: &AuthState) -> Option<String> {
+        if auth.enabled
+            && let Ok(user) = self.authenticate(auth)
+        {
+            return Some(format!("user:{user}"));
+        }
+        self.certificate.as_ref().map(|name| format!("certificate:{}", name.0))
+    }
+
     /// Returns the user name from the token or, if there is no token, from the certificate.
     pub(super) fn authenticate(&self, auth: &AuthState) -> Result<String, Status> {
         let invalid = || Status::unauthenticated("etcdserver: invalid auth token");

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use base::audit::Outcome;
 use proto::etcdserverpb::{AuthenticateRequest, AuthenticateResponse};
 use tokio::time::sleep;
 use tonic::{Code, Request, Response, Status};
@@ -28,7 +29,14 @@ impl Api {
     /// requires a leader.
     pub(super) async fn log_in(&self, request: Request<AuthenticateRequest>) -> RpcResult<AuthenticateResponse> {
         let needs_leader = needs_leader(request.metadata());
+        let event = self.new_audit_event(&request);
         self.check_password_with_retries(request).await.map_err(|refused| {
+            // Other errors mean that the node checks no passwords at present.
+            match refused.code() {
+                Code::InvalidArgument => event.reason(refused.message()).record(Outcome::Denied),
+                Code::ResourceExhausted => event.reason(refused.message()).record(Outcome::Failed),
+                _ => {}
+            }
             if refused.code() == Code::ResourceExhausted {
                 self.inner.metrics.login_refused(true);
             }

@@ -7,7 +7,9 @@
 //!
 //! The `services` module lists the permissions that each call needs, and `guard` handles permissions that change during
 //! a request. `token` issues tokens that are valid on every node, and `password` hashes passwords on separate threads.
+//! `audit` records the administrative calls, which always pass the guard.
 
+mod audit;
 mod guard;
 mod leases;
 mod login;
@@ -25,6 +27,7 @@ use storage::machine::KvError;
 use storage::machine::auth::{Access, AuthChange, AuthState as Users, KeyRange};
 use tonic::{Request, Response, Status};
 
+use audit::AuditedRequest;
 pub(crate) use guard::{AuthGuard, AuthRevision};
 use guard::{ClientCredentials, Principal};
 pub(crate) use password::PasswordHasher;
@@ -135,15 +138,14 @@ impl Api {
 impl AuthGuard {
     /// Handles a request that changes users or roles, which only root may do. The function `change` converts the
     /// request to an `AuthChange`.
-    async fn change<M: Clone, R, F: Future<Output = Result<AuthChange, Status>>>(
+    async fn change<M: AuditedRequest, R, F: Future<Output = Result<AuthChange, Status>>>(
         &self,
         request: Request<M>,
         change: impl Fn(Api, M) -> F,
         response: fn(Option<ResponseHeader>) -> R,
     ) -> RpcResult<R> {
-        let root = |asker: &Principal<'_>, _: &M| asker.check_root();
         let change = &change;
-        self.authorize(request, root, |api, request| async move {
+        self.administer(request, |api, request| async move {
             let (deadline, message) = api.admit(request)?;
             let change = change(api.clone(), message).await?;
             // After a migration has been rolled back, an alarm blocks writes to keys, but not auth changes. Auth

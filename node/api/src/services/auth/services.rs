@@ -1,5 +1,6 @@
 //! The permissions that each API call requires, as in etcd: access to keys, the root role, or any user.
 
+use base::audit::Outcome;
 use bytes::Bytes;
 use proto::etcdserverpb::cluster_server::Cluster;
 use proto::etcdserverpb::kv_server::Kv;
@@ -229,30 +230,18 @@ impl Watch for AuthGuard {
 #[tonic::async_trait]
 impl Cluster for AuthGuard {
     async fn member_add(&self, request: Request<MemberAddRequest>) -> RpcResult<MemberAddResponse> {
-        self.authorize(
-            request,
-            root,
-            |api, request| async move { api.member_add(request).await },
-        )
-        .await
+        self.administer_cluster(request, |api, request| async move { api.member_add(request).await })
+            .await
     }
 
     async fn member_remove(&self, request: Request<MemberRemoveRequest>) -> RpcResult<MemberRemoveResponse> {
-        self.authorize(
-            request,
-            root,
-            |api, request| async move { api.member_remove(request).await },
-        )
-        .await
+        self.administer_cluster(request, |api, request| async move { api.member_remove(request).await })
+            .await
     }
 
     async fn member_update(&self, request: Request<MemberUpdateRequest>) -> RpcResult<MemberUpdateResponse> {
-        self.authorize(
-            request,
-            root,
-            |api, request| async move { api.member_update(request).await },
-        )
-        .await
+        self.administer_cluster(request, |api, request| async move { api.member_update(request).await })
+            .await
     }
 
     async fn member_list(&self, request: Request<MemberListRequest>) -> RpcResult<MemberListResponse> {
@@ -263,10 +252,8 @@ impl Cluster for AuthGuard {
     }
 
     async fn member_promote(&self, request: Request<MemberPromoteRequest>) -> RpcResult<MemberPromoteResponse> {
-        self.authorize(request, root, |api, request| async move {
-            api.member_promote(request).await
-        })
-        .await
+        self.administer_cluster(request, |api, request| async move { api.member_promote(request).await })
+            .await
     }
 }
 
@@ -282,7 +269,7 @@ impl Maintenance for AuthGuard {
                 )
                 .await;
         }
-        self.authorize(request, root, |api, request| async move { api.alarm(request).await })
+        self.administer(request, |api, request| async move { api.alarm(request).await })
             .await
     }
 
@@ -294,12 +281,8 @@ impl Maintenance for AuthGuard {
     }
 
     async fn defragment(&self, request: Request<DefragmentRequest>) -> RpcResult<DefragmentResponse> {
-        self.authorize(
-            request,
-            root,
-            |api, request| async move { api.defragment(request).await },
-        )
-        .await
+        self.administer(request, |api, request| async move { api.defragment(request).await })
+            .await
     }
 
     async fn hash(&self, request: Request<HashRequest>) -> RpcResult<HashResponse> {
@@ -315,17 +298,16 @@ impl Maintenance for AuthGuard {
     type SnapshotStream = <Api as Maintenance>::SnapshotStream;
 
     async fn snapshot(&self, request: Request<SnapshotRequest>) -> RpcResult<Self::SnapshotStream> {
-        self.authorize_read(request, root, |api, request| async move { api.snapshot(request).await })
-            .await
+        let call = |api: Api, request| async move { api.snapshot(request).await };
+        self.audit(request, Outcome::Started, |request| {
+            self.authorize_read(request, root, call)
+        })
+        .await
     }
 
     async fn move_leader(&self, request: Request<MoveLeaderRequest>) -> RpcResult<MoveLeaderResponse> {
-        self.authorize(
-            request,
-            root,
-            |api, request| async move { api.move_leader(request).await },
-        )
-        .await
+        self.administer_cluster(request, |api, request| async move { api.move_leader(request).await })
+            .await
     }
 }
 

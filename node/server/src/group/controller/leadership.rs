@@ -5,6 +5,7 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::audit::{Event, Outcome};
 use control::leadership::{
     LeadershipActions, LeadershipController, LeadershipView, NodeCondition, Speed, TransferReason, base_reluctance,
     is_removed,
@@ -15,6 +16,7 @@ use engine::slow_node::{Candidate, SlowNodeMonitor};
 use paxos::{Input, PREFERRED_SUCCESSOR};
 use quorum::{Member, NodeId};
 use settings::Settings;
+use settings::keyspace::DEFAULT;
 use status::{NodeStatus, Role};
 use storage::machine::{Command, KeyspaceChange, Reader};
 use storage::tables::RocksTables;
@@ -88,6 +90,15 @@ impl LeadershipExecutor {
             .requests
             .transfer_leadership(Some(PREFERRED_SUCCESSOR), TRANSFER_TIMEOUT)
             .await;
+        if let Ok(to) = &result {
+            let reason = match reason {
+                TransferReason::Removed => "the leader is removed",
+                TransferReason::Drained => "the leader is drained",
+                TransferReason::NewHome => "the home region has changed",
+                TransferReason::Slow => "the leader is slow",
+            };
+            self.record_change(Event::automatic("leader.move", reason).target(to));
+        }
         match (result, reason) {
             (Ok(to), TransferReason::Removed) => info!(%to, "leadership transferred because this node is removed"),
             (Ok(to), TransferReason::Drained) => info!(%to, "leadership transferred because this node is drained"),
@@ -111,11 +122,19 @@ impl LeadershipExecutor {
         let Some((left, home)) = homes else { return };
         let change = Command::Keyspace(KeyspaceChange::Home { region: home.clone() });
         if self.requests.propose(change.encode(), timeout).await.is_ok() {
+            self.record_change(
+                Event::automatic("keyspace.move", "the home region has no members").detail("home", &home),
+            );
             warn!(
                 left,
                 home, "home region has no members left, changed it; use `synod keyspace move` to choose another"
             );
         }
+    }
+
+    fn record_change(&self, event: Event) {
+        let keyspace = self.settings.keyspace_name().unwrap_or(DEFAULT);
+        event.keyspace(keyspace).record(Outcome::Succeeded);
     }
 
     fn with_view<T>(&self, decide: impl FnOnce(&LeadershipView) -> T) -> T {

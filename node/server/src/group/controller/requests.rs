@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::audit::{self, Event};
 use bytes::Bytes;
 use control::controller::{Action, Outcome, Purpose, Reconfiguration};
 use engine::metrics::GoalMetrics;
@@ -10,6 +11,7 @@ use engine::requests::{RequestError, RequestHandle};
 use paxos::{ChangeRejection, RejectionReason};
 use quorum::NodeId;
 use quorum::goal::ChangeReason;
+use settings::keyspace::DEFAULT;
 use status::{NodeStatus, Role};
 use storage::machine::{GoalCommand, GoalReport, KvError};
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -35,6 +37,7 @@ enum ActionError {
 pub(super) struct ActionExecutor {
     pub(super) requests: RequestHandle,
     default: RequestHandle,
+    keyspace: String,
     metrics: GoalMetrics,
     goal_changes: Arc<Semaphore>,
     timeout: Duration,
@@ -46,6 +49,7 @@ impl ActionExecutor {
         ActionExecutor {
             requests: requests.clone(),
             default: default.map_or(requests, |default| &default.requests).clone(),
+            keyspace: log.settings.keyspace_name().unwrap_or(DEFAULT).to_owned(),
             metrics: log.metrics.goal.clone(),
             goal_changes: log.node.goal_changes.clone(),
             timeout: log.settings.timing.request_timeout,
@@ -98,7 +102,22 @@ impl ActionExecutor {
         let Reconfiguration { next, waivers, purpose } = change;
         let (epoch, members, to) = (next.epoch(), next.members().len(), next.spec().to_string());
         let status = self.requests.status();
-        self.requests.reconfigure(next, waivers, self.timeout).await?;
+        let names: Vec<&str> = next.members().iter().map(|member| member.name.as_str()).collect();
+        let event = Event::automatic("configuration.change", describe_purpose(&purpose, &status))
+            .keyspace(&self.keyspace)
+            .detail("epoch", epoch)
+            .detail("system", &to)
+            .detail("members", names.join(", "));
+        let (event, result) = event
+            .during(self.requests.reconfigure(next, waivers, self.timeout))
+            .await;
+        match &result {
+            Ok(_) => event.record(audit::Outcome::Succeeded),
+            Err(RequestError::Unknown(_) | RequestError::Stopping) => event.record(audit::Outcome::Unknown),
+            // A rejected attempt has changed nothing, and is repeated.
+            Err(_) => {}
+        }
+        result?;
         match purpose {
             Purpose::Members { cluster, placement } => {
                 info!(%epoch, members, %cluster, placement, "keyspace members changed to match the cluster");
@@ -143,6 +162,17 @@ impl ActionExecutor {
             warn!(problem, "the survival goal cannot be met");
         }
         Ok(())
+    }
+}
+
+fn describe_purpose(purpose: &Purpose, status: &NodeStatus) -> String {
+    match purpose {
+        Purpose::Members { .. } => "the members follow the cluster and the placement".to_owned(),
+        Purpose::Goal { reason, lost } => match reason {
+            ChangeReason::Goal => "the quorum system follows the survival goal".to_owned(),
+            ChangeReason::NodesLost => format!("nodes are lost: {}", status.names_of(&numbers(lost))),
+            ChangeReason::NodesBack => "lost nodes are back".to_owned(),
+        },
     }
 }
 

@@ -9,6 +9,7 @@
 //! got another destination stays: it may be the only one that can be restored.
 
 use backup::{BucketErrorKind, History, Timestamp};
+use base::audit::{Event, Outcome};
 use serde::{Deserialize, Serialize};
 use settings::keyspace::DEFAULT;
 use tracing::info;
@@ -111,6 +112,9 @@ async fn remove_if_expired(source: &LogSource, history: &History, ages: &ObjectA
     }
     ages.record_listing(history, &[]).await;
     info!(keyspace = %history.id().keyspace, "removed the archive of a purged keyspace");
+    Event::automatic("archive.delete", "the retention of a purged keyspace has ended")
+        .keyspace(&history.id().keyspace)
+        .record(Outcome::Succeeded);
     Ok(true)
 }
 

@@ -1,0 +1,133 @@
+//! Writes the [audit events](base::audit) of this process on a thread of its own, so that no request waits for a disk.
+//!
+//! * `queue`: bounds the waiting records, and summarises repeated failures
+//! * `record`: the JSON line
+//! * `output`: the audit file and the ordinary log
+
+mod output;
+mod queue;
+mod record;
+
+use std::io;
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use base::audit::{Event, Outcome};
+use engine::metrics::AuditMetrics;
+use prometheus::Registry;
+use settings::Settings;
+use tracing::warn;
+
+use output::AuditOutput;
+use queue::AuditQueue;
+use record::AuditRecord;
+
+/// How often the counted failures are summarised.
+const SUMMARY_INTERVAL: Duration = Duration::from_secs(10);
+
+/// How long a stopping node waits for the remaining records to be written.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The running audit log. Dropping it writes the remaining records.
+pub(crate) struct AuditLog(Arc<Shared>);
+
+struct Shared {
+    state: Mutex<WriterState>,
+    changed: Condvar,
+    metrics: AuditMetrics,
+}
+
+#[derive(Default)]
+struct WriterState {
+    queue: AuditQueue,
+    /// The number of records that the thread is writing.
+    in_flight: usize,
+    is_closing: bool,
+    is_closed: bool,
+}
+
+impl AuditLog {
+    pub(crate) fn start(settings: &Settings, registry: &Registry) -> io::Result<AuditLog> {
+        let shared = Arc::new(Shared {
+            state: Mutex::default(),
+            changed: Condvar::new(),
+            metrics: AuditMetrics::new(registry),
+        });
+        let output = AuditOutput::new(settings.audit_file.clone(), settings.node, shared.metrics.clone());
+        let (writer, sink) = (shared.clone(), shared.clone());
+        let thread = std::thread::Builder::new().name("audit".to_owned());
+        thread.spawn(move || writer.write_until_closed(&output))?;
+        base::audit::install(Box::new(move |event, outcome| sink.enqueue(event, outcome)));
+        Ok(AuditLog(shared))
+    }
+}
+
+impl Drop for AuditLog {
+    fn drop(&mut self) {
+        let mut state = self.0.lock();
+        state.is_closing = true;
+        self.0.changed.notify_all();
+        let state = self.0.wait_until(state, FLUSH_TIMEOUT, |state| state.is_closed);
+        let events = state.in_flight + state.queue.unwritten();
+        drop(state);
+        if events > 0 {
+            warn!(events, "stopping with unwritten audit events");
+        }
+    }
+}
+
+impl Shared {
+    fn enqueue(&self, event: Event, outcome: Outcome) {
+        let pushed = self.lock().queue.push(AuditRecord::now(event, outcome));
+        match pushed {
+            Ok(()) => self.changed.notify_all(),
+            Err(full) => {
+                self.metrics.dropped.inc();
+                if full.is_first {
+                    warn!("audit log is not keeping up, dropping events; check the disk of audit.file");
+                }
+            }
+        }
+    }
+
+    fn write_until_closed(&self, output: &AuditOutput) {
+        // An empty write reports an unusable file at startup.
+        output.write(&[]);
+        let mut summary_at = Instant::now() + SUMMARY_INTERVAL;
+        let mut state = self.lock();
+        while !state.is_closed {
+            let timeout = summary_at.saturating_duration_since(Instant::now());
+            state = self.wait_until(state, timeout, |state| state.is_closing || state.queue.has_records());
+            let (mut records, is_last) = (state.queue.take_records(), state.is_closing);
+            let is_due = is_last || Instant::now() >= summary_at;
+            if is_due {
+                records.extend(state.queue.take_summaries());
+                summary_at = Instant::now() + SUMMARY_INTERVAL;
+            }
+            state.in_flight = records.len();
+            drop(state);
+            if !records.is_empty() {
+                output.write(&records);
+            }
+            state = self.lock();
+            (state.in_flight, state.is_closed) = (0, is_last);
+        }
+        self.changed.notify_all();
+    }
+
+    fn lock(&self) -> MutexGuard<'_, WriterState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn wait_until<'a>(
+        &self,
+        state: MutexGuard<'a, WriterState>,
+        timeout: Duration,
+        condition: fn(&WriterState) -> bool,
+    ) -> MutexGuard<'a, WriterState> {
+        let waited = self
+            .changed
+            .wait_timeout_while(state, timeout, |state| !condition(state));
+        waited.unwrap_or_else(PoisonError::into_inner).0
+    }
+}
