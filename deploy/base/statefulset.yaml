@@ -104,6 +104,13 @@ spec:
             # Deleting this Service signals an uninstall, so `synod drain` stops waiting for a maintenance permit.
             - name: PEERS_SERVICE
               value: synod-peers
+            # New installations create this ConfigMap, which closes membership changes on the client port.
+            - name: SYNOD_ADMIN_CLIENT_PORT_OPERATIONS
+              valueFrom:
+                configMapKeyRef:
+                  name: synod-security
+                  key: client_port_operations
+                  optional: true
           ports:
             - name: peers
               containerPort: 7400

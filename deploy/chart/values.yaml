@@ -69,6 +69,9 @@ backup:
   # default: only the keyspace `default`.
   # Empty means all, unless the topology configures backups itself.
   keyspaces: ""
+  # The name of a Secret whose key `token` has a token with the role backup, for this CronJob and the restore drill.
+  # By default, both use the nodes' admin token.
+  tokenSecret: ""
   # The number of backups to keep per keyspace.
   keep: null
   size: ""

@@ -21,7 +21,7 @@ WATCHDOG_SECONDS = 30
 # Objects that operators create by hand, as the handbooks describe.
 BROUGHT = {
     ("Secret", "synod-certificates"), ("ConfigMap", "synod-authority"), ("ConfigMap", "synod-founding"), ("ConfigMap", "synod-join"),
-    ("Secret", "synod-operators"), ("Secret", "synod-bucket"),
+    ("Secret", "synod-operators"), ("Secret", "synod-bucket"), ("ConfigMap", "synod-security"),
 }
 
 REGION_RULES, TOPOLOGY_RULES = [], []

@@ -36,6 +36,7 @@ NAMES = {"cluster": "orders", "regions": ["eu-west-1", "us-central1", "us-east-1
 BACKUP = {"backup": {"schedule": "0 */6 * * *", "keep": 7, "size": "20Gi"}}
 CONTINUOUS = {"continuousBackup": chart_bucket.BUCKET}
 MONITORING = {"monitoring": {"enabled": True, "labels": {"release": "watch"}, "namespace": "watch"}}
+CLIENT_PORT_VARIABLE = "SYNOD_ADMIN_CLIENT_PORT_OPERATIONS"
 RANGES = {"peerRanges": ["10.8.0.0/16", "10.9.0.0/16"]}
 
 # Whole clusters that must satisfy every rule of the policy: a topology, and the values of all its regions.
@@ -277,7 +278,7 @@ def running_cluster_is_protected() -> Iterator[str]:
     # Pods of 0.2.0 are adopted as they are.
     earlier = copy.deepcopy(running)
     node = at(earlier, NODE)
-    node["env"] = [variable for variable in node["env"] if variable["name"] != "PEERS_SERVICE"]
+    node["env"] = [variable for variable in node["env"] if variable["name"] not in ("PEERS_SERVICE", CLIENT_PORT_VARIABLE)]
     for probe in ("startupProbe", "livenessProbe"):
         del node[probe]["terminationGracePeriodSeconds"]
     if at(template({}, running=[certificates, *earlier]), NODE) != node:
@@ -290,6 +291,31 @@ def running_cluster_is_protected() -> Iterator[str]:
         secret = token | {"metadata": {"name": "synod-operators", "annotations": annotations}}
         if at(template(BACKUP, running=[secret]), "Secret/synod-operators data") != wanted:
             yield f"the admin token with {annotations} is replaced"
+
+
+def only_new_clusters_close_the_client_port() -> Iterator[str]:
+    def setting(values: Object, running: list[Object]) -> object:
+        objects = template(values | {"certificates": "secret"}, running=running)
+        stored = at(objects, "ConfigMap/synod-security data client_port_operations")
+        return [variable.get("value", stored) for variable in at(objects, NODE)["env"] if variable["name"] == CLIENT_PORT_VARIABLE]
+
+    new, expired = ({"bootstrapUntil": from_now(timedelta(minutes=minutes))} for minutes in (15, -15))
+    installed = template(new | {"certificates": "secret"})
+    for item in installed:
+        item["metadata"]["annotations"] = {"meta.helm.sh/release-name": "synod"}
+    older = copy.deepcopy([item for item in installed if item["metadata"]["name"] != "synod-security"])
+    at(older, NODE)["env"] = [variable for variable in at(older, NODE)["env"] if variable["name"] != CLIENT_PORT_VARIABLE]
+    cases: list[tuple[str, Object, list[Object], object]] = [
+        ("a new cluster", new, [], ["false"]),
+        ("its upgrade", {}, installed, ["false"]),
+        ("opening it", {"settings": {"admin": {"client_port_operations": True}}}, installed, ["true"]),
+        ("the upgrade of an older cluster", new, older, []),
+        ("an older cluster in Argo CD", expired, [], [None]),
+        ("closing an older cluster", {"settings": {"admin": {"client_port_operations": False}}}, older, ["false"]),
+    ]
+    for name, values, running, wanted in cases:
+        if (found := setting(values, running)) != wanted:
+            yield f"{name}: {CLIENT_PORT_VARIABLE} is {found}, not {wanted}"
 
 
 def faults(synod: str, versions: list[str]) -> Iterator[str]:
@@ -308,6 +334,7 @@ def faults(synod: str, versions: list[str]) -> Iterator[str]:
         yield from refused(values, words, [])
     yield from old_names_work()
     yield from running_cluster_is_protected()
+    yield from only_new_clusters_close_the_client_port()
     yield from bootstrap.faults(synod)
 
 

@@ -35,7 +35,7 @@ EFFECTS: list[tuple[Object, list[str], Object]] = [
     }),
     ({"settings": {"backup": {"url": URL}}, "continuousBackup": None}, [], {f"{EGRESS} 0 ports 0 port": 443}),
     ({"continuousBackup": ENCRYPTED | {"url": "", "region": "eu-west-1"}}, [], {
-        EGRESS: None, DRILL: None, f"{NODE} envFrom": None, f"{NODE} env -1 name": "PEERS_SERVICE",
+        EGRESS: None, DRILL: None, f"{NODE} envFrom": None, f"{NODE} env -1 name": "SYNOD_ADMIN_CLIENT_PORT_OPERATIONS",
     }),
     ({"continuousBackup": ENCRYPTED}, [], {
         f"{NODE} env -4": {"name": "SYNOD_BACKUP_RECIPIENTS", "value": ",".join(RECIPIENTS)},

@@ -103,6 +103,8 @@ def apply_intended_changes(released: Object, values: Object) -> None:
         for probe in ("startupProbe", "livenessProbe"):
             node[probe]["terminationGracePeriodSeconds"] = 20
         node["env"].insert(9, {"name": "PEERS_SERVICE", "value": "synod-peers"})
+        source = {"name": "synod-security", "key": "client_port_operations", "optional": True}
+        node["env"].insert(10, {"name": "SYNOD_ADMIN_CLIENT_PORT_OPERATIONS", "valueFrom": {"configMapKeyRef": source}})
 
 
 def differences(path: str, old: Any, new: Any) -> Iterator[str]:
@@ -134,6 +136,8 @@ def main() -> int:
             values, options = random_case(rng, rendered)
             old, new = render(released / "chart", values, options), render(CHART, values, options)
             apply_intended_changes(old, values)
+            if "founding" in values and "refused" not in new:
+                del new["ConfigMap/synod-security"]
             refused += "refused" in old
             if found := list(differences("", old, new)):
                 faults += 1

@@ -4,7 +4,7 @@
     drill.py --synod PATH
 
 The cluster has two regions with a placed keyspace each, client certificates on the admin port, an admin token, authentication and an
-encrypted archive. Only the addresses and the paths in the commands are changed.
+encrypted archive. The drills have the role backup. Only the addresses and the paths in the commands are changed.
 """
 
 import argparse
@@ -46,7 +46,7 @@ ADMIN = {
 }
 # The files of each Secret.
 SECRETS = {
-    "synod-operators": {"token": "token"},
+    "backup-token": {"token": "backup.token"},
     "keys": {"identity": "identity"},
     "client": {"ca.crt": ADMIN["ETCDCTL_CACERT"], "tls.crt": ADMIN["ETCDCTL_CERT"], "tls.key": ADMIN["ETCDCTL_KEY"]},
 }
@@ -77,7 +77,7 @@ class Cluster:
         self.administer("certs", "client", *certs, "--name=drill")
         Path("token").write_text("a-word-that-is-long-enough\n")
         members = "".join(
-            f'[[member]]\nnode = {index + 1}\nname = "n{index}"\nregion = "{region}"\naddress = "{HOST.format(index)}:{PEERS}"\n'
+            f'[[member]]\nnode = {index + 1}\nname = "n{index}"\nregion = "{region}"\nzone = "z{index}"\naddress = "{HOST.format(index)}:{PEERS}"\n'
             for index, region in enumerate(REGIONS)
         )
         with ExitStack() as stack:
@@ -92,6 +92,8 @@ class Cluster:
             yield
 
     def fill(self) -> None:
+        for role in ("viewer", "backup", "maintainer", "admin"):
+            Path(f"{role}.token").write_text(self.administer("token", "create", role, f"--role={role}"))
         for region in ("near", "far"):
             self.administer("keyspace", "create", region, f"--home={region}", f"--regions={region}", f"--backup-url={self.url}/{region}", *RISKS)
         for path, body in (
@@ -121,6 +123,7 @@ def render(recipients: list[str]) -> tuple[list[str], dict[str, str]]:
     """Mounts the CronJob's volumes below `pod`. Returns its arguments, and the nodes' variable with the recipients."""
     drill = {"schedule": "0 3 * * *", "identitySecret": "keys", "tlsSecret": "client"}
     objects = template({
+        "backup": {"tokenSecret": "backup-token"},
         "continuousBackup": {"url": "s3://backups/synod", "recipients": recipients, "drill": drill},
         "settings": {"http_tls": dict.fromkeys(("cert_file", "key_file", "trusted_ca_file"), "file")},
     })
@@ -143,7 +146,7 @@ def faults(cluster: Cluster) -> Iterator[str]:
     job, variables = render(keys)
     line = re.findall(r"^ExecStart=/usr/bin/synod (.*)", (CHART.parent / "systemd/synod-drill.service").read_text(), re.MULTILINE)[0]
     unit = line.replace("$DRILL_FLAGS", "").replace("/var/tmp", ".").split()
-    far = ADMIN | {"SYNOD_ENDPOINTS": f"{HOST.format(3)}:{HTTP}"}
+    far = ADMIN | {"SYNOD_ENDPOINTS": f"{HOST.format(3)}:{HTTP}", "SYNOD_ADMIN_TOKEN_FILE": "backup.token"}
     with cluster.running(variables):
         cluster.fill()
         if cluster.drill(unit, far) != (1, {"default": "failed", "near": "skipped", "far": "failed"}) or drilled(3):

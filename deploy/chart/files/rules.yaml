@@ -474,6 +474,14 @@ groups:
         annotations:
           summary: "The certificate files of {{ $labels.node }} have changed and cannot be used. The node continues with the old ones, but would not start with the new ones."
           runbook_url: https://synod.example.com/runbooks/SynodCertificateStale.md
+      - alert: SynodAuditLogFailing
+        expr: "synod_audit_file_failing == 1 or increase(synod_audit_events_dropped_total[15m]) > 0"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.node }} cannot write its audit log."
+          runbook_url: https://synod.example.com/runbooks/SynodAuditLogFailing.md
       - alert: SynodBackupStale
         expr: "time() - (kube_cronjob_status_last_successful_time{cronjob=\"synod-backup\"} or kube_cronjob_created{cronjob=\"synod-backup\"}) > 26 * 3600"
         for: 10m

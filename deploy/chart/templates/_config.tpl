@@ -13,7 +13,7 @@ Computes .config once: the defaults of the topology (or of `manifests`), overrid
     {{- $config := include "synod.defaults" . | fromYaml }}
     {{- include (ternary "synod.config.topology" "synod.config.manifests" (empty .Values.manifests)) (list . $config) }}
     {{- $_ := set . "defaults" (deepCopy $config) }}
-    {{- range list "pods" "settings" "storage" "certificates" "backup" "bucket" "drill" "monitoring" "running" }}
+    {{- range list "pods" "settings" "storage" "certificates" "backup" "bucket" "drill" "monitoring" "security" "running" }}
       {{- include (print "synod.config." .) (list $ $config) }}
     {{- end }}
     {{- $_ := set .defaults "Files" .Files }}
@@ -201,6 +201,7 @@ monitoring: {labels: {}, namespace: monitoring}
   {{- $backup := $config.backup }}
   {{- $given := $values.backup }}
   {{- $byDefault := $backup.enabled }}
+  {{- with $given.tokenSecret }}{{ $_ := set $backup "tokenSecret" . }}{{ end }}
   {{- $_ := set $backup "enabled" (ternary $given.enabled (or $byDefault $given.schedule) (kindIs "bool" $given.enabled)) }}
   {{- if and (not $backup.enabled) (not (kindIs "bool" $given.enabled)) (or $given.keyspaces $given.keep $given.size $given.class) }}
     {{- fail "backup: set backup.schedule or backup.enabled, or no backup is taken" }}
@@ -289,6 +290,24 @@ monitoring: {labels: {}, namespace: monitoring}
   {{- $byDefault := or $monitoring.enabled ($root.Capabilities.APIVersions.Has "monitoring.coreos.com/v1/PodMonitor") }}
   {{- $_ := set $monitoring "enabled" (ternary $given.enabled $byDefault (kindIs "bool" $given.enabled)) }}
   {{- range $key, $value := pick $given "labels" "namespace" }}{{ if $value }}{{ $_ := set $monitoring $key $value }}{{ end }}{{ end }}
+{{- end }}
+
+{{- /*
+Closes cluster-wide operations on the client port of a new cluster. .Release.IsInstall cannot tell one, because it is always true
+in Argo CD, but a bootstrap deadline in the future can.
+*/ -}}
+{{- define "synod.config.security" }}
+  {{- $config := last . }}
+  {{- $existing := lookup "v1" "ConfigMap" $config.namespace "synod-security" }}
+  {{- $running := lookup "apps/v1" "StatefulSet" $config.namespace "synod" }}
+  {{- if $existing }}
+    {{- if dig "metadata" "annotations" "meta.helm.sh/release-name" "" $existing }}{{ $_ := set $config "security" $existing.data }}{{ end }}
+  {{- else if and (not $running) $config.bootstrapUntil ((toDate "2006-01-02T15:04:05Z07:00" $config.bootstrapUntil).After now) }}
+    {{- $_ := set $config "security" (dict "client_port_operations" "false") }}
+  {{- else if $running }}
+    {{- /* Adding the variable would only restart the pods. */}}
+    {{- $_ := set $config "omitSecurityVariable" (not (contains "synod-security" (toJson $running.spec))) }}
+  {{- end }}
 {{- end }}
 
 {{- /* Keeps the image and replica count that the operator has set, and the pod template of 0.2.0 during an adoption. */ -}}

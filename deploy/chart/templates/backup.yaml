@@ -99,7 +99,7 @@ spec:
               persistentVolumeClaim: {claimName: synod-backups}
             {{- if .backup.allKeyspaces }}
             - name: operators
-              secret: {secretName: synod-operators, defaultMode: 0440}
+              secret: {secretName: {{ .backup.tokenSecret | default "synod-operators" | quote }}, defaultMode: 0440}
             {{- end }}
 {{- end }}
 {{- end }}

@@ -52,6 +52,21 @@ data:
     address = "{{ $host }}:7400"
     client_url = "http://{{ ternary $host (printf "synod.%s.svc" $.namespace) (eq $.network "host-network") }}:2379"
     {{- end }}
+{{- with .security }}
+---
+# Without access to the cluster, this ConfigMap is rendered only until the bootstrap deadline, so it must not be pruned.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: synod-security
+  namespace: {{ quote $.namespace }}
+  annotations:
+    helm.sh/resource-policy: keep
+    argocd.argoproj.io/sync-options: Prune=false
+    argocd.argoproj.io/compare-options: IgnoreExtraneous
+data:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
 {{- with .bootstrapUntil }}
 ---
 # Pods read this ConfigMap when they start, so adding or removing it restarts none.

@@ -1,6 +1,6 @@
 {{- define "synod.drill" }}
 {{- if .drill }}
-{{- $secrets := dict "operators" "synod-operators" "bucket" .bucket.secret "identity" .drill.identitySecret "tls" .drill.tlsSecret }}
+{{- $secrets := dict "operators" (.backup.tokenSecret | default "synod-operators") "bucket" .bucket.secret "identity" .drill.identitySecret "tls" .drill.tlsSecret }}
 apiVersion: batch/v1
 kind: CronJob
 metadata:

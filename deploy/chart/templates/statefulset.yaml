@@ -128,6 +128,11 @@ spec:
             - name: PEERS_SERVICE
               value: synod-peers
             {{- end }}
+            {{- if not (or .podRelease .omitSecurityVariable (hasKey $settings "admin.client_port_operations")) }}
+            - name: SYNOD_ADMIN_CLIENT_PORT_OPERATIONS
+              valueFrom:
+                configMapKeyRef: {name: synod-security, key: client_port_operations, optional: true}
+            {{- end }}
             {{- range $key, $value := $settings }}
             - name: SYNOD_{{ replace "." "_" $key | upper }}
               value: {{ if and $.token (eq $key "operators.token_file") }}{{ $tokenFile }}{{ else }}{{ quote $value }}{{ end }}

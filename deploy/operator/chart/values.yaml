@@ -4,6 +4,9 @@
 image: registry.example.com/synod-operator:0.3.0
 # Names of Secrets.
 imagePullSecrets: []
+# The Secret whose key `token` has the operator's token. Restarts and evictions need the role maintainer; changes of members,
+# quorums and keyspaces need admin.
+tokenSecret: synod-operators
 
 # Enables the admission webhook that checks evictions of the nodes' pods.
 webhook: true

@@ -62,6 +62,7 @@ impl NodeClient {
             return Ok(());
         };
         let token = read(self.token_file.as_ref())
+            .and_then(|text| find_first_token(&text).map(str::to_owned))
             .context("the operator has no admin token: check that the Secret synod-operators exists")?;
         let body = json!({ "node": member, "seconds": seconds });
         let response = request::post(node.http, "/v1/absence", &body, Some(&token)).await?;
@@ -134,4 +135,22 @@ impl NodeClient {
 
 fn read(file: Option<&PathBuf>) -> Option<String> {
     std::fs::read_to_string(file?).ok().map(|text| text.trim().to_owned())
+}
+
+/// Returns the token that the CLI would send. Lines are `TOKEN [ROLE [NAME]]` or comments, but a single word is a token.
+fn find_first_token(text: &str) -> Option<&str> {
+    let has_comments = text.split_whitespace().nth(1).is_some();
+    let mut words = text.lines().filter_map(|line| line.split_whitespace().next());
+    words.find(|word| !(has_comments && word.starts_with('#')))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_token_of_a_file_is_sent() {
+        assert_eq!(find_first_token("# rotated\n\nnew admin ops\nold"), Some("new"));
+        assert_eq!(find_first_token("#word\n"), Some("#word"));
+    }
 }

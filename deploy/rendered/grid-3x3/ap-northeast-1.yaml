@@ -342,6 +342,12 @@ spec:
           value: voter
         - name: PEERS_SERVICE
           value: synod-peers
+        - name: SYNOD_ADMIN_CLIENT_PORT_OPERATIONS
+          valueFrom:
+            configMapKeyRef:
+              key: client_port_operations
+              name: synod-security
+              optional: true
         image: registry.example.com/synod:0.3.0
         imagePullPolicy: IfNotPresent
         lifecycle:

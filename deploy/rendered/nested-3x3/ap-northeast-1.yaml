@@ -270,6 +270,12 @@ spec:
           value: voter
         - name: PEERS_SERVICE
           value: synod-peers
+        - name: SYNOD_ADMIN_CLIENT_PORT_OPERATIONS
+          valueFrom:
+            configMapKeyRef:
+              key: client_port_operations
+              name: synod-security
+              optional: true
         image: registry.example.com/synod:0.3.0
         imagePullPolicy: IfNotPresent
         lifecycle:
@@ -1280,6 +1286,15 @@ spec:
           be used. The node continues with the old ones, but would not start with
           the new ones.
       expr: synod_tls_certificate_stale == 1
+      for: 5m
+      labels:
+        severity: warning
+    - alert: SynodAuditLogFailing
+      annotations:
+        runbook_url: https://synod.example.com/runbooks/SynodAuditLogFailing.md
+        summary: '{{ $labels.node }} cannot write its audit log.'
+      expr: synod_audit_file_failing == 1 or increase(synod_audit_events_dropped_total[15m])
+        > 0
       for: 5m
       labels:
         severity: warning

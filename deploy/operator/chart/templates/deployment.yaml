@@ -69,7 +69,7 @@ spec:
       volumes:
         - name: operators
           secret:
-            secretName: synod-operators
+            secretName: {{ .Values.tokenSecret | default "synod-operators" }}
             optional: true
         - name: user
           secret:
