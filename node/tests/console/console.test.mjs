@@ -160,7 +160,16 @@ test("a node that requires a token or a login shows no key before it has them", 
     await page.keyboard.press("Enter");
     await says(page, "Invalid admin token.");
     assert.equal(await page.locator(".keys li").count(), 0);
-    await page.getByLabel("Admin token").fill(token);
+    const create = async (role) => {
+      const headers = { Authorization: `Bearer ${token}`, "Content-Type": "application/json" };
+      const response = await fetch(new URL("/v1/tokens", node.page), { method: "POST", headers, body: JSON.stringify({ name: role, role }) });
+      return (await response.json()).secret;
+    };
+    await page.getByLabel("Admin token").fill(await create("viewer"));
+    await page.keyboard.press("Enter");
+    await says(page, /needs the role backup/);
+    assert.equal(await page.locator(".keys li").count(), 0);
+    await page.getByLabel("Admin token").fill(await create("backup"));
     await page.keyboard.press("Enter");
     await page.getByRole("button", { name: "secret" }).waitFor();
 

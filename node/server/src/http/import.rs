@@ -224,7 +224,8 @@ mod tests {
             .into(),
         );
         let request = StepRequest::of(CopyChange { source: 1, step });
-        propose(State(state), Json(request))
+        let audit = AuditEntry::new(base::audit::Event::automatic("test", ""));
+        propose(State(state), Extension(audit), Json(request))
             .await
             .expect_err("there is no core")
     }
