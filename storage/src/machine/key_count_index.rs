@@ -24,6 +24,7 @@
 //! scanning the tables. The index is not stored on disk.
 
 use std::collections::VecDeque;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
 
 use tracing::error;
@@ -98,6 +99,8 @@ pub(super) struct KeyCountIndex {
     table: Mutex<SegmentTable>,
     /// The changes that are not in the segment table yet. This lock is held only briefly, to add or take changes.
     queued: Mutex<Vec<KeyChange>>,
+    /// Whether `queued` has changes. It is written under that lock, and lets most reads avoid it.
+    has_queued: AtomicBool,
     /// The memory of the segment table.
     pub(super) memory: Arc<MemoryAccount>,
 }
@@ -126,6 +129,7 @@ impl KeyCountIndex {
     pub(super) fn new(revision: i64, empty: bool) -> KeyCountIndex {
         KeyCountIndex {
             queued: Mutex::default(),
+            has_queued: AtomicBool::new(false),
             memory: Arc::default(),
             table: Mutex::new(SegmentTable::new(revision, empty)),
         }
@@ -143,6 +147,12 @@ impl KeyCountIndex {
         self.queued.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn take_queued(&self) -> Vec<KeyChange> {
+        let mut queued = self.queued();
+        self.has_queued.store(false, Ordering::Release);
+        std::mem::take(&mut queued)
+    }
+
     /// Locks the segment table, and applies the queued changes.
     fn table(&self) -> MutexGuard<'_, SegmentTable> {
         self.apply_queued(self.table.lock().unwrap_or_else(PoisonError::into_inner))
@@ -158,8 +168,9 @@ impl KeyCountIndex {
     }
 
     fn apply_queued<'l>(&self, mut table: MutexGuard<'l, SegmentTable>) -> MutexGuard<'l, SegmentTable> {
-        let queued = std::mem::take(&mut *self.queued());
-        queued.into_iter().for_each(|change| table.record(change));
+        if self.has_queued.load(Ordering::Acquire) {
+            self.take_queued().into_iter().for_each(|change| table.record(change));
+        }
         let recent = table.recent.capacity() * size_of::<KeyChange>() + table.recent_bytes + table.hints.bytes();
         self.memory
             .set_used((recent + table.starts.len() * SEGMENT_BYTES) as u64);
@@ -174,6 +185,7 @@ impl KeyCountIndex {
         let waiting = {
             let mut queued = self.queued();
             queued.append(changes);
+            self.has_queued.store(true, Ordering::Release);
             queued.len()
         };
         if self.try_table().is_none() && waiting > MAX_QUEUED_CHANGES {

@@ -517,3 +517,23 @@ fn a_journal_stays_in_the_released_format_until_files_are_allowed_and_needed() {
     let node = TestNode::open(node.stopped()).expect("an intact directory");
     assert!(node.store.journal.allows_value_files());
 }
+
+#[test]
+fn draining_compresses_old_and_new_values_but_waits_for_a_long_reader() {
+    let mut node = TestNode::new();
+    node.fill(0..25 * VALUES_PER_FILE);
+    let size = |node: &TestNode| {
+        node.tables().flush().expect("a healthy disk");
+        node.tables().size()
+    };
+    let (rows, uncompressed, reader) = (node.rows(), size(&node), node.store.machine.reader());
+    let frozen = reader.freeze();
+    node.tables().drain_value_log(true);
+    node.collect();
+    assert!(size(&node) > uncompressed / 2, "only the first step has moved values");
+    drop(frozen);
+    node.collect();
+    assert!(size(&node) < uncompressed / 10 && node.rows() == rows);
+    node.run(&Command::Put(put(0, 0)));
+    assert_eq!(node.files("state"), []);
+}

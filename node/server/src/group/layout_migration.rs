@@ -39,9 +39,8 @@ pub(super) fn start(
 
 /// Returns whether there is more to do.
 fn step(tables: &RocksTables, status: &NodeStatus) -> Result<bool, TablesError> {
-    if status.store_quota_bytes > 0 && status.store_bytes > status.store_quota_bytes / 4 * 3 {
-        tables.expire_value_files()?;
-    }
+    let is_near_quota = status.store_quota_bytes > 0 && status.store_bytes > status.store_quota_bytes / 4 * 3;
+    tables.drain_value_log(is_near_quota && status.disk.enough);
     Ok(has_space(status) && tables.migrate_layout()?)
 }
 

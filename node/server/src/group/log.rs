@@ -76,8 +76,17 @@ impl OpenLog {
     /// before it returns. After an error the node must stop.
     pub(super) async fn serve(self, mut run: GroupRun) -> Result<(), FatalError> {
         loop {
-            let DriverExit { reason: ending, frames } = run.wait_for_driver().await?;
-            let ExitReason::Install(slot) = ending.map_err(|error| FatalError(error.to_string()))? else {
+            let exit = run.wait_for_driver().await.and_then(|DriverExit { reason, frames }| {
+                Ok((reason.map_err(|error| FatalError(error.to_string()))?, frames))
+            });
+            let (reason, frames) = match exit {
+                Ok(exit) => exit,
+                Err(error) => {
+                    run.abort(|| self.handles.current_state.close());
+                    return Err(error);
+                }
+            };
+            let ExitReason::Install(slot) = reason else {
                 return run.shut_down(|| self.handles.current_state.close()).await.map(drop);
             };
             info!(%slot, "installing snapshot");

@@ -221,6 +221,13 @@ impl GroupRun {
         });
     }
 
+    /// Stops the remaining parts after a fatal error. `close_state` interrupts the state, so that the migration does
+    /// not wait for the end of a compaction.
+    pub(super) fn abort(self, close_state: impl FnOnce()) {
+        drop((self.tasks, self.state_flusher, self.gc));
+        close_state();
+    }
+
     /// Stops the remaining parts after the driver has exited. Calls `withdraw_state` to stop client reads, then closes
     /// the state. Returns the clients' watches, so that the next run can continue them.
     pub(super) async fn shut_down(mut self, withdraw_state: impl FnOnce()) -> Result<OpenWatches, FatalError> {

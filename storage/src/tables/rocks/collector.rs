@@ -7,6 +7,7 @@
 
 use std::fs;
 use std::sync::Weak;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
 use super::RocksTables;
@@ -60,22 +61,26 @@ impl LinkedFiles {
 impl RocksTables {
     /// Runs one step of garbage collection. Returns whether there was anything to do.
     pub(super) fn collect_files(&self) -> Result<bool, TablesError> {
-        self.mark_due_files(MAX_FILE_AGE)?;
+        let is_draining = self.links.draining.load(Ordering::Relaxed);
+        self.mark_due_files(if is_draining { Duration::ZERO } else { MAX_FILE_AGE })?;
+        self.remove_retired()?;
+        // While a long reader keeps emptied files from being deleted, moving more values would only double their space.
+        if !self.links.files().retired.is_empty() {
+            self.links.open.close();
+            return Ok(false);
+        }
         self.empty_due_files()
     }
 
-    /// Makes [`collect`](crate::tables::Tables::collect) compress the values in all files that the journal has trimmed
-    /// so far, and drop their garbage.
-    ///
-    /// # Errors
-    /// Returns a [`TablesError`] if a file is missing.
-    pub fn expire_value_files(&self) -> Result<(), TablesError> {
-        self.mark_due_files(Duration::ZERO)
+    /// Sets whether to save space at the cost of CPU time. While this is on, new values are stored in rows, which are
+    /// compressed, and [`collect`](crate::tables::Tables::collect) moves the values of all trimmed files there.
+    pub fn drain_value_log(&self, enabled: bool) {
+        self.links.draining.store(enabled, Ordering::Relaxed);
     }
 
     /// Moves the live values out of all files that the journal has trimmed so far, and deletes those files.
     pub(super) fn collect_all_files(&self) -> Result<(), TablesError> {
-        self.expire_value_files()?;
+        self.mark_due_files(Duration::ZERO)?;
         // Ignore files that become due in the meantime, so that the loop terminates.
         let due = self.links.files().moving();
         let is_left = || self.links.files().moving().iter().any(|file| due.contains(file));

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::fs::{self, File};
 use std::io;
 use std::path::Path;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, RwLock, Weak};
 use std::time::SystemTime;
 
@@ -24,6 +24,8 @@ pub(super) struct ValueLogLinks {
     pub(super) journal: OnceLock<Arc<SharedValueLog>>,
     pub(super) open: OpenFiles,
     pub(super) recent: ReferenceCache,
+    /// See [`RocksTables::drain_value_log`].
+    pub(super) draining: AtomicBool,
     /// The applier needs this lock, so no thread holds it while it moves or deletes rows.
     files: Mutex<LinkedFiles>,
     /// The guard that each new reader clones, which keeps the files that it may read from being deleted.
@@ -82,9 +84,9 @@ impl ValueLogLinks {
     }
 
     /// Records a new reference to a value of the slot that is being applied, and returns the value's location. Returns
-    /// `None` if the value is not in a file that the state in `dir` can link to.
+    /// `None` if the value is not in a file that the state in `dir` can link to, or if the log is being drained.
     pub(super) fn acquire(&self, dir: &Path, source: ValueSource, length: usize) -> Option<ValueLocation> {
-        let journal = self.journal.get()?;
+        let journal = self.journal.get().filter(|_| !self.draining.load(Ordering::Relaxed))?;
         let place = journal.locate(source, length)?;
         let mut files = self.files();
         files.link(journal, dir, place.file).then(|| {
