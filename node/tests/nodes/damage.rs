@@ -11,7 +11,7 @@ use crate::catch_up;
 use crate::keyspaces::put_with_retry;
 use crate::support::{Cluster, Member, TIMEOUT, put};
 
-const KEYS: u64 = 400;
+const KEYS: u64 = 800;
 
 /// Disables the scrub, which must not find the corruption first.
 const SETTINGS: &str = "[scrub]\nbytes_per_second = 0";
@@ -20,11 +20,11 @@ fn key(number: u64) -> String {
     format!("key {number:04}")
 }
 
-/// Returns a value that compresses poorly.
+/// Returns a value that compresses poorly, and is small enough to be stored in a block.
 fn value(number: u64, round: u64) -> String {
     let mut word = number << 8 | round;
     let mut text = String::new();
-    while text.len() < 500 {
+    while text.len() < 250 {
         word = word.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
         text += &format!("{word:x}");
     }
