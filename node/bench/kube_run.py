@@ -15,6 +15,9 @@ from kube_stores import SYNOD, Store
 
 # A member is idle if it uses less than IDLE_CPU_SECONDS in IDLE_INTERVAL_SECONDS.
 IDLE_CPU_SECONDS, IDLE_INTERVAL_SECONDS = 0.01, 0.3
+# Synod's scrub starts after a minute, and reads a large store for many minutes at a fixed rate. A phase includes the scrub's CPU time,
+# but does not wait for its end: after QUIET_INTERVALS in a row below QUIET_CPU_SECONDS, a member counts as idle too.
+QUIET_CPU_SECONDS, QUIET_INTERVALS = 0.03, 10
 PROBE_INTERVAL_SECONDS = 0.05
 
 
@@ -74,11 +77,13 @@ class Run:
 
     async def settle(self) -> None:
         """Waits until the members have finished their background work."""
-        deadline = time.monotonic() + SETTLE_SECONDS
+        deadline, quiet = time.monotonic() + SETTLE_SECONDS, 0
         while time.monotonic() < deadline:
             before = self.cpu_seconds()
             await asyncio.sleep(IDLE_INTERVAL_SECONDS)
-            if self.cpu_seconds() - before < IDLE_CPU_SECONDS * len(self.pids):
+            used = (self.cpu_seconds() - before) / len(self.pids)
+            quiet = quiet + 1 if used < QUIET_CPU_SECONDS else 0
+            if used < IDLE_CPU_SECONDS or quiet >= QUIET_INTERVALS:
                 return
         raise Failed(f"the store is still busy {SETTLE_SECONDS} s after the last request")
 
