@@ -302,7 +302,8 @@ impl RocksTables {
 
     /// Returns the size of the rows that are not in any file yet. Subtracts the memtables' Bloom filters, which RocksDB
     /// counts from the first row on.
-    fn in_memory(&self) -> u64 {
+    #[must_use]
+    pub fn in_memory(&self) -> u64 {
         let active = self.property("rocksdb.cur-size-active-mem-table");
         let others = self.property("rocksdb.cur-size-all-mem-tables").saturating_sub(active);
         let filters = self.property("rocksdb.num-immutable-mem-table") * self.filter;

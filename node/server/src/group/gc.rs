@@ -20,6 +20,9 @@ const MAX_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause after a step, as a multiple of the step's duration. The pause gives priority to the applier and to reads.
 const PAUSE_FACTOR: u32 = 2;
 
+/// After removing this many versions, a collection is likely to span several flushes.
+const LARGE_COLLECTION_VERSIONS: u64 = 50_000;
+
 /// The handle of the collector. Dropping it lets the collector finish its step; the next start resumes from there.
 pub(super) struct GcHandle {
     _collector: TaskHandle,
@@ -85,6 +88,9 @@ impl GcTask {
         *removed += swept.removed;
         self.metrics.removed(swept.removed);
         let Some(revision) = swept.finished else {
+            self.sweeper
+                .tables()
+                .defer_compactions(*removed >= LARGE_COLLECTION_VERSIONS)?;
             return Ok(true);
         };
         let (took, removed) = (begun.elapsed(), *removed);
@@ -93,6 +99,7 @@ impl GcTask {
             // Flush the deletions, because RocksDB only compacts what is in SST files.
             self.sweeper.flush()?;
         }
+        self.sweeper.tables().defer_compactions(false)?;
         if removed > 0 {
             info!(revision, removed, ?took, "garbage collection complete");
         } else {

@@ -23,6 +23,12 @@ const NEGLIGIBLE_BYTES: u64 = 64 << 10;
 const FLUSH_SIZE_DIVISOR: u64 = 16;
 const FLUSH_BYTES_RANGE: (u64, u64) = (4 << 20, 20 << 20);
 
+/// Values in the value log add little to the rows, so flushing at that threshold would make RocksDB merge tiny files
+/// into a large level. While the rows are below it, the upper bound is the memory budget divided by this number, up to
+/// [`MAX_REPLAY_BYTES`]. A restart holds the unflushed entries in memory.
+const REPLAY_BUDGET_DIVISOR: u64 = 32;
+const MAX_REPLAY_BYTES: u64 = 128 << 20;
+
 /// The number of different flush thresholds, which range from the base value to nearly twice that. A node selects one
 /// by its ID. All nodes apply the same bytes, so with a single threshold they would flush at the same time, and commits
 /// would often wait for a busy disk.
@@ -38,6 +44,7 @@ const MAX_FLUSH_INTERVAL: Duration = Duration::from_secs(30);
 pub(super) fn start(
     pool: &TaskPool,
     node: NodeId,
+    memory_budget: u64,
     reader: Reader<RocksTables>,
     flusher: Flusher<RocksTables>,
     driver: mpsc::Sender<Input>,
@@ -58,7 +65,11 @@ pub(super) fn start(
         if behind == 0 && !is_over_budget {
             return Some(rest);
         }
-        let threshold = staggered((reader.size() / FLUSH_SIZE_DIVISOR).clamp(FLUSH_BYTES_RANGE.0, FLUSH_BYTES_RANGE.1));
+        let threshold = staggered(flush_threshold(
+            reader.size(),
+            reader.tables().in_memory(),
+            memory_budget,
+        ));
         let due = is_over_budget
             || flusher.unflushed_bytes() >= threshold
             || behind >= MAX_UNFLUSHED_SLOTS
@@ -73,4 +84,28 @@ pub(super) fn start(
         }
         Some(rest)
     })
+}
+
+/// Returns the number of applied bytes that triggers a flush, given the size of the unflushed rows.
+fn flush_threshold(store_bytes: u64, row_bytes: u64, memory_budget: u64) -> u64 {
+    let (min, mut max) = FLUSH_BYTES_RANGE;
+    if row_bytes < max {
+        max = (memory_budget / REPLAY_BUDGET_DIVISOR).clamp(max, MAX_REPLAY_BYTES);
+    }
+    (store_bytes / FLUSH_SIZE_DIVISOR).clamp(min, max)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_large_store_with_few_new_rows_and_enough_memory_is_flushed_later() {
+        let mib = |store: u64, rows: u64, budget: u64| flush_threshold(store << 20, rows << 20, budget << 20) >> 20;
+        assert_eq!([mib(4096, 1, 2048), mib(4096, 1, 65536)], [64, 128]);
+        assert_eq!(
+            [mib(160, 1, 2048), mib(4096, 20, 2048), mib(4096, 1, 128)],
+            [10, 20, 20]
+        );
+    }
 }

@@ -1,6 +1,6 @@
 //! Writes a batch, and decides where each of its large values is stored.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{MutexGuard, PoisonError};
 
 use bytes::Bytes;
@@ -75,6 +75,8 @@ pub(super) struct UnflushedDeletions {
     rows: AtomicU64,
     /// The size of the deleted large values that are stored in RocksDB.
     bytes: AtomicU64,
+    /// See [`RocksTables::defer_compactions`].
+    defers_compactions: AtomicBool,
 }
 
 impl UnflushedDeletions {
@@ -91,6 +93,21 @@ impl RocksTables {
     pub fn has_many_unflushed_deletions(&self) -> bool {
         let scaled = |counter: &AtomicU64| counter.load(Ordering::Relaxed) * FLUSH_DELETIONS_DIVISOR;
         scaled(&self.deletions.rows) > self.rows() || scaled(&self.deletions.bytes) > self.size()
+    }
+
+    /// Sets whether more deletions follow. Until then, a file of deletions starts no compaction, because each would
+    /// rewrite the same rows. Compactions of full levels still run, provided that one thread calls this regularly.
+    ///
+    /// # Errors
+    /// Returns a [`TablesError`] if RocksDB cannot store its options.
+    pub fn defer_compactions(&self, more_follow: bool) -> Result<(), TablesError> {
+        let defers = more_follow && self.property("rocksdb.estimate-pending-compaction-bytes") == 0;
+        if self.deletions.defers_compactions.swap(defers, Ordering::Relaxed) == defers {
+            return Ok(());
+        }
+        self.db
+            .set_options(&[("disable_auto_compactions", &defers.to_string())])
+            .map_err(|error| self.rocks_error("set up", &error))
     }
 
     /// Takes the lock for reading a version and then replacing or deleting it, so that a deleted version is never

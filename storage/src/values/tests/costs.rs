@@ -154,3 +154,25 @@ fn a_compare_and_swap_reads_nothing_and_its_compaction_little() {
     assert!(measure(|| node.compact()).rows < KEYS / 5);
     assert!(!node.tables().has_many_unflushed_deletions());
 }
+
+#[test]
+fn deferred_compactions_resume_when_level_0_is_full() {
+    let mut node = TestNode::with_pods();
+    let files = |node: &TestNode| {
+        let files = fs::read_dir(node.dir.path().join("state"))
+            .expect("a directory")
+            .flatten();
+        files
+            .filter(|file| file.path().extension() == Some("sst".as_ref()))
+            .count()
+    };
+    node.tables().defer_compactions(true).expect("a healthy disk");
+    (0..16).for_each(|seed| node.run_all([Op::Put(put(0, seed))].into_iter()));
+    assert!(files(&node) > 16);
+    node.tables().defer_compactions(true).expect("a healthy disk");
+    let is_compacted = |_| {
+        std::thread::sleep(Duration::from_millis(10));
+        files(&node) < 8
+    };
+    assert!((0..6000).any(is_compacted));
+}
