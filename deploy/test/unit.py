@@ -17,6 +17,7 @@ import subprocess
 import sys
 import tempfile
 import time
+import tomllib
 import urllib.error
 import urllib.request
 from pathlib import Path
@@ -85,6 +86,8 @@ MUTANTS = {
     "without copies": ("client_tls", ("LoadCredential=certificates:", "Environment=SYNOD_CREDENTIALS"), "Permission denied"),
     "with a confined drain": ("operators, at another port", ("ExecStop=",), "not drained"),
 }
+# The case that only upgrades a package, whose settings were never edited.
+UPGRADE = "upgraded by dpkg"
 
 
 def install(root: Path, packages: Path, archive: bool) -> None:
@@ -100,11 +103,32 @@ def install(root: Path, packages: Path, archive: bool) -> None:
     machines.run("chroot", str(root), "dpkg", "--no-triggers", "--install", "/tmp/synod.deb")
 
 
+def closes_client_port(root: Path) -> bool:
+    return tomllib.loads((root / "etc/synod/synod.toml").read_text())["admin"].get("client_port_operations") is False
+
+
+def upgrade_fault(root: Path, packages: Path, folder: Path) -> str:
+    """dpkg replaces the settings of an earlier package, which must not change the node's behaviour."""
+    files = {
+        "DEBIAN/control": "Package: synod\nVersion: 0.0.1\nArchitecture: all\nMaintainer: test\nDescription: test\n",
+        "DEBIAN/conffiles": "/etc/synod/synod.toml\n",
+        "etc/synod/synod.toml": "",
+    }
+    for name, text in files.items():
+        (folder / "earlier" / name).parent.mkdir(0o755, parents=True, exist_ok=True)
+        (folder / "earlier" / name).write_text(text)
+    machines.run("dpkg-deb", "--build", str(folder / "earlier"))
+    for source in (folder, packages):
+        install(root, source, archive=False)
+    return "the upgrade closes the client port" if closes_client_port(root) else ""
+
+
 def furnish(root: Path, packages: Path, certificates: Path, case: str) -> None:
     """Prepares a machine for its node, as the manual describes."""
     mutated, without, _ = MUTANTS.get(case, (case, EARLIER.get(case, ()), ""))
     more, environment = CASES[mutated]
     install(root, packages, archive=case != "as installed")
+    assert closes_client_port(root), "a new installation leaves the client port open"
     shutil.copytree(certificates, root / "etc/synod/certificates", dirs_exist_ok=True)
     text = SETTINGS.replace("HTTP", "9480" if "port" in mutated else "7480").replace("SCHEME", "https" if "client_tls" in more else "http")
     (root / "etc/synod/synod.toml").write_text(text + more)
@@ -158,6 +182,8 @@ def play(packages: Path, certificates: Path, case: str, folder: Path) -> str:
     machines.run("mount", "--make-rprivate", "/")
     machines.run("ip", "link", "set", "lo", "up")
     root = machines.root(folder)
+    if case == UPGRADE:
+        return upgrade_fault(root, packages, folder)
     furnish(root, packages, certificates, case)
     machines.run("sh", "-c", machines.ENTER, str(root))
     os.chdir("/")
@@ -219,7 +245,7 @@ def main() -> int:
     faults = 0
     try:
         running = {}
-        for number, case in enumerate([*CASES, *MUTANTS]):
+        for number, case in enumerate([*CASES, *MUTANTS, *([UPGRADE] if shutil.which("dpkg-deb") else [])]):
             line = [sys.executable, __file__, "--synod", arguments.synod, "--case", case, *(str(folder / part) for part in ("packages", "certificates", str(number)))]
             alone = ["timeout", "--kill-after=5", str(PATIENCE), *machines.ALONE, *line]
             running[case] = subprocess.Popen(alone, stdout=subprocess.PIPE, stdin=subprocess.DEVNULL, text=True)
