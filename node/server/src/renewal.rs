@@ -1,8 +1,7 @@
 //! Reloads this node's peer certificate when its files change.
 //!
 //! If the new files do not match each other or belong to another node, the old certificate stays in use, and the log
-//! and a metric report the problem. Existing connections stay open. Every new connection, outgoing or incoming, uses
-//! the new certificate.
+//! and a metric report the problem. Otherwise the transport replaces its connections without a pause.
 
 use std::path::PathBuf;
 

@@ -40,6 +40,14 @@ pub enum TokenError {
         /// The line, counted from 1.
         line: usize,
     },
+    /// A token has two roles.
+    #[error("{}, line {line}: an earlier line gives this token another role; remove one of them", path.display())]
+    ConflictingRole {
+        /// The file.
+        path: PathBuf,
+        /// The later line, counted from 1.
+        line: usize,
+    },
 }
 
 /// A text is not the name of a token.
@@ -79,7 +87,7 @@ pub fn read_all(path: &Path) -> Result<Vec<FileToken>, TokenError> {
     })?;
     // A file with a single word has no comments, because a token may start with `#`.
     let has_comments = text.split_whitespace().nth(1).is_some();
-    let mut tokens = Vec::new();
+    let mut tokens: Vec<FileToken> = Vec::new();
     for (line, content) in (1..).zip(text.lines()) {
         let mut words = content.split_whitespace();
         let Some(secret) = words.next().filter(|word| !(has_comments && word.starts_with('#'))) else {
@@ -94,6 +102,10 @@ pub fn read_all(path: &Path) -> Result<Vec<FileToken>, TokenError> {
             let path = path.to_owned();
             return Err(TokenError::InvalidSuffix { path, line });
         };
+        if tokens.iter().any(|other| other.secret == secret && other.role != role) {
+            let path = path.to_owned();
+            return Err(TokenError::ConflictingRole { path, line });
+        }
         let (secret, name) = (secret.to_owned(), name.map(str::to_owned));
         tokens.push(FileToken { secret, role, name });
     }
@@ -144,5 +156,10 @@ mod tests {
         let all = read_all(file.path()).expect("tokens");
         let found: Vec<_> = all.iter().map(|token| (token.role, token.name.as_deref())).collect();
         assert_eq!(found, [(AdminRole::Admin, None), (AdminRole::Backup, Some("nightly"))]);
+        std::fs::write(&file, format!("{text}the-first-valid-token viewer")).expect("written");
+        assert!(matches!(
+            read(file.path()),
+            Err(TokenError::ConflictingRole { line: 5, .. })
+        ));
     }
 }

@@ -3,12 +3,13 @@
 mod roles;
 
 use std::cell::{Cell, RefCell};
+use std::hash::{BuildHasher, RandomState};
 
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::support::admin::{run_failing, run_ok, synod};
-use crate::support::{Cluster, Member};
+use crate::support::{Cluster, Member, put};
 
 /// The token in the file `token`, which is the nodes' `admin.token_file`.
 const FILE_TOKEN: &str = "the-emergency-token";
@@ -175,4 +176,54 @@ async fn a_restore_revives_no_token_and_locks_no_administrator_out() {
     new.leader().await;
     await_code(&new, 0, &token, 401).await;
     create(&new, "revoked-later", "--role admin").await;
+}
+
+#[tokio::test]
+async fn a_download_ends_when_its_token_is_revoked() {
+    let cluster = start_with_token_file(&["a"]).await;
+    let (node, token) = (
+        &cluster.members[0],
+        create(&cluster, "job", "--role backup --token-file token").await,
+    );
+    // The values are incompressible, and together larger than the buffers of a connection.
+    let (mut client, random) = (node.client().await.expect("it listens"), RandomState::new());
+    for key in 0..24 {
+        let mut request = put(&key.to_string(), "");
+        request.value = (0..1 << 17)
+            .flat_map(|index| random.hash_one((key, index)).to_le_bytes())
+            .collect();
+        cluster
+            .until("a value is written", async || client.put(request.clone()).await.ok())
+            .await;
+    }
+    let mut stream = tokio::net::TcpStream::connect(("127.0.0.1", node.http))
+        .await
+        .expect("it listens");
+    let request = format!(
+        "GET /v1/backup HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {token}\r\nConnection: close\r\n\r\n"
+    );
+    stream.write_all(request.as_bytes()).await.expect("sent");
+    let mut response = vec![0; 12];
+    stream.read_exact(&mut response).await.expect("a response");
+    assert_eq!(response, b"HTTP/1.1 200");
+    run_ok(&cluster, &words("token revoke job --token-file token")).await;
+    let _ = stream.read_to_end(&mut response).await;
+    assert!(response.len() < 24 << 20 && !response.ends_with(b"\r\n0\r\n\r\n"));
+}
+
+#[tokio::test]
+async fn the_audit_log_names_only_tokens_and_keyspaces_that_a_request_concerns() {
+    let cluster = start_with_token_file(&["a"]).await;
+    let node = &cluster.members[0];
+    run_failing(
+        &cluster,
+        &words(&format!("token revoke {FILE_TOKEN} --token-file token")),
+    )
+    .await;
+    send(node, "", "POST /v1/keyspaces", r#"{"delete": {"name": "orders"}}"#).await;
+    cluster
+        .await_message(0, r#""action":"keyspace.change","keyspace":null"#)
+        .await;
+    let log = node.read_log();
+    assert!(log.contains("token.revoke") && !log.contains(FILE_TOKEN), "{log}");
 }

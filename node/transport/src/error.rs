@@ -72,6 +72,9 @@ pub enum CredentialsError {
     /// The certificate or the CA certificate has expired.
     #[error("the certificate or its CA certificate has expired")]
     Expired,
+    /// Peers with the same CA file would reject the certificate.
+    #[error("the certificate cannot be verified with the CA file ({0})")]
+    Untrusted(rustls::Error),
 }
 
 /// A transport setting that is out of range or contradicts another one.

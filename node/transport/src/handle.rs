@@ -214,7 +214,7 @@ impl Transport {
     ///
     /// # Errors
     /// Fails without changing anything if the certificate belongs to another node, has expired, or does not match its
-    /// key.
+    /// key or its CA.
     pub fn renew(&self, credentials: Credentials) -> Result<CertificateExpiry, TransportError> {
         let settings = &self.shared.settings;
         settings.check_identity(&credentials)?;
@@ -223,6 +223,7 @@ impl Transport {
         if expiry.node.min(expiry.ca) <= i64::try_from(now).unwrap_or(i64::MAX) {
             return Err(TransportError::Tls(CredentialsError::Expired));
         }
+        credentials.verify_chain()?;
         let (client, server) = (
             (quic::client_config(&credentials)?, credentials.certificate()?),
             quic::server_config(settings, &credentials)?,

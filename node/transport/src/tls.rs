@@ -6,11 +6,14 @@
 use std::{
     path::{Path, PathBuf},
     sync::Arc,
+    time::Duration,
 };
 
+use base::clock::unix_time;
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
+use rustls::server::danger::ClientCertVerifier;
 use rustls::{RootCertStore, client::Resumption, server::WebPkiClientVerifier};
-use rustls_pki_types::{CertificateDer, PrivateKeyDer};
+use rustls_pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 
 use super::pem::{self, PemError, provider};
 use super::{CredentialsError, Identity, NodeCertificate, TransportError};
@@ -71,19 +74,26 @@ impl Credentials {
     /// have expired, because both the old and the new CA are trusted during a rotation.
     pub fn expiry(&self) -> Result<CertificateExpiry, TransportError> {
         let ca = pem::ca_expiry(&self.ca_certificates, &self.chain).map_err(tls)?;
-        let node = pem::expiry(self.leaf()).map_err(tls)?;
+        let node = self.certificate()?.expires_at;
         Ok(CertificateExpiry { node, ca })
+    }
+
+    /// Checks that the chain leads to a trusted CA. It need not be valid yet, because the issuer's clock may be ahead.
+    pub(super) fn verify_chain(&self) -> Result<(), TransportError> {
+        let issued_at = Duration::from_secs(self.certificate()?.issued_at.max(0).cast_unsigned());
+        let at = UnixTime::since_unix_epoch(unix_time().max(issued_at));
+        let verified = self.verifier()?.verify_client_cert(self.leaf(), &self.chain[1..], at);
+        verified
+            .map(drop)
+            .map_err(|error| TransportError::Tls(CredentialsError::Untrusted(error)))
     }
 
     /// Returns the configuration for accepting peers, which must present a certificate.
     pub(super) fn server(&self) -> Result<QuicServerConfig, TransportError> {
-        let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(self.roots()?), provider())
-            .build()
-            .map_err(|error| tls(PemError::Verifier(error)))?;
         let mut config = rustls::ServerConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&rustls::version::TLS13])
             .map_err(tls)?
-            .with_client_cert_verifier(verifier)
+            .with_client_cert_verifier(self.verifier()?)
             .with_single_cert(self.chain.clone(), self.key.clone_key())
             .map_err(tls)?;
         config.alpn_protocols = vec![ALPN.to_vec(), super::call::ALPN.to_vec()];
@@ -104,6 +114,12 @@ impl Credentials {
         QuicClientConfig::try_from(config).map_err(tls)
     }
 
+    fn verifier(&self) -> Result<Arc<dyn ClientCertVerifier>, TransportError> {
+        WebPkiClientVerifier::builder_with_provider(Arc::new(self.roots()?), provider())
+            .build()
+            .map_err(|error| tls(PemError::Verifier(error)))
+    }
+
     fn leaf(&self) -> &CertificateDer<'static> {
         self.chain
             .first()
@@ -118,7 +134,7 @@ impl Credentials {
 /// When a node's certificates expire, as Unix timestamps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CertificateExpiry {
-    /// The node's own certificate.
+    /// The node's own certificate, or an intermediate one that expires earlier.
     pub node: i64,
     /// The certificate of the CA that issued it.
     pub ca: i64,

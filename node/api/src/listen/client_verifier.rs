@@ -40,7 +40,7 @@ pub enum CrlError {
     NotFound,
 }
 
-/// Parses a CRL file: one or more lists in PEM format, or one list in DER format.
+/// Parses a CRL file: one or more lists, in PEM or DER format.
 pub(super) fn parse_crl(content: &[u8]) -> Result<RevokedCertificates, CrlError> {
     let mut lists = CertificateRevocationListDer::pem_slice_iter(content).collect::<Result<Vec<_>, _>>()?;
     if lists.is_empty() {
@@ -48,10 +48,13 @@ pub(super) fn parse_crl(content: &[u8]) -> Result<RevokedCertificates, CrlError>
     }
     let mut revoked = RevokedCertificates::new();
     for list in &lists {
-        let (_, list) = CertificateRevocationList::from_der(list).map_err(|_| CrlError::NotFound)?;
-        let issuer = list.issuer().as_raw().to_vec();
-        let numbers = list.iter_revoked_certificates().map(|one| one.raw_serial().to_vec());
-        revoked.extend(numbers.map(|number| (issuer.clone(), number)));
+        let first = CertificateRevocationList::from_der(list).map_err(|_| CrlError::NotFound)?;
+        for (_, list) in std::iter::successors(Some(first), |&(rest, _)| CertificateRevocationList::from_der(rest).ok())
+        {
+            let issuer = list.issuer().as_raw().to_vec();
+            let numbers = list.iter_revoked_certificates().map(|one| one.raw_serial().to_vec());
+            revoked.extend(numbers.map(|number| (issuer.clone(), number)));
+        }
     }
     Ok(revoked)
 }

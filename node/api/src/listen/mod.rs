@@ -33,6 +33,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use base::audit::{Actor, Event, Outcome};
 use bytes::BytesMut;
 use client::connection::TLS_REQUIRED_MESSAGE;
 use engine::resource_limits;
@@ -249,6 +250,10 @@ impl NegotiationError {
                     .to_owned(),
             ),
         };
+        if why == RejectReason::Certificate {
+            let event = Event::new("client.connect", &Actor::anonymous(Some(client)));
+            event.reason(&reason).record(Outcome::Denied);
+        }
         if let Some(before) = metrics.count(why) {
             warn!(%client, %reason, since_last_line = before, "client connection rejected");
         }

@@ -9,6 +9,7 @@ use std::{fmt, io};
 use base::clock::unix_time;
 use base::renewed;
 use control::serving::TenantCa;
+use futures_util::future::join;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{Acceptor, NoServerSessionStorage};
 use rustls::version::{TLS12, TLS13};
@@ -148,6 +149,8 @@ struct ServerConfigs {
     expires_at: i64,
     /// The verifiers of the port (`None`) and of the keyspaces with their own CA; empty if no certificate is revoked.
     crl_verifiers: BTreeMap<Option<String>, Arc<dyn ClientCertVerifier>>,
+    /// The files from which all this was built.
+    contents: TlsFileContents,
 }
 
 impl ServerConfigs {
@@ -184,8 +187,6 @@ pub struct PortTls {
     tenants: Option<Arc<KeyspaceCaDirectory>>,
     configs: watch::Sender<Arc<ServerConfigs>>,
     revoked_nodes: watch::Sender<Arc<RevokedNodes>>,
-    /// The file contents that were loaded at startup.
-    initial_contents: Arc<TlsFileContents>,
 }
 
 impl fmt::Debug for PortTls {
@@ -232,7 +233,6 @@ impl PortTls {
             tenants,
             configs: watch::Sender::new(Arc::new(configs)),
             revoked_nodes: watch::Sender::default(),
-            initial_contents: Arc::new(initial_contents),
         })
     }
 
@@ -277,7 +277,7 @@ impl PortTls {
     }
 
     /// Reloads the files whenever they change, until `stop` becomes true. New connections use the new files. If the
-    /// files are invalid or do not match, the previous ones stay in use.
+    /// files are invalid or do not match, the previous ones stay in use, but a valid CRL still takes effect.
     ///
     /// `on_reload` receives the expiry of a newly loaded certificate as a Unix timestamp, and whether all files are
     /// valid.
@@ -300,8 +300,9 @@ impl PortTls {
                 warn!("client_tls.keyspace_ca_dir: {remark}");
             }
         };
-        take(self.configs(), &self.initial_contents);
-        let renew = |content: Result<TlsFileContents, String>| match content.and_then(|content| {
+        let initial = self.configs().contents.clone();
+        take(self.configs(), &initial);
+        let renew = |(content, crl): (Result<TlsFileContents, String>, Vec<u8>)| match content.and_then(|content| {
             let configs = build_configs(&self.files, self.protocols, &content);
             Ok((configs.map_err(|error| error.to_string())?, content))
         }) {
@@ -313,17 +314,37 @@ impl PortTls {
                 );
             }
             Err(reason) => {
+                self.replace_crl(crl);
                 on_reload(None, false);
                 warn!(port, %reason, "failed to reload TLS files, keeping the previous certificate");
             }
         };
         renewed::poll_for_changes(
-            Ok(TlsFileContents::clone(&self.initial_contents)),
-            || self.read(names.clone()),
+            (Ok(initial.clone()), initial.revoked),
+            || join(self.read(names.clone()), self.read_crl()),
             renew,
             stop,
         )
         .await;
+    }
+
+    /// Reads the CRL, even if another file is missing. The result is empty if there is none.
+    async fn read_crl(&self) -> Vec<u8> {
+        match self.files.client_ca.as_ref().and_then(|ca| ca.crl_file.as_ref()) {
+            Some(file) => tokio::fs::read(file).await.unwrap_or_default(),
+            None => Vec::new(),
+        }
+    }
+
+    /// Combines a CRL with the other files that are in use, unless it is invalid.
+    fn replace_crl(&self, revoked: Vec<u8>) {
+        let contents = TlsFileContents {
+            revoked,
+            ..self.configs().contents.clone()
+        };
+        if let Ok(configs) = build_configs(&self.files, self.protocols, &contents) {
+            self.configs.send_replace(Arc::new(configs));
+        }
     }
 
     /// Reads the files on a blocking thread. Errors are converted to text, so that the caller can tell whether an error
@@ -399,7 +420,8 @@ fn build_configs(
     content: &TlsFileContents,
 ) -> Result<ServerConfigs, TlsError> {
     let chain = pem::certificates("certificate", &content.certificate).map_err(in_file(&files.certificate))?;
-    let expires_at = pem::expiry(&chain[0]).map_err(in_file(&files.certificate))?;
+    let leaf_expiry = pem::expiry(&chain[0]).map_err(in_file(&files.certificate))?;
+    let expires_at = chain_expiry(&chain).unwrap_or(leaf_expiry);
     let configure = |verifier| build_server_config(files, protocols, chain.clone(), &content.key, verifier);
     let ca = files.client_ca.as_ref();
     let revoked = match ca.and_then(|ca| ca.crl_file.as_ref()) {
@@ -442,6 +464,7 @@ fn build_configs(
         certificate_hosts: host_names(&chain[0]).unwrap_or_default().into(),
         expires_at,
         crl_verifiers,
+        contents: content.clone(),
     })
 }
 

@@ -116,8 +116,9 @@ pub(crate) enum TokenChangeError {
     Exists(String),
     #[error("there are {} tokens already: revoke some", AccessRecords::MAX_TOKENS)]
     TooMany,
-    #[error("there is no token {0}; `synod token list` shows all")]
-    NotFound(String),
+    /// The name may be a secret that was passed by mistake, so the message does not quote it.
+    #[error("there is no token with that name; `synod token list` shows all")]
+    NotFound,
     #[error("the operating system provides no random numbers")]
     NoRandomness,
     #[error(transparent)]
@@ -150,6 +151,14 @@ pub(crate) async fn verify(default: &AdminState, secret: &str) -> Result<(String
         Err(VerifyError::Unknown) if catch_up(default).await => check(),
         result => result,
     }
+}
+
+/// Fails if a token that was accepted has since been revoked or has expired.
+pub(crate) fn check_still_valid(default: &AdminState, secret: &str) -> Result<(), VerifyError> {
+    let records = default.state.access();
+    records.map_or(Ok(()), |records| {
+        find_valid(&records, secret, unix_time().as_secs()).map(drop)
+    })
 }
 
 fn find_valid(records: &AccessRecords, secret: &str, now: u64) -> Result<(String, AdminRole), VerifyError> {
@@ -242,12 +251,18 @@ fn generate_secret() -> Result<String, TokenChangeError> {
 }
 
 /// Revokes a token. If it exists, the log already has entries of this format, so no member's version can prevent that.
-pub(crate) async fn revoke(default: &AdminState, name: String) -> Result<(), TokenChangeError> {
+/// `on_found` receives the name once it is known to be that of a token.
+pub(crate) async fn revoke(
+    default: &AdminState,
+    name: String,
+    on_found: impl FnOnce(&str),
+) -> Result<(), TokenChangeError> {
     check_name(&name)?;
     default.requests.read_barrier(default.request_timeout).await?;
     if !local_records(default)?.tokens.contains_key(&name) {
-        return Err(TokenChangeError::NotFound(name));
+        return Err(TokenChangeError::NotFound);
     }
+    on_found(&name);
     propose(default, AccessCommand::RevokeToken { name }).await.map(drop)
 }
 

@@ -48,6 +48,10 @@ struct WriterState {
 
 impl AuditLog {
     pub(crate) fn start(settings: &Settings, registry: &Registry) -> io::Result<AuditLog> {
+        if settings.audit_file.is_some() {
+            // Log rotation often sends SIGHUP, which would otherwise terminate the node.
+            signal_hook::flag::register(signal_hook::consts::SIGHUP, Arc::default())?;
+        }
         let shared = Arc::new(Shared {
             state: Mutex::default(),
             changed: Condvar::new(),

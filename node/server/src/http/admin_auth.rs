@@ -25,11 +25,12 @@ use super::{AdminState, refusal};
 use crate::admin::tokens::{self, VerifyError};
 
 /// An authenticated caller.
-#[derive(Debug, PartialEq, Eq)]
 pub(super) struct Caller {
     /// The name in the audit log.
     pub(super) name: String,
     pub(super) role: AdminRole,
+    /// The secret, if the caller has used a named token.
+    pub(super) named_token: Option<String>,
 }
 
 /// What a request tells about its caller.
@@ -90,7 +91,11 @@ pub(super) async fn authenticate(
         (_, Some(secret)) => {
             let (name, role) = tokens::verify(default, secret).await?;
             let name = format!("token:{name}");
-            Ok(Caller { name, role })
+            Ok(Caller {
+                name,
+                role,
+                named_token: Some(secret.to_owned()),
+            })
         }
         (Some(Err(error)), None) => Err(error),
         (None, None) => check_local(credentials),
@@ -107,6 +112,7 @@ fn check_local(credentials: &Credentials<'_>) -> Result<Caller, AdminAuthError> 
         own if own.is_loopback() && is_address(credentials.host) => Ok(Caller {
             name: "local".to_owned(),
             role: AdminRole::Admin,
+            named_token: None,
         }),
         own if own.is_loopback() => Err(AdminAuthError::HostNameUsed),
         other => Err(AdminAuthError::RemoteClient(other)),
@@ -124,6 +130,7 @@ fn check_file(file: &Path, presented: Option<&str>) -> Result<Caller, AdminAuthE
     Ok(Caller {
         name: format!("token-file{suffix}"),
         role: found.role,
+        named_token: None,
     })
 }
 
@@ -159,7 +166,7 @@ mod tests {
         let headers = [(header::HOST, host), (header::AUTHORIZATION, authorization)];
         let headers = HeaderMap::from_iter(headers.map(|(name, value)| (name, value.parse().unwrap())));
         match authenticate(&state, &Credentials::of(peer.parse().unwrap(), &headers)).await {
-            Ok(Caller { name, role }) => Ok(format!("{name} {role}")),
+            Ok(Caller { name, role, .. }) => Ok(format!("{name} {role}")),
             Err(error) => Err(error.into_response().status().as_u16()),
         }
     }

@@ -4,6 +4,7 @@
 //! extensions of its request.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use axum::Router;
 use axum::body::{Body, to_bytes};
@@ -13,10 +14,12 @@ use axum::response::{IntoResponse, Response};
 use base::audit::{Actor, Event, Outcome};
 use storage::machine::AdminRole;
 use tonic::codegen::Service as _;
+use tonic::codegen::tokio_stream::StreamExt as _;
 
 use super::admin_auth::{self, AdminAuthError, Credentials};
 use super::audit::AuditEntry;
 use super::routes::{self, Kind, Policy};
+use crate::admin::tokens;
 use crate::directory::AdminState;
 
 /// The maximum size of a body that may ask for a dry run. The handlers have the same limit.
@@ -24,7 +27,7 @@ const MAX_INSPECTED_BYTES: usize = 2 << 20;
 
 /// Passes a request on to `handlers`, the routes of `keyspace`, if its caller may make it.
 pub(super) async fn serve(
-    default: &AdminState,
+    default: &Arc<AdminState>,
     peer: SocketAddr,
     keyspace: &str,
     handlers: Router,
@@ -40,7 +43,7 @@ pub(super) async fn serve(
     let begin_audit = |actor: &Actor| {
         let event = Event::new(policy.action, actor);
         AuditEntry::new(match policy.kind {
-            Kind::Query | Kind::Cluster => event,
+            Kind::Query | Kind::Cluster | Kind::ClusterOrDryRun(_) => event,
             Kind::Download | Kind::Keyspace | Kind::KeyspaceOrDryRun(_) => event.keyspace(keyspace),
         })
     };
@@ -67,7 +70,20 @@ pub(super) async fn serve(
         audit.detail("status", response.status().as_u16());
     }
     audit.record(outcome(policy.kind, response.status()));
-    response
+    match (policy.kind, caller.named_token) {
+        (Kind::Download, Some(secret)) if response.status().is_success() => {
+            response.map(|body| stream_while_valid(body, default.clone(), secret))
+        }
+        _ => response,
+    }
+}
+
+/// Makes a download fail when its named token is revoked or expires.
+fn stream_while_valid(body: Body, default: Arc<AdminState>, secret: String) -> Body {
+    Body::from_stream(body.into_data_stream().map(move |chunk| {
+        tokens::check_still_valid(&default, &secret).map_err(axum::Error::new)?;
+        chunk
+    }))
 }
 
 /// Records a denied request, and returns its response.
@@ -81,7 +97,7 @@ pub(super) fn deny(audit: &AuditEntry, error: AdminAuthError) -> Response {
 async fn find_needed_role(policy: Policy, request: &mut Request, audit: &AuditEntry) -> Option<AdminRole> {
     match policy.kind {
         Kind::Query => audit.skip(),
-        Kind::KeyspaceOrDryRun(inspect) => {
+        Kind::KeyspaceOrDryRun(inspect) | Kind::ClusterOrDryRun(inspect) => {
             let body = std::mem::take(request.body_mut());
             let body = to_bytes(body, MAX_INSPECTED_BYTES).await.ok()?;
             *request.body_mut() = Body::from(body.clone());

@@ -4,7 +4,7 @@
 
 use storage::machine::AdminRole::{self, Admin, Backup, Maintainer, Viewer};
 
-use self::Kind::{Cluster, Download, Keyspace, KeyspaceOrDryRun, Query};
+use self::Kind::{Cluster, ClusterOrDryRun, Download, Keyspace, KeyspaceOrDryRun, Query};
 use super::audit::AuditEntry;
 use super::{keyspaces, reconfigure};
 
@@ -34,13 +34,15 @@ pub(super) enum Kind {
     Query,
     /// Streams the data of a keyspace.
     Download,
-    /// Acts on a node or on the cluster.
+    /// Acts on a node, on the cluster, or on a keyspace that the handler adds to the audit event.
     Cluster,
-    /// Acts on a keyspace.
+    /// Acts on the keyspace that the path selects.
     Keyspace,
     /// Acts on a keyspace, unless the function finds that the body asks for a dry run, which any role may do. It
     /// also describes the request, so that the audit log tells what a denied caller has tried.
     KeyspaceOrDryRun(fn(&[u8], &AuditEntry) -> bool),
+    /// Like [`Kind::KeyspaceOrDryRun`], but only the body names the keyspace.
+    ClusterOrDryRun(fn(&[u8], &AuditEntry) -> bool),
 }
 
 /// All routes. No two rows match the same request.
@@ -57,7 +59,7 @@ pub const ROUTES: &[Route] = &[
     route(Viewer, "GET", &["/v1/maintenance/{node}", "/v1/absence/{node}"], "maintenance.preview", Query),
     route(Viewer, "POST", &["/v1/migration/check", "/v1/copy/check"], "import.check", Query),
     // If the keyspace has no users who limit the access to keys, the handler also requires `Backup`.
-    route(Viewer, "*", &["/console/v3/{*call}"], "console.read", Keyspace),
+    route(Viewer, "*", &["/console/v3/{*call}"], "console.read", Cluster),
 
     route(Backup, "GET", &["/v1/backup"], "backup.download", Download),
     route(Backup, "GET", &["/v1/hash"], "backup.hash", Query),
@@ -67,11 +69,11 @@ pub const ROUTES: &[Route] = &[
     route(Maintainer, "DELETE", &["/v1/maintenance/{node}", "/v1/absence/{node}"], "maintenance.end", Cluster),
     route(Maintainer, "POST", &["/v1/drain"], "node.drain", Cluster),
     route(Maintainer, "POST", &["/v1/drain/intent"], "node.announce_stop", Cluster),
-    route(Maintainer, "POST", &["/v1/move-leader"], "leader.move", Keyspace),
+    route(Maintainer, "POST", &["/v1/move-leader"], "leader.move", Cluster),
     route(Maintainer, "POST", &["/v1/log-level"], "log_level.change", Cluster),
 
     route(Admin, "POST", &["/v1/reconfigure"], "configuration.change", KeyspaceOrDryRun(reconfigure::inspect)),
-    route(Admin, "POST", &["/v1/keyspaces"], "keyspace.change", KeyspaceOrDryRun(keyspaces::inspect)),
+    route(Admin, "POST", &["/v1/keyspaces"], "keyspace.change", ClusterOrDryRun(keyspaces::inspect)),
     route(Admin, "POST", &["/v1/migration", "/v1/copy"], "import.step", Keyspace),
     route(Admin, "POST", &["/v1/migration/page", "/v1/copy/page"], "import.compare", Query),
     route(Admin, "POST", &["/v1/migration/rollback", "/v1/copy/back"], "migration.rollback", Keyspace),

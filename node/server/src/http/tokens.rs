@@ -57,8 +57,7 @@ async fn revoke(
     Extension(audit): Extension<AuditEntry>,
     Path(name): Path<String>,
 ) -> Response {
-    audit_name(&audit, &name);
-    match tokens::revoke(&default, name).await {
+    match tokens::revoke(&default, name, |name| audit.target(name)).await {
         Ok(()) => Json(json!({ "outcome": "done" })).into_response(),
         Err(error) => reject(&audit, &error),
     }
@@ -80,7 +79,7 @@ fn reject(audit: &AuditEntry, error: &TokenChangeError) -> Response {
             return (StatusCode::SERVICE_UNAVAILABLE, Json(body)).into_response();
         }
         TokenChangeError::InvalidName(_) | TokenChangeError::InvalidLifetime => StatusCode::BAD_REQUEST,
-        TokenChangeError::NotFound(_) => StatusCode::NOT_FOUND,
+        TokenChangeError::NotFound => StatusCode::NOT_FOUND,
         TokenChangeError::Exists(_) | TokenChangeError::TooMany => StatusCode::CONFLICT,
         _ => StatusCode::SERVICE_UNAVAILABLE,
     };

@@ -109,6 +109,7 @@ async fn the_audit_file_may_be_rotated_full_or_blocked() {
     for name in ["before-rotation", "after-rotation"] {
         await_event(&cluster, read_file, add_role(name).await).await;
         fs::rename(&file, file.with_extension(name)).expect("rotated");
+        node.signal(rustix::process::Signal::HUP);
     }
     assert!(!node.read_log().contains("role.add"));
 

@@ -1,7 +1,7 @@
 //! Open connections of clients whose certificates expire or are revoked.
 
-use std::io;
 use std::net::Ipv4Addr;
+use std::{fs, io};
 
 use quorum::NodeId;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -13,11 +13,11 @@ use transport::Identity;
 
 use crate::keyspaces::raw_client::tls_client_config;
 use crate::support::admin::run_until;
-use crate::support::certificates::{issue_for_seconds, write_crl};
+use crate::support::certificates::{issue_for_seconds, make_crl};
 use crate::support::{Cluster, TIMEOUT};
 
 const SETTINGS: &str = "[client_tls]\ncert_file = \"certs/node-1.pem\"\nkey_file = \"certs/node-1.key\"\n\
-    trusted_ca_file = \"certs/ca.pem\"\nclient_crl_file = \"certs/crl.pem\"\n";
+    trusted_ca_file = \"certs/ca.pem\"\nclient_crl_file = \"certs/crl\"\n";
 
 /// A request, and a part of its response.
 type Exchange = (&'static str, &'static str);
@@ -43,13 +43,18 @@ fn identity(node: u64) -> Identity {
 }
 
 /// Connects with a certificate of `node` that expires in `seconds`.
-async fn open(cluster: &Cluster, node: u64, seconds: i64, (request, response): Exchange) -> TlsStream<TcpStream> {
+async fn connect(cluster: &Cluster, node: u64, seconds: i64) -> TlsStream<TcpStream> {
     let directory = cluster.directory.path();
     let files = issue_for_seconds(&directory.join("certs"), &identity(node), seconds);
     let connector = TlsConnector::from(tls_client_config(directory, Some(&files)));
     let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, cluster.members[0].clients)).await;
     let stream = connector.connect(Ipv4Addr::LOCALHOST.into(), stream.expect("it listens"));
-    let mut stream = stream.await.expect("a handshake");
+    stream.await.expect("a handshake")
+}
+
+/// Connects, and completes one exchange.
+async fn open(cluster: &Cluster, node: u64, seconds: i64, (request, response): Exchange) -> TlsStream<TcpStream> {
+    let mut stream = connect(cluster, node, seconds).await;
     stream.write_all(request.as_bytes()).await.expect("sent");
     read_until(&mut stream, response).await;
     stream
@@ -79,7 +84,7 @@ async fn watches_end_when_their_certificate_expires_or_is_revoked_and_others_con
     let mut cluster = Cluster::prepare_with(1, "majority", &[], SETTINGS);
     let certs = cluster.directory.path().join("certs");
     issue_for_seconds(&certs, &identity(1), 3600);
-    write_crl(&certs, 99);
+    fs::write(certs.join("crl"), make_crl(&certs, 99)).expect("written");
     cluster.members[0].start(true);
     cluster.leader().await;
 
@@ -91,8 +96,14 @@ async fn watches_end_when_their_certificate_expires_or_is_revoked_and_others_con
             invalid.push(open(&cluster, node, seconds, exchange).await);
         }
     }
-    write_crl(&certs, 8);
     run_until(&cluster, &["member", "revoke", "9"], "are revoked").await;
+    // Every list in the file takes effect, even while the node cannot load its own key.
+    fs::remove_file(certs.join("node-1.key")).expect("removed");
+    fs::write(
+        certs.join("crl"),
+        [99, 8].map(|serial| make_crl(&certs, serial)).concat(),
+    )
+    .expect("written");
     for stream in invalid {
         let _ = closed(stream).await;
     }
@@ -102,4 +113,11 @@ async fn watches_end_when_their_certificate_expires_or_is_revoked_and_others_con
         .expect("the client is asked to reconnect before the expiry");
     open(&cluster, 6, 3600, PUT).await;
     read_until(&mut valid, "events").await;
+
+    closed(connect(&cluster, 8, 3600).await)
+        .await
+        .expect_err("it is revoked");
+    let is_denial = |line: &str| line.contains("\"client.connect\"") && line.contains("client_crl_file");
+    let is_audited = async || cluster.members[0].read_log().lines().any(is_denial).then_some(());
+    cluster.until("the rejected handshake is audited", is_audited).await;
 }

@@ -5,7 +5,8 @@ use std::path::Path;
 
 use cli::certs::CertificateFiles;
 use rcgen::{
-    CertificateParams, CertificateRevocationListParams, Issuer, KeyIdMethod, KeyPair, RevokedCertParams, SanType,
+    BasicConstraints, CertificateParams, CertificateRevocationListParams, IsCa, Issuer, KeyIdMethod, KeyPair,
+    RevokedCertParams, SanType,
 };
 use time::{Duration, OffsetDateTime};
 use transport::Identity;
@@ -37,8 +38,8 @@ pub(crate) fn issue_for_seconds(directory: &Path, identity: &Identity, seconds: 
     files
 }
 
-/// Writes `crl.pem`, which revokes one serial number.
-pub(crate) fn write_crl(directory: &Path, serial: u64) {
+/// Returns a revocation list in DER format, which revokes one serial number.
+pub(crate) fn make_crl(directory: &Path, serial: u64) -> Vec<u8> {
     let now = OffsetDateTime::now_utc();
     let params = CertificateRevocationListParams {
         this_update: now,
@@ -54,5 +55,17 @@ pub(crate) fn write_crl(directory: &Path, serial: u64) {
         key_identifier_method: KeyIdMethod::Sha256,
     };
     let list = params.signed_by(&issuer(directory)).expect("signed");
-    fs::write(directory.join("crl.pem"), list.pem().expect("PEM")).expect("written");
+    list.der().to_vec()
+}
+
+/// Creates a CA in `directory` that the CA in `parent` has issued, and that expires in `seconds`.
+pub(crate) fn issue_intermediate(parent: &Path, directory: &Path, seconds: i64) -> CertificateFiles {
+    let mut params = CertificateParams::default();
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.not_after = OffsetDateTime::now_utc() + Duration::seconds(seconds);
+    let (key, files) = (KeyPair::generate().expect("a key"), CertificateFiles::for_ca(directory));
+    let certificate = params.signed_by(&key, &issuer(parent)).expect("signed");
+    fs::write(&files.certificate, certificate.pem()).expect("written");
+    fs::write(&files.key, key.serialize_pem()).expect("written");
+    files
 }

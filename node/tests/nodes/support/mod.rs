@@ -367,13 +367,14 @@ impl Member {
                 self.child = None;
                 let log = std::fs::read_to_string(self.log()).unwrap_or_default();
                 // Other threads may log after the message. Their lines begin with a timestamp.
-                let message = log
-                    .lines()
+                let mut lines = log.lines().filter(|line| !line.contains(r#""message":"audit""#));
+                let message = lines
+                    .clone()
                     .rfind(|line| !line.starts_with(|first: char| first.is_ascii_digit()));
                 let message = message.filter(|_| status.code().is_some_and(|code| code != 0));
                 return (
                     status.code(),
-                    message.or(log.lines().last()).unwrap_or_default().to_owned(),
+                    message.or(lines.next_back()).unwrap_or_default().to_owned(),
                 );
             }
             assert!(

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use transport::{PeerCallError, RevokedNodes, call, rejection::PeerRejection};
 
 use super::*;
-use crate::support::certificates::issue_for_seconds;
+use crate::support::certificates::{issue_for_seconds, issue_intermediate};
 
 const REJECTIONS: &str = "synod_peer_rejections_total";
 
@@ -91,4 +91,26 @@ async fn a_revocation_ends_connections_and_calls_but_spares_a_newer_certificate(
     );
     two.transport.renew(valid_for(&ca, 2, 600)).expect("valid");
     await_links(&nodes, true).await;
+}
+
+#[tokio::test]
+async fn a_certificate_from_an_untrusted_ca_is_not_a_renewal() {
+    let (ca, other) = (TestCa::create(CLUSTER), TestCa::create(CLUSTER));
+    let node = TestNode::start(settings(1, ca.credentials(&identity(1)))).await;
+    let files = issue_for_seconds(other.dir.path(), &identity(1), 600);
+    let foreign = Credentials::load(&ca.ca(), &files.certificate, &files.key).expect("loads");
+    let error = node.transport.renew(foreign).expect_err("untrusted").to_string();
+    assert!(error.contains("cannot be verified with the CA file"), "{error}");
+}
+
+#[test]
+fn the_reported_expiry_covers_an_intermediate_ca() {
+    let (ca, directory) = (TestCa::create(CLUSTER), tempfile::tempdir().expect("a directory"));
+    let intermediate = issue_intermediate(ca.dir.path(), directory.path(), 3600);
+    let files = issue_for_seconds(directory.path(), &identity(1), 86_400);
+    let chain = [&files.certificate, &intermediate.certificate].map(|file| std::fs::read(file).expect("written"));
+    std::fs::write(&files.certificate, chain.concat()).expect("written");
+    let credentials = Credentials::load(&ca.ca(), &files.certificate, &files.key).expect("loads");
+    let now = base::clock::unix_time().as_secs().cast_signed();
+    assert!(credentials.expiry().expect("valid").node <= now + 3600);
 }
