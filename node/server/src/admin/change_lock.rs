@@ -9,7 +9,7 @@ use control::change_lock::{Announcement, LockDecision};
 use engine::requests::RequestError;
 use quorum::{Member, NodeId};
 use tokio::time::{Instant, sleep, timeout_at};
-use tracing::warn;
+use tracing::{info, warn};
 
 use crate::announcements::AnnouncementGuard;
 use crate::calls::{CallRequest, CallResponse};
@@ -33,7 +33,10 @@ pub(super) async fn acquire(logs: &ClusterLogs, log: &str) -> Result<Announcemen
     while Instant::now() < deadline {
         let guard = kept.take().unwrap_or_else(|| logs.announcements.add(&own));
         match own.decide(&collect(logs).await) {
-            LockDecision::Proceed => return Ok(guard),
+            LockDecision::Proceed => {
+                info!(keyspace = log, "change lock acquired");
+                return Ok(guard);
+            }
             LockDecision::Wait => kept = Some(guard),
             LockDecision::Yield => drop(guard),
         }

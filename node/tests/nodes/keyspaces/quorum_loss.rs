@@ -1,6 +1,5 @@
 //! A keyspace that has permanently lost its quorum is deleted, and bootstrapped again from the remaining data.
 
-use futures_util::future::join_all;
 use rustix::process::Signal;
 use tonic::Status;
 
@@ -99,16 +98,11 @@ async fn a_keyspace_without_most_of_its_directories_is_deleted_only_with_the_ris
     let add: Vec<&str> = add.split(' ').collect();
     let delete = ["keyspace", "delete", "orders", "--accept-risk", "lost-writes"];
     let added = run_ok(&cluster, &add).await;
-    // A deletion holds the change lock until its seal times out, which is longer than the other waits for it.
-    let delete_concurrently = async || {
-        let told = join_all([(); 2].map(|()| run_failing(&cluster, &delete[..3])))
-            .await
-            .concat();
-        told.contains("another administrator's change").then_some(told)
-    };
-    let told = cluster
-        .until("a deletion waits for the other", delete_concurrently)
-        .await;
+    let locks = || cluster.members[0].read_log().matches("change lock acquired").count();
+    let locks_before = locks();
+    let told = run_failing(&cluster, &delete[..3]).await;
+    let has_locked = async || (locks() > locks_before).then_some(());
+    cluster.until("the deletion takes the change lock", has_locked).await;
     assert!(
         added.contains("the keyspace orders cannot update its members"),
         "{added}"
