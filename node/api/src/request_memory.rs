@@ -2,21 +2,24 @@
 //!
 //! A large request waits for room before its client may send the rest of it. Bytes that have already arrived cannot
 //! wait anywhere else, so their request is rejected if they do not fit. Each [`RequestClass`] has its own limit, so
-//! slow uploads do not delay small requests. One keyspace gets at most half of the node's limit, so a keyspace that
-//! cannot commit does not block the others.
+//! slow uploads do not delay small requests. One keyspace gets at most half of the node's limit, and has a guaranteed
+//! minimum outside it, so keyspaces that cannot commit do not block the others.
 
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use storage::memory::MemoryAccount;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::Status;
 
-/// The number of bytes that one semaphore permit stands for. Smaller commands are limited only by their number.
+/// The number of bytes that one semaphore permit stands for. Smaller requests are limited only by their number.
 pub(crate) const BYTES_PER_PERMIT: usize = 1 << 10;
 
 /// A keyspace's limit for large requests if the node has no memory budget.
 const DEFAULT_LARGE_BYTES: usize = 64 << 20;
+
+/// What a keyspace may use of each class while the node's limit is reached. A larger request takes all of it.
+const GUARANTEED_PERMITS: u32 = (1 << 20) / BYTES_PER_PERMIT as u32;
 
 /// The purpose of a reservation.
 #[derive(Copy, Clone)]
@@ -25,18 +28,14 @@ pub(crate) enum RequestClass {
     Large,
     /// The start of a request, which clients may send without being asked.
     Waiting,
-    /// A command that has arrived without a reservation.
+    /// A command that has arrived without a reservation, or a small request for which the other classes have no room.
     Received,
-}
-
-/// Returns the permits of each class, for one keyspace.
-fn capacities(large_bytes: usize) -> [usize; 3] {
-    [1, 2, 2].map(|factor| factor * large_bytes.div_ceil(BYTES_PER_PERMIT))
 }
 
 /// The memory for the requests of all keyspaces of a node.
 pub struct RequestMemory {
-    large_bytes: usize,
+    /// The permits of each class, for one keyspace.
+    capacities: [usize; 3],
     permits: [Arc<Semaphore>; 3],
     /// The lock makes changes of the account atomic.
     account: Mutex<Arc<MemoryAccount>>,
@@ -44,17 +43,21 @@ pub struct RequestMemory {
 
 impl RequestMemory {
     /// Lets each keyspace process `large_bytes` of large requests at a time, and reports all requests to `account`.
+    /// A compressed request reserves only its compressed size, so received commands may fill the core's whole queue of
+    /// `queued_bytes`.
     #[must_use]
-    pub fn new(large_bytes: usize, account: Arc<MemoryAccount>) -> Arc<RequestMemory> {
+    pub fn new(large_bytes: usize, queued_bytes: usize, account: Arc<MemoryAccount>) -> Arc<RequestMemory> {
+        let [large, queued] = [large_bytes, queued_bytes].map(|bytes| bytes.div_ceil(BYTES_PER_PERMIT));
+        let capacities = [large, 2 * large, queued.max(2 * large)];
         Arc::new(RequestMemory {
-            large_bytes,
-            permits: capacities(large_bytes).map(|permits| Arc::new(Semaphore::new(2 * permits))),
+            capacities,
+            permits: capacities.map(|permits| Arc::new(Semaphore::new(2 * permits))),
             account: Mutex::new(account),
         })
     }
 
     pub(crate) fn without_budget() -> Arc<RequestMemory> {
-        RequestMemory::new(DEFAULT_LARGE_BYTES, Arc::default())
+        RequestMemory::new(DEFAULT_LARGE_BYTES, DEFAULT_LARGE_BYTES, Arc::default())
     }
 
     fn update_account(&self, change: impl FnOnce(u64) -> u64) {
@@ -67,43 +70,47 @@ impl RequestMemory {
 pub(crate) struct RequestShare {
     node: Arc<RequestMemory>,
     permits: [Arc<Semaphore>; 3],
+    guaranteed: [Arc<Semaphore>; 3],
 }
 
 impl RequestShare {
     pub(crate) fn new(node: Arc<RequestMemory>) -> RequestShare {
-        let permits = capacities(node.large_bytes).map(|permits| Arc::new(Semaphore::new(permits)));
-        RequestShare { node, permits }
+        RequestShare {
+            permits: node.capacities.map(|permits| Arc::new(Semaphore::new(permits))),
+            guaranteed: std::array::from_fn(|_| Arc::new(Semaphore::new(GUARANTEED_PERMITS as usize))),
+            node,
+        }
     }
 
-    /// Returns both semaphores, and the number of permits. A request above the limit takes all of the keyspace's.
-    fn demand(&self, class: RequestClass, bytes: usize) -> ([Arc<Semaphore>; 2], u32) {
+    /// Returns the index of a class, and the number of permits. A request above the limit takes all of the keyspace's.
+    fn demand(&self, class: RequestClass, bytes: usize) -> (usize, u32) {
         let at = class as usize;
-        let count = bytes
-            .div_ceil(BYTES_PER_PERMIT)
-            .min(capacities(self.node.large_bytes)[at]);
-        (
-            [self.permits[at].clone(), self.node.permits[at].clone()],
-            u32::try_from(count).unwrap_or(u32::MAX),
-        )
+        let count = match bytes {
+            ..BYTES_PER_PERMIT => 0,
+            _ => bytes.div_ceil(BYTES_PER_PERMIT).min(self.node.capacities[at]),
+        };
+        (at, u32::try_from(count).unwrap_or(u32::MAX))
     }
 
     pub(crate) fn try_reserve(&self, class: RequestClass, bytes: usize) -> Option<RequestPermit> {
-        let ([own, node], count) = self.demand(class, bytes);
-        let permits = [
-            own.try_acquire_many_owned(count).ok()?,
-            node.try_acquire_many_owned(count).ok()?,
-        ];
-        Some(self.record(permits, bytes))
+        let (at, count) = self.demand(class, bytes);
+        let take = |permits: &[Arc<Semaphore>; 3], count| permits[at].clone().try_acquire_many_owned(count).ok();
+        let own = take(&self.permits, count)?;
+        let node = take(&self.node.permits, count).or_else(|| take(&self.guaranteed, count.min(GUARANTEED_PERMITS)))?;
+        Some(self.record([own, node], bytes))
     }
 
     /// Waits for room for a large request, in the order of arrival.
     pub(crate) async fn reserve(&self, bytes: usize) -> Option<RequestPermit> {
-        let ([own, node], count) = self.demand(RequestClass::Large, bytes);
-        let permits = [
-            own.acquire_many_owned(count).await.ok()?,
-            node.acquire_many_owned(count).await.ok()?,
-        ];
-        Some(self.record(permits, bytes))
+        let (at, count) = self.demand(RequestClass::Large, bytes);
+        let take = |permits: &[Arc<Semaphore>; 3], count| permits[at].clone().acquire_many_owned(count);
+        let own = take(&self.permits, count).await.ok()?;
+        let node = tokio::select! {
+            biased;
+            permit = take(&self.node.permits, count) => permit,
+            permit = take(&self.guaranteed, count.min(GUARANTEED_PERMITS)) => permit,
+        };
+        Some(self.record([own, node.ok()?], bytes))
     }
 
     fn record(&self, permits: [OwnedSemaphorePermit; 2], bytes: usize) -> RequestPermit {
@@ -115,14 +122,14 @@ impl RequestShare {
         }
     }
 
-    /// Makes a command hold its memory until its last clone is dropped, even if its client has gone by then.
+    /// Makes a command hold its memory until its last clone is dropped, even if its client has gone by then. The
+    /// call gives up its reservation, so it holds none while it waits for the memory of its response.
     pub(crate) fn charge(&self, payload: Bytes, reservation: Option<&RequestReservation>) -> Result<Bytes, Status> {
+        let permit = reservation.and_then(RequestReservation::take);
         if payload.len() < BYTES_PER_PERMIT {
             return Ok(payload);
         }
-        let reserved = reservation
-            .and_then(|reservation| reservation.0.get())
-            .map_or(0, |permit| permit.bytes);
+        let reserved = permit.as_ref().map_or(0, |permit| permit.bytes);
         let excess = match payload.len().saturating_sub(reserved) {
             ..BYTES_PER_PERMIT => None,
             bytes => Some(
@@ -132,7 +139,7 @@ impl RequestShare {
         };
         Ok(Bytes::from_owner(ChargedPayload {
             payload,
-            _reservation: reservation.cloned(),
+            _reserved: permit,
             _excess: excess,
         }))
     }
@@ -157,7 +164,7 @@ impl Drop for RequestPermit {
 
 /// A request extension that passes the memory of a KV request from its body to its handler.
 #[derive(Clone, Default)]
-pub(crate) struct RequestReservation(Arc<OnceLock<RequestPermit>>);
+pub(crate) struct RequestReservation(Arc<Mutex<Option<RequestPermit>>>);
 
 impl RequestReservation {
     pub(crate) fn of<T>(request: &tonic::Request<T>) -> Option<RequestReservation> {
@@ -165,14 +172,17 @@ impl RequestReservation {
     }
 
     pub(crate) fn keep(&self, permit: RequestPermit) {
-        // A KV call uses only its first message.
-        let _ = self.0.set(permit);
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(permit);
+    }
+
+    fn take(&self) -> Option<RequestPermit> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 }
 
 struct ChargedPayload {
     payload: Bytes,
-    _reservation: Option<RequestReservation>,
+    _reserved: Option<RequestPermit>,
     _excess: Option<RequestPermit>,
 }
 
@@ -184,20 +194,22 @@ impl AsRef<[u8]> for ChargedPayload {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt;
+
     use super::*;
 
-    const LIMIT: usize = 64 << 10;
+    const LIMIT: usize = 2 << 20;
 
     #[test]
     fn a_command_holds_its_memory_after_its_call_has_ended() {
         let account = Arc::<MemoryAccount>::default();
-        let share = RequestShare::new(RequestMemory::new(LIMIT, account.clone()));
+        let share = RequestShare::new(RequestMemory::new(LIMIT, LIMIT, account.clone()));
         let call = RequestReservation::default();
         call.keep(share.try_reserve(RequestClass::Large, LIMIT).unwrap());
         let decompressed = share.charge(vec![0; 3 * LIMIT].into(), Some(&call)).unwrap();
         drop(call);
         assert_eq!(account.used(), 3 * LIMIT as u64);
-        assert!(share.try_reserve(RequestClass::Large, 1).is_none());
+        assert!(share.try_reserve(RequestClass::Large, BYTES_PER_PERMIT).is_none());
         assert!(share.charge(vec![0; LIMIT].into(), None).is_err());
         drop(decompressed);
         assert_eq!(account.used(), 0);
@@ -205,10 +217,39 @@ mod tests {
     }
 
     #[test]
-    fn a_keyspace_gets_half_of_the_memory() {
-        let node = RequestMemory::new(LIMIT, Arc::default());
+    fn a_call_holds_no_memory_after_its_command_is_dropped() {
+        let share = RequestShare::new(RequestMemory::new(LIMIT, LIMIT, Arc::default()));
+        for bytes in [1, LIMIT] {
+            let call = RequestReservation::default();
+            call.keep(share.try_reserve(RequestClass::Large, LIMIT).unwrap());
+            drop(share.charge(vec![0; bytes].into(), Some(&call)).unwrap());
+            assert!(share.try_reserve(RequestClass::Large, LIMIT).is_some());
+        }
+    }
+
+    #[test]
+    fn decompressed_commands_can_fill_the_queue() {
+        let share = RequestShare::new(RequestMemory::new(LIMIT, 4 * LIMIT, Arc::default()));
+        let commands = [(); 5].map(|()| share.charge(vec![0; LIMIT].into(), None));
+        assert_eq!(commands.iter().flatten().count(), 4);
+    }
+
+    #[test]
+    fn a_keyspace_gets_at_most_half_of_the_memory_and_at_least_its_minimum() {
+        let node = RequestMemory::new(LIMIT, LIMIT, Arc::default());
         let shares = [(); 3].map(|()| RequestShare::new(node.clone()));
-        let permits = [0, 0, 1, 2].map(|at| shares[at].try_reserve(RequestClass::Large, LIMIT));
-        assert_eq!(permits.map(|permit| permit.is_some()), [true, false, true, false]);
+        let fill = |class| {
+            shares
+                .each_ref()
+                .map(|share| std::iter::from_fn(|| share.try_reserve(class, LIMIT / 2)).collect::<Vec<_>>())
+        };
+        assert_eq!(fill(RequestClass::Received).map(|held| held.len()), [4, 4, 1]);
+        let mut held = fill(RequestClass::Large);
+        assert_eq!(held.each_ref().map(Vec::len), [2, 2, 1]);
+        let mut waiting = Box::pin(shares[2].reserve(LIMIT / 2));
+        assert!(waiting.as_mut().now_or_never().is_none());
+        held[2].clear();
+        assert!(waiting.now_or_never().flatten().is_some());
+        assert!(shares[2].try_reserve(RequestClass::Large, LIMIT).is_some());
     }
 }

@@ -15,7 +15,7 @@ use storage::machine::RequestLimits;
 use storage::memory::{MemoryBudget, MemoryKind};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
-use tracing::error;
+use tracing::{error, info};
 use transport::Transport;
 
 use crate::admin::keyspaces::KeyspaceAdmin;
@@ -69,9 +69,19 @@ pub(super) struct ApiMemory {
 impl ApiMemory {
     pub(super) fn new(limits: &settings::Limits, memory: &MemoryBudget) -> ApiMemory {
         let budget = memory.usage().budget;
-        let large_bytes = QueueLimits::new(limits, budget).large_requests;
+        let queues = QueueLimits::new(limits, budget);
+        if queues.in_flight < limits.max_inflight_bytes {
+            info!(
+                bytes = queues.in_flight,
+                budget, "lowered the default of limits.max_inflight_bytes to fit the memory budget"
+            );
+        }
         ApiMemory {
-            requests: api::RequestMemory::new(large_bytes, memory.open_account(MemoryKind::InFlight)),
+            requests: api::RequestMemory::new(
+                queues.large_requests,
+                queues.queued,
+                memory.open_account(MemoryKind::InFlight),
+            ),
             responses: api::ResponseMemory::new(memory.open_account(MemoryKind::Response)),
             max_reply_bytes: max_response_bytes(budget),
         }

@@ -19,6 +19,8 @@ pub struct Limits {
     pub max_batch_bytes: usize,
     /// Maximum size of all proposed and not yet chosen commands.
     pub max_inflight_bytes: usize,
+    /// Whether `max_inflight_bytes` was set explicitly. Only its default is lowered to fit the memory budget.
+    pub is_max_inflight_explicit: bool,
     /// A leader proposes at once, without waiting for a batch to fill, while at most this many slots are in flight.
     pub eager_slots: usize,
     /// Maximum number of commands that wait to be proposed or forwarded.
@@ -60,6 +62,7 @@ impl Limits {
     }
 
     pub(super) fn read(keys: &mut SettingsReader) -> Option<Limits> {
+        let is_max_inflight_explicit = keys.peek("limits.max_inflight_bytes").is_some();
         let mut bytes = |key: &'static str, default: usize| keys.or(key, default, units::bytes);
         let max_request_bytes = bytes("limits.max_request_bytes", 3 << 19);
         let max_batch_bytes = bytes("limits.max_batch_bytes", 2 << 20);
@@ -96,6 +99,7 @@ impl Limits {
             max_waiting_requests: max_waiting_requests? as usize,
             max_batch_bytes: max_batch_bytes?,
             max_inflight_bytes: max_inflight_bytes?,
+            is_max_inflight_explicit,
             eager_slots: eager_slots? as usize,
             max_queued: max_queued? as usize,
             max_queued_bytes: max_queued_bytes?,

@@ -42,7 +42,9 @@ pub(crate) fn compress(mut answer: http::Response<Body>) -> http::Response<Body>
         return answer;
     }
     answer.headers_mut().insert(ENCODING, GZIP);
-    let buffered = budgeted_message(&answer).filter(|message| message.queued_bytes() <= MAX_COMPRESSED_BYTES);
+    // Only the result of a compression task takes over the reservation. Other messages release their own.
+    let offloaded = OFFLOAD_THRESHOLD_BYTES..=MAX_COMPRESSED_BYTES;
+    let buffered = budgeted_message(&answer).filter(|message| offloaded.contains(&message.queued_bytes()));
     let reservation = buffered.map(UnsentResponse::take_reservation);
     answer.map(|plain| {
         Body::new(CompressedBody {
@@ -159,6 +161,8 @@ mod tests {
     use flate2::read::GzDecoder;
 
     use super::*;
+    use crate::reads::budget::ResponseBudget;
+    use crate::reads::encoded_body::{encoded_response, use_encoded_body};
 
     /// Returns a prefixed message of `length` compressible bytes.
     fn message(length: usize) -> Vec<u8> {
@@ -208,6 +212,21 @@ mod tests {
                 rest = after;
             }
             assert!(rest.is_empty());
+        }
+    }
+
+    #[tokio::test]
+    async fn a_message_releases_its_memory_when_it_is_sent() {
+        let used = prometheus::IntGauge::new("bytes", "bytes").unwrap();
+        let client = ResponseBudget::unlimited(used.clone()).client(None);
+        for length in [10, 1000, OFFLOAD_THRESHOLD_BYTES] {
+            let unsent = client.empty().into_response(vec![message(length).into()]);
+            let mut response = http::Response::new(Body::empty());
+            *response.extensions_mut() = encoded_response::<()>(unsent).into_parts().2;
+            let mut chunks = Pieces::new(compress(use_encoded_body(response)).into_body()).into_data_stream();
+            assert!(used.get() > 0);
+            while chunks.next().await.is_some() {}
+            assert_eq!(used.get(), 0, "{length} bytes");
         }
     }
 }

@@ -21,7 +21,7 @@ use super::fast_path::call::{KvReply, KvReplyFuture, KvService, Message};
 use super::fast_path::{CallHeaders, FastPathService};
 use super::request_budget::{BudgetedBody, larger_than_max};
 use super::routing::ConnectionRouter;
-use super::stream_window::{WindowUpdates, WindowedBody};
+use super::stream_window::{SharedWindow, WindowUpdates, WindowedBody};
 use super::{compression, reflection};
 use crate::context::host::hosts;
 use crate::context::{CertificateName, ConnectionInfo};
@@ -47,7 +47,8 @@ impl Service<http::Request<Incoming>> for Http2Service {
     fn call(&self, mut request: http::Request<Incoming>) -> ResponseFuture {
         if !is_grpc(request.headers()) || request.uri().path().starts_with(reflection::PREFIX) {
             request.extensions_mut().insert(self.reached);
-            let window = self.windows.window_of(request.headers_mut());
+            let window = SharedWindow::new(self.windows.window_of(request.headers_mut()));
+            request.extensions_mut().insert(window.clone());
             let request = request.map(|body| WindowedBody { body, window });
             let page = self.router.handle_http(request.map(axum::body::Body::new));
             return ResponseFuture::plain(Box::pin(async move { Ok(page.await?.map(Body::new)) }));

@@ -23,7 +23,7 @@ use super::fast_path::call::{KvReply, KvReplyFuture, KvService, Message};
 use super::fast_path::{CallHeaders, ConnectionError, FastPathConnection, FastPathService};
 use super::gateway;
 use super::http2::{ResponseFuture, is_grpc};
-use super::stream_window::{WindowUpdates, WindowedBody};
+use super::stream_window::{SharedWindow, WindowUpdates, WindowedBody};
 use crate::error::RETRY_NEXT_ENDPOINT;
 
 /// How long to wait for the remaining body of a rejected request. Many clients do not read the response until they have
@@ -178,7 +178,7 @@ impl Service<Request<Incoming>> for RejectingService {
     type Future = ResponseFuture;
 
     fn call(&self, mut request: Request<Incoming>) -> ResponseFuture {
-        let window = self.windows.window_of(request.headers_mut());
+        let window = SharedWindow::new(self.windows.window_of(request.headers_mut()));
         let request = request.map(|body| WindowedBody { body, window });
         self.rejected.notify_one();
         let response = self.rejection.clone().respond(request.map(Body::new));

@@ -3,7 +3,7 @@
 //! A partially received message occupies memory, although its client may be slow and has not been authenticated yet.
 //! The total size of such messages is therefore limited across all connections. If a message does not arrive in a
 //! single chunk, memory for its full size is reserved, and the rest must arrive within a timeout. Most messages arrive
-//! in a single chunk and need no reservation. A KV call keeps its [memory](crate::request_memory) until it has ended.
+//! in a single chunk and need no reservation. A KV call passes its [memory](crate::request_memory) on to its handler.
 
 use std::fmt::Display;
 use std::pin::Pin;
@@ -12,7 +12,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use futures_util::StreamExt;
+use futures_util::stream::{Fuse, StreamExt};
 use hyper::body::{Body, Frame};
 use tokio::time::{Sleep, sleep, timeout};
 use tonic::Status;
@@ -25,6 +25,10 @@ use crate::request_memory::{
 
 /// The part of a message that a client can send before it has a reservation.
 const UNRESERVED_BYTES: usize = INITIAL_WINDOW as usize;
+
+/// The part of an HTTP body that is read before memory for all of it is requested. It is well below the window, which a
+/// client that pads its frames cannot fill with data.
+const BODY_START_BYTES: usize = UNRESERVED_BYTES / 2;
 
 /// How long a message may wait for its reservation, and then how long it may take to arrive.
 const RECEIVE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -50,7 +54,7 @@ impl RequestBudget {
         })
     }
 
-    /// Reserves `bytes` bytes, waiting until they are available.
+    /// Reserves `bytes` bytes. Only a large message waits until they are available.
     async fn reserve(&self, bytes: usize) -> Result<RequestPermit, Status> {
         if let Some(memory) = self.memory.try_reserve(RequestClass::Large, bytes) {
             return Ok(memory);
@@ -58,24 +62,55 @@ impl RequestBudget {
         let start = self
             .memory
             .try_reserve(RequestClass::Waiting, bytes.min(UNRESERVED_BYTES));
-        let start = start.ok_or_else(too_many_requests)?;
         if bytes <= UNRESERVED_BYTES {
-            return Ok(start);
+            // Large messages may have filled both other classes.
+            let memory = start.or_else(|| self.memory.try_reserve(RequestClass::Received, bytes));
+            return memory.ok_or_else(too_many_requests);
         }
+        let _start = start.ok_or_else(too_many_requests)?;
         let memory = timeout(self.timeout, self.memory.reserve(bytes)).await;
         memory.ok().flatten().ok_or_else(too_many_requests)
     }
 
-    /// Reads a body of at most `most` bytes. The reservation lasts until the result is dropped.
-    pub(crate) async fn read(&self, body: axum::body::Body, most: usize) -> Result<BufferedBody, Status> {
+    /// Reads a body of at most `most` bytes, and opens its window once there is room for it. The reservation lasts
+    /// until the result is dropped.
+    pub(super) async fn read(
+        &self,
+        body: axum::body::Body,
+        window: Option<StreamWindow>,
+        most: usize,
+    ) -> Result<BufferedBody, Status> {
         let size_hint = body.size_hint().upper().and_then(|length| usize::try_from(length).ok());
-        let memory = self.reserve(size_hint.map_or(most, |length| length.min(most))).await?;
-        let read = timeout(self.timeout, collect_body(body, most)).await;
-        let bytes = read.map_err(|_elapsed| timeout_error(self.timeout))??;
+        let expected = size_hint.map_or(most, |length| length.min(most));
+        let mut body = BodyCollector::new(body, most);
+        let start = self.reserve(expected.min(BODY_START_BYTES)).await?;
+        self.receive(&mut body, BODY_START_BYTES).await?;
+        drop(start);
+        let permit = tokio::select! {
+            biased;
+            // Bytes that stay in hyper use up the connection's window, which the admitted requests need.
+            Some(ended) = body.read_to(UNRESERVED_BYTES) => {
+                ended?;
+                Some(self.reserve(body.length).await?)
+            }
+            permit = self.reserve(expected) => {
+                let permit = permit?;
+                if let Some(window) = window {
+                    window.open();
+                }
+                self.receive(&mut body, usize::MAX).await?;
+                size_hint.map(|_| permit)
+            }
+        };
         Ok(BufferedBody {
-            bytes,
-            permit: size_hint.map(|_| memory),
+            bytes: body.finish()?,
+            permit,
         })
+    }
+
+    async fn receive(&self, body: &mut BodyCollector, length: usize) -> Result<(), Status> {
+        let read = timeout(self.timeout, body.read_to(length)).await;
+        read.map_err(|_elapsed| timeout_error(self.timeout))?.unwrap_or(Ok(()))
     }
 
     /// Returns the maximum size of a message.
@@ -86,22 +121,51 @@ impl RequestBudget {
 
 /// Collects a body. An oversized body is discarded but still read to its end, because many clients do not read the
 /// response until they have sent everything.
-async fn collect_body(body: axum::body::Body, most: usize) -> Result<Bytes, Status> {
-    let mut chunks = body.into_data_stream();
-    let (mut whole, mut length) = (BytesMut::new(), 0);
-    while let Some(chunk) = chunks.next().await {
-        let chunk = chunk.map_err(|error| Status::invalid_argument(format!("the request cannot be read: {error}")))?;
-        length += chunk.len();
-        if length <= most {
-            whole.extend_from_slice(&chunk);
-        } else {
-            whole = BytesMut::new();
+struct BodyCollector {
+    chunks: Fuse<axum::body::BodyDataStream>,
+    bytes: BytesMut,
+    length: usize,
+    most: usize,
+}
+
+impl BodyCollector {
+    fn new(body: axum::body::Body, most: usize) -> BodyCollector {
+        BodyCollector {
+            chunks: body.into_data_stream().fuse(),
+            bytes: BytesMut::new(),
+            length: 0,
+            most,
         }
     }
-    if length > most {
-        return Err(larger_than_max(length, most));
+
+    /// Reads until `length` bytes have arrived. Returns a result only if the body ends or fails before that.
+    async fn read_to(&mut self, length: usize) -> Option<Result<(), Status>> {
+        while self.length < length {
+            let chunk = match self.chunks.next().await {
+                Some(Ok(chunk)) => chunk,
+                Some(Err(error)) => {
+                    return Some(Err(Status::invalid_argument(format!(
+                        "the request cannot be read: {error}"
+                    ))));
+                }
+                None => return Some(Ok(())),
+            };
+            self.length += chunk.len();
+            if self.length <= self.most {
+                self.bytes.extend_from_slice(&chunk);
+            } else {
+                self.bytes = BytesMut::new();
+            }
+        }
+        None
     }
-    Ok(whole.freeze())
+
+    fn finish(self) -> Result<Bytes, Status> {
+        if self.length > self.most {
+            return Err(larger_than_max(self.length, self.most));
+        }
+        Ok(self.bytes.freeze())
+    }
 }
 
 /// Returns etcd's error for a message that is far too large.
@@ -291,6 +355,7 @@ impl MessageTracker {
 mod tests {
     use std::future::poll_fn;
 
+    use futures_util::FutureExt;
     use futures_util::stream::{iter, pending};
 
     use super::super::stream_window::{STREAM_ID_HEADER, WindowUpdates};
@@ -300,7 +365,7 @@ mod tests {
 
     fn intake(units: usize, timeout: Duration) -> Arc<RequestBudget> {
         Arc::new(RequestBudget {
-            memory: RequestShare::new(RequestMemory::new(units * UNIT, Arc::default())),
+            memory: RequestShare::new(RequestMemory::new(units * UNIT, 0, Arc::default())),
             max_message_bytes: usize::MAX,
             timeout,
         })
@@ -390,7 +455,45 @@ mod tests {
         assert!(intake.memory.try_reserve(RequestClass::Large, 4 * UNIT).is_some());
 
         let slow = axum::body::Body::from_stream(pending::<Result<Bytes, std::convert::Infallible>>());
-        let ended = intake.read(slow, 2 * UNIT).await.err().expect("nothing comes");
+        let ended = intake.read(slow, None, 2 * UNIT).await.err().expect("nothing comes");
         assert_eq!(ended.code(), tonic::Code::DeadlineExceeded);
+    }
+
+    #[tokio::test]
+    async fn small_messages_pass_stalled_uploads() {
+        let budget = intake(4, RECEIVE_TIMEOUT);
+        let fill = |class| budget.memory.try_reserve(class, 8 * UNIT).unwrap();
+        let _uploads = [RequestClass::Large, RequestClass::Waiting].map(fill);
+        assert!(budget.reserve(2 * UNIT).await.is_err());
+        assert!(budget.reserve(3000).await.is_ok());
+        for length in [10, UNRESERVED_BYTES - 1] {
+            let unannounced = axum::body::Body::from_stream(iter([Ok::<_, Status>(vec![0; length])]));
+            assert_eq!(
+                budget.read(unannounced, None, 4 * UNIT).await.unwrap().bytes.len(),
+                length
+            );
+        }
+        let _commands = fill(RequestClass::Received);
+        assert!(budget.reserve(3000).await.is_err());
+        assert!(budget.reserve(20).await.is_ok(), "a keep-alive always fits");
+    }
+
+    #[tokio::test]
+    async fn a_waiting_body_is_read_up_to_its_window_which_opens_on_admission() {
+        let budget = intake(4, RECEIVE_TIMEOUT);
+        let upload = budget.reserve(4 * UNIT).await.unwrap();
+        let (updates, mut headers) = (WindowUpdates::default(), http::HeaderMap::new());
+        headers.insert(STREAM_ID_HEADER, 5.into());
+        let (sender, chunks) = tokio::sync::mpsc::channel::<Result<_, Status>>(8);
+        for _ in 0..8 {
+            sender.try_send(Ok(vec![0; UNIT / 4])).unwrap();
+        }
+        let body = axum::body::Body::from_stream(tokio_stream::wrappers::ReceiverStream::new(chunks));
+        let mut read = Box::pin(budget.read(body, updates.window_of(&mut headers), 4 * UNIT));
+        assert!(read.as_mut().now_or_never().is_none());
+        assert_eq!((sender.capacity(), updates.take()), (4, vec![]));
+        drop((upload, sender));
+        assert_eq!(read.await.unwrap().bytes.len(), 2 * UNIT);
+        assert_eq!(updates.take(), [5]);
     }
 }

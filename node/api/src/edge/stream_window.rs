@@ -60,10 +60,24 @@ impl StreamWindow {
     }
 }
 
-/// A body that opens its window when it is first read, for handlers that reserve memory before they read.
+/// A request extension from which a handler can take the window, in order to open it later than at its first read.
+#[derive(Clone)]
+pub(super) struct SharedWindow(Arc<Mutex<Option<StreamWindow>>>);
+
+impl SharedWindow {
+    pub(super) fn new(window: Option<StreamWindow>) -> SharedWindow {
+        SharedWindow(Arc::new(Mutex::new(window)))
+    }
+
+    pub(super) fn take(&self) -> Option<StreamWindow> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
+    }
+}
+
+/// A body that opens its window when it is first read, unless its handler has taken the window.
 pub(super) struct WindowedBody<B> {
     pub(super) body: B,
-    pub(super) window: Option<StreamWindow>,
+    pub(super) window: SharedWindow,
 }
 
 impl<B: Body + Unpin> Body for WindowedBody<B> {

@@ -27,6 +27,9 @@ pub(super) const SMALL_RESPONSE_BYTES: usize = 64 << 10;
 /// The part of the memory that is set aside for small responses is the limit divided by this.
 const SMALL_RESPONSES_DIVISOR: usize = 8;
 
+/// An estimate from a small sample is at most the limit divided by this.
+const MAX_ESTIMATE_DIVISOR: usize = 8;
+
 /// The maximum number of reads that wait for memory, or for a thread. Further reads are rejected.
 pub(super) const MAX_WAITERS: usize = 16 << 10;
 
@@ -176,6 +179,13 @@ impl ClientBudget {
     /// Returns whether any read of the node waits for memory.
     pub(crate) fn is_contended(&self) -> bool {
         self.budget.memory.has_waiters.load(Relaxed)
+    }
+
+    /// Limits a size that was extrapolated from the first `sampled` bytes of a response. A few large values at its start
+    /// would otherwise make it wait for the overflow slot, and take memory from the caches that it does not need.
+    pub(crate) fn cap_estimate(&self, estimate: usize, sampled: usize) -> usize {
+        let most = (self.budget.memory.limit() / MAX_ESTIMATE_DIVISOR).max(sampled.saturating_mul(4));
+        estimate.clamp(sampled, most)
     }
 
     /// Waits for `bytes`. The caller must not hold another reservation. Fails at once if too many reads are waiting.

@@ -2,10 +2,12 @@
 //!
 //! The rule is the *dynamic threshold* of network switches with a shared buffer: a connection may hold no more of the
 //! pool than remains free, and all responses of a similar size no more than twice that. So neither one connection nor
-//! many clients that do the same can fill the pool.
+//! many clients that do the same can fill the pool. What a connection already holds counts twice in the second limit,
+//! so a few busy connections leave room for the first response of another.
 //!
-//! One response at a time may be outside the pool, in the *overflow slot*. The longest waiter gets that slot, so every
-//! response is eventually built, even if it is larger than the pool.
+//! One response at a time may be outside the pool, in the *overflow slot*. Waiters get that slot in the order of
+//! arrival, so every response is eventually built, even if it is larger than the pool. A waiter whose connection already
+//! holds as much as it asks for lets some others go first, because its client may have stopped reading.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,6 +16,9 @@ use std::sync::atomic::Ordering::Relaxed;
 
 /// Responses are of a similar size if they lie between the same powers of four.
 const SIZE_CLASSES: usize = usize::BITS as usize / 2;
+
+/// How often in a row the overflow slot may go to another than the longest waiter.
+pub(super) const MAX_BYPASSES: usize = 16;
 
 /// The memory that the responses of one connection hold. Requests carry it as an extension.
 #[derive(Clone, Default)]
@@ -60,6 +65,8 @@ pub(super) struct Ledger<T> {
     by_size: [usize; SIZE_CLASSES],
     /// The size of the response in the overflow slot.
     overflow: Option<usize>,
+    /// How often the slot has been assigned since the longest waiter last got it.
+    bypasses: usize,
     /// The waiters by their tickets, which are in the order of arrival.
     waiters: BTreeMap<u64, Waiter<T>>,
     next_ticket: u64,
@@ -74,6 +81,7 @@ impl<T> Ledger<T> {
             pooled: 0,
             by_size: [0; SIZE_CLASSES],
             overflow: None,
+            bypasses: 0,
             waiters: BTreeMap::new(),
             next_ticket: 0,
             min_shortfall: usize::MAX,
@@ -97,7 +105,7 @@ impl<T> Ledger<T> {
     /// Returns how much larger the pool would have to be to take a response.
     fn shortfall(&self, connection: &ConnectionUsage, bytes: usize) -> usize {
         let of_connection = connection.0.pooled.load(Relaxed).saturating_add(bytes);
-        let of_size = self.by_size[size_class(bytes)].saturating_add(bytes);
+        let of_size = self.by_size[size_class(bytes)].saturating_add(of_connection);
         let must_stay_free = of_connection.max(of_size / 2);
         let needed = self.pooled.saturating_add(bytes).saturating_add(must_stay_free);
         needed.saturating_sub(self.capacity)
@@ -156,16 +164,33 @@ impl<T> Ledger<T> {
         let (mut waiters, mut admitted) = (std::mem::take(&mut self.waiters), Vec::new());
         self.min_shortfall = usize::MAX;
         for (ticket, Waiter { connection, bytes, .. }) in &waiters {
-            if let Some(placement) = self.find_room(connection, *bytes) {
+            let shortfall = self.shortfall(connection, *bytes);
+            if shortfall == 0 {
+                let placement = Placement::pool(*bytes);
                 self.add(connection, placement, *bytes);
                 admitted.push((*ticket, placement));
             } else {
-                self.min_shortfall = self.min_shortfall.min(self.shortfall(connection, *bytes));
+                self.min_shortfall = self.min_shortfall.min(shortfall);
             }
         }
         let take = |(ticket, placement)| Some((waiters.remove(&ticket)?, placement));
-        let admitted = admitted.into_iter().filter_map(take).collect();
+        let mut admitted: Vec<_> = admitted.into_iter().filter_map(take).collect();
         self.waiters = waiters;
+        admitted.extend(self.assign_overflow().map(|waiter| (waiter, Placement::Overflow)));
         admitted
+    }
+
+    /// Gives the overflow slot to a waiter, if it is free.
+    fn assign_overflow(&mut self) -> Option<Waiter<T>> {
+        let longest = *self.waiters.keys().next().filter(|_| self.overflow.is_none())?;
+        let is_due = |waiter: &Waiter<T>| {
+            self.bypasses == MAX_BYPASSES || waiter.connection.0.pooled.load(Relaxed) < waiter.bytes
+        };
+        let due = self.waiters.iter().find(|(_, waiter)| is_due(waiter));
+        let ticket = due.map_or(longest, |(ticket, _)| *ticket);
+        self.bypasses = if ticket == longest { 0 } else { self.bypasses + 1 };
+        let waiter = self.waiters.remove(&ticket)?;
+        self.overflow = Some(waiter.bytes);
+        Some(waiter)
     }
 }

@@ -24,9 +24,6 @@ use crate::{Api, AppliedState, StateReadError};
 /// A range whose `limit` exceeds this value is unlikely to complete inline.
 const MAX_INLINE_LIMIT: i64 = 200;
 
-/// The largest message of gRPC, and thus the largest useful estimate.
-const MAX_ESTIMATE_BYTES: usize = u32::MAX as usize;
-
 /// The result of one attempt to read a range.
 enum ReadAttempt {
     Complete(RangeEncoder, RangeSummary, Revision),
@@ -73,10 +70,10 @@ impl Api {
                 let expects_to_wait = reservation.bytes() == 0 && client.is_contended();
                 match (expects_to_wait, sample) {
                     (true, Some(partial)) => {
-                        Ok(estimate_size(store, &range, partial, wanted)?.map(ReadAttempt::NeedsMemory))
+                        Ok(estimate_size(store, &client, &range, partial, wanted)?.map(ReadAttempt::NeedsMemory))
                     }
-                    (true, None) => read_or_estimate(store, &range, reservation, SMALL_RESPONSE_BYTES, wanted),
-                    (false, _) => read_or_estimate(store, &range, reservation, usize::MAX, wanted),
+                    (true, None) => read_or_estimate(store, &client, &range, reservation, SMALL_RESPONSE_BYTES, wanted),
+                    (false, _) => read_or_estimate(store, &client, &range, reservation, usize::MAX, wanted),
                 }
             };
             attempt = Some(self.read_on_pool(until, read).await?);
@@ -112,6 +109,7 @@ impl Api {
 /// Reads a range, or estimates its size if it does not fit. Returns `None` if the read was cancelled.
 fn read_or_estimate(
     store: &dyn AppliedState,
+    client: &ClientBudget,
     range: &Range,
     reservation: Reservation,
     max_bytes: usize,
@@ -127,13 +125,14 @@ fn read_or_estimate(
     };
     drop(encoder);
     // Each estimate at least doubles the previous one, so a read is repeated only a few times.
-    let estimate = estimate_size(store, range, partial, wanted)?;
+    let estimate = estimate_size(store, client, range, partial, wanted)?;
     Ok(estimate.map(|bytes| ReadAttempt::NeedsMemory(bytes.max(2 * reserved))))
 }
 
 /// Estimates the size of a response from its first keys and the number of keys in the range.
 fn estimate_size(
     store: &dyn AppliedState,
+    client: &ClientBudget,
     range: &Range,
     partial: PartialSize,
     wanted: StillWanted<'_>,
@@ -157,6 +156,6 @@ fn estimate_size(
         let keys = if range.limit > 0 { count.min(range.limit) } else { count };
         let per_key = partial.bytes / partial.keys;
         let bytes = (per_key + per_key / 4).saturating_mul(keys as usize);
-        bytes.min(MAX_ESTIMATE_BYTES).max(partial.bytes)
+        client.cap_estimate(bytes, partial.bytes)
     }))
 }

@@ -1,7 +1,7 @@
 //! Reads the ranges of a transaction, and previous versions, within the [response budget](super::budget).
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use storage::machine::{DeferredReads, OpResult, ReplyPages, Revision, StillWanted, Txn};
 use tonic::{Response, Status};
@@ -10,6 +10,9 @@ use super::budget::{ClientBudget, SMALL_RESPONSE_BYTES};
 use super::encoded_body::encoded_response;
 use super::reply_encoder::ReplyEncoder;
 use crate::{Api, AppliedState, StateReadError};
+
+/// The time limit for the reads of an applied write. Until they end, garbage collection cannot pass their revision.
+const DEFERRED_READ_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The result of one attempt to read the keys of a reply.
 enum ReplyAttempt<T> {
@@ -44,7 +47,9 @@ impl Api {
         reads: Box<DeferredReads>,
         until: Option<Instant>,
     ) -> Result<Response<M>, Status> {
-        let read = self.read_reply_keys(client, until, move |store, pages, wanted| {
+        let latest = Instant::now() + DEFERRED_READ_TIMEOUT;
+        let until = until.map_or(latest, |until| until.min(latest));
+        let read = self.read_reply_keys(client, Some(until), move |store, pages, wanted| {
             store.read_deferred(&reads, pages, wanted)
         });
         let encoded = read

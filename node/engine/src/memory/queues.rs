@@ -26,20 +26,45 @@ pub struct QueueLimits {
 }
 
 impl QueueLimits {
-    /// Lowers the limits of the settings to what a memory budget of `budget` bytes allows.
+    /// Lowers the default limits to what a memory budget of `budget` bytes allows. Explicit settings are kept.
     #[must_use]
     pub fn new(limits: &Limits, budget: u64) -> QueueLimits {
         let share = usize::try_from(budget / LARGE_REQUESTS_DIVISOR).unwrap_or(usize::MAX);
-        let share = share.max(MIN_LARGE_REQUEST_BYTES).max(limits.largest_batch());
+        let mut share = share.max(MIN_LARGE_REQUEST_BYTES).max(limits.largest_batch());
+        if limits.is_max_inflight_explicit {
+            share = share.max(limits.max_inflight_bytes);
+        }
         let backlog = limits.max_inflight_bytes.saturating_mul(2);
         QueueLimits {
             // Requests should wait at the socket, where a full queue would reject them.
             large_requests: share.min(limits.max_queued_bytes.max(limits.max_inflight_bytes)),
-            queued: limits.max_queued_bytes.min(share.saturating_mul(4)),
+            queued: limits.max_queued_bytes,
             in_flight: limits.max_inflight_bytes.min(share),
             backlog: backlog
                 .clamp(BACKLOG_BYTES.0, BACKLOG_BYTES.1)
                 .min(share.saturating_mul(2)),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use settings::{Settings, SettingsLayers};
+
+    use super::*;
+
+    #[test]
+    fn a_small_budget_lowers_only_default_limits() {
+        let mebibytes = |layers: &SettingsLayers| {
+            let queues = QueueLimits::new(&Settings::resolve(layers).unwrap().limits, 128 << 20);
+            [queues.queued, queues.in_flight, queues.backlog].map(|bytes| bytes >> 20)
+        };
+        let text = include_str!("../../../../deploy/synod.toml");
+        let sample = SettingsLayers::new().with_text("synod.toml", "/etc/synod".into(), text.to_owned());
+        assert_eq!(mebibytes(&sample), [64, 16, 32]);
+        let explicit = sample
+            .with_flag("limits.max_queued_bytes", "256MiB")
+            .with_flag("limits.max_inflight_bytes", "64MiB");
+        assert_eq!(mebibytes(&explicit), [256, 64, 128]);
     }
 }

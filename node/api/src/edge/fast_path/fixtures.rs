@@ -22,7 +22,7 @@ use tonic::{Request, Response, Status};
 
 use super::super::connection::MAX_RESET_STREAMS;
 use super::super::http2::ResponseFuture;
-use super::super::stream_window::{WindowUpdates, WindowedBody};
+use super::super::stream_window::{SharedWindow, WindowUpdates, WindowedBody};
 use super::call::{self, KvReplyFuture, KvService, Message};
 use super::{CallHeaders, FastPathService, frame};
 use crate::reads::budget::ResponseBudget;
@@ -161,7 +161,7 @@ impl Service<http::Request<Incoming>> for CountingService {
     type Future = ResponseFuture;
 
     fn call(&self, mut request: http::Request<Incoming>) -> ResponseFuture {
-        let window = self.windows.window_of(request.headers_mut());
+        let window = SharedWindow::new(self.windows.window_of(request.headers_mut()));
         let request = request.map(|body| WindowedBody { body, window });
         self.slow.fetch_add(1, Ordering::Relaxed);
         let answer = KvServer::from_arc(self.echo.clone()).call(request);

@@ -31,6 +31,7 @@ use tonic::{Code, Status};
 
 use super::dispatch::ServiceRouter;
 use super::http2::rewrite_size_error;
+use super::stream_window::{SharedWindow, StreamWindow};
 use crate::context::ConnectionInfo;
 use crate::descriptors::DESCRIPTOR_POOL;
 use crate::reads::budget::UnsentResponse;
@@ -68,6 +69,7 @@ async fn handle(
     State(calls): State<ServiceRouter>,
     Path(path): Path<String>,
     reached: Option<Extension<ConnectionInfo>>,
+    window: Option<Extension<SharedWindow>>,
     uri: http::Uri,
     mut headers: HeaderMap,
     body: Body,
@@ -82,7 +84,8 @@ async fn handle(
     let Some(call) = paths::grpc_method(&path) else {
         return (StatusCode::NOT_FOUND, "Not Found\n").into_response();
     };
-    match translate(&calls, call, (&headers, reached), body).await {
+    let window = window.and_then(|Extension(window)| window.take());
+    match translate(&calls, call, (&headers, reached), body, window).await {
         Ok(response) => response,
         Err(status) => error_response(&status),
     }
@@ -93,10 +96,13 @@ async fn translate(
     call: &str,
     (headers, reached): (&HeaderMap, Option<Extension<ConnectionInfo>>),
     body: Body,
+    window: Option<StreamWindow>,
 ) -> Result<Response, Status> {
     let method = method(call).ok_or_else(|| Status::unimplemented(format!("synod: {call} is not served yet")))?;
     let intake = calls.request_budget();
-    let json = intake.read(body, JSON_SIZE_FACTOR * intake.max_message_bytes()).await?;
+    let json = intake
+        .read(body, window, JSON_SIZE_FACTOR * intake.max_message_bytes())
+        .await?;
     let frames = frames(&json.bytes, &method)?;
     // Other calls may last indefinitely, so they release their memory here.
     let reservation = json.into_reservation().filter(|_| call.starts_with("etcdserverpb.KV/"));

@@ -1,6 +1,7 @@
 use futures_util::FutureExt;
 use tokio::time::sleep;
 
+use super::super::ledger::MAX_BYPASSES;
 use super::*;
 
 const MIB: usize = 1 << 20;
@@ -128,4 +129,39 @@ async fn only_a_stalled_response_is_evicted_and_only_for_a_waiting_read() {
         sleep(STALL_TIMEOUT / 2).await;
     }
     assert!(waiting.await.unwrap() && stalled.next().is_err() && slow.next().is_ok());
+}
+
+#[test]
+fn an_estimate_from_a_small_sample_does_not_wait_for_an_oversized_response() {
+    let budget = budget();
+    let (_oversized, client) = (respond(&budget, 500), budget.client(None));
+    assert!(try_reserve(&client, client.cap_estimate(usize::MAX, MIB)).is_some());
+    assert_eq!(client.cap_estimate(10 * MIB, MIB), 10 * MIB);
+    assert_eq!(client.cap_estimate(LIMIT, LIMIT / 2), LIMIT);
+}
+
+#[test]
+fn several_stalled_connections_leave_room_for_the_same_response_of_another() {
+    let budget = budget();
+    let stalled = [(); 5].map(|()| budget.client(None));
+    let attempts = stalled.iter().cycle().take(500);
+    let _held: Vec<_> = attempts.map(|client| try_reserve(client, MIB)).collect();
+    assert!(try_reserve(&budget.client(None), MIB).is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_connection_with_unread_responses_lets_some_others_go_first() {
+    let budget = budget();
+    let (stalled, other) = (budget.client(None), budget.client(None));
+    let mut slot = try_reserve(&other, LIMIT);
+    let _held = fill(|| stalled.clone(), MIB);
+    let mut longest = Box::pin(stalled.reserve(MIB));
+    for round in 0..=MAX_BYPASSES {
+        let mut later = Box::pin(other.reserve(LIMIT));
+        assert!(longest.as_mut().now_or_never().is_none() && later.as_mut().now_or_never().is_none());
+        drop(slot);
+        slot = later.now_or_never().map(Result::unwrap);
+        assert_eq!(slot.is_some(), round < MAX_BYPASSES);
+    }
+    assert!(longest.now_or_never().is_some());
 }
