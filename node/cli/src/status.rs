@@ -13,9 +13,9 @@ use client::survey::keyspace_endpoints::KeyspaceEndpoints;
 use client::survey::keyspaces::{self, KeyspaceSummary};
 use client::survey::verdict::{VerdictError, fetch as fetch_verdict, fetch_from};
 use control::verdict::Verdict;
-use quorum::Configuration;
 use quorum::goal::find_improvement;
 use quorum::latency::RoundTrips;
+use quorum::{Configuration, NodeId};
 use status::{Abstention, MemoryStatus, NodeStatus, Role};
 use tabled::builder::Builder;
 use tabled::settings::Style;
@@ -24,6 +24,8 @@ use tabled::{Table, Tabled};
 use super::PrintFormat;
 use super::quorum::availability::Availability;
 use super::quorum::cluster_status::{ClusterStatus, Endpoints};
+
+const OLD_DATA_DIRECTORY: &str = "does not vote: old data directory, from an earlier membership";
 
 /// Shows the state of the cluster and of each node
 ///
@@ -144,6 +146,12 @@ fn overview(
             let found = live.nodes[named..].iter();
             rows.extend(found.map(|(endpoint, status)| NodeRow::from_status(endpoint, status)));
             let now = Availability::evaluate(&live);
+            for (endpoint, status) in &live.nodes {
+                let row = rows.iter_mut().find(|row| row.endpoint == *endpoint);
+                if let Some((row, reason)) = row.zip(rejection(&live, &now, status)) {
+                    reason.clone_into(&mut row.health);
+                }
+            }
             // List the missing members only if all endpoints responded. An unreachable endpoint already has a row, and
             // may belong to any of the missing members, which would then appear twice.
             let outside = asked.iter().filter(|(_, response)| placement::is_outside(response));
@@ -151,8 +159,9 @@ fn overview(
             let unheard = live.missing_members().into_iter().filter(|_| all_answered);
             rows.extend(unheard.map(|member| {
                 let health = match now.abstention(member.node) {
+                    Some(Abstention::Replaced) => OLD_DATA_DIRECTORY.to_owned(),
                     Some(reason) => format_abstention(reason),
-                    None if now.down.contains(&member.node) => "down".to_owned(),
+                    None if now.down.contains(&member.node) => now.rejection(member.node).unwrap_or("down").to_owned(),
                     None => "no response; the other nodes do not report it down".to_owned(),
                 };
                 NodeRow {
@@ -181,6 +190,15 @@ fn overview(
         }
         Err(error) => (error.to_string(), Vec::new(), Err(VerdictError::NoMember)),
     }
+}
+
+/// Returns why the other members reject a node, which its own status does not show.
+fn rejection<'a>(live: &ClusterStatus, now: &'a Availability, status: &NodeStatus) -> Option<&'a str> {
+    let is_needed = status.needed_by.as_ref().is_some_and(|keyspaces| !keyspaces.is_empty());
+    if live.is_earlier_incarnation(status) && !is_needed {
+        return Some(OLD_DATA_DIRECTORY);
+    }
+    now.rejection(NodeId(status.node))
 }
 
 /// Returns an extra line if clients can bypass admin access.

@@ -17,6 +17,9 @@ impl NodeStatus {
             return format!("Add node {node} as a learner first");
         };
         let name = &member.name;
+        if let Some(rejection) = &member.rejection {
+            return format!("{} cannot connect to {name}: {}", self.name, rejection.message);
+        }
         match self.abstention(node) {
             Some(reason) => format!("{name} does not vote: {reason}. {}", reason.remedy()),
             None if member.on_leave => {

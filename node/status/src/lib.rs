@@ -10,6 +10,7 @@ mod keyspace;
 mod memory;
 mod migration;
 mod reads;
+mod rejection;
 mod report;
 mod summary;
 mod system_chooser;
@@ -29,6 +30,7 @@ pub use keyspace::{KeyspaceStatus, PlacementStatus};
 pub use memory::MemoryStatus;
 pub use migration::MigrationStatus;
 pub use reads::{NoReadLeaseReason, ReadsStatus};
+pub use rejection::RejectionStatus;
 pub use summary::{LatencyQuantiles, RequestSummary};
 pub use system_chooser::{MemberFitError, SystemChooser};
 
@@ -271,6 +273,9 @@ pub struct MemberStatus {
     pub voter: bool,
     /// Whether this node has a connection to the member; true for the node itself.
     pub connected: bool,
+    /// Why the last attempt to connect to the member was rejected, if it was.
+    #[serde(default)]
+    pub rejection: Option<RejectionStatus>,
     /// Whether this node knows that this incarnation of the member has ever been started. Older versions do not report
     /// it.
     #[serde(default)]

@@ -196,6 +196,11 @@ impl Transport {
         self.shared.link(to)?.last_wire_version()
     }
 
+    /// Returns why the last attempt to connect to a peer was rejected, by either side.
+    pub fn rejection(&self, to: NodeId) -> Option<PeerRejection> {
+        self.shared.link(to)?.rejection().clone()
+    }
+
     /// Returns whether there is a connection to this peer.
     pub fn is_connected(&self, to: NodeId) -> bool {
         self.shared.link(to).is_some_and(|link| link.is_connected())

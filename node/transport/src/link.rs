@@ -70,6 +70,8 @@ pub(super) struct PeerLink {
     outbound: Mutex<Option<OutboundConnection>>,
     /// The wire version of the latest connection, or 0 if there has been none.
     last_version: AtomicU16,
+    /// Why the last dial was rejected, if it was.
+    rejection: Mutex<Option<PeerRejection>>,
     /// Counts possible message losses between the two nodes.
     loss_count: AtomicU64,
     /// Interrupts the backoff before the next dial.
@@ -134,6 +136,7 @@ impl PeerLink {
             connected: AtomicBool::new(false),
             outbound: Mutex::new(None),
             last_version: AtomicU16::new(0),
+            rejection: Mutex::new(None),
             loss_count: AtomicU64::new(0),
             retry: Notify::new(),
             removed: Notify::new(),
@@ -191,6 +194,10 @@ impl PeerLink {
 
     pub(super) fn last_wire_version(&self) -> Option<u16> {
         Some(self.last_version.load(Ordering::Relaxed)).filter(|version| *version > 0)
+    }
+
+    pub(super) fn rejection(&self) -> MutexGuard<'_, Option<PeerRejection>> {
+        self.rejection.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Changes the configured address. `None` turns the peer into a guest.
@@ -252,6 +259,10 @@ impl PeerLink {
                 _ = stopping.wait_for(|stopping| *stopping) => return,
             };
             attempts += 1;
+            *self.rejection() = match &result {
+                Err(DialError::Rejected(rejection)) => Some(rejection.clone()),
+                _ => None,
+            };
             match result {
                 Ok(outbound) => {
                     let since = Instant::now();

@@ -43,6 +43,11 @@ pub enum PeerRejection {
     /// The peer has no wire version in common with this node.
     #[error("{0}")]
     WireVersion(String),
+    /// The peer does not trust the CA of this node's certificate.
+    #[error(
+        "the peer rejected this node: it does not trust the CA that issued this node's certificate. Compare the files under [certificates] on both nodes"
+    )]
+    UntrustedByPeer,
     /// The peer has rejected this node for another reason.
     #[error("the peer rejected this node: {0}")]
     RefusedByPeer(String),
@@ -75,8 +80,16 @@ impl PeerRejection {
             PeerRejection::WrongIdentity(_) => "wrong_identity",
             PeerRejection::WrongCluster(_) => "wrong_cluster",
             PeerRejection::WireVersion(_) => "wire_version",
-            PeerRejection::RefusedByPeer(_) => "refused_by_peer",
+            PeerRejection::UntrustedByPeer | PeerRejection::RefusedByPeer(_) => "refused_by_peer",
             PeerRejection::Handshake(_) => "handshake",
+        }
+    }
+
+    /// Like [`reason`](Self::reason), but an unknown CA is named as such whichever side has found it.
+    pub const fn cause(&self) -> &'static str {
+        match self {
+            PeerRejection::UntrustedByPeer => "unknown_ca",
+            _ => self.reason(),
         }
     }
 
@@ -96,7 +109,10 @@ impl PeerRejection {
                 })
             }
             ConnectionError::ConnectionClosed(close) if alert::ALL.contains(&u64::from(close.error_code)) => {
-                Some(Self::RefusedByPeer(close.to_string()))
+                Some(match u64::from(close.error_code) {
+                    alert::UNKNOWN_CA | alert::DECRYPT_ERROR => Self::UntrustedByPeer,
+                    _ => Self::RefusedByPeer(close.to_string()),
+                })
             }
             ConnectionError::ApplicationClosed(close) if close.error_code == super::quic::CLOSE_REFUSED => {
                 Some(Self::RefusedByPeer(String::from_utf8_lossy(&close.reason).into_owned()))

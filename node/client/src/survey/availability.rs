@@ -20,6 +20,8 @@ pub struct Availability {
     members: Vec<Member>,
     /// The members that the other nodes cannot reach, including learners.
     pub down: Vec<NodeId>,
+    /// The members in `down` that run, each with the reason why connections to it are rejected.
+    rejected: BTreeMap<NodeId, String>,
     /// The members that are reachable but do not vote.
     abstaining: BTreeMap<NodeId, Abstention>,
     /// The members that did not respond to this command but are connected to their peers. Either their admin ports are
@@ -60,6 +62,8 @@ impl Availability {
         let members = live.newest().members().to_vec();
         let down = members.iter().map(|member| member.node).filter(|node| !reaches(*node));
         let down: Vec<NodeId> = down.collect();
+        let rejection = |node: &NodeId| Some((*node, view?.member(node.0)?.rejection.as_ref()?.summary()));
+        let rejected = down.iter().filter_map(rejection).collect();
         let unresponsive = live.missing_members().into_iter().map(|member| member.node);
         let mut abstaining = abstaining(live);
         abstaining.retain(|node, _| !down.contains(node));
@@ -86,6 +90,7 @@ impl Availability {
             configurations,
             members,
             down,
+            rejected,
             abstaining,
             unresponsive,
             unstarted,
@@ -138,6 +143,11 @@ impl Availability {
     /// Returns why a reachable member does not vote.
     pub fn abstention(&self, node: NodeId) -> Option<Abstention> {
         self.abstaining.get(&node).copied()
+    }
+
+    /// Returns why connections to a member that runs are rejected.
+    pub fn rejection(&self, node: NodeId) -> Option<&str> {
+        self.rejected.get(&node).map(String::as_str)
     }
 
     /// Returns the members that currently count in no quorum, because they are down or do not vote.
@@ -261,6 +271,10 @@ impl Availability {
     /// Lists the nodes that are unavailable, by reason.
     fn describe_nodes(&self) -> String {
         let mut unavailable = Vec::from_iter(self.list_members("down:", |node| self.down.contains(&node)));
+        for reason in BTreeSet::from_iter(self.rejected.values()) {
+            unavailable
+                .extend(self.list_members(&format!("{reason}:"), |node| self.rejected.get(&node) == Some(reason)));
+        }
         if self.write_blocker.is_some() {
             let heading = "never started under a new identity (`synod member join` writes the join document):";
             unavailable.extend(self.list_members(heading, |node| self.unstarted.contains(&node)));
@@ -340,11 +354,12 @@ impl Availability {
 /// own report about its disk and about serving the keyspace takes precedence, because that report is the most recent.
 fn abstaining(live: &ClusterStatus) -> BTreeMap<NodeId, Abstention> {
     let statuses = || live.nodes.iter().map(|(_, status)| status);
-    let has_answered = |node: u64| statuses().any(|status| status.node == node);
-    let reported = statuses().flat_map(|status| &status.abstaining);
+    let current = || statuses().filter(|status| !live.is_earlier_incarnation(status));
+    let has_answered = |node: u64| current().any(|status| status.node == node);
+    let reported = current().flat_map(|status| &status.abstaining);
     let reported = reported
         .filter(|(node, reason)| !has_answered(**node) || matches!(reason, Abstention::Replaced | Abstention::Silent));
-    let own = statuses().filter_map(|status| Some((status.node, status.abstention(status.node)?)));
+    let own = current().filter_map(|status| Some((status.node, status.abstention(status.node)?)));
     let mut abstaining = BTreeMap::new();
     for (node, reason) in reported.map(|(node, reason)| (*node, *reason)).chain(own) {
         // If a member has several reasons, the first in the enum's order is the most informative.

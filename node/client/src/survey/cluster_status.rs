@@ -219,6 +219,13 @@ impl ClusterStatus {
         self.newest.members().iter().filter(|member| !heard(member)).collect()
     }
 
+    /// Returns whether this status is from a process that was removed, although its node is a member again. Such a
+    /// process runs on the data directory of the earlier membership.
+    pub fn is_earlier_incarnation(&self, status: &NodeStatus) -> bool {
+        let is_removed = status.may_stop.is_some_and(|epoch| epoch <= self.newest.epoch().0);
+        is_removed && self.newest.member(NodeId(status.node)).is_some()
+    }
+
     /// Returns the endpoints for later requests: the given ones and the discovered ones.
     pub fn known_endpoints(&self, named: &Endpoints) -> Endpoints {
         let mut known = named.clone();

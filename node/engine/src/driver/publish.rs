@@ -11,7 +11,7 @@ use quorum::{Configuration, Member, NodeId, Phase, QuorumSystem as _};
 use settings::Settings;
 use status::{
     Abstention, CORRUPT, ConfigurationStatus, DiskStatus, MemberStatus, MigrationStatus, NO_SPACE, NoReadLeaseReason,
-    NodeStatus, QueueLengths, ReadsStatus, Role, short_of_votes,
+    NodeStatus, QueueLengths, ReadsStatus, RejectionStatus, Role, short_of_votes,
 };
 use storage::machine::{Alarm, Alarms, CopyProgress, Reader};
 use storage::memory::MemoryBudget;
@@ -298,6 +298,10 @@ impl StatusPublisher {
                 } else {
                     contacts.headroom(member.node, transport)
                 },
+                rejection: transport.rejection(member.node).map(|rejection| RejectionStatus {
+                    reason: rejection.cause().to_owned(),
+                    message: rejection.to_string(),
+                }),
                 wire_version: transport.wire_version(member.node),
                 spoke: self
                     .peer_versions

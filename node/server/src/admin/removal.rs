@@ -38,7 +38,10 @@ pub(crate) async fn log_until_dispensable(default: RequestHandle, directory: Key
         sleep(CHECK_INTERVAL).await;
         let keyspaces = needed_by(&default.status(), &directory);
         if keyspaces.is_empty() {
-            warn!("this node was removed from the cluster and from all keyspaces, and can be shut down");
+            warn!(
+                "this node was removed from the cluster and from all keyspaces, and can be shut down. If it was added again \
+                 or replaced, its data directory belongs to the earlier membership: start it on an empty one"
+            );
             return;
         }
         if keyspaces != logged {

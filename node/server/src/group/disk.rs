@@ -1,5 +1,6 @@
 //! Opens the node's data directory, or creates it on the first start.
 
+use std::cmp::Ordering;
 use std::io;
 use std::path::Path;
 
@@ -13,7 +14,7 @@ use rustix::fs::{Access, access};
 use rustix::io::Errno;
 use rustix::process::getuid;
 use settings::Settings;
-use storage::journal::{JournalHooks, OpenError};
+use storage::journal::{Identity, JournalHooks, OpenError};
 use storage::memory::MemoryBudget;
 use storage::{DirectoryStatus, Store, StoreError, StoreSettings};
 use tokio::sync::mpsc;
@@ -73,7 +74,7 @@ pub(crate) fn open(
         store_settings.journal.log_block_bytes = KEYSPACE_LOG_BYTES;
     }
     let store = Store::open_with_budget(dir, &identity, store_settings, hooks, registry, Some(memory))
-        .map_err(|error| open_failure(settings, &error))?;
+        .map_err(|error| open_failure(settings, &identity, &error))?;
     // The order matters. Save the configuration after creating the directory, so that its files have a recorded owner,
     // and before the node makes any promise.
     settings
@@ -109,7 +110,7 @@ fn check_access(dir: &Path) -> Result<(), FatalError> {
 
 /// Builds the error for a store that cannot be opened. A damaged journal has different recovery instructions in
 /// `default` than in other keyspaces.
-fn open_failure(settings: &Settings, error: &StoreError) -> FatalError {
+fn open_failure(settings: &Settings, identity: &Identity, error: &StoreError) -> FatalError {
     let found = match error {
         StoreError::Condemned { why, .. } => Some(why.as_str()),
         StoreError::Journal(OpenError::Damaged { what, .. }) => Some(what.as_str()),
@@ -123,8 +124,31 @@ fn open_failure(settings: &Settings, error: &StoreError) -> FatalError {
             settings.data_dir.display(),
             keyspace_rejoin_instructions(settings.node, name)
         ),
-        _ => format!("cannot open the data directory: {error}"),
+        _ => incarnation_mismatch(&settings.data_dir, identity, error)
+            .unwrap_or_else(|| format!("cannot open the data directory: {error}")),
     })
+}
+
+/// Explains the error if the directory belongs to this node, but to another of its incarnations.
+fn incarnation_mismatch(dir: &Path, expected: &Identity, error: &StoreError) -> Option<String> {
+    let StoreError::Journal(OpenError::Foreign { differences, .. }) = error else {
+        return None;
+    };
+    let owner = Store::owner(dir).ok()?;
+    let is_same_node = (owner.cluster_id, owner.node) == (expected.cluster_id, expected.node);
+    let (dir, node) = (dir.display(), owner.node);
+    match owner.incarnation.cmp(&expected.incarnation) {
+        Ordering::Less if is_same_node => Some(format!(
+            "the data directory {dir} belongs to an earlier membership of node {node} ({differences}): the node was replaced, or removed \
+             and added again. If it has run on another directory since then, start it on that one. Otherwise move {dir} away, and start it \
+             on an empty directory with its new join document"
+        )),
+        Ordering::Greater if is_same_node => Some(format!(
+            "the data directory {dir} belongs to a later membership of node {node} than its settings or join document ({differences}). \
+             Keep the directory, and start the node with the document from `synod member join {node} --has-data`"
+        )),
+        _ => None,
+    }
 }
 
 /// Returns the callbacks of the journal thread. When a write is durable, they send the messages that waited for it and
