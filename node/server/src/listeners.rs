@@ -136,6 +136,7 @@ impl ServiceBuilder {
             names: names.clone(),
             observer: Observer::new(self.logs.caller.clone()),
         };
+        crate::advertise::start(&settings.advertise, &self.logs, &others);
         let sponsor = self_join::start(settings, &self.logs, &others);
         let (api, pages) = self.build_services(settings, handles, registry, Some(others));
         let (calls, keyspaces) = (
@@ -193,6 +194,7 @@ impl ServiceBuilder {
         };
         let leaves = http::maintenance::router(self.maintenance)
             .merge(http::leadership::router(self.logs.clone()))
+            .merge(http::listeners::router(settings))
             .merge(http::revocations::router(revocations));
         let pages = tokio::spawn(http::serve(pages, catalogue, leaves, operators, stopping.clone()));
         async move {

@@ -2,6 +2,7 @@
 
 mod commands;
 mod limits;
+mod listeners;
 mod local_reads;
 mod lost_directories;
 mod memory;

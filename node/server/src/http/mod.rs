@@ -6,6 +6,7 @@
 //!   reads only.
 //! * `/metrics`, `/version`, `/v1/status`.
 //! * `/v1/verdict`: whether every keyspace works, and which failures all of them survive.
+//! * `/v1/links`: the links between all members.
 //! * `/console/`: the console and its API (`console`).
 //! * `POST /v1/reconfigure`: changes the configuration ([`reconfigure`]).
 //! * `/v1/backup`: downloads a backup of the log.
@@ -16,6 +17,7 @@
 //! * `/v1/log-level`: the log level of this process ([`log_level`]).
 //! * `/v1/maintenance`: the nodes that may stop ([`maintenance`]).
 //! * `/v1/keyspaces`: lists and changes keyspaces ([`keyspaces`]).
+//! * `/v1/listeners`: how clients reach the keyspaces (`listeners`).
 //! * `POST /v1/move-leader`: transfers leadership ([`leadership`]).
 //! * `/v1/tokens`: named admin tokens ([`tokens`]).
 //! * `/keyspaces/NAME/…`: the routes of one keyspace (`dispatch`).
@@ -33,6 +35,7 @@ pub mod drill;
 pub mod import;
 pub mod keyspaces;
 pub mod leadership;
+pub(crate) mod listeners;
 pub mod log_level;
 pub mod maintenance;
 pub mod reconfigure;
@@ -138,6 +141,7 @@ fn router(pages: Arc<AdminState>, has_tls: bool) -> Router {
         .with_state(pages.clone());
     log_routes(pages.clone())
         .merge(of_the_node)
+        .route("/v1/links", get(links).with_state(pages.clone()))
         .route("/v1/verdict", get(verdict).with_state(pages))
 }
 
@@ -192,6 +196,11 @@ async fn status(State(pages): State<Arc<AdminState>>) -> Response {
         .into_response()
     })
     .await
+}
+
+async fn links(State(pages): State<Arc<AdminState>>) -> Response {
+    let links = Vec::from_iter(pages.links().iter().map(crate::links::LinkStatus::from));
+    Json(serde_json::json!({ "links": links })).into_response()
 }
 
 async fn verdict(State(pages): State<Arc<AdminState>>) -> Response {

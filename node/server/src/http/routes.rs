@@ -50,7 +50,7 @@ pub(super) enum Kind {
 pub const ROUTES: &[Route] = &[
     public("GET", &["/livez", "/livez/{check}", "/readyz", "/readyz/{check}", "/health", "/version", "/metrics"]),
     public("GET", &["/v1/status", "/v1/verdict", "/v1/keyspaces", "/v1/tombstones/{name}", "/v1/revocations"]),
-    public("GET", &["/v1/maintenance", "/v1/absence", "/v1/drain/intent"]),
+    public("GET", &["/v1/maintenance", "/v1/absence", "/v1/drain/intent", "/v1/links", "/v1/listeners"]),
     public("GET", &["/v1/migration", "/v1/copy", "/v1/migration/address/{name}", "/v1/copy/address/{name}"]),
     public("GET", &["/", "/console", "/console/", "/console/{name}", "/v1/cluster"]),
     public("POST", &["/v1/what-if"]),
