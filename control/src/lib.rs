@@ -6,6 +6,7 @@
 //!
 //! | module | content |
 //! |---|---|
+//! | [`advertise`] | whether a node may record its own zone or client URL |
 //! | [`assessment`] | which logs a change affects, and what each would lose |
 //! | [`change_lock`] | which of two concurrent changes waits for the other |
 //! | [`controller`], [`members`] | how a leader moves its log to the right members and quorum system |
@@ -18,10 +19,12 @@
 //! | [`serving`] | whether a node can serve a keyspace as its present replicas do |
 //! | [`auth_version`] | whether a lagging node has authorized a call with the current users |
 //! | [`verdict`] | whether every keyspace works, and which failures all of them survive |
+//! | [`links`] | which links between running nodes have failed, and which quorums can still form |
 //! | [`view`] | what a node knows about all logs |
 //! | [`abstention`], [`vote_check`] | which members vote now |
 
 pub mod abstention;
+pub mod advertise;
 pub mod assessment;
 pub mod auth_version;
 pub mod change_lock;
@@ -29,6 +32,7 @@ pub mod controller;
 mod goal;
 pub mod join;
 pub mod leadership;
+pub mod links;
 pub mod members;
 pub mod mutant;
 pub mod node_access;

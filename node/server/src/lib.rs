@@ -9,16 +9,19 @@
 //! [`KeyspaceSupervisor`] runs the keyspaces other than `default`.
 
 pub mod admin;
+mod advertise;
 mod announcements;
 mod audit;
 mod call_access;
 mod call_server;
 mod calls;
+mod certificate_check;
 mod cluster_logs;
 pub mod directory;
 pub mod group;
 pub mod http;
 pub mod keyspaces;
+mod links;
 mod listeners;
 mod maintenance;
 mod options;
@@ -39,6 +42,7 @@ use engine::drain::{DrainHandle, DrainTimeouts, TRANSFER_TIMEOUT};
 use engine::driver::NodePeers;
 use engine::metrics::{MaintenanceMetrics, RenewalMetrics};
 use engine::peer_versions::PeerVersions;
+use engine::requests::RequestHandle;
 use paxos::MemberId;
 use settings::Settings;
 use tokio::sync::{Semaphore, watch};
@@ -58,6 +62,7 @@ use crate::serving_check::{JoinGate, ServingCheck};
 use listeners::ServiceBuilder;
 
 pub use base::failure::FatalError;
+pub use certificate_check::check_certificates;
 
 /// How long a stopping node waits for its clients after the leadership transfer, and then for the tasks of its runtime.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -76,6 +81,8 @@ pub struct StartOptions {
     pub wire_versions: Option<VersionRange>,
     /// Makes the program's allocator return freed memory to the OS.
     pub release_memory: Option<fn()>,
+    /// Is called once, when the node serves clients and has a leader.
+    pub on_ready: Option<fn(&Settings)>,
 }
 
 /// Runs a node until it gets a signal to stop.
@@ -221,6 +228,9 @@ async fn serve(settings: Arc<Settings>, start: StartOptions, stop_signal: stop::
         peers = %settings.listen.peers,
         "ready to serve client requests"
     );
+    if let Some(on_ready) = start.on_ready {
+        tokio::spawn(report_ready(requests.clone(), settings.clone(), on_ready));
+    }
 
     let left = async {
         let reason = stop_signal.wait().await;
@@ -251,6 +261,13 @@ async fn serve(settings: Arc<Settings>, start: StartOptions, stop_signal: stop::
     group.stop(ended.is_err()).await;
     transport.shutdown().await;
     ended
+}
+
+async fn report_ready(requests: RequestHandle, settings: Arc<Settings>, on_ready: fn(&Settings)) {
+    requests
+        .wait_for_status(|status| status.recovered && status.leader.is_some())
+        .await;
+    on_ready(&settings);
 }
 
 /// Creates the supervisor of the keyspaces other than `default`.

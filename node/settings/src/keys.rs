@@ -14,7 +14,7 @@ use super::normalize::{host_and_port, trimmed};
 use super::validation::SettingError;
 
 /// The keys with a single string or number as their value. Environment variables and flags can set them too.
-pub(super) const SCALAR_KEYS: [&str; 84] = [
+pub(super) const SCALAR_KEYS: [&str; 88] = [
     "cluster",
     "node",
     "data_dir",
@@ -46,10 +46,14 @@ pub(super) const SCALAR_KEYS: [&str; 84] = [
     "http_tls.client_crl_file",
     "http_tls.min_version",
     "peers.congestion_control",
+    "peers.detours",
     "self_join.role",
     "self_join.zone",
     "self_join.address",
     "self_join.client_url",
+    "advertise.zone",
+    "advertise.kubernetes_node",
+    "advertise.client_url",
     "timing.heartbeat_interval",
     "timing.election_timeout",
     "timing.slow_node_threshold",

@@ -27,6 +27,7 @@
 //! * [`text`], [`normalize`]: file encodings, whitespace and URL schemes
 //! * [`units`]: `100ms`, `64MiB`
 
+mod advertise;
 mod aliases;
 mod backup;
 mod bootstrap;
@@ -67,6 +68,7 @@ use paxos::LeaseOptions;
 use quorum::local_reads::DEFAULT_MAX_ROUND_TRIP;
 use quorum::{Configuration, NodeId};
 
+pub use advertise::AdvertiseSettings;
 pub use backup::{BackupSettings, shares_provider};
 pub use bootstrap::FILE_NAME as FOUNDED;
 pub use compaction::{CompactionSettings, Retention};
@@ -83,7 +85,7 @@ pub use units::{ParseUnitError, parse_bytes, parse_duration};
 pub use validation::{SettingError, SettingsErrors};
 
 use base::rate_limit::RateLimit;
-use transport::CongestionControl;
+use transport::{CongestionControl, DetourMode};
 
 use keys::SettingsReader;
 use layers::MergedLayers;
@@ -145,6 +147,8 @@ pub struct Settings {
     pub join_document: Option<PathBuf>,
     /// The self-join settings; `None` if self-join is disabled.
     pub self_join: Option<SelfJoinSettings>,
+    /// The values that this node records in its member entry.
+    pub advertise: AdvertiseSettings,
     /// Overrides of the members' peer addresses, as `host:port`.
     pub dial: BTreeMap<NodeId, String>,
     /// Intervals and timeouts.
@@ -162,6 +166,8 @@ pub struct Settings {
     pub max_reader_round_trip: Duration,
     /// Congestion control for connections to peers.
     pub congestion: CongestionControl,
+    /// Whether this node uses and forwards detours around failed links.
+    pub detours: DetourMode,
     /// The limits on requests, queues and the journal.
     pub limits: Limits,
     /// Automatic compaction.
@@ -304,6 +310,12 @@ impl Settings {
             "cubic" => Ok(CongestionControl::Cubic),
             _ => Err("is neither rate nor cubic".to_owned()),
         });
+        let detours = keys.or("peers.detours", DetourMode::On, |text| match text {
+            "on" => Ok(DetourMode::On),
+            "off" => Ok(DetourMode::Off),
+            "anywhere" => Ok(DetourMode::Anywhere),
+            _ => Err("is not on, off or anywhere".to_owned()),
+        });
         let limits = Limits::read(keys);
         let compaction = CompactionSettings::read(keys);
         let catch_up = CatchUpSettings::read(keys);
@@ -326,6 +338,7 @@ impl Settings {
             .as_ref()
             .or(genesis.as_ref().map(|genesis| &genesis.configuration));
         let dial = genesis::read_dial(keys);
+        let advertise = AdvertiseSettings::read(keys);
         let mut self_join = SelfJoinSettings::read(keys);
         let is_blank = join.is_none() && data_dir.as_ref().is_some_and(|dir| !dir.join("journal").exists());
         let enabled = self_join.as_mut().and_then(Option::as_mut).filter(|_| is_blank);
@@ -368,6 +381,7 @@ impl Settings {
             introduced,
             join_document,
             self_join: self_join?,
+            advertise: advertise?,
             dial,
             timing: timing?,
             reluctance: u32::try_from(reluctance?).ok()?,
@@ -376,6 +390,7 @@ impl Settings {
             clock_drift_ppm,
             max_reader_round_trip: max_reader_round_trip?,
             congestion: congestion?,
+            detours: detours?,
             limits: limits?,
             compaction: compaction?,
             catch_up: catch_up?,

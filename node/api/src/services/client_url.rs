@@ -7,7 +7,7 @@ use tonic::Request;
 
 use crate::Api;
 use crate::context::ConnectionInfo;
-use crate::context::host::{find_subdomain, host_of};
+use crate::context::host::{find_subdomain, host_of, is_address};
 
 /// The host of a request, stored as a request extension.
 #[derive(Clone)]
@@ -54,6 +54,8 @@ pub(super) struct ClientRoute {
     name: Option<String>,
     /// The keyspace's URL, which is returned if the request's host does not name the keyspace.
     default_url: Option<String>,
+    /// The request's host and port, if the host is a DNS name.
+    authority: Option<String>,
 }
 
 impl ClientRoute {
@@ -74,11 +76,19 @@ impl ClientRoute {
         }
         let host = |member: &quorum::Member| member.address.rsplit_once(':').map(|(host, _)| host.to_owned());
         if me.is_some_and(|me| me.node == other.node) {
-            return Some(format!("{scheme}://{at}"));
+            // The certificate is valid for the name that the client dialled, but rarely for the IP address of a pod.
+            let name = self.authority.clone().filter(|_| encrypted);
+            return Some(format!("{scheme}://{}", name.unwrap_or_else(|| at.to_string())));
         }
         let there = host(other)?;
         (me.and_then(host)? != there).then(|| format!("{scheme}://{there}:{}", at.port()))
     }
+}
+
+/// Some versions of etcd's client send no port, or their whole list of endpoints.
+fn is_name_with_port(host: &str) -> bool {
+    let authority = host.parse::<http::uri::Authority>();
+    authority.is_ok_and(|authority| authority.port().is_some()) && !is_address(host)
 }
 
 impl Api {
@@ -92,6 +102,10 @@ impl Api {
             name: called
                 .and_then(|(RequestHost(host), domain)| Some(format!("{}.{domain}", find_subdomain(host, domain)?))),
             default_url: further.and_then(|further| further.url.clone()),
+            authority: extensions
+                .get::<RequestHost>()
+                .map(|RequestHost(host)| host.clone())
+                .filter(|host| is_name_with_port(host)),
         }
     }
 
@@ -147,7 +161,21 @@ mod tests {
         assert_eq!(url(&me).as_deref(), Some("https://10.1.0.1:2379"));
         assert_eq!(url(&other).as_deref(), Some("https://b:2379"));
         assert_eq!(url(&neighbour), None);
+        let through_service = ClientRoute {
+            connection: reached,
+            authority: Some("synod.shop.svc:2479".to_owned()),
+            ..ClientRoute::default()
+        };
+        assert_eq!(
+            through_service.url(Some(&me), &me).as_deref(),
+            Some("https://synod.shop.svc:2479")
+        );
+        assert_eq!(
+            ["a:1", "a", "10.0.0.1:1", "#initially=[a:1]"].map(is_name_with_port),
+            [true, false, false, false]
+        );
         let named = ClientRoute {
+            authority: None,
             connection: reached,
             name: Some("orders.synod.example".to_owned()),
             default_url: Some("http://orders.synod.example:1".to_owned()),

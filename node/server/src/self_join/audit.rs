@@ -1,10 +1,10 @@
-//! Records the membership changes of self-join in the audit log.
+//! Records the membership changes that nodes make by themselves in the audit log.
 
 use base::audit::{Event, Outcome};
 use engine::requests::RequestError;
 
 /// Makes a change, and records its outcome.
-pub(super) async fn record_change<T>(
+pub(crate) async fn record_change<T>(
     event: Event,
     change: impl Future<Output = Result<T, RequestError>>,
 ) -> Result<T, RequestError> {

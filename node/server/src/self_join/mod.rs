@@ -35,6 +35,7 @@ use settings::Settings;
 
 use crate::cluster_logs::ClusterLogs;
 use crate::directory::OtherKeyspaces;
+pub(crate) use audit::record_change;
 pub(crate) use join_handler::JoinHandler;
 
 /// If self-join is enabled, starts the task that promotes this node to a voter, and returns the handler for other

@@ -1,0 +1,123 @@
+//! Records the values of `[advertise]` in this node's member entry, once per start, as `synod member update` would.
+
+mod kubernetes;
+
+use std::fmt::Display;
+use std::time::Duration;
+
+use base::audit::Event;
+use control::advertise::{ACCEPTED_RISKS, AdvertiseError, Advertised};
+use control::assessment::{Refusal, Risk};
+use engine::peer_versions::{self, VersionError};
+use engine::requests::RequestError;
+use settings::AdvertiseSettings;
+use tokio::time::{Instant, sleep};
+use tracing::{info, warn};
+
+use crate::cluster_logs::{ClusterLogs, ViewError};
+use crate::directory::OtherKeyspaces;
+use crate::self_join::record_change;
+
+/// A change of the configuration is not safe while a member speaks an older wire version.
+const SAFE_CHANGES_SINCE: u16 = 12;
+
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
+
+const MIN_RETRY_INTERVAL: Duration = Duration::from_millis(500);
+
+/// An obstacle may last for days, and an attempt may wake all keyspaces.
+const MAX_RETRY_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Earlier failures are not logged, because the nodes of a new cluster wait for a leader and for each other's changes.
+const WARNING_DELAY: Duration = Duration::from_secs(5);
+
+#[derive(Debug, thiserror::Error)]
+enum UpdateError {
+    #[error(transparent)]
+    View(#[from] ViewError),
+    #[error(transparent)]
+    Version(#[from] VersionError),
+    #[error(transparent)]
+    Plan(#[from] AdvertiseError),
+    #[error("{0}")]
+    HostNameTaken(String),
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+    #[error(transparent)]
+    Change(#[from] RequestError),
+}
+
+/// Starts a task for each advertised value, so that one that is rejected does not hold up the other.
+pub(crate) fn start(settings: &AdvertiseSettings, logs: &ClusterLogs, others: &OtherKeyspaces) {
+    let (settings, logs, others) = (settings.clone(), logs.clone(), others.clone());
+    if let Some(url) = settings.client_url.clone() {
+        tokio::spawn(record(logs.clone(), others.clone(), Advertised::ClientUrl(url)));
+    }
+    tokio::spawn(async move {
+        if let Some(zone) = find_zone(settings).await {
+            record(logs, others, Advertised::Zone(zone)).await;
+        }
+    });
+}
+
+async fn find_zone(settings: AdvertiseSettings) -> Option<String> {
+    if settings.zone.is_some() {
+        return settings.zone;
+    }
+    let machine = settings.kubernetes_node?;
+    let zone = retry(|| kubernetes::read_zone(&machine)).await;
+    if zone.is_none() {
+        info!(machine, "the Kubernetes Node has no zone label");
+    }
+    zone
+}
+
+async fn record(logs: ClusterLogs, others: OtherKeyspaces, value: Advertised) {
+    retry(|| update_member(&logs, &others, &value)).await;
+}
+
+async fn retry<T, E: Display, F: Future<Output = Result<T, E>>>(attempt: impl Fn() -> F) -> T {
+    let (started, mut reported) = (Instant::now(), String::new());
+    loop {
+        let reason = match attempt().await {
+            Ok(result) => return result,
+            Err(error) => error.to_string(),
+        };
+        if started.elapsed() >= WARNING_DELAY && reason != reported {
+            warn!(reason, "advertised zone or client URL not recorded yet");
+            reported = reason;
+        }
+        sleep((started.elapsed() / 10).clamp(MIN_RETRY_INTERVAL, MAX_RETRY_INTERVAL)).await;
+    }
+}
+
+async fn update_member(logs: &ClusterLogs, others: &OtherKeyspaces, value: &Advertised) -> Result<(), UpdateError> {
+    logs.default.read_barrier(CHANGE_TIMEOUT).await?;
+    // An ordinary restart changes nothing, and must not wake the keyspaces.
+    if value.plan(&logs.view_of(|_| false).await?, logs.me)?.is_none() {
+        return Ok(());
+    }
+    peer_versions::check(&logs.default.status(), SAFE_CHANGES_SINCE, "advertised values")?;
+    let Some(next) = value.plan(&logs.view().await?, logs.me)? else {
+        return Ok(());
+    };
+    if let Some(reason) = others.host_name_conflict(next.members()) {
+        return Err(UpdateError::HostNameTaken(reason));
+    }
+    let assessed = logs
+        .default
+        .assess_reconfiguration(&next, false, CHANGE_TIMEOUT)
+        .await?;
+    assessed.admit(&ACCEPTED_RISKS)?;
+    let (field, text) = match value {
+        Advertised::Zone(zone) => ("zone", zone),
+        Advertised::ClientUrl(url) => ("client_url", url),
+    };
+    let event = Event::automatic("member.update", "the node advertises another value");
+    let change = logs
+        .default
+        .reconfigure(next, Risk::waivers(&ACCEPTED_RISKS), CHANGE_TIMEOUT);
+    record_change(event.target(logs.me).detail(field, text), change).await?;
+    info!(field, value = text, "member entry updated");
+    Ok(())
+}

@@ -1,0 +1,47 @@
+//! `[advertise]`: values that a node records in its own member entry.
+
+use quorum::Configuration;
+
+use super::keys::SettingsReader;
+
+/// The values that this node advertises. An empty setting is `None`, because Kubernetes passes a missing label so.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AdvertiseSettings {
+    /// The zone of this node.
+    pub zone: Option<String>,
+    /// The Kubernetes Node whose label gives the zone, if `zone` is `None`.
+    pub kubernetes_node: Option<String>,
+    /// The URL at which clients reach this node.
+    pub client_url: Option<String>,
+}
+
+impl AdvertiseSettings {
+    pub(super) fn read(keys: &mut SettingsReader) -> Option<AdvertiseSettings> {
+        let zone = keys.or("advertise.zone", None, name);
+        let kubernetes_node = keys.or("advertise.kubernetes_node", None, name);
+        let client_url = keys.or("advertise.client_url", None, url);
+        Some(AdvertiseSettings {
+            zone: zone?,
+            kubernetes_node: kubernetes_node?,
+            client_url: client_url?,
+        })
+    }
+}
+
+fn name(text: &str) -> Result<Option<String>, String> {
+    let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+    if text.len() > Configuration::MAX_TEXT || !text.bytes().all(is_valid) {
+        return Err(format!("\"{text}\" is not a name of letters, digits, '-', '_' and '.'"));
+    }
+    Ok((!text.is_empty()).then(|| text.to_owned()))
+}
+
+fn url(text: &str) -> Result<Option<String>, String> {
+    match text.split_once("://") {
+        None if text.is_empty() => Ok(None),
+        Some(("http" | "https", rest)) if !rest.is_empty() && !rest.contains(char::is_whitespace) => {
+            Ok(Some(text.to_owned()))
+        }
+        _ => Err(format!("\"{text}\" is not a URL such as https://db1.example.com:2379")),
+    }
+}
