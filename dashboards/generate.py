@@ -12,8 +12,8 @@ import tomllib
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
-# The address of runbooks/; replace it by one that your operators on call can reach.
-RUNBOOKS = "https://synod.example.com/runbooks"
+# The chart replaces this path with its value monitoring.runbookUrl.
+RUNBOOKS = "dashboards/runbooks"
 NOTICE = "# Made by generate.py from source/; change it there.\n"
 CHOICES = 'cluster=~"$cluster",region=~"$region",node=~"$node"'
 # The series of `default` have no such label, those of other keyspaces have.

@@ -1,7 +1,6 @@
 # The allowed ingress and egress of a node. The topology adds the address ranges of the other regions. Nodes also connect to each
 # other's admin port, for `synod status` and the console; without an admin token, a node accepts changes only from its own pod.
-# Client traffic is unencrypted. Until authentication is enabled, the label below is the only access control, so give it to few
-# pods.
+# Until authentication is enabled, the label below is the only access control for clients, so give it to few pods.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

@@ -104,7 +104,19 @@ spec:
             # Deleting this Service signals an uninstall, so `synod drain` stops waiting for a maintenance permit.
             - name: PEERS_SERVICE
               value: synod-peers
-            # New installations create this ConfigMap, which closes membership changes on the client port.
+            # Kubernetes 1.35 copies this label from the Node. Earlier versions need the component `node-zones`.
+            - name: SYNOD_ADVERTISE_ZONE
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['topology.kubernetes.io/zone']
+            # New installations create this ConfigMap, which requires the admin token, and closes membership changes on the
+            # client port. CLI commands in the pod read the token too.
+            - name: SYNOD_OPERATORS_TOKEN_FILE
+              valueFrom:
+                configMapKeyRef:
+                  name: synod-security
+                  key: token_file
+                  optional: true
             - name: SYNOD_ADMIN_CLIENT_PORT_OPERATIONS
               valueFrom:
                 configMapKeyRef:
@@ -183,6 +195,9 @@ spec:
               readOnly: true
             - name: tmp
               mountPath: /tmp
+            - name: operators
+              mountPath: /etc/synod/operators
+              readOnly: true
       volumes:
         - name: settings
           configMap:
@@ -194,6 +209,11 @@ spec:
         - name: tmp
           emptyDir:
             sizeLimit: 64Mi
+        - name: operators
+          secret:
+            secretName: synod-operators
+            defaultMode: 0440
+            optional: true
   volumeClaimTemplates:
     - metadata:
         name: data

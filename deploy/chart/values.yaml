@@ -9,9 +9,10 @@ manifests: ""
 #     --set bootstrapUntil=$(date -u -d '+15 min' +%FT%TZ)
 bootstrapUntil: null
 
-# The next three values cannot change after the bootstrap. The cluster's name, which appears in certificates and metrics:
+# The next three values cannot change after the bootstrap, except by appending regions.
+# The cluster's name, which appears in certificates and metrics.
 cluster: ""
-# Your names for the topology's regions, in its order. The first region is preferred for the leader.
+# Your regions, in the order of preference for the leader. Every topology except one-cluster takes two or more.
 regions: []
 # Replaces synod.example.com in the peer addresses synod-<n>.<region>.<domain>.
 domain: ""
@@ -35,6 +36,9 @@ resources:
   memory: ""
 # How pods are spread: zones (one per zone and machine), machines (one per machine), or none for a test on one machine.
 spread: ""
+# Where nodes read their zone: pod (its label, since Kubernetes 1.35), node (the Node, with a ClusterRole), or none.
+# By default, a new installation chooses by the version of Kubernetes, and a running one stays as it is.
+zones: ""
 nodeSelector: {}
 tolerations: []
 # PreferClose keeps clients in their zone. If a machine dies, that zone's clients then reach no node for about 50 s.
@@ -59,6 +63,29 @@ storage:
 # secret: you create the Secret synod-certificates.
 # cert-manager: cert-manager issues and renews them. In one-cluster it also creates the CA.
 certificates: ""
+
+# TLS for the client port, the ports of keyspaces and the admin port.
+tls:
+  # On by default with `secret` or `issuerRef`. With certificates=cert-manager, true is enough.
+  enabled: null
+  # The name of your Secret with tls.crt, tls.key and ca.crt. The README lists the names that the certificate needs.
+  secret: ""
+  # Or an issuer of cert-manager that provides ca.crt, such as {kind: ClusterIssuer, name: internal}.
+  issuerRef: {}
+  # More DNS names and IP addresses for cert-manager's certificate.
+  extraNames: []
+
+# The admin token, in the Secret synod-operators. With several regions, give all the same `value`, or the same Secret.
+adminToken:
+  # On by default in a new cluster, and where another value needs the token.
+  enabled: null
+  # At least 16 characters. By default random.
+  value: ""
+  # Whether you create the Secret, with the key `token`.
+  existingSecret: false
+
+# Dedicated client ports, such as {orders: {port: 2479}}. This does not create the keyspaces. Port 0 removes an entry.
+keyspaces: {}
 
 # Periodic snapshots on a volume.
 backup:
@@ -105,7 +132,7 @@ continuousBackup:
     schedule: ""
     # With `recipients`: the name of a Secret whose key `identity` has the private keys. Only the drill mounts it.
     identitySecret: ""
-    # With http_tls: the name of a Secret with ca.crt and, with http_tls.trusted_ca_file, tls.crt and tls.key.
+    # With settings.http_tls instead of `tls`: the name of a Secret with ca.crt and, with http_tls.trusted_ca_file, tls.crt and tls.key.
     tlsSecret: ""
     # 1Gi by default.
     memory: ""
@@ -131,6 +158,8 @@ monitoring:
   labels: {}
   # The namespace of Prometheus, for the NetworkPolicy.
   namespace: ""
+  # The URL of your copy of dashboards/runbooks, to which alerts link. By default, they give the path in the repository.
+  runbookUrl: ""
 
 # Whether the operator (docs/operating/operator.md) manages the pods.
 # The nodes then get an admin token, and upgrades of the chart keep the replica count and image that the operator has set.

@@ -125,6 +125,9 @@ class Region:
                     values[name] = found
                 elif not reference.get("optional"):
                     raise LookupError(f"{name} needs {reference['key']} of the ConfigMap {reference['name']}")
+            elif source["fieldRef"]["fieldPath"] in ("spec.nodeName", "metadata.labels['topology.kubernetes.io/zone']"):
+                # These pods run on no Kubernetes Node.
+                values[name] = ""
             else:
                 path = source["fieldRef"]["fieldPath"]
                 if not path.startswith("metadata.labels['"):

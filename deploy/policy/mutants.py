@@ -82,7 +82,7 @@ MUTANTS = [
     ("pods_are_the_members", FIVE, last(of("ConfigMap", "synod-region", put("data", "region", "us-east-1")))),
     ("regions_agree", NESTED, last(patch_settings("[log]", "reluctance = 3\n[log]"))),
     ("regions_agree", NESTED, last(BOX("image", "registry.example.com/synod:another"))),
-    ("any_node_can_go", NESTED, everywhere(patch_settings("zones 2x2/2x2", "counts 9/1"))),
+    ("any_node_can_go", NESTED, everywhere(patch_settings("2 of (majority@us-east-1, majority@eu-west-1, majority@ap-northeast-1)", "counts 9/1"))),
     ("stops_ask_for_leave", NESTED, everywhere(PDB("spec", "maxUnavailable", 2))),
     ("stops_ask_for_leave", NESTED, everywhere(PDB("spec", "maxUnavailable", "50%"))),
     ("stops_ask_for_leave", GRID, last(PDB("spec", "maxUnavailable", 0))),

@@ -27,6 +27,10 @@ def quorum_tests(settings):
         a, b, c, d = map(int, found.groups())
         full = lambda zones, each: lambda up: sum(len(row & up) >= each for row in rows) >= zones
         return [full(a, b), full(c, d)]
+    if found := re.fullmatch(r"(\d+) of \((majority@.*)\)", system):
+        named = [groups[term.removeprefix("majority@").strip('"')] for term in found[2].split(", ")]
+        commits = lambda up: sum(2 * len(row & up) > len(row) for row in named) >= int(found[1])
+        return [lambda up: not commits(set().union(*rows) - up), commits]
     if found := re.fullmatch(r"grid regions (each-row|rows)/(each-row|rows)", system):
         kinds = {"each-row": lambda up: all(row & up for row in rows), "rows": lambda up: any(row <= up for row in rows)}
         return [kinds[kind] for kind in found.groups()]

@@ -22,6 +22,8 @@ WATCHDOG_SECONDS = 30
 BROUGHT = {
     ("Secret", "synod-certificates"), ("ConfigMap", "synod-authority"), ("ConfigMap", "synod-founding"), ("ConfigMap", "synod-join"),
     ("Secret", "synod-operators"), ("Secret", "synod-bucket"), ("ConfigMap", "synod-security"),
+    # Kubernetes creates this one.
+    ("ConfigMap", "kube-root-ca.crt"),
 }
 
 REGION_RULES, TOPOLOGY_RULES = [], []
@@ -532,7 +534,7 @@ def references_exist(region):
         if "secret" in volume:
             named.add(("Secret", volume["secret"]["secretName"]))
         for source in volume.get("projected", {}).get("sources", []):
-            named |= {({"secret": "Secret", "configMap": "ConfigMap"}[kind], item["name"]) for kind, item in source.items()}
+            named |= {({"secret": "Secret", "configMap": "ConfigMap"}[kind], item["name"]) for kind, item in source.items() if "name" in item}
     for entry in region.container["env"]:
         if reference := entry.get("valueFrom", {}).get("configMapKeyRef"):
             named.add(("ConfigMap", reference["name"]))
@@ -548,7 +550,7 @@ def references_exist(region):
         if not region.find(kind, name) and not (kind == "Secret" and name in made):
             yield f"{kind} {name} is named but not rendered"
     for item in region.objects:
-        cluster_wide = item["kind"] in ("Namespace", "PriorityClass", "StorageClass")
+        cluster_wide = item["kind"] in ("Namespace", "PriorityClass", "StorageClass", "ClusterRole", "ClusterRoleBinding")
         if not cluster_wide and item["metadata"].get("namespace") != "synod":
             yield f"{item['kind']} {item['metadata']['name']} is in no namespace of ours"
 

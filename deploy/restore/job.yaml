@@ -41,9 +41,15 @@ spec:
             - --bump-revision=1000000000
             - --mark-compacted
             - --token-file=/etc/synod/operators/token
-            - --endpoint=synod-0.synod-peers:7480
-            - --endpoint=synod-1.synod-peers:7480
-            - --endpoint=synod-2.synod-peers:7480
+            - --endpoint=synod-0.synod-peers.$(NAMESPACE).svc:7480
+            - --endpoint=synod-1.synod-peers.$(NAMESPACE).svc:7480
+            - --endpoint=synod-2.synod-peers.$(NAMESPACE).svc:7480
+            # With TLS:
+            # - --cacert=/etc/synod/tls/ca.crt
+          env:
+            - name: NAMESPACE
+              valueFrom:
+                fieldRef: {fieldPath: metadata.namespace}
           resources:
             requests:
               cpu: 100m
@@ -63,7 +69,16 @@ spec:
             - name: operators
               mountPath: /etc/synod/operators
               readOnly: true
+            - name: tls
+              mountPath: /etc/synod/tls
+              readOnly: true
       volumes:
+        - name: tls
+          secret:
+            secretName: synod-tls
+            optional: true
+            items:
+              - {key: ca.crt, path: ca.crt}
         - name: backups
           persistentVolumeClaim:
             claimName: synod-backups

@@ -22,7 +22,9 @@ from typing import Any
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "policy"))
 
 import bootstrap
+import chart_access
 import chart_bucket
+import chart_settings
 import check
 import manifests
 import schemas
@@ -118,6 +120,7 @@ EFFECTS: list[tuple[Object, list[str], Object]] = [
         "ConfigMap/synod-region data reluctance": "2", "CronJob/synod-backup": None, "PersistentVolumeClaim/synod-backups": None,
         "Certificate/synod-0 spec uris": ["spiffe://orders/region/us-east-1/node/7"],
     }),
+    *chart_access.EFFECTS,
     *chart_bucket.EFFECTS,
 ]
 
@@ -129,7 +132,7 @@ REJECTIONS: list[tuple[Object, str]] = [
     ({"storage": {"preset": "aws", "class": "fast"}}, "not both"),
     ({"topology": "ring"}, "only five-node-2-2-1, grid-3x3, nested-3x3, one-cluster, weighted-2-2-1"),
     ({"topology": "grid-3x3"}, "one of us-east-1, eu-west-1, ap-northeast-1"),
-    ({"topology": "grid-3x3/a", "regions": ["a", "b"]}, "needs 3"),
+    ({"topology": "grid-3x3/a", "regions": ["a"]}, "one region needs the topology one-cluster"),
     ({"topology": "five-node-2-2-1/us-east-1"} | RANGES, "firewall"),
     ({"domain": "db.acme.test"}, "domain:"),
     ({"bootstrapUntil": True}, "bootstrapUntil"),
@@ -149,6 +152,7 @@ REJECTIONS: list[tuple[Object, str]] = [
     ({"patches": {"Deployment/synod": {}}}, "there is no Deployment/synod"),
     ({"manifests": "mine.yaml"}, "--set-file"),
     ({"manifests": "mine.yaml", "cluster": "orders"}, "omit"),
+    *chart_access.REJECTIONS,
     *chart_bucket.REJECTIONS,
 ]
 
@@ -180,7 +184,7 @@ def same_as_manifests(package: Path) -> Iterator[str]:
         spec = at(template(adopting, chart=package), "StatefulSet/synod spec")
         if not hashlib.sha256(json.dumps(spec, sort_keys=True).encode()).hexdigest().startswith(digest):
             yield f"{name}: the adoption of a released installation would change its StatefulSet"
-    cases = [(t, r, {"topology": f"{t}/{r}"}) for t in manifests.topologies() for r in manifests.regions(t)]
+    cases = [(t, r, {"topology": f"{t}/{r}", "zones": "pod"}) for t in manifests.topologies() for r in manifests.regions(t)]
     cases.append(("nested-3x3", "ap-northeast-1", {"manifests": manifests.golden("nested-3x3", "ap-northeast-1").read_text()}))
     for topology, region, values in cases:
         made = by_name(template(values | ({"certificates": "secret"} if topology == "one-cluster" else {}), chart=package))
@@ -233,7 +237,7 @@ def old_names_work() -> Iterator[str]:
     """The old name of a value or setting renders the same objects as the new one, and the new one wins if both are set."""
 
     def render(values: Object) -> list[Object]:
-        return template(values | {"certificates": "secret"})
+        return template(values | {"certificates": "secret", "adminToken": {"value": chart_access.TOKEN}})
 
     soon, later = from_now(timedelta(minutes=15)), from_now(timedelta(hours=1))
     cases: list[tuple[Object, Object, Object]] = [
@@ -249,7 +253,8 @@ def old_names_work() -> Iterator[str]:
         yield "an earlier bootstrapUntil hides a later founding"
     renamed = yaml.safe_load((CHART / "files/renamed-settings.yaml").read_text())
     renamed = {new: old for new, old in renamed.items() if not new.startswith("certificates.")}
-    if render({"settings": dict.fromkeys(renamed, "1s")}) != render({"settings": dict.fromkeys(renamed.values(), "1s")}):
+    settings = dict.fromkeys(renamed, "1s") | {"limits.keyspace_scheduling": "off"}
+    if render({"settings": settings}) != render({"settings": {renamed[new]: value for new, value in settings.items()}}):
         yield "the old and new names of settings render different objects"
 
 
@@ -275,10 +280,19 @@ def running_cluster_is_protected() -> Iterator[str]:
     yield from refused({"storage": {"size": "60Gi"}}, "Larger disks", released)
     yield from refused({"certificates": "cert-manager"}, "create secret tls synod-ca", [certificates])
     yield from refused({}, "but not synod-certificates", [ca])
+    nested = golden("nested-3x3", "eu-west-1").one("ConfigMap", "synod-settings")
+    regions = ["us-east-1", "eu-west-1", "ap-northeast-1", "sa-east-1"]
+    nested["data"]["synod.toml"] = re.sub(r"2 of \(.*\)", "zones 2x2/2x2", nested["data"]["synod.toml"])
+    for count in (3, 4):
+        # The system of 0.3.0 stays, but would be invalid with a fourth region.
+        objects = template(chart_access.NESTED | {"regions": regions[:count], "tls": {"enabled": True}, "monitoring": {"enabled": False}}, running=[nested])
+        if ("zones 2x2/2x2" in at(objects, "ConfigMap/synod-settings data synod.toml")) != (count == 3):
+            yield f"nested-3x3 of 0.3.0 gets the wrong system with {count} regions"
+    yield from refused(chart_access.NESTED | {"regions": regions[::-1]}, "a different cluster", [nested])
     # Pods of 0.2.0 are adopted as they are.
     earlier = copy.deepcopy(running)
     node = at(earlier, NODE)
-    node["env"] = [variable for variable in node["env"] if variable["name"] not in ("PEERS_SERVICE", CLIENT_PORT_VARIABLE)]
+    del node["env"][9:], node["volumeMounts"][-1], at(earlier, POD)["volumes"][-1]
     for probe in ("startupProbe", "livenessProbe"):
         del node[probe]["terminationGracePeriodSeconds"]
     if at(template({}, running=[certificates, *earlier]), NODE) != node:
@@ -304,7 +318,7 @@ def only_new_clusters_close_the_client_port() -> Iterator[str]:
     for item in installed:
         item["metadata"]["annotations"] = {"meta.helm.sh/release-name": "synod"}
     older = copy.deepcopy([item for item in installed if item["metadata"]["name"] != "synod-security"])
-    at(older, NODE)["env"] = [variable for variable in at(older, NODE)["env"] if variable["name"] != CLIENT_PORT_VARIABLE]
+    at(older, NODE)["env"] = [variable for variable in at(older, NODE)["env"] if "synod-security" not in str(variable)]
     cases: list[tuple[str, Object, list[Object], object]] = [
         ("a new cluster", new, [], ["false"]),
         ("its upgrade", {}, installed, ["false"]),
@@ -328,6 +342,8 @@ def faults(synod: str, versions: list[str]) -> Iterator[str]:
     yield from policy_holds(synod, made)
     yield from component_holds(synod)
     yield from chart_bucket.component_matches()
+    yield from chart_access.faults(synod)
+    yield from chart_settings.faults(synod, quick=versions != schemas.VERSIONS)
     yield from values_take_effect(made)
     yield from schemas.faults(schemas.distinct(made), versions)
     for values, words in REJECTIONS:

@@ -79,5 +79,5 @@ def component_matches() -> Iterator[str]:
         kustomization = {"resources": [f"{deploy}/topologies/one-cluster/local"], "components": [f"{deploy}/components/continuous-backup"]}
         Path(directory, "kustomization.yaml").write_text(json.dumps(kustomization))
         component = summary(list(yaml.safe_load_all(subprocess.check_output(["kubectl", "kustomize", directory], text=True))))
-    chart = summary(template({"continuousBackup": BUCKET, "certificates": "secret"}))
+    chart = summary(template({"continuousBackup": BUCKET, "certificates": "secret", "zones": "pod"}))
     yield from (f"the component continuous-backup and the chart differ in {key}" for key in chart if chart[key] != component[key])

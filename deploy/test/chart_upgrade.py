@@ -13,6 +13,7 @@ import random
 import re
 import subprocess
 import sys
+import tomllib
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -90,8 +91,19 @@ def render(chart: Path, values: Object, options: list[str]) -> Object:
         if item["kind"] == "Job":
             item["metadata"]["name"] = item["metadata"]["name"][:-9]
         item.pop({"Secret": "data", "PrometheusRule": "spec"}.get(item["kind"], ""), None)
+        if text := item.get("data", {}).get("synod.toml"):
+            # Without zones, these two systems have the same quorums.
+            item["data"] = tomllib.loads(re.sub(r"2 of \(majority@.*\)", "zones 2x2/2x2", text))
         objects[f"{item['kind']}/{item['metadata']['name']}"] = item
     return objects
+
+
+def without_new_defaults(values: Object) -> Object:
+    """The chart omits these when it sees older pods, which `./dev kubernetes-test --scenario upgrade` checks."""
+    backup = values.get("backup", {})
+    has_own_backup = "synod-backup" in values.get("manifests", "") or values.get("topology") in ("nested-3x3/ap-northeast-1", "nested-3x3/no")
+    needs_token = values.get("operator") or backup.get("keyspaces") == "all" or ("schedule" in backup and not has_own_backup)
+    return {"zones": "none", "adminToken": {"value": "0123456789abcdef"} if needs_token else {"enabled": False}}
 
 
 def apply_intended_changes(released: Object, values: Object) -> None:
@@ -134,7 +146,7 @@ def main() -> int:
         rendered += 3 * [released / "rendered/one-cluster/local.yaml"]
         for _ in range(arguments.cases):
             values, options = random_case(rng, rendered)
-            old, new = render(released / "chart", values, options), render(CHART, values, options)
+            old, new = render(released / "chart", values, options), render(CHART, values | without_new_defaults(values), options)
             apply_intended_changes(old, values)
             if "founding" in values and "refused" not in new:
                 del new["ConfigMap/synod-security"]

@@ -14,16 +14,18 @@ from typing import Any
 import yaml
 
 CHART = Path(__file__).resolve().parent.parent / "chart"
-# The kinds that the chart looks up or, in `one-cluster`, creates.
+# The kinds that the chart looks up or creates, except those for monitoring.
 KINDS = {
     "v1": ["ConfigMap", "Secret", "PersistentVolumeClaim", "Service", "ServiceAccount"],
     "apps/v1": ["StatefulSet"],
     "batch/v1": ["Job", "CronJob"],
     "cert-manager.io/v1": ["Certificate", "Issuer"],
+    "net.gke.io/v1": ["ServiceExport"],
     "networking.k8s.io/v1": ["NetworkPolicy"],
     "policy/v1": ["PodDisruptionBudget"],
-    "rbac.authorization.k8s.io/v1": ["Role", "RoleBinding"],
+    "rbac.authorization.k8s.io/v1": ["Role", "RoleBinding", "ClusterRole", "ClusterRoleBinding"],
     "scheduling.k8s.io/v1": ["PriorityClass"],
+    "storage.k8s.io/v1": ["StorageClass"],
 }
 
 Object = dict[str, Any]

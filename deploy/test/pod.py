@@ -141,7 +141,10 @@ class Pod:
             data = self.region.one("ConfigMap", volume["configMap"]["name"])["data"]
             return {name: self.translate(text, addresses) for name, text in data.items()}
         if "secret" in volume:
-            return secrets[volume["secret"]["secretName"]]
+            name = volume["secret"]["secretName"]
+            return secrets.get(name, {}) if volume["secret"].get("optional") else secrets[name]
+        if volume["name"] == "kubernetes":
+            return {}
         files = {}
         for source in volume["projected"]["sources"]:
             for made in source.values():

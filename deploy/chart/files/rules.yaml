@@ -65,7 +65,7 @@ groups:
           severity: critical
         annotations:
           summary: "No node in {{ $labels.region }} has a leader of {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} with a quorum: writes from that region fail."
-          runbook_url: https://synod.example.com/runbooks/SynodWritesStopped.md
+          runbook_url: dashboards/runbooks/SynodWritesStopped.md
       - alert: SynodNoLeader
         expr: "max by (cluster, region, keyspace) (synod_leader_known) == 0"
         for: 30s
@@ -73,7 +73,7 @@ groups:
           severity: critical
         annotations:
           summary: "No node in {{ $labels.region }} has a leader of {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }}."
-          runbook_url: https://synod.example.com/runbooks/SynodNoLeader.md
+          runbook_url: dashboards/runbooks/SynodNoLeader.md
       - alert: SynodKeyspaceStopped
         expr: "group by (cluster, keyspace) (synod_keyspace_state{reason=~\"no_quorum|no_leader\"}) unless on (cluster, keyspace) synod_keyspace_state{state=\"working\"} unless on (cluster, keyspace) synod_quorum_available{phase=\"2\"}"
         for: 30s
@@ -81,7 +81,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} has stopped: too few of its replicas are reachable, or they have no leader."
-          runbook_url: https://synod.example.com/runbooks/SynodKeyspaceStopped.md
+          runbook_url: dashboards/runbooks/SynodKeyspaceStopped.md
       - alert: SynodKeyspaceUnknown
         expr: "group by (cluster, keyspace) (synod_keyspace_state{state=\"unknown\"}) unless on (cluster, keyspace) synod_keyspace_state{state!=\"unknown\"} unless on (cluster, keyspace) synod_quorum_available{phase=\"2\"}"
         for: 15m
@@ -89,7 +89,7 @@ groups:
           severity: warning
         annotations:
           summary: "No node can tell whether {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} works."
-          runbook_url: https://synod.example.com/runbooks/SynodKeyspaceUnknown.md
+          runbook_url: dashboards/runbooks/SynodKeyspaceUnknown.md
       - alert: SynodElectionsStopped
         expr: "max by (cluster, keyspace) (synod_quorum_reachable{phase=\"1\"}) == 0 and on (cluster, keyspace) max by (cluster, keyspace) (synod_leader_known) == 1"
         for: 1m
@@ -97,7 +97,7 @@ groups:
           severity: critical
         annotations:
           summary: "No node of {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} reaches an election quorum: if the current leader stops, failover is impossible."
-          runbook_url: https://synod.example.com/runbooks/SynodElectionsStopped.md
+          runbook_url: dashboards/runbooks/SynodElectionsStopped.md
       - alert: SynodSlackExhausted
         expr: "max by (cluster, keyspace, phase) (synod_quorum_slack{scope=\"node\"}) <= 0 and on (cluster, keyspace, phase) max by (cluster, keyspace, phase) (synod_quorum_slack_of_all{scope=\"node\"}) > 0 unless on (cluster, keyspace) max by (cluster, keyspace) (synod_quorum_available{phase=\"2\"}) == 0"
         for: 5m
@@ -105,7 +105,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} cannot tolerate another node failure in phase {{ $labels.phase }}: after one more, {{ if eq $labels.phase \"1\" }}no leader can be elected{{ else }}writes stop{{ end }}."
-          runbook_url: https://synod.example.com/runbooks/SynodSlackExhausted.md
+          runbook_url: dashboards/runbooks/SynodSlackExhausted.md
       - alert: SynodRegionSlackExhausted
         expr: "max by (cluster, keyspace, phase) (synod_quorum_slack{scope=\"region\"}) <= 0 and on (cluster, keyspace, phase) max by (cluster, keyspace, phase) (synod_quorum_slack_of_all{scope=\"region\"}) > 0 unless on (cluster, keyspace) max by (cluster, keyspace) (synod_quorum_available{phase=\"2\"}) == 0"
         for: 10m
@@ -113,7 +113,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} would not survive the loss of a region in phase {{ $labels.phase }}, although its quorum system is designed to."
-          runbook_url: https://synod.example.com/runbooks/SynodRegionSlackExhausted.md
+          runbook_url: dashboards/runbooks/SynodRegionSlackExhausted.md
       - alert: SynodTwoLeaders
         expr: "count by (cluster, keyspace) (count by (cluster, keyspace, leader) (synod_leader_info)) > 1 or sum by (cluster, keyspace) (synod_leader) > 1"
         for: 2m
@@ -121,7 +121,7 @@ groups:
           severity: warning
         annotations:
           summary: "Nodes of {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} follow {{ $value }} leaders. Data is safe; all but one are partitioned."
-          runbook_url: https://synod.example.com/runbooks/SynodTwoLeaders.md
+          runbook_url: dashboards/runbooks/SynodTwoLeaders.md
       - alert: SynodAvailabilityBurnFast
         expr: "( (cluster:synod_errors:ratio_rate1h > 14.4 * (1 - 0.9995) and cluster:synod_errors:ratio_rate5m > 14.4 * (1 - 0.9995)) or (cluster:synod_errors:ratio_rate6h > 6 * (1 - 0.9995) and cluster:synod_errors:ratio_rate30m > 6 * (1 - 0.9995)) ) unless on (cluster) cluster:synod_quorum_available:max == 0"
         for: 2m
@@ -129,7 +129,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.cluster }} fail: the monthly error budget will be used up within days."
-          runbook_url: https://synod.example.com/runbooks/SynodAvailabilityBurnFast.md
+          runbook_url: dashboards/runbooks/SynodAvailabilityBurnFast.md
       - alert: SynodAvailabilityBurnSlow
         expr: "( (cluster:synod_errors:ratio_rate1d > 3 * (1 - 0.9995) and cluster:synod_errors:ratio_rate2h > 3 * (1 - 0.9995)) or (cluster:synod_errors:ratio_rate3d > (1 - 0.9995) and cluster:synod_errors:ratio_rate6h > (1 - 0.9995)) ) unless on (cluster) cluster:synod_quorum_available:max == 0"
         for: 15m
@@ -137,7 +137,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.cluster }} fail: more than the objective allows."
-          runbook_url: https://synod.example.com/runbooks/SynodAvailabilityBurnSlow.md
+          runbook_url: dashboards/runbooks/SynodAvailabilityBurnSlow.md
       - alert: SynodConsensusSlow
         expr: "cluster_region:synod_consensus_duration_seconds:p99_rate5m > 0.5"
         for: 10m
@@ -145,7 +145,7 @@ groups:
           severity: warning
         annotations:
           summary: "The p99 latency of proposals from {{ $labels.region }} is {{ $value | humanizeDuration }}."
-          runbook_url: https://synod.example.com/runbooks/SynodConsensusSlow.md
+          runbook_url: dashboards/runbooks/SynodConsensusSlow.md
       - alert: SynodQuorumSlow
         expr: "node:synod_phase2_duration_seconds:p99_rate5m > on (cluster, region, node) 2.5 * synod_quorum_round_trip_seconds{phase=\"2\"} + 0.05"
         for: 10m
@@ -153,7 +153,7 @@ groups:
           severity: warning
         annotations:
           summary: "The p99 latency of quorums at the leader {{ $labels.node }} is {{ $value | humanizeDuration }}, far more than the round trips explain."
-          runbook_url: https://synod.example.com/runbooks/SynodQuorumSlow.md
+          runbook_url: dashboards/runbooks/SynodQuorumSlow.md
       - alert: SynodCanaryFails
         expr: "cluster_region:synod_probe_failures:ratio_rate5m > 0.1 or cluster_region_keyspace:synod_probe_failures:ratio_rate5m > 0.1"
         for: 5m
@@ -161,7 +161,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $value | humanizePercentage }} of the canary writes by nodes of {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} in {{ $labels.region }} fail."
-          runbook_url: https://synod.example.com/runbooks/SynodCanaryFails.md
+          runbook_url: dashboards/runbooks/SynodCanaryFails.md
       - alert: SynodReconfigurationStuck
         expr: "max by (cluster, keyspace) (synod_reconfiguration_in_progress and on (cluster, region, node, keyspace) synod_leader_known == 1) == 1"
         for: 15m
@@ -169,7 +169,7 @@ groups:
           severity: warning
         annotations:
           summary: "A reconfiguration of {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} has not finished."
-          runbook_url: https://synod.example.com/runbooks/SynodReconfigurationStuck.md
+          runbook_url: dashboards/runbooks/SynodReconfigurationStuck.md
       - alert: SynodGoalNodesLost
         expr: "max by (cluster, keyspace) (synod_goal_lost_nodes and on (cluster, region, node, keyspace) synod_leader_known == 1) > 0"
         for: 2m
@@ -177,7 +177,7 @@ groups:
           severity: warning
         annotations:
           summary: "The survival goal of {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} counts {{ $value }} of its voters as lost. Once the quorum system has adapted, it depends on the remaining nodes."
-          runbook_url: https://synod.example.com/runbooks/SynodGoalNodesLost.md
+          runbook_url: dashboards/runbooks/SynodGoalNodesLost.md
       - alert: SynodGoalNotInForce
         expr: "max by (cluster, keyspace) (synod_goal_in_force and on (cluster, region, node, keyspace) synod_leader_known == 1) == 0"
         for: 15m
@@ -185,7 +185,7 @@ groups:
           severity: warning
         annotations:
           summary: "The quorum system of {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} was not derived from its survival goal, and may survive less."
-          runbook_url: https://synod.example.com/runbooks/SynodGoalNotInForce.md
+          runbook_url: dashboards/runbooks/SynodGoalNotInForce.md
       - alert: SynodGoalNotMet
         expr: "max by (cluster, keyspace) (synod_goal_met and on (cluster, region, node, keyspace) synod_keyspace_state{state=\"working\"}) == 0 unless on (cluster, keyspace) max by (cluster, keyspace) (synod_goal_in_force) == 0"
         for: 15m
@@ -193,7 +193,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} does not meet its survival goal with the nodes' current labels and disks."
-          runbook_url: https://synod.example.com/runbooks/SynodGoalNotMet.md
+          runbook_url: dashboards/runbooks/SynodGoalNotMet.md
       - alert: SynodNodeSlow
         expr: "synod_node_slow == 1"
         for: 15m
@@ -201,7 +201,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.node }} of {{ $labels.cluster }} avoids leadership, because its disk or CPU is much slower than a peer's."
-          runbook_url: https://synod.example.com/runbooks/SynodNodeSlow.md
+          runbook_url: dashboards/runbooks/SynodNodeSlow.md
       - alert: SynodLeaveRefused
         expr: "synod_leave_wait_seconds > 600"
         for: 10m
@@ -209,7 +209,7 @@ groups:
           severity: warning
         annotations:
           summary: "A node of {{ $labels.cluster }} wants to stop, and has been waiting at {{ $labels.node }} for a maintenance permit for {{ $value | humanizeDuration }}."
-          runbook_url: https://synod.example.com/runbooks/SynodLeaveRefused.md
+          runbook_url: dashboards/runbooks/SynodLeaveRefused.md
       - alert: SynodEpochSkew
         expr: "max by (cluster) (synod_config_epoch) > min by (cluster) (synod_config_epoch)"
         for: 10m
@@ -217,7 +217,7 @@ groups:
           severity: warning
         annotations:
           summary: "Nodes of {{ $labels.cluster }} use different configurations; the newest is {{ $value }}."
-          runbook_url: https://synod.example.com/runbooks/SynodEpochSkew.md
+          runbook_url: dashboards/runbooks/SynodEpochSkew.md
       - alert: SynodRejections
         expr: "cluster:synod_proposals:rejection_ratio_rate5m > 0.02 unless on (cluster) cluster:synod_quorum_available:max == 0"
         for: 10m
@@ -225,7 +225,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $value | humanizePercentage }} of the proposals to {{ $labels.cluster }} are rejected."
-          runbook_url: https://synod.example.com/runbooks/SynodRejections.md
+          runbook_url: dashboards/runbooks/SynodRejections.md
       - alert: SynodRejectionsMany
         expr: "cluster:synod_proposals:rejection_ratio_rate5m > 0.1 unless on (cluster) cluster:synod_quorum_available:max == 0"
         for: 5m
@@ -233,7 +233,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $value | humanizePercentage }} of the proposals to {{ $labels.cluster }} are rejected."
-          runbook_url: https://synod.example.com/runbooks/SynodRejectionsMany.md
+          runbook_url: dashboards/runbooks/SynodRejectionsMany.md
       - alert: SynodLeaderFlapping
         expr: "max by (cluster, keyspace) (increase(synod_leader_changes_total{cause=\"election\"}[15m])) >= 4"
         for: 20m
@@ -241,7 +241,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} has changed its leader {{ $value }} times in 15 minutes."
-          runbook_url: https://synod.example.com/runbooks/SynodLeaderFlapping.md
+          runbook_url: dashboards/runbooks/SynodLeaderFlapping.md
       - alert: SynodReluctantLeader
         expr: "max by (cluster, keyspace, node) (synod_leader_reluctance) > 0"
         for: 1h
@@ -249,7 +249,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.node }} has led {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} for an hour, although the settings prefer other nodes."
-          runbook_url: https://synod.example.com/runbooks/SynodReluctantLeader.md
+          runbook_url: dashboards/runbooks/SynodReluctantLeader.md
       - alert: SynodClockWrong
         expr: "max by (cluster, node, peer) (abs(synod_peer_clock_difference_ppm)) > 2000"
         for: 1m
@@ -257,7 +257,7 @@ groups:
           severity: warning
         annotations:
           summary: "The clock rates of {{ $labels.node }} and of node {{ $labels.peer }} differ by {{ $value }} ppm: its leases are not used for reads."
-          runbook_url: https://synod.example.com/runbooks/SynodClockWrong.md
+          runbook_url: dashboards/runbooks/SynodClockWrong.md
       - alert: SynodReadsAskLeader
         expr: "sum by (cluster, keyspace, node) (rate(synod_linearizable_reads_total{by=\"leader\"}[5m])) / sum by (cluster, keyspace, node) (rate(synod_linearizable_reads_total[5m])) > 0.5"
         for: 10m
@@ -265,7 +265,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $value | humanizePercentage }} of the linearizable reads at {{ $labels.node }} go to the leader, although {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} has local reads enabled."
-          runbook_url: https://synod.example.com/runbooks/SynodReadsAskLeader.md
+          runbook_url: dashboards/runbooks/SynodReadsAskLeader.md
       - alert: SynodRestarts
         expr: "changes(process_start_time_seconds{job=\"synod\"}[30m]) >= 3"
         for: 0s
@@ -273,7 +273,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.node }} has restarted {{ $value }} times in half an hour."
-          runbook_url: https://synod.example.com/runbooks/SynodRestarts.md
+          runbook_url: dashboards/runbooks/SynodRestarts.md
       - alert: SynodPeerDown
         expr: "(synod_peer_up == 0) * on (cluster, region, node, peer) group_left (peer_name, peer_region) synod_peer_info or on (cluster, region, node, peer) synod_peer_up == 0"
         for: 2m
@@ -281,7 +281,15 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.node }} cannot send to {{ if $labels.peer_name }}{{ $labels.peer_name }}{{ else }}peer {{ $labels.peer }}{{ end }}."
-          runbook_url: https://synod.example.com/runbooks/SynodPeerDown.md
+          runbook_url: dashboards/runbooks/SynodPeerDown.md
+      - alert: SynodLinkDown
+        expr: "max by (cluster) (sum by (cluster, region, node) (synod_failed_links)) > 0"
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Links between running nodes of {{ $labels.cluster }} are down: {{ $value }}."
+          runbook_url: dashboards/runbooks/SynodLinkDown.md
       - alert: SynodRegionDown
         expr: "label_replace( max by (cluster, peer_region) ( synod_peer_up * on (cluster, region, node, peer) group_left (peer_region) synod_peer_info{way=\"between\"} ) == 0, \"region\", \"$1\", \"peer_region\", \"(.+)\") unless on (cluster) cluster:synod_quorum_available:max == 0 or on (cluster, region) sum by (cluster, region) (up{job=\"synod\"}) == 0"
         for: 2m
@@ -289,7 +297,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.region }} is unreachable: no other region of {{ $labels.cluster }} can connect to it, or Prometheus cannot scrape any of its nodes."
-          runbook_url: https://synod.example.com/runbooks/SynodRegionDown.md
+          runbook_url: dashboards/runbooks/SynodRegionDown.md
       - alert: SynodTargetDown
         expr: "up{job=\"synod\"} == 0"
         for: 5m
@@ -297,7 +305,7 @@ groups:
           severity: warning
         annotations:
           summary: "Prometheus cannot scrape {{ $labels.node }}."
-          runbook_url: https://synod.example.com/runbooks/SynodTargetDown.md
+          runbook_url: dashboards/runbooks/SynodTargetDown.md
       - alert: SynodMetricsAbsent
         expr: "absent(up{job=\"synod\"})"
         for: 5m
@@ -305,7 +313,7 @@ groups:
           severity: critical
         annotations:
           summary: "Prometheus has no Synod target: no other alert can fire."
-          runbook_url: https://synod.example.com/runbooks/SynodMetricsAbsent.md
+          runbook_url: dashboards/runbooks/SynodMetricsAbsent.md
       - alert: SynodPeerSlower
         expr: "synod_peer_rtt_seconds > 1.5 * avg_over_time((synod_peer_rtt_seconds > 0)[1d:5m]) and synod_peer_rtt_seconds - avg_over_time((synod_peer_rtt_seconds > 0)[1d:5m]) > 0.02"
         for: 15m
@@ -313,7 +321,7 @@ groups:
           severity: warning
         annotations:
           summary: "The round trip from {{ $labels.node }} to peer {{ $labels.peer }} is {{ $value | humanizeDuration }}, far more than yesterday."
-          runbook_url: https://synod.example.com/runbooks/SynodPeerSlower.md
+          runbook_url: dashboards/runbooks/SynodPeerSlower.md
       - alert: SynodPeerRefused
         expr: "increase(synod_peer_rejections_total[10m]) > 0"
         for: 0s
@@ -321,7 +329,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.node }} has rejected peer connections: {{ $labels.reason }}."
-          runbook_url: https://synod.example.com/runbooks/SynodPeerRefused.md
+          runbook_url: dashboards/runbooks/SynodPeerRefused.md
       - alert: SynodPeerFramesDropped
         expr: "sum by (cluster, region, node, peer) (rate(synod_peer_dropped_frames_total{reason=\"full\"}[5m])) > 1"
         for: 10m
@@ -329,7 +337,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.node }} drops {{ $value }} messages per second to peer {{ $labels.peer }}: the network or the peer is too slow."
-          runbook_url: https://synod.example.com/runbooks/SynodPeerFramesDropped.md
+          runbook_url: dashboards/runbooks/SynodPeerFramesDropped.md
       - alert: SynodApplyLag
         expr: "synod_log_last_index - synod_applied_index > 10000"
         for: 5m
@@ -337,7 +345,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.node }} is {{ $value }} slots behind{{ with $labels.keyspace }} in keyspace {{ . }}{{ end }}."
-          runbook_url: https://synod.example.com/runbooks/SynodApplyLag.md
+          runbook_url: dashboards/runbooks/SynodApplyLag.md
       - alert: SynodSyncSlow
         expr: "node:synod_journal_sync_seconds:p99_rate5m > 0.05"
         for: 10m
@@ -345,7 +353,7 @@ groups:
           severity: warning
         annotations:
           summary: "The p99 latency of fsync on the disk of {{ $labels.node }} is {{ $value | humanizeDuration }}. Every write waits for one."
-          runbook_url: https://synod.example.com/runbooks/SynodSyncSlow.md
+          runbook_url: dashboards/runbooks/SynodSyncSlow.md
       - alert: SynodSyncVerySlow
         expr: "node:synod_journal_sync_seconds:p99_rate5m > 0.5"
         for: 10m
@@ -353,7 +361,7 @@ groups:
           severity: critical
         annotations:
           summary: "The p99 latency of fsync on the disk of {{ $labels.node }} is {{ $value | humanizeDuration }}. Every write waits for one."
-          runbook_url: https://synod.example.com/runbooks/SynodSyncVerySlow.md
+          runbook_url: dashboards/runbooks/SynodSyncVerySlow.md
       - alert: SynodDiskFillingUp
         expr: "predict_linear(synod_disk_free_bytes[4h], 86400) < synod_disk_reserve_bytes and synod_disk_free_bytes < 0.25 * synod_disk_total_bytes"
         for: 30m
@@ -361,7 +369,7 @@ groups:
           severity: warning
         annotations:
           summary: "The disk of {{ $labels.node }} will be full within a day at the current rate."
-          runbook_url: https://synod.example.com/runbooks/SynodDiskFillingUp.md
+          runbook_url: dashboards/runbooks/SynodDiskFillingUp.md
       - alert: SynodDiskNearlyFull
         expr: "synod_disk_free_bytes < 2 * synod_disk_reserve_bytes"
         for: 5m
@@ -369,7 +377,7 @@ groups:
           severity: critical
         annotations:
           summary: "The disk of {{ $labels.node }} has {{ $value | humanize1024 }}B left; the node will soon reject writes."
-          runbook_url: https://synod.example.com/runbooks/SynodDiskNearlyFull.md
+          runbook_url: dashboards/runbooks/SynodDiskNearlyFull.md
       - alert: SynodNoSpace
         expr: "synod_alarm{alarm=\"NOSPACE\"} == 1 or max by (cluster, keyspace) (synod_store_alarm{alarm=\"NOSPACE\"}) == 1"
         for: 1m
@@ -377,7 +385,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ if $labels.node }}{{ $labels.node }} rejects writes and does not vote: its disk is full.{{ else }}Clients cannot add data to {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }}: a store has reached storage.quota_bytes, or an administrator raised the alarm.{{ end }}"
-          runbook_url: https://synod.example.com/runbooks/SynodNoSpace.md
+          runbook_url: dashboards/runbooks/SynodNoSpace.md
       - alert: SynodCorrupt
         expr: "max by (cluster, keyspace) (synod_store_alarm{alarm=\"CORRUPT\"}) == 1"
         for: 0s
@@ -385,7 +393,7 @@ groups:
           severity: critical
         annotations:
           summary: "Clients cannot write to {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }}: the alarm CORRUPT is raised."
-          runbook_url: https://synod.example.com/runbooks/SynodCorrupt.md
+          runbook_url: dashboards/runbooks/SynodCorrupt.md
       - alert: SynodQuotaNearlyUsed
         expr: "max by (cluster, keyspace) (synod_store_size_bytes{kind=\"total\"} / ignoring (kind) (synod_store_quota_bytes > 0)) > 0.8"
         for: 10m
@@ -393,7 +401,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} has used {{ $value | humanizePercentage }} of storage.quota_bytes; at 100 % clients cannot add data."
-          runbook_url: https://synod.example.com/runbooks/SynodQuotaNearlyUsed.md
+          runbook_url: dashboards/runbooks/SynodQuotaNearlyUsed.md
       - alert: SynodKeyspaceUnserved
         expr: "synod_keyspace_served == 0"
         for: 5m
@@ -401,7 +409,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.node }} does not serve {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }}, of which it is a member."
-          runbook_url: https://synod.example.com/runbooks/SynodKeyspaceUnserved.md
+          runbook_url: dashboards/runbooks/SynodKeyspaceUnserved.md
       - alert: SynodPlacementNotMet
         expr: "max by (cluster, keyspace) (synod_placement_met{keyspace!=\"\"} and on (cluster, region, node) synod_leader_known{keyspace=\"\"} == 1) == 0"
         for: 1h
@@ -409,7 +417,7 @@ groups:
           severity: warning
         annotations:
           summary: "The move of {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} to its regions has not finished for an hour."
-          runbook_url: https://synod.example.com/runbooks/SynodPlacementNotMet.md
+          runbook_url: dashboards/runbooks/SynodPlacementNotMet.md
       - alert: SynodPlacementCopiesRemain
         expr: "min by (cluster, keyspace) (synod_placement_unerased_copies{keyspace!=\"\"} and on (cluster, region, node) synod_leader_known{keyspace=\"\"} == 1) > 0"
         for: 30m
@@ -417,7 +425,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} still has a copy on {{ $value }} of the nodes outside its regions."
-          runbook_url: https://synod.example.com/runbooks/SynodPlacementCopiesRemain.md
+          runbook_url: dashboards/runbooks/SynodPlacementCopiesRemain.md
       - alert: SynodDiskRots
         expr: "increase(synod_scrub_faults_total[1h]) > 0 or synod_scrub_faults_total > 0 and ignoring (store, keyspace) time() - process_start_time_seconds{job=\"synod\"} < 3600"
         for: 0s
@@ -425,7 +433,7 @@ groups:
           severity: critical
         annotations:
           summary: "The disk of {{ $labels.node }} has corrupt data ({{ $labels.store }}{{ with $labels.keyspace }} of keyspace {{ . }}{{ end }})."
-          runbook_url: https://synod.example.com/runbooks/SynodDiskRots.md
+          runbook_url: dashboards/runbooks/SynodDiskRots.md
       - alert: SynodJournalGrows
         expr: "synod_journal_log_bytes > 1610612736"
         for: 30m
@@ -433,7 +441,7 @@ groups:
           severity: warning
         annotations:
           summary: "The journal of {{ $labels.node }}{{ with $labels.keyspace }} in keyspace {{ . }}{{ end }} holds {{ $value | humanize1024 }}B, more than its limit."
-          runbook_url: https://synod.example.com/runbooks/SynodJournalGrows.md
+          runbook_url: dashboards/runbooks/SynodJournalGrows.md
       - alert: SynodStateFetchStuck
         expr: "synod_snapshot_fetched_ratio < 1"
         for: 1h
@@ -441,7 +449,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.node }} has been fetching a peer's snapshot{{ with $labels.keyspace }} in keyspace {{ . }}{{ end }} for an hour."
-          runbook_url: https://synod.example.com/runbooks/SynodStateFetchStuck.md
+          runbook_url: dashboards/runbooks/SynodStateFetchStuck.md
       - alert: SynodRequestsWait
         expr: "synod_queue_length{queue=\"requests\"} > 12288"
         for: 2m
@@ -449,7 +457,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $value }} requests wait at {{ $labels.node }}{{ with $labels.keyspace }} in keyspace {{ . }}{{ end }}; the queue is nearly full."
-          runbook_url: https://synod.example.com/runbooks/SynodRequestsWait.md
+          runbook_url: dashboards/runbooks/SynodRequestsWait.md
       - alert: SynodCertificateExpiring
         expr: "synod_tls_certificate_expiry_timestamp_seconds - time() < 21 * 86400"
         for: 1h
@@ -457,7 +465,7 @@ groups:
           severity: warning
         annotations:
           summary: "The certificate ({{ $labels.cert }}) of {{ $labels.node }} expires in {{ $value | humanizeDuration }}."
-          runbook_url: https://synod.example.com/runbooks/SynodCertificateExpiring.md
+          runbook_url: dashboards/runbooks/SynodCertificateExpiring.md
       - alert: SynodCertificateExpiringSoon
         expr: "synod_tls_certificate_expiry_timestamp_seconds - time() < 3 * 86400"
         for: 10m
@@ -465,7 +473,7 @@ groups:
           severity: critical
         annotations:
           summary: "The certificate ({{ $labels.cert }}) of {{ $labels.node }} expires in {{ $value | humanizeDuration }}. Without it the node is cut off from peers (node, ca), clients (client_tls) or administrators (http_tls)."
-          runbook_url: https://synod.example.com/runbooks/SynodCertificateExpiringSoon.md
+          runbook_url: dashboards/runbooks/SynodCertificateExpiringSoon.md
       - alert: SynodCertificateStale
         expr: "synod_tls_certificate_stale == 1"
         for: 5m
@@ -473,7 +481,7 @@ groups:
           severity: warning
         annotations:
           summary: "The certificate files of {{ $labels.node }} have changed and cannot be used. The node continues with the old ones, but would not start with the new ones."
-          runbook_url: https://synod.example.com/runbooks/SynodCertificateStale.md
+          runbook_url: dashboards/runbooks/SynodCertificateStale.md
       - alert: SynodAuditLogFailing
         expr: "synod_audit_file_failing == 1 or increase(synod_audit_events_dropped_total[15m]) > 0"
         for: 5m
@@ -481,7 +489,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.node }} cannot write its audit log."
-          runbook_url: https://synod.example.com/runbooks/SynodAuditLogFailing.md
+          runbook_url: dashboards/runbooks/SynodAuditLogFailing.md
       - alert: SynodBackupStale
         expr: "time() - (kube_cronjob_status_last_successful_time{cronjob=\"synod-backup\"} or kube_cronjob_created{cronjob=\"synod-backup\"}) > 26 * 3600"
         for: 10m
@@ -489,7 +497,7 @@ groups:
           severity: warning
         annotations:
           summary: "The newest verified backup of {{ $labels.cronjob }} in {{ $labels.namespace }} is {{ $value | humanizeDuration }} old."
-          runbook_url: https://synod.example.com/runbooks/SynodBackupStale.md
+          runbook_url: dashboards/runbooks/SynodBackupStale.md
       - alert: SynodMemoryHigh
         expr: "process_resident_memory_bytes{job=\"synod\"} > 1.5 * synod_memory_budget_bytes or process_resident_memory_bytes{job=\"synod\"} > 0.9 * synod_memory_limit_bytes"
         for: 5m
@@ -497,7 +505,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.node }} uses {{ $value | humanize1024 }}B of memory, which is far above its budget or close to its limit."
-          runbook_url: https://synod.example.com/runbooks/SynodMemoryHigh.md
+          runbook_url: dashboards/runbooks/SynodMemoryHigh.md
       - alert: SynodOpenFiles
         expr: "process_open_fds{job=\"synod\"} / process_max_fds{job=\"synod\"} > 0.8"
         for: 10m
@@ -505,7 +513,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.node }} has used {{ $value | humanizePercentage }} of its open file limit."
-          runbook_url: https://synod.example.com/runbooks/SynodOpenFiles.md
+          runbook_url: dashboards/runbooks/SynodOpenFiles.md
       - alert: SynodVersionSkew
         expr: "count by (cluster) (count by (cluster, version) (synod_build_info)) > 1"
         for: 4h
@@ -513,7 +521,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.cluster }} has run {{ $value }} versions for hours: an upgrade was not finished."
-          runbook_url: https://synod.example.com/runbooks/SynodVersionSkew.md
+          runbook_url: dashboards/runbooks/SynodVersionSkew.md
       - alert: SynodContinuousBackupLagging
         expr: "max by (cluster, keyspace) (synod_backup_lag_seconds) > 300"
         for: 5m
@@ -521,7 +529,7 @@ groups:
           severity: warning
         annotations:
           summary: "The changes of the last {{ $value | humanizeDuration }} in {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} are not in the continuous backup."
-          runbook_url: https://synod.example.com/runbooks/SynodContinuousBackupLagging.md
+          runbook_url: dashboards/runbooks/SynodContinuousBackupLagging.md
       - alert: SynodContinuousBackupFailing
         expr: "max by (cluster, keyspace) (synod_backup_failing) == 1"
         for: 10m
@@ -529,7 +537,7 @@ groups:
           severity: warning
         annotations:
           summary: "A node cannot archive {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }}; synod status shows the error."
-          runbook_url: https://synod.example.com/runbooks/SynodContinuousBackupFailing.md
+          runbook_url: dashboards/runbooks/SynodContinuousBackupFailing.md
       - alert: SynodContinuousBackupExcluded
         expr: "max by (cluster, keyspace) (synod_backup_excluded) == 1"
         for: 15m
@@ -537,7 +545,7 @@ groups:
           severity: warning
         annotations:
           summary: "The cluster has a continuous backup, but the placement of {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} excludes it from that."
-          runbook_url: https://synod.example.com/runbooks/SynodContinuousBackupExcluded.md
+          runbook_url: dashboards/runbooks/SynodContinuousBackupExcluded.md
       - alert: SynodContinuousBackupGap
         expr: "sum by (cluster, keyspace) (increase(synod_backup_gaps_total[1h])) > 0"
         for: 1m
@@ -545,7 +553,7 @@ groups:
           severity: warning
         annotations:
           summary: "The continuous backup of {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} has a new gap: a period cannot be restored."
-          runbook_url: https://synod.example.com/runbooks/SynodContinuousBackupGap.md
+          runbook_url: dashboards/runbooks/SynodContinuousBackupGap.md
       - alert: SynodRestoreDrillStale
         expr: "time() - max by (cluster, keyspace) (synod_backup_drill_success_timestamp_seconds != 0) > 26 * 3600"
         for: 10m
@@ -553,7 +561,7 @@ groups:
           severity: warning
         annotations:
           summary: "The last successful restore drill of {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} was {{ $value | humanizeDuration }} ago."
-          runbook_url: https://synod.example.com/runbooks/SynodRestoreDrillStale.md
+          runbook_url: dashboards/runbooks/SynodRestoreDrillStale.md
       - alert: SynodRestoreDrillMissing
         expr: "max by (cluster, keyspace) (last_over_time(synod_backup_drill_success_timestamp_seconds[1h])) == 0"
         for: 26h
@@ -561,4 +569,4 @@ groups:
           severity: warning
         annotations:
           summary: "No restore drill of {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} has succeeded, so nothing shows that its archive can be restored."
-          runbook_url: https://synod.example.com/runbooks/SynodRestoreDrillMissing.md
+          runbook_url: dashboards/runbooks/SynodRestoreDrillMissing.md

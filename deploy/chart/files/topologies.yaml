@@ -2,6 +2,8 @@
 #
 #   regions    in order of leader preference; `location` is the region's name in a GKE fleet
 #   header, system, members    the parts of synod.toml that differ: its first comment, the quorum system, the comment on members
+#   systemTemplate    instead of `system`, if that depends on the regions
+#   backup     whether the last of these regions takes backups
 
 one-cluster:
   regions:
@@ -16,7 +18,8 @@ nested-3x3:
   regions:
     - {name: us-east-1, nodes: 3, location: us-east1}
     - {name: eu-west-1, nodes: 3, location: europe-west1}
-    - {name: ap-northeast-1, nodes: 3, location: asia-northeast1, backup: true}
+    - {name: ap-northeast-1, nodes: 3, location: asia-northeast1}
+  backup: true
   network: mcs-gke
   peerRanges: [10.1.0.0/16, 10.2.0.0/16, 10.3.0.0/16]
   certificates: cert-manager
@@ -26,9 +29,7 @@ nested-3x3:
     # Nine nodes in three regions; both phases need two nodes in each of two regions. Any region may be lost, any three nodes may
     # be lost, and one node of every region may be away at once: the default for production. A write waits for the nearest
     # other region.
-  system: |-
-    # No member has a zone of its own here, so a zone is a region: two nodes in each of two regions, to elect and to commit.
-    system = "zones 2x2/2x2"
+  systemTemplate: synod.system.nested
   members: |-
     # Peers are dialled as GKE names pods of its fleet: pod, membership, location of the membership (components/mcs-gke).
     # Clients get `client_url` from the call MemberList: for every member the Service of the region where they ask.
@@ -80,8 +81,6 @@ weighted-2-2-1:
     # Five nodes in three regions; the two in the first region have two votes each, so they commit without another region. Any
     # node and either other region may be lost. Losing the first region stops the cluster, and losing it permanently can lose
     # acknowledged writes.
-  system: |-
-    # Four of the seven votes elect a leader, and four commit.
-    system = "weighted 4/4 of (1=2, 2=2, 3, 4, 5)"
+  systemTemplate: synod.system.weighted
   members: |-
     # The call MemberList tells clients the `client_url` of each node: here the machine's own name.

@@ -13,7 +13,8 @@ Computes .config once: the defaults of the topology (or of `manifests`), overrid
     {{- $config := include "synod.defaults" . | fromYaml }}
     {{- include (ternary "synod.config.topology" "synod.config.manifests" (empty .Values.manifests)) (list . $config) }}
     {{- $_ := set . "defaults" (deepCopy $config) }}
-    {{- range list "pods" "settings" "storage" "certificates" "backup" "bucket" "drill" "monitoring" "security" "running" }}
+    {{- range list "pods" "settings" "storage" "certificates" "backup" "bucket" "drill" "monitoring" "security" "running"
+        "zones" "tls" "token" "ports" }}
       {{- include (print "synod.config." .) (list $ $config) }}
     {{- end }}
     {{- $_ := set .defaults "Files" .Files }}
@@ -40,7 +41,10 @@ storage: {size: 50Gi, preset: "", class: "", accessMode: ReadWriteOncePod}
 certificates: {source: secret}
 backup: {schedule: 23 */6 * * *, keep: 28, size: 100Gi, class: "", accessMode: ReadWriteOncePod}
 bucket: {}
-monitoring: {labels: {}, namespace: monitoring}
+tls: {}
+zones: none
+keyspacePorts: []
+monitoring: {labels: {}, namespace: monitoring, runbookUrl: dashboards/runbooks}
 {{- end }}
 
 {{- /* This template and the following ones take the root context and the configuration, which they modify. */ -}}
@@ -55,8 +59,8 @@ monitoring: {labels: {}, namespace: monitoring}
   {{- $examples := list }}
   {{- range $topology.regions }}{{ $examples = append $examples .name }}{{ end }}
   {{- $regions := $values.regions | default $examples }}
-  {{- if ne (len $regions) (len $examples) }}
-    {{- fail (printf "regions: %s needs %d, to replace %s" $name (len $examples) (join ", " $examples)) }}
+  {{- if ne (eq (len $regions) 1) (eq (len $examples) 1) }}
+    {{- fail "regions: one region needs the topology one-cluster, and several need another, such as nested-3x3/REGION" }}
   {{- end }}
   {{- if and $values.domain (not (has $topology.network (list "lb-per-pod" "host-network"))) }}
     {{- fail (printf "domain: the peer addresses of %s use no domain" $name) }}
@@ -65,8 +69,9 @@ monitoring: {labels: {}, namespace: monitoring}
   {{- range $key, $value := pick $values "cluster" "domain" }}{{ if $value }}{{ $_ := set $config $key $value }}{{ end }}{{ end }}
 
   {{- $members := list }}
-  {{- range $index, $example := $topology.regions }}
-    {{- $region := index $regions $index }}
+  {{- range $index, $region := $regions }}
+    {{- /* Further regions are like the topology's last one. */}}
+    {{- $example := index $topology.regions (min $index (sub (len $examples) 1)) }}
     {{- /* A renamed region is its own location. */}}
     {{- $location := ternary $example.location $region (eq $region $example.name) }}
     {{- $nodes := list }}
@@ -76,17 +81,39 @@ monitoring: {labels: {}, namespace: monitoring}
     {{- end }}
     {{- if or (eq $values.topology (print $name "/" $region)) (and (eq $values.topology $name) (eq (len $regions) 1)) }}
       {{- $_ := mergeOverwrite $config (dict "region" $region "reluctance" $index "nodes" $nodes "replicas" (len $nodes) "minDomains" (len $nodes)) }}
-      {{- if $example.backup }}{{ $_ := mergeOverwrite $config.backup (dict "enabled" true "class" "synod") }}{{ end }}
+      {{- if and $topology.backup (eq (add1 $index) (min (len $regions) (len $examples))) }}{{ $_ := mergeOverwrite $config.backup (dict "enabled" true "class" "synod") }}{{ end }}
     {{- end }}
   {{- end }}
   {{- if not $config.region }}
     {{- fail (printf "topology: give the region of this Kubernetes cluster, as %s/REGION with one of %s" $name (join ", " $regions)) }}
   {{- end }}
+  {{- if gt (len $members) 64 }}{{ fail (printf "regions: a cluster has at most 64 members, not %d" (len $members)) }}{{ end }}
   {{- $_ := set $config "members" $members }}
+  {{- if ne (len $regions) (len $examples) }}
+    {{- $_ := set $config "header" (printf "# %d nodes in %d regions, laid out like %s." (len $members) (len $regions) $name) }}
+  {{- end }}
+  {{- with $topology.systemTemplate }}{{ $_ := set $config "system" (include . (dict "regions" $regions "members" $members)) }}{{ end }}
   {{- $_ := set $config "networkPolicy" (ne $config.network "host-network") }}
   {{- $_ := set $config.certificates "source" $topology.certificates }}
   {{- $_ := set $config.monitoring "enabled" $topology.monitoring }}
   {{- with $topology.storage }}{{ include "synod.usePreset" (list $config .) }}{{ end }}
+{{- end }}
+
+{{- /* Commits need half of the regions, and at least two. The node derives the rule for elections. */ -}}
+{{- define "synod.system.nested" }}
+  {{- $terms := list }}
+  {{- range .regions }}
+    {{- /* Quotes keep a name from being read as a number or a keyword. */}}
+    {{- $terms = append $terms (printf (ternary "majority@%s" "majority@\\\"%s\\\"" (regexMatch "^[a-z]+-" .)) .) }}
+  {{- end -}}
+# The rule names regions, so it holds whichever zones the members have.
+system = "{{ div (add1 (len .regions)) 2 | max 2 }} of ({{ join ", " $terms }})"
+{{- end }}
+
+{{- /* The four votes of the first region commit, so an election needs all but three. */ -}}
+{{- define "synod.system.weighted" -}}
+# Four votes commit, and all but three elect a leader.
+system = "weighted {{ sub (len .members) 1 }}/4 of (1=2, 2=2{{ range slice .members 2 }}, {{ .node }}{{ end }})"
 {{- end }}
 
 {{- /* Arguments: configuration, preset. Only CSI drivers support ReadWriteOncePod. */ -}}
@@ -154,6 +181,8 @@ monitoring: {labels: {}, namespace: monitoring}
   {{- range $key, $value := $settings }}
     {{- if regexMatch "^(cluster|node|data_dir|join|system|alpha|(member|certificates)\\..*|listen\\.(peers|clients|http))$" $key }}
       {{- fail (printf "settings: %s is set by the topology" $key) }}
+    {{- else if has $key (list "advertise.zone" "advertise.kubernetes_node") }}
+      {{- fail (printf "settings: %s is set by the value zones" $key) }}
     {{- else if not (has $key ($root.Files.Get "files/settings.yaml" | fromYamlArray)) }}
       {{- fail (printf "settings: there is no %s; deploy/synod.toml has all keys" $key) }}
     {{- end }}
@@ -289,7 +318,7 @@ monitoring: {labels: {}, namespace: monitoring}
   {{- $monitoring := (last .).monitoring }}
   {{- $byDefault := or $monitoring.enabled ($root.Capabilities.APIVersions.Has "monitoring.coreos.com/v1/PodMonitor") }}
   {{- $_ := set $monitoring "enabled" (ternary $given.enabled $byDefault (kindIs "bool" $given.enabled)) }}
-  {{- range $key, $value := pick $given "labels" "namespace" }}{{ if $value }}{{ $_ := set $monitoring $key $value }}{{ end }}{{ end }}
+  {{- range $key, $value := pick $given "labels" "namespace" "runbookUrl" }}{{ if $value }}{{ $_ := set $monitoring $key $value }}{{ end }}{{ end }}
 {{- end }}
 
 {{- /*
@@ -304,6 +333,7 @@ in Argo CD, but a bootstrap deadline in the future can.
     {{- if dig "metadata" "annotations" "meta.helm.sh/release-name" "" $existing }}{{ $_ := set $config "security" $existing.data }}{{ end }}
   {{- else if and (not $running) $config.bootstrapUntil ((toDate "2006-01-02T15:04:05Z07:00" $config.bootstrapUntil).After now) }}
     {{- $_ := set $config "security" (dict "client_port_operations" "false") }}
+    {{- $_ := set $config "isNew" true }}
   {{- else if $running }}
     {{- /* Adding the variable would only restart the pods. */}}
     {{- $_ := set $config "omitSecurityVariable" (not (contains "synod-security" (toJson $running.spec))) }}
@@ -314,6 +344,9 @@ in Argo CD, but a bootstrap deadline in the future can.
 {{- define "synod.config.running" }}
   {{- $root := first . }}
   {{- $config := last . }}
+  {{- /* Up to 0.3.0, nested-3x3 had this system. Nodes warn about a settings file that differs from their first one. */}}
+  {{- $file := lookup "v1" "ConfigMap" $config.namespace "synod-settings" | dig "data" "synod.toml" "" }}
+  {{- with and (eq (len $config.members) 9) (regexFind "(?m)^system = \"zones 2x2/2x2\"" $file) }}{{ $_ := set $config "system" . }}{{ end }}
   {{- with $running := lookup "apps/v1" "StatefulSet" $config.namespace "synod" }}
     {{- $_ := set $config "adopting" (and $root.Release.IsInstall (not (dig "metadata" "annotations" "meta.helm.sh/release-name" "" .))) }}
     {{- range .spec.template.spec.containers }}
@@ -325,4 +358,17 @@ in Argo CD, but a bootstrap deadline in the future can.
       {{- end }}
     {{- end }}
   {{- end }}
+{{- end }}
+
+{{- /* Running pods keep their source of the zone. Kubernetes copies the label from the Node to the pod since 1.35. */ -}}
+{{- define "synod.config.zones" }}
+  {{- $root := first . }}
+  {{- $config := last . }}
+  {{- $zones := ternary "pod" "node" (semverCompare ">=1.35.0-0" $root.Capabilities.KubeVersion.Version) }}
+  {{- with lookup "apps/v1" "StatefulSet" $config.namespace "synod" }}
+    {{- $zones = ternary "pod" "none" (contains "SYNOD_ADVERTISE_ZONE" (toJson .spec)) }}
+    {{- if contains "SYNOD_ADVERTISE_KUBERNETES_NODE" (toJson .spec) }}{{ $zones = "node" }}{{ end }}
+  {{- end }}
+  {{- if or $config.podRelease $root.Values.manifests }}{{ $zones = "none" }}{{ end }}
+  {{- $_ := set $config "zones" ($root.Values.zones | default $zones) }}
 {{- end }}

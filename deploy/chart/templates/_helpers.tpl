@@ -22,7 +22,7 @@ configuration of _config.tpl: the values, with the topology's defaults for those
 {{- /* The objects of all templates, without patches. Argument: a configuration. */ -}}
 {{- define "synod.all" }}
   {{- range list "serviceaccount" "priorityclass" "storageclass" "configmaps" "token" "services" "statefulset" "poddisruptionbudget"
-      "networkpolicy" "certificates" "certifier" "backup" "drill" "restore" "monitoring" }}
+      "networkpolicy" "certificates" "certifier" "tls" "zones" "backup" "drill" "restore" "monitoring" }}
 ---
     {{- include (print "synod." .) $ }}
   {{- end }}
@@ -86,4 +86,53 @@ securityContext:
 {{- define "synod.storageClassName" }}
   {{- $config := first . }}
   {{- if and (eq (last .) "synod") $config.storage.preset }}{{ print "synod" $config.classSuffix | quote }}{{ else }}{{ quote (last .) }}{{ end }}
+{{- end }}
+
+{{- /* The nodes' container, as JSON. Argument: a dictionary of objects or of patches. */ -}}
+{{- define "synod.nodeContainer" }}
+  {{- $found := dict }}
+  {{- range dig "StatefulSet/synod" "spec" "template" "spec" "containers" list . }}{{ if eq .name "synod" }}{{ $found = . }}{{ end }}{{ end }}
+  {{- toJson $found }}
+{{- end }}
+
+{{- /* The settings in the file and the environment, as JSON. Arguments: root context, dictionary of objects or of patches. */ -}}
+{{- define "synod.findSettings" }}
+  {{- $file := dig "ConfigMap/synod-settings" "data" "synod.toml" "" (last .) | fromToml }}
+  {{- $environment := dict }}
+  {{- range (include "synod.nodeContainer" (last .) | fromJson).env }}
+    {{- $_ := set $environment .name (ternary (toString .value) (printf "$(%s)" .name) (hasKey . "value")) }}
+  {{- end }}
+  {{- $found := dict }}
+  {{- range $key, $_ := (first .).Files.Get "files/setting-types.yaml" | fromYaml }}
+    {{- $variable := print "SYNOD_" (replace "." "_" $key | upper) }}
+    {{- $value := $file }}
+    {{- range splitList "." $key }}{{ $value = get ($value | default dict) . }}{{ end }}
+    {{- if hasKey $environment $variable }}
+      {{- $_ := set $found $key (get $environment $variable) }}
+    {{- else if join "," $value }}
+      {{- $_ := set $found $key (join "," $value) }}
+    {{- end }}
+  {{- end }}
+  {{- toJson $found }}
+{{- end }}
+
+{{- /* The peer host of a member. Arguments: configuration, member. */ -}}
+{{- define "synod.peerHost" }}
+  {{- $config := first . }}
+  {{- with last . }}
+    {{- if .address }}{{ regexReplaceAll ":\\d+$" .address "" }}
+    {{- else if eq $config.network "mcs-gke" }}synod-{{ .pod }}.{{ .region }}.{{ .location }}.synod-peers.{{ $config.namespace }}.svc.clusterset.local
+    {{- else if $config.network }}synod-{{ .pod }}.{{ .region }}.{{ $config.domain }}
+    {{- else }}synod-{{ .pod }}.synod-peers.{{ $config.namespace }}.svc
+    {{- end }}
+  {{- end }}
+{{- end }}
+
+{{- /* The volume from which a Job verifies the nodes. It lacks their private key. */ -}}
+{{- define "synod.caVolume" -}}
+- name: tls
+  secret:
+    secretName: {{ quote .tls.secret }}
+    items:
+      - {key: ca.crt, path: ca.crt}
 {{- end }}

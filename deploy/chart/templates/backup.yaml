@@ -60,6 +60,9 @@ spec:
                 - save
                 - --into=/backups
                 - --keep={{ int .backup.keep }}
+                {{- if $.tls }}
+                - --cacert=/etc/synod/tls/ca.crt
+                {{- end }}
                 {{- range .backup.recipients }}
                 - --recipient={{ . }}
                 {{- end }}
@@ -79,6 +82,9 @@ spec:
                 {{- end }}
               volumeMounts:
                 - {name: backups, mountPath: /backups}
+                {{- if $.tls }}
+                - {name: tls, mountPath: /etc/synod/tls, readOnly: true}
+                {{- end }}
                 {{- if .backup.allKeyspaces }}
                 - {name: operators, mountPath: /etc/synod/operators, readOnly: true}
                 {{- end }}
@@ -97,6 +103,9 @@ spec:
           volumes:
             - name: backups
               persistentVolumeClaim: {claimName: synod-backups}
+            {{- if $.tls }}
+            {{- include "synod.caVolume" . | nindent 12 }}
+            {{- end }}
             {{- if .backup.allKeyspaces }}
             - name: operators
               secret: {secretName: {{ .backup.tokenSecret | default "synod-operators" | quote }}, defaultMode: 0440}

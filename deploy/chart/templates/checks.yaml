@@ -36,11 +36,20 @@
   {{- if not (has $name $names) }}{{ fail (printf "patches: there is no %s, only %s" $name (sortAlpha $names | join ", ")) }}{{ end }}
 {{- end }}
 
+{{- include "synod.validateSettings" (list . $objects) }}
+
 {{- range $name := list "synod-settings" "synod-region" }}
   {{- with lookup "v1" "ConfigMap" $.Release.Namespace $name }}
     {{- $identities := list }}
     {{- range list .data (get $objects (print "ConfigMap/" $name)).data }}
       {{- $identities = append $identities (merge (pick . "region") (pick (get . "synod.toml" | fromToml) "cluster" "member")) }}
+    {{- end }}
+    {{- $found := first $identities }}
+    {{- $wanted := last $identities }}
+    {{- range $wanted.member }}{{ $_ := unset . "client_url" }}{{ end }}
+    {{- if and $found.member (gt (len $wanted.member) (len $found.member)) }}
+      {{- /* Regions may be appended: their nodes join the running cluster. */}}
+      {{- $_ := set $wanted "member" (slice $wanted.member 0 (len $found.member)) }}
     {{- end }}
     {{- with include "synod.difference" (prepend $identities "") }}
       {{- $advice := "Give the topology, cluster, regions and domain used at the bootstrap; helm upgrade needs --reuse-values or all values" }}

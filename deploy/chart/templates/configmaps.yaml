@@ -38,19 +38,14 @@ data:
     [log]
     format = "json"
     {{- range $index, $_ := .members }}
-    {{- $host := printf "synod-%v.synod-peers.%s.svc" .pod $.namespace }}
-    {{- if eq $.network "mcs-gke" }}
-      {{- $host = printf "synod-%v.%s.%s.synod-peers.%s.svc.clusterset.local" .pod .region .location $.namespace }}
-    {{- else if $.network }}
-      {{- $host = printf "synod-%v.%s.%s" .pod .region $.domain }}
-    {{- end }}
+    {{- $host := include "synod.peerHost" (list $ .) }}
 {{ if and (eq $index 0) $.membersComment }}{{ nindent 4 $.membersComment }}{{ end }}
     [[member]]
     node = {{ .node }}
     name = {{ quote .name }}
     region = {{ quote .region }}
     address = "{{ $host }}:7400"
-    client_url = "http://{{ ternary $host (printf "synod.%s.svc" $.namespace) (eq $.network "host-network") }}:2379"
+    client_url = "http{{ if and $.tls (not $.origin) }}s{{ end }}://{{ ternary $host (printf "synod.%s.svc" $.namespace) (eq $.network "host-network") }}:2379"
     {{- end }}
 {{- with .security }}
 ---

@@ -1,6 +1,7 @@
 {{- define "synod.drill" }}
 {{- if .drill }}
 {{- $secrets := dict "operators" (.backup.tokenSecret | default "synod-operators") "bucket" .bucket.secret "identity" .drill.identitySecret "tls" .drill.tlsSecret }}
+{{- $mountsCa := and .tls (not .drill.tlsSecret) }}
 apiVersion: batch/v1
 kind: CronJob
 metadata:
@@ -44,9 +45,9 @@ spec:
                 {{- if .drill.identitySecret }}
                 - --identity=/etc/synod/identity/identity
                 {{- end }}
-                {{- if .drill.tlsSecret }}
+                {{- if or .tls .drill.tlsSecret }}
                 - --cacert=/etc/synod/tls/ca.crt
-                {{- if hasKey .settings "http_tls.trusted_ca_file" }}
+                {{- if and .drill.tlsSecret (hasKey .settings "http_tls.trusted_ca_file") }}
                 - --cert=/etc/synod/tls/tls.crt
                 - --key=/etc/synod/tls/tls.key
                 {{- end }}
@@ -60,6 +61,9 @@ spec:
               {{- end }}
               volumeMounts:
                 - {name: work, mountPath: /var/lib/synod}
+                {{- if $mountsCa }}
+                - {name: tls, mountPath: /etc/synod/tls, readOnly: true}
+                {{- end }}
                 {{- range $name, $secret := $secrets }}
                 {{- if $secret }}
                 - {name: {{ $name }}, mountPath: /etc/synod/{{ $name }}, readOnly: true}
@@ -68,6 +72,9 @@ spec:
           volumes:
             - name: work
               emptyDir: {sizeLimit: {{ .drill.size | default .storage.size | quote }}}
+            {{- if $mountsCa }}
+            {{- include "synod.caVolume" . | nindent 12 }}
+            {{- end }}
             {{- range $name, $secret := $secrets }}
             {{- if $secret }}
             - name: {{ $name }}

@@ -16,6 +16,13 @@ spec:
     - port: http
       path: /metrics
       interval: 15s
+      {{- with .tls.secret }}
+      scheme: https
+      tlsConfig:
+        serverName: synod.{{ $.namespace }}.svc
+        ca:
+          secret: {name: {{ quote . }}, key: ca.crt}
+      {{- end }}
       # Rules and dashboards need these labels.
       relabelings:
         - {targetLabel: job, replacement: synod}
@@ -33,7 +40,7 @@ metadata:
   labels:
     {{- toYaml $labels | nindent 4 }}
 spec:
-  {{- .Files.Get "files/rules.yaml" | trim | nindent 2 }}
+  {{- .Files.Get "files/rules.yaml" | replace "runbook_url: dashboards/runbooks" (print "runbook_url: " (trimSuffix "/" .monitoring.runbookUrl)) | trim | nindent 2 }}
 {{- end }}
 {{- end }}
 {{- include "synod.output" (list . "synod.monitoring") }}

@@ -51,6 +51,29 @@ spec:
     - ports:
         - {port: 53, protocol: UDP}
         - {port: 53, protocol: TCP}
+{{- with .keyspacePorts }}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: synod-keyspaces
+  namespace: {{ quote $.namespace }}
+spec:
+  podSelector:
+    matchLabels:
+      app.kubernetes.io/name: synod
+  policyTypes: [Ingress]
+  ingress:
+    - from:
+        - namespaceSelector: {}
+          podSelector:
+            matchLabels:
+              synod.dev/client: "true"
+      ports:
+        {{- range . }}
+        - {port: {{ .port }}, protocol: TCP}
+        {{- end }}
+{{- end }}
 {{- with .bucket.egress }}
 ---
 apiVersion: networking.k8s.io/v1

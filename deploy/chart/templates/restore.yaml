@@ -4,7 +4,7 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   # A Job's pod template is immutable, so the name changes with the values.
-  name: synod-restore-{{ pick . "restore" "restoreFlags" "restoreIdentitySecret" "image" "imagePullSecrets" "tolerations" | toJson | sha256sum | trunc 8 }}
+  name: synod-restore-{{ pick . "restore" "restoreFlags" "restoreIdentitySecret" "image" "imagePullSecrets" "tolerations" | merge (pick .tls "secret") | toJson | sha256sum | trunc 8 }}
   namespace: {{ quote .namespace }}
   labels:
     app.kubernetes.io/name: synod-restore
@@ -36,8 +36,11 @@ spec:
             - --bump-revision=1000000000
             - --mark-compacted
             - --token-file=/etc/synod/operators/token
+            {{- if $.tls }}
+            - --cacert=/etc/synod/tls/ca.crt
+            {{- end }}
             {{- range until 3 }}
-            - --endpoint=synod-{{ . }}.synod-peers:7480
+            - --endpoint=synod-{{ . }}.synod-peers{{ if $.tls }}.{{ $.namespace }}.svc{{ end }}:7480
             {{- end }}
             {{- if $.restoreIdentitySecret }}
             - --identity=/etc/synod/identity/identity
@@ -48,6 +51,9 @@ spec:
           volumeMounts:
             - {name: backups, mountPath: /backups, readOnly: true}
             - {name: operators, mountPath: /etc/synod/operators, readOnly: true}
+            {{- if $.tls }}
+            - {name: tls, mountPath: /etc/synod/tls, readOnly: true}
+            {{- end }}
             {{- if $.restoreIdentitySecret }}
             - {name: identity, mountPath: /etc/synod/identity, readOnly: true}
             {{- end }}
@@ -55,6 +61,9 @@ spec:
       volumes:
         - name: backups
           persistentVolumeClaim: {claimName: synod-backups}
+        {{- if $.tls }}
+        {{- include "synod.caVolume" . | nindent 8 }}
+        {{- end }}
         - name: operators
           secret: {secretName: synod-operators, defaultMode: 0440}
         {{- with .restoreIdentitySecret }}

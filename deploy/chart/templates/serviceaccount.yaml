@@ -1,5 +1,5 @@
 {{- define "synod.serviceaccount" }}
-# A node does not use the Kubernetes API, so it gets no token.
+# Only nodes that read their zone from the Kubernetes API mount a token.
 apiVersion: v1
 kind: ServiceAccount
 metadata:

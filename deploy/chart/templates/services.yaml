@@ -38,7 +38,12 @@ spec:
   selector:
     app.kubernetes.io/name: synod
   ports:
-    - {name: clients, port: 2379, targetPort: clients, protocol: TCP, appProtocol: kubernetes.io/h2c}
+    - {name: clients, port: 2379, targetPort: clients, protocol: TCP, appProtocol: {{ if .tls }}https{{ else }}kubernetes.io/h2c{{ end }}}
+    {{- range .keyspacePorts }}
+    {{- if not .isInService }}
+    - {name: keyspace-{{ .port }}, port: {{ .port }}, targetPort: {{ .port }}, protocol: TCP}
+    {{- end }}
+    {{- end }}
 {{- if eq .network "mcs-gke" }}
 ---
 apiVersion: net.gke.io/v1

@@ -6,6 +6,7 @@
 {{- $permitWait := min (div (mul $gracePeriod 5) 6) (sub $gracePeriod 45) }}
 {{- $settings := deepCopy .settings }}
 {{- $tokenFile := "/etc/synod/operators/token" }}
+{{- $scheme := ternary ", scheme: HTTPS" "" (hasKey $settings "http_tls.cert_file") }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -128,6 +129,26 @@ spec:
             - name: PEERS_SERVICE
               value: synod-peers
             {{- end }}
+            {{- if ne .zones "none" }}
+            - name: SYNOD_ADVERTISE_ZONE
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['topology.kubernetes.io/zone']
+            {{- end }}
+            {{- if eq .zones "node" }}
+            - name: SYNOD_ADVERTISE_KUBERNETES_NODE
+              valueFrom:
+                fieldRef: {fieldPath: spec.nodeName}
+            {{- end }}
+            {{- if .tls }}
+            - name: ETCDCTL_CACERT
+              value: /etc/synod/tls/ca.crt
+            {{- end }}
+            {{- if .optionalToken }}
+            - name: SYNOD_OPERATORS_TOKEN_FILE
+              valueFrom:
+                configMapKeyRef: {name: synod-security, key: token_file, optional: true}
+            {{- end }}
             {{- if not (or .podRelease .omitSecurityVariable (hasKey $settings "admin.client_port_operations")) }}
             - name: SYNOD_ADMIN_CLIENT_PORT_OPERATIONS
               valueFrom:
@@ -154,7 +175,7 @@ spec:
             - {name: clients, containerPort: 2379, protocol: TCP}
             - {name: http, containerPort: 7480, protocol: TCP}
           startupProbe:
-            httpGet: {path: /livez, port: http}
+            httpGet: {path: /livez, port: http{{ $scheme }}}
             periodSeconds: 5
             timeoutSeconds: 3
             failureThreshold: 120
@@ -162,7 +183,7 @@ spec:
             terminationGracePeriodSeconds: 20
             {{- end }}
           livenessProbe:
-            httpGet: {path: /livez, port: http}
+            httpGet: {path: /livez, port: http{{ $scheme }}}
             periodSeconds: 10
             timeoutSeconds: 3
             failureThreshold: 6
@@ -170,7 +191,7 @@ spec:
             terminationGracePeriodSeconds: 20
             {{- end }}
           readinessProbe:
-            httpGet: {path: /readyz, port: http}
+            httpGet: {path: /readyz, port: http{{ $scheme }}}
             periodSeconds: 5
             timeoutSeconds: 3
             failureThreshold: 2
@@ -199,11 +220,17 @@ spec:
             - {name: settings, mountPath: /etc/synod/settings, readOnly: true}
             - {name: join, mountPath: /etc/synod/join, readOnly: true}
             - {name: tmp, mountPath: /tmp}
-            {{- if .token }}
+            {{- if or .token .optionalToken }}
             - {name: operators, mountPath: /etc/synod/operators, readOnly: true}
             {{- end }}
             {{- if .bucket.secret }}
             - {name: bucket, mountPath: /etc/synod/bucket, readOnly: true}
+            {{- end }}
+            {{- if .tls }}
+            - {name: tls, mountPath: /etc/synod/tls, readOnly: true}
+            {{- end }}
+            {{- if eq .zones "node" }}
+            - {name: kubernetes, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
             {{- end }}
       volumes:
         - name: certificates
@@ -238,13 +265,27 @@ spec:
           configMap: {name: synod-join, optional: true}
         - name: tmp
           emptyDir: {sizeLimit: 64Mi}
-        {{- if .token }}
+        {{- if or .token .optionalToken }}
         - name: operators
-          secret: {secretName: synod-operators, defaultMode: 0440}
+          secret: {secretName: synod-operators, defaultMode: 0440{{ if .optionalToken }}, optional: true{{ end }}}
         {{- end }}
         {{- with .bucket.secret }}
         - name: bucket
           secret: {secretName: {{ quote . }}, defaultMode: 0440}
+        {{- end }}
+        {{- with .tls.secret }}
+        - name: tls
+          secret: {secretName: {{ quote . }}, defaultMode: 0440}
+        {{- end }}
+        {{- if eq .zones "node" }}
+        - name: kubernetes
+          projected:
+            sources:
+              - serviceAccountToken: {path: token}
+              - configMap:
+                  name: kube-root-ca.crt
+                  items:
+                    - {key: ca.crt, path: ca.crt}
         {{- end }}
   volumeClaimTemplates:
     - metadata:

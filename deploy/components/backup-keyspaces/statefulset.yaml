@@ -12,6 +12,7 @@ spec:
             # CLI commands in the pod read this variable too.
             - name: SYNOD_OPERATORS_TOKEN_FILE
               value: /etc/synod/operators/token
+              valueFrom: null
           volumeMounts:
             - name: operators
               mountPath: /etc/synod/operators
@@ -21,3 +22,4 @@ spec:
           secret:
             secretName: synod-operators
             defaultMode: 0440
+            optional: null

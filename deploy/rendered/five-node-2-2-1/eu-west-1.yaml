@@ -225,6 +225,16 @@ spec:
           value: voter
         - name: PEERS_SERVICE
           value: synod-peers
+        - name: SYNOD_ADVERTISE_ZONE
+          valueFrom:
+            fieldRef:
+              fieldPath: metadata.labels['topology.kubernetes.io/zone']
+        - name: SYNOD_OPERATORS_TOKEN_FILE
+          valueFrom:
+            configMapKeyRef:
+              key: token_file
+              name: synod-security
+              optional: true
         - name: SYNOD_ADMIN_CLIENT_PORT_OPERATIONS
           valueFrom:
             configMapKeyRef:
@@ -302,6 +312,9 @@ spec:
           readOnly: true
         - mountPath: /tmp
           name: tmp
+        - mountPath: /etc/synod/operators
+          name: operators
+          readOnly: true
       dnsPolicy: ClusterFirstWithHostNet
       enableServiceLinks: false
       hostNetwork: true
@@ -351,6 +364,11 @@ spec:
       - emptyDir:
           sizeLimit: 64Mi
         name: tmp
+      - name: operators
+        secret:
+          defaultMode: 288
+          optional: true
+          secretName: synod-operators
   updateStrategy:
     rollingUpdate:
       partition: 0

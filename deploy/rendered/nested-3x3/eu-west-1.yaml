@@ -54,8 +54,8 @@ data:
     cluster = "example"
     data_dir = "/var/lib/synod/node"
 
-    # No member has a zone of its own here, so a zone is a region: two nodes in each of two regions, to elect and to commit.
-    system = "zones 2x2/2x2"
+    # The rule names regions, so it holds whichever zones the members have.
+    system = "2 of (majority@us-east-1, majority@eu-west-1, majority@ap-northeast-1)"
 
     [listen]
     peers = "0.0.0.0:7400"
@@ -257,6 +257,16 @@ spec:
           value: voter
         - name: PEERS_SERVICE
           value: synod-peers
+        - name: SYNOD_ADVERTISE_ZONE
+          valueFrom:
+            fieldRef:
+              fieldPath: metadata.labels['topology.kubernetes.io/zone']
+        - name: SYNOD_OPERATORS_TOKEN_FILE
+          valueFrom:
+            configMapKeyRef:
+              key: token_file
+              name: synod-security
+              optional: true
         - name: SYNOD_ADMIN_CLIENT_PORT_OPERATIONS
           valueFrom:
             configMapKeyRef:
@@ -334,6 +344,9 @@ spec:
           readOnly: true
         - mountPath: /tmp
           name: tmp
+        - mountPath: /etc/synod/operators
+          name: operators
+          readOnly: true
       enableServiceLinks: false
       priorityClassName: synod-critical
       securityContext:
@@ -401,6 +414,11 @@ spec:
       - emptyDir:
           sizeLimit: 64Mi
         name: tmp
+      - name: operators
+        secret:
+          defaultMode: 288
+          optional: true
+          secretName: synod-operators
   updateStrategy:
     rollingUpdate:
       partition: 0
@@ -644,7 +662,7 @@ spec:
     rules:
     - alert: SynodWritesStopped
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodWritesStopped.md
+        runbook_url: dashboards/runbooks/SynodWritesStopped.md
         summary: 'No node in {{ $labels.region }} has a leader of {{ with $labels.keyspace
           }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} with a quorum: writes
           from that region fail.'
@@ -655,7 +673,7 @@ spec:
         severity: critical
     - alert: SynodNoLeader
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodNoLeader.md
+        runbook_url: dashboards/runbooks/SynodNoLeader.md
         summary: No node in {{ $labels.region }} has a leader of {{ with $labels.keyspace
           }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }}.
       expr: max by (cluster, region, keyspace) (synod_leader_known) == 0
@@ -664,7 +682,7 @@ spec:
         severity: critical
     - alert: SynodKeyspaceStopped
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodKeyspaceStopped.md
+        runbook_url: dashboards/runbooks/SynodKeyspaceStopped.md
         summary: '{{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster
           }} has stopped: too few of its replicas are reachable, or they have no leader.'
       expr: group by (cluster, keyspace) (synod_keyspace_state{reason=~"no_quorum|no_leader"})
@@ -675,7 +693,7 @@ spec:
         severity: critical
     - alert: SynodKeyspaceUnknown
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodKeyspaceUnknown.md
+        runbook_url: dashboards/runbooks/SynodKeyspaceUnknown.md
         summary: No node can tell whether {{ with $labels.keyspace }}keyspace {{ .
           }} of {{ end }}{{ $labels.cluster }} works.
       expr: group by (cluster, keyspace) (synod_keyspace_state{state="unknown"}) unless
@@ -686,7 +704,7 @@ spec:
         severity: warning
     - alert: SynodElectionsStopped
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodElectionsStopped.md
+        runbook_url: dashboards/runbooks/SynodElectionsStopped.md
         summary: 'No node of {{ with $labels.keyspace }}keyspace {{ . }} of {{ end
           }}{{ $labels.cluster }} reaches an election quorum: if the current leader
           stops, failover is impossible.'
@@ -698,7 +716,7 @@ spec:
         severity: critical
     - alert: SynodSlackExhausted
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodSlackExhausted.md
+        runbook_url: dashboards/runbooks/SynodSlackExhausted.md
         summary: '{{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster
           }} cannot tolerate another node failure in phase {{ $labels.phase }}: after
           one more, {{ if eq $labels.phase "1" }}no leader can be elected{{ else }}writes
@@ -712,7 +730,7 @@ spec:
         severity: critical
     - alert: SynodRegionSlackExhausted
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodRegionSlackExhausted.md
+        runbook_url: dashboards/runbooks/SynodRegionSlackExhausted.md
         summary: '{{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster
           }} would not survive the loss of a region in phase {{ $labels.phase }},
           although its quorum system is designed to.'
@@ -725,7 +743,7 @@ spec:
         severity: warning
     - alert: SynodTwoLeaders
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodTwoLeaders.md
+        runbook_url: dashboards/runbooks/SynodTwoLeaders.md
         summary: Nodes of {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{
           $labels.cluster }} follow {{ $value }} leaders. Data is safe; all but one
           are partitioned.
@@ -736,7 +754,7 @@ spec:
         severity: warning
     - alert: SynodAvailabilityBurnFast
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodAvailabilityBurnFast.md
+        runbook_url: dashboards/runbooks/SynodAvailabilityBurnFast.md
         summary: '{{ $value | humanizePercentage }} of the requests to {{ $labels.cluster
           }} fail: the monthly error budget will be used up within days.'
       expr: ( (cluster:synod_errors:ratio_rate1h > 14.4 * (1 - 0.9995) and cluster:synod_errors:ratio_rate5m
@@ -748,7 +766,7 @@ spec:
         severity: critical
     - alert: SynodAvailabilityBurnSlow
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodAvailabilityBurnSlow.md
+        runbook_url: dashboards/runbooks/SynodAvailabilityBurnSlow.md
         summary: '{{ $value | humanizePercentage }} of the requests to {{ $labels.cluster
           }} fail: more than the objective allows.'
       expr: ( (cluster:synod_errors:ratio_rate1d > 3 * (1 - 0.9995) and cluster:synod_errors:ratio_rate2h
@@ -760,7 +778,7 @@ spec:
         severity: warning
     - alert: SynodConsensusSlow
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodConsensusSlow.md
+        runbook_url: dashboards/runbooks/SynodConsensusSlow.md
         summary: The p99 latency of proposals from {{ $labels.region }} is {{ $value
           | humanizeDuration }}.
       expr: cluster_region:synod_consensus_duration_seconds:p99_rate5m > 0.5
@@ -769,7 +787,7 @@ spec:
         severity: warning
     - alert: SynodQuorumSlow
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodQuorumSlow.md
+        runbook_url: dashboards/runbooks/SynodQuorumSlow.md
         summary: The p99 latency of quorums at the leader {{ $labels.node }} is {{
           $value | humanizeDuration }}, far more than the round trips explain.
       expr: node:synod_phase2_duration_seconds:p99_rate5m > on (cluster, region, node)
@@ -779,7 +797,7 @@ spec:
         severity: warning
     - alert: SynodCanaryFails
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodCanaryFails.md
+        runbook_url: dashboards/runbooks/SynodCanaryFails.md
         summary: '{{ $value | humanizePercentage }} of the canary writes by nodes
           of {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster
           }} in {{ $labels.region }} fail.'
@@ -790,7 +808,7 @@ spec:
         severity: critical
     - alert: SynodReconfigurationStuck
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodReconfigurationStuck.md
+        runbook_url: dashboards/runbooks/SynodReconfigurationStuck.md
         summary: A reconfiguration of {{ with $labels.keyspace }}keyspace {{ . }}
           of {{ end }}{{ $labels.cluster }} has not finished.
       expr: max by (cluster, keyspace) (synod_reconfiguration_in_progress and on (cluster,
@@ -800,7 +818,7 @@ spec:
         severity: warning
     - alert: SynodGoalNodesLost
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodGoalNodesLost.md
+        runbook_url: dashboards/runbooks/SynodGoalNodesLost.md
         summary: The survival goal of {{ with $labels.keyspace }}keyspace {{ . }}
           of {{ end }}{{ $labels.cluster }} counts {{ $value }} of its voters as lost.
           Once the quorum system has adapted, it depends on the remaining nodes.
@@ -811,7 +829,7 @@ spec:
         severity: warning
     - alert: SynodGoalNotInForce
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodGoalNotInForce.md
+        runbook_url: dashboards/runbooks/SynodGoalNotInForce.md
         summary: The quorum system of {{ with $labels.keyspace }}keyspace {{ . }}
           of {{ end }}{{ $labels.cluster }} was not derived from its survival goal,
           and may survive less.
@@ -822,7 +840,7 @@ spec:
         severity: warning
     - alert: SynodGoalNotMet
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodGoalNotMet.md
+        runbook_url: dashboards/runbooks/SynodGoalNotMet.md
         summary: '{{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster
           }} does not meet its survival goal with the nodes'' current labels and disks.'
       expr: max by (cluster, keyspace) (synod_goal_met and on (cluster, region, node,
@@ -833,7 +851,7 @@ spec:
         severity: warning
     - alert: SynodNodeSlow
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodNodeSlow.md
+        runbook_url: dashboards/runbooks/SynodNodeSlow.md
         summary: '{{ $labels.node }} of {{ $labels.cluster }} avoids leadership, because
           its disk or CPU is much slower than a peer''s.'
       expr: synod_node_slow == 1
@@ -842,7 +860,7 @@ spec:
         severity: warning
     - alert: SynodLeaveRefused
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodLeaveRefused.md
+        runbook_url: dashboards/runbooks/SynodLeaveRefused.md
         summary: A node of {{ $labels.cluster }} wants to stop, and has been waiting
           at {{ $labels.node }} for a maintenance permit for {{ $value | humanizeDuration
           }}.
@@ -852,7 +870,7 @@ spec:
         severity: warning
     - alert: SynodEpochSkew
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodEpochSkew.md
+        runbook_url: dashboards/runbooks/SynodEpochSkew.md
         summary: Nodes of {{ $labels.cluster }} use different configurations; the
           newest is {{ $value }}.
       expr: max by (cluster) (synod_config_epoch) > min by (cluster) (synod_config_epoch)
@@ -861,7 +879,7 @@ spec:
         severity: warning
     - alert: SynodRejections
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodRejections.md
+        runbook_url: dashboards/runbooks/SynodRejections.md
         summary: '{{ $value | humanizePercentage }} of the proposals to {{ $labels.cluster
           }} are rejected.'
       expr: cluster:synod_proposals:rejection_ratio_rate5m > 0.02 unless on (cluster)
@@ -871,7 +889,7 @@ spec:
         severity: warning
     - alert: SynodRejectionsMany
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodRejectionsMany.md
+        runbook_url: dashboards/runbooks/SynodRejectionsMany.md
         summary: '{{ $value | humanizePercentage }} of the proposals to {{ $labels.cluster
           }} are rejected.'
       expr: cluster:synod_proposals:rejection_ratio_rate5m > 0.1 unless on (cluster)
@@ -881,7 +899,7 @@ spec:
         severity: critical
     - alert: SynodLeaderFlapping
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodLeaderFlapping.md
+        runbook_url: dashboards/runbooks/SynodLeaderFlapping.md
         summary: '{{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster
           }} has changed its leader {{ $value }} times in 15 minutes.'
       expr: max by (cluster, keyspace) (increase(synod_leader_changes_total{cause="election"}[15m]))
@@ -891,7 +909,7 @@ spec:
         severity: warning
     - alert: SynodReluctantLeader
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodReluctantLeader.md
+        runbook_url: dashboards/runbooks/SynodReluctantLeader.md
         summary: '{{ $labels.node }} has led {{ with $labels.keyspace }}keyspace {{
           . }} of {{ end }}{{ $labels.cluster }} for an hour, although the settings
           prefer other nodes.'
@@ -901,7 +919,7 @@ spec:
         severity: warning
     - alert: SynodClockWrong
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodClockWrong.md
+        runbook_url: dashboards/runbooks/SynodClockWrong.md
         summary: 'The clock rates of {{ $labels.node }} and of node {{ $labels.peer
           }} differ by {{ $value }} ppm: its leases are not used for reads.'
       expr: max by (cluster, node, peer) (abs(synod_peer_clock_difference_ppm)) >
@@ -911,7 +929,7 @@ spec:
         severity: warning
     - alert: SynodReadsAskLeader
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodReadsAskLeader.md
+        runbook_url: dashboards/runbooks/SynodReadsAskLeader.md
         summary: '{{ $value | humanizePercentage }} of the linearizable reads at {{
           $labels.node }} go to the leader, although {{ with $labels.keyspace }}keyspace
           {{ . }} of {{ end }}{{ $labels.cluster }} has local reads enabled.'
@@ -923,7 +941,7 @@ spec:
         severity: warning
     - alert: SynodRestarts
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodRestarts.md
+        runbook_url: dashboards/runbooks/SynodRestarts.md
         summary: '{{ $labels.node }} has restarted {{ $value }} times in half an hour.'
       expr: changes(process_start_time_seconds{job="synod"}[30m]) >= 3
       for: 0s
@@ -931,7 +949,7 @@ spec:
         severity: warning
     - alert: SynodPeerDown
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodPeerDown.md
+        runbook_url: dashboards/runbooks/SynodPeerDown.md
         summary: '{{ $labels.node }} cannot send to {{ if $labels.peer_name }}{{ $labels.peer_name
           }}{{ else }}peer {{ $labels.peer }}{{ end }}.'
       expr: (synod_peer_up == 0) * on (cluster, region, node, peer) group_left (peer_name,
@@ -940,9 +958,19 @@ spec:
       for: 2m
       labels:
         severity: warning
+    - alert: SynodLinkDown
+      annotations:
+        runbook_url: dashboards/runbooks/SynodLinkDown.md
+        summary: 'Links between running nodes of {{ $labels.cluster }} are down: {{
+          $value }}.'
+      expr: max by (cluster) (sum by (cluster, region, node) (synod_failed_links))
+        > 0
+      for: 2m
+      labels:
+        severity: warning
     - alert: SynodRegionDown
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodRegionDown.md
+        runbook_url: dashboards/runbooks/SynodRegionDown.md
         summary: '{{ $labels.region }} is unreachable: no other region of {{ $labels.cluster
           }} can connect to it, or Prometheus cannot scrape any of its nodes.'
       expr: label_replace( max by (cluster, peer_region) ( synod_peer_up * on (cluster,
@@ -955,7 +983,7 @@ spec:
         severity: critical
     - alert: SynodTargetDown
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodTargetDown.md
+        runbook_url: dashboards/runbooks/SynodTargetDown.md
         summary: Prometheus cannot scrape {{ $labels.node }}.
       expr: up{job="synod"} == 0
       for: 5m
@@ -963,7 +991,7 @@ spec:
         severity: warning
     - alert: SynodMetricsAbsent
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodMetricsAbsent.md
+        runbook_url: dashboards/runbooks/SynodMetricsAbsent.md
         summary: 'Prometheus has no Synod target: no other alert can fire.'
       expr: absent(up{job="synod"})
       for: 5m
@@ -971,7 +999,7 @@ spec:
         severity: critical
     - alert: SynodPeerSlower
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodPeerSlower.md
+        runbook_url: dashboards/runbooks/SynodPeerSlower.md
         summary: The round trip from {{ $labels.node }} to peer {{ $labels.peer }}
           is {{ $value | humanizeDuration }}, far more than yesterday.
       expr: synod_peer_rtt_seconds > 1.5 * avg_over_time((synod_peer_rtt_seconds >
@@ -982,7 +1010,7 @@ spec:
         severity: warning
     - alert: SynodPeerRefused
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodPeerRefused.md
+        runbook_url: dashboards/runbooks/SynodPeerRefused.md
         summary: '{{ $labels.node }} has rejected peer connections: {{ $labels.reason
           }}.'
       expr: increase(synod_peer_rejections_total[10m]) > 0
@@ -991,7 +1019,7 @@ spec:
         severity: warning
     - alert: SynodPeerFramesDropped
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodPeerFramesDropped.md
+        runbook_url: dashboards/runbooks/SynodPeerFramesDropped.md
         summary: '{{ $labels.node }} drops {{ $value }} messages per second to peer
           {{ $labels.peer }}: the network or the peer is too slow.'
       expr: sum by (cluster, region, node, peer) (rate(synod_peer_dropped_frames_total{reason="full"}[5m]))
@@ -1001,7 +1029,7 @@ spec:
         severity: warning
     - alert: SynodApplyLag
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodApplyLag.md
+        runbook_url: dashboards/runbooks/SynodApplyLag.md
         summary: '{{ $labels.node }} is {{ $value }} slots behind{{ with $labels.keyspace
           }} in keyspace {{ . }}{{ end }}.'
       expr: synod_log_last_index - synod_applied_index > 10000
@@ -1010,7 +1038,7 @@ spec:
         severity: warning
     - alert: SynodSyncSlow
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodSyncSlow.md
+        runbook_url: dashboards/runbooks/SynodSyncSlow.md
         summary: The p99 latency of fsync on the disk of {{ $labels.node }} is {{
           $value | humanizeDuration }}. Every write waits for one.
       expr: node:synod_journal_sync_seconds:p99_rate5m > 0.05
@@ -1019,7 +1047,7 @@ spec:
         severity: warning
     - alert: SynodSyncVerySlow
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodSyncVerySlow.md
+        runbook_url: dashboards/runbooks/SynodSyncVerySlow.md
         summary: The p99 latency of fsync on the disk of {{ $labels.node }} is {{
           $value | humanizeDuration }}. Every write waits for one.
       expr: node:synod_journal_sync_seconds:p99_rate5m > 0.5
@@ -1028,7 +1056,7 @@ spec:
         severity: critical
     - alert: SynodDiskFillingUp
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodDiskFillingUp.md
+        runbook_url: dashboards/runbooks/SynodDiskFillingUp.md
         summary: The disk of {{ $labels.node }} will be full within a day at the current
           rate.
       expr: predict_linear(synod_disk_free_bytes[4h], 86400) < synod_disk_reserve_bytes
@@ -1038,7 +1066,7 @@ spec:
         severity: warning
     - alert: SynodDiskNearlyFull
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodDiskNearlyFull.md
+        runbook_url: dashboards/runbooks/SynodDiskNearlyFull.md
         summary: The disk of {{ $labels.node }} has {{ $value | humanize1024 }}B left;
           the node will soon reject writes.
       expr: synod_disk_free_bytes < 2 * synod_disk_reserve_bytes
@@ -1047,7 +1075,7 @@ spec:
         severity: critical
     - alert: SynodNoSpace
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodNoSpace.md
+        runbook_url: dashboards/runbooks/SynodNoSpace.md
         summary: '{{ if $labels.node }}{{ $labels.node }} rejects writes and does
           not vote: its disk is full.{{ else }}Clients cannot add data to {{ with
           $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }}: a
@@ -1060,7 +1088,7 @@ spec:
         severity: critical
     - alert: SynodCorrupt
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodCorrupt.md
+        runbook_url: dashboards/runbooks/SynodCorrupt.md
         summary: 'Clients cannot write to {{ with $labels.keyspace }}keyspace {{ .
           }} of {{ end }}{{ $labels.cluster }}: the alarm CORRUPT is raised.'
       expr: max by (cluster, keyspace) (synod_store_alarm{alarm="CORRUPT"}) == 1
@@ -1069,7 +1097,7 @@ spec:
         severity: critical
     - alert: SynodQuotaNearlyUsed
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodQuotaNearlyUsed.md
+        runbook_url: dashboards/runbooks/SynodQuotaNearlyUsed.md
         summary: '{{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster
           }} has used {{ $value | humanizePercentage }} of storage.quota_bytes; at
           100 % clients cannot add data.'
@@ -1080,7 +1108,7 @@ spec:
         severity: warning
     - alert: SynodKeyspaceUnserved
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodKeyspaceUnserved.md
+        runbook_url: dashboards/runbooks/SynodKeyspaceUnserved.md
         summary: '{{ $labels.node }} does not serve {{ with $labels.keyspace }}keyspace
           {{ . }} of {{ end }}{{ $labels.cluster }}, of which it is a member.'
       expr: synod_keyspace_served == 0
@@ -1089,7 +1117,7 @@ spec:
         severity: warning
     - alert: SynodPlacementNotMet
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodPlacementNotMet.md
+        runbook_url: dashboards/runbooks/SynodPlacementNotMet.md
         summary: The move of {{ with $labels.keyspace }}keyspace {{ . }} of {{ end
           }}{{ $labels.cluster }} to its regions has not finished for an hour.
       expr: max by (cluster, keyspace) (synod_placement_met{keyspace!=""} and on (cluster,
@@ -1099,7 +1127,7 @@ spec:
         severity: warning
     - alert: SynodPlacementCopiesRemain
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodPlacementCopiesRemain.md
+        runbook_url: dashboards/runbooks/SynodPlacementCopiesRemain.md
         summary: '{{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster
           }} still has a copy on {{ $value }} of the nodes outside its regions.'
       expr: min by (cluster, keyspace) (synod_placement_unerased_copies{keyspace!=""}
@@ -1109,7 +1137,7 @@ spec:
         severity: warning
     - alert: SynodDiskRots
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodDiskRots.md
+        runbook_url: dashboards/runbooks/SynodDiskRots.md
         summary: The disk of {{ $labels.node }} has corrupt data ({{ $labels.store
           }}{{ with $labels.keyspace }} of keyspace {{ . }}{{ end }}).
       expr: increase(synod_scrub_faults_total[1h]) > 0 or synod_scrub_faults_total
@@ -1120,7 +1148,7 @@ spec:
         severity: critical
     - alert: SynodJournalGrows
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodJournalGrows.md
+        runbook_url: dashboards/runbooks/SynodJournalGrows.md
         summary: The journal of {{ $labels.node }}{{ with $labels.keyspace }} in keyspace
           {{ . }}{{ end }} holds {{ $value | humanize1024 }}B, more than its limit.
       expr: synod_journal_log_bytes > 1610612736
@@ -1129,7 +1157,7 @@ spec:
         severity: warning
     - alert: SynodStateFetchStuck
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodStateFetchStuck.md
+        runbook_url: dashboards/runbooks/SynodStateFetchStuck.md
         summary: '{{ $labels.node }} has been fetching a peer''s snapshot{{ with $labels.keyspace
           }} in keyspace {{ . }}{{ end }} for an hour.'
       expr: synod_snapshot_fetched_ratio < 1
@@ -1138,7 +1166,7 @@ spec:
         severity: warning
     - alert: SynodRequestsWait
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodRequestsWait.md
+        runbook_url: dashboards/runbooks/SynodRequestsWait.md
         summary: '{{ $value }} requests wait at {{ $labels.node }}{{ with $labels.keyspace
           }} in keyspace {{ . }}{{ end }}; the queue is nearly full.'
       expr: synod_queue_length{queue="requests"} > 12288
@@ -1147,7 +1175,7 @@ spec:
         severity: warning
     - alert: SynodCertificateExpiring
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodCertificateExpiring.md
+        runbook_url: dashboards/runbooks/SynodCertificateExpiring.md
         summary: The certificate ({{ $labels.cert }}) of {{ $labels.node }} expires
           in {{ $value | humanizeDuration }}.
       expr: synod_tls_certificate_expiry_timestamp_seconds - time() < 21 * 86400
@@ -1156,7 +1184,7 @@ spec:
         severity: warning
     - alert: SynodCertificateExpiringSoon
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodCertificateExpiringSoon.md
+        runbook_url: dashboards/runbooks/SynodCertificateExpiringSoon.md
         summary: The certificate ({{ $labels.cert }}) of {{ $labels.node }} expires
           in {{ $value | humanizeDuration }}. Without it the node is cut off from
           peers (node, ca), clients (client_tls) or administrators (http_tls).
@@ -1166,7 +1194,7 @@ spec:
         severity: critical
     - alert: SynodCertificateStale
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodCertificateStale.md
+        runbook_url: dashboards/runbooks/SynodCertificateStale.md
         summary: The certificate files of {{ $labels.node }} have changed and cannot
           be used. The node continues with the old ones, but would not start with
           the new ones.
@@ -1176,7 +1204,7 @@ spec:
         severity: warning
     - alert: SynodAuditLogFailing
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodAuditLogFailing.md
+        runbook_url: dashboards/runbooks/SynodAuditLogFailing.md
         summary: '{{ $labels.node }} cannot write its audit log.'
       expr: synod_audit_file_failing == 1 or increase(synod_audit_events_dropped_total[15m])
         > 0
@@ -1185,7 +1213,7 @@ spec:
         severity: warning
     - alert: SynodBackupStale
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodBackupStale.md
+        runbook_url: dashboards/runbooks/SynodBackupStale.md
         summary: The newest verified backup of {{ $labels.cronjob }} in {{ $labels.namespace
           }} is {{ $value | humanizeDuration }} old.
       expr: time() - (kube_cronjob_status_last_successful_time{cronjob="synod-backup"}
@@ -1195,7 +1223,7 @@ spec:
         severity: warning
     - alert: SynodMemoryHigh
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodMemoryHigh.md
+        runbook_url: dashboards/runbooks/SynodMemoryHigh.md
         summary: '{{ $labels.node }} uses {{ $value | humanize1024 }}B of memory,
           which is far above its budget or close to its limit.'
       expr: process_resident_memory_bytes{job="synod"} > 1.5 * synod_memory_budget_bytes
@@ -1205,7 +1233,7 @@ spec:
         severity: warning
     - alert: SynodOpenFiles
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodOpenFiles.md
+        runbook_url: dashboards/runbooks/SynodOpenFiles.md
         summary: '{{ $labels.node }} has used {{ $value | humanizePercentage }} of
           its open file limit.'
       expr: process_open_fds{job="synod"} / process_max_fds{job="synod"} > 0.8
@@ -1214,7 +1242,7 @@ spec:
         severity: warning
     - alert: SynodVersionSkew
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodVersionSkew.md
+        runbook_url: dashboards/runbooks/SynodVersionSkew.md
         summary: '{{ $labels.cluster }} has run {{ $value }} versions for hours: an
           upgrade was not finished.'
       expr: count by (cluster) (count by (cluster, version) (synod_build_info)) >
@@ -1224,7 +1252,7 @@ spec:
         severity: warning
     - alert: SynodContinuousBackupLagging
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodContinuousBackupLagging.md
+        runbook_url: dashboards/runbooks/SynodContinuousBackupLagging.md
         summary: The changes of the last {{ $value | humanizeDuration }} in {{ with
           $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} are
           not in the continuous backup.
@@ -1234,7 +1262,7 @@ spec:
         severity: warning
     - alert: SynodContinuousBackupFailing
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodContinuousBackupFailing.md
+        runbook_url: dashboards/runbooks/SynodContinuousBackupFailing.md
         summary: A node cannot archive {{ with $labels.keyspace }}keyspace {{ . }}
           of {{ end }}{{ $labels.cluster }}; synod status shows the error.
       expr: max by (cluster, keyspace) (synod_backup_failing) == 1
@@ -1243,7 +1271,7 @@ spec:
         severity: warning
     - alert: SynodContinuousBackupExcluded
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodContinuousBackupExcluded.md
+        runbook_url: dashboards/runbooks/SynodContinuousBackupExcluded.md
         summary: The cluster has a continuous backup, but the placement of {{ with
           $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} excludes
           it from that.
@@ -1253,7 +1281,7 @@ spec:
         severity: warning
     - alert: SynodContinuousBackupGap
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodContinuousBackupGap.md
+        runbook_url: dashboards/runbooks/SynodContinuousBackupGap.md
         summary: 'The continuous backup of {{ with $labels.keyspace }}keyspace {{
           . }} of {{ end }}{{ $labels.cluster }} has a new gap: a period cannot be
           restored.'
@@ -1263,7 +1291,7 @@ spec:
         severity: warning
     - alert: SynodRestoreDrillStale
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodRestoreDrillStale.md
+        runbook_url: dashboards/runbooks/SynodRestoreDrillStale.md
         summary: The last successful restore drill of {{ with $labels.keyspace }}keyspace
           {{ . }} of {{ end }}{{ $labels.cluster }} was {{ $value | humanizeDuration
           }} ago.
@@ -1274,7 +1302,7 @@ spec:
         severity: warning
     - alert: SynodRestoreDrillMissing
       annotations:
-        runbook_url: https://synod.example.com/runbooks/SynodRestoreDrillMissing.md
+        runbook_url: dashboards/runbooks/SynodRestoreDrillMissing.md
         summary: No restore drill of {{ with $labels.keyspace }}keyspace {{ . }} of
           {{ end }}{{ $labels.cluster }} has succeeded, so nothing shows that its
           archive can be restored.

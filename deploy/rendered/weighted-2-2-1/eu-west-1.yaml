@@ -49,7 +49,7 @@ data:
     cluster = "example"
     data_dir = "/var/lib/synod/node"
 
-    # Four of the seven votes elect a leader, and four commit.
+    # Four votes commit, and all but three elect a leader.
     system = "weighted 4/4 of (1=2, 2=2, 3, 4, 5)"
 
     [listen]
@@ -228,6 +228,16 @@ spec:
           value: voter
         - name: PEERS_SERVICE
           value: synod-peers
+        - name: SYNOD_ADVERTISE_ZONE
+          valueFrom:
+            fieldRef:
+              fieldPath: metadata.labels['topology.kubernetes.io/zone']
+        - name: SYNOD_OPERATORS_TOKEN_FILE
+          valueFrom:
+            configMapKeyRef:
+              key: token_file
+              name: synod-security
+              optional: true
         - name: SYNOD_ADMIN_CLIENT_PORT_OPERATIONS
           valueFrom:
             configMapKeyRef:
@@ -305,6 +315,9 @@ spec:
           readOnly: true
         - mountPath: /tmp
           name: tmp
+        - mountPath: /etc/synod/operators
+          name: operators
+          readOnly: true
       dnsPolicy: ClusterFirstWithHostNet
       enableServiceLinks: false
       hostNetwork: true
@@ -354,6 +367,11 @@ spec:
       - emptyDir:
           sizeLimit: 64Mi
         name: tmp
+      - name: operators
+        secret:
+          defaultMode: 288
+          optional: true
+          secretName: synod-operators
   updateStrategy:
     rollingUpdate:
       partition: 0

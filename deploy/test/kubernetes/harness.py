@@ -16,14 +16,18 @@ from typing import Any
 CLUSTER = Path(__file__).resolve().with_name("cluster")
 ROOT = CLUSTER.parents[3]
 NODES = "--selector app.kubernetes.io/name=synod"
+CHART_MANUAL = "deploy/chart/README.md"
+IMAGE, OLD_IMAGE = "registry.example.com/synod:0.3.0", "registry.example.com/synod:released"
+UPGRADE = "helm -n synod upgrade synod deploy/chart --reuse-values"
+ROLLOUT = "kubectl -n synod rollout status statefulset synod"
 ETCDCTL = "etcdctl --endpoints synod.synod.svc:2379"
 
 # Every write makes a new connection to the Service. The log has a line for each acknowledged one.
-WRITER = f"""
-number=0
+WRITER = """
+number={first}
 while sleep 0.5; do
     number=$((number + 1))
-    {ETCDCTL} --dial-timeout 1s --command-timeout 2s put load/$number x >/dev/null 2>&1 && echo load/$number $(date +%s)
+    {etcdctl} --dial-timeout 1s --command-timeout 2s put load/$number x >/dev/null 2>&1 && echo load/$number $(date +%s)
 done
 """
 
@@ -47,6 +51,14 @@ class Harness:
     def __init__(self, directory: Path, machines: int) -> None:
         """Commands run in `directory`, which has deploy/ and bin/synod."""
         self.directory, self.machines = directory, machines
+        self.has_tls = False
+        # The acknowledged writes of a writer that was replaced.
+        self.earlier_writes: dict[str, int] = {}
+
+    @property
+    def etcdctl(self) -> str:
+        """The command in the writer's pod."""
+        return "etcdctl --cacert /tls/ca.pem --endpoints https://synod.synod.svc:2379" if self.has_tls else ETCDCTL
 
     def shell(self, commands: str, seconds: float = 600) -> str:
         """Runs commands until one fails, and returns their standard output. Kills any background processes that they leave."""
@@ -80,14 +92,26 @@ class Harness:
 
         wait_for(f"{count} pods are ready", lambda: list(map(is_ready, self.pods().values())) == [True] * count)
 
+    def admin_request(self, pod: str, path: str, options: str = "--fail") -> str:
+        """Connects as Prometheus does: to the pod's address, with the Service's name."""
+        address = self.pods()[pod]["status"]["podIP"]
+        url = f"--cacert tls/ca.pem --resolve synod.synod.svc:7480:{address} https://synod.synod.svc" if self.has_tls else f"http://{address}"
+        return self.shell(f"curl --silent --show-error --noproxy '*' {options} {url}:7480{path}")
+
+    def member_entries(self) -> list[Any]:
+        return list(json.loads(self.admin_request("synod-0", "/v1/status"))["configurations"][-1]["configuration"]["member"])
+
     def members(self) -> dict[str, Any]:
-        address = self.pods()["synod-0"]["status"]["podIP"]
-        status = json.loads(self.shell(f"curl --silent --fail --noproxy '*' http://{address}:7480/v1/status"))
+        status = json.loads(self.admin_request("synod-0", "/v1/status"))
         return {member["name"]: member for member in status["members"]}
 
     def start_writer(self) -> None:
-        container = {"name": "writer", "image": "localhost/client:1", "command": ["/usr/bin/sh", "-c", WRITER]}
+        script = WRITER.format(etcdctl=self.etcdctl, first=1_000_000 if self.earlier_writes else 0)
+        container: dict[str, Any] = {"name": "writer", "image": "localhost/client:1", "command": ["/usr/bin/sh", "-c", script]}
         spec = {"nodeName": f"machine-{self.machines}", "terminationGracePeriodSeconds": 0, "containers": [container]}
+        if self.has_tls:
+            container["volumeMounts"] = [{"name": "tls", "mountPath": "/tls"}]
+            spec["volumes"] = [{"name": "tls", "configMap": {"name": "synod-ca"}}]
         pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "writer", "labels": {"synod.dev/client": "true"}}, "spec": spec}
         (self.directory / "writer.json").write_text(json.dumps(pod))
         self.shell("kubectl create -f writer.json; kubectl wait pod writer --for condition=Ready --timeout 3m")
@@ -102,14 +126,17 @@ class Harness:
 
     def acknowledged(self) -> dict[str, int]:
         """Each acknowledged key, with its time."""
-        return {key: int(second) for key, second in map(str.split, self.shell("kubectl logs writer").splitlines())}
+        return self.earlier_writes | {key: int(second) for key, second in map(str.split, self.shell("kubectl logs writer").splitlines())}
 
     def check_writes(self, since: float) -> str:
         """Waits for a new write, and checks that all earlier ones are there."""
         now = time.time()
         wait_for("a write is acknowledged", lambda: max(self.acknowledged().values(), default=0) > now)
         written = self.acknowledged()
-        stored = self.shell(f"until kubectl exec writer -- {ETCDCTL} get load/ --prefix --keys-only; do sleep 1; done", 120).split()
+        stored = self.shell(f"until kubectl exec writer -- {self.etcdctl} get load/ --prefix --keys-only; do sleep 1; done", 120).split()
         assert not (lost := written.keys() - set(stored)), f"{len(lost)} acknowledged writes are lost, such as {min(lost)}"
         times = [second for second in written.values() if second < since][-1:] + [second for second in written.values() if second >= since]
         return f"longest pause {max((later - earlier for earlier, later in pairwise(times)), default=0)} s, all {len(written)} writes are there"
+
+
+Step = Callable[[Harness], None]

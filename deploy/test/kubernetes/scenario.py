@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Follows the chart's manual in a real Kubernetes cluster on this machine, while a client writes. No acknowledged write may be lost.
 
-    scenario.py --synod PATH [--quick] [--old PATH] [--only STEP...]
+    scenario.py --synod PATH [--quick | --scenario NAME] [--old PATH] [--only STEP...]
 
 Exits with 0, and says so, on a machine that cannot run the cluster.
 """
@@ -13,19 +13,16 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Callable
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
-from harness import CLUSTER, NODES, ROOT, Harness, manual, wait_for
+from harness import CHART_MANUAL, CLUSTER, IMAGE, NODES, OLD_IMAGE, ROLLOUT, ROOT, UPGRADE, Harness, Step, manual, wait_for
 from last_release import released_deploy
+from production import SCENARIOS
 
-CHART_MANUAL, RESTORE_MANUAL = "deploy/chart/README.md", "docs/operating/restore.md"
-IMAGE, OLD_IMAGE = "registry.example.com/synod:0.3.0", "registry.example.com/synod:released"
-UPGRADE = "helm -n synod upgrade synod deploy/chart --reuse-values"
-ROLLOUT = "kubectl -n synod rollout status statefulset synod"
+RESTORE_MANUAL = "docs/operating/restore.md"
 # Limits in seconds: for stopping a cluster, for a hung node to be ready again, and for writes to resume after a machine dies.
 STOP_TIMEOUT, HANG_TIMEOUT, FAILOVER_TIMEOUT = 90, 120, 10
 
@@ -163,7 +160,6 @@ def delete_namespace(harness: Harness) -> None:
     wait_until_stopped(harness, "kubectl delete namespace synod")
 
 
-Step = Callable[[Harness], None]
 # The first step installs the cluster, and the last one removes it.
 QUICK: list[Step] = [install, rolling_restart, uninstall]
 FULL: list[Step] = [
@@ -189,6 +185,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--synod", required=True, type=Path)
     parser.add_argument("--quick", action="store_true", help="only install, rolling restart and uninstall")
+    parser.add_argument("--scenario", choices=SCENARIOS, help="other steps: with TLS, tokens and zones, or the upgrade from 0.3.0")
     parser.add_argument("--old", type=Path, help="the binary before the upgrade; by default the same")
     parser.add_argument("--only", nargs="+", choices=[step.__name__ for step in FULL[2:-1]], help="the steps after the upgrade")
     arguments = parser.parse_args()
@@ -198,6 +195,8 @@ def main() -> int:
     # Stops the cluster after SIGTERM too.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     steps = [step for step in FULL if step not in FULL[2:-1] or not arguments.only or step.__name__ in arguments.only]
+    if arguments.scenario:
+        steps = [*SCENARIOS[arguments.scenario], uninstall]
     images = {IMAGE: arguments.synod} | ({} if arguments.quick else {OLD_IMAGE: arguments.old or arguments.synod})
     with TemporaryDirectory(prefix="synod-scenario-") as name:
         directory = Path(name)

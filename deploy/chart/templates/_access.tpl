@@ -1,0 +1,115 @@
+{{- /* The parts of the configuration that decide how clients and administrators reach the nodes. Arguments: root context, configuration. */ -}}
+
+{{- define "synod.config.tls" }}
+  {{- $values := (first .).Values }}
+  {{- $config := last . }}
+  {{- $settings := $config.settings }}
+  {{- $given := $values.tls | default dict }}
+  {{- $patches := $values.patches | default dict }}
+  {{- $savesAsClient := and $config.backup.enabled (not $config.backup.allKeyspaces) }}
+  {{- if ternary $given.enabled (or $given.secret $given.issuerRef) (kindIs "bool" $given.enabled) }}
+    {{- $tls := dict "secret" ($given.secret | default "synod-tls") "extraNames" $given.extraNames }}
+    {{- if $given.issuerRef }}
+      {{- $_ := set $tls "issuerRef" $given.issuerRef }}
+    {{- else if not $given.secret }}
+      {{- if ne $config.certificates.source "cert-manager" }}
+        {{- fail "tls: name your own Secret in tls.secret, or use cert-manager with tls.issuerRef or certificates=cert-manager" }}
+      {{- end }}
+      {{- $_ := set $tls "issuerRef" (dict "kind" "Issuer" "name" "synod-ca") }}
+    {{- end }}
+    {{- range $key, $file := dict "client_tls.cert_file" "crt" "client_tls.key_file" "key" "http_tls.cert_file" "crt" "http_tls.key_file" "key" }}
+      {{- if hasKey $settings $key }}{{ fail (printf "settings: %s is set by the value tls; remove one of them" $key) }}{{ end }}
+      {{- $_ := set $settings $key (print "/etc/synod/tls/tls." $file) }}
+    {{- end }}
+    {{- if and $savesAsClient (hasKey $settings "client_tls.trusted_ca_file") (ne (get $settings "client_tls.client_cert_auth") "false") }}
+      {{- fail "backup: the Job has no client certificate, so set backup.keyspaces=all, which uses the admin port" }}
+    {{- end }}
+    {{- $_ := set $config "tls" $tls }}
+  {{- else if and (hasKey $settings "http_tls.cert_file") (not $patches) (or $config.backup.allKeyspaces $config.restore $config.monitoring.enabled) }}
+    {{- fail "settings: with http_tls.cert_file, Jobs and Prometheus would not know the CA; use the value tls instead" }}
+  {{- end }}
+
+  {{- /* The settings file gives only the first client URLs. The variable also corrects them when TLS is turned on or off later. */}}
+  {{- $running := lookup "apps/v1" "StatefulSet" $config.namespace "synod" }}
+  {{- if or $config.tls (contains "SYNOD_ADVERTISE_CLIENT_URL" (toJson $running.spec)) }}
+    {{- $address := printf "synod.%s.svc:2379" $config.namespace }}
+    {{- if eq $config.network "host-network" }}{{ $address = printf "synod-$(POD_INDEX).%s.%s:2379" $config.region $config.domain }}{{ end }}
+    {{- range $config.members }}
+      {{- if and .client_url (eq .name (print $config.region "-0")) }}
+        {{- $address = (urlParse .client_url).host | replace "synod-0." "synod-$(POD_INDEX)." | replace (printf ".%s.svc" $config.origin) (printf ".%s.svc" $config.namespace) }}
+      {{- end }}
+    {{- end }}
+    {{- if not (or (hasKey $settings "advertise.client_url") (contains "SYNOD_ADVERTISE_CLIENT_URL" $values.manifests)) }}
+      {{- $_ := set $settings "advertise.client_url" (print (ternary "https://" "http://" (hasKey $settings "client_tls.cert_file")) $address) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+
+{{- /*
+A new cluster gets its token through the ConfigMap synod-security, so that the pod template stays the same after the bootstrap
+deadline. .token puts the token into the pod template itself.
+*/ -}}
+{{- define "synod.config.token" }}
+  {{- $values := (first .).Values }}
+  {{- $config := last . }}
+  {{- $given := $values.adminToken | default dict }}
+  {{- $existing := lookup "v1" "Secret" $config.namespace "synod-operators" }}
+  {{- $isOwn := or $given.existingSecret (and $existing (not (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $existing))) }}
+  {{- $hasOwnFile := or (hasKey $config.settings "operators.token_file") (regexMatch "SYNOD_\\w+_TOKEN_FILE" (toJson $values.patches))
+      (regexMatch "token_file *=|SYNOD_ADMIN_TOKEN_FILE" $values.manifests) }}
+  {{- $isOff := and (kindIs "bool" $given.enabled) (not $given.enabled) }}
+  {{- if and $isOwn $given.value }}{{ fail "adminToken.value: the Secret synod-operators is your own, so put the token there" }}{{ end }}
+  {{- if $isOff }}
+    {{- if $config.token }}{{ fail "adminToken.enabled: the operator, restores, drills and backups of all keyspaces need the token" }}{{ end }}
+    {{- with $config.security }}{{ $_ := unset . "token_file" }}{{ end }}
+  {{- else }}
+    {{- $isDefault := and $config.isNew (not $hasOwnFile) }}
+    {{- if and (or $isDefault $given.enabled) (ne $config.initialNodes (len $config.members)) (not (or $existing $isOwn $given.value)) }}
+      {{- fail "adminToken: all regions need the same token. Give each the same adminToken.value, such as from `openssl rand -hex 32`, or create the Secret synod-operators with the key `token` in each and set adminToken.existingSecret=true" }}
+    {{- end }}
+    {{- if $isDefault }}{{ $_ := set $config.security "token_file" "/etc/synod/operators/token" }}{{ end }}
+    {{- if or $given.enabled $given.value $given.existingSecret (and $values.manifests ($config.security).token_file) }}{{ $_ := set $config "token" true }}{{ end }}
+  {{- end }}
+  {{- $_ := set $config "optionalToken" (not (or $config.token $isOff $hasOwnFile $values.manifests $config.podRelease $config.omitSecurityVariable)) }}
+  {{- if and (or $config.token ($config.security).token_file) (not $isOwn) }}
+    {{- $data := $existing.data | default (dict "token" (randAlphaNum 32 | b64enc)) }}
+    {{- with $given.value }}{{ $_ := set $data "token" (b64enc .) }}{{ end }}
+    {{- $_ := set $config "tokenData" $data }}
+  {{- end }}
+{{- end }}
+
+{{- /* Finds the ports of keyspaces, wherever they are set. Ports that the user has added to the Service are not added again. */ -}}
+{{- define "synod.config.ports" }}
+  {{- $root := first . }}
+  {{- $config := last . }}
+  {{- $manifests := dict }}
+  {{- include "synod.parse" (list $manifests $root.Values.manifests) }}
+  {{- $patches := $root.Values.patches | default dict }}
+  {{- $key := "listen.keyspaces" }}
+  {{- $text := dig $key (get (include "synod.findSettings" (list $root $manifests) | fromJson) $key) $config.settings }}
+  {{- $patched := get (include "synod.findSettings" (list $root $patches) | fromJson) $key }}
+  {{- range $name, $keyspace := $root.Values.keyspaces }}
+    {{- with ($keyspace).port }}
+      {{- if $patched }}{{ fail "keyspaces: a patch sets listen.keyspaces too; remove one of them" }}{{ end }}
+      {{- $text = list $text (printf "%s=0.0.0.0:%d" $name (int .)) | compact | join "," }}
+      {{- $_ := set $config.settings $key $text }}
+    {{- end }}
+  {{- end }}
+  {{- $own := list }}
+  {{- range list $manifests $patches }}{{ range dig "Service/synod" "spec" "ports" list . }}{{ $own = append $own (int .port) }}{{ end }}{{ end }}
+  {{- $owners := dict "2379" "the client port" "7480" "the admin port" }}
+  {{- range regexFindAll "[^,=]+=[^,]+:\\d+" ($patched | default $text | nospace) -1 }}
+    {{- $name := splitList "=" . | first }}
+    {{- $port := splitList ":" . | last | atoi }}
+    {{- if eq $name "default" }}
+      {{- fail "keyspaces: default uses the client port" }}
+    {{- else if gt $port 65535 }}
+      {{- fail (printf "keyspaces: the port of %s is above 65535" $name) }}
+    {{- else if hasKey $owners (toString $port) }}
+      {{- fail (printf "keyspaces: port %d of %s is already %s" $port $name (get $owners (toString $port))) }}
+    {{- else if and $port (not (regexMatch "[=/](127\\.|localhost|\\[::1\\])" .)) }}
+      {{- $_ := set $owners (toString $port) (print "that of " $name) }}
+      {{- $_ := set $config "keyspacePorts" (append $config.keyspacePorts (dict "port" $port "isInService" (has $port $own))) }}
+    {{- end }}
+  {{- end }}
+{{- end }}

@@ -1,0 +1,122 @@
+"""Checks the chart's values for TLS, the admin token, zones, ports and regions, and the components that do the same."""
+
+import json
+import os
+import subprocess
+from base64 import b64encode
+from collections.abc import Iterator
+from datetime import timedelta
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any
+
+import yaml
+from bootstrap import from_now
+from chart_bucket import DAILY, DRILL, MANIFESTS, NODE, SNAPSHOT, URL
+from helm import CHART, Object, template
+from manifests import Region
+from quorums import Quorums
+
+NEW: Object = {"bootstrapUntil": from_now(timedelta(minutes=15))}
+NESTED: Object = {"topology": "nested-3x3/eu-west-1"}
+TOKEN = "0123456789abcdef"
+HTTP_TLS = {"cert_file": "a", "key_file": "b"}
+CA_ONLY = {"secretName": "own", "items": [{"key": "ca.crt", "path": "ca.crt"}]}
+ORDERS = "orders=0.0.0.0:2479"
+PORT_PATCH = {"spec": {"template": {"spec": {"containers": [{"name": "synod", "env": [{"name": "SYNOD_LISTEN_KEYSPACES", "value": ORDERS}]}]}}}}
+OPEN: Object = {
+    "Service/synod spec ports 1 port": 2479, "Service/synod spec ports 2": None,
+    "NetworkPolicy/synod-keyspaces spec ingress 0 ports": [{"port": 2479, "protocol": "TCP"}],
+}
+
+# As EFFECTS and REJECTIONS in chart.py.
+EFFECTS: list[tuple[Object, list[str], Object]] = [
+    ({"tls": {"secret": "own"}, "backup": DAILY, "restore": {"a": "a"}, "continuousBackup": {"url": URL, "drill": DAILY}}, ["--namespace=shop"], {
+        "Certificate/synod-tls": None, f"{SNAPSHOT} volumes 1 secret": CA_ONLY, f"{DRILL} volumes 1 secret": CA_ONLY,
+        f"{DRILL} containers 0 args -1": "--cacert=/etc/synod/tls/ca.crt", "Job/synod-restore spec template spec volumes 1 secret": CA_ONLY,
+    }),
+    ({"tls": {"issuerRef": {"name": "own"}, "extraNames": ["10.0.0.9"]}, "settings": {"listen": {"domain": "db.test"}}, "manifests": MANIFESTS}, [], {
+        "Certificate/synod-tls spec dnsNames -1": "*.db.test", "Certificate/synod-tls spec ipAddresses": ["127.0.0.1", "10.0.0.9"],
+        "Certificate/synod-tls spec issuerRef name": "own", f"{NODE} readinessProbe httpGet scheme": "HTTPS",
+    }),
+    ({"settings": {"http_tls": HTTP_TLS}}, [], {f"{NODE} {probe}Probe httpGet scheme": "HTTPS" for probe in ("startup", "liveness", "readiness")}),
+    (NEW, [], {"Secret/synod-operators kind": "Secret", "ConfigMap/synod-security data token_file": "/etc/synod/operators/token"}),
+    (NEW | NESTED | {"adminToken": {"value": TOKEN}}, [], {
+        "Secret/synod-operators data token": b64encode(TOKEN.encode()).decode(),
+    }),
+    (NEW | NESTED | {"adminToken": {"existingSecret": True}}, [], {"Secret/synod-operators": None, f"{NODE} env -1 name": "SYNOD_OPERATORS_TOKEN_FILE"}),
+    (NEW | NESTED | {"adminToken": {"enabled": False}}, [], {"Secret/synod-operators": None, "ConfigMap/synod-security data token_file": None}),
+    ({}, ["--kube-version=1.35.0"], {"ClusterRole/synod-zones-synod": None, f"{NODE} env 10 name": "SYNOD_ADVERTISE_ZONE"}),
+    ({"settings": {"listen": {"keyspaces": f"{ORDERS}, private=127.0.0.1:2480"}}}, [], OPEN),
+    ({"patches": {"StatefulSet/synod": PORT_PATCH, "Service/synod": {"spec": {"ports": [{"name": "orders", "port": 2479}]}}}}, [], OPEN),
+    ({"manifests": MANIFESTS.replace("[listen]\n", f'[listen]\n    keyspaces = "{ORDERS}"\n')}, [], OPEN),
+]
+REJECTIONS: list[tuple[Object, str]] = [
+    ({"tls": {"enabled": True}}, "tls.secret"),
+    (NESTED | {"settings": {"http_tls": HTTP_TLS}}, "use the value tls"),
+    ({"tls": {"secret": "own"}, "settings": {"http_tls": {"trusted_ca_file": "c"}}}, "probes have no client certificate"),
+    (NEW | NESTED, "all regions need the same token"),
+    ({"adminToken": {"value": "short"}}, "adminToken"),
+    ({"adminToken": {"enabled": False}, "operator": True}, "need the token"),
+    ({"keyspaces": {"orders": {"port": 7480}}}, "already the admin port"),
+    ({"keyspaces": {"users": {"port": 2479}}, "settings": {"listen": {"keyspaces": ORDERS}}}, "already that of orders"),
+    ({"settings": {"failback_delay": 30}}, 'failback_delay is "30", but must be a duration'),
+    ({"settings": {"limits": {"memory_budget": "1GiB"}}, "resources": {"memory": "1G"}}, "above the memory limit of 1G"),
+]
+
+
+def unordered(value: Any) -> Any:
+    """Kustomize orders lists of named items differently."""
+    if isinstance(value, dict):
+        return {key: unordered(item) for key, item in value.items()}
+    if isinstance(value, list):
+        return sorted(map(unordered, value), key=lambda item: item.get("name", "") if isinstance(item, dict) else "")
+    return value
+
+
+def components_match() -> Iterator[str]:
+    topology = "nested-3x3/ap-northeast-1"
+    with TemporaryDirectory() as directory:
+        deploy = os.path.relpath(CHART.parent, directory)
+        components = [f"{deploy}/components/{name}" for name in ("backup-keyspaces", "tls", "tls-cert-manager", "node-zones", "keyspace-port")]
+        Path(directory, "kustomization.yaml").write_text(json.dumps({"resources": [f"{deploy}/topologies/{topology}"], "components": components}))
+        objects = list(yaml.safe_load_all(subprocess.check_output(["kubectl", "kustomize", directory], text=True)))
+    values = {"topology": topology, "tls": {"enabled": True}, "keyspaces": {"orders": {"port": 2479}}, "backup": {"keyspaces": "all"}}
+    made, wanted = ({f"{item['kind']}/{item['metadata']['name']}": unordered(item) for item in items} for items in (template(values), objects))
+    # The component also names the peers of the two other regions.
+    del wanted["Certificate/synod-tls"]["spec"]["dnsNames"][-3:-1]
+    settings = wanted["ConfigMap/synod-settings"]["data"]
+    settings["synod.toml"] = settings["synod.toml"].replace("http://", "https://")
+    for name in (made | wanted).keys() - {"Namespace/synod", "Secret/synod-operators", "PersistentVolumeClaim/synod-backups"}:
+        if made.get(name) != wanted.get(name):
+            yield f"with TLS, zones and a keyspace's port, chart and components differ in {name}"
+
+
+def runbook_links_follow_the_value() -> Iterator[str]:
+    (rules,) = [item for item in template(NESTED | {"monitoring": {"runbookUrl": "https://wiki.test/"}}) if item["kind"] == "PrometheusRule"]
+    for rule in (rule for group in rules["spec"]["groups"] for rule in group["rules"] if "alert" in rule):
+        if rule["annotations"]["runbook_url"] != f"https://wiki.test/{rule['alert']}.md":
+            yield f"{rule['alert']} links to {rule['annotations']['runbook_url']}"
+
+
+def any_regions_work(synod: str) -> Iterator[str]:
+    """Every topology survives a node, keeps its promise about regions, and has the same quorums with and without zones."""
+    for topology in ("nested-3x3", "grid-3x3", "five-node-2-2-1", "weighted-2-2-1"):
+        for names in (["eu-1", "or"], ["eu-1", "or", "7", "westus2"]):
+            region = Region(topology, names[-1], template({"topology": f"{topology}/{names[-1]}", "regions": names}))
+            quorums, members = Quorums(synod, region.settings_text), region.settings["member"]
+            losses = [{member["name"]} for member in members]
+            if len(names) > 2 and topology in ("nested-3x3", "five-node-2-2-1"):
+                losses += [{member["name"] for member in members if member["region"] == name} for name in names]
+            yield from (f"{topology} in {names} does not survive {lost}" for lost in losses if quorums.lost(frozenset(lost)))
+            labelled = region.settings_text
+            for member in members:
+                labelled = labelled.replace(f"node = {member['node']}\n", f'node = {member["node"]}\nzone = "z{member["node"]}"\n')
+            if Quorums(synod, labelled).fatal != quorums.fatal:
+                yield f"zones change the quorums of {topology} in {names}"
+
+
+def faults(synod: str) -> Iterator[str]:
+    yield from components_match()
+    yield from runbook_links_follow_the_value()
+    yield from any_regions_work(synod)
