@@ -11,19 +11,25 @@ spec:
       app.kubernetes.io/name: synod
   policyTypes: [Ingress]
   ingress:
+    # All ports, because the operator sets a keyspace's password through that keyspace's port.
     - from:
         - podSelector:
             matchLabels:
               app.kubernetes.io/name: synod-operator
-      ports:
-        - {port: 2379, protocol: TCP}
-        - {port: 7480, protocol: TCP}
 ---
 apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: synod-operator
   namespace: synod
+---
+# Not bound here: a namespace whose SynodKeyspaces need Secrets grants this role with a RoleBinding.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: synod-secrets-synod
+rules:
+  - {apiGroups: [""], resources: [secrets], verbs: [get, create, update, delete]}
 ---
 # Tenants create SynodKeyspaces in their own namespaces.
 apiVersion: rbac.authorization.k8s.io/v1
@@ -46,7 +52,7 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: synod-op
 subjects:
   - {kind: ServiceAccount, name: synod-operator, namespace: "synod"}
 ---
-# The operator can delete neither a claim nor the StatefulSet, and reads no Secret through the API.
+# The operator can delete neither a claim nor the StatefulSet, and reads no Secret of this namespace through the API.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -58,8 +64,11 @@ rules:
   - {apiGroups: [apps], resources: [statefulsets], resourceNames: [synod], verbs: [get, patch]}
   - {apiGroups: [""], resources: [pods], verbs: [list, delete]}
   - {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [list, patch]}
-  - {apiGroups: [""], resources: [configmaps], resourceNames: [synod-region], verbs: [get]}
+  - {apiGroups: [""], resources: [configmaps], resourceNames: [synod-region, synod-security], verbs: [get]}
   - {apiGroups: [batch], resources: [cronjobs], resourceNames: [synod-backup], verbs: [get]}
+  - {apiGroups: [""], resources: [services], resourceNames: [synod], verbs: [get, patch]}
+  - {apiGroups: [networking.k8s.io], resources: [networkpolicies], verbs: [list]}
+  - {apiGroups: [networking.k8s.io], resources: [networkpolicies], resourceNames: [synod-keyspace-ports], verbs: [create, patch, delete]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -114,6 +123,8 @@ spec:
           args:
             - --token-file=/etc/synod/operators/token
             - --user-file=/etc/synod/user/user
+            - --password-key-file=/etc/synod/password-key/key
+            - --cacert=/etc/synod/ca/ca.crt
             - --webhook=synod-operator-synod
           ports:
             - name: webhook
@@ -139,6 +150,12 @@ spec:
             - name: user
               mountPath: /etc/synod/user
               readOnly: true
+            - name: password-key
+              mountPath: /etc/synod/password-key
+              readOnly: true
+            - name: ca
+              mountPath: /etc/synod/ca
+              readOnly: true
       volumes:
         - name: operators
           secret:
@@ -148,6 +165,17 @@ spec:
           secret:
             secretName: synod-operator-user
             optional: true
+        - name: password-key
+          secret:
+            secretName: synod-password-key
+            optional: true
+        # Only the CA is mounted, because this Secret may also have the nodes' private key.
+        - name: ca
+          secret:
+            secretName: synod-tls
+            optional: true
+            items:
+              - {key: ca.crt, path: ca.crt}
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingWebhookConfiguration

@@ -28,11 +28,14 @@ def operator_holds() -> Iterator[str]:
     if MANIFESTS.read_text() != rendered():
         yield f"{MANIFESTS} is not what the chart makes: run this with --write"
     values = {"image": IMAGE, "imagePullSecrets": ["pull"], "tolerations": [{"operator": "Exists"}], "webhook": False, "networkPolicy": False}
+    values["tls"] = {"caSecret": "company-ca", "clientSecret": "own"}
     bare = template(values, "--namespace=shop", chart=OPERATOR / "chart")
     wanted = {
         f"{POD} containers 0 image": IMAGE, f"{POD} imagePullSecrets 0 name": "pull", f"{POD} tolerations 0 operator": "Exists",
-        f"{POD} containers 0 args 2": None, "Service/synod-operator": None, "NetworkPolicy/synod-operator": None,
+        f"{POD} containers 0 args 6": None, "Service/synod-operator": None, "NetworkPolicy/synod-operator": None,
         "ClusterRoleBinding/synod-operator-shop subjects 0 namespace": "shop",
+        f"{POD} volumes 3 secret secretName": "company-ca", f"{POD} volumes 3 secret items": [{"key": "ca.crt", "path": "ca.crt"}],
+        f"{POD} volumes 4 secret secretName": "own", f"{POD} containers 0 args 5": "--key=/etc/synod/client/tls.key",
     }
     yield from (f"{path} is {at(bare, path)}, not {value}" for path, value in wanted.items() if at(bare, path) != value)
     texts = [MANIFESTS.read_text(), *(path.read_text() for path in (OPERATOR / "chart/crds").iterdir())]

@@ -8,6 +8,13 @@ imagePullSecrets: []
 # quorums and keyspaces need admin.
 tokenSecret: synod-operators
 
+# Used only for nodes that have TLS. Renewed Secrets take effect without a restart.
+tls:
+  # The Secret whose key `ca.crt` has the CA of the nodes' server certificate. Tenants get this CA too.
+  caSecret: synod-tls
+  # If the nodes require client certificates: a Secret with `tls.crt` and `tls.key`.
+  clientSecret: ""
+
 # Enables the admission webhook that checks evictions of the nodes' pods.
 webhook: true
 # Allows the operator to reach the nodes. Disable this if you have removed the nodes' own NetworkPolicy: on its own, this policy

@@ -122,7 +122,10 @@ impl CliRunner<'_> {
             .arg("--output=json")
             .args(risks.iter().map(|risk| format!("--accept-risk={risk}")));
         let nodes = self.nodes.iter().filter(|node| node.has_token);
-        command.args(nodes.map(|node| format!("--endpoint={}", node.http)));
+        command.args(nodes.map(|node| format!("--endpoint={}", node.admin_endpoint().url())));
+        if let Some(node) = self.nodes.iter().find(|node| node.http_tls) {
+            command.args(node.tls.cli_options());
+        }
         command.envs(
             self.node_client
                 .token_file

@@ -12,7 +12,7 @@ use crate::command::CliRunner;
 use crate::nodes::{Node, StoredValue};
 use crate::resource::{KEYSPACE, Resource};
 use crate::view::{ClusterView, read_verdict};
-use crate::{Operator, PollRate, cluster};
+use crate::{Operator, PollRate, cluster, ports};
 
 /// The name of the key that holds the [`Owners`].
 const OWNERS_KEY: &str = "keyspaces";
@@ -32,6 +32,31 @@ struct KeyspaceReconciler<'a> {
     verdict: Option<Verdict>,
     nodes: Vec<Node>,
     owners: StoredValue<Owners>,
+}
+
+/// What a resource's status says about its Secret.
+#[derive(Default)]
+struct SecretStatus {
+    /// The Secret that has been written, and must be deleted once the resource no longer names it.
+    name: Option<String>,
+    condition: Option<Condition>,
+    note: Option<StatusNote>,
+}
+
+impl SecretStatus {
+    fn new(name: Option<&str>, is_ready: bool, reason: &str, message: &str) -> SecretStatus {
+        SecretStatus {
+            name: name.map(str::to_owned),
+            condition: Some(Condition::new("SecretReady", is_ready, reason, message)),
+            note: None,
+        }
+    }
+
+    fn failed(name: Option<&str>, note: StatusNote) -> SecretStatus {
+        let mut status = SecretStatus::new(name, false, &format!("{:?}", note.reason), &note.message);
+        status.note = Some(note);
+        status
+    }
 }
 
 pub(crate) async fn reconcile(operator: &Operator) -> Result<PollRate> {
@@ -67,7 +92,11 @@ pub(crate) async fn reconcile(operator: &Operator) -> Result<PollRate> {
     }
     let spec = clusters.first().and_then(|cluster| cluster.spec::<plan::Spec>().ok());
     match KeyspaceReconciler::open(operator, spec.unwrap_or_default().backup_urls).await {
-        Ok(reconciler) => reconciler.reconcile_all(&tenants).await,
+        Ok(reconciler) => {
+            let opened = ports::reconcile(&operator.client, &reconciler.nodes).await;
+            let pace = reconciler.reconcile_all(&tenants).await;
+            opened.and(pace)
+        }
         Err(reason) => {
             for tenant in &tenants {
                 report_unavailable(
@@ -161,7 +190,8 @@ impl<'a> KeyspaceReconciler<'a> {
             if note.as_ref().is_some_and(|note| note.reason == Reason::Changing) {
                 pace = PollRate::Busy;
             }
-            self.report(tenant, note).await?;
+            let secret = self.reconcile_secret(tenant).await;
+            self.report(tenant, note, secret).await?;
         }
         Ok(pace)
     }
@@ -202,21 +232,44 @@ impl<'a> KeyspaceReconciler<'a> {
         done.err().unwrap_or_else(|| StatusNote::new(Reason::Changing, doing))
     }
 
-    async fn report(&self, (resource, planned): &TenantResource, note: Option<StatusNote>) -> Result<()> {
+    async fn reconcile_secret(&self, (resource, planned): &TenantResource) -> SecretStatus {
+        let (secrets, wanted) = (&self.operator.secrets, planned.spec.secret.as_ref());
+        let previous = resource.object.data["status"]["secret"].as_str();
+        if let Some(name) = previous.filter(|name| wanted.is_none_or(|wanted| wanted.name != *name))
+            && let Err(note) = secrets.delete(resource, name).await
+        {
+            return SecretStatus::failed(previous, note);
+        }
+        let Some(wanted) = wanted else {
+            return SecretStatus::default();
+        };
+        let previous = previous.filter(|name| *name == wanted.name);
+        if !self.store().may_write_secret(planned) {
+            let message = "the nodes of this region do not serve the keyspace to this namespace";
+            return SecretStatus::new(previous, false, "NotServed", message);
+        }
+        match secrets.write(resource, wanted, &self.nodes).await {
+            Ok(()) => SecretStatus::new(Some(&wanted.name), true, "Written", ""),
+            Err(note) => SecretStatus::failed(previous, note),
+        }
+    }
+
+    async fn report(
+        &self,
+        (resource, planned): &TenantResource,
+        note: Option<StatusNote>,
+        secret: SecretStatus,
+    ) -> Result<()> {
         let (name, store) = (&planned.name, self.store());
         let (listed, summary) = (store.listing(planned), store.summary(planned));
         let placement = listed.and_then(|listed| listed.placement.as_ref());
-        let url = |node: &Node| {
-            Some(format!(
-                "http://{name}.{}:{}",
-                node.domain.as_ref()?,
-                node.clients.port()
-            ))
-        };
+        // The host name is preferred here, because it may also work outside Kubernetes.
+        let url = |node: &Node| Some(node.url(&node.listeners.routes(name).last()?, store.namespace));
         let known = summary.as_ref();
         let status = json!({
             // The nodes of a region without a replica refuse the keyspace's clients.
             "url": known.filter(|known| known.is_local).and_then(|_| self.nodes.iter().find_map(url)),
+            "secret": secret.name,
             "system": known.map(|known| &known.system),
             "goal": known.and_then(|known| known.goal.as_ref()),
             "leader": known.and_then(|known| known.leader.as_ref()),
@@ -237,6 +290,8 @@ impl<'a> KeyspaceReconciler<'a> {
             None => vec![absent()],
         };
         conditions.extend(listed.and_then(|listed| listed.placed(planned.spec.placement().as_ref())));
-        resource.report(status, conditions, note.as_slice()).await
+        conditions.extend(secret.condition);
+        let notes: Vec<_> = note.into_iter().chain(secret.note).collect();
+        resource.report(status, conditions, &notes).await
     }
 }

@@ -3,17 +3,21 @@
 //! The Helm chart creates the objects, and Synod decides which nodes may be down, so the operator only decides when
 //! each change happens. It runs in the nodes' namespace, and talks only to their pods and to its own API server. The
 //! crate `plan` makes the decisions. This crate reads their inputs (`workload`, `nodes`, `view`), executes the steps
-//! (`cluster`, `keyspaces`, `command`) and reports the status (`resource`).
+//! (`cluster`, `keyspaces`, `command`, `ports`, `secrets`) and reports the status (`resource`).
 //!
 //! Every reconciliation reads all its inputs again, which are a few small objects. There is thus no stale cache that
 //! could let two nodes stop at once, and no need for leader election.
 
 mod cluster;
 mod command;
+mod credentials;
 mod keyspaces;
 mod nodes;
+mod ports;
 mod request;
 mod resource;
+mod secrets;
+mod tls;
 mod view;
 mod webhook;
 mod workload;
@@ -29,6 +33,8 @@ use tokio::signal::unix::{SignalKind, signal};
 use tracing::{error, info, warn};
 
 use nodes::NodeClient;
+use secrets::SecretWriter;
+use tls::TlsFiles;
 use workload::Workload;
 
 /// The state that all tasks share.
@@ -36,6 +42,7 @@ struct Operator {
     client: kube::Client,
     workload: Workload,
     node_client: NodeClient,
+    secrets: SecretWriter,
 }
 
 /// How soon the next reconciliation starts.
@@ -65,6 +72,18 @@ fn arguments() -> Command {
                 "NAME:PASSWORD for the operator's keys, if authentication is enabled; the file need not exist yet",
             ),
         )
+        .arg(file("cacert").help("The CA certificates for nodes that use TLS; the file need not exist yet"))
+        .arg(
+            file("cert")
+                .requires("key")
+                .help("The client certificate, if the nodes require one"),
+        )
+        .arg(
+            file("key")
+                .requires("cert")
+                .help("The private key of the client certificate"),
+        )
+        .arg(file("password-key-file").help("The key for the passwords of keyspaces; the file need not exist yet"))
         .arg(
             Arg::new("webhook")
                 .long("webhook")
@@ -93,8 +112,13 @@ async fn run(arguments: &ArgMatches) -> Result<()> {
     config.read_timeout = Some(Duration::from_secs(30));
     let client = kube::Client::try_from(config)?;
     let file = |name| arguments.get_one::<PathBuf>(name).cloned();
+    let tls = TlsFiles {
+        ca: file("cacert"),
+        client: file("cert").zip(file("key")),
+    };
     let operator = Arc::new(Operator {
-        workload: Workload::new(&client),
+        workload: Workload::new(&client, tls),
+        secrets: SecretWriter::new(client.clone(), file("password-key-file")),
         node_client: NodeClient::new(file("token-file"), file("user-file")),
         client,
     });

@@ -2,17 +2,20 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::{Context, Result, bail};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use http::StatusCode;
+use plan::listeners::{Listeners, Route};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use crate::request;
+use crate::ports::NamedPorts;
+use crate::request::{self, Endpoint};
+use crate::tls::TlsFiles;
 
 /// The prefix of the operator's keys in the keyspace `default`.
 const PREFIX: &str = "synod.dev/operator/";
@@ -22,10 +25,52 @@ const PREFIX: &str = "synod.dev/operator/";
 pub(crate) struct Node {
     pub(crate) http: SocketAddr,
     pub(crate) clients: SocketAddr,
-    /// Whether the pod is configured with an admin token.
+    /// Whether the node accepts a token from the operator: it has a token file, or the token is a named one.
     pub(crate) has_token: bool,
-    /// The node's setting `listen.domain`.
-    pub(crate) domain: Option<String>,
+    /// The pod's DNS name, which its server certificate must contain.
+    pub(crate) host: String,
+    /// Whether the admin port uses TLS. Pods differ in this while TLS is being enabled.
+    pub(crate) http_tls: bool,
+    pub(crate) tls: Arc<TlsFiles>,
+    /// What the node reports, or for versions up to 0.3.0, what its environment shows.
+    pub(crate) listeners: Listeners,
+    pub(crate) named_ports: NamedPorts,
+}
+
+impl Node {
+    pub(crate) fn admin_endpoint(&self) -> Endpoint {
+        self.endpoint(self.http, self.http_tls)
+    }
+
+    fn client_endpoint(&self) -> Endpoint {
+        self.endpoint(self.clients, self.listeners.client_tls)
+    }
+
+    pub(crate) fn keyspace_endpoint(&self, route: &Route) -> Endpoint {
+        let mut endpoint = self.client_endpoint();
+        match route {
+            Route::Port(port) => endpoint.address.set_port(*port),
+            Route::Host(host) => endpoint.host = Some(host.clone()),
+        }
+        endpoint
+    }
+
+    /// Returns the URL for a keyspace's clients, which connect through the Service in the nodes' `namespace`.
+    pub(crate) fn url(&self, route: &Route, namespace: &str) -> String {
+        let mut endpoint = self.keyspace_endpoint(route);
+        if let Route::Port(_) = route {
+            endpoint.host = Some(format!("synod.{namespace}.svc"));
+        }
+        endpoint.url()
+    }
+
+    fn endpoint(&self, address: SocketAddr, has_tls: bool) -> Endpoint {
+        Endpoint {
+            address,
+            host: has_tls.then(|| self.host.clone()),
+            tls: has_tls.then(|| self.tls.clone()),
+        }
+    }
 }
 
 /// Sends authenticated requests to nodes. The credential files are read on each use, because their Secrets may be
@@ -43,7 +88,7 @@ pub(crate) struct StoredValue<T> {
     key: String,
     /// The key's `mod_revision`, in the JSON gateway's encoding.
     revision: Value,
-    at: SocketAddr,
+    at: Endpoint,
 }
 
 impl NodeClient {
@@ -55,17 +100,26 @@ impl NodeClient {
         }
     }
 
+    /// Returns whether the token comes from `synod token create`, and so also works on nodes without a token file.
+    pub(crate) fn has_named_token(&self) -> bool {
+        self.read_token().is_some_and(|token| token.starts_with("synod_"))
+    }
+
+    fn read_token(&self) -> Option<String> {
+        find_first_token(&read(self.token_file.as_ref())?).map(str::to_owned)
+    }
+
     /// Requests a maintenance permit for a member. Also succeeds if the cluster cannot issue permits; the caller's own
     /// quorum check then decides.
     pub(crate) async fn request_permit(&self, nodes: &[Node], member: &str, seconds: u32) -> Result<()> {
         let Some(node) = nodes.iter().find(|node| node.has_token) else {
             return Ok(());
         };
-        let token = read(self.token_file.as_ref())
-            .and_then(|text| find_first_token(&text).map(str::to_owned))
+        let token = self
+            .read_token()
             .context("the operator has no admin token: check that the Secret synod-operators exists")?;
         let body = json!({ "node": member, "seconds": seconds });
-        let response = request::post(node.http, "/v1/absence", &body, Some(&token)).await?;
+        let response = request::post(&node.admin_endpoint(), "/v1/absence", &body, Some(&token)).await?;
         match response.code {
             // 404 means that the node is not a member, or that the responding node runs a version without permits.
             StatusCode::OK | StatusCode::NOT_FOUND | StatusCode::NOT_IMPLEMENTED => Ok(()),
@@ -76,7 +130,8 @@ impl NodeClient {
     /// Reads a key linearizably. A missing key yields the default value.
     pub(crate) async fn read<T: DeserializeOwned + Default>(&self, node: &Node, name: &str) -> Result<StoredValue<T>> {
         let key = BASE64_STANDARD.encode(format!("{PREFIX}{name}"));
-        let response = self.call(node.clients, "/v3/kv/range", &json!({ "key": key })).await?;
+        let at = node.client_endpoint();
+        let response = self.call(&at, "/v3/kv/range", &json!({ "key": key })).await?;
         let (value, revision) = match response["kvs"].get(0) {
             None => (T::default(), json!("0")),
             Some(row) => {
@@ -86,7 +141,6 @@ impl NodeClient {
                 (value, row["mod_revision"].clone())
             }
         };
-        let at = node.clients;
         Ok(StoredValue {
             value,
             key,
@@ -101,7 +155,7 @@ impl NodeClient {
             json!({ "key": stored.key, "target": "MOD", "result": "EQUAL", "mod_revision": stored.revision });
         let put = json!({ "key": stored.key, "value": BASE64_STANDARD.encode(serde_json::to_vec(&value)?) });
         let transaction = json!({ "compare": [unchanged], "success": [{ "request_put": put }] });
-        let response = self.call(stored.at, "/v3/kv/txn", &transaction).await?;
+        let response = self.call(&stored.at, "/v3/kv/txn", &transaction).await?;
         if response["succeeded"] == true {
             (stored.value, stored.revision) = (value, response["header"]["revision"].clone());
         }
@@ -109,14 +163,15 @@ impl NodeClient {
     }
 
     /// Calls etcd's API, and logs in first if the node requires authentication.
-    async fn call(&self, address: SocketAddr, path: &str, body: &Value) -> Result<Value> {
+    async fn call(&self, endpoint: &Endpoint, path: &str, body: &Value) -> Result<Value> {
         let session = || self.session.lock().unwrap_or_else(PoisonError::into_inner);
         let token = session().clone();
-        let response = request::post(address, path, body, token.as_deref()).await?;
+        let response = request::post(endpoint, path, body, token.as_deref()).await?;
         let wants_login =
             |reason: &str| reason.contains("user name is empty") || reason.contains("revision of auth store is old");
-        if response.code != StatusCode::UNAUTHORIZED && (response.code.is_success() || !wants_login(&response.reason()))
-        {
+        // Without a login, a client certificate selects the user, who may lack the permission.
+        let is_denied = [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN].contains(&response.code);
+        if !is_denied && (response.code.is_success() || !wants_login(&response.reason())) {
             return response.json();
         }
         *session() = None;
@@ -124,16 +179,16 @@ impl NodeClient {
         let user = read(self.user_file.as_ref()).context(advice)?;
         let (name, password) = user.split_once(':').context(advice)?;
         let login = json!({ "name": name, "password": password });
-        let login: Value = request::post(address, "/v3/auth/authenticate", &login, None)
+        let login: Value = request::post_with_password(endpoint, "/v3/auth/authenticate", &login, None)
             .await?
             .json()?;
         let token = login["token"].as_str().map(str::to_owned);
         session().clone_from(&token);
-        request::post(address, path, body, token.as_deref()).await?.json()
+        request::post(endpoint, path, body, token.as_deref()).await?.json()
     }
 }
 
-fn read(file: Option<&PathBuf>) -> Option<String> {
+pub(crate) fn read(file: Option<&PathBuf>) -> Option<String> {
     std::fs::read_to_string(file?).ok().map(|text| text.trim().to_owned())
 }
 

@@ -1,6 +1,7 @@
 //! The operator's custom resources, and their status.
 
 use anyhow::{Context, Result};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams, Patch};
 use kube::{Api, Client, ResourceExt};
@@ -40,6 +41,24 @@ impl Resource {
 
     pub(crate) fn spec<T: DeserializeOwned>(&self) -> Result<T> {
         Ok(Deserialize::deserialize(&self.object.data["spec"])?)
+    }
+
+    /// Returns the reference with which Kubernetes deletes an object together with this resource.
+    pub(crate) fn reference(&self) -> OwnerReference {
+        let types = self.object.types.clone().unwrap_or_default();
+        OwnerReference {
+            api_version: types.api_version,
+            kind: types.kind,
+            name: self.object.name_any(),
+            uid: self.object.uid().unwrap_or_default(),
+            controller: Some(true),
+            block_owner_deletion: None,
+        }
+    }
+
+    pub(crate) fn owns(&self, object: &impl ResourceExt) -> bool {
+        let uid = self.object.metadata.uid.as_ref();
+        object.owner_references().iter().any(|owner| Some(&owner.uid) == uid)
     }
 
     /// Replaces the finalizers, unless the resource has changed since it was read.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use http::StatusCode;
 use plan::keyspace::KeyspaceListing;
 use plan::verdict::Verdict;
@@ -70,12 +70,15 @@ struct Peer {
 impl<T: DeserializeOwned + Default> ClusterView<T> {
     /// `key` is the name of the operator's key.
     pub(crate) async fn read(operator: &Operator, key: &str) -> Result<ClusterView<T>> {
-        let nodes = rank_nodes(operator.workload.nodes().await?).await;
-        let best = nodes.first().context("no node of this region responds")?;
+        let mut nodes = rank_nodes(operator.workload.nodes().await?).await?;
+        if operator.node_client.has_named_token() {
+            nodes.iter_mut().for_each(|node| node.has_token = true);
+        }
+        let best = nodes.first().context("no node of this region is running")?;
         let stored = operator.node_client.read(best, key).await;
         let stored = stored.context("cannot read the operators' shared key");
         let default = status(best).await?.into_keyspace("default")?;
-        let listed: Vec<KeyspaceListing> = list_keyspaces(best.http).await?.json()?;
+        let listed: Vec<KeyspaceListing> = list_keyspaces(&best.admin_endpoint()).await?.json()?;
         let mut others = Vec::new();
         let mut placements = BTreeMap::new();
         for keyspace in &listed {
@@ -103,12 +106,15 @@ impl<T: DeserializeOwned + Default> ClusterView<T> {
 
 /// Returns the nodes that respond. Members that serve clients and have a leader come first, ordered by epoch and by how
 /// many peers they reach.
-async fn rank_nodes(nodes: Vec<Node>) -> Vec<Node> {
-    let asked = nodes
-        .into_iter()
-        .map(async |node| Some((status(&node).await.ok()?, node)));
-    let responses = asked.collect::<JoinSet<_>>().join_all().await;
-    let mut responses: Vec<(Status, Node)> = responses.into_iter().flatten().collect();
+async fn rank_nodes(nodes: Vec<Node>) -> Result<Vec<Node>> {
+    let results = nodes.into_iter().map(inspect).collect::<JoinSet<_>>().join_all().await;
+    // The same error is reported each time, so that the resource's status does not change.
+    let errors = results.iter().filter_map(|result| result.as_ref().err());
+    let error = errors.map(|error| format!("{error:#}")).min();
+    let mut responses: Vec<(Status, Node)> = results.into_iter().flatten().collect();
+    if let Some(error) = error.filter(|_| responses.is_empty()) {
+        bail!("no node of this region responds: {error}");
+    }
     responses.sort_by_key(|(status, node)| {
         let serves = status.may_stop.is_none() && !status.draining;
         std::cmp::Reverse((
@@ -119,17 +125,28 @@ async fn rank_nodes(nodes: Vec<Node>) -> Vec<Node> {
             node.http,
         ))
     });
-    responses.into_iter().map(|(_, node)| node).collect()
+    Ok(responses.into_iter().map(|(_, node)| node).collect())
+}
+
+/// Reads a node's status and listeners.
+async fn inspect(mut node: Node) -> Result<(Status, Node)> {
+    let status = status(&node).await?;
+    let response = get(&node.admin_endpoint(), "/v1/listeners").await?;
+    // Versions up to 0.3.0 lack this route.
+    if !response.code.is_client_error() {
+        node.listeners = response.json()?;
+    }
+    Ok((status, node))
 }
 
 async fn status(node: &Node) -> Result<Status> {
-    get(node.http, "/v1/status").await?.json()
+    get(&node.admin_endpoint(), "/v1/status").await?.json()
 }
 
 /// Reads a keyspace's state from the first node that serves it. Returns `None` if no node of this region votes in it.
 async fn read_keyspace(nodes: &[Node], name: &str) -> Result<Option<KeyspaceState>> {
     for node in nodes {
-        let response = get(node.http, &format!("/keyspaces/{name}/v1/status")).await?;
+        let response = get(&node.admin_endpoint(), &format!("/keyspaces/{name}/v1/status")).await?;
         if !NOT_SERVED.contains(&response.code) {
             return response.json::<Status>()?.into_keyspace(name).map(Some);
         }
@@ -138,7 +155,7 @@ async fn read_keyspace(nodes: &[Node], name: &str) -> Result<Option<KeyspaceStat
 }
 
 async fn permits(node: &Node) -> Result<Vec<String>> {
-    let response = get(node.http, "/v1/absence").await?;
+    let response = get(&node.admin_endpoint(), "/v1/absence").await?;
     // Older versions have no maintenance permits. Without a quorum the list is unavailable, but then no step that
     // depends on it is planned.
     let list: Value = if response.code.is_success() {
@@ -156,7 +173,10 @@ async fn permits(node: &Node) -> Result<Vec<String>> {
 /// Returns the verdict of the first of these nodes that gives one.
 pub(crate) async fn read_verdict(nodes: &[Node]) -> Option<Verdict> {
     for node in nodes {
-        if let Ok(verdict) = get_verdict(node.http).await.and_then(|response| response.json()) {
+        if let Ok(verdict) = get_verdict(&node.admin_endpoint())
+            .await
+            .and_then(|response| response.json())
+        {
             return Some(verdict);
         }
     }
@@ -167,7 +187,7 @@ pub(crate) async fn read_verdict(nodes: &[Node]) -> Option<Verdict> {
 pub(crate) async fn first_expiry(nodes: &[Node]) -> Option<i64> {
     let mut times = Vec::new();
     for node in nodes {
-        let metrics = get(node.http, "/metrics")
+        let metrics = get(&node.admin_endpoint(), "/metrics")
             .await
             .map_or_else(|_| String::new(), |response| response.text);
         let lines = metrics

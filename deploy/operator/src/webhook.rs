@@ -30,6 +30,7 @@ use tokio_rustls::TlsAcceptor;
 use tracing::{info, warn};
 
 use crate::cluster::SHARED_STATE_KEY;
+use crate::tls::crypto_provider;
 use crate::view::ClusterView;
 use crate::workload::{index, patch_params};
 use crate::{Operator, PollRate, repeat};
@@ -49,8 +50,7 @@ pub(crate) async fn serve(operator: &Arc<Operator>, configuration: &str) -> Resu
     let host = format!("synod-operator.{}.svc", operator.client.default_namespace());
     let generated = rcgen::generate_simple_self_signed([host])?;
     let key = PrivateKeyDer::Pkcs8(generated.signing_key.serialize_der().into());
-    #[expect(deprecated, reason = "the node uses ring, too")]
-    let tls = rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+    let tls = rustls::ServerConfig::builder_with_provider(crypto_provider());
     let tls = tls.with_safe_default_protocol_versions()?.with_no_client_auth();
     let acceptor = TlsAcceptor::from(Arc::new(tls.with_single_cert(vec![generated.cert.der().clone()], key)?));
     let listener = match TcpListener::bind((Ipv6Addr::UNSPECIFIED, PORT)).await {

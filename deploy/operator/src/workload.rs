@@ -2,22 +2,29 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::batch::v1::CronJob;
-use k8s_openapi::api::core::v1::{ConfigMap, Container, PersistentVolumeClaim, Pod, PodSpec};
+use k8s_openapi::api::core::v1::{ConfigMap, Container, EnvVar, PersistentVolumeClaim, Pod, PodSpec};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams, Preconditions};
 use kube::{Api, Client, ResourceExt};
+use plan::listeners::Listeners;
 use plan::{ByteSize, ClaimState, PodState, WorkloadState};
 use serde_json::{Value, json};
 
 use crate::nodes::Node;
+use crate::ports::NamedPorts;
+use crate::tls::TlsFiles;
 
-/// The name of the StatefulSet, and of the node's container.
-const NAME: &str = "synod";
+/// The name of the StatefulSet, the node's container, the clients' Service and the NetworkPolicy.
+pub(crate) const NAME: &str = "synod";
+
+/// The ConfigMap with the settings that only new installations have.
+const SECURITY_MAP: &str = "synod-security";
 
 /// A pod that waits longer than this to be scheduled or to mount its volumes is reported.
 const VOLUME_TIMEOUT_SECONDS: i64 = 300;
@@ -28,6 +35,7 @@ pub(crate) struct Workload {
     claims: Api<PersistentVolumeClaim>,
     maps: Api<ConfigMap>,
     jobs: Api<CronJob>,
+    tls: Arc<TlsFiles>,
 }
 
 /// An observation of the workload. It keeps the pod objects, so that a step never affects a newer pod with the same
@@ -51,13 +59,14 @@ pub(crate) fn index(pod: &str) -> Option<u32> {
 }
 
 impl Workload {
-    pub(crate) fn new(client: &Client) -> Workload {
+    pub(crate) fn new(client: &Client, tls: TlsFiles) -> Workload {
         Workload {
             sets: Api::default_namespaced(client.clone()),
             pods: Api::default_namespaced(client.clone()),
             claims: Api::default_namespaced(client.clone()),
             maps: Api::default_namespaced(client.clone()),
             jobs: Api::default_namespaced(client.clone()),
+            tls: Arc::new(tls),
         }
     }
 
@@ -69,12 +78,17 @@ impl Workload {
 
     /// Returns the nodes whose containers are running.
     pub(crate) async fn nodes(&self) -> Result<Vec<Node>> {
+        let security = match self.maps.get_opt(SECURITY_MAP).await {
+            // The role of 0.3.0 lacks this permission, and its pods need none.
+            Err(kube::Error::Api(status)) if status.code == 403 => ConfigMap::default(),
+            found => found?.unwrap_or_default(),
+        };
         Ok(self
             .pods()
             .await?
             .values()
             .filter(|pod| is_running(pod))
-            .filter_map(node)
+            .filter_map(|pod| node(pod, &security, &self.tls))
             .collect())
     }
 
@@ -221,25 +235,46 @@ fn lacks_volume(pod: &Pod, now: Timestamp) -> bool {
     })
 }
 
-fn node(pod: &Pod) -> Option<Node> {
+/// Returns `false` for a variable that refers to a missing key of [`SECURITY_MAP`].
+fn is_set(variable: &EnvVar, security: &ConfigMap) -> bool {
+    let source = (variable.value_from.as_ref()).and_then(|source| source.config_map_key_ref.as_ref());
+    source.is_none_or(|source| {
+        source.name != SECURITY_MAP || security.data.iter().any(|data| data.contains_key(&source.key))
+    })
+}
+
+fn node(pod: &Pod, security: &ConfigMap, tls: &Arc<TlsFiles>) -> Option<Node> {
     let address = pod.status.as_ref()?.pod_ip.as_ref()?.parse().ok()?;
     let container = container(pod.spec.as_ref()?)?;
-    let port = |name| {
-        let port = container
-            .ports
+    let named_ports: NamedPorts = (container.ports.iter().flatten())
+        .filter_map(|port| Some((port.name.clone()?, port.container_port)))
+        .collect();
+    let port = |name: &str| Some(SocketAddr::new(address, (*named_ports.get(name)?).try_into().ok()?));
+    let probe = container.readiness_probe.as_ref();
+    let probe_scheme = probe.and_then(|probe| probe.http_get.as_ref()?.scheme.as_deref());
+    let variable = |name| {
+        container
+            .env
             .iter()
             .flatten()
-            .find(|port| port.name.as_deref() == Some(name))?;
-        Some(SocketAddr::new(address, port.container_port.try_into().ok()?))
+            .find(|variable| variable.name == name && is_set(variable, security))
     };
-    let variable = |name| container.env.iter().flatten().find(|variable| variable.name == name);
     Some(Node {
         http: port("http")?,
         clients: port("clients")?,
         has_token: variable("SYNOD_ADMIN_TOKEN_FILE")
             .or(variable("SYNOD_OPERATORS_TOKEN_FILE"))
             .is_some(),
-        domain: variable("SYNOD_LISTEN_DOMAIN").and_then(|variable| variable.value.clone()),
+        host: format!("{}.synod-peers.{}.svc", pod.name_any(), pod.namespace()?),
+        // The probe reveals TLS that is set in the settings file.
+        http_tls: variable("SYNOD_HTTP_TLS_CERT_FILE").is_some() || probe_scheme == Some("HTTPS"),
+        tls: tls.clone(),
+        listeners: Listeners {
+            client_tls: variable("SYNOD_CLIENT_TLS_CERT_FILE").is_some(),
+            domain: variable("SYNOD_LISTEN_DOMAIN").and_then(|variable| variable.value.clone()),
+            keyspaces: Vec::new(),
+        },
+        named_ports,
     })
 }
 
@@ -266,6 +301,44 @@ fn claim(claim: &PersistentVolumeClaim) -> ClaimState {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_optional_variable_is_set_only_if_its_key_exists() {
+        let source = json!({ "configMapKeyRef": { "name": SECURITY_MAP, "key": "token_file", "optional": true } });
+        let variable = serde_json::from_value(json!({ "name": "ANY", "valueFrom": source })).expect("a variable");
+        for (key, expected) in [("token_file", true), ("client_port_operations", false)] {
+            let security = serde_json::from_value(json!({ "data": { key: "set" } })).expect("a ConfigMap");
+            assert_eq!(is_set(&variable, &security), expected, "{key}");
+        }
+    }
+
+    #[test]
+    fn each_pod_is_reached_with_its_own_scheme() {
+        let encrypted = "https://synod-1.synod-peers.db.svc:7480";
+        for (variable, scheme, expected) in [
+            ("SYNOD_CLIENT_TLS_CERT_FILE", "HTTP", "http://192.0.2.1:7480"),
+            ("SYNOD_HTTP_TLS_CERT_FILE", "HTTP", encrypted),
+            ("REGION", "HTTPS", encrypted),
+        ] {
+            let container = json!({
+                "name": "synod",
+                "env": [{ "name": variable, "value": "set" }],
+                "ports": [{ "name": "http", "containerPort": 7480 }, { "name": "clients", "containerPort": 2379 }],
+                "readinessProbe": { "httpGet": { "port": "http", "scheme": scheme } },
+            });
+            let pod = json!({
+                "metadata": { "name": "synod-1", "namespace": "db" },
+                "spec": { "containers": [container] },
+                "status": { "podIP": "192.0.2.1" },
+            });
+            let node = node(
+                &serde_json::from_value(pod).expect("a pod"),
+                &ConfigMap::default(),
+                &Arc::default(),
+            );
+            assert_eq!(node.expect("a node").admin_endpoint().url(), expected);
+        }
+    }
 
     #[test]
     fn only_a_long_wait_for_a_machine_or_a_mount_suggests_a_lost_disk() {

@@ -23,6 +23,7 @@ OPERATOR = "system:serviceaccount:synod:synod-operator"
 NODES = [{"name": "local", "nodes": 3}]
 CLUSTER: Object = {"regions": NODES, "storage": "1Ti", "image": f"registry.acme.test:5000/synod@sha256:{'0' * 64}"}
 KEYSPACE: Object = {"cluster": "synod/main", "home": "local", "survive": "zone", "adapt": True, "regions": ["local"], "backup": "none"}
+KEYSPACE["secret"] = {"name": "main"}
 # Invalid changes to valid resources, each with a fragment of the expected error.
 REJECTIONS: list[tuple[str, Object, str]] = [
     ("synodclusters", {"storage": "999Gi"}, "disks can only grow"),
@@ -49,6 +50,9 @@ REJECTIONS: list[tuple[str, Object, str]] = [
     ("synodkeyspaces", {"backup": "bucket"}, "should match"),
     ("synodkeyspaces", {"regions": None}, "backup needs regions"),
     ("synodkeyspaces", {"whenDeleted": "Purge"}, "Keep"),
+    ("synodkeyspaces", {"secret": {"name": "a/b"}}, "should match"),
+    ("synodkeyspaces", {"secret": {"passwordVersion": -1}}, "greater than or equal to 0"),
+    ("synodkeyspaces", {"secret": {"passwordVersion": 2}}, "by one at a time"),
 ]
 # Verb, group, resource and namespace, and whether the operator has that permission.
 PERMISSIONS = [
@@ -58,6 +62,10 @@ PERMISSIONS = [
     ("delete", "apps", "statefulsets", "synod", False),
     ("create", "", "configmaps", "synod", False),
     ("get", "", "secrets", "synod", False),
+    ("get", "", "secrets", "default", False),
+    ("create", "", "secrets", "default", False),
+    ("patch", "", "services", "synod", True),
+    ("patch", "networking.k8s.io", "networkpolicies", "synod", False),
 ]
 
 

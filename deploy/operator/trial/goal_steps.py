@@ -3,7 +3,7 @@
 import json
 
 from kubernetes import Object, wait_for
-from world import CLUSTER, REGIONS, RESOURCES, World, block
+from world import CLUSTER, REGIONS, RESOURCES, World
 
 KEYSPACES = f"{RESOURCES}/default/synodkeyspaces"
 GOAL = {"survive": "region", "home": "us-east-1", "adapt": True}
@@ -29,17 +29,12 @@ def set_goals(world: World) -> str:
     resource = {"apiVersion": "synod.dev/v1alpha1", "kind": "SynodKeyspace", "metadata": {"name": "orders"}, "spec": spec}
     path, here = f"{KEYSPACES}/orders", ["us-east-1"]
     world.regions["us-east-1"].call("POST", KEYSPACES, resource)
-    world.condition("us-east-1", "Stalled", True, "synod member update NAME --zone ZONE", path)
-    for name in world.members():
-        region, _, pod = name.rpartition("-")
-        lines = block("--zone").replace("synod-1", f"synod-{pod}").replace("eu-west-1-1", name)
-        world.shell(lines.replace("kubectl", f"kubectl --context {region}"))
     world.condition("us-east-1", "Stalled", True, "add to acceptRisks: one-region", path)
     world.patch({"acceptRisks": ["one-region"]}, path, here)
     wait_for_goal(world, "survive a zone", path)
     world.patch({"adapt": True}, path, here)
     wait_for_goal(world, "survive a zone, adapting", path)
-    return "default survives a region, and orders a zone once the zones are known and the risk is accepted"
+    return "default survives a region, and orders a zone once the risk is accepted"
 
 
 def keep_manual_goal(world: World) -> str:

@@ -11,6 +11,7 @@ import writers
 from goal_steps import keep_manual_goal, report_failing_backup, set_goals, shrink_under_goal
 from kubernetes import wait_for
 from pods import PODS
+from tenant_steps import CREATE_PORTS, TLS_VALUES, connect_tenant, issue_certificate, replace_ca, rotate_password, store_certificate, use_named_token
 from world import ADOPTED, CLUSTER, NEW, REGIONS, RESOURCES, ROOT, World, block
 
 CLAIMS = "/api/v1/namespaces/synod/persistentvolumeclaims"
@@ -49,9 +50,23 @@ def make_certificates(world: World) -> None:
 
 def install(world: World) -> str:
     make_certificates(world)
-    world.shell(block("cat >nodes.yaml"))
+    return install_charts(world, "\n")
+
+
+def install_with_tls(world: World) -> str:
+    make_certificates(world)
+    issue_certificate(world, "first")
+    store_certificate(world, "first", ["first"])
+    for region in REGIONS:
+        world.shell(f"kubectl --context {region} -n synod {CREATE_PORTS}")
+    return install_charts(world, TLS_VALUES)
+
+
+def install_charts(world: World, more_values: str) -> str:
+    world.shell(block("cat >nodes.yaml").replace("\nEND\n", f"{more_values}END\n"))
     world.shell(block("cat >cluster.yaml"))
     world.all_ready()
+    wait_for("the nodes have recorded their zones", lambda: all(member["zone"] != member["region"] for member in world.members().values()))
     world.settle()
     for kind in ("KeyspacesReady", "CanElect", "SurvivesRegion", "CertificatesValid"):
         world.condition("eu-west-1", kind, True)
@@ -152,7 +167,7 @@ def grow(world: World) -> str:
 
 
 def keyspace(world: World) -> str:
-    world.shell(block("kind: SynodKeyspace"))
+    world.shell(block("cat >orders.yaml"))
     host = world.regions["us-east-1"].call("GET", KEYSPACE)["status"]["url"].removeprefix("http://")
     writers.put(world.node(), "order", host)
     assert writers.keys(world.node(), "order", host) == {"order"} and not writers.keys(world.node(), "order")
@@ -279,5 +294,8 @@ SCENARIOS = {
         remove_lost_region,
     ],
     "adoption": [adopt, upgrade, modernise, drain],
-    "goals": [install, set_goals, keep_manual_goal, shrink_under_goal, report_failing_backup],
+    "goals": [
+        install_with_tls, use_named_token, connect_tenant, rotate_password, replace_ca, set_goals, keep_manual_goal, shrink_under_goal,
+        report_failing_backup,
+    ],
 }

@@ -1,16 +1,15 @@
 """The three regions under test, and a shell for the manual's commands."""
 
-import json
 import os
 import re
 import shutil
 import subprocess
 import time
-import urllib.request
 from collections.abc import Callable
 from pathlib import Path
 
 from kubernetes import ApiClient, Object, wait_for
+from node_client import NODES
 from pods import PodTracker
 from writers import Writers
 
@@ -73,12 +72,7 @@ class World:
 
     def get(self, path: str) -> Object:
         """Reads from the admin port of any ready node."""
-
-        def read() -> Object:
-            with urllib.request.urlopen(f"http://{self.node()}:7480{path}", timeout=10) as response:
-                return dict(json.load(response))
-
-        return wait_for(f"a node responds to {path}", read)
+        return wait_for(f"a node responds to {path}", lambda: NODES.fetch(f"{self.node()}:7480{path}"))
 
     def members(self) -> dict[str, Object]:
         return {member["name"]: member for member in self.get("/v1/status")["members"]}

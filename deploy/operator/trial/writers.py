@@ -4,11 +4,11 @@ import itertools
 import json
 import threading
 import time
-import urllib.request
 from base64 import b64decode, b64encode
 from collections.abc import Callable
 
 from kubernetes import Object
+from node_client import NODES
 
 # Headers for every call: the auth token, once authentication is enabled.
 LOGIN: dict[str, str] = {}
@@ -17,9 +17,7 @@ LOGIN: dict[str, str] = {}
 def call(address: str, path: str, body: Object, host: str | None = None, timeout: float = 10) -> Object:
     """A call of etcd's API. `host` names a keyspace."""
     headers = {"Content-Type": "application/json"} | ({"Host": host} if host else {}) | LOGIN
-    request = urllib.request.Request(f"http://{address}:2379/v3/{path}", json.dumps(body).encode(), headers)
-    with urllib.request.urlopen(request, timeout=timeout) as answer:
-        return dict(json.load(answer))
+    return NODES.fetch(f"{address}:2379/v3/{path}", json.dumps(body).encode(), headers, timeout)
 
 
 def encoded(text: str) -> str:

@@ -93,6 +93,27 @@ spec:
                   items:
                     type: string
                     enum: [behind, one-disk, one-zone, one-region, one-node-stops, one-zone-stops, one-region-stops]
+                secret:
+                  description: >-
+                    Enables authentication in the keyspace, and writes a Secret with the keys endpoint, username, password and,
+                    with TLS, ca.crt. Clients without credentials are rejected from then on.
+                  type: object
+                  required: [name]
+                  properties:
+                    name:
+                      description: The name of the Secret, in this namespace.
+                      type: string
+                      maxLength: 253
+                      pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
+                    passwordVersion:
+                      description: Raise it by one in all regions to change the password.
+                      type: integer
+                      minimum: 0
+                      maximum: 1000000
+                      default: 0
+                      x-kubernetes-validations:
+                        - rule: self <= oldSelf + 1
+                          message: raise passwordVersion by one at a time
                 whenDeleted:
                   description: Whether the keyspace is deleted with its last resource. The deletion can be undone for a day.
                   type: string
@@ -121,7 +142,8 @@ spec:
                       observedGeneration: {type: integer, format: int64}
                       lastTransitionTime: {type: string, format: date-time}
                 goal: {type: string, description: 'The current survival goal, and the nodes that count as lost.'}
-                url: {type: string, description: 'The URL for clients, if the nodes set listen.domain and have a replica.'}
+                url: {type: string, description: 'The URL for clients, if the nodes have a replica, and a domain or a port for it.'}
+                secret: {type: string, description: The Secret that the operator has written.}
                 regions: {type: string, description: 'The regions of the placement, if the keyspace has one.'}
                 backup: {type: string, description: 'The backup choice of the placement: cluster, none or a URL.'}
                 members: {type: array, items: {type: string}, description: The nodes that have a replica.}

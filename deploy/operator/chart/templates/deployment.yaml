@@ -1,3 +1,4 @@
+{{- $tls := .Values.tls | default dict -}}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -43,6 +44,12 @@ spec:
           args:
             - --token-file=/etc/synod/operators/token
             - --user-file=/etc/synod/user/user
+            - --password-key-file=/etc/synod/password-key/key
+            - --cacert=/etc/synod/ca/ca.crt
+          {{- if $tls.clientSecret }}
+            - --cert=/etc/synod/client/tls.crt
+            - --key=/etc/synod/client/tls.key
+          {{- end }}
           {{- if .Values.webhook }}
             - --webhook=synod-operator-{{ .Release.Namespace }}
           ports:
@@ -66,6 +73,17 @@ spec:
             - name: user
               mountPath: /etc/synod/user
               readOnly: true
+            - name: password-key
+              mountPath: /etc/synod/password-key
+              readOnly: true
+            - name: ca
+              mountPath: /etc/synod/ca
+              readOnly: true
+            {{- if $tls.clientSecret }}
+            - name: client
+              mountPath: /etc/synod/client
+              readOnly: true
+            {{- end }}
       volumes:
         - name: operators
           secret:
@@ -75,3 +93,19 @@ spec:
           secret:
             secretName: synod-operator-user
             optional: true
+        - name: password-key
+          secret:
+            secretName: synod-password-key
+            optional: true
+        # Only the CA is mounted, because this Secret may also have the nodes' private key.
+        - name: ca
+          secret:
+            secretName: {{ $tls.caSecret | default "synod-tls" }}
+            optional: true
+            items:
+              - {key: ca.crt, path: ca.crt}
+        {{- with $tls.clientSecret }}
+        - name: client
+          secret:
+            secretName: {{ . }}
+        {{- end }}

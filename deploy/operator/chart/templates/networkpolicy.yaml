@@ -10,11 +10,9 @@ spec:
       app.kubernetes.io/name: synod
   policyTypes: [Ingress]
   ingress:
+    # All ports, because the operator sets a keyspace's password through that keyspace's port.
     - from:
         - podSelector:
             matchLabels:
               app.kubernetes.io/name: synod-operator
-      ports:
-        - {port: 2379, protocol: TCP}
-        - {port: 7480, protocol: TCP}
 {{- end }}

@@ -4,7 +4,7 @@ metadata:
   name: synod-operator
   namespace: {{ .Release.Namespace }}
 ---
-# The operator can delete neither a claim nor the StatefulSet, and reads no Secret through the API.
+# The operator can delete neither a claim nor the StatefulSet, and reads no Secret of this namespace through the API.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -16,8 +16,11 @@ rules:
   - {apiGroups: [apps], resources: [statefulsets], resourceNames: [synod], verbs: [get, patch]}
   - {apiGroups: [""], resources: [pods], verbs: [list, delete]}
   - {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [list, patch]}
-  - {apiGroups: [""], resources: [configmaps], resourceNames: [synod-region], verbs: [get]}
+  - {apiGroups: [""], resources: [configmaps], resourceNames: [synod-region, synod-security], verbs: [get]}
   - {apiGroups: [batch], resources: [cronjobs], resourceNames: [synod-backup], verbs: [get]}
+  - {apiGroups: [""], resources: [services], resourceNames: [synod], verbs: [get, patch]}
+  - {apiGroups: [networking.k8s.io], resources: [networkpolicies], verbs: [list]}
+  - {apiGroups: [networking.k8s.io], resources: [networkpolicies], resourceNames: [synod-keyspace-ports], verbs: [create, patch, delete]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -27,6 +30,14 @@ metadata:
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: synod-operator}
 subjects:
   - {kind: ServiceAccount, name: synod-operator, namespace: {{ quote .Release.Namespace }}}
+---
+# Not bound here: a namespace whose SynodKeyspaces need Secrets grants this role with a RoleBinding.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: synod-secrets-{{ .Release.Namespace }}
+rules:
+  - {apiGroups: [""], resources: [secrets], verbs: [get, create, update, delete]}
 ---
 # Tenants create SynodKeyspaces in their own namespaces.
 apiVersion: rbac.authorization.k8s.io/v1

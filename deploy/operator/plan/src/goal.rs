@@ -148,9 +148,10 @@ pub(crate) fn check_members(goal: &SurvivalGoal, members: &[Member]) -> Result<(
 }
 
 pub(crate) fn cannot_be_met(error: &GoalError) -> StatusNote {
-    // Pods do not know their zone, so this is the usual reason in Kubernetes.
     let remedy = match error {
-        GoalError::MissingZones { .. } => ". To set a zone, run: synod member update NAME --zone ZONE",
+        GoalError::MissingZones { .. } => {
+            ". Upgrade the nodes' chart with --set zones=node, or run: synod member update NAME --zone ZONE"
+        }
         _ => "",
     };
     StatusNote::needs_decision(format!("the survival goal cannot be met: {error}{remedy}"))

@@ -17,6 +17,7 @@ mod eviction;
 mod goal;
 pub mod health;
 pub mod keyspace;
+pub mod listeners;
 mod members;
 mod placement;
 mod planner;

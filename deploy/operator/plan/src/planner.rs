@@ -87,7 +87,8 @@ impl StatusNote {
         StatusNote { reason, message }
     }
 
-    pub(crate) fn needs_decision(message: impl Into<String>) -> StatusNote {
+    /// Creates a note for an administrator. The message must end with the remedy.
+    pub fn needs_decision(message: impl Into<String>) -> StatusNote {
         StatusNote::new(Reason::NeedsDecision, message)
     }
 

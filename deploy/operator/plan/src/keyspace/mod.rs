@@ -41,6 +41,18 @@ pub struct Spec {
     pub accept_risks: Vec<String>,
     /// What happens to the data when the resource is deleted.
     pub when_deleted: WhenDeleted,
+    /// The Secret for the keyspace's clients.
+    pub secret: Option<SecretSpec>,
+}
+
+/// A request for a Secret with the keyspace's endpoint, CA and credentials.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct SecretSpec {
+    /// The name of the Secret, in the resource's namespace.
+    pub name: String,
+    /// Raising it by one changes the password.
+    pub password_version: u32,
 }
 
 impl Spec {
@@ -273,6 +285,12 @@ impl KeyspaceContext<'_> {
     pub fn listing(&self, resource: &Resource) -> Option<&KeyspaceListing> {
         let listed = self.find(&resource.name).filter(|_| self.is_owned_by(resource));
         listed.filter(|listed| listed.deleted.is_none())
+    }
+
+    /// Returns whether the resource may get credentials now: its namespace owns the keyspace, and this region serves it.
+    #[must_use]
+    pub fn may_write_secret(&self, resource: &Resource) -> bool {
+        !resource.deleting && self.summary(resource).is_some_and(|summary| summary.is_local)
     }
 
     /// Summarizes the resource's keyspace, or returns `None` if it has none that is open.

@@ -111,6 +111,24 @@ fn regions_make_one_keyspace_and_change_it_only_when_they_agree() {
 }
 
 #[test]
+fn only_the_owner_of_a_keyspace_that_is_served_here_gets_credentials() {
+    let (mut cluster, mut owner) = (Cluster::new(), resource("shop", WhenDeleted::Keep));
+    assert!(!cluster.store("eu").may_write_secret(&owner));
+    cluster.settle("eu", &mut owner).unwrap();
+    assert!(cluster.store("eu").may_write_secret(&owner));
+    assert!(
+        !cluster
+            .store("eu")
+            .may_write_secret(&resource("other", WhenDeleted::Keep))
+    );
+    cluster.listed[0].restoring = true;
+    assert!(!cluster.store("eu").may_write_secret(&owner));
+    (cluster.listed[0].restoring, cluster.listed[0].remote) = (false, true);
+    cluster.synod.others.clear();
+    assert!(!cluster.store("eu").may_write_secret(&owner));
+}
+
+#[test]
 fn a_keyspace_is_deleted_with_its_last_resource_in_whatever_order_the_regions_act() {
     for order in 0..64 {
         let mut cluster = Cluster::new();

@@ -1,0 +1,128 @@
+//! TLS for connections to the nodes.
+
+use std::ffi::OsStr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::{Context, Result, ensure};
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::{ClientConfig, RootCertStore};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+
+const MISSING_CA: &str =
+    "the nodes use TLS, but the operator has no CA: set tls.caSecret in its chart to a Secret with the key ca.crt";
+
+/// The operator's CA and client certificate. They are read for each connection, so a renewal needs no restart.
+#[derive(Debug, Default)]
+pub(crate) struct TlsFiles {
+    pub(crate) ca: Option<PathBuf>,
+    /// The certificate and its key.
+    pub(crate) client: Option<(PathBuf, PathBuf)>,
+}
+
+#[expect(deprecated, reason = "the node uses ring, too")]
+pub(crate) fn crypto_provider() -> Arc<CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
+}
+
+impl TlsFiles {
+    /// Returns the CA certificates in PEM.
+    pub(crate) fn read_ca(&self) -> Result<String> {
+        std::fs::read_to_string(self.ca.as_ref().context(MISSING_CA)?).context(MISSING_CA)
+    }
+
+    /// Returns the options that make the `synod` CLI use these files.
+    pub(crate) fn cli_options(&self) -> Vec<&OsStr> {
+        let ca = self.ca.iter().map(|ca| ("--cacert", ca));
+        let client = (self.client.iter()).flat_map(|(certificate, key)| [("--cert", certificate), ("--key", key)]);
+        ca.chain(client)
+            .flat_map(|(option, path)| [option.as_ref(), path.as_os_str()])
+            .collect()
+    }
+
+    /// Performs the handshake with a server whose certificate must name `host`.
+    pub(crate) async fn connect(&self, host: &str, stream: TcpStream) -> Result<TlsStream<TcpStream>> {
+        let connector = TlsConnector::from(Arc::new(self.load()?));
+        let handshake = connector.connect(ServerName::try_from(host.to_owned())?, stream);
+        handshake.await.context("the TLS handshake failed")
+    }
+
+    fn load(&self) -> Result<ClientConfig> {
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(CertificateDer::pem_slice_iter(self.read_ca()?.as_bytes()).flatten());
+        ensure!(!roots.is_empty(), "the operator's ca.crt has no certificate in PEM");
+        let builder = ClientConfig::builder_with_provider(crypto_provider())
+            .with_safe_default_protocol_versions()?
+            .with_root_certificates(roots);
+        let Some((certificate, key)) = &self.client else {
+            return Ok(builder.with_no_client_auth());
+        };
+        let unreadable = |path: &Path| format!("cannot read {}", path.display());
+        let chain = CertificateDer::pem_file_iter(certificate).and_then(Iterator::collect);
+        let chain = chain.with_context(|| unreadable(certificate))?;
+        let key = PrivateKeyDer::from_pem_file(key).with_context(|| unreadable(key))?;
+        Ok(builder.with_client_auth_cert(chain, key)?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rcgen::{CertifiedKey, KeyPair};
+    use rustls::ServerConfig;
+    use rustls::server::WebPkiClientVerifier;
+    use tokio::net::TcpListener;
+    use tokio_rustls::TlsAcceptor;
+
+    use super::*;
+
+    type Identity = CertifiedKey<KeyPair>;
+
+    /// Connects to a server that accepts only the certificate of `client`.
+    async fn handshake(files: &TlsFiles, host: &str, server: &Identity, client: &Identity) -> Result<()> {
+        let mut roots = RootCertStore::empty();
+        roots.add(client.cert.der().clone())?;
+        let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), crypto_provider()).build()?;
+        let key = PrivateKeyDer::Pkcs8(server.signing_key.serialize_der().into());
+        let config = ServerConfig::builder_with_provider(crypto_provider())
+            .with_safe_default_protocol_versions()?
+            .with_client_cert_verifier(verifier)
+            .with_single_cert(vec![server.cert.der().clone()], key)?;
+        let listener = TcpListener::bind("127.0.0.1:0").await?;
+        let stream = TcpStream::connect(listener.local_addr()?).await?;
+        let accepted = TlsAcceptor::from(Arc::new(config)).accept(listener.accept().await?.0);
+        let (connected, accepted) = tokio::join!(files.connect(host, stream), accepted);
+        connected?;
+        accepted.context("the server rejected the client").map(drop)
+    }
+
+    #[tokio::test]
+    async fn certificates_are_verified_and_renewed_files_are_used_at_once() -> Result<()> {
+        let directory = std::env::temp_dir().join(format!("synod-operator-tls-{}", std::process::id()));
+        std::fs::create_dir_all(&directory)?;
+        let [ca, certificate, key] = ["ca.crt", "tls.crt", "tls.key"].map(|name| directory.join(name));
+        let files = TlsFiles {
+            ca: Some(ca.clone()),
+            client: Some((certificate.clone(), key.clone())),
+        };
+        let generate = || rcgen::generate_simple_self_signed(["node.test".to_owned()]);
+        for (without_ca, without_client) in [("has no CA", "cannot read"), ("invalid peer", "rejected the client")] {
+            let (server, client) = (generate()?, generate()?);
+            let assert_fails = async |host, words| {
+                let error = handshake(&files, host, &server, &client).await.unwrap_err();
+                assert!(format!("{error:#}").contains(words), "{error:#}");
+            };
+            assert_fails("node.test", without_ca).await;
+            std::fs::write(&ca, server.cert.pem())?;
+            assert_fails("node.test", without_client).await;
+            std::fs::write(&certificate, client.cert.pem())?;
+            std::fs::write(&key, client.signing_key.serialize_pem())?;
+            assert_fails("other.test", "not valid for name").await;
+            handshake(&files, "node.test", &server, &client).await?;
+        }
+        Ok(std::fs::remove_dir_all(directory)?)
+    }
+}
