@@ -12,7 +12,7 @@ from contextlib import AbstractContextManager, contextmanager
 
 import results
 import wan
-from clusters import Failed
+from clusters import Failed, Synod
 from failover_stage import Writer, administer, leader_seen_by, member_ids, node_status, started, wait_until
 from network import Line
 from regions import IRELAND, TOKYO, VIRGINIA, Far
@@ -21,8 +21,6 @@ Figures = dict[str, float]
 
 # Linux limits the ICMP errors to each host, and restores the full allowance within this many seconds. Real failures are further apart.
 ICMP_RECOVERY_SECONDS = 6
-# Time for the members to connect to each other and to measure their round trips. After a freeze, that takes three keep-alives.
-REJOIN_SECONDS = {signal.SIGKILL: 2, signal.SIGSTOP: 4}
 # How long a slow leader is observed.
 SLOW_SECONDS = 15
 LOSSY = Line(mbit=100, loss=2, queue=100)
@@ -61,8 +59,9 @@ def lose_leaders(
     ids, pauses, wins = member_ids(cluster), [], 0
     returned: dict[int, float] = {}
     for _ in range(rounds):
+        wait_until("all members are connected", lambda: is_connected(cluster))
         leader, member = choose()
-        time.sleep(max(REJOIN_SECONDS[fault], returned.get(leader, 0) + ICMP_RECOVERY_SECONDS - time.monotonic()))
+        time.sleep(max(0, returned.get(leader, 0) + ICMP_RECOVERY_SECONDS - time.monotonic()))
         with background_load(cluster, member, rate), Writer(cluster, member) as writer:
             cluster.processes[leader].send_signal(fault)
             try:
@@ -76,6 +75,14 @@ def lose_leaders(
             returned[leader] = time.monotonic()
         wait_until("all members follow one leader", lambda: has_one_leader(cluster, ids))
     return {"rounds": rounds, "median pause, s": statistics.median(pauses), "longest pause, s": max(pauses), "won by the client's node": wins}
+
+
+def is_connected(cluster: Far) -> bool:
+    """Whether each member has a connection to every other one, and votes. etcd reports only its health."""
+    if not isinstance(cluster, Synod):
+        return cluster.ready()
+    statuses = [node_status(cluster, index) for index in range(cluster.members)]
+    return all(not status["abstaining"] and all(member["connected"] for member in status["members"]) for status in statuses)
 
 
 def has_one_leader(cluster: Far, ids: list[str]) -> bool:

@@ -354,6 +354,22 @@ impl Replica {
         }
     }
 
+    /// E14: reports that `node` does not respond, so that its round trip lengthens no timeout until the next
+    /// [`Input::Path`](crate::Input::Path) for it. The report may be false or repeated. Like [`Replica::step`], this may
+    /// change the replica's deadline.
+    pub fn on_path_down(&mut self, now: Time, node: NodeId) {
+        let timeout = self.cx.effective_timeout();
+        if !self.cx.paths.mark_down(node) || self.cx.effective_timeout() >= timeout {
+            return;
+        }
+        self.cx.begin_step(now);
+        if matches!(self.role, Role::Follower)
+            && let Some(deadline) = self.election.failover.current_deadline(&self.cx)
+        {
+            self.election.timeout_at = self.election.timeout_at.min(deadline);
+        }
+    }
+
     /// K6: reports the lease term in the applied log ([`Lessor::term`](crate::Lessor::term)). A leader with a lower
     /// ballot could neither renew nor expire client leases, so it steps down, and the next campaign exceeds the term.
     /// Such a leader exists if the quorums of two configurations do not intersect. Like [`Replica::step`], this may

@@ -24,6 +24,8 @@ pub struct PeerPath {
 #[derive(Clone, Hash, Debug)]
 pub(crate) struct PeerPaths {
     known: Vec<(NodeId, PeerPath)>,
+    /// E14: the known peers that have stopped responding since their last measurement.
+    down: Vec<NodeId>,
     /// N1: the last time at which a message may have been lost. It starts as the process's start time.
     last_loss: Time,
 }
@@ -32,11 +34,13 @@ impl PeerPaths {
     pub(crate) fn new(now: Time) -> PeerPaths {
         PeerPaths {
             known: Vec::new(),
+            down: Vec::new(),
             last_loss: now,
         }
     }
 
     pub(crate) fn update(&mut self, node: NodeId, path: PeerPath) {
+        self.down.retain(|peer| *peer != node);
         match self.known.iter_mut().find(|(peer, _)| *peer == node) {
             Some(entry) => entry.1 = path,
             None => self.known.push((node, path)),
@@ -46,6 +50,17 @@ impl PeerPaths {
     /// Forgets a removed member, so that its round trip no longer affects timeouts.
     pub(crate) fn forget(&mut self, node: NodeId) {
         self.known.retain(|(peer, _)| *peer != node);
+        self.down.retain(|peer| *peer != node);
+    }
+
+    /// E14: excludes a path from timeouts until it is measured again. Returns whether it was included. Its round trip
+    /// is kept, because the distance to a lost leader ranks the successors (E8).
+    pub(crate) fn mark_down(&mut self, node: NodeId) -> bool {
+        let was_live = self.to(node).is_some() && !self.down.contains(&node);
+        if was_live {
+            self.down.push(node);
+        }
+        was_live
     }
 
     fn to(&self, node: NodeId) -> Option<PeerPath> {
@@ -79,10 +94,13 @@ impl Context {
         self.paths.to(node).map_or(ASSUMED_ROUND_TRIP, |path| path.round_trip)
     }
 
-    /// Returns the longest measured round trip to any peer. A phase that needs every member takes this long.
+    /// E14: returns the longest round trip to a peer that responds. A phase that needs all of them takes this long.
     pub(crate) fn longest_round_trip(&self) -> Duration {
-        let all = self.paths.known.iter().map(|(_, path)| path.round_trip);
-        all.max().unwrap_or(ASSUMED_ROUND_TRIP)
+        let PeerPaths { known, down, .. } = &self.paths;
+        let live = known.iter().filter(|(peer, _)| !down.contains(peer));
+        live.map(|(_, path)| path.round_trip)
+            .max()
+            .unwrap_or(ASSUMED_ROUND_TRIP)
     }
 
     /// Returns how long to wait for a response that is not delayed by a disk or a queue.

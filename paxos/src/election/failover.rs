@@ -142,6 +142,11 @@ impl Failover {
         Some(self.deadline(cx))
     }
 
+    /// E14: returns the deadline of the first attempt with the current timeout, unless it is over or postponed.
+    pub(super) fn current_deadline(&self, cx: &Context) -> Option<Time> {
+        (self.is_first_attempt && !self.has_yielded).then(|| self.deadline(cx).max(cx.now))
+    }
+
     /// E9: drops the hint, and ignores further ones for a while.
     fn discard_hint(&mut self, cx: &Context) {
         self.hinted_at = None;

@@ -47,6 +47,7 @@ cut, heal A->B                  the link loses everything from now on, or no lon
 break A B                       their connections close, messages in flight are lost, and both nodes are notified
 port-closed N PEER              N is notified that PEER's port is closed, whether or not that is true
 measure N PEER SPAN             N finds that its round trip to PEER takes so long
+path-down N PEER                N finds that PEER does not respond, until the next `measure`
 relays N                        N finds that all others pass on what it sends them for their region; 1 and 2 are in one, 3 and 4, …
 relays N FAR SPAN               the same; the round trip to nodes from FAR on takes so long
 
@@ -180,6 +181,7 @@ impl Cluster {
             ("elect", []) => self.elect(name),
             ("stand", peers) => self.pre_vote(name, &self.named(peers)?),
             ("break", [peer]) => self.break_link(name, self.name(peer)?),
+            ("path-down", [peer]) => self.report_path_down(name, self.name(peer)?),
             ("port-closed", [peer]) => self.report_closed_port(name, self.name(peer)?),
             ("measure", [peer, long]) => self.measure(name, self.name(peer)?, parse_duration(long)?, false),
             ("relays", []) => self.relays(name, u64::MAX, Duration::ZERO),

@@ -98,6 +98,15 @@ impl Cluster {
         }
     }
 
+    /// Notifies a node that a peer does not respond.
+    pub(crate) fn report_path_down(&mut self, name: u64, peer: u64) {
+        let node = self.node(name);
+        if let Some(replica) = &mut node.replica {
+            replica.on_path_down(node.now, NodeId(peer));
+            self.drain(name);
+        }
+    }
+
     /// Closes the connections between two nodes, and notifies both.
     pub(crate) fn break_link(&mut self, one: u64, other: u64) {
         let links = [(one, other), (other, one)];

@@ -193,7 +193,7 @@ impl RateController {
     pub(super) fn acked(&mut self, now: Instant, sent: Instant, bytes: u64, limited: bool) {
         let took = now.saturating_duration_since(sent);
         self.min_rtt = self.min_rtt.min(took);
-        self.recent_round_trips.record(took);
+        self.recent_round_trips.on_ack(sent, now);
         self.reordering.on_ack(sent, self.min_rtt);
         let round = &mut self.round;
         round.acked += bytes;

@@ -4,13 +4,19 @@
 //! only an eighth of that with each later sample, and an idle connection has about one sample per second. So a pause of
 //! three seconds would lengthen the timeouts that are derived from the round trip for the next twenty. A path that is
 //! really slower has only long samples, and is not affected by the limit.
+//!
+//! A sample that is far longer than the recent ones is ignored, together with those of all packets that were in flight
+//! with it. The next packet shows whether the path is really slower. So a long pause never affects a timeout.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The number of short samples in a row after which a long one is forgotten.
 const SAMPLES: usize = 3;
+
+/// A sample that exceeds all recent ones by this much may be due to a pause.
+const MIN_PAUSE: Duration = Duration::from_millis(250);
 
 /// The latest samples, in microseconds. Clones share them, so a reader needs no lock on the connection.
 #[derive(Clone, Debug)]
@@ -18,6 +24,8 @@ pub(crate) struct RecentRoundTrips {
     samples: Arc<[AtomicU64; SAMPLES]>,
     /// The index of the oldest sample.
     oldest: usize,
+    /// The end of a suspected pause, until a packet that was sent afterwards is acknowledged.
+    pause_end: Option<Instant>,
 }
 
 impl Default for RecentRoundTrips {
@@ -25,12 +33,26 @@ impl Default for RecentRoundTrips {
         RecentRoundTrips {
             samples: Arc::new([const { AtomicU64::new(u64::MAX) }; SAMPLES]),
             oldest: 0,
+            pause_end: None,
         }
     }
 }
 
 impl RecentRoundTrips {
-    pub(super) fn record(&mut self, sample: Duration) {
+    /// Records that a packet which was `sent` is acknowledged `now`.
+    pub(super) fn on_ack(&mut self, sent: Instant, now: Instant) {
+        let sample = now.saturating_duration_since(sent);
+        match self.pause_end {
+            Some(end) if sent < end => {}
+            None if sample - self.limit(sample) > MIN_PAUSE => self.pause_end = Some(now),
+            _ => {
+                self.pause_end = None;
+                self.record(sample);
+            }
+        }
+    }
+
+    fn record(&mut self, sample: Duration) {
         let micros = u64::try_from(sample.as_micros()).unwrap_or(u64::MAX);
         self.samples[self.oldest].store(micros, Ordering::Relaxed);
         self.oldest = (self.oldest + 1) % SAMPLES;
@@ -62,6 +84,21 @@ mod tests {
     #[test]
     fn a_pause_is_forgotten_after_three_short_samples() {
         assert_eq!(reported(&[3000, 70, 95, 72, 71], 400), [400, 400, 400, 95, 95]);
+    }
+
+    #[test]
+    fn a_much_longer_round_trip_counts_only_if_a_later_packet_confirms_it() {
+        let start = Instant::now();
+        let at = |millis| start + Duration::from_millis(millis);
+        for next in [70, 3000] {
+            let mut recent = RecentRoundTrips::default();
+            for (sent, acknowledged) in [(0, 70), (100, 170), (200, 270), (300, 3300), (1300, 3300), (2300, 3301)] {
+                recent.on_ack(at(sent), at(acknowledged));
+            }
+            assert_eq!(recent.limit(Duration::MAX), Duration::from_millis(70));
+            recent.on_ack(at(3400), at(3400 + next));
+            assert_eq!(recent.limit(Duration::MAX), Duration::from_millis(next));
+        }
     }
 
     #[test]
