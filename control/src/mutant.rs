@@ -41,4 +41,6 @@ paxos::mutants! {
     VerdictOldLabels = "verdict-old-labels", "M7";
     /// The verdict counts a member whose disk was replaced.
     VerdictOldDisks = "verdict-old-disks", "M7";
+    /// The verdict and the assessment assume that all running nodes reach each other.
+    FailedLinksIgnored = "failed-links-ignored", "M7";
 }

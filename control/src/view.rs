@@ -6,6 +6,8 @@ use quorum::latency::RoundTrips;
 use quorum::{Configuration, NodeId};
 use storage::machine::{GoalRecord, Keyspace, MaintenancePermits};
 
+use crate::links::FailedLink;
+
 /// The name of the keyspace whose log has the cluster's members, the catalogue and the permits.
 pub const DEFAULT_KEYSPACE: &str = "default";
 
@@ -21,6 +23,8 @@ pub struct ClusterView {
     pub permits: MaintenancePermits,
     /// The known round trips between nodes.
     pub round_trips: RoundTrips,
+    /// The links that are down although both of their nodes run.
+    pub failed_links: Vec<FailedLink>,
 }
 
 /// One node's view of a log.

@@ -59,6 +59,8 @@ pub enum Problem {
     MemberNotReady(NodeId),
     /// The log would have no quorum until other members return.
     Unavailable(MissingQuorum),
+    /// The log would have no quorum until links work again, such as that between the nodes with these names.
+    LinkDown([String; 2]),
     /// The log would have no quorum, even with all remaining nodes up.
     QuorumLost(MissingQuorum),
     /// Too few disks would hold a deleted keyspace to undelete it.
@@ -171,7 +173,9 @@ impl Finding {
     #[must_use]
     pub fn risk(&self) -> Option<Risk> {
         match &self.problem {
-            Problem::MemberNotReady(_) | Problem::Unavailable(_) | Problem::Unconfirmed => Some(Risk::Behind),
+            Problem::MemberNotReady(_) | Problem::Unavailable(_) | Problem::LinkDown(_) | Problem::Unconfirmed => {
+                Some(Risk::Behind)
+            }
             Problem::StopsWithNode(_) => Some(Risk::OneNodeStops),
             Problem::QuorumLost(_) | Problem::UndeleteLost(_) => Some(Risk::NoQuorum),
             Problem::Weakened(added) => Some(added.risk),
@@ -204,6 +208,7 @@ impl Finding {
                 | Problem::NeededNow(_)
                 | Problem::MemberNotReady(_)
                 | Problem::Unavailable(_)
+                | Problem::LinkDown(_)
         )
     }
 }
@@ -227,6 +232,9 @@ impl fmt::Display for Finding {
                 format!("{log} would need node {node}, which has not caught up with the leader, or does not vote")
             }
             Problem::Unavailable(missing) => format!("{log} has {missing}"),
+            Problem::LinkDown([one, other]) => {
+                format!("{log} would have no quorum, because the link between {one} and {other} is down")
+            }
             Problem::QuorumLost(missing) => format!("{log} would stop, even with all other nodes up: it has {missing}"),
             Problem::UndeleteLost(missing) => format!(
                 "the deleted keyspace {log} could not be undeleted any more: it has {missing}. Undelete it first \

@@ -161,7 +161,7 @@ pub(super) fn assess_placement(subject: &Subject<'_>, rule: &PlacementRule, asse
 }
 
 /// Assesses a new goal. A derived quorum system has only the risks that the goal states (G1), so it is enough that the
-/// members can meet the goal, both now and at the end of a move.
+/// members can meet the goal, both now and at the end of a move, and that a leader would reach its quorums.
 pub(super) fn assess_goal(subject: &Subject<'_>, goal: &SurvivalGoal, assessment: &mut Assessment) {
     let check_target = |()| match &subject.log.row {
         Some(row) => goal.check(Transition::predict(subject, row, subject.cluster).end().members()),
@@ -169,6 +169,8 @@ pub(super) fn assess_goal(subject: &Subject<'_>, goal: &SurvivalGoal, assessment
     };
     if let Err(error) = goal.check(subject.present.members()).and_then(check_target) {
         assessment.add(subject.name(), Problem::ImpossibleGoal(error));
+    } else if let Some(problem) = subject.find_separation_under(goal) {
+        assessment.add(subject.name(), problem);
     }
 }
 

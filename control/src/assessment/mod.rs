@@ -12,6 +12,7 @@ mod deletion;
 mod finding;
 mod following;
 mod keyspace;
+mod links;
 mod node;
 mod readiness;
 mod reconfiguration;

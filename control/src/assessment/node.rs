@@ -43,6 +43,13 @@ pub(super) fn assess_stop(default: &Subject<'_>, node: NodeId, assessment: &mut 
             assessment.add(subject.name(), Problem::StopsWithNode(missing.phase));
         }
     }
+    // A node may forward for a log in which it has no vote.
+    let logs = default.view.logs().filter(|log| !log.is_deleted());
+    for subject in logs.filter_map(|log| Subject::of(default.view, log)) {
+        if let Some(problem) = subject.find_separation_without(node) {
+            assessment.add(subject.name(), problem);
+        }
+    }
 }
 
 /// V7: neither of the node's disks can be relied on. The old one may only be unmounted, and the new one may never start.

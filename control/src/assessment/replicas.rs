@@ -180,9 +180,12 @@ impl<'a> Subject<'a> {
         let voting = self.voting();
         let nodes = self.members().map(|member| member.node);
         let down: Vec<NodeId> = nodes.filter(|node| !voting.contains(node)).collect();
-        for added in added_risks(before, after, &down) {
-            if survive != Some(Survive::Zone) || !added.risk.is_accepted(&[Risk::OneRegion]) {
-                assessment.add(self.name(), Problem::Weakened(added));
+        let weakened = added_risks(before, after, &down).into_iter().map(Problem::Weakened);
+        for problem in weakened.chain(self.find_link_problem(before, after)) {
+            let is_regional =
+                matches!(&problem, Problem::Weakened(added) if added.risk.is_accepted(&[Risk::OneRegion]));
+            if survive != Some(Survive::Zone) || !is_regional {
+                assessment.add(self.name(), problem);
             }
         }
     }

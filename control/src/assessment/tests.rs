@@ -37,6 +37,7 @@ impl Cluster {
             keyspaces: Vec::new(),
             permits: MaintenancePermits::default(),
             round_trips: RoundTrips::default(),
+            failed_links: Vec::new(),
         })
     }
 

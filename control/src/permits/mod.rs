@@ -24,6 +24,7 @@ pub(crate) use expiry::awaited_log;
 pub use expiry::{EndReason, PermitTimers, ReturnDecision, decide_return};
 
 use crate::assessment::{Change, Refusal, Risk, assess};
+use crate::links::FailedLink;
 use crate::mutant::{ControlMutant, mutated};
 use crate::view::{ClusterView, LogView};
 
@@ -68,8 +69,8 @@ pub enum PermitDecision {
 }
 
 impl PermitRequest {
-    /// Decides the request. A refusal stays valid if the view lacks keyspaces, but a grant needs all that the node
-    /// [may hold](may_hold) (V3).
+    /// Decides the request. A refusal stays valid if the view lacks keyspaces, but a grant needs all that
+    /// [may need](may_need) the node (V3).
     #[must_use]
     pub fn decide(&self, view: &ClusterView, observations: &NodeObservations) -> PermitDecision {
         if let Some(decision) = self.decide_without_poll(&view.permits, observations) {
@@ -113,11 +114,19 @@ impl PermitRequest {
     }
 }
 
-/// M2: returns whether the node may have a replica of the keyspace. Other keyspaces have no effect on its permit or its
-/// new disk, so a caller need not wait for their leaders.
+/// M2: returns whether the node may have a replica of the keyspace. Other keyspaces have no effect on its new disk,
+/// so a caller need not wait for their leaders.
 #[must_use]
 pub fn may_hold(row: &Keyspace, node: NodeId) -> bool {
     row.copies().any(|holder| holder == node) || row.newest().is_some_and(|newest| newest.member(node).is_some())
+}
+
+/// M1: returns whether stopping the node may affect the keyspace, because it has a replica or may forward for it.
+#[must_use]
+pub fn may_need(row: &Keyspace, node: NodeId, links: &[FailedLink]) -> bool {
+    let forwards =
+        |link: &FailedLink| link.may_forward_all_logs(node) && link.nodes.iter().all(|end| may_hold(row, *end));
+    may_hold(row, node) || links.iter().any(forwards)
 }
 
 /// V8: returns the logs in which the node is a voter, and which cannot commit or cannot elect a leader while it and all

@@ -50,6 +50,7 @@ pub(crate) fn cluster(system: &str, regions: &str) -> ClusterView {
         keyspaces: Vec::new(),
         permits: MaintenancePermits::default(),
         round_trips: RoundTrips::default(),
+        failed_links: Vec::new(),
     }
 }
 

@@ -1,5 +1,7 @@
 //! Derives the verdict from an observation.
 
+use std::collections::BTreeSet;
+
 use quorum::goal::Survive;
 use quorum::resilience::FailureDomain;
 use quorum::{Configuration, Member, NodeId, NodeSet, Phase, QuorumSystem, Voters};
@@ -7,10 +9,11 @@ use quorum::{Configuration, Member, NodeId, NodeSet, Phase, QuorumSystem, Voters
 use super::cause::{Causes, summary};
 use super::tolerance::units;
 use super::{
-    Compliance, KeyspaceVerdict, LogObservation, Observation, Reason, ReplicaReport, Residency, State, Tolerance,
-    ToleranceCache, Verdict,
+    Compliance, KeyspaceVerdict, LinkVerdict, LogObservation, Observation, Reason, ReplicaReport, Residency, State,
+    Tolerance, ToleranceCache, Verdict,
 };
 use crate::abstention::Abstention;
+use crate::links::{Capability, Reachability};
 use crate::mutant::{ControlMutant, mutated};
 use crate::view::DEFAULT_KEYSPACE;
 
@@ -40,12 +43,16 @@ pub fn judge(observation: &Observation, cache: &mut ToleranceCache) -> Verdict {
     let is_down = |node| !observation.connected.contains(node) || observation.assumed_down.contains(node);
     let down = observation.members.iter().filter(|member| is_down(&member.node));
     let cause = all_causes.describe(&observation.members);
+    let links = observation.failed_links.iter();
     Verdict {
         state,
         summary: summary(state, count, keyspaces.len(), &cause),
         tolerance,
         weakest: tolerance.map(|least| weakest(&keyspaces, least)).unwrap_or_default(),
         down: down.map(|member| member.name.clone()).collect(),
+        failed_links: links
+            .filter_map(|link| LinkVerdict::of(link, &observation.members))
+            .collect(),
         keyspaces,
     }
 }
@@ -69,6 +76,7 @@ struct ObservedLog<'a> {
     report: Option<&'a ReplicaReport>,
     /// The reported configurations, or else the newest one in the catalogue.
     configurations: Vec<Configuration>,
+    paths: Reachability,
 }
 
 impl<'a> ObservedLog<'a> {
@@ -76,11 +84,14 @@ impl<'a> ObservedLog<'a> {
         let proposals = log.report.iter().flat_map(|report| &report.configurations);
         let reported: Option<Vec<Configuration>> = proposals.map(|proposal| cache.validate(proposal)).collect();
         let reported = reported.filter(|configurations| !configurations.is_empty());
+        let report = log.report.as_ref().filter(|_| reported.is_some());
+        let configurations = reported.unwrap_or_else(|| log.row.iter().filter_map(|row| row.newest()).collect());
         ObservedLog {
             observation,
             log,
-            report: log.report.as_ref().filter(|_| reported.is_some()),
-            configurations: reported.unwrap_or_else(|| log.row.iter().filter_map(|row| row.newest()).collect()),
+            report,
+            paths: Reachability::new(&observation.failed_links, &configurations),
+            configurations,
         }
     }
 
@@ -94,10 +105,13 @@ impl<'a> ObservedLog<'a> {
         let confirmed = self.confirmed_voters();
         let tolerances = confirmed.iter().filter(|_| reason.is_none_or(Reason::is_planned));
         let tolerance = Tolerance::least(tolerances.map(|(known, voting)| cache.tolerance(known, voting, cluster)));
+        let tolerance =
+            tolerance.map(|full| cache.limit_by_links(full, &self.paths, &confirmed, &self.lost(), cluster));
         let reported = confirmed.iter().filter(|_| self.report.is_some());
         let voting =
             reported.flat_map(|(known, voting)| voting.iter().map(|index| known.members()[usize::from(index)].node));
         let can_elect = voters.has_quorum(Phase::One)
+            && !self.is_separated(&voters)
             && voters
                 .iter()
                 .all(|(known, voting)| !voting.is_disjoint(known.leaders()));
@@ -125,6 +139,18 @@ impl<'a> ObservedLog<'a> {
             .report
             .map_or(&self.observation.connected, |report| &report.connected);
         connected.contains(&node) && !self.observation.assumed_down.contains(&node)
+    }
+
+    /// Returns the nodes that cannot be relied on to forward.
+    fn lost(&self) -> BTreeSet<NodeId> {
+        let nodes = self.observation.members.iter().map(|member| member.node);
+        nodes.filter(|node| !self.is_connected(*node)).collect()
+    }
+
+    /// M7: returns whether failed links keep every possible leader from reaching the quorums that the voters have.
+    fn is_separated(&self, voters: &Voters) -> bool {
+        let capability = |paths: &Reachability| paths.capability(voters, &self.lost());
+        !self.paths.is_complete() && capability(&self.paths) < capability(&Reachability::default())
     }
 
     /// Returns the node's entry in `default`.
@@ -172,11 +198,14 @@ impl<'a> ObservedLog<'a> {
             return Some(if may_work { Reason::NoReport } else { Reason::NoQuorum });
         };
         let assumed_down = &self.observation.assumed_down;
-        let has_quorums = voters.missing_quorum().is_none();
+        let has_quorums = voters.missing_quorum().is_none() && !self.is_separated(voters);
+        let commits = |leader| self.paths.capability_of(leader, &committers, &self.lost()) >= Capability::Commit;
         match report.leader {
             Some(leader) if assumed_down.contains(&leader) && has_quorums => report.rejects,
-            Some(leader) if self.is_connected(leader) && committers.has_quorum(Phase::Two) => report.rejects,
+            Some(leader) if self.is_connected(leader) && commits(leader) => report.rejects,
             Some(leader) if self.is_connected(leader) && assumed_down.is_empty() => Some(Reason::Unconfirmed),
+            // After the simulated failure of its forwarder, the leader gives way to a better connected node.
+            Some(leader) if self.is_connected(leader) && has_quorums => report.rejects,
             _ if has_quorums => Some(Reason::NoLeader),
             _ => Some(Reason::NoQuorum),
         }
@@ -192,6 +221,11 @@ impl<'a> ObservedLog<'a> {
         if reason != Reason::NoQuorum {
             causes.others.insert(reason.to_string());
             return causes;
+        }
+        if self.is_separated(voters) {
+            causes
+                .others
+                .insert("links between the remaining nodes are down".to_owned());
         }
         for member in voters.unavailable() {
             let name = &self.current(member.node).unwrap_or(member).name;

@@ -6,6 +6,7 @@
 
 mod cause;
 mod judge;
+mod links;
 mod observation;
 mod residency;
 #[cfg(test)]
@@ -18,6 +19,7 @@ use quorum::NodeId;
 use serde::{Deserialize, Serialize};
 
 pub use judge::judge;
+pub use links::LinkVerdict;
 pub use observation::{LogObservation, Observation, ReplicaReport};
 pub use residency::Residency;
 pub use tolerance::{Tolerance, ToleranceCache};
@@ -35,6 +37,9 @@ pub struct Verdict {
     pub weakest: Vec<String>,
     /// The names of the cluster's members that the node does not reach.
     pub down: Vec<String>,
+    /// The links that are down although both of their nodes run.
+    #[serde(default)]
+    pub failed_links: Vec<LinkVerdict>,
     /// All keyspaces that are not deleted, starting with `default`.
     pub keyspaces: Vec<KeyspaceVerdict>,
 }
@@ -142,6 +147,7 @@ impl Verdict {
             tolerance: keyspace.tolerance,
             weakest: Vec::new(),
             down: self.down.clone(),
+            failed_links: self.failed_links.clone(),
             keyspaces: vec![keyspace.clone()],
         })
     }

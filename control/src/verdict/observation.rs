@@ -9,6 +9,7 @@ use storage::machine::Keyspace;
 
 use super::Reason;
 use crate::abstention::Abstention;
+use crate::links::FailedLink;
 use crate::mutant::{ControlMutant, mutated};
 
 /// What one node knows about the health of all logs.
@@ -22,6 +23,8 @@ pub struct Observation {
     pub draining: BTreeSet<NodeId>,
     /// The nodes whose failure is simulated.
     pub assumed_down: BTreeSet<NodeId>,
+    /// The links that are down although both of their nodes run.
+    pub failed_links: Vec<FailedLink>,
     /// All logs that are not deleted, starting with `default`.
     pub logs: Vec<LogObservation>,
 }

@@ -7,6 +7,7 @@ use storage::machine::{Keyspace, PlacementRule};
 
 use super::*;
 use crate::abstention::Abstention;
+use crate::links::{find_failed, tests::reports};
 use crate::mutant::{self, ControlMutant};
 
 const REGIONS: [&str; 6] = ["us", "us", "eu", "eu", "eu", "ap"];
@@ -64,6 +65,7 @@ fn cluster(count: u64) -> Observation {
         connected: ALL.map(NodeId).into(),
         draining: BTreeSet::new(),
         assumed_down: BTreeSet::new(),
+        failed_links: Vec::new(),
         logs,
     }
 }
@@ -310,4 +312,39 @@ fn a_keyspace_has_stopped_once_no_replica_accepts_clients() {
         verdict(&observation).summary,
         "1 of 2 keyspaces has stopped: all running replicas are drained"
     );
+}
+
+#[test]
+fn the_loss_of_a_node_that_all_paths_need_is_not_survivable() {
+    let mut observation = cluster(1);
+    let healthy = verdict(&observation);
+    observation.failed_links = find_failed(&reports(6, &[[4, 5]]));
+    let cut = verdict(&observation);
+    assert_eq!(
+        (cut.state, counts(cut.tolerance)),
+        (State::Working, Some([0; 3])),
+        "the working links"
+    );
+    assert_eq!(cut.keyspaces[0], healthy.keyspaces[0], "default has other forwarders");
+    assert_eq!(cut.failed_links[0].to_string(), "n4 - n5 for 60 s, detour through n1");
+
+    observation.assumed_down = [NodeId(4)].into();
+    assert_eq!(verdict(&observation).state, State::Working);
+    observation.assumed_down = [NodeId(3)].into();
+    for leader in [3, 4] {
+        first_report(&mut observation).leader = Some(NodeId(leader));
+        let stopped = verdict(&observation);
+        assert_eq!(
+            stopped.summary,
+            "1 of 2 keyspaces has stopped: n3 is down, links between the remaining nodes are down"
+        );
+        assert_eq!(stopped.keyspaces[1].can_elect, Some(false));
+    }
+}
+
+#[test]
+#[should_panic(expected = "the working links")]
+fn a_verdict_without_links_is_detected() {
+    mutant::set(Some(ControlMutant::FailedLinksIgnored));
+    the_loss_of_a_node_that_all_paths_need_is_not_survivable();
 }

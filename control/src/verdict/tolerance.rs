@@ -1,12 +1,13 @@
 //! Counts the failures that a configuration survives. That can be slow, so equal configurations share their results.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorum::resilience::{FailureDomain, tolerance};
-use quorum::{Configuration, Member, NodeSet, Phase, Proposal, QuorumSystem, Rule};
+use quorum::{Configuration, Member, NodeId, NodeSet, Phase, Proposal, QuorumSystem, Rule, Voters};
 use serde::{Deserialize, Serialize};
 
 use super::observation::relabeled;
+use crate::links::Reachability;
 
 /// A cache with this many entries is cleared.
 const MAX_ENTRIES: usize = 1024;
@@ -51,7 +52,11 @@ pub struct ToleranceCache {
     configurations: Vec<Configuration>,
     /// The number of units that may fail, by the rule over the voting members and by the units.
     counts: BTreeMap<(Rule, Vec<u64>), Option<u32>>,
+    limited: Vec<(LinkSearch, Tolerance)>,
 }
+
+/// The input of a search for the failures that a log survives while links are down.
+type LinkSearch = (Reachability, BTreeSet<NodeId>, Voters, Vec<Member>);
 
 impl ToleranceCache {
     /// Returns a configuration with the members and quorums of `proposal`, but with any epoch.
@@ -91,6 +96,33 @@ impl ToleranceCache {
             zones: zones?,
             regions: regions?,
         })
+    }
+
+    /// Reduces `full`, the tolerance of `voters` with all links working, to the failures after which a leader still
+    /// reaches its quorums.
+    pub(super) fn limit_by_links(
+        &mut self,
+        full: Tolerance,
+        paths: &Reachability,
+        voters: &Voters,
+        lost: &BTreeSet<NodeId>,
+        cluster: &[Member],
+    ) -> Tolerance {
+        if paths.is_complete() {
+            return full;
+        }
+        let search = (paths.clone(), lost.clone(), voters.clone(), cluster.to_vec());
+        if let Some((_, tolerance)) = self.limited.iter().find(|(known, _)| *known == search) {
+            return *tolerance;
+        }
+        if self.limited.len() >= MAX_ENTRIES {
+            self.limited.clear();
+        }
+        let [nodes, zones, regions] =
+            FailureDomain::ALL.map(|domain| paths.tolerance(voters, lost, cluster, domain, full.of(domain)));
+        let tolerance = Tolerance { nodes, zones, regions };
+        self.limited.push((search, tolerance));
+        tolerance
     }
 
     fn count(&mut self, rule: &Rule, units: &[NodeSet]) -> Option<u32> {

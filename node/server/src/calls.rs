@@ -200,6 +200,11 @@ impl CallClient {
         }
     }
 
+    /// Returns the links between all members, as far as this node knows them.
+    pub(crate) fn links(&self) -> Vec<transport::Link> {
+        self.transport.links()
+    }
+
     /// Pings `nodes`, except this one, and returns those that do not respond within `timeout`.
     pub(crate) async fn find_unresponsive(&self, nodes: BTreeSet<NodeId>, timeout: Duration) -> BTreeSet<NodeId> {
         let mut pings = JoinSet::new();

@@ -19,6 +19,7 @@ use transport::PeerAddress;
 use crate::announcements::Announcements;
 use crate::calls::{CallClient, CallRequest, CallResponse, KeyspaceVoters};
 use crate::directory::KeyspaceDirectory;
+use crate::links::failed_links;
 
 /// The timeout for each step that needs a leader.
 pub(crate) const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -81,6 +82,7 @@ impl ClusterLogs {
             keyspaces: keyspaces?,
             permits: Arc::unwrap_or_clone(permits),
             round_trips: self.default.status().round_trips(),
+            failed_links: failed_links(&self.caller.links()),
         })
     }
 

@@ -13,10 +13,11 @@ use status::NodeStatus;
 use storage::machine::Keyspace;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
-use transport::PeerAddress;
+use transport::{Link, PeerAddress};
 
 use super::{AdminState, KeyspaceDirectory};
 use crate::calls::{CallClient, CallRequest, CallResponse};
+use crate::links::failed_links;
 
 /// The first wire version that answers [`CallRequest::Reports`].
 const REPORTS_SINCE: u16 = 12;
@@ -69,6 +70,12 @@ impl KeyspaceDirectory {
 }
 
 impl AdminState {
+    /// Returns the links between all members, as far as this node knows them.
+    pub(crate) fn links(&self) -> Vec<Link> {
+        let caller = self.others.as_ref().and_then(|others| others.observer.caller.as_ref());
+        caller.map(CallClient::links).unwrap_or_default()
+    }
+
     /// Observes all logs. Only the admin state of `default` can do that.
     pub(crate) async fn observe(&self) -> Result<Observation, NoVerdictError> {
         let others = self.others.as_ref().ok_or(NoVerdictError)?;
@@ -98,6 +105,7 @@ impl AdminState {
             members,
             connected: status.connected_nodes(),
             assumed_down: BTreeSet::new(),
+            failed_links: failed_links(&self.links()),
             logs,
         })
     }

@@ -20,7 +20,7 @@ use base::audit::{Event, Outcome};
 use base::clock::Clock;
 use control::assessment::Refusal;
 use control::permits::{
-    EndReason, NodeObservations, PermitDecision, PermitRequest, PermitTimers, may_hold, stopped_logs,
+    EndReason, NodeObservations, PermitDecision, PermitRequest, PermitTimers, may_need, stopped_logs,
 };
 use control::view::{ClusterView, DEFAULT_KEYSPACE};
 use engine::metrics::MaintenanceMetrics;
@@ -37,6 +37,7 @@ use transport::wire::MAINTENANCE_SINCE;
 
 use crate::cluster_logs::{ClusterLogs, LEADER_TIMEOUT, ViewError};
 use crate::directory::UnservedReason;
+use crate::links::failed_links;
 
 /// How often a request is retried when other requests change the list of permits concurrently.
 const MAX_ATTEMPTS: usize = 5;
@@ -129,7 +130,8 @@ impl MaintenanceManager {
 
     /// Returns the keyspaces that would stop with the node. This needs no quorum.
     pub(crate) async fn preview_stop(&self, node: NodeId) -> Result<Vec<String>, PermitError> {
-        let view = self.logs.view_of(|row| may_hold(row, node)).await?;
+        let links = failed_links(&self.logs.caller.links());
+        let view = self.logs.view_of(|row| may_need(row, node, &links)).await?;
         Ok(stopped_logs(&view, node, &self.observe(node)))
     }
 
@@ -204,7 +206,8 @@ impl MaintenanceManager {
         if let decision @ PermitDecision::Refuse { .. } = request.decide(&view, &self.observe(request.node)) {
             return Ok((decision, None));
         }
-        view.keyspaces = self.logs.poll_keyspaces(|row| may_hold(row, request.node)).await?;
+        let (node, links) = (request.node, &view.failed_links);
+        view.keyspaces = self.logs.poll_keyspaces(|row| may_need(row, node, links)).await?;
         Ok((request.decide(&view, &self.observe(request.node)), Some(view)))
     }
 

@@ -116,6 +116,13 @@ pub(super) const CONTROL_PLANE: Chapter = Chapter {
             expected: Elsewhere(Liveness),
         },
         CatalogueEntry {
+            name: "failed-links-ignored",
+            title: "A verdict without links",
+            change: "The verdict and the assessment assume that all running nodes reach each other.",
+            outcome: "The only node that reaches the others gets a maintenance permit, and writes stop with it.",
+            expected: Elsewhere(Liveness),
+        },
+        CatalogueEntry {
             name: "stale-users-accepted",
             title: "A renewal under outdated users",
             change: "The leader renews a lease for a node that has authorized the renewal with outdated users.",

@@ -1,0 +1,103 @@
+//! M1: assesses what a change takes from a log only because links between its members are down.
+
+use std::collections::BTreeSet;
+use std::slice;
+
+use quorum::goal::SurvivalGoal;
+use quorum::resilience::FailureDomain;
+use quorum::{Configuration, NodeId, Voters};
+
+use super::readiness::is_new;
+use super::{AddedRisk, Problem, Risk, Subject};
+use crate::links::{Capability, Reachability};
+
+impl Subject<'_> {
+    /// Checks whether the other members need the node to reach each other, at once or when those in maintenance stop.
+    pub(super) fn find_separation_without(&self, node: NodeId) -> Option<Problem> {
+        let paths = Reachability::new(&self.view.failed_links, &self.log.configurations);
+        if paths.is_complete() {
+            return None;
+        }
+        let voters = self.voters(&self.voting());
+        [BTreeSet::new(), self.in_maintenance()]
+            .into_iter()
+            .find_map(|mut lost| {
+                lost.remove(&node);
+                let before = paths.capability(&voters, &lost);
+                lost.insert(node);
+                self.find_separation(before, &paths, &voters, &lost)
+            })
+    }
+
+    /// Checks whether failed links would stop the log under `after`, at once or with one more failure.
+    pub(super) fn find_link_problem(&self, before: &Configuration, after: &Configuration) -> Option<Problem> {
+        if self.view.failed_links.is_empty() || self.log.is_deleted() {
+            return None;
+        }
+        let (voting, none) = (self.voting(), BTreeSet::new());
+        let [(old_paths, old_voters), (paths, voters)] = [before, after].map(|configuration| {
+            // Other checks wait for a new member to vote.
+            let votes = |node| voting.contains(&node) || self.present.member(node).is_none();
+            let configurations = slice::from_ref(configuration);
+            let paths = Reachability::new(&self.view.failed_links, configurations);
+            (paths, Voters::new(configurations, votes))
+        });
+        // M3: a node forwards nothing while its disk is replaced.
+        let mut replaced = voting.clone();
+        replaced.retain(|node| before.member(*node).is_some() && is_new(before, after, *node));
+        let separation = [BTreeSet::new(), self.in_maintenance()].into_iter().find_map(|lost| {
+            let now = old_paths.capability(&old_voters, &lost);
+            self.find_separation(now, &paths, &voters, &(&lost | &replaced))
+        });
+        let is_newly_fatal = |domain: &FailureDomain| {
+            let survives = |paths: &Reachability, voters| paths.tolerance(voters, &none, &[], *domain, 1) > 0;
+            survives(&old_paths, &old_voters)
+                && survives(&Reachability::default(), &voters)
+                && !survives(&paths, &voters)
+        };
+        separation.or_else(|| {
+            let domain = FailureDomain::ALL.into_iter().find(is_newly_fatal)?;
+            Some(Problem::Weakened(AddedRisk {
+                description: format!(
+                    "the loss of one {domain} would stop elections or writes while links between nodes are down; now it \
+                     would not"
+                ),
+                risk: Risk::outage(domain),
+            }))
+        })
+    }
+
+    /// Checks whether failed links would stop the log under the quorum system of a goal.
+    pub(super) fn find_separation_under(&self, goal: &SurvivalGoal) -> Option<Problem> {
+        if self.view.failed_links.is_empty() {
+            return None;
+        }
+        let (mut goal, mut next) = (goal.clone(), self.present.proposal().clone());
+        if goal.home.is_none() && !self.log.home.is_empty() {
+            goal.home = Some(self.log.home.clone());
+        }
+        next.system = goal
+            .derive(&next.members, &[], Some(self.present.spec()), &self.view.round_trips)
+            .ok()?;
+        let problem = self.find_link_problem(self.present, &Configuration::new(next).ok()?);
+        problem.filter(|problem| matches!(problem, Problem::LinkDown(_)))
+    }
+
+    /// M2: names a failed link if the log could do less than `before`, and less than with all links working.
+    fn find_separation(
+        &self,
+        before: Capability,
+        paths: &Reachability,
+        voters: &Voters,
+        lost: &BTreeSet<NodeId>,
+    ) -> Option<Problem> {
+        if paths.capability(voters, lost) >= before.min(Reachability::default().capability(voters, lost)) {
+            return None;
+        }
+        let name = |node: NodeId| {
+            let member = self.cluster.member(node);
+            member.map_or_else(|| format!("node {node}"), |member| member.name.clone())
+        };
+        Some(Problem::LinkDown(paths.separated(lost).first()?.map(name)))
+    }
+}
