@@ -164,13 +164,17 @@ class Cluster:
         with open(os.path.join(self.folder, f"log-{index}"), "ab") as log:
             return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=self.folder)
 
-    def restart(self, index: int) -> None:
-        """Starts a member that was killed, and waits until all are healthy again."""
+    def start_again(self, index: int) -> None:
+        """Starts a member that was killed."""
         first = self.processes[index].args
         assert isinstance(first, list)
         # This option is only for a first start.
         command = [word for word in first if word != "--bootstrap"]
         self.processes[index] = self.begin(command, index)
+
+    def restart(self, index: int) -> None:
+        """Starts a member that was killed, and waits until all are healthy again."""
+        self.start_again(index)
         deadline = time.monotonic() + START_SECONDS
         while not self.ready():
             if time.monotonic() > deadline:

@@ -7,8 +7,8 @@ with a certain rate, a full queue drops them, and packets on the line may be los
 One process does all this, with an Ethernet interface for each region: on few cores a chain of several programs would cost more and add delays.
 
 Arguments: one REGION,MILLISECONDS,PERCENT,BYTES_PER_SECOND,QUEUE_BYTES for each region. An interface of the name REGION is made; the rest holds
-for each way. Lines of that form on the standard input change a region. Each line is answered with the counts of all packets, as JSON. It ends with
-that input.
+for each way. Lines of that form on the standard input change a region. The line cut,FROM>TO,... drops all packets in these directions,
+and heals all others. Each line is answered with the counts of all packets, as JSON. It ends with that input.
 """
 
 import errno
@@ -80,6 +80,8 @@ class Region:
         self.interface = os.open("/dev/net/tun", os.O_RDWR | os.O_NONBLOCK)
         fcntl.ioctl(self.interface, TUNSETIFF, struct.pack("16sH22x", self.name.encode(), IFF_TAP | IFF_NO_PI))
         self.there, self.back = Way(), Way()
+        # The names of the regions that this region's packets do not reach.
+        self.cut_from: set[str] = set()
 
     def change(self, milliseconds: str, percent: str, rate: str, room: str) -> None:
         for way in (self.there, self.back):
@@ -115,7 +117,7 @@ def carry(regions: list[Region], now: float) -> float:
         while queue and queue[0][0] <= now:
             due, frame = queue.popleft()
             # Regions count from 1.
-            if 0 < frame[4] <= len(regions):
+            if 0 < frame[4] <= len(regions) and regions[frame[4] - 1].name not in region.cut_from:
                 regions[frame[4] - 1].back.take(due, frame)
         if queue:
             soonest = min(soonest, queue[0][0])
@@ -158,7 +160,9 @@ def main() -> None:
             elif words := sys.stdin.readline().strip():
                 name, *line = words.split(",")
                 for region in regions:
-                    if region.name == name:
+                    if name == "cut":
+                        region.cut_from = {other.name for other in regions if f"{region.name}>{other.name}" in line}
+                    elif region.name == name:
                         region.change(*line)
                 print(json.dumps({region.name: [asdict(region.there.counts), asdict(region.back.counts)] for region in regions}), flush=True)
             else:

@@ -172,6 +172,10 @@ class Network:
     def heal(self, region: Region) -> None:
         run("ip", "link", "set", region.name, "up")
 
+    def cut_links(self, directions: list[tuple[Region, Region]]) -> None:
+        """Silently drops the packets from the first region of each pair to the second, and heals all other such cuts."""
+        self.tell(",".join(["cut", *(f"{source.name}>{target.name}" for source, target in directions)]))
+
     def left(self, region: Region) -> int:
         """Bytes that have left a region, by the counters of its interface."""
         with open("/proc/net/dev") as file:
