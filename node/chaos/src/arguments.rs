@@ -70,6 +70,9 @@ pub(crate) struct Arguments {
     /// Move the clients' keyspace between regions in all rounds
     #[arg(long)]
     placements: bool,
+    /// Make every network fault a partial partition, and use a survival goal and local reads in all rounds
+    #[arg(long, conflicts_with_all = ["quorum_changes", "verdicts"])]
+    partial_partitions: bool,
     /// Instead of the other faults, make this many quorum changes on nine nodes, and kill a node during each
     #[arg(long, value_name = "N", conflicts_with_all = ["minutes", "placements"])]
     quorum_changes: Option<NonZeroU64>,
@@ -120,19 +123,9 @@ impl Arguments {
                 FAULT_PHASE_DURATION
             };
             left -= fault_duration;
-            let mut plan = RoundPlan::from_seed(first.wrapping_add(run_round));
-            plan.read_everywhere |= self.read_everywhere;
-            if self.placements {
-                plan.enable_placements();
-            }
-            if let Some(changes) = self.quorum_changes {
-                plan.enable_quorum_changes(changes.get());
-            }
-            if let Some(failures) = self.verdicts {
-                plan.enable_verdicts(failures.get());
-            }
+            let plan = self.plan(first.wrapping_add(run_round));
             eprintln!(
-                "round {}, seed {}: {} nodes, {}, leases {}, {} clients{}{}",
+                "round {}, seed {}: {} nodes, {}, leases {}, {} clients{}{}{}",
                 run_round + 1,
                 plan.seed,
                 plan.initial_members,
@@ -141,6 +134,7 @@ impl Arguments {
                     .map_or("off".to_owned(), |lease| format!("{} ms", lease.as_millis())),
                 plan.clients,
                 if plan.read_everywhere { ", local reads" } else { "" },
+                if plan.detours { "" } else { ", no detours" },
                 plan.goal.map_or(String::new(), |survive| format!(", goal {survive}"))
             );
             self.run_round(&mut report, plan, fault_duration, &synod, interrupted.clone())
@@ -165,6 +159,24 @@ impl Arguments {
             (true, true) => ExitCode::from(130),
             (true, false) => ExitCode::SUCCESS,
         })
+    }
+
+    fn plan(&self, seed: u64) -> RoundPlan {
+        let mut plan = RoundPlan::from_seed(seed);
+        plan.read_everywhere |= self.read_everywhere;
+        if self.placements {
+            plan.enable_placements();
+        }
+        if let Some(changes) = self.quorum_changes {
+            plan.enable_quorum_changes(changes.get());
+        }
+        if let Some(failures) = self.verdicts {
+            plan.enable_verdicts(failures.get());
+        }
+        if self.partial_partitions {
+            plan.enable_partial_partitions();
+        }
+        plan
     }
 
     async fn run_round(

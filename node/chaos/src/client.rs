@@ -61,8 +61,9 @@ async fn run_client(
             let outcome = match sabotage {
                 None => link.request(&job.request).await,
                 Some(sabotage) => {
-                    let disk_fault = cluster.process(node).disk_fault;
-                    let outcome = link.request(&sabotage.replace_request(&job.request, disk_fault)).await;
+                    let outcome = link
+                        .request(&sabotage.replace_request(&job.request, cluster, node))
+                        .await;
                     if let KvOutcome::Refused(reason) = &outcome {
                         sabotage.after_rejection(&job.request, reason, cluster).await;
                     }

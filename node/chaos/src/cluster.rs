@@ -430,6 +430,9 @@ fn settings(
         most = (plan.keep_slots * 4).max(1000),
     )
     .expect("writing to a String cannot fail");
+    if !plan.detours {
+        text += "\n[peers]\ndetours = \"off\"\n";
+    }
     if node.0 <= plan.initial_members {
         for member in processes.iter().take(plan.initial_members as usize) {
             write!(

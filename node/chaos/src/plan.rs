@@ -2,6 +2,7 @@
 //!
 //! Round trips are 4 to 50 ms, and clocks may drift by 0.1, 2 or 10 %. Six of ten rounds have leader leases of 300 to
 //! 900 ms, and half of the rounds have local reads. Every third round has a survival goal that adapts.
+//! Two of five rounds have no detours, so that the core itself meets partial partitions.
 
 use std::time::Duration;
 
@@ -49,6 +50,10 @@ pub(crate) struct RoundPlan {
     pub(crate) goal: Option<Survive>,
     /// Whether the administrator moves the clients' keyspace between regions.
     pub(crate) placements: bool,
+    /// Whether nodes forward for peers whose link is down.
+    pub(crate) detours: bool,
+    /// Whether every network fault includes a partial partition.
+    pub(crate) partial_partitions: bool,
     /// The number of changes, if the round consists only of the quorum change drill.
     pub(crate) quorum_changes: Option<u64>,
     /// The number of failures, if the round consists only of the verdict drill.
@@ -87,6 +92,8 @@ impl RoundPlan {
                 Survive::Zone
             }),
             placements: false,
+            detours: !matches!(seed % 5, 2 | 4),
+            partial_partitions: false,
             quorum_changes: None,
             verdicts: None,
             round_trips,
@@ -98,6 +105,12 @@ impl RoundPlan {
     /// Makes the clients use a keyspace whose placement changes.
     pub(crate) fn enable_placements(&mut self) {
         (self.placements, self.in_keyspace) = (true, true);
+    }
+
+    /// Makes every network fault a partial partition, under a survival goal and with local reads.
+    pub(crate) fn enable_partial_partitions(&mut self) {
+        (self.partial_partitions, self.read_everywhere) = (true, true);
+        self.goal = self.goal.or(Some(Survive::Zone));
     }
 
     /// Returns whether the clients' keyspace is created with a placement.
@@ -133,6 +146,7 @@ impl RoundPlan {
         let flags = [
             self.read_everywhere.then(|| " --read-everywhere".to_owned()),
             self.placements.then(|| " --placements".to_owned()),
+            self.partial_partitions.then(|| " --partial-partitions".to_owned()),
             self.quorum_changes
                 .map(|changes| format!(" --quorum-changes {changes}")),
             self.verdicts.map(|failures| format!(" --verdicts {failures}")),

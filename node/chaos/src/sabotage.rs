@@ -2,6 +2,7 @@
 //! histories, so they look like bugs in the cluster.
 
 use clap::ValueEnum;
+use quorum::NodeId;
 use simulator::random::Random;
 
 use crate::cluster::Cluster;
@@ -47,6 +48,8 @@ pub(crate) enum DeliberateBug {
     FullDiskWrite,
     /// A node whose disk hangs answers reads from its own state
     HangingDiskRead,
+    /// A node with a failed link answers reads from its own state; best with --partial-partitions
+    FailedLinkRead,
     /// The verdict on `default` is given for all keyspaces; needs --verdicts
     DefaultOnlyVerdict,
 }
@@ -58,11 +61,13 @@ impl DeliberateBug {
     }
 
     /// Returns the request to send instead of the recorded one.
-    pub(crate) fn replace_request(self, ask: &KvRequest, disk_fault: Option<DiskFault>) -> KvRequest {
-        let is_stale = matches!(
-            (self, disk_fault),
-            (DeliberateBug::StaleRead, _) | (DeliberateBug::HangingDiskRead, Some(DiskFault::Hanging(_)))
-        );
+    pub(crate) fn replace_request(self, ask: &KvRequest, cluster: &Cluster, node: NodeId) -> KvRequest {
+        let is_stale = match self {
+            DeliberateBug::StaleRead => true,
+            DeliberateBug::HangingDiskRead => matches!(cluster.process(node).disk_fault, Some(DiskFault::Hanging(_))),
+            DeliberateBug::FailedLinkRead => cluster.plan.nodes().any(|peer| cluster.relay.is_cut(peer, node)),
+            _ => false,
+        };
         match ask {
             KvRequest::Get { key, .. } if is_stale => KvRequest::Get {
                 key: key.clone(),

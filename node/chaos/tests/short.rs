@@ -125,6 +125,7 @@ fn every_sabotage_is_detected_and_reported() {
             "hanging-disk-read",
             &["answers are not older than what was seen before"],
         ),
+        ("failed-link-read", &["answers are not older than what was seen before"]),
         (
             "default-only-verdict",
             &["a keyspace survives what it was promised to survive"],
@@ -147,6 +148,7 @@ fn every_sabotage_is_detected_and_reported() {
             "default-only-verdict" => &["--verdicts", "50"],
             // A round ends at its first violation, and only the clients of one node can cause these.
             "full-disk-write" | "hanging-disk-read" => &["--minutes", "2"],
+            "failed-link-read" => &["--minutes", "2", "--partial-partitions"],
             _ => &["--minutes", "0.5"],
         };
         let (output, report) = run(&[round, &["--seed", seed, "--rounds", "1", "--sabotage", kind]].concat());

@@ -82,6 +82,10 @@ impl DirectedLink {
         self.cut.store(cut, Ordering::Relaxed);
     }
 
+    pub(super) fn is_cut(&self) -> bool {
+        self.cut.load(Ordering::Relaxed)
+    }
+
     pub(super) fn set_loss(&self, probability: f64) {
         let units = probability.clamp(0.0, 1.0) * 2f64.powi(32);
         self.loss.store(units as u64, Ordering::Relaxed);
@@ -102,7 +106,7 @@ impl DirectedLink {
 
     /// Returns the delivery time of a datagram that arrived at `now`, or `None` if it is dropped.
     pub(super) fn admit(&self, now: Instant, length: usize) -> Option<Instant> {
-        if self.cut.load(Ordering::Relaxed) {
+        if self.is_cut() {
             self.dropped_cut.fetch_add(1, Ordering::Relaxed);
             return None;
         }

@@ -127,6 +127,11 @@ impl Relay {
         self.direction(from, to).set_cut(false);
     }
 
+    /// Returns whether the direction from `from` to `to` is cut.
+    pub fn is_cut(&self, from: NodeId, to: NodeId) -> bool {
+        self.direction(from, to).is_cut()
+    }
+
     /// Drops datagrams from `from` to `to` with this probability, between 0 and 1.
     pub fn set_loss(&self, from: NodeId, to: NodeId, probability: f64) {
         self.direction(from, to).set_loss(probability);

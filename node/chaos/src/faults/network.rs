@@ -26,12 +26,19 @@ impl NetworkFaults {
             if self.context.is_over() {
                 break;
             }
-            self.inject().await;
+            let is_partial = self.context.cluster.plan.partial_partitions || self.random.chance(250);
+            if is_partial {
+                self.partition_partially().await;
+            } else {
+                self.inject().await;
+            }
             if self.random.chance(250) {
                 // Sometimes combine two faults.
                 self.inject().await;
             }
-            let length = self.random.duration_between(millis(200), millis(5000));
+            // A partial partition often outlasts the idle timeout of its connections, and reaches the verdict.
+            let longest = millis(if is_partial { 12_000 } else { 5000 });
+            let length = self.random.duration_between(millis(200), longest);
             self.context.sleep(length).await;
             self.context.cluster.heal();
         }
@@ -92,6 +99,34 @@ impl NetworkFaults {
                 }
             }
             _ => self.flap(victim).await,
+        }
+    }
+
+    /// Cuts links such that some node still reaches both of their ends.
+    async fn partition_partially(&mut self) {
+        let (victim, nodes) = (self.victim().await, self.nodes());
+        let hub = *self.random.pick(&nodes);
+        let one = self.random.index(REGIONS.len());
+        let other = (one + 1 + self.random.index(REGIONS.len() - 1)) % REGIONS.len();
+        let regions = format!("{} to {}", REGIONS[one], REGIONS[other]);
+        let crosses = |from, to| is_in(from, one) && is_in(to, other);
+        let avoids_hub = |from, to| from != hub && to != hub;
+        match self.random.below(5) {
+            0 => self.cut("a link between regions", &regions, |from, to| {
+                crosses(from, to) || crosses(to, from)
+            }),
+            1 => self.cut("one way between regions", &regions, crosses),
+            2 => self.cut("only a hub is reachable", &format!("node {hub}"), avoids_hub),
+            3 if victim != hub => self.cut("a node with one link", &format!("{victim} to {hub}"), |from, to| {
+                (from == victim || to == victim) && avoids_hub(from, to)
+            }),
+            _ => {
+                let mut links = self.context.cluster.pairs();
+                links.retain(|(from, to)| avoids_hub(*from, *to) && self.random.chance(300));
+                self.cut("random links", &format!("{links:?}"), |from, to| {
+                    links.contains(&(from, to))
+                });
+            }
         }
     }
 
