@@ -1634,6 +1634,41 @@ tests:
         exp_samples:
           - value: 0
             labels: '{}'
+  - name: SynodLinkDown fires 1
+    interval: 1m
+    input_series:
+      - series: "synod_failed_links{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",detour=\"true\"}"
+        values: "0 1x30"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodLinkDown",alertstate="firing"}) > bool 0 or vector(0)'
+        eval_time: 18m
+        exp_samples:
+          - value: 1
+            labels: '{}'
+  - name: SynodLinkDown fires 2
+    interval: 1m
+    input_series:
+      - series: "synod_failed_links{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",detour=\"false\"}"
+        values: "0 2x30"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodLinkDown",alertstate="firing"}) > bool 0 or vector(0)'
+        eval_time: 18m
+        exp_samples:
+          - value: 1
+            labels: '{}'
+  - name: SynodLinkDown silent
+    interval: 1m
+    input_series:
+      - series: "synod_failed_links{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",detour=\"true\"}"
+        values: "0 1 0x30"
+      - series: "synod_failed_links{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",detour=\"false\"}"
+        values: "0x32"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodLinkDown",alertstate="firing"}) > bool 0 or vector(0)'
+        eval_time: 18m
+        exp_samples:
+          - value: 0
+            labels: '{}'
   - name: SynodRegionDown fires
     interval: 1m
     input_series:

@@ -71,6 +71,27 @@ test("it shows the state of the cluster, its leader, and the parts of a write's 
   await page.context().close();
 });
 
+test("failed links are named and drawn until they work again", async () => {
+  const page = await open(demo.page(0));
+  let links = [
+    { between: ["us-east-1-1", "ap-northeast-1"], seconds: 42, via: ["eu-west-1-1"] },
+    { between: ["eu-west-1-1", "eu-west-1-2"], seconds: 7, via: [] },
+  ];
+  // The demo cannot cut its links, so they are added to a real response.
+  const view = await until("the node has a verdict", async () => {
+    const response = await (await fetch(new URL("/v1/cluster", demo.page(0)))).json();
+    return response.verdict?.tolerance?.nodes === 2 && response.members.every(({ up, abstains }) => up && !abstains) && response;
+  });
+  await page.route("**/v1/cluster", (route) => route.fulfill({ json: { ...view, verdict: { ...view.verdict, failed_links: links } } }));
+  await says(page, "2 links between nodes are down.");
+  assert.match(await page.locator("path.detoured").textContent(), /us-east-1-1 and ap-northeast-1 is down, with a detour through eu-west-1-1/);
+  assert.match(await page.locator("path.severed").textContent(), /without a detour/);
+  links = [];
+  await says(page, "The cluster is healthy.");
+  assert.equal(await page.locator(".link").count(), 0);
+  await page.context().close();
+});
+
 test("a region that is clicked away shows what stops, and the keyboard brings it back", async () => {
   const page = await open(demo.page(2));
   await region(page, "eu-west-1").click({ position: { x: 40, y: 8 } });

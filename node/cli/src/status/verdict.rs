@@ -4,7 +4,7 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use client::survey::availability::{Availability, describe_tolerance};
 use client::survey::keyspaces::{KeyspaceHealth, KeyspaceSummary};
 use client::survey::verdict::VerdictError;
-use control::verdict::{Compliance, State, Verdict};
+use control::verdict::{Compliance, LinkVerdict, State, Verdict};
 
 const GOAL_UNMET: &str = "NOT MET with the nodes' current labels and disks";
 
@@ -30,10 +30,23 @@ pub(super) fn summary(
         return availability.summary();
     };
     let line = availability.summary_with(&verdict) + &degraded;
-    match verdict.keyspaces.as_slice() {
+    let line = match verdict.keyspaces.as_slice() {
         [only] if only.goal == Some(Compliance::Unmet) => format!("{line}; the goal is {GOAL_UNMET}"),
         _ => line,
-    }
+    };
+    line + &describe_links(&verdict.failed_links)
+}
+
+/// Returns the end of the first line, and one more line for each failed link.
+fn describe_links(links: &[LinkVerdict]) -> String {
+    let count = match links.len() {
+        0 => String::new(),
+        1 => "; 1 link is down".to_owned(),
+        count => format!("; {count} links are down"),
+    };
+    links
+        .iter()
+        .fold(count, |text, link| format!("{text}\nlink down: {link}"))
 }
 
 /// Counts the keyspaces with this health, if it is worse than that of `default`.

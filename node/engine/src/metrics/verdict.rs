@@ -23,7 +23,17 @@ pub fn add(page: &mut Vec<MetricFamily>, verdict: &Verdict) {
         labels.push(("state", keyspace.state.name().to_owned()));
         states.push(gauge_of(labels, 1.0));
     }
+    let failed_links = [false, true].map(|has_detour| {
+        let links = verdict.failed_links.iter();
+        let count = links.filter(|link| link.via.is_empty() != has_detour).count();
+        gauge_of(vec![("detour", has_detour.to_string())], count as f64)
+    });
     for (name, help, series) in [
+        (
+            "synod_failed_links",
+            "Links in the cluster that are down although both of their nodes run, by whether they have a detour.",
+            failed_links.to_vec(),
+        ),
         (
             "synod_keyspace_state",
             "Whether a keyspace is working, stopped or unknown, and why; exported with or without a replica.",

@@ -26,6 +26,7 @@ const FILES: [(&str, &str, &str); 25] = [
     ("goals.js", SCRIPT, include_str!("page/goals.js")),
     ("keys.js", SCRIPT, include_str!("page/keys.js")),
     ("keyspaces.js", SCRIPT, include_str!("page/keyspaces.js")),
+    ("links.js", SCRIPT, include_str!("page/links.js")),
     ("login.js", SCRIPT, include_str!("page/login.js")),
     ("map.js", SCRIPT, include_str!("page/map.js")),
     ("nodes.js", SCRIPT, include_str!("page/nodes.js")),

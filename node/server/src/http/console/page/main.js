@@ -74,7 +74,8 @@ async function askWhatIf() {
   const question = { gone: [...new Set([...gone, ...down])], ...wanted };
   const keyspaces = gone.size && [view.verdict, listed.map(({ leader, epoch }) => [leader, epoch])];
   const ground = [question, keyspaces, view.epoch, view.leader, view.next_system, view.round_trips_ms.map((row) => row.map(about))];
-  const signature = JSON.stringify(ground);
+  // The age of a failed link changes no result.
+  const signature = JSON.stringify(ground, (key, value) => (key === "seconds" ? undefined : value));
   if (signature === asked) return;
   asked = signature;
   try {

@@ -1,6 +1,7 @@
 // The map: regions placed at distances that reflect their round-trip times, and the quorum that the last commit used.
 
 import { draw, html, svg } from "./dom.js";
+import { describeLink, failedLinks } from "./links.js";
 import { places } from "./places.js";
 import { absence, count, millis, votes } from "./words.js";
 
@@ -90,6 +91,19 @@ function ways(view, regions, { leader, voters }) {
   return [lines, labels];
 }
 
+const linkKind = ({ via }) => (via.length ? "detoured" : "severed");
+
+/** Draws a failed link as a curve between its nodes, so that it does not cover the line between their regions. */
+function failedLink(link, regions) {
+  const members = regions.flatMap((region) => region.members);
+  const [from, to] = link.between.map((name) => members.find((member) => member.name === name));
+  if (!from || !to) return null;
+  const length = Math.hypot(to.x - from.x, to.y - from.y) || 1;
+  const bend = Math.min(length, 2 * GAP) / length;
+  const [x, y] = [(from.x + to.x) / 2 + (to.y - from.y) * bend, (from.y + to.y) / 2 - (to.x - from.x) * bend];
+  return svg("path", { class: `link ${linkKind(link)}`, role: "img", d: `M${from.x} ${from.y}Q${x} ${y} ${to.x} ${to.y}` }, svg("title", null, describeLink(link)));
+}
+
 function node(member, { leader, voters }, gone, act) {
   const away = gone.has(member.node);
   const kinds = [member.part, !votes(member) && "down", away && "away", voters.includes(member.node) && "voted", member.node === leader && "leads"];
@@ -130,11 +144,13 @@ function region({ name, members, x, y, radius }, gone, act) {
 }
 
 const KINDS = [["voted", "voted for the last commit"], ["leads", "leader"], ["", "not waited for"], ["down", "does not respond, or does not vote"], ["away", "simulated failure"]];
+const LINK_KINDS = [["detoured", "link down, with a detour"], ["severed", "link down, without a detour"]];
 
 function legend(view, gone) {
   const shown = KINDS.filter(([kind]) => (kind === "down" ? !view.members.every(votes) : kind === "away" ? gone.size > 0 : true));
   const words = shown.map(([kind, text]) => html("span", { class: `key ${kind}` }, gone.size && kind === "voted" ? "would vote first" : text));
-  return words;
+  const links = LINK_KINDS.filter(([kind]) => failedLinks(view).some((link) => linkKind(link) === kind));
+  return [...words, ...links.map(([kind, text]) => html("span", { class: `key link ${kind}` }, text))];
 }
 
 /** Draws the map. `act` is called with the members whose simulated failure is toggled. */
@@ -144,13 +160,14 @@ export function showMap(root, below, { view, gone, told }, act) {
   const voting = quorum(view, gone, told);
   const seen = view.members.map(({ node, name, region, part, up, abstains }) => [node, name, region, part, up, abstains]);
   const trips = view.round_trips_ms.map((row) => row.map(millis));
-  draw(root, [width, seen, trips, voting, [...gone]], () => {
+  const links = failedLinks(view).map(({ between, via }) => ({ between, via }));
+  draw(root, [width, seen, trips, links, voting, [...gone]], () => {
     const { regions, height } = layout(view, width);
     const [lines, labels] = ways(view, regions, voting);
     const circles = regions.map((one) => region(one, gone, act));
     const titles = regions.map((one) => title(one, distance(view, regions, one.name, voting.leader), width));
     const nodes = regions.flatMap((one) => one.members.map((member) => node(member, voting, gone, act)));
-    return svg("svg", { viewBox: `0 0 ${width} ${height}`, width, height, role: "group", "aria-label": "Regions and their nodes" }, lines, circles, labels, titles, nodes);
+    return svg("svg", { viewBox: `0 0 ${width} ${height}`, width, height, role: "group", "aria-label": "Regions and their nodes" }, lines, circles, links.map((link) => failedLink(link, regions)), labels, titles, nodes);
   });
-  draw(below, [view.members.every(votes), gone.size > 0], () => legend(view, gone));
+  draw(below, [view.members.every(votes), gone.size > 0, links], () => legend(view, gone));
 }

@@ -1,6 +1,7 @@
 // The effect of the simulated failures: what stops, and what keeps working.
 
 import { draw, html } from "./dom.js";
+import { failedLinks } from "./links.js";
 import { capital, list, micros, spare } from "./words.js";
 
 /** Lists the failed nodes, naming a whole region instead of its nodes. */
@@ -10,17 +11,18 @@ function names(view, gone) {
   return list([...whole, ...single.map((member) => member.name)]);
 }
 
-/** Describes the simulated verdict of a cluster with several keyspaces. */
+/** Describes the simulated verdict, which covers all keyspaces and the failed links. */
 function keyspaceLines(simulated) {
   if (!simulated) return [["warn", "This node cannot tell which keyspaces would stop."]];
   const { keyspaces, tolerance } = simulated;
   const named = (matches) => keyspaces.filter(matches).map(({ name }) => name);
   const [stopped, unknown] = ["stopped", "unknown"].map((wanted) => named(({ state }) => state === wanted));
   const stuck = named(({ state, can_elect }) => state === "working" && !can_elect);
+  const several = keyspaces.length > 1;
   return [
-    stopped.length > 0 && ["bad", `Writes stop in ${stopped.length} of ${keyspaces.length} keyspaces.`],
+    stopped.length > 0 && ["bad", several ? `Writes stop in ${stopped.length} of ${keyspaces.length} keyspaces.` : "Writes stop."],
     stopped.length > 0 && ["", `That affects ${list(stopped, 5)}. Acknowledged data is kept on the disks of the missing nodes.`],
-    simulated.state === "working" && ["good", `Writes continue in all ${keyspaces.length} keyspaces.`],
+    simulated.state === "working" && ["good", several ? `Writes continue in all ${keyspaces.length} keyspaces.` : "Writes continue."],
     unknown.length > 0 && ["warn", `The effect on ${list(unknown, 3)} is unknown.`],
     stuck.length > 0 && ["warn", `No new leader could be elected in ${list(stuck, 3)}.`],
     tolerance && ["", tolerance.nodes ? `${capital(spare(tolerance))} could fail as well.` : "No other node could fail."],
@@ -50,7 +52,7 @@ export function showOutage(root, { view, gone, told, before, simulated }, back) 
   const adapts = [...view.protection, ...view.listed].some(({ goal }) => goal?.adapt);
   draw(root, [[...gone], told, simulated, view.leader, adapts], () => {
     if (!gone.size || !told) return [];
-    const said = view.keyspaces.length ? keyspaceLines(simulated) : lines(view, gone, told, before).filter(([, text]) => text);
+    const said = view.keyspaces.length || failedLinks(view).length ? keyspaceLines(simulated) : lines(view, gone, told, before).filter(([, text]) => text);
     return html(
       "div", { class: "card outage" },
       html("h2", null, `Without ${names(view, gone)}`),

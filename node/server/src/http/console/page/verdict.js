@@ -3,6 +3,7 @@
 import { backupWarnings } from "./backup.js";
 import { draw, html } from "./dom.js";
 import { goalWarnings } from "./goals.js";
+import { linkWarnings } from "./links.js";
 import { placementWarnings } from "./placement.js";
 import { absence, capital, count, list, span, spare, votes } from "./words.js";
 
@@ -98,7 +99,7 @@ function change(view) {
 
 export function showVerdict(root, view) {
   const health = assessHealth(view);
-  const warnings = [...backupWarnings(view), ...goalWarnings(view), ...placementWarnings(view)];
+  const warnings = [...linkWarnings(view), ...backupWarnings(view), ...goalWarnings(view), ...placementWarnings(view)];
   // A problem with writes or votes is more urgent, and keeps the headline.
   const { level, title, text } = health.level === "good" && warnings.length ? { ...health, level: "warn", title: warnings[0].title } : health;
   const notes = warnings.map((warning) => html("p", { class: "warn" }, warning.text));
