@@ -79,12 +79,12 @@ fn genesis() -> Configuration {
     .expect("a valid configuration")
 }
 
-/// Returns the replica's options. The batch size allows only one command per slot, so that there are many slots.
+/// Returns the replica's options.
 fn options(boot: u64) -> Options {
     Options {
         heartbeat_interval: Duration::from_millis(20),
         election_timeout: Duration::from_millis(10),
-        max_batch_bytes: 96,
+        max_batch_bytes: VALUE_ROW_BYTES + 48,
         keep_slots: 100,
         trim_step: 64,
         ..Options::new(ClusterId(0xc4a5), ME, boot, genesis())
@@ -346,7 +346,6 @@ impl SingleNode {
             }
             if reported {
                 self.put();
-                self.drain();
             }
             let now = self.now();
             let wait = self.replica.deadline().0.0.saturating_sub(now.0).min(5_000_000);
@@ -391,13 +390,23 @@ impl SingleNode {
         }
         print_lines(&lines);
         let now = self.now();
+        let mut writes = Vec::new();
         for (id, payload) in proposals {
             let deadline = Time(now.0 + 60_000_000_000);
             self.replica.step(now, Input::Propose { id, payload, deadline });
+            // Taking the outputs closes the batch, so each command gets its own slot and there are many slots.
+            writes.extend(self.handle_outputs());
         }
+        self.submit(writes);
     }
 
     fn drain(&mut self) {
+        let writes = self.handle_outputs();
+        self.submit(writes);
+    }
+
+    /// Handles the replica's outputs, and returns its writes to the journal.
+    fn handle_outputs(&mut self) -> Vec<paxos::Write> {
         let mut writes = Vec::new();
         while let Some(output) = self.replica.next_output() {
             match output {
@@ -419,6 +428,10 @@ impl SingleNode {
                 _ => {}
             }
         }
+        writes
+    }
+
+    fn submit(&self, writes: Vec<paxos::Write>) {
         if !writes.is_empty() {
             // The error can be ignored, because a failed journal reports it through its `failed` hook.
             let _ = self.journal.submit(writes);
