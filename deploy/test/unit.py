@@ -20,6 +20,7 @@ import time
 import tomllib
 import urllib.error
 import urllib.request
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import machines
@@ -245,12 +246,15 @@ def main() -> int:
     faults = 0
     try:
         running = {}
+        # Each case unpacks the binary. All at once, they exceed their timeout on a busy machine.
+        pool = ThreadPoolExecutor(max_workers=3)
         for number, case in enumerate([*CASES, *MUTANTS, *([UPGRADE] if shutil.which("dpkg-deb") else [])]):
             line = [sys.executable, __file__, "--synod", arguments.synod, "--case", case, *(str(folder / part) for part in ("packages", "certificates", str(number)))]
             alone = ["timeout", "--kill-after=5", str(PATIENCE), *machines.ALONE, *line]
-            running[case] = subprocess.Popen(alone, stdout=subprocess.PIPE, stdin=subprocess.DEVNULL, text=True)
-        for case, process in running.items():
-            said = process.communicate()[0].strip() if process.stdout else ""
+            running[case] = pool.submit(subprocess.run, alone, stdout=subprocess.PIPE, stdin=subprocess.DEVNULL, text=True, check=False)
+        for case, future in running.items():
+            process = future.result()
+            said = process.stdout.strip()
             if process.returncode:
                 said = f"ended with {process.returncode}, in time or not: {said}"
             wanted = MUTANTS[case][2] if case in MUTANTS else ""
