@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use chrono::{DateTime, Datelike, NaiveDateTime};
 use serde::{Serialize, Serializer};
+use settings::parse_duration;
 use thiserror::Error;
 
 /// The forms of a date and time that are followed by a zone. Each comes before the forms that are its prefixes.
@@ -64,7 +65,7 @@ impl Timestamp {
         let (text, invalid) = (text.trim(), || TimeError::Invalid(text.to_owned()));
         let lower = text.to_ascii_lowercase();
         if let Some(amount) = lower.strip_suffix("ago") {
-            return parse_duration(amount).map(|ago| now.minus(ago)).ok_or_else(invalid);
+            return parse_duration(amount).map(|ago| now.minus(ago)).map_err(|_| invalid());
         }
         if let Some(time) = parse_unix_time(&lower) {
             return Ok(time);
@@ -131,7 +132,8 @@ fn parse_local_time(text: &str) -> Option<(i64, String)> {
         Err(_) => LOCAL_FORMATS.into_iter().find_map(parse)?,
     };
     // In `10-11-12`, any part could be the year.
-    let has_full_year = (1000..=9999).contains(&time.year());
+    let has_full_year =
+        (1000..=9999).contains(&time.year()) || text.starts_with(&format!("{:04}-", time.year().clamp(0, 999)));
     has_full_year.then(|| (time.and_utc().timestamp_millis(), zone.trim().to_owned()))
 }
 
@@ -159,28 +161,6 @@ fn parse_zone(zone: &str) -> Option<i64> {
     let hours: i64 = parse_digits(hours, 2).or_else(|| parse_digits(hours, 1))?;
     let minutes: i64 = parse_digits(minutes, 2)?;
     (hours < 24 && minutes < 60).then_some(sign * (hours * 60 + minutes) * 60_000)
-}
-
-/// Parses one or more amounts with units, such as `10 minutes` or `1h30m`.
-fn parse_duration(text: &str) -> Option<Duration> {
-    let (mut rest, mut total) = (text.trim(), None);
-    while !rest.is_empty() {
-        let (amount, tail) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit())?);
-        let tail = tail.trim_start();
-        let (unit, tail) = tail.split_at(tail.find(|c: char| !c.is_ascii_alphabetic()).unwrap_or(tail.len()));
-        let seconds: u64 = match unit {
-            "s" | "sec" | "secs" | "second" | "seconds" => 1,
-            "m" | "min" | "mins" | "minute" | "minutes" => 60,
-            "h" | "hour" | "hours" => 3600,
-            "d" | "day" | "days" => 86_400,
-            "w" | "week" | "weeks" => 604_800,
-            _ => return None,
-        };
-        let amount = u64::from(amount.parse::<u32>().ok()?);
-        total = Some(total.unwrap_or(Duration::ZERO) + Duration::from_secs(amount * seconds));
-        rest = tail.trim_start();
-    }
-    total
 }
 
 impl From<SystemTime> for Timestamp {
@@ -240,6 +220,7 @@ mod tests {
             "1h30m ago",
             "1 hour 30 min ago",
             "5400s ago",
+            "1.5 Hours ago",
         ] {
             assert_eq!(Timestamp::parse(text, now), Ok(TIME), "{text}");
         }

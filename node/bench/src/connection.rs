@@ -10,6 +10,7 @@ use client::connection::{self, Endpoint, login};
 use h2::client::SendRequest;
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, TE};
 use http::{Method, Request, Uri, Version};
+use percent_encoding::percent_decode;
 use prost::Message;
 
 use super::cluster::EndpointPool;
@@ -289,29 +290,9 @@ pub(super) fn status(headers: &HeaderMap) -> Option<Option<CallError>> {
     }
     let message = headers
         .get(MESSAGE)
-        .map(|value| percent_decoded(value.as_bytes()))
+        .map(|value| percent_decode(value.as_bytes()).decode_utf8_lossy().into_owned())
         .unwrap_or_default();
     Some(Some(CallError::Status { code, message }))
-}
-
-fn percent_decoded(text: &[u8]) -> String {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text;
-    while let Some((&first, after)) = rest.split_first() {
-        let escaped = (first == b'%').then(|| after.get(..2)).flatten();
-        let decoded = escaped.and_then(|hex| u8::from_str_radix(std::str::from_utf8(hex).ok()?, 16).ok());
-        match decoded {
-            Some(byte) => {
-                bytes.push(byte);
-                rest = &after[2..];
-            }
-            None => {
-                bytes.push(first);
-                rest = after;
-            }
-        }
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
 }
 
 #[cfg(test)]

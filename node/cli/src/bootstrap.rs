@@ -1,14 +1,12 @@
 //! The value of `synod start --bootstrap`: whether a node may start on an empty disk as an initial member.
 
 use anyhow::{Context, Result, anyhow};
-use time::{Date, Duration, Month, OffsetDateTime};
+use backup::Timestamp;
+use time::{Duration, OffsetDateTime};
 
 /// How far in the future the bootstrap deadline may be. Until the deadline, a node that loses its disk would bootstrap
 /// again and forget its promises.
 const MAX_BOOTSTRAP_WINDOW: Duration = Duration::DAY;
-
-/// The pattern of a timestamp; `0` stands for any digit.
-const TIMESTAMP_PATTERN: &str = "0000-00-00T00:00:00Z";
 
 /// Whether, and until when, this node may bootstrap a cluster.
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq)]
@@ -57,20 +55,15 @@ impl BootstrapMode {
     }
 }
 
+/// Formats a time in UTC as a value of `--bootstrap`.
+pub(super) fn format_timestamp(time: OffsetDateTime) -> String {
+    let (hour, minute, second) = time.to_hms();
+    format!("{}T{hour:02}:{minute:02}:{second:02}Z", time.date())
+}
+
 fn parse_timestamp(text: &str) -> Option<OffsetDateTime> {
-    let fits = |(byte, form): (u8, u8)| {
-        if form == b'0' {
-            byte.is_ascii_digit()
-        } else {
-            byte == form
-        }
-    };
-    if text.len() != TIMESTAMP_PATTERN.len() || !text.bytes().zip(TIMESTAMP_PATTERN.bytes()).all(fits) {
-        return None;
-    }
-    let pair = |at: usize| text[at..at + 2].parse::<u8>().ok();
-    let date = Date::from_calendar_date(text[..4].parse().ok()?, Month::try_from(pair(5)?).ok()?, pair(8)?).ok()?;
-    Some(date.with_hms(pair(11)?, pair(14)?, pair(17)?).ok()?.assume_utc())
+    let Timestamp(milliseconds) = Timestamp::parse(text, Timestamp::now()).ok()?;
+    OffsetDateTime::UNIX_EPOCH.checked_add(Duration::milliseconds(milliseconds))
 }
 
 #[cfg(test)]
@@ -83,19 +76,19 @@ mod tests {
     }
 
     #[test]
-    fn a_value_is_yes_no_or_a_time_in_utc() {
+    fn a_value_is_yes_no_or_a_time_with_a_zone() {
         assert_eq!(BootstrapMode::parse("TRUE").ok(), Some(BootstrapMode::Now));
         assert_eq!(BootstrapMode::parse("0").ok(), Some(BootstrapMode::No));
-        assert_eq!(
-            BootstrapMode::parse("2027-01-31T14:05:09Z").ok(),
-            Some(BootstrapMode::Until(end()))
-        );
+        for text in ["2027-01-31T14:05:09Z", "2027-01-31T15:05:09+01:00"] {
+            assert_eq!(BootstrapMode::parse(text).ok(), Some(BootstrapMode::Until(end())));
+        }
+        assert!(BootstrapMode::parse("0001-01-01T00:00:00Z").is_ok(), "Go's zero time");
         for wrong in [
             "15m",
             "2027-01-31",
             "2027-02-31T14:05:09Z",
             "2027-01-31T24:05:09Z",
-            "2027-01-31T14:05:09+01:00",
+            "2027-01-31T14:05:09",
             "2027-01-31T14:05:éZ",
         ] {
             assert!(BootstrapMode::parse(wrong).is_err(), "{wrong}");

@@ -21,19 +21,18 @@ pub enum ParseUnitError {
     SizeOutOfRange(String),
 }
 
-/// Parses `100ms`, `1.5s`, `2m`, `250us`, `0`, and sequences as Go prints them, such as `1h0m0s`. Any number but 0
+/// Parses `100ms`, `1.5s`, `2w`, `10 minutes`, `0`, and sequences such as `1h0m0s` or `1 hour 30 min`. Any number but 0
 /// needs a unit.
 pub fn parse_duration(text: &str) -> Result<Duration, ParseUnitError> {
-    const UNITS: [(&str, f64); 9] = [
-        ("ns", 1e-9),
-        ("us", 1e-6),
-        ("µs", 1e-6),
-        ("μs", 1e-6),
-        ("ms", 1e-3),
-        ("s", 1.0),
-        ("m", 60.0),
-        ("h", 3600.0),
-        ("d", 86_400.0),
+    const UNITS: [(&[&str], f64); 8] = [
+        (&["ns"], 1e-9),
+        (&["us", "µs", "μs"], 1e-6),
+        (&["ms"], 1e-3),
+        (&["s", "sec", "secs", "second", "seconds"], 1.0),
+        (&["m", "min", "mins", "minute", "minutes"], 60.0),
+        (&["h", "hour", "hours"], 3600.0),
+        (&["d", "day", "days"], 86_400.0),
+        (&["w", "week", "weeks"], 604_800.0),
     ];
     let mut rest = text.trim();
     if rest == "0" {
@@ -44,7 +43,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, ParseUnitError> {
         let (number, behind) = split(rest);
         let end = behind.find(|c: char| c.is_ascii_digit()).unwrap_or(behind.len());
         let (unit, more) = behind.split_at(end);
-        let scale = UNITS.iter().find(|(name, _)| *name == unit.trim_end());
+        let scale = UNITS.iter().find(|(names, _)| names.contains(&unit.trim_end()));
         let (Some((_, scale)), Ok(number)) = (scale, number.parse::<f64>()) else {
             return Err(ParseUnitError::InvalidDuration(text.to_owned()));
         };
@@ -119,13 +118,17 @@ mod tests {
         assert_eq!(parse_duration("1.5 s"), Ok(Duration::from_millis(1500)));
         assert_eq!(parse_duration("250us"), Ok(Duration::from_micros(250)));
         assert_eq!(parse_duration("0"), Ok(Duration::ZERO));
-        // In the formats of Go and Prometheus.
+        // In the formats of Go and Prometheus, and in words.
         for (text, seconds) in [
             ("1h0m0s", 3600),
             ("1m30s", 90),
             ("0s", 0),
             ("2h 5m", 7500),
             ("1d", 86_400),
+            ("2w", 1_209_600),
+            ("1w1d", 691_200),
+            ("0.5 weeks", 302_400),
+            ("1 day 2 hours 3 mins 4 sec", 93_784),
         ] {
             assert_eq!(parse_duration(text), Ok(Duration::from_secs(seconds)), "{text}");
         }
@@ -140,6 +143,7 @@ mod tests {
             "1e400s",
             "99999999999999999999h",
             "1h30",
+            "1M",
             "1,5s",
             "1h-5m",
             "1..5s",

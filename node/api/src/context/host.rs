@@ -14,11 +14,9 @@ pub struct Host(String);
 impl Host {
     /// Parses the value of `:authority` or `Host`, or the server name of a TLS handshake.
     #[must_use]
-    pub fn parse(mut input: &[u8]) -> Host {
+    pub fn parse(input: &[u8]) -> Host {
         let mut text = String::with_capacity(input.len());
-        while let Some((first, rest)) = input.split_first() {
-            let byte;
-            (byte, input) = percent_decode(input).unwrap_or((*first, rest));
+        for byte in percent_encoding::percent_decode(input) {
             let is_plain = byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_');
             text.push(char::from(if is_plain { byte.to_ascii_lowercase() } else { SEPARATOR }));
         }
@@ -55,15 +53,6 @@ impl Host {
     pub(crate) fn into_bytes(self) -> Vec<u8> {
         self.0.into_bytes()
     }
-}
-
-/// Decodes a leading escape such as `%2F`. Returns the decoded byte and the remaining input.
-fn percent_decode(input: &[u8]) -> Option<(u8, &[u8])> {
-    let [b'%', high, low, rest @ ..] = input else {
-        return None;
-    };
-    let digit = |byte: &u8| char::from(*byte).to_digit(16);
-    Some((u8::try_from(digit(high)? << 4 | digit(low)?).ok()?, rest))
 }
 
 /// Returns the part of a [word](Host::words) before `domain`, or `None` if the word is not a subdomain of `domain`.
