@@ -15,6 +15,15 @@ pub(crate) async fn bind(
     registry: &Registry,
     adjust: impl FnOnce(&mut TransportSettings),
 ) -> Result<Transport, FatalError> {
+    let mut options = load_options(settings)?;
+    adjust(&mut options);
+    Transport::bind(options, inbound, registry)
+        .await
+        .map_err(during("cannot start the peer transport"))
+}
+
+/// Loads the certificates, and derives the transport's options from the settings.
+pub(crate) fn load_options(settings: &Settings) -> Result<TransportSettings, FatalError> {
     let files = &settings.certificates;
     let credentials =
         Credentials::load(&files.ca, &files.certificate, &files.key).map_err(during("cannot load the certificates"))?;
@@ -37,8 +46,6 @@ pub(crate) async fn bind(
         Vec::new(),
     );
     options.congestion = settings.congestion;
-    adjust(&mut options);
-    Transport::bind(options, inbound, registry)
-        .await
-        .map_err(during("cannot start the peer transport"))
+    options.detours = settings.detours;
+    Ok(options)
 }

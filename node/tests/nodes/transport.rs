@@ -1,6 +1,8 @@
 //! Tests the transport on loopback, with real sockets and certificates, and several transports in one process.
 
+mod detours;
 mod refusals;
+mod source_ports;
 mod validity;
 
 use std::{collections::BTreeMap, path::Path, time::Duration};

@@ -18,6 +18,10 @@ use tracing::{debug, info, warn};
 
 use super::{
     FrameSink, InboundFrames, TrafficClass, call,
+    detour::{
+        forwarding,
+        socket::{DetourAddress, forwarder_of},
+    },
     frames::FrameDecoder,
     handle::SharedState,
     parity::RecoveringStream,
@@ -36,7 +40,7 @@ const REPLACED_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The channel receivers for parity datagrams, one per class. When the stream of a class opens, its reader takes the
 /// receiver.
-type ParityReceivers = Arc<Mutex<[Option<mpsc::Receiver<Bytes>>; 3]>>;
+type ParityReceivers = Arc<Mutex<[Option<mpsc::Receiver<Bytes>>; TrafficClass::STREAMS.len()]>>;
 
 /// Accepts connections until the endpoint closes.
 pub(super) async fn accept(shared: Arc<SharedState>, endpoint: Endpoint, inbound: impl FrameSink) {
@@ -124,6 +128,15 @@ fn verify_peer(shared: &SharedState, connection: &Connection) -> Result<NodeCert
             "it is {identity} and this is {own}"
         )));
     }
+    // The forwarder has checked the membership of the node that it names, and of no other.
+    if let Some(detour) = DetourAddress::decode(connection.remote_address())
+        && detour.peer != identity.node
+    {
+        return Err(PeerRejection::WrongIdentity(format!(
+            "node {} presents the certificate of {identity}",
+            detour.peer.0
+        )));
+    }
     // A node calls itself to test a new peer address.
     if identity.node == own.node && !call::is_call(connection) {
         return Err(PeerRejection::WrongIdentity(format!(
@@ -162,6 +175,7 @@ fn reject(
     if let Some(connection) = connection {
         connection.close(CLOSE_REFUSED, rejection.to_string().as_bytes());
     }
+    let address = shared.source_address(*address);
     shared.metrics.rejected(rejection);
     if let PeerRejection::Revoked(node) = rejection
         && shared
@@ -169,7 +183,7 @@ fn reject(
             .admit(&format!("revoked {node}"), Instant::now())
             .is_some()
     {
-        let actor = Actor::new(format!("node:{node}"), Some(*address));
+        let actor = Actor::new(format!("node:{node}"), Some(address));
         Event::new("peer.connect", &actor)
             .reason(rejection)
             .record(Outcome::Denied);
@@ -183,25 +197,42 @@ fn reject(
 
 /// Reads a peer's streams until its connection closes.
 async fn serve(shared: Arc<SharedState>, peer: NodeId, connection: Connection, inbound: impl FrameSink) {
+    // A peer also dials to test a path. Such a connection has no streams, and must not replace the one in use.
+    let Ok(first) = connection.accept_uni().await else {
+        return;
+    };
+    let forwarder = forwarder_of(&connection);
     if let Some(before) = shared.register_inbound(peer, &connection) {
-        // After a renewal, the peer closes the old connection itself, once its last frames have arrived.
-        let may_be_renewal = before.remote_address() == connection.remote_address();
+        // After a renewal or a detour, the peer closes the old connection itself, once its last frames have arrived.
+        let may_still_deliver =
+            before.remote_address() == connection.remote_address() || forwarder_of(&before).is_some();
         tokio::spawn(async move {
-            if may_be_renewal {
+            if may_still_deliver {
                 let _ = timeout(REPLACED_TIMEOUT, before.closed()).await;
             }
             before.close(CLOSE_REPLACED, b"replaced by a newer connection");
         });
     }
-    info!(peer = peer.0, address = %connection.remote_address(), "accepted a connection from peer");
+    let address = shared.source_address(connection.remote_address());
+    info!(peer = peer.0, %address, forwarder = forwarder.map(|node| node.0), "accepted a connection from peer");
 
     let mut readers = JoinSet::new();
-    let (parity, waiting): (Vec<_>, Vec<_>) = TrafficClass::ALL
+    let (parity, waiting): (Vec<_>, Vec<_>) = TrafficClass::STREAMS
         .map(|_| mpsc::channel(MAX_QUEUED_PARITY))
         .into_iter()
         .unzip();
     let mut waiting = waiting.into_iter();
     let parities: ParityReceivers = Arc::new(Mutex::new(std::array::from_fn(|_| waiting.next())));
+    let mut start_reader = |stream| {
+        let reader = StreamReader {
+            shared: shared.clone(),
+            peer,
+            connection: connection.clone(),
+            is_direct: forwarder.is_none(),
+        };
+        readers.spawn(reader.run(stream, parities.clone(), inbound.clone()));
+    };
+    start_reader(first);
     let error = loop {
         let stream = tokio::select! {
             stream = connection.accept_uni() => stream,
@@ -216,14 +247,7 @@ async fn serve(shared: Arc<SharedState>, peer: NodeId, connection: Connection, i
             },
         };
         match stream {
-            Ok(stream) => {
-                let reader = StreamReader {
-                    shared: shared.clone(),
-                    peer,
-                    connection: connection.clone(),
-                };
-                readers.spawn(reader.run(stream, parities.clone(), inbound.clone()));
-            }
+            Ok(stream) => start_reader(stream),
             Err(error) => break error,
         }
     };
@@ -240,6 +264,7 @@ struct StreamReader {
     shared: Arc<SharedState>,
     peer: NodeId,
     connection: Connection,
+    is_direct: bool,
 }
 
 /// Why reading from a stream stopped.
@@ -322,7 +347,7 @@ impl StreamReader {
         // The receiver is gone if the peer has already opened a stream of this class.
         let parity = parity.ok_or(WireError::StreamKind(bytes[6]))?;
         if let Some(link) = self.shared.link(self.peer) {
-            link.peer_is_alive(hello.incarnation);
+            link.peer_is_alive(hello.incarnation, self.is_direct);
         }
         Ok((class, parity))
     }
@@ -359,6 +384,9 @@ impl StreamReader {
             let mut frames = Vec::new();
             let error = loop {
                 match decoder.next_frame() {
+                    Ok(Some(frame)) if class == TrafficClass::Detour => {
+                        forwarding::on_frame(&self.shared, self.peer, self.is_direct, frame);
+                    }
                     Ok(Some(frame)) => frames.push(frame),
                     Ok(None) => break None,
                     Err(error) => break Some(error),

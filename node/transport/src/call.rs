@@ -15,7 +15,7 @@ use quinn::{
 };
 use tokio::net::lookup_host;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::handle::SharedState;
 use super::identity::server_name;
@@ -35,13 +35,15 @@ const MAX_QUEUED_CALLS: usize = 16;
 const CALL_STEP_TIMEOUT: Duration = Duration::from_secs(3);
 /// The keep-alive interval while the caller waits for the response.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
+/// How often an unanswered dial checks whether the link to the peer has changed its path.
+const ROUTE_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// An incoming call.
 #[derive(Debug)]
 pub struct IncomingCall {
     /// The caller's certificate.
     pub from: NodeCertificate,
-    /// The caller's address.
+    /// The caller's address, or the forwarder's if the call has taken a detour.
     pub address: SocketAddr,
     /// The request.
     pub request: Vec<u8>,
@@ -111,15 +113,15 @@ impl Transport {
 
 /// Sends a request to a peer and returns the response. Waits for as long as the peer stays connected.
 ///
-/// The call uses the socket of `transport`, because firewalls and relays expect no other source address.
+/// The call takes the same path as frames to that peer. Without a connection, it uses the peer port of `transport`,
+/// because firewalls and relays may expect no other source address.
 pub async fn call(
     transport: &Transport,
     credentials: &Credentials,
     to: &PeerAddress,
     question: &[u8],
 ) -> Result<Vec<u8>, PeerCallError> {
-    let endpoint = transport.shared.endpoint().ok_or(PeerCallError::Stopping)?;
-    let connection = timeout(CALL_STEP_TIMEOUT, dial(&endpoint, credentials, to)).await;
+    let connection = timeout(CALL_STEP_TIMEOUT, dial(&transport.shared, credentials, to)).await;
     let connection = connection.map_err(|_elapsed| PeerCallError::Timeout)??;
     transport
         .shared
@@ -139,12 +141,55 @@ pub async fn call(
     answer
 }
 
-async fn dial(endpoint: &Endpoint, credentials: &Credentials, to: &PeerAddress) -> Result<Connection, PeerCallError> {
+/// Dials the peer, and starts again if the link to it changes its path meanwhile.
+async fn dial(shared: &SharedState, credentials: &Credentials, to: &PeerAddress) -> Result<Connection, PeerCallError> {
+    loop {
+        let route = alternative_route(shared, to);
+        let remote = route.as_ref().map(|(_, address)| *address);
+        let changed = async {
+            while alternative_route(shared, to).map(|(_, address)| address) == remote {
+                sleep(ROUTE_CHECK_INTERVAL).await;
+            }
+        };
+        let connected = async {
+            let (endpoint, address) = match route {
+                Some(route) => route,
+                None => resolve(shared, to).await?,
+            };
+            connect(&endpoint, address, credentials, to).await
+        };
+        tokio::select! {
+            result = connected => return result,
+            () = changed => {}
+        }
+    }
+}
+
+/// Returns the route of the link to the peer, if it is a detour or has another source port. A call to an address other
+/// than the link's never takes it, because such a call may be testing that address.
+fn alternative_route(shared: &SharedState, to: &PeerAddress) -> Option<(Endpoint, SocketAddr)> {
+    let link = shared.link(to.node)?;
+    let (endpoint, address) = link.route()?;
+    let applies = link.configured_address()? == to.address && endpoint.local_addr().ok()? != shared.local_address;
+    applies.then_some((endpoint, address))
+}
+
+/// Returns the route from the peer port to the peer's address.
+async fn resolve(shared: &SharedState, to: &PeerAddress) -> Result<(Endpoint, SocketAddr), PeerCallError> {
+    let endpoint = shared.endpoint().ok_or(PeerCallError::Stopping)?;
     let local = endpoint.local_addr().map_err(PeerCallError::Socket)?;
     let found = lookup_host(&to.address).await;
     let mut found = found.map_err(PeerCallError::Resolve)?;
     let address = found.find(|address| address.is_ipv4() || local.is_ipv6());
-    let address = address.ok_or(PeerCallError::NoAddress(local))?;
+    Ok((endpoint, address.ok_or(PeerCallError::NoAddress(local))?))
+}
+
+async fn connect(
+    endpoint: &Endpoint,
+    address: SocketAddr,
+    credentials: &Credentials,
+    to: &PeerAddress,
+) -> Result<Connection, PeerCallError> {
     let mut config = ClientConfig::new(Arc::new(credentials.client(ALPN)?));
     let mut transport = TransportConfig::default();
     transport.keep_alive_interval(Some(KEEP_ALIVE_INTERVAL));
@@ -173,7 +218,7 @@ pub(super) async fn serve(shared: Arc<SharedState>, connection: Connection, from
         let (answer, answered) = oneshot::channel();
         place.send(IncomingCall {
             from: from.clone(),
-            address: connection.remote_address(),
+            address: shared.source_address(connection.remote_address()),
             request: question,
             response: answer,
         });

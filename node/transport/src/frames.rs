@@ -34,12 +34,25 @@ pub struct Frame {
     pub before: Vec<Bytes>,
     /// The last chunk.
     pub last: Bytes,
+    /// The forwarders that the frame may pass.
+    pub scope: FrameScope,
+}
+
+/// The nodes through which a frame may take a detour. On any other detour, the frame is dropped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FrameScope {
+    /// Any member of the cluster.
+    Cluster,
+    /// The [members](crate::Transport::set_log_members) of the log with this ID.
+    Log(u64),
+    /// None.
+    Direct,
 }
 
 impl From<Bytes> for Frame {
     fn from(last: Bytes) -> Frame {
-        let before = Vec::new();
-        Frame { before, last }
+        let (before, scope) = (Vec::new(), FrameScope::Cluster);
+        Frame { before, last, scope }
     }
 }
 
@@ -254,6 +267,7 @@ mod tests {
             .map(|length| Bytes::from(vec![length as u8; length]));
         let mut encoder = FrameEncoder::default();
         encoder.push(Frame {
+            scope: FrameScope::Cluster,
             before: chunks[..4].to_vec(),
             last: chunks[4].clone(),
         });

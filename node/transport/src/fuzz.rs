@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 
+use super::detour::message::DetourMessage;
 use super::frames::{FrameDecoder, FrameEncoder, HEADER_LEN, MAX_FRAME};
 use super::packing::FrameCompressor;
 use super::parity;
@@ -54,6 +55,8 @@ fn decode(stream: &[u8], chunk: usize) -> (Vec<Bytes>, Result<(), WireError>) {
     let result = stream.chunks(chunk).try_for_each(|bytes| {
         decoder.read_buffer().extend_from_slice(bytes);
         while let Some(frame) = decoder.next_frame()? {
+            // Any frame may arrive on the stream of detours.
+            let _ = DetourMessage::decode(frame.clone());
             frames.push(frame);
         }
         Ok(())

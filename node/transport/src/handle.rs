@@ -20,6 +20,7 @@ use tracing::info;
 use super::{
     Credentials, CredentialsError, FrameSink, IncomingCall, PeerAddress, TrafficClass, TransportError,
     TransportSettings, acceptor,
+    detour::{Detours, forwarding, socket::DetourAddress},
     frames::Frame,
     link::PeerLink,
     metrics::TransportMetrics,
@@ -51,6 +52,9 @@ pub(super) struct SharedState {
     pub(super) metrics: TransportMetrics,
     pub(super) log_limiter: LogRateLimiter,
     pub(super) port_watchers: PortWatchers,
+    pub(super) detours: Detours,
+    /// Changes whenever a connection to or from a peer is opened or replaced.
+    pub(super) reconnections: watch::Sender<()>,
     pub(super) stopping: watch::Sender<bool>,
     /// Whether the set of peers is known. Until then, peers cannot be distinguished from other nodes.
     pub(super) peers_known: watch::Sender<bool>,
@@ -95,6 +99,7 @@ impl Transport {
         let metrics = TransportMetrics::register(registry)?;
         metrics.expiry(settings.credentials.expiry()?);
         let peers = settings.peers.clone();
+        let (detours, packets) = Detours::new(&settings)?;
         let shared = Arc::new(SharedState {
             settings,
             endpoint: Mutex::new(Some(endpoint.clone())),
@@ -104,6 +109,8 @@ impl Transport {
             metrics,
             log_limiter: LogRateLimiter::default(),
             port_watchers: PortWatchers::default(),
+            detours,
+            reconnections: watch::Sender::default(),
             stopping: watch::Sender::new(false),
             peers_known: watch::Sender::new(false),
             calls: watch::Sender::new(None),
@@ -113,6 +120,10 @@ impl Transport {
         let transport = Self { shared };
         if !peers.is_empty() {
             transport.set_peers(&peers);
+        }
+        tokio::spawn(forwarding::run(transport.shared.clone(), packets));
+        if let Some(detours) = transport.shared.detours.endpoint() {
+            tokio::spawn(acceptor::accept(transport.shared.clone(), detours, inbound.clone()));
         }
         tokio::spawn(acceptor::accept(transport.shared.clone(), endpoint, inbound));
         Ok(transport)
@@ -147,6 +158,7 @@ impl Transport {
         });
         drop(accepted);
         drop(links);
+        self.shared.detours.link_changed.notify_one();
         self.shared.peers_known.send_replace(true);
     }
 
@@ -167,6 +179,11 @@ impl Transport {
     /// increases again.
     pub fn loss_count(&self, peer: NodeId) -> u64 {
         self.shared.link(peer).map_or(0, |link| link.loss_count())
+    }
+
+    /// Returns a watch that changes after a new connection has increased a [`Transport::loss_count`].
+    pub fn watch_reconnections(&self) -> watch::Receiver<()> {
+        self.shared.reconnections.subscribe()
     }
 
     /// Returns a new watch for peers whose port is closed.
@@ -234,6 +251,9 @@ impl Transport {
             quic::server_config(settings, &credentials)?,
         );
         *self.shared.client.write().unwrap_or_else(PoisonError::into_inner) = client;
+        if let Some(endpoint) = self.shared.detours.endpoint() {
+            endpoint.set_server_config(Some(quic::without_migration(server.clone())));
+        }
         if let Some(endpoint) = self.shared.endpoint() {
             endpoint.set_server_config(Some(server));
         }
@@ -263,6 +283,7 @@ impl Transport {
     /// the port.
     pub async fn shutdown(&self) {
         self.shared.stopping.send_replace(true);
+        self.shared.detours.shutdown(&self.shared).await;
         let tasks: Vec<RunningLink> = {
             let mut links = self.shared.links.write().unwrap_or_else(PoisonError::into_inner);
             std::mem::take(&mut *links).into_values().collect()
@@ -311,7 +332,7 @@ impl SharedState {
             RunningLink::start(PeerLink::new(node, None, self), self)
         });
         if let Some(running) = links.get(&node) {
-            running.link.record_loss();
+            running.link.record_reconnection();
         }
         before
     }
@@ -353,6 +374,24 @@ impl SharedState {
     pub(super) fn link(&self, node: NodeId) -> Option<Arc<PeerLink>> {
         let links = self.links.read().unwrap_or_else(PoisonError::into_inner);
         links.get(&node).map(|running| running.link.clone())
+    }
+
+    /// Returns the link to a peer that is not a guest.
+    pub(super) fn member(&self, node: NodeId) -> Option<Arc<PeerLink>> {
+        self.link(node).filter(|link| !link.is_guest())
+    }
+
+    /// Returns the links to all peers that are not guests.
+    pub(super) fn members(&self) -> Vec<Arc<PeerLink>> {
+        let links = self.links.read().unwrap_or_else(PoisonError::into_inner);
+        let links = links.values().map(|running| &running.link);
+        links.filter(|link| !link.is_guest()).cloned().collect()
+    }
+
+    /// Returns the address on the network from which a connection's packets arrive. For a detour, it is the forwarder's.
+    pub(super) fn source_address(&self, remote: SocketAddr) -> SocketAddr {
+        let hop = DetourAddress::decode(remote).and_then(|detour| self.accepted().get(&detour.forwarder).cloned());
+        hop.map_or(remote, |hop| hop.remote_address())
     }
 
     /// Locks and returns the inbound connections.

@@ -8,7 +8,7 @@
 //!
 //! Every node **dials every peer** and sends only over the connections that it dialled. It receives over the
 //! connections that its peers dialled. A pair of nodes thus has two connections, one per direction, and simultaneous
-//! dials cause no conflict. Each connection carries three long-lived unidirectional streams, one per [`TrafficClass`]. They
+//! dials cause no conflict. Each connection carries a long-lived unidirectional stream per [`TrafficClass`]. They
 //! have separate priorities and flow-control windows, so a snapshot never delays a heartbeat.
 //!
 //! ```text
@@ -27,6 +27,8 @@
 //!   lost packets before QUIC retransmits them (`parity`).
 //! - Frames to distant peers are compressed if that saves bytes ([`packing`]).
 //! - Probes detect that a peer's port is closed because its process has exited ([`PortWatch`]).
+//! - While the direct path to a peer is down, the connection takes a detour through one other member (`detour`). The
+//!   direct path is still dialled, also from other source ports. Every node knows all [links](Transport::links).
 //!
 //! ## Access control
 //!
@@ -54,6 +56,7 @@ mod acceptor;
 mod backoff;
 mod call;
 mod congestion;
+mod detour;
 mod error;
 pub mod frames;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -83,11 +86,12 @@ use quorum::NodeId;
 use tokio::sync::mpsc;
 
 pub use call::{IncomingCall, PeerCallError, call};
+pub use detour::links::{Link, LinkState};
 pub use error::{CredentialsError, InvalidSettingError, TransportError};
 pub use handle::Transport;
 pub use identity::{Identity, IdentityError};
 pub use port_probe::PortWatch;
-pub use settings::{CongestionControl, PeerAddress, QueueLimits, TransportSettings};
+pub use settings::{CongestionControl, DetourMode, PeerAddress, QueueLimits, TransportSettings};
 pub use tls::{CertificateExpiry, Credentials};
 pub use validity::{NodeCertificate, RevokedNodes};
 
@@ -100,11 +104,15 @@ pub enum TrafficClass {
     Replication,
     /// Catch-up and snapshots: large, and not urgent.
     Bulk,
+    /// The transport's own frames: the packets of detours, and reports about links. They never reach the [`FrameSink`].
+    Detour,
 }
 
 impl TrafficClass {
-    /// All classes, most urgent first.
+    /// The classes for the transport's users, most urgent first.
     pub const ALL: [TrafficClass; 3] = [TrafficClass::Control, TrafficClass::Replication, TrafficClass::Bulk];
+    /// The classes of a connection's streams.
+    const STREAMS: [TrafficClass; 4] = [Self::Control, Self::Replication, Self::Bulk, Self::Detour];
 
     /// Returns the class's name in metrics and logs.
     pub const fn name(self) -> &'static str {
@@ -112,15 +120,17 @@ impl TrafficClass {
             TrafficClass::Control => "control",
             TrafficClass::Replication => "replication",
             TrafficClass::Bulk => "bulk",
+            TrafficClass::Detour => "detour",
         }
     }
 
-    /// Returns the class's index in [`TrafficClass::ALL`].
+    /// Returns the class's index in [`TrafficClass::STREAMS`].
     const fn index(self) -> usize {
         match self {
             TrafficClass::Control => 0,
             TrafficClass::Replication => 1,
             TrafficClass::Bulk => 2,
+            TrafficClass::Detour => 3,
         }
     }
 
@@ -128,7 +138,9 @@ impl TrafficClass {
     const fn priority(self) -> i32 {
         match self {
             TrafficClass::Control => 2,
-            TrafficClass::Replication => 1,
+            // Forwarded packets yield to this node's votes. They contain other nodes' heartbeats, so they take turns with
+            // replication, which could otherwise starve them.
+            TrafficClass::Replication | TrafficClass::Detour => 1,
             TrafficClass::Bulk => 0,
         }
     }

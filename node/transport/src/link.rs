@@ -1,9 +1,12 @@
 //! The link to one peer: dials it, sends frames while connected, and reconnects.
 
+mod dial;
+mod direct;
+mod liveness;
 mod replacement;
+mod rerouting;
 
 use std::{
-    io,
     net::SocketAddr,
     pin::pin,
     sync::{
@@ -14,46 +17,43 @@ use std::{
 };
 
 use futures_util::{FutureExt, future::OptionFuture};
-use quinn::{Connection, ConnectionError, SendStream};
+use quinn::{Connection, ConnectionError, Endpoint, SendStream};
 use quorum::NodeId;
 use tokio::{
-    net::lookup_host,
-    sync::{Notify, oneshot},
+    sync::{Notify, oneshot, watch},
     task::JoinSet,
     time::timeout,
 };
-use tracing::{debug, info, warn};
+use tracing::{info, warn};
 
 use super::{
-    TrafficClass,
-    backoff::Backoff,
-    congestion::{RecentRoundTrips, recent_round_trips},
+    LinkState, QueueLimits, TrafficClass,
+    congestion::RecentRoundTrips,
+    detour::{choice::HoldDown, residency::Residency},
     frames::Frame,
     handle::SharedState,
-    identity::server_name,
     metrics::{DropReason, GaugeUpdater, PeerMetrics},
     port_probe::PortProbe,
     queue::{FrameQueue, PushOutcome},
-    quic::{self, CLOSE_REFUSED, CLOSE_REPLACED, CLOSE_SHUTDOWN, PacketOrdering},
+    quic::{CLOSE_REPLACED, CLOSE_SHUTDOWN, PacketOrdering},
     rejection::PeerRejection,
     validity::NodeCertificate,
-    wire::{HELLO_LEN, PACKING_SINCE, StreamHello, StreamKind, WireError},
+    wire::{DETOURS_SINCE, PACKING_SINCE, StreamKind},
     writer::write,
 };
+use direct::DirectDialer;
 
-/// The backoff is reset after a connection that lasted at least this long.
-const STABLE_CONNECTION_TIME: Duration = Duration::from_secs(2);
-/// The timeout of a dial, from the first datagram until the peer accepts the connection. It is four times the longest
-/// round trip on Earth.
-const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 /// The maximum to which the dial timeout grows after repeated failures.
 const MAX_DIAL_TIMEOUT: Duration = Duration::from_secs(6);
-/// The timeout for name resolution if a fallback address is known. It grows by this amount after each failed dial.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often the connection's gauges are updated.
 const GAUGE_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a shutdown waits for queued frames to be sent.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
+/// The limits of the queue of [`TrafficClass::Detour`].
+const DETOUR_QUEUE: QueueLimits = QueueLimits {
+    frames: 4 << 10,
+    bytes: 4 << 20,
+};
 
 /// The addresses, queues and outbound connection of one peer.
 #[derive(Debug)]
@@ -63,9 +63,9 @@ pub(super) struct PeerLink {
     /// The peer's configured address. A guest has no configured address, and is dialled at the source address of its
     /// inbound connection.
     configured: Mutex<Option<String>>,
-    pub(super) queues: [FrameQueue; 3],
+    pub(super) queues: [FrameQueue; TrafficClass::STREAMS.len()],
     /// Held by the task that drains each queue, because a queue wakes only one task.
-    pub(super) writer_locks: [tokio::sync::Mutex<()>; 3],
+    pub(super) writer_locks: [tokio::sync::Mutex<()>; TrafficClass::STREAMS.len()],
     connected: AtomicBool,
     outbound: Mutex<Option<OutboundConnection>>,
     /// The wire version of the latest connection, or 0 if there has been none.
@@ -78,12 +78,26 @@ pub(super) struct PeerLink {
     retry: Notify,
     /// Notified when the peer is removed.
     removed: Notify,
+    /// The link's state, and when the direct path last came up or went down.
+    status: watch::Sender<(LinkState, Instant)>,
+    /// Notified after each change of that state.
+    changed: Arc<Notify>,
+    reconnections: watch::Sender<()>,
+    pub(super) residency: Arc<Residency>,
+    /// Delays the change from a working forwarder to a nearer one.
+    forwarder_hold_down: Mutex<HoldDown>,
 }
 
 /// An outbound connection that the peer has accepted.
 #[derive(Clone, Debug)]
 struct OutboundConnection {
     connection: Connection,
+    /// The endpoint that has dialled: the peer port, another source port, or the endpoint of detours.
+    endpoint: Endpoint,
+    /// `None` if the connection is direct.
+    forwarder: Option<NodeId>,
+    /// The packet ordering for which the connection was set up.
+    order: PacketOrdering,
     /// The random number that identifies the peer's current process.
     incarnation: u64,
     /// The negotiated wire version.
@@ -94,32 +108,10 @@ struct OutboundConnection {
     peer_certificate: NodeCertificate,
 }
 
-/// Why a dial failed.
-#[derive(Debug, thiserror::Error)]
-enum DialError {
-    #[error("its address does not resolve: {0}")]
-    Resolve(io::Error),
-    #[error("its address resolves to no address that this node can reach from {0}")]
-    NoAddress(SocketAddr),
-    #[error("its address cannot be dialled: {0}")]
-    Connect(#[from] quinn::ConnectError),
-    #[error("it does not answer")]
-    Timeout,
-    #[error("{0}")]
-    Lost(ConnectionError),
-    #[error("{0}")]
-    Rejected(PeerRejection),
-    #[error("its handshake response is invalid: {0}")]
-    Malformed(WireError),
-}
-
-impl From<ConnectionError> for DialError {
-    fn from(error: ConnectionError) -> Self {
-        match (PeerRejection::from_connection(&error), &error) {
-            (Some(rejection), _) => Self::Rejected(rejection),
-            (None, ConnectionError::TimedOut) => Self::Timeout,
-            (None, _) => Self::Lost(error),
-        }
+impl OutboundConnection {
+    /// Returns the state of a link on which this connection works.
+    fn state(&self) -> LinkState {
+        self.forwarder.map_or(LinkState::Direct, LinkState::Detour)
     }
 }
 
@@ -131,7 +123,7 @@ impl PeerLink {
             node,
             metrics: shared.metrics.peer(node),
             configured: Mutex::new(configured.map(str::to_owned)),
-            queues: [settings.control, settings.replication, settings.bulk].map(FrameQueue::new),
+            queues: [settings.control, settings.replication, settings.bulk, DETOUR_QUEUE].map(FrameQueue::new),
             writer_locks: Default::default(),
             connected: AtomicBool::new(false),
             outbound: Mutex::new(None),
@@ -140,6 +132,11 @@ impl PeerLink {
             loss_count: AtomicU64::new(0),
             retry: Notify::new(),
             removed: Notify::new(),
+            status: watch::Sender::new((LinkState::Down, Instant::now())),
+            changed: shared.detours.link_changed.clone(),
+            reconnections: shared.reconnections.clone(),
+            residency: shared.detours.residency.clone(),
+            forwarder_hold_down: Mutex::default(),
         }
     }
 
@@ -158,6 +155,16 @@ impl PeerLink {
         false
     }
 
+    /// Queues a frame of [`TrafficClass::Detour`]. A closed queue is not counted as a drop, because it is normal for a
+    /// peer of an older version.
+    pub(super) fn send_detour_frame(&self, frame: Frame) -> bool {
+        let outcome = self.queues[TrafficClass::Detour.index()].push(frame);
+        if outcome == PushOutcome::Full {
+            self.metrics.dropped(TrafficClass::Detour, DropReason::Full, 1);
+        }
+        outcome == PushOutcome::Queued
+    }
+
     /// Returns the counter of possible message losses. The counter increases only when messages can be sent again, so
     /// that resending them is worthwhile.
     pub(super) fn loss_count(&self) -> u64 {
@@ -168,6 +175,52 @@ impl PeerLink {
     /// established, and when a full queue has drained.
     pub(super) fn record_loss(&self) {
         self.loss_count.fetch_add(1, Ordering::AcqRel);
+    }
+
+    /// Records the possible loss from a change of connection, and wakes the senders, so that they resend at once.
+    pub(super) fn record_reconnection(&self) {
+        self.record_loss();
+        self.reconnections.send_replace(());
+    }
+
+    /// Returns the link's state, and when the direct path last came up or went down.
+    pub(super) fn status(&self) -> (LinkState, Instant) {
+        *self.status.borrow()
+    }
+
+    pub(super) fn state(&self) -> LinkState {
+        self.status().0
+    }
+
+    fn set_state(&self, state: LinkState) {
+        let (before, since) = self.status();
+        if before != state {
+            self.metrics.direct.set((state == LinkState::Direct).into());
+            self.metrics.detour.set(state.forwarder().is_some().into());
+            let since = if [before, state].contains(&LinkState::Direct) {
+                Instant::now()
+            } else {
+                since
+            };
+            self.status.send_replace((state, since));
+            self.changed.notify_one();
+        }
+    }
+
+    /// Returns the forwarder of the outbound connection, even if that connection is silent.
+    pub(super) fn forwarder(&self) -> Option<NodeId> {
+        self.outbound().as_ref()?.forwarder
+    }
+
+    /// Returns the endpoint and the remote address of the outbound connection.
+    pub(super) fn route(&self) -> Option<(Endpoint, SocketAddr)> {
+        let outbound = self.outbound();
+        let outbound = outbound.as_ref()?;
+        Some((outbound.endpoint.clone(), outbound.connection.remote_address()))
+    }
+
+    pub(super) fn configured_address(&self) -> Option<String> {
+        self.configured.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     pub(super) fn is_connected(&self) -> bool {
@@ -222,11 +275,13 @@ impl PeerLink {
     /// Handles an inbound connection from the peer's process `incarnation`. The peer is evidently up, so it is dialled
     /// without waiting for the backoff. An outbound connection to an earlier process of the peer is closed, because
     /// QUIC would notice that it is dead only after the idle timeout.
-    pub(super) fn peer_is_alive(&self, incarnation: u64) {
+    pub(super) fn peer_is_alive(&self, incarnation: u64, is_direct: bool) {
         match &*self.outbound() {
-            Some(outbound) if outbound.incarnation == incarnation => return,
-            Some(outbound) => outbound.connection.close(CLOSE_REPLACED, b"the peer has restarted"),
-            None => {}
+            Some(outbound) if outbound.incarnation != incarnation => {
+                outbound.connection.close(CLOSE_REPLACED, b"the peer has restarted");
+            }
+            Some(outbound) if outbound.forwarder.is_none() || !is_direct => return,
+            _ => {}
         }
         self.retry.notify_one();
     }
@@ -246,183 +301,61 @@ impl PeerLink {
 
     async fn stay_connected(self: &Arc<Self>, shared: &Arc<SharedState>) {
         let mut stopping = shared.stopping.subscribe();
-        let mut backoff = Backoff::new(shared.settings.backoff_min, shared.settings.backoff_max);
-        // The number of dials since the last stable connection.
-        let mut attempts = 0;
-        // The address at which the peer accepted the last dial.
-        let mut reached = None;
-        // Whether the last connection saw packet reordering.
-        let mut order = PacketOrdering::InOrder;
+        let mut dialer = DirectDialer::new(self, shared);
         loop {
-            let result = tokio::select! {
-                result = self.dial(shared, reached, order, attempts, backoff.failures) => result,
+            let mut next = tokio::select! {
+                biased;
                 _ = stopping.wait_for(|stopping| *stopping) => return,
+                direct = dialer.connect() => Some(direct),
+                detour = self.find_detour(shared, None) => Some(detour),
             };
-            attempts += 1;
-            *self.rejection() = match &result {
-                Err(DialError::Rejected(rejection)) => Some(rejection.clone()),
-                _ => None,
-            };
-            match result {
-                Ok(outbound) => {
-                    let since = Instant::now();
-                    let mut next = Some(outbound);
-                    while let Some(outbound) = next {
-                        reached = Some(outbound.connection.remote_address());
-                        next = self.run_connection(shared, &outbound, order).await;
-                        if next.is_none() {
-                            order = PacketOrdering::observed_by(outbound.connection.congestion_state());
-                        }
-                    }
-                    if since.elapsed() >= STABLE_CONNECTION_TIME {
-                        backoff.reset();
-                        attempts = 0;
-                    }
+            while let Some(outbound) = next {
+                let since = Instant::now();
+                next = self.run_connection(shared, &outbound, &mut dialer).await;
+                if outbound.forwarder.is_none() {
+                    dialer.on_connection_end(&outbound, since.elapsed());
                 }
-                Err(error) => self.report_dial_error(shared, &error),
-            }
-            tokio::select! {
-                () = tokio::time::sleep(backoff.next()) => {}
-                // An inbound connection shows that the peer is up, so dial immediately.
-                () = self.retry.notified() => {}
-                _ = stopping.wait_for(|stopping| *stopping) => return,
             }
         }
     }
 
-    /// Selects the address for the next dial. Successive attempts rotate through the configured addresses and the
-    /// source address of the peer's inbound connection, because the peer may have moved while this node was down. Each
-    /// node uses one socket for all connections, so the source address works even through a NAT. If the configured name
-    /// does not resolve, the address of the last successful dial is used instead.
-    async fn address(
-        &self,
-        shared: &SharedState,
-        reached: Option<SocketAddr>,
-        attempts: u32,
-    ) -> Result<SocketAddr, DialError> {
-        let local = shared.local_address;
-        let configured = self.configured.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let seen = shared.accepted().get(&self.node).map(Connection::remote_address);
-        let mut found: Vec<SocketAddr> = Vec::new();
-        if let Some(configured) = configured {
-            let is_known = reached.or(seen).is_some();
-            let limit = if is_known {
-                LOOKUP_TIMEOUT * (attempts + 1)
-            } else {
-                Duration::MAX
-            };
-            match timeout(limit, lookup_host(&configured)).await {
-                Ok(Ok(addresses)) => found.extend(addresses),
-                Ok(Err(error)) if !is_known => return Err(DialError::Resolve(error)),
-                // The lookup failed. Fall back to the address of the last successful dial, unless the peer has an
-                // inbound connection, whose source address is more current.
-                _ => found.extend(reached.filter(|_| seen.is_none())),
-            }
+    /// Makes `outbound` the link's connection.
+    fn publish(&self, outbound: &OutboundConnection) {
+        self.last_version.store(outbound.version, Ordering::Relaxed);
+        *self.outbound() = Some(outbound.clone());
+        self.connected.store(true, Ordering::Release);
+        self.set_state(outbound.state());
+        self.record_reconnection();
+        self.metrics.up.set(1);
+        let (peer, round_trip) = (self.node.0, outbound.connection.rtt());
+        match outbound.forwarder {
+            Some(NodeId(forwarder)) => warn!(peer, forwarder, ?round_trip, "no direct path to peer, using a detour"),
+            None => info!(peer, address = %outbound.connection.remote_address(), ?round_trip, "connected to peer"),
         }
-        found.extend(seen);
-        found.retain(|address| address.is_ipv4() || local.is_ipv6());
-        found
-            .get(attempts as usize % found.len().max(1))
-            .copied()
-            .ok_or(DialError::NoAddress(local))
     }
 
-    async fn dial(
-        &self,
-        shared: &SharedState,
-        reached: Option<SocketAddr>,
-        order: PacketOrdering,
-        attempts: u32,
-        failures: u32,
-    ) -> Result<OutboundConnection, DialError> {
-        let address = self.address(shared, reached, attempts).await?;
-        let limit = (DIAL_TIMEOUT + failures * (DIAL_TIMEOUT / 4)).min(MAX_DIAL_TIMEOUT);
-        self.connect(shared, address, order, limit).await
+    /// Marks the link as down for as long as `outbound` is silent. Never returns.
+    async fn monitor(&self, outbound: &OutboundConnection) {
+        loop {
+            liveness::wait_for_silence(outbound).await;
+            self.set_state(LinkState::Down);
+            liveness::wait_for_ack(&outbound.connection).await;
+            self.set_state(outbound.state());
+        }
     }
 
-    async fn connect(
-        &self,
-        shared: &SharedState,
-        address: SocketAddr,
-        order: PacketOrdering,
-        limit: Duration,
-    ) -> Result<OutboundConnection, DialError> {
-        let name = server_name(&shared.settings.identity.cluster, self.node);
-        let endpoint = shared.endpoint().ok_or(quinn::ConnectError::EndpointStopping)?;
-        let (config, own_certificate) = shared.client();
-        let config = quic::with_transport_config(config, &shared.settings, order);
-        let connecting = endpoint.connect_with(config, address, &name)?;
-        drop(endpoint);
-        timeout(limit, async {
-            let connection = connecting.await?;
-            let result = self.await_welcome(shared, &connection).await;
-            if let Err(DialError::Rejected(rejection)) = &result {
-                connection.close(CLOSE_REFUSED, rejection.to_string().as_bytes());
-            }
-            let (hello, version, peer_certificate) = result?;
-            Ok(OutboundConnection {
-                recent_round_trips: recent_round_trips(&connection),
-                connection,
-                incarnation: hello.incarnation,
-                version,
-                own_certificate,
-                peer_certificate,
-            })
-        })
-        .await
-        .unwrap_or(Err(DialError::Timeout))
-    }
-
-    /// Checks the peer's identity, and waits until it accepts the connection.
-    async fn await_welcome(
-        &self,
-        shared: &SharedState,
-        connection: &Connection,
-    ) -> Result<(StreamHello, u16, NodeCertificate), DialError> {
-        let wrong = |text: String| DialError::Rejected(PeerRejection::WrongIdentity(text));
-        let certificate = shared.certificates.check(connection).map_err(DialError::Rejected)?;
-        let identity = &certificate.identity;
-        if identity.cluster != shared.settings.identity.cluster || identity.node != self.node {
-            return Err(wrong(format!("its certificate belongs to {identity}")));
-        }
-        let mut stream = connection.accept_uni().await?;
-        let mut bytes = [0; HELLO_LEN];
-        if let Err(error) = stream.read_exact(&mut bytes).await {
-            return Err(match error {
-                quinn::ReadExactError::FinishedEarly(read) => DialError::Malformed(WireError::Truncated(read)),
-                quinn::ReadExactError::ReadError(quinn::ReadError::ConnectionLost(error)) => error.into(),
-                quinn::ReadExactError::ReadError(_) => DialError::Malformed(WireError::Truncated(0)),
-            });
-        }
-        let (hello, version) = match StreamHello::decode(&bytes, shared.settings.wire_versions) {
-            Ok(read) => read,
-            Err(error @ WireError::Version { .. }) => {
-                return Err(DialError::Rejected(PeerRejection::WireVersion(error.to_string())));
-            }
-            Err(error) => return Err(DialError::Malformed(error)),
-        };
-        if hello.kind != StreamKind::Welcome {
-            return Err(DialError::Malformed(WireError::StreamKind(bytes[6])));
-        }
-        if hello.from != self.node {
-            return Err(wrong(format!("it claims to be node {}", hello.from.0)));
-        }
-        shared.check_cluster(hello.cluster_id).map_err(DialError::Rejected)?;
-        Ok((hello, version, certificate))
-    }
-
-    /// Sends queued frames until the connection closes. If the connection was set up for in-order delivery (`order`)
-    /// and reordering is detected, closes it so that it is reopened with different settings. After a renewal, returns
-    /// the connection that replaces this one.
+    /// Sends queued frames until the connection closes. If a direct connection was set up for in-order delivery and
+    /// reordering is detected, closes it so that it is reopened with different settings. After a renewal or a change of
+    /// path, returns the connection that replaces this one.
     async fn run_connection(
         self: &Arc<Self>,
         shared: &SharedState,
         outbound: &OutboundConnection,
-        order: PacketOrdering,
+        dialer: &mut DirectDialer<'_>,
     ) -> Option<OutboundConnection> {
         let connection = outbound.connection.clone();
-        let address = connection.remote_address();
-        let streams = match self.open_streams(shared, &connection).await {
+        let (address, is_direct) = (connection.remote_address(), outbound.forwarder.is_none());
+        let streams = match self.open_streams(shared, &connection, outbound.version).await {
             Ok(streams) => streams,
             Err(error) => {
                 connection.close(CLOSE_SHUTDOWN, b"no stream");
@@ -431,11 +364,13 @@ impl PeerLink {
                 return None;
             }
         };
-        let probe = PortProbe::open(shared.local_address, address).map(Arc::new);
+        let probe = is_direct.then(|| PortProbe::open(shared.local_address, address));
+        let probe = probe.flatten().map(Arc::new);
         let (mut writers, mut in_use) = (JoinSet::new(), Vec::new());
-        for (class, stream) in TrafficClass::ALL.into_iter().zip(streams) {
+        for (class, stream) in TrafficClass::STREAMS.into_iter().zip(streams) {
             self.queues[class.index()].open();
-            let packs = outbound.version >= PACKING_SINCE;
+            // Encrypted packets do not compress.
+            let packs = outbound.version >= PACKING_SINCE && class != TrafficClass::Detour;
             let (sender, replaced) = oneshot::channel();
             in_use.push(sender);
             writers.spawn(write(
@@ -448,27 +383,34 @@ impl PeerLink {
                 replaced,
             ));
         }
-        self.last_version.store(outbound.version, Ordering::Relaxed);
-        *self.outbound() = Some(outbound.clone());
-        self.connected.store(true, Ordering::Release);
-        self.record_loss();
-        self.metrics.up.set(1);
-        info!(peer = self.node.0, %address, round_trip = ?connection.rtt(), "connected to peer");
+        self.publish(outbound);
 
-        let mut stopping = shared.stopping.subscribe();
+        let stopping = if is_direct {
+            &shared.detours.closed
+        } else {
+            &shared.stopping
+        };
+        let mut stopping = stopping.subscribe();
+        let expects_order = is_direct && outbound.order == PacketOrdering::InOrder;
         let mut gauges = GaugeUpdater::default();
         let mut tick = tokio::time::interval(GAUGE_INTERVAL);
         let probing = probe
             .as_ref()
             .map(|probe| probe.run(self.node, &shared.port_watchers, &self.metrics));
         let mut probing = pin!(OptionFuture::from(probing).fuse());
-        let mut ended = pin!(self.wait_for_replacement(shared, outbound, order));
+        let mut ended = pin!(self.wait_for_replacement(shared, outbound, dialer));
+        let mut monitor = pin!(self.monitor(outbound));
         let end = loop {
             tokio::select! {
                 _ = &mut probing => {}
+                () = &mut monitor => {}
                 ended = &mut ended => match ended {
                     Ok(next) => {
                         drop(in_use);
+                        if self.state() == LinkState::Down {
+                            // Its writers may be blocked, and would delay those of the next connection.
+                            connection.close(CLOSE_REPLACED, b"the path has failed");
+                        }
                         tokio::spawn(self.clone().close_replaced(connection, writers));
                         return Some(next);
                     }
@@ -476,7 +418,7 @@ impl PeerLink {
                 },
                 _ = tick.tick() => {
                     gauges.update(&connection, &self.metrics);
-                    if order == PacketOrdering::InOrder && PacketOrdering::observed_by(connection.congestion_state()) == PacketOrdering::Reordered {
+                    if expects_order && PacketOrdering::observed_by(connection.congestion_state()) == PacketOrdering::Reordered {
                         info!(peer = self.node.0, "packet reordering detected, reconnecting to peer with a longer loss timeout");
                         connection.close(CLOSE_REPLACED, b"packet reordering detected");
                         self.metrics.reconnects.inc();
@@ -504,9 +446,15 @@ impl PeerLink {
         &self,
         shared: &SharedState,
         connection: &Connection,
+        version: u16,
     ) -> Result<Vec<SendStream>, ConnectionError> {
-        let mut streams = Vec::with_capacity(TrafficClass::ALL.len());
-        for class in TrafficClass::ALL {
+        let classes: &[TrafficClass] = if version >= DETOURS_SINCE {
+            &TrafficClass::STREAMS
+        } else {
+            &TrafficClass::ALL
+        };
+        let mut streams = Vec::with_capacity(classes.len());
+        for &class in classes {
             let mut stream = connection.open_uni().await?;
             let hello = shared.hello(StreamKind::Frames(class));
             let closed = |connection: &Connection| connection.close_reason().unwrap_or(ConnectionError::LocallyClosed);
@@ -526,6 +474,8 @@ impl PeerLink {
         *self.outbound() = None;
         self.metrics.up.set(0);
         self.metrics.rtt.set(0.0);
+        self.set_state(LinkState::Down);
+        self.queues[TrafficClass::Detour.index()].close();
         for class in TrafficClass::ALL {
             let dropped = self.queues[class.index()].close();
             self.metrics.dropped(class, DropReason::Disconnected, dropped as u64);
@@ -542,30 +492,6 @@ impl PeerLink {
             .admit(&format!("lost {}", self.node.0), Instant::now())
         {
             warn!(peer = self.node.0, %error, suppressed, "connection to peer lost, reconnecting");
-        }
-    }
-
-    fn report_dial_error(&self, shared: &SharedState, error: &DialError) {
-        let reason = match error {
-            DialError::Rejected(rejection) => {
-                shared.metrics.rejected(rejection);
-                rejection.reason()
-            }
-            DialError::Malformed(error) => {
-                shared.metrics.decode_error(error);
-                error.reason()
-            }
-            _ => "unreachable",
-        };
-        match shared
-            .log_limiter
-            .admit(&format!("dial {} {reason}", self.node.0), Instant::now())
-        {
-            Some(suppressed) => warn!(
-                peer = self.node.0,
-                reason, suppressed, %error, "cannot connect to peer"
-            ),
-            None => debug!(peer = self.node.0, reason, %error, "cannot connect to peer"),
         }
     }
 

@@ -27,16 +27,24 @@ pub(super) enum DropReason {
     Disconnected,
     /// The frame exceeds the maximum frame size.
     TooLong,
+    /// The connection is a detour through a node outside the placement of the frame's keyspace.
+    Placement,
 }
 
 impl DropReason {
-    const ALL: [DropReason; 3] = [DropReason::Full, DropReason::Disconnected, DropReason::TooLong];
+    const ALL: [DropReason; 4] = [
+        DropReason::Full,
+        DropReason::Disconnected,
+        DropReason::TooLong,
+        DropReason::Placement,
+    ];
 
     const fn reason(self) -> &'static str {
         match self {
             DropReason::Full => "full",
             DropReason::Disconnected => "disconnected",
             DropReason::TooLong => "too_long",
+            DropReason::Placement => "placement",
         }
     }
 }
@@ -45,6 +53,9 @@ impl DropReason {
 #[derive(Clone, Debug)]
 pub(super) struct TransportMetrics {
     up: IntGaugeVec,
+    direct: IntGaugeVec,
+    detour: IntGaugeVec,
+    forwarded: IntCounterVec,
     rtt: GaugeVec,
     round_trips: HistogramVec,
     mtu: IntGaugeVec,
@@ -68,6 +79,24 @@ impl TransportMetrics {
                 registry,
                 "synod_peer_up",
                 "1 while this node can send to the peer.",
+                &["peer"],
+            )?,
+            direct: gauge(
+                registry,
+                "synod_peer_direct",
+                "1 while the direct path to the peer is in use and works.",
+                &["peer"],
+            )?,
+            detour: gauge(
+                registry,
+                "synod_peer_detour",
+                "1 while this node reaches the peer through another member.",
+                &["peer"],
+            )?,
+            forwarded: counter(
+                registry,
+                "synod_peer_forwarded_bytes_total",
+                "Bytes of other nodes' detours that this node has forwarded to the peer.",
                 &["peer"],
             )?,
             rtt: {
@@ -189,6 +218,8 @@ impl TransportMetrics {
         let peer = peer.0.to_string();
         // The series may not exist.
         let _ = self.up.remove_label_values(&[&peer]);
+        let _ = self.direct.remove_label_values(&[&peer]);
+        let _ = self.detour.remove_label_values(&[&peer]);
         let _ = self.rtt.remove_label_values(&[&peer]);
         let _ = self.mtu.remove_label_values(&[&peer]);
     }
@@ -196,9 +227,12 @@ impl TransportMetrics {
     pub(super) fn peer(&self, peer: NodeId) -> PeerMetrics {
         let peer = peer.0.to_string();
         let of_class =
-            |vec: &IntCounterVec| TrafficClass::ALL.map(|class| vec.with_label_values(&[&*peer, class.name()]));
+            |vec: &IntCounterVec| TrafficClass::STREAMS.map(|class| vec.with_label_values(&[&*peer, class.name()]));
         PeerMetrics {
             up: self.up.with_label_values(&[&peer]),
+            direct: self.direct.with_label_values(&[&peer]),
+            detour: self.detour.with_label_values(&[&peer]),
+            forwarded: self.forwarded.with_label_values(&[&peer]),
             rtt: self.rtt.with_label_values(&[&peer]),
             round_trips: self.round_trips.with_label_values(&[&peer]),
             mtu: self.mtu.with_label_values(&[&peer]),
@@ -208,7 +242,7 @@ impl TransportMetrics {
             parity: self.sent.with_label_values(&[&*peer, "parity"]),
             restored: self.restored.with_label_values(&[&peer]),
             saved: self.saved.with_label_values(&[&peer]),
-            dropped: TrafficClass::ALL.map(|class| {
+            dropped: TrafficClass::STREAMS.map(|class| {
                 DropReason::ALL.map(|drop| self.dropped.with_label_values(&[&*peer, class.name(), drop.reason()]))
             }),
             reconnects: self.reconnects.with_label_values(&[&peer]),
@@ -221,16 +255,19 @@ impl TransportMetrics {
 #[derive(Clone, Debug)]
 pub(super) struct PeerMetrics {
     pub(super) up: IntGauge,
+    pub(super) direct: IntGauge,
+    pub(super) detour: IntGauge,
+    pub(super) forwarded: IntCounter,
     pub(super) rtt: GenericGauge<prometheus::core::AtomicF64>,
     pub(super) round_trips: Histogram,
     pub(super) mtu: IntGauge,
     pub(super) lost: IntCounter,
-    sent: [IntCounter; 3],
-    received: [IntCounter; 3],
+    sent: [IntCounter; TrafficClass::STREAMS.len()],
+    received: [IntCounter; TrafficClass::STREAMS.len()],
     pub(super) parity: IntCounter,
     pub(super) restored: IntCounter,
     pub(super) saved: IntCounter,
-    dropped: [[IntCounter; 3]; 3],
+    dropped: [[IntCounter; DropReason::ALL.len()]; TrafficClass::STREAMS.len()],
     pub(super) reconnects: IntCounter,
     pub(super) port_closed: IntCounter,
 }

@@ -64,6 +64,14 @@ impl Default for PortWatchers {
 }
 
 impl PortWatchers {
+    /// Tells all watches that the port of `peer` is closed.
+    pub(super) fn report(&self, peer: NodeId, metrics: &PeerMetrics) {
+        info!(peer = peer.0, "peer port is closed, its process has probably exited");
+        metrics.port_closed.inc();
+        // An error means that there is no watch.
+        let _ = self.closed.send(peer);
+    }
+
     pub(super) fn subscribe(&self) -> PortWatch {
         PortWatch {
             watchers: self.clone(),
@@ -161,10 +169,7 @@ impl PortProbe {
                 () = self.refused.notified() => {}
                 () = self.wait_for_refusal() => {}
             }
-            info!(peer = peer.0, "peer port is closed, its process has probably exited");
-            metrics.port_closed.inc();
-            // An error means that there is no watch.
-            let _ = watchers.closed.send(peer);
+            watchers.report(peer, metrics);
             sleep(REPORT_INTERVAL).await;
             // Discard the refusals that have arrived meanwhile.
             let _ = (self.socket.take_error(), self.refused.notified().now_or_never());

@@ -9,12 +9,12 @@ use std::{
 };
 
 use quinn::{
-    AckFrequencyConfig, ClientConfig, Endpoint, EndpointConfig, IdleTimeout, MtuDiscoveryConfig, ServerConfig,
-    TokioRuntime, VarInt,
+    AckFrequencyConfig, AsyncUdpSocket, ClientConfig, Endpoint, EndpointConfig, IdleTimeout, MtuDiscoveryConfig,
+    ServerConfig, TokioRuntime, VarInt,
     congestion::{Controller, ControllerFactory, CubicConfig},
     crypto::rustls::{QuicClientConfig, QuicServerConfig},
 };
-use socket2::{Domain, Protocol, Socket, Type};
+use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use tracing::info;
 
 use super::{
@@ -24,9 +24,9 @@ use super::{
 
 /// The flow-control window of a stream. It is enough for 1 Gbit/s at a round trip of 250 ms.
 const STREAM_WINDOW: u32 = 32 << 20;
-/// Flow-control and send window of a connection. All three streams fit with full windows, so a class with a full
+/// Flow-control and send window of a connection. All four streams fit with full windows, so a class with a full
 /// window never blocks the others.
-const CONNECTION_WINDOW: u32 = 3 * STREAM_WINDOW + (1 << 20);
+const CONNECTION_WINDOW: u32 = 4 * STREAM_WINDOW + (1 << 20);
 /// The initial congestion window. With Cubic's default of 14 kB, a path with a round trip of 200 ms takes seven seconds
 /// to reach its full rate.
 const INITIAL_WINDOW: u64 = 256 << 10;
@@ -92,14 +92,46 @@ pub(super) fn endpoint(settings: &TransportSettings) -> Result<Endpoint, Transpo
         address: settings.listen,
         source,
     })?;
+    report_small_buffers(&socket);
+    Endpoint::new(endpoint_config(), Some(server), socket, Arc::new(TokioRuntime)).map_err(|source| {
+        TransportError::Listen {
+            address: settings.listen,
+            source,
+        }
+    })
+}
+
+/// Creates an endpoint that accepts no connections, on a free port at the IP address of `local`.
+pub(super) fn dial_only_endpoint(mut local: SocketAddr) -> io::Result<Endpoint> {
+    local.set_port(0);
+    Endpoint::new(endpoint_config(), None, bind(local)?, Arc::new(TokioRuntime))
+}
+
+/// Creates the endpoint that accepts and dials detours.
+pub(super) fn detour_endpoint(
+    settings: &TransportSettings,
+    socket: Arc<dyn AsyncUdpSocket>,
+) -> Result<Endpoint, TransportError> {
+    let server = without_migration(server_config(settings, &settings.credentials)?);
+    let endpoint = Endpoint::new_with_abstract_socket(endpoint_config(), Some(server), socket, Arc::new(TokioRuntime));
+    endpoint.map_err(|source| TransportError::Listen {
+        address: settings.listen,
+        source,
+    })
+}
+
+/// Adapts the configuration to detours, which must keep their forwarder.
+pub(super) fn without_migration(mut config: ServerConfig) -> ServerConfig {
+    config.migration(false);
+    config
+}
+
+fn endpoint_config() -> EndpointConfig {
     let mut config = EndpointConfig::default();
     config
         .max_udp_payload_size(MTU_UPPER_BOUND)
         .expect("the bound is a valid UDP payload size");
-    Endpoint::new(config, Some(server), socket, Arc::new(TokioRuntime)).map_err(|source| TransportError::Listen {
-        address: settings.listen,
-        source,
-    })
+    config
 }
 
 /// Returns the TLS part of the configuration for dialling. [`with_transport_config`] adds the rest.
@@ -112,9 +144,10 @@ pub(super) fn client_config(credentials: &Credentials) -> Result<ClientConfig, T
 pub(super) fn with_transport_config(
     mut config: ClientConfig,
     settings: &TransportSettings,
+    congestion: CongestionControl,
     order: PacketOrdering,
 ) -> ClientConfig {
-    let mut transport = transport_config(settings.idle_timeout, settings.congestion, order);
+    let mut transport = transport_config(settings.idle_timeout, congestion, order);
     // Only the dialling side sends keep-alives. If both sides did, a path that is cut in one direction would look alive
     // to the side that still receives the other side's pings.
     transport.keep_alive_interval(Some(settings.keep_alive));
@@ -170,7 +203,7 @@ fn transport_config(
         .time_threshold(order.time_threshold())
         .packet_threshold(PACKET_THRESHOLD)
         .max_concurrent_bidi_streams(VarInt::from_u32(0))
-        // One stream for each class, and one for the welcome message.
+        // The dialling side opens one stream for each class, and the accepting side one for the welcome message.
         .max_concurrent_uni_streams(VarInt::from_u32(4))
         .stream_receive_window(VarInt::from_u32(STREAM_WINDOW))
         .receive_window(VarInt::from_u32(CONNECTION_WINDOW))
@@ -192,8 +225,18 @@ fn bind(address: SocketAddr) -> io::Result<UdpSocket> {
     // throughput.
     socket.set_recv_buffer_size(SOCKET_BUFFER)?;
     socket.set_send_buffer_size(SOCKET_BUFFER)?;
+    socket.set_nonblocking(true)?;
+    socket.bind(&address.into())?;
+    Ok(socket.into())
+}
+
+fn report_small_buffers(socket: &UdpSocket) {
+    let socket = SockRef::from(socket);
+    let (Ok(receive), Ok(send)) = (socket.recv_buffer_size(), socket.send_buffer_size()) else {
+        return;
+    };
     // Linux returns twice the usable size, because it includes its own overhead.
-    let (receive, send) = (socket.recv_buffer_size()? / 2, socket.send_buffer_size()? / 2);
+    let (receive, send) = (receive / 2, send / 2);
     if receive.min(send) < SOCKET_BUFFER {
         info!(
             receive,
@@ -202,9 +245,6 @@ fn bind(address: SocketAddr) -> io::Result<UdpSocket> {
             "peer socket buffers are smaller than requested; raise net.core.rmem_max and wmem_max"
         );
     }
-    socket.set_nonblocking(true)?;
-    socket.bind(&address.into())?;
-    Ok(socket.into())
 }
 
 #[cfg(test)]

@@ -28,6 +28,17 @@ pub enum CongestionControl {
     Cubic,
 }
 
+/// Whether a node uses and forwards detours.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DetourMode {
+    /// The node takes no part in any detour.
+    Off,
+    /// A keyspace's frames pass only the keyspace's own members.
+    On,
+    /// All frames from this node may pass any member, even outside a keyspace's placement.
+    Anywhere,
+}
+
 /// The limits of a send queue. The queue is full when either limit is reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QueueLimits {
@@ -66,6 +77,8 @@ pub struct TransportSettings {
     pub max_frame: usize,
     /// Congestion control for connections to peers.
     pub congestion: CongestionControl,
+    /// Whether this node uses and forwards detours.
+    pub detours: DetourMode,
     /// A connection is closed if nothing arrives on it for this long.
     pub idle_timeout: Duration,
     /// The interval at which the dialling side sends keep-alives. It should be well below a third of `idle_timeout`.
@@ -112,12 +125,20 @@ impl TransportSettings {
             calls_only: false,
             max_frame: MAX_FRAME,
             congestion: CongestionControl::Rate,
+            detours: DetourMode::On,
             idle_timeout: Duration::from_secs(5),
             keep_alive: Duration::from_secs(1),
             backoff_min: Duration::from_millis(50),
             backoff_max: Duration::from_secs(2),
             wire_versions: wire::VERSIONS,
         }
+    }
+
+    /// Checks that the certificate is this node's, matches its key, and would be accepted by peers with the same CAs.
+    pub fn check_credentials(&self) -> Result<(), TransportError> {
+        self.check_identity(&self.credentials)?;
+        self.credentials.server()?;
+        self.credentials.verify_chain()
     }
 
     /// Checks that these credentials contain this node's identity.

@@ -31,7 +31,7 @@ pub const MAGIC: [u8; 4] = *b"SYND";
 /// | 9 | keyspaces |
 /// | 10 | vote status, and restores into a keyspace |
 /// | 11 | survival goals, placement, and the delay reports that detect slow nodes |
-/// | 12 | rollbacks, lease queries that name their users (U3), and reports on how a keyspace is served (U5) and on its health (M7) |
+/// | 12 | detours, rollbacks, lease queries that name their users (U3), and reports on how a keyspace is served (U5) and on its health (M7) |
 pub const VERSIONS: VersionRange = VersionRange { oldest: 5, newest: 12 };
 /// The first version with relayed messages.
 pub const RELAYS_SINCE: u16 = 7;
@@ -63,6 +63,8 @@ pub const ROLLBACK_SINCE: u16 = 12;
 pub const ACCESS_RECORDS_SINCE: u16 = 12;
 /// The first version whose builds open a state with value rows.
 pub const VALUE_ROWS_SINCE: u16 = 12;
+/// The first version with detours and reports about links.
+pub const DETOURS_SINCE: u16 = 12;
 /// Length of a hello in bytes.
 pub const HELLO_LEN: usize = 36;
 /// The value of the `kind` byte in a welcome. For a stream of frames, that byte is the index of its class.
@@ -233,7 +235,7 @@ impl StreamHello {
             kind: match kind {
                 WELCOME => StreamKind::Welcome,
                 index => StreamKind::Frames(
-                    *TrafficClass::ALL
+                    *TrafficClass::STREAMS
                         .get(usize::from(index))
                         .ok_or(WireError::StreamKind(kind))?,
                 ),

@@ -8,8 +8,10 @@ use tokio::sync::oneshot;
 
 use super::{
     TrafficClass,
-    frames::FrameEncoder,
+    detour::socket::forwarder_of,
+    frames::{Frame, FrameEncoder},
     link::PeerLink,
+    metrics::DropReason,
     packing::{FrameCompressor, MIN_RTT_FOR_COMPRESSION},
     parity::ParityEncoder,
     port_probe::PortProbe,
@@ -33,11 +35,17 @@ pub(super) async fn write(
 ) {
     let exclusive = link.writer_locks[class.index()].lock().await;
     let queue = &link.queues[class.index()];
-    let mut batch = Vec::new();
+    let forwarder = forwarder_of(&connection);
+    let mut batch: Vec<Frame> = Vec::new();
     let mut encoder = FrameEncoder::default();
     let (mut min_rtt, mut packer) = (Duration::MAX, None);
     let mut cover = ParityEncoder::new(connection.clone(), class, link.metrics.clone(), HELLO_LEN as u64);
     loop {
+        // This comes first, because the writer of a failed connection may have emptied the queue. A detour needs no
+        // report of a loss, because it retransmits its own packets.
+        if queue.take_recovered() && class != TrafficClass::Detour {
+            link.record_loss();
+        }
         tokio::select! {
             biased;
             _ = &mut replaced => break,
@@ -46,6 +54,16 @@ pub(super) async fn write(
                 cover.send();
                 continue;
             }
+        }
+        if let Some(forwarder) = forwarder {
+            let queued = batch.len();
+            batch.retain(|frame| link.residency.permits(frame.scope, forwarder));
+            let reason = if class == TrafficClass::Detour {
+                DropReason::Disconnected
+            } else {
+                DropReason::Placement
+            };
+            link.metrics.dropped(class, reason, (queued - batch.len()) as u64);
         }
         batch.drain(..).for_each(|frame| encoder.push(frame));
         // Decide on compression by the minimum round trip, which reflects the network distance. Other samples also
@@ -72,9 +90,6 @@ pub(super) async fn write(
         encoder.clear();
         cover.after_write();
         link.metrics.sent(class, bytes as u64);
-        if queue.take_recovered() {
-            link.record_loss();
-        }
     }
     drop(exclusive);
     if stream.finish().is_ok() {

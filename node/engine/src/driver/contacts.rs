@@ -1,11 +1,12 @@
 //! Keeps the transport's peer list up to date, and tracks which peers vote. The peers are the members of all
 //! non-retired configurations of all logs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use paxos::{ClusterId, MemberId, Replica};
-use quorum::{Member, NodeId};
+use quorum::{Configuration, Member, NodeId};
+use settings::Settings;
 use status::Abstention;
 use tokio::sync::Notify;
 use transport::{PeerAddress, Transport};
@@ -47,6 +48,7 @@ impl NodePeers {
         self.set_peers(&all(&logs), transport);
         self.vote_reports.remove_log(log, transport);
         self.slow_node.remove_journal(log);
+        transport.set_log_members(log.0, BTreeSet::new());
     }
 
     fn set_peers(&self, peers: &[PeerAddress], transport: &Transport) {
@@ -73,6 +75,8 @@ pub struct LogPeers {
     me: MemberId,
     /// Addresses to dial instead of those in the configuration.
     dial: BTreeMap<NodeId, String>,
+    /// The configuration that has made this node a member, if it has joined later.
+    introduced: Option<Configuration>,
     known: Vec<PeerAddress>,
     node_peers: NodePeers,
     /// Notified when a peer's vote status in this log changes.
@@ -80,13 +84,15 @@ pub struct LogPeers {
 }
 
 impl LogPeers {
-    /// Creates an empty peer set. The addresses in `dial` override those in the configuration.
+    /// Creates an empty peer set for the log with these settings.
     #[must_use]
-    pub fn new(log: ClusterId, me: MemberId, dial: BTreeMap<NodeId, String>, node_peers: NodePeers) -> LogPeers {
+    pub fn new(settings: &Settings, me: MemberId, node_peers: NodePeers) -> LogPeers {
+        let log = settings.cluster_id();
         LogPeers {
             log,
             me,
-            dial,
+            dial: settings.dial.clone(),
+            introduced: settings.introduced.clone(),
             known: Vec::new(),
             changed: node_peers.vote_reports.add_log(log),
             node_peers,
@@ -101,6 +107,14 @@ impl LogPeers {
 
     /// Updates the transport's peers from the core. Must be called within the runtime.
     pub fn sync_with_core(&mut self, replica: &Replica, transport: &Transport) {
+        // A new member first replays old configurations, whose nodes may be outside the keyspace's placement by now.
+        let known = replica.configuration();
+        let introduced = self
+            .introduced
+            .as_ref()
+            .filter(|introduced| introduced.epoch() > known.epoch());
+        let members = introduced.unwrap_or(known).members();
+        transport.set_log_members(self.log.0, members.iter().map(|member| member.node).collect());
         let mut peers: Vec<PeerAddress> = Vec::new();
         for member in replica.contacts() {
             // The first entry for a node is the newest; an earlier incarnation of the node has the same address.

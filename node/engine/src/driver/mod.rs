@@ -196,6 +196,7 @@ impl Driver {
             KEYSPACE_STATUS_INTERVAL
         });
         run_periodic_tasks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut reconnections = self.transport.watch_reconnections();
         let mut internal_inputs = Vec::with_capacity(MAX_STEPS);
         let mut frames = Vec::with_capacity(MAX_STEPS);
         let mut requests = Vec::with_capacity(MAX_STEPS);
@@ -227,6 +228,7 @@ impl Driver {
                 }
                 peer = self.ports.closed() => closed_port = Some(peer),
                 _ = run_periodic_tasks.tick() => self.run_periodic_tasks(),
+                Ok(()) = reconnections.changed() => self.report_losses(),
                 () = self.peers.changed.notified() => self.publish(),
                 () = sleep_until(next_wakeup) => {}
             }
@@ -377,7 +379,8 @@ impl Driver {
         // its last input.
         self.replica.step(now, Input::Tick);
         let (core, published) = (self.replica.status(), self.publisher.status.borrow().clone());
-        let is_connected = |node: NodeId| node.0 == published.node || self.transport.is_connected(node);
+        let log = self.publisher.settings.cluster_id().0;
+        let is_connected = |node: NodeId| node.0 == published.node || self.transport.reaches(node, log);
         // Ignore `Silent` in the published status, which may be seconds old. The vote checks detect silent members
         // themselves.
         let objects = |node: NodeId| {
@@ -420,8 +423,12 @@ impl Driver {
             .iter()
             .map(|member| member.node)
             .collect();
+        let log = self.publisher.settings.cluster_id().0;
         for node in nodes.iter().copied() {
-            if let Some(round_trip) = self.transport.round_trip(node) {
+            // E14: the connection to a failed peer stays open until its idle timeout.
+            if self.transport.link_state(node) == transport::LinkState::Down || !self.transport.reaches(node, log) {
+                self.replica.on_path_down(now, node);
+            } else if let Some(round_trip) = self.transport.round_trip(node) {
                 let relays = self
                     .transport
                     .wire_version(node)
@@ -434,14 +441,20 @@ impl Driver {
         if settings.keyspace.is_none() {
             self.peers.send_reports(settings.reluctance, &nodes, &self.transport);
         }
-        for node in self.loss_counts.take_changed(&self.transport, nodes.into_iter()) {
-            self.replica.step(now, Input::Broken { node });
-        }
+        self.report_losses();
         self.peers.sync_with_core(&self.replica, &self.transport);
         self.replica.on_logged_term(now, self.leases.term());
         self.retain_unarchived_slots();
         self.memory.record_log(self.replica.status().log_bytes);
         self.publish();
+    }
+
+    /// N1: tells the core about the members to or from which messages may have been lost.
+    fn report_losses(&mut self) {
+        let nodes = self.replica.configuration().members().iter().map(|member| member.node);
+        for node in self.loss_counts.take_changed(&self.transport, nodes) {
+            self.replica.step(self.clock.now(), Input::Broken { node });
+        }
     }
 
     fn publish(&mut self) {

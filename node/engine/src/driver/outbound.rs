@@ -1,7 +1,7 @@
 //! Sends messages to peers, from the driver and from the journal's thread.
 
 use paxos::{EncodedChunks, Envelope, Input, MemberId, MessagePriority};
-use transport::frames::Frame;
+use transport::frames::{Frame, FrameScope};
 use transport::wire::VERSIONS;
 use transport::{TrafficClass, Transport};
 
@@ -34,7 +34,8 @@ impl MessageSender {
             return;
         }
         let EncodedChunks { before, last } = envelope.pieces();
-        self.transport.send(to, class, Frame { before, last });
+        let scope = FrameScope::Log(envelope.cluster.0);
+        self.transport.send(to, class, Frame { before, last, scope });
     }
 
     /// Sends messages that had to wait until their journal writes were durable. Messages addressed to this node go

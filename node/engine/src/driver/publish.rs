@@ -260,7 +260,7 @@ impl StatusPublisher {
     }
 
     fn is_connected(&self, member: &Member, transport: &Transport) -> bool {
-        member.node.0 == self.fixed.node || transport.is_connected(member.node)
+        member.node.0 == self.fixed.node || transport.reaches(member.node, self.settings.cluster_id().0)
     }
 
     /// Returns the status of each member of the newest configuration.

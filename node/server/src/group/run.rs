@@ -158,7 +158,7 @@ impl GroupRun {
         let mut driver = Driver {
             loss_counts: LossCounts::default(),
             ports: node.transport.watch_ports(),
-            peers: LogPeers::new(settings.cluster_id(), me, settings.dial.clone(), node.peers.clone()),
+            peers: LogPeers::new(settings, me, node.peers.clone()),
             replica,
             journal: log.journal.clone(),
             journal_guard: log.journal_guard.clone(),

@@ -1,5 +1,4 @@
-//! Replaces an outbound connection after a certificate was renewed, so that the expiry of the old one interrupts
-//! nothing.
+//! Replaces an outbound connection without a pause: after a certificate was renewed, or to change its path.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,29 +7,30 @@ use quinn::{Connection, ConnectionError};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::{FLUSH_TIMEOUT, MAX_DIAL_TIMEOUT, OutboundConnection, PeerLink};
+use super::{DirectDialer, FLUSH_TIMEOUT, MAX_DIAL_TIMEOUT, OutboundConnection, PeerLink};
 use crate::handle::SharedState;
-use crate::quic::{CLOSE_REPLACED, PacketOrdering};
+use crate::quic::CLOSE_REPLACED;
 
 /// How often a link checks for renewed certificates.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 impl PeerLink {
-    /// Returns a connection with renewed certificates, or the error with which `current` has closed. `current` stays in
-    /// use for as long as the peer does not accept the new connection.
+    /// Returns a connection with renewed certificates or a better path, or the error with which `current` has closed.
+    /// `current` stays in use for as long as the peer does not accept the new connection.
     pub(super) async fn wait_for_replacement(
         &self,
         shared: &SharedState,
         current: &OutboundConnection,
-        order: PacketOrdering,
+        dialer: &mut DirectDialer<'_>,
     ) -> Result<OutboundConnection, ConnectionError> {
         let connection = &current.connection;
         let replacement = async {
             loop {
                 sleep(CHECK_INTERVAL).await;
                 if self.is_outdated(shared, current) {
+                    let (endpoint, address) = (current.endpoint.clone(), connection.remote_address());
                     match self
-                        .connect(shared, connection.remote_address(), order, MAX_DIAL_TIMEOUT)
+                        .connect(shared, endpoint, address, current.order, MAX_DIAL_TIMEOUT)
                         .await
                     {
                         Ok(next) => return next,
@@ -42,6 +42,8 @@ impl PeerLink {
         tokio::select! {
             biased;
             next = replacement => Ok(next),
+            direct = dialer.resume(), if current.forwarder.is_some() => Ok(direct),
+            detour = self.find_detour(shared, Some(current)) => Ok(detour),
             error = connection.closed() => Err(error),
             _ = shared.certificates.close_when_invalid(connection, &current.peer_certificate) => {
                 Err(ConnectionError::LocallyClosed)
@@ -59,8 +61,8 @@ impl PeerLink {
     /// Closes a replaced connection once the peer has received its last frames.
     pub(super) async fn close_replaced(self: Arc<Self>, connection: Connection, mut writers: JoinSet<()>) {
         let _ = timeout(FLUSH_TIMEOUT, async { while writers.join_next().await.is_some() {} }).await;
-        connection.close(CLOSE_REPLACED, b"a certificate was renewed");
+        connection.close(CLOSE_REPLACED, b"replaced by a newer connection");
         // Its last frames may have been overtaken, or dropped after the timeout.
-        self.record_loss();
+        self.record_reconnection();
     }
 }

@@ -1,5 +1,6 @@
 //! Keyspaces that are placed in some regions, through the admin API.
 
+mod detours;
 mod member_changes;
 mod moves;
 mod refusals;

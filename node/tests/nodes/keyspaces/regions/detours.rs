@@ -1,0 +1,58 @@
+//! Keyspaces whose leader is cut off from a follower.
+
+use std::time::Duration;
+
+use quorum::NodeId;
+
+use super::super::{add_keyspace_listeners, get_with_retry, put_with_retry};
+use super::Regions;
+use crate::support::admin::{move_leader, run_ok};
+use crate::support::{Cluster, free_port, put};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_placed_keyspace_takes_detours_only_within_its_regions() {
+    let mut cluster = Cluster::prepare_in_regions(&["eu", "uk", "ch", "us"], "majority");
+    let relay = cluster.add_latency(&[], |from, to| {
+        Duration::from_millis(if from == 3 || to == 3 { 30 } else { 2 })
+    });
+    let ports: Vec<u16> = cluster.members.iter().map(|_| free_port()).collect();
+    for (member, port) in cluster.members.iter_mut().zip(&ports) {
+        add_keyspace_listeners(member, *port);
+        member.start(true);
+    }
+    cluster.leader().await;
+    run_ok(
+        &cluster,
+        &["keyspace", "create", "orders", "--home", "eu", "--system", "majority"],
+    )
+    .await;
+    let regions = Regions { cluster, ports };
+    let version = regions.place(0, &["eu", "uk", "ch"]).await;
+    regions.await_met(0, version, &[]).await;
+    let Regions { mut cluster, ports } = regions;
+    get_with_retry(&cluster, ports[1], "any").await;
+    let await_metric = async |cluster: &Cluster, index: usize, series: &str| {
+        let is_positive = async || (cluster.members[index].metric_sum(series).await > 0.0).then_some(());
+        cluster.until(series, is_positive).await;
+    };
+
+    // Node 4 is nearer, but only node 3 may forward `orders`.
+    relay.cut(NodeId(1), NodeId(2));
+    await_metric(&cluster, 2, "synod_peer_forwarded_bytes_total").await;
+    for port in &ports[..3] {
+        put_with_retry(&cluster, *port, put("key", "value")).await;
+        get_with_retry(&cluster, *port, "key").await;
+    }
+
+    // Now node 2 reaches only node 4.
+    relay.cut(NodeId(3), NodeId(2));
+    let dropped = r#"synod_peer_dropped_frames_total{class="control",peer="1",reason="placement"}"#;
+    await_metric(&cluster, 1, dropped).await;
+    put_with_retry(&cluster, cluster.members[1].clients, put("default", "works")).await;
+
+    // The forwarder probes its leader's port, and passes on that it is closed.
+    move_leader(&cluster, 1).await;
+    put_with_retry(&cluster, cluster.members[3].clients, put("default", "moved")).await;
+    cluster.members[0].kill();
+    await_metric(&cluster, 1, r#"synod_peer_port_closed_total{peer="1"}"#).await;
+}
