@@ -73,6 +73,7 @@ SYNOD_HTTP_TLS_CLIENT_CRL_FILE=/etc/synod/certificates/revoked.crl
 # Settings, and additional variables for node.env.
 CASES = {
     "as installed": ("", ""),
+    "written by synod init": ("", ""),
     "client_tls": (CLIENT_TLS, ""),
     "http_tls": (HTTP_TLS, ""),
     "operators, at another port": (OPERATORS, ""),
@@ -133,6 +134,9 @@ def furnish(root: Path, packages: Path, certificates: Path, case: str) -> None:
     shutil.copytree(certificates, root / "etc/synod/certificates", dirs_exist_ok=True)
     text = SETTINGS.replace("HTTP", "9480" if "port" in mutated else "7480").replace("SCHEME", "https" if "client_tls" in more else "http")
     (root / "etc/synod/synod.toml").write_text(text + more)
+    if "synod init" in case:
+        machines.run(str(root / "usr/bin/synod"), "init", "unit", "--node=localhost,r", f"--dir={root}/tmp/unit")
+        shutil.copytree(root / "tmp/unit/n1", root / "etc/synod", dirs_exist_ok=True)
     (root / "etc/synod/node.env").write_text(f"SYNOD_BOOTSTRAP=true\n{environment}")
     lines = [line for line in (root / "usr/lib/systemd/system/synod.service").read_text().splitlines() if not line.startswith(without)]
     # This test does not wait until the node is ready.
@@ -167,7 +171,7 @@ def fault(log: Path) -> str:
 def serves() -> bool:
     """Whether a write would succeed, as a client on the machine sees it."""
     certificates = Path("/etc/synod/certificates")
-    encrypted = "[client_tls]" in Path("/etc/synod/synod.toml").read_text()
+    encrypted = "client_tls" in tomllib.loads(Path("/etc/synod/synod.toml").read_text())
     trust = ssl.create_default_context(cafile=str(certificates / "ca.pem")) if encrypted else None
     if trust:
         trust.load_cert_chain(certificates / "node.pem", certificates / "node.key")

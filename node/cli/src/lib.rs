@@ -3,12 +3,15 @@
 //! Results go to standard output, and errors to standard error. The exit code is 0 on success, 1 on failure (for
 //! example, no node responded or a configuration is unsafe), and 2 on invalid usage.
 
-// The macros of `base` replace `print!`, `println!`, `eprint!` and `eprintln!` with versions that never panic.
-#[macro_use]
+// These macros replace `print!`, `println!`, `eprint!` and `eprintln!` with versions that never panic.
+#[macro_use(eprint, eprintln)]
 extern crate base;
+#[macro_use]
+mod output;
 
 mod admin_request;
 mod backup;
+mod benchmark;
 mod bootstrap;
 pub mod certs;
 #[cfg(test)]
@@ -17,23 +20,26 @@ mod completions;
 mod convert;
 mod copy;
 pub mod demo;
+mod dev;
 mod disk;
 mod drain;
 mod encryption;
 mod environment;
+mod init;
 mod keyspace;
+pub mod layout;
 mod log_level;
 mod maintenance;
 mod man_pages;
 mod member;
 mod migrate;
 mod move_leader;
-mod output;
 mod parse;
 mod quorum;
 mod recover;
 #[cfg(test)]
 mod reference;
+mod settings_check;
 mod snapshot;
 mod start;
 mod status;
@@ -52,6 +58,8 @@ use clap::{Parser, Subcommand};
     about,
     after_help = "\
 Examples:
+  synod dev
+  synod init shop --node 10.1.0.1,us-east-1 --node 10.2.0.1,eu-west-1 --node 10.3.0.1,ap-northeast-1
   synod demo
   synod start --settings /etc/synod/synod.toml
   synod status --endpoints 127.0.0.1:7480,127.0.0.1:7481
@@ -72,13 +80,19 @@ Exit codes: 0 success; 1 failure; 2 invalid usage."
 struct CommandLine {
     #[command(subcommand)]
     command: Command,
+    /// Output format of results and failures
+    #[arg(short, long, value_enum, default_value = "table", global = true, display_order = 900)]
+    output: PrintFormat,
 }
 
 /// The top-level commands. The doc comment on each command's arguments is its help text: the list of commands shows the
 /// first paragraph, and the command's own help shows all of it.
 #[derive(Debug, Subcommand)]
 enum Command {
+    Dev(dev::Arguments),
+    Init(init::Arguments),
     Start(start::Arguments),
+    Settings(settings_check::Arguments),
     Status(status::Arguments),
     Quorum(quorum::Arguments),
     Member(member::Arguments),
@@ -107,14 +121,16 @@ enum Command {
 /// allocator return freed memory to the OS.
 #[must_use]
 pub fn run(release_memory: fn()) -> ExitCode {
-    base::output::finish(
-        parse::parse::<CommandLine>().map_or_else(|code| code, |line| execute(line.command, release_memory)),
-    )
+    base::output::finish(parse::parse::<CommandLine>().map_or_else(|code| code, |line| execute(line, release_memory)))
 }
 
-fn execute(command: Command, release_memory: fn()) -> ExitCode {
-    match command {
+fn execute(line: CommandLine, release_memory: fn()) -> ExitCode {
+    output::set_format(line.output);
+    match line.command {
+        Command::Dev(arguments) => dev::run(&arguments, release_memory),
+        Command::Init(arguments) => init::run(&arguments),
         Command::Start(arguments) => start::run(&arguments, release_memory),
+        Command::Settings(arguments) => settings_check::run(&arguments),
         Command::Status(arguments) => status::run(&arguments),
         Command::Quorum(arguments) => quorum::run(&arguments),
         Command::Member(arguments) => member::run(&arguments),
@@ -131,7 +147,7 @@ fn execute(command: Command, release_memory: fn()) -> ExitCode {
         Command::Backup(arguments) => backup::run(&arguments),
         Command::Snapshot(arguments) => snapshot::run(&arguments),
         Command::Recover(arguments) => recover::run(&arguments),
-        Command::Bench(arguments) => bench::run(&arguments),
+        Command::Bench(arguments) => benchmark::run(&arguments),
         Command::Completions(arguments) => completions::run(&arguments),
         Command::ManPages(arguments) => man_pages::run(&arguments),
     }

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Result, bail};
 use clap::Args;
-use settings::{LogFormat, LogSettings, Settings, SettingsLayers};
+use settings::{LogFormat, Settings, SettingsErrors, SettingsLayers};
 use storage::{DirectoryStatus, Store};
 use time::OffsetDateTime;
 use tracing_subscriber::layer::SubscriberExt as _;
@@ -16,7 +16,14 @@ use transport::wire::VersionRange;
 
 use super::bootstrap::BootstrapMode;
 use super::environment::environment;
-use super::output::invalid_usage;
+use super::output::{fail, invalid_usage};
+
+/// The error of a start without settings.
+const NO_SETTINGS: &str = "\
+no settings were given. Choose one of:
+  synod dev                                 run a single node, without any setup
+  synod init NAME --node HOST,REGION ...    write the settings and certificates of a new cluster
+  synod start --settings FILE               run a node that has its settings";
 
 /// Runs a node until it receives a signal to stop
 #[derive(Debug, Args)]
@@ -32,6 +39,25 @@ pub(super) struct Arguments {
     /// The settings file (TOML); deploy/synod.toml documents every key
     #[arg(long, value_name = "FILE", env = "SYNOD_SETTINGS")]
     settings: Option<PathBuf>,
+    #[command(flatten)]
+    overrides: SettingsOverrides,
+    /// Starts on an empty disk as an initial member of a new cluster, and fails if the node has data. With a UTC
+    /// deadline at most a day ahead, such as 2027-01-31T14:00:00Z, the flag applies only until then and is ignored if
+    /// the node has data, so it can stay set
+    #[arg(long, value_name = "UNTIL", env = "SYNOD_BOOTSTRAP", value_parser = BootstrapMode::parse)]
+    #[arg(num_args = 0..=1, default_missing_value = "true")]
+    bootstrap: Option<BootstrapMode>,
+    /// Stops when standard input closes, for example because the parent process has exited
+    #[arg(long, hide = true)]
+    exit_with_stdin: bool,
+    /// For tests: uses these wire versions instead of this build's, such as 2-3
+    #[arg(long, hide = true, value_parser = parse_versions)]
+    wire_versions: Option<VersionRange>,
+}
+
+/// The flags that override a settings file.
+#[derive(Debug, Args)]
+pub(super) struct SettingsOverrides {
     /// This node, by number or name
     #[arg(long)]
     node: Option<String>,
@@ -41,21 +67,42 @@ pub(super) struct Arguments {
     /// Overrides any setting, for example listen.clients=127.0.0.1:2379; may be repeated
     #[arg(long = "set", value_name = "KEY=VALUE")]
     set: Vec<String>,
-    /// Starts on an empty disk as an initial member of a new cluster, and fails if the node has data. With a UTC
-    /// deadline at most a day ahead, such as 2027-01-31T14:00:00Z, the flag applies only until then and is ignored if
-    /// the node has data, so it can stay set
-    #[arg(long, value_name = "UNTIL", env = "SYNOD_BOOTSTRAP", value_parser = BootstrapMode::parse)]
-    #[arg(num_args = 0..=1, default_missing_value = "true")]
-    bootstrap: Option<BootstrapMode>,
     /// Joins a running cluster with the document that `synod member add` or `replace` wrote
     #[arg(long, value_name = "FILE")]
     join: Option<PathBuf>,
-    /// Stops when standard input closes, for example because the parent process has exited
-    #[arg(long, hide = true)]
-    exit_with_stdin: bool,
-    /// For tests: uses these wire versions instead of this build's, such as 2-3
-    #[arg(long, hide = true, value_parser = parse_versions)]
-    wire_versions: Option<VersionRange>,
+}
+
+impl SettingsOverrides {
+    /// Returns the layers of a node's settings: the file, the environment and these flags.
+    pub(super) fn layers(&self, file: Option<&Path>) -> Result<SettingsLayers> {
+        let mut layers = SettingsLayers::new();
+        if let Some(path) = file {
+            layers = layers.with_file(path)?;
+        }
+        layers = layers.with_environment(environment());
+        if let Some(node) = &self.node {
+            layers = layers.with_flag("node", node);
+        }
+        if let Some(directory) = &self.data_dir {
+            layers = layers.with_flag("data_dir", path_as_str(directory)?);
+        }
+        if let Some(document) = &self.join {
+            layers = layers.with_flag("join", path_as_str(document)?);
+        }
+        for pair in &self.set {
+            let (key, value) = split_override(pair)?;
+            layers = layers.with_flag(key, value);
+        }
+        Ok(layers)
+    }
+}
+
+/// Returns the key and the value of a `--set` flag.
+pub(super) fn split_override(pair: &str) -> Result<(&str, &str)> {
+    let (key, value) = pair
+        .split_once('=')
+        .with_context(|| format!("--set {pair} is not KEY=VALUE"))?;
+    Ok((key.trim(), value.trim()))
 }
 
 fn parse_versions(text: &str) -> Result<VersionRange> {
@@ -74,27 +121,30 @@ pub(super) fn run(arguments: &Arguments, release_memory: fn()) -> ExitCode {
         Ok(settings) => settings,
         Err(error) => return invalid_usage("start", error),
     };
-    start_logging(&settings.log);
-    for remark in settings.warnings() {
-        tracing::warn!("{remark}");
-    }
+    start_logging(&settings);
     let bootstrap = match should_bootstrap(arguments, &settings) {
         Ok(bootstrap) => bootstrap,
         Err(error) => return invalid_usage("start", error),
     };
-    abort_on_panic();
-    settings::permissions::restrict(&settings.data_dir);
     let start = server::StartOptions {
         bootstrap,
         exit_with_stdin: arguments.exit_with_stdin,
         wire_versions: arguments.wire_versions,
         release_memory: Some(release_memory),
+        on_ready: None,
     };
+    run_node("start", settings, start)
+}
+
+/// Runs the node in this process, and exits when it stops.
+pub(super) fn run_node(command: &str, settings: Settings, start: server::StartOptions) -> ! {
+    abort_on_panic();
+    settings::permissions::restrict(&settings.data_dir);
     match server::run(settings, start) {
         Ok(()) => exit_immediately(0),
         Err(error) => {
             tracing::error!(%error, "the node failed");
-            eprintln!("synod start: {error}");
+            fail(command, error);
             exit_immediately(1)
         }
     }
@@ -103,7 +153,7 @@ pub(super) fn run(arguments: &Arguments, release_memory: fn()) -> ExitCode {
 /// Returns whether this start bootstraps a new cluster.
 fn should_bootstrap(arguments: &Arguments, settings: &Settings) -> Result<bool> {
     let bootstrap = arguments.bootstrap.unwrap_or_default();
-    if bootstrap == BootstrapMode::Now && arguments.join.is_some() {
+    if bootstrap == BootstrapMode::Now && arguments.overrides.join.is_some() {
         bail!("--join cannot be used with --bootstrap: a node either joins a cluster or bootstraps one");
     }
     let has_data =
@@ -119,27 +169,16 @@ fn exit_immediately(code: i32) -> ! {
 }
 
 fn resolve_settings(arguments: &Arguments) -> Result<Settings> {
-    let mut layers = SettingsLayers::new();
-    if let Some(path) = &arguments.settings {
-        layers = layers.with_file(path)?;
+    match Settings::resolve(&arguments.overrides.layers(arguments.settings.as_deref())?) {
+        Err(errors) if arguments.settings.is_none() && is_unconfigured(&errors) => bail!(NO_SETTINGS),
+        resolved => Ok(resolved?),
     }
-    layers = layers.with_environment(environment());
-    if let Some(node) = &arguments.node {
-        layers = layers.with_flag("node", node);
-    }
-    if let Some(directory) = &arguments.data_dir {
-        layers = layers.with_flag("data_dir", path_as_str(directory)?);
-    }
-    if let Some(document) = &arguments.join {
-        layers = layers.with_flag("join", path_as_str(document)?);
-    }
-    for pair in &arguments.set {
-        let (key, value) = pair
-            .split_once('=')
-            .with_context(|| format!("--set {pair} is not KEY=VALUE"))?;
-        layers = layers.with_flag(key.trim(), value.trim());
-    }
-    Ok(Settings::resolve(&layers)?)
+}
+
+/// Returns whether the only errors are missing keys, and not even a cluster or a CA is named.
+fn is_unconfigured(SettingsErrors(errors): &SettingsErrors) -> bool {
+    let is_reported = |key: &str| errors.iter().any(|error| error.key == key);
+    errors.iter().all(|error| error.origin.is_empty()) && is_reported("cluster") && is_reported("certificates.ca_file")
 }
 
 /// Converts a path to a setting's value, which must be UTF-8.
@@ -148,8 +187,9 @@ pub(super) fn path_as_str(path: &Path) -> Result<&str> {
         .with_context(|| format!("the path {} is not valid UTF-8", path.display()))
 }
 
-/// Sets up logging to standard error; standard output is reserved for results.
-fn start_logging(log: &LogSettings) {
+/// Sets up logging to standard error, and logs the warnings about the settings. Standard output is reserved for results.
+pub(super) fn start_logging(settings: &Settings) {
+    let log = &settings.log;
     let (filter, handle) = reload::Layer::new(log_filter(&log.level));
     let lines = tracing_subscriber::fmt::layer()
         .with_writer(std::io::stderr)
@@ -165,6 +205,9 @@ fn start_logging(log: &LogSettings) {
     // Reloading fails only after the subscriber has been dropped, which the global one never is.
     let reload = move |directives: &str| drop(handle.reload(log_filter(directives)));
     base::log_filter::register(&log.level, Box::new(reload));
+    for remark in settings.warnings() {
+        tracing::warn!("{remark}");
+    }
 }
 
 /// Returns the filter for `directives`. Unless they name it, the bucket's client is silent: it would log every retry

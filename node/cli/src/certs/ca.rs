@@ -226,6 +226,11 @@ impl CertificateAuthority {
         Ok(files)
     }
 
+    /// Writes the CA's certificate without its key, and replaces an existing file.
+    pub fn write_certificate(&self, path: &Path) -> Result<(), CertsError> {
+        write_file(path, &self.certificates, 0o644)
+    }
+
     /// Issues a certificate for `identity` that is valid for `days` days. The node can use it at both ends of a peer
     /// connection, and to serve clients under the names in `hosts` (DNS names or IP addresses).
     pub fn issue(&self, identity: &Identity, hosts: &[String], days: u32) -> Result<IssuedCertificate, CertsError> {

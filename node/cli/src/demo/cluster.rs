@@ -1,7 +1,6 @@
 //! The demo's local cluster: one process of this binary per node.
 
 use std::{
-    fmt::Write,
     fs::{self, File},
     io,
     net::{Ipv4Addr, SocketAddr},
@@ -20,7 +19,8 @@ use relay::Relay;
 use status::NodeStatus;
 
 use super::homes::keyspace_name;
-use super::plan::{CLUSTER_NAME, DemoPlan, PlannedNode, PlannedSystem};
+use super::plan::{DemoPlan, PlannedNode, PlannedSystem};
+use crate::layout::NodeLayout;
 
 /// Timeout for the first leader election.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(60);
@@ -62,11 +62,23 @@ impl DemoCluster {
             processes: Vec::new(),
             _relay: None,
         };
-        let backup = backup_settings(&directory);
-        for node in &plan.nodes {
-            let settings = settings(plan, system, node, relay.as_ref(), &dir.join("certs"))? + &backup;
+        let mut layout = plan.layout(&system.text, &dir.join("certs"));
+        for (node, settings) in plan.nodes.iter().zip(&mut layout.nodes) {
+            configure(settings, plan, system, node);
+            if let Some(url) = backup_url(&directory) {
+                settings.set(
+                    "backup.url",
+                    url,
+                    "The archive of continuous backup. Writes do not wait for it.",
+                );
+            }
+            if let Some(relay) = &relay {
+                route_through(relay, settings, plan, node)?;
+            }
+        }
+        for (node, settings) in plan.nodes.iter().zip(&layout.nodes) {
             let path = directory.join(format!("node-{}.toml", node.node));
-            fs::write(&path, settings).with_context(|| format!("cannot write {}", path.display()))?;
+            layout.write_settings(settings, &path)?;
             let process = NodeProcess::start(node, &path)
                 .with_context(|| format!("cannot start node {} from {}", node.node, path.display()))?;
             cluster.processes.push(process);
@@ -214,25 +226,15 @@ fn directory_name(system: &PlannedSystem) -> String {
     }
 }
 
-/// Returns the settings that archive the cluster to a subdirectory of `directory`, or nothing if its path cannot be
-/// part of a URL. Writes do not wait for the archive.
-fn backup_settings(directory: &Path) -> String {
+/// Returns the URL of an archive in `directory`, or `None` if its path cannot be part of a URL.
+fn backup_url(directory: &Path) -> Option<String> {
     let path = directory.canonicalize().map(|path| path.join("archive"));
     let url = path.ok().and_then(|path| Some(format!("file://{}", path.to_str()?)));
-    let url = url.filter(|url| !url.contains(['?', '#', '%']) && url.parse::<BucketUrl>().is_ok());
-    url.map_or(String::new(), |url| {
-        format!("\n[backup]\nurl = {}\n", toml::Value::from(url))
-    })
+    url.filter(|url| !url.contains(['?', '#', '%']) && url.parse::<BucketUrl>().is_ok())
 }
 
-/// Returns the settings file of one node, which connects to every other node through the relay.
-fn settings(
-    plan: &DemoPlan,
-    system: &PlannedSystem,
-    node: &PlannedNode,
-    relay: Option<&Relay>,
-    certificates: &Path,
-) -> Result<String> {
+/// Adds the settings that the measurements need.
+fn configure(settings: &mut NodeLayout, plan: &DemoPlan, system: &PlannedSystem, node: &PlannedNode) {
     let leader = plan.nodes.iter().find(|node| node.node == system.leader);
     let home = leader.is_some_and(|leader| leader.region == node.region);
     // The planned leader campaigns first, then the other nodes of its region.
@@ -242,36 +244,33 @@ fn settings(
         _ => 6,
     };
     let election_timeout = (plan.longest_round_trip() * 4).max(Duration::from_secs(1)).as_millis();
-    let quoted = |path: PathBuf| toml::Value::from(path.to_string_lossy().into_owned());
-    let certificate = |name: String| quoted(certificates.join(name));
-    let mut text = format!(
-        "cluster = \"{CLUSTER_NAME}\"\nnode = {node}\ndata_dir = \"data-{node}\"\nreluctance = {reluctance}\nsystem = {system}\n\n\
-         [listen]\npeers = \"127.0.0.1:{peers}\"\nclients = \"127.0.0.1:{clients}\"\nhttp = \"127.0.0.1:{http}\"\n{homes}\n\
-         [certificates]\nauthority = {authority}\ncertificate = {own}\nkey = {key}\n\n\
-         [timing]\nelection_timeout = \"{election_timeout}ms\"\n\n[canary]\ninterval = \"1s\"\n{members}",
-        node = node.node,
-        system = toml::Value::from(&*system.text),
-        peers = node.peers,
-        clients = node.clients,
-        http = node.http,
-        homes = format_args!(
-            "keyspaces = \"{}=127.0.0.1:{}\"\n",
-            keyspace_name(&node.region),
-            node.home
-        ),
-        authority = certificate("ca.pem".to_owned()),
-        own = certificate(format!("node-{}.pem", node.node)),
-        key = certificate(format!("node-{}.key", node.node)),
-        members = plan.members(),
+    let port = format!("{}=127.0.0.1:{}", keyspace_name(&node.region), node.home);
+    settings.set(
+        "reluctance",
+        reluctance,
+        "The node with the lowest value is preferred as leader.",
     );
-    let Some(relay) = relay else { return Ok(text) };
+    settings.set(
+        "listen.keyspaces",
+        port,
+        "The port of the keyspace whose home is this region.",
+    );
+    settings.set(
+        "timing.election_timeout",
+        format!("{election_timeout}ms"),
+        "At least four of the longest round trips.",
+    );
+    settings.set("canary.interval", "1s", "The interval of test writes.");
+}
+
+/// Makes a node connect to every other node through the relay.
+fn route_through(relay: &Relay, settings: &mut NodeLayout, plan: &DemoPlan, node: &PlannedNode) -> Result<()> {
     for other in plan.nodes.iter().filter(|other| other.node != node.node) {
         let target = SocketAddr::from((Ipv4Addr::LOCALHOST, other.peers));
         let address = relay
             .link(node.node, other.node, target, plan.round_trip(node, other))
             .with_context(|| format!("cannot open a link from node {} to node {}", node.node, other.node))?;
-        write!(text, "\n[[dial]]\nnode = {}\naddress = \"{address}\"\n", other.node)
-            .expect("writing to a String cannot fail");
+        settings.dial.insert(other.node, address);
     }
-    Ok(text)
+    Ok(())
 }

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, bail};
 use client::survey::admin::{AdminCredentials, get, post};
+use serde_json::{Value, json};
 use server::http::keyspaces::KeyspaceRequest;
 use status::KeyspaceStatus;
 use tabled::builder::Builder;
@@ -12,7 +13,7 @@ use tabled::settings::{Alignment, Style};
 
 use super::measure::{RegionLatency, measure_node};
 use super::plan::{DemoPlan, PlannedNode, PlannedSystem};
-use super::report::milliseconds;
+use super::report::{milliseconds, to_millis};
 
 /// Timeout for a keyspace to elect a leader in its home region.
 const HOME_LEADER_TIMEOUT: Duration = Duration::from_secs(60);
@@ -26,6 +27,13 @@ pub(super) struct HomeLatency {
     keyspace: String,
     write: Duration,
     read: Duration,
+}
+
+impl HomeLatency {
+    pub(super) fn to_json(&self) -> Value {
+        let (write, read) = (to_millis(self.write), to_millis(self.read));
+        json!({ "region": self.region, "keyspace": self.keyspace, "write_ms": write, "read_ms": read })
+    }
 }
 
 /// Returns the name of a region's keyspace, using only characters that are valid in host names.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow, bail};
 use client::survey::admin::{AdminCredentials, get, post};
 use quorum::local_reads::{DEFAULT_MAX_ROUND_TRIP, LocalReadModel};
+use serde_json::{Value, json};
 use status::NodeStatus;
 use tabled::builder::Builder;
 use tabled::settings::object::Columns;
@@ -16,7 +17,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::measure::{connect, demo_key, median, read, write};
 use super::plan::{DemoPlan, PlannedNode, PlannedSystem};
-use super::report::{SystemMeasurement, cell};
+use super::report::{SystemMeasurement, cell, to_millis};
 use crate::keyspace::reads::request;
 
 /// Timeout for the leader to grant read leases to all nodes.
@@ -35,6 +36,15 @@ pub(super) struct LocalReadLatencies {
     /// The mean latencies while all regions write.
     read: [Duration; 2],
     write: [Duration; 2],
+}
+
+/// Returns the measured latencies for programs.
+pub(super) fn to_json(plan: &DemoPlan, everywhere: &[LocalReadLatencies]) -> Value {
+    let regions = plan.regions.iter().zip(everywhere).map(|(region, one)| {
+        let [quiet, read, write] = [one.quiet_read, one.read, one.write].map(|[measured, _]| to_millis(measured));
+        json!({ "region": region, "quiet_read_ms": quiet, "read_ms": read, "write_ms": write })
+    });
+    json!({ "regions": Vec::from_iter(regions) })
 }
 
 /// Turns local reads on or off for `default`, and waits until the change has taken effect.

@@ -30,16 +30,17 @@ use std::{
 
 use anyhow::{Context, Result, bail};
 use indicatif::{ProgressBar, ProgressStyle};
+use serde_json::json;
 use storage::{DirectoryStatus, Store};
 use tempfile::TempDir;
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::output::{exit_code, invalid_usage};
+use crate::output::{exit_code, invalid_usage, print_step, print_step_with};
 use cluster::DemoCluster;
 use measure::{measure, requests_per_region};
 use plan::{DemoPlan, PlannedNode, PlannedSystem};
 use prediction::LocalOverhead;
-use report::{SystemMeasurement, report, usage_hints};
+use report::{SystemMeasurement, report, to_json, usage_hints};
 
 /// How often the demo checks whether its nodes are still running.
 const LIVENESS_CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -169,30 +170,53 @@ async fn run_demo(args: &Args, plan: &DemoPlan, dir: &Path) -> Result<()> {
         });
     }
     if args.planned {
-        println!("{}", prediction::table(plan, &measured, &overheads, samples));
+        print_step_with(
+            "measured",
+            &prediction::table(plan, &measured, &overheads, samples),
+            to_json(plan, &measured),
+        );
         return Ok(());
     }
     if let (true, [shared], [system]) = (args.homes, &measured[..], &plan.systems[..]) {
         // Measure the home keyspaces while `default` has local reads, which must not slow them down.
         local_reads::set_local_reads(&shared.leader, true).await?;
         let homes = homes::measure_regions(plan, system, samples).await?;
-        println!("{}", homes::report(plan, &shared.samples, &homes, samples));
+        let mut fields = to_json(plan, &measured);
+        fields["homes"] = homes.iter().map(homes::HomeLatency::to_json).collect();
+        print_step_with(
+            "measured",
+            &homes::report(plan, &shared.samples, &homes, samples),
+            fields,
+        );
         let figures = local_reads::measure_regions(plan, system, &shared.leader, samples).await?;
         local_reads::set_local_reads(&shared.leader, false).await?;
-        println!("{}", local_reads::report(plan, shared, &figures));
+        print_step_with(
+            "local_reads",
+            &local_reads::report(plan, shared, &figures),
+            local_reads::to_json(plan, &figures),
+        );
     } else {
-        println!("{}", report(plan, &measured, samples));
+        print_step_with("measured", &report(plan, &measured, samples), to_json(plan, &measured));
     }
     let Some((mut cluster, leader)) = last.filter(|_| !args.once) else {
         return Ok(());
     };
-    println!("{}", usage_hints(plan, &leader));
-    println!("Settings, logs and data: {}", dir.display());
+    let text = format!(
+        "{}\nSettings, logs and data: {}",
+        usage_hints(plan, &leader),
+        dir.display()
+    );
+    let nodes = Vec::from_iter(plan.nodes.iter().map(report::node_to_json));
+    print_step_with(
+        "ready",
+        &text,
+        json!({ "directory": dir.to_string_lossy(), "nodes": nodes }),
+    );
     while !base::output::is_stdout_closed() {
         tokio::time::sleep(LIVENESS_CHECK_INTERVAL).await;
         // Users may kill a node of the demo to see that the others continue.
         for sentence in cluster.reap_exited() {
-            println!("{sentence}");
+            print_step("exited", &sentence);
         }
         if cluster.is_empty() {
             bail!("all nodes have exited");

@@ -1,31 +1,30 @@
 //! The plan of the demo, which is fully validated before any process starts.
 
 use std::{
-    fmt::Write,
     hash::{BuildHasher, Hasher, RandomState},
-    net::{TcpListener, UdpSocket},
+    net::{Ipv4Addr, TcpListener, UdpSocket},
+    path::Path,
     time::Duration,
 };
 
 use anyhow::{Context, Result, anyhow, bail};
 use quorum::{
-    Configuration, NodeId, Phase, Proposal, SystemSpec,
+    Configuration, NodeId, Phase, SystemSpec,
     goal::find_improvement,
     latency::{RoundTrips, commit_cost, write_cost},
     planner::{self, PlanRequest},
 };
 use relay::rtt::RttTable;
-use transport::Identity;
+use settings::PeerCertificateFiles;
 
 use super::Args;
-use crate::certs::CertificateAuthority;
+use crate::certs::CertificateFiles;
+use crate::layout::{ClusterLayout, NodeLayout, PORTS_PER_NODE, Ports};
 
 /// The demo cluster's name, in settings and certificates.
-pub(super) const CLUSTER_NAME: &str = "demo";
+const CLUSTER_NAME: &str = "demo";
 /// Maximum number of nodes.
 const MAX_NODES: usize = 25;
-/// The number of ports that each node reserves, counted from `--base-port`.
-const PORTS_PER_NODE: u16 = 10;
 
 /// The validated nodes, round-trip times and quorum systems of a demo.
 #[derive(Clone, Debug)]
@@ -58,6 +57,30 @@ pub(super) struct PlannedNode {
     pub(super) http: u16,
     /// The client port of the keyspace whose home is this node's region (TCP).
     pub(super) home: u16,
+}
+
+impl PlannedNode {
+    fn layout(&self, certificates: &Path) -> NodeLayout {
+        let ports = Ports {
+            clients: self.clients,
+            http: self.http,
+            peers: self.peers,
+        };
+        let mut node = NodeLayout::new(
+            self.node,
+            &self.region,
+            "127.0.0.1",
+            ports.on(Ipv4Addr::LOCALHOST.into()),
+        );
+        node.member.name.clone_from(&self.name);
+        // Each node has its own zone, so that users can try the goal to survive one.
+        node.member.zone = format!("zone-{}", self.node);
+        node.data_dir = format!("data-{}", self.node).into();
+        let CertificateFiles { certificate, key } = CertificateFiles::for_node(certificates, self.node);
+        let ca = CertificateFiles::for_ca(certificates).certificate;
+        node.certificates = PeerCertificateFiles { ca, certificate, key };
+        node
+    }
 }
 
 /// A quorum system that is known to be safe for the plan's nodes.
@@ -105,7 +128,6 @@ impl DemoPlan {
             for number in 1..=*count {
                 let node = NodeId(nodes.len() as u64 + 1);
                 let [peers, clients, http, home] = ports[nodes.len()];
-                Identity::new(CLUSTER_NAME, node, region)?;
                 let name = if *count == 1 {
                     region.clone()
                 } else {
@@ -149,11 +171,7 @@ impl DemoPlan {
 
     /// Checks that a quorum system is safe for these nodes.
     fn system(&self, text: &str) -> Result<PlannedSystem> {
-        let toml = format!("system = {}\n{}", toml::Value::from(text), self.members());
-        let proposal: Proposal =
-            toml::from_str(&toml).map_err(|error| anyhow!("quorum system {text:?}: {}", error.message()))?;
-        let configuration = Configuration::new(proposal)
-            .map_err(|faults| anyhow!("quorum system {text:?} cannot be used: {faults}"))?;
+        let configuration = self.layout(text, Path::new("")).validate()?;
         Ok(PlannedSystem {
             text: text.to_owned(),
             configuration,
@@ -207,30 +225,22 @@ impl DemoPlan {
         }
     }
 
-    /// Returns the `[[member]]` tables for the nodes' settings files. Each node has its own zone, so that users can try
-    /// the goal to survive one.
-    pub(super) fn members(&self) -> String {
-        let mut text = String::new();
-        for node in &self.nodes {
-            let (name, region) = (toml::Value::from(&*node.name), toml::Value::from(&*node.region));
-            write!(
-                text,
-                "\n[[member]]\nnode = {}\nname = {name}\nregion = {region}\nzone = \"zone-{}\"\n\
-                 address = \"127.0.0.1:{}\"\nclient_url = \"http://127.0.0.1:{}\"\n",
-                node.node, node.node, node.peers, node.clients,
-            )
-            .expect("writing to a String cannot fail");
+    /// Returns the cluster with this quorum system. All runs share the directory `certificates`.
+    pub(super) fn layout(&self, system: &str, certificates: &Path) -> ClusterLayout {
+        let nodes = self.nodes.iter().map(|node| node.layout(certificates));
+        ClusterLayout {
+            system: system.to_owned(),
+            ..ClusterLayout::new(CLUSTER_NAME, nodes.collect())
         }
-        text
     }
 
-    /// Issues every node's certificate into `dir`.
-    pub(super) fn issue_certificates(&self, dir: &std::path::Path) -> Result<()> {
-        let authority = CertificateAuthority::create(CLUSTER_NAME, 30)?;
-        authority.write(dir, false)?;
-        for node in &self.nodes {
-            let identity = Identity::new(CLUSTER_NAME, node.node, &node.region)?;
-            authority.issue(&identity, &[], 30)?.write(dir, &identity, false)?;
+    /// Issues every node's certificate into `dir`, which is absolute.
+    pub(super) fn issue_certificates(&self, dir: &Path) -> Result<()> {
+        let layout = self.layout("majority", dir);
+        let ca = layout.create_ca()?;
+        ca.write(dir, false)?;
+        for node in &layout.nodes {
+            layout.write_certificates(node, &ca, dir)?;
         }
         Ok(())
     }

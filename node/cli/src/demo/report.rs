@@ -2,6 +2,7 @@
 
 use std::{fmt::Write, time::Duration};
 
+use serde_json::{Value, json};
 use tabled::{
     builder::Builder,
     settings::{Alignment, Style, object::Columns},
@@ -28,6 +29,36 @@ impl SystemMeasurement {
             _ => &self.system,
         }
     }
+}
+
+/// Returns the measurements for programs.
+pub(super) fn to_json(plan: &DemoPlan, measured: &[SystemMeasurement]) -> Value {
+    let systems = measured.iter().map(|one| {
+        let regions = plan.regions.iter().zip(&one.samples).map(|(region, sample)| {
+            json!({
+                "region": region,
+                "write_ms": to_millis(sample.write),
+                "read_ms": to_millis(sample.read),
+                "predicted_write_ms": to_millis(sample.predicted[0]),
+                "predicted_read_ms": to_millis(sample.predicted[1]),
+            })
+        });
+        json!({ "system": one.system, "leader": one.leader.name, "regions": Vec::from_iter(regions) })
+    });
+    json!({ "systems": Vec::from_iter(systems) })
+}
+
+pub(super) fn node_to_json(node: &PlannedNode) -> Value {
+    json!({
+        "name": node.name,
+        "region": node.region,
+        "client_endpoint": format!("127.0.0.1:{}", node.clients),
+        "admin_endpoint": format!("127.0.0.1:{}", node.http),
+    })
+}
+
+pub(super) fn to_millis(duration: Duration) -> f64 {
+    duration.as_micros() as f64 / 1000.0
 }
 
 /// Formats a table of all quorum systems side by side, followed by a summary.

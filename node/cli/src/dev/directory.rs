@@ -1,0 +1,50 @@
+//! Recognises and locks the directory of `synod dev`.
+
+use std::fs::{self, File, TryLockError};
+use std::path::Path;
+
+use anyhow::{Context, Result, bail, ensure};
+use storage::{DirectoryStatus, Store};
+
+/// The file that marks the directory, and that the running process locks. It is created before any other, so the
+/// directory is recognised after a crash at any point of the first start.
+const MARKER_FILE: &str = "synod-dev";
+
+/// Fails unless `dir` is missing, empty, or from an earlier `synod dev`.
+pub(super) fn check(dir: &Path) -> Result<()> {
+    let shown = dir.display();
+    ensure!(
+        dir.is_dir() || !dir.exists(),
+        "{shown} is not a directory: choose another --data-dir"
+    );
+    if dir.exists() {
+        fs::read_dir(dir).with_context(|| format!("cannot read the directory {shown}"))?;
+    }
+    let is_marked = fs::metadata(dir.join(MARKER_FILE)).is_ok_and(|file| file.is_file() && file.len() == 0);
+    match Store::directory_status(dir) {
+        _ if is_marked => Ok(()),
+        DirectoryStatus::Nothing => Ok(()),
+        DirectoryStatus::Strangers => {
+            bail!("{shown} is not empty, and `synod dev` did not create it: choose a new or empty --data-dir")
+        }
+        DirectoryStatus::Something | DirectoryStatus::HalfMade => bail!(
+            "{shown} holds the data of another node: run that with `synod start`, or choose a new or empty --data-dir"
+        ),
+    }
+}
+
+/// Creates `dir` if it is missing, and locks it until the returned file is closed.
+pub(super) fn lock(dir: &Path) -> Result<File> {
+    let unusable = || format!("cannot write to --data-dir {}", dir.display());
+    fs::create_dir_all(dir).with_context(unusable)?;
+    let marker = File::create(dir.join(MARKER_FILE)).with_context(unusable)?;
+    File::open(dir).and_then(|dir| dir.sync_all()).with_context(unusable)?;
+    match marker.try_lock() {
+        Ok(()) => Ok(marker),
+        Err(TryLockError::WouldBlock) => bail!(
+            "another `synod dev` is using {}: stop it, or choose another --data-dir",
+            dir.display()
+        ),
+        Err(TryLockError::Error(error)) => Err(error).with_context(unusable),
+    }
+}

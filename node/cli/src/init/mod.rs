@@ -1,0 +1,165 @@
+//! `synod init`: writes a directory for each node of a new cluster.
+//!
+//! * [`node_spec`]: the value of `--node`
+//! * [`report`]: what the cluster survives, and how to start it
+
+mod node_spec;
+mod report;
+#[cfg(test)]
+mod tests;
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::path::Path;
+use std::process::ExitCode;
+
+use anyhow::{Context, Result, ensure};
+use clap::Args;
+use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser, TypedValueParser};
+use quorum::NodeId;
+use quorum::goal::{SurvivalGoal, Survive};
+use quorum::latency::RoundTrips;
+use time::OffsetDateTime;
+
+use crate::layout::{ClusterLayout, NodeLayout, Ports};
+use crate::output::{exit_code, invalid_usage, print_result};
+use node_spec::NodeSpec;
+use report::InitReport;
+
+/// The reluctance of the nodes outside the home region.
+const REMOTE_RELUCTANCE: u32 = 6;
+
+/// Writes the certificates and settings of a new cluster
+///
+/// Each node gets a directory with its certificate, its settings and the admin token. The CA's key is kept apart. The
+/// command prints what the cluster will survive and how to start each node. It overwrites nothing, and contacts no
+/// machine.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  synod init shop --node 10.1.0.1,us-east-1 --node 10.2.0.1,eu-west-1 --node 10.3.0.1,ap-northeast-1
+  synod init shop --survive zone --node db1,eu-west-1,a --node db2,eu-west-1,b --node db3,eu-west-1,c
+  synod init test --base-port 23790 --node localhost,us --node localhost,eu --node localhost,ap
+
+Exit codes: 0 success; 1 the directory is not empty or cannot be written; 2 invalid usage.")]
+pub(super) struct Arguments {
+    /// The name of the cluster
+    cluster: String,
+    /// A node: the host name or IP address at which the others reach it, its region, and its zone; repeat for each node
+    #[arg(long = "node", value_name = "HOST,REGION[,ZONE]", required = true, value_parser = NodeSpec::parse)]
+    nodes: Vec<NodeSpec>,
+    /// Derives a quorum system that survives the loss of any one zone, or of any one region [default: majority quorums]
+    #[arg(long, value_name = "DOMAIN")]
+    #[arg(value_parser = PossibleValuesParser::new(["zone", "region"]).try_map(|text| text.parse::<Survive>()))]
+    survive: Option<Survive>,
+    /// The preferred region of the leader [default: with --survive, that of the first node]
+    #[arg(long, value_name = "REGION")]
+    home: Option<String>,
+    /// The output directory, which must be new or empty [default: the name of the cluster]
+    #[arg(long, value_name = "DIR", value_parser = NonEmptyStringValueParser::new())]
+    dir: Option<String>,
+    /// The client port; the admin port and the peer port follow it. Each further node on a host adds 10 to its ports
+    /// [default: 2379, 7480 and 7400]
+    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
+    base_port: Option<u16>,
+    /// Listens on IPv6 too, for host names with IPv6 addresses [default: only if a host is an IPv6 address]
+    #[arg(long)]
+    ipv6: bool,
+}
+
+pub(super) fn run(arguments: &Arguments) -> ExitCode {
+    match arguments.plan() {
+        Ok(layout) => exit_code("init", write(arguments, &layout)),
+        Err(error) => invalid_usage("init", error),
+    }
+}
+
+fn write(arguments: &Arguments, layout: &ClusterLayout) -> Result<()> {
+    let report = InitReport::new(arguments, layout, OffsetDateTime::now_utc())?;
+    layout.write_directories(arguments.directory())?;
+    print_result(&report, &report);
+    Ok(())
+}
+
+impl Arguments {
+    fn directory(&self) -> &Path {
+        Path::new(self.dir.as_ref().unwrap_or(&self.cluster))
+    }
+
+    fn home(&self) -> Option<&str> {
+        self.home
+            .as_deref()
+            .or(self.survive.map(|_| self.nodes[0].region.as_str()))
+    }
+
+    /// Validates the arguments, and returns the cluster that they describe.
+    fn plan(&self) -> Result<ClusterLayout> {
+        let first = &self.nodes[0];
+        let loopback_family = |node: &NodeSpec| node.loopback().map(|ip| ip.is_ipv6());
+        for node in &self.nodes {
+            ensure!(
+                loopback_family(node) == loopback_family(first),
+                "nodes at {} and {} cannot reach each other: use the same loopback address for all nodes, or for none",
+                first.host,
+                node.host
+            );
+        }
+        if let Some(home) = self.home() {
+            ensure!(
+                self.nodes.iter().any(|node| node.region == home),
+                "--home {home} is not the region of any node"
+            );
+        }
+        let nodes = (0..self.nodes.len()).map(|index| self.plan_node(index));
+        let mut layout = ClusterLayout::new(&self.cluster, nodes.collect::<Result<_>>()?);
+        let majority = layout.validate()?;
+        if let Some(survive) = self.survive {
+            let goal = SurvivalGoal {
+                survive,
+                home: self.home().map(str::to_owned),
+                adapt: false,
+            };
+            let system = goal.derive(majority.members(), &[], Some(majority.spec()), &RoundTrips::default())?;
+            layout.system = system.to_string();
+        }
+        Ok(layout)
+    }
+
+    fn plan_node(&self, index: usize) -> Result<NodeLayout> {
+        let spec = &self.nodes[index];
+        let position = self.nodes[..index]
+            .iter()
+            .filter(|other| other.machine() == spec.machine())
+            .count();
+        let first = self.base_port.map_or(Some(Ports::DEFAULT), Ports::starting_at);
+        let ports = first.and_then(|first| first.for_position(position));
+        let ports = ports.context("the ports would exceed 65535: choose a lower --base-port")?;
+        // Behind NAT, a machine cannot bind the address at which others reach it.
+        let ip = spec.loopback().unwrap_or_else(|| self.wildcard_address());
+        let mut node = NodeLayout::new(NodeId(index as u64 + 1), &spec.region, &spec.host, ports.on(ip));
+        node.member.zone.clone_from(&spec.zone);
+        node.require_token();
+        node.set(
+            "self_join.role",
+            "voter",
+            "A node with an empty disk asks its peers whether it has run before, and then gets a new identity from them.\n\
+             So whoever has a node's private key can change the membership (docs/operating/join.md).",
+        );
+        if let Some(home) = self.home() {
+            let reluctance = if home == spec.region { 0 } else { REMOTE_RELUCTANCE };
+            node.set(
+                "reluctance",
+                reluctance,
+                "The nodes with the lowest value are preferred as leader.",
+            );
+        }
+        Ok(node)
+    }
+
+    fn wildcard_address(&self) -> IpAddr {
+        if self.ipv6 || self.nodes.iter().filter_map(NodeSpec::ip).any(|ip| ip.is_ipv6()) {
+            Ipv6Addr::UNSPECIFIED.into()
+        } else {
+            Ipv4Addr::UNSPECIFIED.into()
+        }
+    }
+}

@@ -1,0 +1,254 @@
+//! The result of `synod init`: what the cluster survives, and the commands that start and use it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+use anyhow::Result;
+use quorum::goal::Survive;
+use quorum::resilience::FailureDomain;
+use quorum::{Configuration, Phase};
+use serde::Serialize;
+use time::{Duration, OffsetDateTime};
+
+use super::Arguments;
+use crate::bootstrap::format_timestamp;
+use crate::certs::CertificateFiles;
+use crate::layout::{CA_DIR, ClusterLayout, SETTINGS_FILE, TOKEN_FILE};
+
+/// How long the printed commands may bootstrap the cluster. They stay valid for restarts and lost disks.
+const BOOTSTRAP_WINDOW: Duration = Duration::hours(4);
+
+#[derive(Debug, Serialize)]
+pub(super) struct InitReport {
+    cluster: String,
+    system: String,
+    survives: Tolerance,
+    warnings: Vec<String>,
+    ca_key_file: PathBuf,
+    token_file: PathBuf,
+    bootstrap_until: String,
+    nodes: Vec<NodeReport>,
+    /// The command that makes the running cluster maintain the goal.
+    goal_command: Option<String>,
+    /// Whether all nodes run on this machine.
+    #[serde(skip)]
+    is_local: bool,
+}
+
+/// How many arbitrary failure domains may be lost while commits and elections continue.
+#[derive(Debug, Serialize)]
+struct Tolerance {
+    nodes: u32,
+    zones: u32,
+    regions: u32,
+}
+
+#[derive(Debug, Serialize)]
+struct NodeReport {
+    name: String,
+    host: String,
+    region: String,
+    zone: String,
+    directory: PathBuf,
+    peer_address: String,
+    client_endpoint: String,
+    admin_endpoint: String,
+    command: String,
+}
+
+impl InitReport {
+    pub(super) fn new(arguments: &Arguments, layout: &ClusterLayout, now: OffsetDateTime) -> Result<InitReport> {
+        let (configuration, root) = (layout.validate()?, arguments.directory());
+        let bootstrap_until = format_timestamp(now + BOOTSTRAP_WINDOW);
+        let nodes = layout.nodes.iter().map(|node| {
+            let directory = root.join(&node.member.name);
+            let settings = quote(&directory.join(SETTINGS_FILE));
+            NodeReport {
+                name: node.member.name.clone(),
+                host: node.host.clone(),
+                region: node.member.region.clone(),
+                zone: node.member.zone.clone(),
+                directory,
+                peer_address: node.member.address.clone(),
+                client_endpoint: node.client_endpoint(),
+                admin_endpoint: node.admin_endpoint(),
+                command: format!("synod start --settings {settings} --bootstrap={bootstrap_until}"),
+            }
+        });
+        let goal_command = arguments.survive.zip(arguments.home()).map(|(survive, home)| {
+            let risk = if survive == Survive::Zone {
+                " --accept-risk one-region"
+            } else {
+                ""
+            };
+            format!("synod keyspace goal default --survive {survive} --home {home}{risk}")
+        });
+        let is_local = arguments.nodes[0].loopback().is_some();
+        Ok(InitReport {
+            cluster: layout.name.clone(),
+            system: layout.system.clone(),
+            survives: Tolerance::of(&configuration)?,
+            warnings: list_warnings(arguments, &configuration, is_local),
+            ca_key_file: CertificateFiles::for_ca(&root.join(CA_DIR)).key,
+            token_file: root.join(TOKEN_FILE),
+            nodes: nodes.collect(),
+            bootstrap_until,
+            goal_command,
+            is_local,
+        })
+    }
+}
+
+impl fmt::Display for InitReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(
+            f,
+            "Wrote the cluster {}, with the quorum system {}.",
+            self.cluster, self.system
+        )?;
+        writeln!(f, "{}", self.survives)?;
+        writeln!(
+            f,
+            "Keep {} secret and off the nodes: it issues and renews their certificates.",
+            self.ca_key_file.display()
+        )?;
+        for warning in &self.warnings {
+            writeln!(f, "WARNING: {warning}")?;
+        }
+        if self.is_local {
+            writeln!(f, "\nStart each node in its own terminal:")?;
+        } else {
+            writeln!(
+                f,
+                "\nCopy each node's directory to its machine, and start the node there:"
+            )?;
+        }
+        for node in &self.nodes {
+            let directory = node.directory.display();
+            writeln!(
+                f,
+                "  # {directory} in {}; peers connect to {} (UDP)",
+                node.region, node.peer_address
+            )?;
+            writeln!(f, "  {}", node.command)?;
+        }
+        writeln!(
+            f,
+            "The same commands restart the nodes at any time. If the cluster's first start is more than {} hours from now,\n\
+             give a later deadline.",
+            BOOTSTRAP_WINDOW.whole_hours()
+        )?;
+        let admin: Vec<&str> = self.nodes.iter().map(|node| node.admin_endpoint.as_str()).collect();
+        let first = &self.nodes[0];
+        let token = std::path::absolute(&self.token_file).unwrap_or_else(|_| self.token_file.clone());
+        writeln!(
+            f,
+            "\nThen open the console at http://{}/, or run:",
+            first.admin_endpoint
+        )?;
+        writeln!(
+            f,
+            "  export SYNOD_ENDPOINTS={} SYNOD_ADMIN_TOKEN_FILE={}",
+            quote(&admin.join(",")),
+            quote(&token)
+        )?;
+        writeln!(f, "  synod status")?;
+        write!(
+            f,
+            "  etcdctl --endpoints {} put hello world",
+            quote(&first.client_endpoint)
+        )?;
+        if let Some(command) = &self.goal_command {
+            write!(
+                f,
+                "\n\nTo have the quorum system derived again whenever the members or the home change:\n  {command}"
+            )?;
+        }
+        Ok(())
+    }
+}
+
+impl Tolerance {
+    fn of(configuration: &Configuration) -> Result<Tolerance> {
+        let count = |domain| -> Result<u32> {
+            let [elect, commit] = Phase::BOTH.map(|phase| configuration.tolerance(phase, domain));
+            Ok(elect?.survives.min(commit?.survives))
+        };
+        Ok(Tolerance {
+            nodes: count(FailureDomain::Node)?,
+            zones: count(FailureDomain::Zone)?,
+            regions: count(FailureDomain::Region)?,
+        })
+    }
+}
+
+impl fmt::Display for Tolerance {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (mut survived, mut fatal) = (Vec::new(), Vec::new());
+        for (count, domain) in [(self.nodes, "node"), (self.zones, "zone"), (self.regions, "region")] {
+            match count {
+                0 => fatal.push(domain),
+                1 => survived.push(format!("any 1 {domain}")),
+                _ => survived.push(format!("any {count} {domain}s")),
+            }
+        }
+        if survived.is_empty() {
+            return f.write_str("It does not survive the loss of a node; that takes at least three nodes.");
+        }
+        write!(f, "It survives the loss of {}.", survived.join(", or "))?;
+        if !fatal.is_empty() {
+            write!(f, " The loss of one {} can stop it.", fatal.join(" or "))?;
+        }
+        Ok(())
+    }
+}
+
+fn list_warnings(arguments: &Arguments, configuration: &Configuration, is_local: bool) -> Vec<String> {
+    let mut warnings: Vec<String> = configuration
+        .hazards_with_regions()
+        .iter()
+        .map(ToString::to_string)
+        .collect();
+    let mut machines: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    let mut spellings: BTreeMap<String, BTreeSet<&str>> = BTreeMap::new();
+    for (spec, member) in arguments.nodes.iter().zip(configuration.members()) {
+        machines.entry(spec.machine()).or_default().push(&member.name);
+        spellings
+            .entry(spec.region.to_lowercase())
+            .or_default()
+            .insert(&spec.region);
+    }
+    for (machine, names) in machines.iter().filter(|(_, names)| names.len() > 1) {
+        warnings.push(format!(
+            "{} share the machine {machine}, so they fail together, whatever their zones and regions",
+            names.join(", ")
+        ));
+    }
+    for names in spellings.into_values().filter(|names| names.len() > 1) {
+        warnings.push(format!(
+            "{} count as different regions",
+            Vec::from_iter(names).join(" and ")
+        ));
+    }
+    if !is_local {
+        warnings.push(
+            "the client port and the admin port are plaintext on all interfaces, and clients need no login: \
+             restrict them (docs/operating/security.md)"
+                .to_owned(),
+        );
+    }
+    warnings
+}
+
+/// Returns a path or other text as one word of a shell command.
+fn quote(word: &impl AsRef<Path>) -> String {
+    let word = word.as_ref().to_string_lossy();
+    if word
+        .chars()
+        .all(|letter| letter.is_alphanumeric() || "/._-:,".contains(letter))
+    {
+        return word.into_owned();
+    }
+    format!("'{}'", word.replace('\'', r"'\''"))
+}

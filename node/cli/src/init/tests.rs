@@ -1,0 +1,136 @@
+//! Tests of the plan, the files and the report of `synod init`.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+
+use clap::Parser;
+use serde_json::json;
+use settings::{Settings, SettingsLayers};
+
+use super::*;
+use crate::certs::CertificateAuthority;
+use crate::layout::LayoutError;
+
+const FIVE: &str = "shop --node a,us,1 --node b,us,2 --node c,eu,1 --node d,eu,2 --node e,ap";
+
+#[derive(Parser)]
+struct Cli {
+    #[command(flatten)]
+    arguments: Arguments,
+}
+
+fn plan(line: &str) -> Result<(ClusterLayout, InitReport)> {
+    let arguments = Cli::try_parse_from(["init"].into_iter().chain(line.split(' ')))?.arguments;
+    let layout = arguments.plan()?;
+    let report = InitReport::new(&arguments, &layout, OffsetDateTime::UNIX_EPOCH)?;
+    Ok((layout, report))
+}
+
+#[test]
+fn hosts_determine_addresses_and_ports() {
+    for (nodes, address, listen) in [
+        ("10.0.0.1,a --node 10.0.0.2,b", "10.0.0.2:7400", "0.0.0.0:2379"),
+        ("db.example,a --node DB.example.,b", "db.example:7410", "0.0.0.0:2389"),
+        ("fd00::1,a --node [fd00:0::1],b", "[fd00::1]:7410", "[::]:2389"),
+        ("fd00::1,a --node 10.0.0.2,b", "10.0.0.2:7400", "[::]:2379"),
+        ("a,a --node b,b --ipv6", "b:7400", "[::]:2379"),
+        ("127.0.0.2,a --node localhost,b", "127.0.0.1:7410", "127.0.0.1:2389"),
+        ("::1,a --node ::1,b --base-port 3000", "[::1]:3012", "[::1]:3010"),
+    ] {
+        let (layout, _) = plan(&format!("shop --node {nodes}")).expect(nodes);
+        assert_eq!(layout.nodes[1].member.address, address);
+        assert_eq!(layout.nodes[1].listen.clients.to_string(), listen);
+    }
+}
+
+#[test]
+fn invalid_arguments_are_explained() {
+    for (line, expected) in [
+        ("shop --node a", "expected HOST,REGION"),
+        ("shop --node a,us,", "expected HOST,REGION"),
+        ("shop --node 10.0.0.1,10.0.0.2,10.0.0.3", "its own --node"),
+        ("shop --node a:7400,us", "--base-port"),
+        ("shop --node 10.0.0.256,us", "neither a host name"),
+        ("shop --node 0.0.0.0,us", "not the address of a machine"),
+        ("shop --node localhost,us --node b,eu", "cannot reach each other"),
+        ("shop --node localhost,us --node ::1,eu", "cannot reach each other"),
+        ("shop --node a,us --node a,us --base-port 65530", "exceed 65535"),
+        ("shop --node a,us --home eu", "not the region of any node"),
+        ("shop --node a,us --node b,eu --survive region", "voters in 3 regions"),
+        ("../shop --node a,us", "../shop"),
+    ] {
+        let error = format!("{:#}", plan(line).expect_err(line));
+        assert!(error.contains(expected), "{line}: {error}");
+    }
+}
+
+#[test]
+fn the_goal_determines_the_system_and_what_it_survives() {
+    let (_, region) = plan(&format!("{FIVE} --survive region")).expect("valid");
+    assert_eq!(
+        json!(region)["survives"],
+        json!({ "nodes": 2, "zones": 2, "regions": 1 })
+    );
+    let (layout, zone) = plan(&format!("{FIVE} --survive zone --home eu")).expect("valid");
+    assert_eq!(layout.system, "weighted 4/4 of (1, 2, 3=2, 4=2, 5)");
+    let is_preferred = |node| layout.format_settings(node).contains("reluctance = 0");
+    assert_eq!(
+        Vec::from_iter(layout.nodes.iter().map(is_preferred)),
+        [false, false, true, true, false]
+    );
+    for part in [
+        "any 1 node, or any 1 zone. The loss of one region can stop it",
+        "losing eu can lose acknowledged data",
+    ] {
+        assert!(zone.to_string().contains(part), "{zone}");
+    }
+}
+
+#[test]
+fn the_report_quotes_paths_and_warns_of_shared_machines() {
+    let (_, report) = plan("shop --dir ann's --node a,us --node a,eu").expect("valid");
+    for part in [
+        r"synod start --settings 'ann'\''s/n2/synod.toml' --bootstrap=1970-01-01T04:00:00Z",
+        "n1, n2 share the machine a",
+        "does not survive the loss of a node",
+    ] {
+        assert!(report.to_string().contains(part), "{report}");
+    }
+}
+
+#[test]
+fn a_node_directory_is_complete_private_and_never_overwritten() {
+    let temporary = tempfile::tempdir().expect("a directory");
+    let (root, moved) = (temporary.path().join("shop"), temporary.path().join("moved"));
+    let (layout, _) = plan(FIVE).expect("valid");
+    layout.write_directories(&root).expect("written");
+    let token = fs::read(root.join("admin.token")).expect("written");
+    assert!(matches!(layout.write_directories(&root), Err(LayoutError::NotEmpty(_))));
+    CertificateAuthority::load(&root.join("ca"), "shop").expect("synod certs can use the CA");
+    for secret in [
+        "ca",
+        "ca/ca.key",
+        "admin.token",
+        "n2/certificates/node.key",
+        "n2/certificates/admin.token",
+    ] {
+        let mode = fs::metadata(root.join(secret)).expect(secret).permissions().mode();
+        assert_eq!(mode & 0o077, 0, "{secret}");
+    }
+
+    fs::rename(root.join("n2"), &moved).expect("moved");
+    fs::remove_dir_all(&root).expect("removed");
+    let files = fs::read_dir(moved.join("certificates")).expect("a directory").flatten();
+    let mut names: Vec<_> = files.map(|file| file.file_name()).collect();
+    names.sort();
+    assert_eq!(names, ["admin.token", "ca.pem", "node.key", "node.pem"]);
+    let layers = SettingsLayers::new().with_file(&moved.join("synod.toml"));
+    let settings = Settings::resolve(&layers.expect("readable")).expect("valid");
+    assert!(server::check_certificates(&settings).is_empty() && settings.warnings().is_empty());
+    assert_eq!((settings.node, settings.data_dir), (NodeId(2), moved.join("data")));
+    assert_eq!(fs::read(settings.admin_token_file.expect("set")).expect("read"), token);
+    assert!(!settings.client_port_operations);
+
+    layout.write_directories(&root).expect("written");
+    assert_ne!(fs::read(root.join("admin.token")).expect("written"), token);
+}
