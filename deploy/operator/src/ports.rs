@@ -34,7 +34,7 @@ async fn update_service(client: &Client, ports: &BTreeSet<i32>) -> Result<()> {
     let service = api.get(NAME).await?;
     if let Some(entries) = plan_service_ports(&service, ports) {
         // Server-side apply removes only entries that no other field manager has.
-        let patch = json!({ "apiVersion": "v1", "kind": "Service", "spec": { "ports": entries } });
+        let patch = json!({ "apiVersion": "v1", "kind": "Service", "metadata": { "name": NAME }, "spec": { "ports": entries } });
         api.patch(NAME, &patch_params(), &Patch::Apply(patch)).await?;
     }
     Ok(())
@@ -94,6 +94,7 @@ fn plan_policy(others: &[NetworkPolicy], ports: &BTreeSet<i32>, named: &NamedPor
         return None;
     }
     let mut policy = NetworkPolicy::default();
+    policy.metadata.name = Some(POLICY.to_owned());
     policy.owner_references_mut().extend(base.owner_ref(&()));
     policy.spec = Some(NetworkPolicySpec {
         pod_selector: base.spec.as_ref()?.pod_selector.clone(),

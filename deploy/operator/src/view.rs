@@ -135,6 +135,7 @@ async fn inspect(mut node: Node) -> Result<(Status, Node)> {
     // Versions up to 0.3.0 lack this route.
     if !response.code.is_client_error() {
         node.listeners = response.json()?;
+        node.has_token |= node.listeners.admin_token;
     }
     Ok((status, node))
 }

@@ -23,9 +23,6 @@ use crate::tls::TlsFiles;
 /// The name of the StatefulSet, the node's container, the clients' Service and the NetworkPolicy.
 pub(crate) const NAME: &str = "synod";
 
-/// The ConfigMap with the settings that only new installations have.
-const SECURITY_MAP: &str = "synod-security";
-
 /// A pod that waits longer than this to be scheduled or to mount its volumes is reported.
 const VOLUME_TIMEOUT_SECONDS: i64 = 300;
 
@@ -78,17 +75,12 @@ impl Workload {
 
     /// Returns the nodes whose containers are running.
     pub(crate) async fn nodes(&self) -> Result<Vec<Node>> {
-        let security = match self.maps.get_opt(SECURITY_MAP).await {
-            // The role of 0.3.0 lacks this permission, and its pods need none.
-            Err(kube::Error::Api(status)) if status.code == 403 => ConfigMap::default(),
-            found => found?.unwrap_or_default(),
-        };
         Ok(self
             .pods()
             .await?
             .values()
             .filter(|pod| is_running(pod))
-            .filter_map(|pod| node(pod, &security, &self.tls))
+            .filter_map(|pod| node(pod, &self.tls))
             .collect())
     }
 
@@ -235,15 +227,13 @@ fn lacks_volume(pod: &Pod, now: Timestamp) -> bool {
     })
 }
 
-/// Returns `false` for a variable that refers to a missing key of [`SECURITY_MAP`].
-fn is_set(variable: &EnvVar, security: &ConfigMap) -> bool {
+/// Returns whether a variable may be unset, as the admin token is in clusters that were installed without one.
+fn is_optional(variable: &EnvVar) -> bool {
     let source = (variable.value_from.as_ref()).and_then(|source| source.config_map_key_ref.as_ref());
-    source.is_none_or(|source| {
-        source.name != SECURITY_MAP || security.data.iter().any(|data| data.contains_key(&source.key))
-    })
+    source.is_some_and(|source| source.optional == Some(true))
 }
 
-fn node(pod: &Pod, security: &ConfigMap, tls: &Arc<TlsFiles>) -> Option<Node> {
+fn node(pod: &Pod, tls: &Arc<TlsFiles>) -> Option<Node> {
     let address = pod.status.as_ref()?.pod_ip.as_ref()?.parse().ok()?;
     let container = container(pod.spec.as_ref()?)?;
     let named_ports: NamedPorts = (container.ports.iter().flatten())
@@ -257,7 +247,7 @@ fn node(pod: &Pod, security: &ConfigMap, tls: &Arc<TlsFiles>) -> Option<Node> {
             .env
             .iter()
             .flatten()
-            .find(|variable| variable.name == name && is_set(variable, security))
+            .find(|variable| variable.name == name && !is_optional(variable))
     };
     Some(Node {
         http: port("http")?,
@@ -272,7 +262,7 @@ fn node(pod: &Pod, security: &ConfigMap, tls: &Arc<TlsFiles>) -> Option<Node> {
         listeners: Listeners {
             client_tls: variable("SYNOD_CLIENT_TLS_CERT_FILE").is_some(),
             domain: variable("SYNOD_LISTEN_DOMAIN").and_then(|variable| variable.value.clone()),
-            keyspaces: Vec::new(),
+            ..Listeners::default()
         },
         named_ports,
     })
@@ -303,17 +293,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_optional_variable_is_set_only_if_its_key_exists() {
-        let source = json!({ "configMapKeyRef": { "name": SECURITY_MAP, "key": "token_file", "optional": true } });
-        let variable = serde_json::from_value(json!({ "name": "ANY", "valueFrom": source })).expect("a variable");
-        for (key, expected) in [("token_file", true), ("client_port_operations", false)] {
-            let security = serde_json::from_value(json!({ "data": { key: "set" } })).expect("a ConfigMap");
-            assert_eq!(is_set(&variable, &security), expected, "{key}");
-        }
-    }
-
-    #[test]
     fn each_pod_is_reached_with_its_own_scheme() {
+        let optional = json!({ "configMapKeyRef": { "name": "any", "key": "any", "optional": true } });
         let encrypted = "https://synod-1.synod-peers.db.svc:7480";
         for (variable, scheme, expected) in [
             ("SYNOD_CLIENT_TLS_CERT_FILE", "HTTP", "http://192.0.2.1:7480"),
@@ -322,7 +303,7 @@ mod tests {
         ] {
             let container = json!({
                 "name": "synod",
-                "env": [{ "name": variable, "value": "set" }],
+                "env": [{ "name": variable, "value": "set" }, { "name": "SYNOD_ADMIN_TOKEN_FILE", "valueFrom": optional }],
                 "ports": [{ "name": "http", "containerPort": 7480 }, { "name": "clients", "containerPort": 2379 }],
                 "readinessProbe": { "httpGet": { "port": "http", "scheme": scheme } },
             });
@@ -331,12 +312,10 @@ mod tests {
                 "spec": { "containers": [container] },
                 "status": { "podIP": "192.0.2.1" },
             });
-            let node = node(
-                &serde_json::from_value(pod).expect("a pod"),
-                &ConfigMap::default(),
-                &Arc::default(),
-            );
-            assert_eq!(node.expect("a node").admin_endpoint().url(), expected);
+            let node = node(&serde_json::from_value(pod).expect("a pod"), &Arc::default());
+            let node = node.expect("a node");
+            assert_eq!(node.admin_endpoint().url(), expected);
+            assert!(!node.has_token, "an optional variable may be unset");
         }
     }
 

@@ -61,7 +61,7 @@ def write_from_pod(world: World, region: str) -> None:
 def read_greeting(world: World, password: str | None, port: int = 2479) -> str:
     """Returns the value that the Pod writes, or the error."""
     login = f"--user=root:{password}" if password else ""
-    options = f"--endpoints https://{world.node()}:{port} --insecure-skip-tls-verify --dial-timeout 20s --command-timeout 20s {login}"
+    options = f"--endpoints https://{world.node()}:{port} --cacert ca.crt --insecure-skip-tls-verify --dial-timeout 20s --command-timeout 20s {login}"
     return world.shell(f"etcdctl {options} get greeting --print-value-only || true").strip()
 
 

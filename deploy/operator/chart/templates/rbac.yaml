@@ -16,7 +16,7 @@ rules:
   - {apiGroups: [apps], resources: [statefulsets], resourceNames: [synod], verbs: [get, patch]}
   - {apiGroups: [""], resources: [pods], verbs: [list, delete]}
   - {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [list, patch]}
-  - {apiGroups: [""], resources: [configmaps], resourceNames: [synod-region, synod-security], verbs: [get]}
+  - {apiGroups: [""], resources: [configmaps], resourceNames: [synod-region], verbs: [get]}
   - {apiGroups: [batch], resources: [cronjobs], resourceNames: [synod-backup], verbs: [get]}
   - {apiGroups: [""], resources: [services], resourceNames: [synod], verbs: [get, patch]}
   - {apiGroups: [networking.k8s.io], resources: [networkpolicies], verbs: [list]}

@@ -6,7 +6,10 @@ use serde::Deserialize;
 
 /// A node's response to `GET /v1/listeners`.
 #[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
 pub struct Listeners {
+    /// Whether `admin.token_file` is set.
+    pub admin_token: bool,
     /// Whether the client ports use TLS.
     pub client_tls: bool,
     /// The setting `listen.domain`.
@@ -64,9 +67,9 @@ mod tests {
     fn node(domain: Option<&str>, name: &str, address: &str) -> Listeners {
         let (name, address) = (name.to_owned(), address.parse().unwrap());
         Listeners {
-            client_tls: false,
             domain: domain.map(str::to_owned),
             keyspaces: vec![KeyspaceListener { name, address }],
+            ..Listeners::default()
         }
     }
 

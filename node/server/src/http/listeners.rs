@@ -12,6 +12,7 @@ pub(crate) fn router(settings: &Settings) -> Router {
         .map(|(name, address)| json!({ "name": name, "address": address.to_string() }))
         .collect();
     let body = json!({
+        "admin_token": settings.admin_token_file.is_some(),
         "client_tls": settings.client_tls.is_some(),
         "domain": settings.domain,
         "keyspaces": keyspaces,

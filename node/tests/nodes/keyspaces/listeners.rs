@@ -15,6 +15,6 @@ async fn a_node_reports_its_domain_and_keyspace_ports() {
     let orders = json!({ "name": "orders", "address": format!("127.0.0.1:{port}") });
     assert_eq!(
         serde_json::from_str::<Value>(&body).expect("JSON"),
-        json!({ "client_tls": false, "domain": "synod.example", "keyspaces": [orders] })
+        json!({ "admin_token": false, "client_tls": false, "domain": "synod.example", "keyspaces": [orders] })
     );
 }
