@@ -157,13 +157,14 @@ def lose_region(world: World) -> str:
 
 def grow(world: World) -> str:
     begun = time.monotonic()
-    world.patch({"regions": [{"name": region, "nodes": 4 if region == "eu-west-1" else 3} for region in ORDER]}, regions=["eu-west-1"])
+    regions = [{"name": region, "nodes": 4 if region == "eu-west-1" else 3} for region in ORDER]
+    world.patch({"regions": regions, "quorums": {"system": "counts 5/5"}}, regions=["eu-west-1"])
     world.condition("eu-west-1", "Stalled", True, "Choose a quorums.system that fits")
     world.shell(block("--node 10"))
     status = world.get("/v1/status")
     assert status["quorum_system"] == "majority" and sum(member["voter"] for member in status["members"]) == 10, status
     assert [pod[:2] for pod in world.created_since(begun)] == [("eu-west-1", "synod-3")], world.created_since(begun)
-    return "ten voters under majority; the old system was rejected for them"
+    return "ten voters under majority; a system for nine was rejected for them"
 
 
 def keyspace(world: World) -> str:

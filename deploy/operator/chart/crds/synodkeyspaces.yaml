@@ -142,7 +142,7 @@ spec:
                       observedGeneration: {type: integer, format: int64}
                       lastTransitionTime: {type: string, format: date-time}
                 goal: {type: string, description: 'The current survival goal, and the nodes that count as lost.'}
-                url: {type: string, description: 'The URL for clients, if the nodes have a replica, and a domain or a port for it.'}
+                url: {type: string, description: 'The URL for clients, if the nodes have a replica and a domain or port.'}
                 secret: {type: string, description: The Secret that the operator has written.}
                 regions: {type: string, description: 'The regions of the placement, if the keyspace has one.'}
                 backup: {type: string, description: 'The backup choice of the placement: cluster, none or a URL.'}
