@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, bail};
 use archive::quote_key;
+use proto::etcdserverpb::RangeRequest;
 use status::MigrationStatus;
 use storage::machine::{
     CopiedVersion, CopyStep, Mirror, MirrorChange, MirrorOrigin, MirrorRejection, MirrorStep, SourceObservation,
@@ -13,7 +14,7 @@ use storage::machine::{
 use storage::snapshot::CHUNK_BYTES;
 
 use super::etcd::EtcdClient;
-use super::feed::{ChangeFeed, WatchEnd, payload, take_batch};
+use super::feed::{ChangeFeed, WatchEnd, payload, take_batch, version};
 use super::scan::KeyScanner;
 use crate::copy::{CopyError, ImportStepSender, RETRY_DELAY, STEP_RETRY_TIMEOUT, STEP_TIMEOUT, fetch_terms};
 
@@ -241,16 +242,19 @@ impl<'a> Replicator<'a> {
         let feed = self.feed.get_or_insert_with(|| ChangeFeed::open(etcd, start, known));
         match feed.take(etcd, wait) {
             Ok(versions) => self.send_changes(versions),
-            Err(WatchEnd::Compacted) => {
-                self.feed = None;
-                self.source_revision = etcd.revision()?;
-                self.skip(self.source_revision)
-            }
+            Err(WatchEnd::Compacted) => self.skip_to_present(),
             Err(WatchEnd::Broken(reason)) => {
                 self.switch_watch_member();
                 Err(CopyError::Transient(reason))
             }
         }
+    }
+
+    /// Continues at the old etcd's current revision. The next scan repairs the keys that have changed meanwhile.
+    fn skip_to_present(&mut self) -> Result<(), CopyError> {
+        self.feed = None;
+        self.source_revision = self.etcd.revision()?;
+        self.skip(self.source_revision)
     }
 
     fn skip(&mut self, revision: i64) -> Result<(), CopyError> {
@@ -263,7 +267,9 @@ impl<'a> Replicator<'a> {
     }
 
     fn send_changes(&mut self, mut waiting: VecDeque<CopiedVersion>) -> Result<(), CopyError> {
-        waiting.iter().try_for_each(|version| self.check_version(version))?;
+        if self.skip_unstorable(&waiting)? {
+            return Ok(());
+        }
         self.source_revision = self.source_revision.max(waiting.back().map_or(0, |last| last.revision));
         while let Some(next) = waiting.front().map(|next| next.revision) {
             // etcd's watch may omit revisions.
@@ -281,8 +287,28 @@ impl<'a> Replicator<'a> {
         Ok(())
     }
 
-    pub(super) fn check_version(&self, version: &CopiedVersion) -> Result<(), CopyError> {
-        check_storable(version, self.max_request_bytes).map_err(CopyError::fatal)
+    /// Checks that the mirror can store `versions`. One that it cannot store is an error only while the key's current
+    /// version is such a one, which is what a dry run checks. Otherwise the mirror skips to the present, as after a
+    /// compaction, and the result is true: the caller must then drop `versions`.
+    pub(super) fn skip_unstorable(&mut self, versions: &VecDeque<CopiedVersion>) -> Result<bool, CopyError> {
+        let limit = self.max_request_bytes;
+        let Some(unstorable) = versions.iter().find(|version| check_storable(version, limit).is_err()) else {
+            return Ok(false);
+        };
+        let current = self.etcd.read(&RangeRequest {
+            key: unstorable.key.clone(),
+            ..RangeRequest::default()
+        })?;
+        for kv in current.into_iter().flat_map(|response| response.kvs) {
+            check_storable(&version(kv, true), limit).map_err(CopyError::fatal)?;
+        }
+        self.skip_to_present()?;
+        eprintln!(
+            "warning: an earlier version of the key {} cannot be stored, so the history before revision {} is not copied",
+            quote_key(&unstorable.key),
+            self.revision
+        );
+        Ok(true)
     }
 }
 
@@ -300,7 +326,7 @@ pub(super) fn check_storable(version: &CopiedVersion, max_request_bytes: usize) 
     }
     Err(anyhow!(
         "the key {} is too large: it takes {size} bytes, and limits.max_request_bytes of this cluster is {max_request_bytes}. Raise that limit on \
-         every node, and repeat the command",
+         every node, or shrink or delete the key, and repeat the command",
         quote_key(&version.key)
     ))
 }

@@ -156,9 +156,9 @@ impl Replicator<'_> {
         if let Some(left) = page.left {
             self.rounds.total = self.mirror.round.keys + left;
         }
-        page.versions
-            .iter()
-            .try_for_each(|version| self.check_version(version))?;
+        if self.skip_unstorable(&page.versions)? {
+            return Ok(());
+        }
         loop {
             let versions = take_batch(&mut page.versions, self.step_bytes(), |_, _| true);
             let first = self.mirror.round.next.clone();

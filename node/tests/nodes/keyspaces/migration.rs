@@ -274,6 +274,42 @@ async fn assert_rolled_back(cluster: &Cluster, new: &Channel, line: &str) {
     refused(cluster, line, "was rolled back to etcd").await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_large_value_that_is_only_in_the_history_does_not_block_a_migration() {
+    let Some((etcd, old)) = old_etcd().await else {
+        return;
+    };
+    let cluster = start(1, &format!("[limits]\nmax_request_bytes = {MAX_REQUEST_BYTES}\n")).await;
+    let line = format!("migrate {} --keyspace orders --accept-risk one-disk", etcd.endpoint);
+    let revision = write(&old, put("early", "1")).await.expect("written");
+    let following = BackgroundProcess::start(&cluster.members[0], &line);
+    await_mirror(&cluster, "orders", revision).await;
+    drop(following);
+
+    for key in ["deleted", "shrunk"] {
+        write(&old, put(key, &"x".repeat(MAX_REQUEST_BYTES)))
+            .await
+            .expect("written");
+    }
+    delete(&old, "deleted", "").await;
+    refused(&cluster, &line, "\"shrunk\" is too large").await;
+    write(&old, put("shrunk", "small")).await.expect("written");
+    let revision = delete(&old, "early", "").await;
+    let expected = content(&old, 0).await.expect("read");
+
+    run_ok(&cluster, &words(&format!("{line} --dry-run"))).await;
+    let steps = run_ok(&cluster, &words(&format!("{line} --switch --yes -o json"))).await;
+    let mut steps = steps
+        .lines()
+        .map(|step| step.parse::<serde_json::Value>().expect("JSON"));
+    assert!(steps.any(|step| step["open"] == true && step["revision"] == revision));
+    let new = channel(&cluster.members[0], "orders");
+    assert_eq!(
+        retry_until_ok(&cluster, async || content(&new, 0).await).await,
+        expected
+    );
+}
+
 /// Checks that each invalid command line changes nothing, and reports the reason.
 async fn assert_refusals(cluster: &Cluster, old: &Channel, url: &str, other: &str) {
     let own = cluster.members[0].endpoint();
