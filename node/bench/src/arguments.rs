@@ -3,7 +3,6 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use base::format::PrintFormat;
 use clap::{Args, Subcommand, ValueEnum};
 use client::connection::{LoginOptions, TlsOptions};
 use settings::normalize::host_and_port;
@@ -166,9 +165,6 @@ struct CommonArgs {
     /// response
     #[arg(long, value_name = "FILE")]
     series: Option<PathBuf>,
-    /// How to print the result
-    #[arg(short, long, value_enum, default_value = "table")]
-    output: PrintFormat,
     #[command(flatten)]
     trust: TlsOptions,
     #[command(flatten)]
@@ -193,10 +189,6 @@ impl BenchArgs {
 
     pub(super) fn login(&self) -> &LoginOptions {
         &self.common().login
-    }
-
-    pub(super) fn output(&self) -> PrintFormat {
-        self.common().output
     }
 
     /// Validates the arguments and converts them to a plan.

@@ -20,10 +20,6 @@
 //! * [`report`]: the result, as text or JSON
 //! * [`series`]: a row for each second
 
-// The macros of `base` replace `println!` and the other printing macros.
-#[macro_use]
-extern crate base;
-
 pub mod arguments;
 mod cluster;
 mod connection;
@@ -38,37 +34,17 @@ mod stream;
 mod watchers;
 mod workload;
 
-use std::process::ExitCode;
-
 pub use arguments::BenchArgs;
 
-use base::format::PrintFormat;
 use error::BenchError;
 use report::BenchReport;
 
-/// Runs `synod bench`. The exit code is 0 after a measurement, 1 if no request succeeded, and 2 if the arguments are
-/// invalid or no endpoint responds.
-pub fn run(arguments: &BenchArgs) -> ExitCode {
-    match measure(arguments) {
-        Ok(report) => {
-            match arguments.output() {
-                PrintFormat::Json => println!("{}", report.to_json()),
-                PrintFormat::Table => println!("{report}"),
-            }
-            if report.succeeded() == 0 {
-                ExitCode::FAILURE
-            } else {
-                ExitCode::SUCCESS
-            }
-        }
-        Err(fault) => {
-            eprintln!("synod bench: {fault}");
-            ExitCode::from(2)
-        }
-    }
+/// Runs the workload of `synod bench`. Fails if the arguments are invalid or no endpoint responds.
+pub fn measure(arguments: &BenchArgs) -> Result<BenchReport, impl std::error::Error + Send + Sync + use<>> {
+    run(arguments)
 }
 
-fn measure(arguments: &BenchArgs) -> Result<BenchReport, BenchError> {
+fn run(arguments: &BenchArgs) -> Result<BenchReport, BenchError> {
     arguments.trust().install();
     arguments.login().install()?;
     load::run(&arguments.plan()?)

@@ -1,12 +1,13 @@
 //! `synod completions`: generates shell completion scripts.
 
-use std::io::Write;
 use std::process::ExitCode;
 
 use clap::{Args, CommandFactory};
 use clap_complete::{Shell, generate};
+use serde_json::json;
 
 use super::CommandLine;
+use crate::output::print_result;
 
 /// Prints a shell completion script
 #[derive(Debug, Args)]
@@ -23,7 +24,9 @@ pub(super) struct Arguments {
 }
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
-    base::output::record_write(std::io::stdout().write_all(&script(arguments.shell)));
+    let script = script(arguments.shell);
+    let script = String::from_utf8_lossy(&script);
+    print_result(&script, json!({ "script": script }));
     ExitCode::SUCCESS
 }
 

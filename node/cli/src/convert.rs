@@ -5,10 +5,11 @@ use std::path::PathBuf;
 use anyhow::Result;
 use archive::{ConvertOptions, ConvertSummary, ConvertTarget, EtcdBackupSummary};
 use clap::{Args, ValueEnum};
+use serde_json::json;
 
-use super::PrintFormat;
 use super::encryption::IdentityFlags;
-use super::snapshot::{format_summary, progress_bar, with_plaintext};
+use super::snapshot::{print_summary, progress_bar, with_plaintext};
+use crate::output::print_result;
 
 /// Arguments of `synod snapshot convert`.
 #[derive(Debug, Args)]
@@ -29,9 +30,6 @@ pub(super) struct ConvertArgs {
     /// lacks the writes that were only in etcd's log
     #[arg(long)]
     skip_hash_check: bool,
-    /// Output format
-    #[arg(short, long, value_enum, default_value = "table")]
-    output: PrintFormat,
     #[command(flatten)]
     identities: IdentityFlags,
 }
@@ -45,8 +43,8 @@ enum TargetFormat {
 }
 
 impl ConvertArgs {
-    /// Converts the file, and returns the summary to print.
-    pub(super) fn run(&self) -> Result<String> {
+    /// Converts the file, and prints a summary.
+    pub(super) fn run(&self) -> Result<()> {
         let conversion = ConvertOptions {
             target: match self.to {
                 TargetFormat::Synod => ConvertTarget::Synod,
@@ -73,19 +71,17 @@ impl ConvertArgs {
         bar.finish_and_clear();
         let converted = converted?;
         notes.iter().for_each(|note| eprintln!("synod snapshot: {note}"));
-        Ok(match converted {
-            ConvertSummary::Snapshot(facts) => format_summary(&facts, self.output),
-            ConvertSummary::Backup(facts) => format_backup(&facts, self.output),
-        })
+        match converted {
+            ConvertSummary::Snapshot(facts) => print_summary(&facts),
+            ConvertSummary::Backup(facts) => print_result(format_backup(&facts), json!(facts)),
+        }
+        Ok(())
     }
 }
 
-fn format_backup(facts: &EtcdBackupSummary, output: PrintFormat) -> String {
-    match output {
-        PrintFormat::Json => format!("{:#}\n", serde_json::to_value(facts).expect("numbers are JSON")),
-        PrintFormat::Table => format!(
-            "revision    {}\ncompacted   {}\nkeys        {}\nversions    {}\nleases      {}\nusers       {}\nbytes       {}\n",
-            facts.revision, facts.compacted, facts.keys, facts.versions, facts.leases, facts.users, facts.bytes
-        ),
-    }
+fn format_backup(facts: &EtcdBackupSummary) -> String {
+    format!(
+        "revision    {}\ncompacted   {}\nkeys        {}\nversions    {}\nleases      {}\nusers       {}\nbytes       {}\n",
+        facts.revision, facts.compacted, facts.keys, facts.versions, facts.leases, facts.users, facts.bytes
+    )
 }

@@ -7,6 +7,7 @@ use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use anyhow::anyhow;
 use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressStyle};
 use quorum::NodeId;
@@ -16,7 +17,7 @@ use settings::join::FILE_NAME;
 use settings::keyspace::KEYSPACES_DIR;
 use storage::{DiskHealth, ExtraEntry, InspectError, Inspection, InspectionProgress};
 
-use super::PrintFormat;
+use crate::output::{invalid_usage, print_result};
 use keyspaces::KeyspaceReport;
 
 /// Checks data directories of stopped nodes
@@ -45,9 +46,6 @@ Exit codes: 0 healthy; 1 damaged (the output says what to do); 2 the directory c
 struct CheckArgs {
     /// The node's data directory (data_dir)
     dir: PathBuf,
-    /// Output format
-    #[arg(short, long, value_enum, default_value = "table")]
-    output: PrintFormat,
 }
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
@@ -63,15 +61,9 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
     }
     let findings = match inspected {
         Ok(findings) => findings,
-        Err(error) => {
-            eprintln!("synod disk check: {error}");
-            return ExitCode::from(2);
-        }
+        Err(error) => return invalid_usage("disk check", anyhow!("{error}")),
     };
-    match check.output {
-        PrintFormat::Table => print!("{}", describe(&findings)),
-        PrintFormat::Json => println!("{:#}", to_json(&findings)),
-    }
+    print_result(describe(&findings), to_json(&findings));
     if findings.default_keyspace.verdict == DiskHealth::Healthy && findings.damaged().is_empty() {
         ExitCode::SUCCESS
     } else {

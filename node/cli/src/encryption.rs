@@ -9,9 +9,10 @@ use std::sync::{Arc, OnceLock};
 use anyhow::{Context, Result, anyhow, bail};
 use archive::encryption::{Identities, KeyPair, read_key_file};
 use clap::Args;
+use serde_json::json;
 use settings::recipients::Recipients;
 
-use crate::PrintFormat;
+use crate::output::print_result;
 
 /// The private keys with which a command reads backups.
 #[derive(Clone, Debug, Args)]
@@ -104,7 +105,7 @@ pub(crate) struct KeygenArgs {
 }
 
 impl KeygenArgs {
-    pub(crate) fn run(&self, output: PrintFormat) -> Result<()> {
+    pub(crate) fn run(&self) -> Result<()> {
         let key = if self.post_quantum {
             KeyPair::generate_post_quantum()
         } else {
@@ -116,10 +117,7 @@ impl KeygenArgs {
             "{name} has the private key. Keep a copy outside the cluster: nothing can be restored without it.\n\
              Add the public key to backup.recipients."
         );
-        match output {
-            PrintFormat::Json => println!("{:#}", serde_json::json!({ "recipient": key.recipient })),
-            PrintFormat::Table => println!("{}", key.recipient),
-        }
+        print_result(&key.recipient, json!({ "recipient": key.recipient }));
         Ok(())
     }
 }

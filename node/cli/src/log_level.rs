@@ -2,11 +2,15 @@
 
 use std::process::ExitCode;
 
+use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
 use client::survey::admin::{AdminCredentials, request, split_keyspace};
 use client::survey::cluster_status::Endpoints;
+use serde_json::json;
 use server::http::log_level::{LogLevel, LogLevelRequest, PATH};
 use settings::parse_log_level;
+
+use crate::output::{is_json, print_json};
 
 /// Shows or changes the log level of running nodes
 ///
@@ -43,22 +47,30 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
     } else {
         ("GET", String::new())
     };
-    let mut code = ExitCode::SUCCESS;
+    let ask = |node: &str| -> Result<LogLevel> {
+        let response = request(method, node, PATH, &body, operator, nodes.timeout);
+        match response.map_err(|error| anyhow!("{error}"))? {
+            (200, text) => serde_json::from_str(&text).with_context(|| node.to_owned()),
+            (404, _) => bail!("{node} runs an older version that can change its log level only with a restart"),
+            (_, text) => bail!("{node}: {}", text.trim()),
+        }
+    };
+    let (mut results, mut code) = (Vec::new(), ExitCode::SUCCESS);
     for (node, _) in nodes.endpoints.iter().map(|endpoint| split_keyspace(endpoint)) {
-        let failure = match request(method, node, PATH, &body, operator, nodes.timeout) {
-            Ok((200, text)) => match serde_json::from_str(&text) {
-                Ok(LogLevel { level, configured }) => {
-                    println!("{node}: {level} (configured: {configured})");
-                    continue;
-                }
-                Err(error) => format!("{node}: {error}"),
-            },
-            Ok((404, _)) => format!("{node} runs an older version that can change its log level only with a restart"),
-            Ok((_, text)) => format!("{node}: {}", text.trim()),
-            Err(error) => error.to_string(),
-        };
-        eprintln!("synod log-level: {failure}");
-        code = ExitCode::FAILURE;
+        match ask(node) {
+            Ok(LogLevel { level, configured }) if is_json() => {
+                results.push(json!({ "endpoint": node, "level": level, "configured": configured }));
+            }
+            Ok(LogLevel { level, configured }) => println!("{node}: {level} (configured: {configured})"),
+            Err(error) => {
+                eprintln!("synod log-level: {error:#}");
+                results.push(json!({ "endpoint": node, "error": format!("{error:#}") }));
+                code = ExitCode::FAILURE;
+            }
+        }
+    }
+    if is_json() {
+        print_json(results);
     }
     code
 }

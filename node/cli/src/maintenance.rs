@@ -7,7 +7,7 @@ use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand};
 use client::survey::admin::AdminCredentials;
 use client::survey::cluster_status::Endpoints;
-use serde_json::Value;
+use serde_json::{Value, json};
 use server::http::maintenance::{PATH, PermitRequest, PermitStatus, RESPONSE_TIMEOUT};
 use settings::parse_duration;
 use tabled::builder::Builder;
@@ -15,7 +15,7 @@ use tabled::settings::Style;
 
 use crate::PrintFormat;
 use crate::admin_request::AdminRequest;
-use crate::output::exit_code;
+use crate::output::{exit_code, is_json, print_json, print_result, print_step_with, set_format};
 
 /// Lists the nodes in maintenance, or requests or ends a maintenance permit
 ///
@@ -39,9 +39,6 @@ Exit codes: 0 success; 1 the request was rejected, or no node responded."
 pub(super) struct Arguments {
     #[command(subcommand)]
     command: Option<Command>,
-    /// Output format
-    #[arg(short, long, value_enum, default_value = "table")]
-    output: PrintFormat,
     /// Same as `--output json`
     #[arg(long, hide = true)]
     json: bool,
@@ -60,9 +57,6 @@ enum Command {
         /// Grants the permit even if a keyspace would lose its quorum
         #[arg(long, alias = "anyway")]
         force: bool,
-        /// Output format
-        #[arg(short, long, value_enum, default_value = "table")]
-        output: PrintFormat,
         #[command(flatten)]
         about: NodeArgs,
     },
@@ -91,27 +85,27 @@ fn parse_node_name(text: &str) -> Result<String> {
 }
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
+    if arguments.json {
+        set_format(PrintFormat::Json);
+    }
     let done = match &arguments.command {
         None => list(arguments),
-        Some(Command::Request {
-            time,
-            force,
-            output,
-            about,
-        }) => request_permit(about, *time, *force, *output),
+        Some(Command::Request { time, force, about }) => request_permit(about, *time, *force),
         Some(Command::End(about)) => end_permit(about),
     };
-    exit_code("maintenance", done.map(|message| println!("{message}")))
+    exit_code("maintenance", done)
 }
 
-fn list(arguments: &Arguments) -> Result<String> {
+fn list(arguments: &Arguments) -> Result<()> {
     let page = send_request(&arguments.admin, &AdminCredentials::default(), "GET", PATH, "")?;
-    if arguments.json || arguments.output == PrintFormat::Json {
-        return Ok(format!("{page:#}"));
-    }
     let permits: Vec<PermitStatus> = serde_json::from_value(page["leaves"].clone()).context("invalid response")?;
+    print_result(format_permits(permits), page);
+    Ok(())
+}
+
+fn format_permits(permits: Vec<PermitStatus>) -> String {
     if permits.is_empty() {
-        return Ok("no node is in maintenance".to_owned());
+        return "no node is in maintenance".to_owned();
     }
     let mut table = Builder::default();
     table.push_record(["node", "permit", "time left"]);
@@ -122,10 +116,10 @@ fn list(arguments: &Arguments) -> Result<String> {
             format_seconds(permit.seconds_left),
         ]);
     }
-    Ok(table.build().with(Style::sharp()).to_string())
+    table.build().with(Style::sharp()).to_string()
 }
 
-fn request_permit(about: &NodeArgs, time: Duration, force: bool, output: PrintFormat) -> Result<String> {
+fn request_permit(about: &NodeArgs, time: Duration, force: bool) -> Result<()> {
     let asked = PermitRequest {
         node: about.node.clone(),
         seconds: time.as_secs(),
@@ -134,18 +128,20 @@ fn request_permit(about: &NodeArgs, time: Duration, force: bool, output: PrintFo
     };
     let json = serde_json::to_string(&asked)?;
     let response = send_request(&about.admin, &about.operator, "POST", PATH, &json)?;
-    if output == PrintFormat::Json {
-        return Ok(format!("{response:#}"));
+    if is_json() {
+        print_json(response);
+        return Ok(());
     }
     let permit: PermitStatus = serde_json::from_value(response).context("invalid response")?;
     if let Some(warning) = outage_warning(&permit.node, &permit.stops.unwrap_or_default()) {
         eprintln!("synod maintenance: {warning}");
     }
-    Ok(format!(
+    println!(
         "{} is in maintenance for {}",
         permit.node,
         format_seconds(permit.seconds_left)
-    ))
+    );
+    Ok(())
 }
 
 /// Returns the warning about the keyspaces that stop with a node, if there are any.
@@ -160,7 +156,7 @@ pub(super) fn outage_warning(node: &str, keyspaces: &[String]) -> Option<String>
     ))
 }
 
-fn end_permit(about: &NodeArgs) -> Result<String> {
+fn end_permit(about: &NodeArgs) -> Result<()> {
     send_request(
         &about.admin,
         &about.operator,
@@ -168,7 +164,9 @@ fn end_permit(about: &NodeArgs) -> Result<String> {
         &format!("{PATH}/{}", about.node),
         "",
     )?;
-    Ok(format!("{} is not in maintenance", about.node))
+    let text = format!("{} is not in maintenance", about.node);
+    print_step_with("done", &text, json!({ "node": about.node }));
+    Ok(())
 }
 
 /// Sends the request to each endpoint in turn, until one accepts it or rejects it permanently. After a temporary

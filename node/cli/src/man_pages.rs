@@ -5,9 +5,10 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::{Args, CommandFactory};
+use serde_json::json;
 
 use super::CommandLine;
-use super::output::exit_code;
+use crate::output::{exit_code, is_json, print_json};
 
 /// Writes man pages
 ///
@@ -26,6 +27,9 @@ pub(super) struct Arguments {
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
     let written = write(&arguments.dir).with_context(|| format!("cannot write to {}", arguments.dir.display()));
+    if written.is_ok() && is_json() {
+        print_json(json!({ "directory": arguments.dir.to_string_lossy() }));
+    }
     exit_code("man-pages", written)
 }
 

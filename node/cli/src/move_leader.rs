@@ -17,7 +17,7 @@ use status::NodeStatus;
 use tonic::{Code, Request};
 
 use crate::admin_request::AdminRequest;
-use crate::output::exit_code;
+use crate::output::{exit_code, print_result};
 
 /// The time that a node may spend on a request at its admin port.
 const PROCESSING_TIME: Duration = Duration::from_secs(6);
@@ -74,7 +74,8 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
     let result = runtime.context("cannot start the runtime").and_then(|runtime| {
         arguments.login.install()?;
         let (from, to) = runtime.block_on(move_leader(arguments))?;
-        println!("leadership transferred from node {from} to node {to}");
+        let text = format!("leadership transferred from node {from} to node {to}");
+        print_result(text, LeaderMoved { from, to });
         Ok(())
     });
     exit_code("move-leader", result)

@@ -1,48 +1,114 @@
-//! Prints the steps and errors of commands, and maps errors to exit codes.
+//! Prints the results, steps and errors of all commands, as text or as JSON, and maps errors to exit codes.
+//!
+//! With `-o json`, standard output has only JSON: either one result, or one line per step. A failure ends it with the
+//! step `failed`, unless the result has been printed, because programs parse that as a single document.
 
+use std::fmt::Display;
 use std::process::ExitCode;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Error, Result};
+use base::format::PrintFormat;
+use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::PrintFormat;
 use crate::quorum::risk::UnacceptedRisksError;
 
+/// Prints text. With `-o json` it becomes the step `info`, so that no command can mix text into its JSON.
+macro_rules! print {
+    ($($text:tt)+) => { $crate::output::print_text(&format!($($text)+)) };
+}
+
+/// Like `print!`, with a newline.
+macro_rules! println {
+    ($($text:tt)+) => { print!("{}\n", format_args!($($text)+)) };
+}
+
+static IS_JSON: AtomicBool = AtomicBool::new(false);
+static HAS_RESULT: AtomicBool = AtomicBool::new(false);
+
+/// Selects the format of this process's standard output.
+pub(crate) fn set_format(format: PrintFormat) {
+    IS_JSON.store(format == PrintFormat::Json, Ordering::Relaxed);
+}
+
+pub(crate) fn is_json() -> bool {
+    IS_JSON.load(Ordering::Relaxed)
+}
+
+/// Implements `print!`.
+pub(crate) fn print_text(text: &str) {
+    if is_json() {
+        print_step("info", text.trim_end());
+    } else {
+        base::print!("{text}");
+    }
+}
+
+/// Prints the only result of a command in the selected format. A newline is added to a text that lacks one.
+pub(crate) fn print_result(text: impl Display, json: impl Serialize) {
+    if is_json() {
+        print_json(json);
+    } else {
+        let text = text.to_string();
+        base::println!("{}", text.strip_suffix('\n').unwrap_or(&text));
+    }
+}
+
+/// Prints the only result of a command, for callers that have checked [`is_json`].
+pub(crate) fn print_json(json: impl Serialize) {
+    HAS_RESULT.store(true, Ordering::Relaxed);
+    write_json(serde_json::to_string_pretty(&json).expect("results serialize to JSON"));
+}
+
+/// Prints JSON that is already formatted. Steps or a failure may follow it.
+pub(crate) fn write_json(json: impl Display) {
+    base::println!("{json}");
+}
+
 /// Prints one step of a change: as plain text, or as a line of JSON.
-pub(crate) fn print_step(format: PrintFormat, step: &str, text: &str) {
-    match format {
-        PrintFormat::Table => println!("{text}"),
-        PrintFormat::Json => println!("{}", json!({ "step": step, "text": text })),
+pub(crate) fn print_step(step: &str, text: &str) {
+    print_step_with(step, text, json!({}));
+}
+
+/// Like [`print_step`], and adds the object `fields` to the JSON.
+pub(crate) fn print_step_with(step: &str, text: &str, mut fields: Value) {
+    if is_json() {
+        (fields["step"], fields["text"]) = (json!(step), json!(text));
+        write_json(fields);
+    } else {
+        base::println!("{text}");
     }
 }
 
-/// Returns exit code 0 on success. Otherwise prints the error with its causes, and returns 1.
+/// Returns exit code 0 on success, and otherwise calls [`fail`].
 pub(crate) fn exit_code(command: &str, result: Result<()>) -> ExitCode {
-    match result {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            eprintln!("synod {command}: {error:#}");
-            ExitCode::FAILURE
-        }
-    }
+    result.map_or_else(|error| fail(command, error), |()| ExitCode::SUCCESS)
 }
 
-/// Like [`exit_code`], for commands that change the cluster. With `-o json`, a failure also ends standard output with
-/// a line that programs such as the Kubernetes operator can parse.
-pub(crate) fn change_exit_code(command: &str, format: PrintFormat, result: Result<()>) -> ExitCode {
-    if let (Err(error), PrintFormat::Json) = (&result, format) {
-        println!("{}", failure_json(error));
-    }
-    exit_code(command, result)
+/// Prints an error with its causes, and returns exit code 1.
+pub(crate) fn fail(command: &str, error: impl Into<Error>) -> ExitCode {
+    let error = error.into();
+    print_failure_json(&error);
+    eprintln!("synod {command}: {error:#}");
+    ExitCode::FAILURE
 }
 
 /// Prints an error in the arguments or in the files that they name, and returns exit code 2.
 pub(crate) fn invalid_usage(command: &str, error: impl Into<Error>) -> ExitCode {
-    eprintln!("synod {command}: {:#}", error.into());
+    fail(command, error);
     ExitCode::from(2)
 }
 
-fn failure_json(error: &Error) -> Value {
+/// With `-o json`, ends standard output with a line that programs such as the Kubernetes operator can parse.
+pub(crate) fn print_failure_json(error: &Error) {
+    if is_json() && !HAS_RESULT.load(Ordering::Relaxed) {
+        write_json(failure_json(error));
+    }
+}
+
+/// Returns the step `failed`.
+pub(crate) fn failure_json(error: &Error) -> Value {
     let risks = error.downcast_ref().map(UnacceptedRisksError::names);
     let mut line = json!({ "step": "failed", "text": format!("{error:#}"), "risks": risks.unwrap_or_default() });
     if let Some(UnacceptedRisksError { keyspaces, .. }) = error.downcast_ref() {

@@ -1,12 +1,16 @@
 //! Parses the command line, and improves some of clap's error messages.
 
 use std::error::Error as _;
-
+use std::ffi::OsString;
 use std::num::{IntErrorKind, ParseFloatError, ParseIntError};
 use std::process::ExitCode;
 
+use anyhow::anyhow;
+use base::format::PrintFormat;
 use clap::error::{ContextKind, ErrorKind};
 use clap::{Error, Parser};
+
+use crate::output::{print_failure_json, set_format};
 
 /// Parses the arguments of this process. On failure, prints the error or the help and returns the exit code: 2, or 0
 /// after help.
@@ -15,11 +19,26 @@ pub(super) fn parse<L: Parser>() -> Result<L, ExitCode> {
         let error = reword_number_error(error, &mut L::command());
         let printed = error.print();
         if error.use_stderr() {
+            set_format(requested_format(std::env::args_os()));
+            print_failure_json(&anyhow!("{}", error.to_string().trim_end()));
             return ExitCode::from(2);
         }
         base::output::record_write(printed);
         ExitCode::SUCCESS
     })
+}
+
+/// Returns the format that an invalid command line asks for. clap stops at the first error, which may precede the flag.
+fn requested_format(arguments: impl Iterator<Item = OsString>) -> PrintFormat {
+    let mut follows_flag = false;
+    for word in arguments.take_while(|word| word != "--") {
+        match word.to_str() {
+            Some("-ojson" | "-o=json" | "--output=json") => return PrintFormat::Json,
+            Some("json") if follows_flag => return PrintFormat::Json,
+            word => follows_flag = matches!(word, Some("-o" | "--output")),
+        }
+    }
+    PrintFormat::Table
 }
 
 /// Replaces the standard library's message for an invalid number with a clearer one.
@@ -53,6 +72,17 @@ mod tests {
         port: Option<u16>,
         #[arg(long)]
         rate: Option<f64>,
+    }
+
+    #[test]
+    fn the_format_is_found_in_each_spelling() {
+        let format = |line: &str| requested_format(line.split(' ').map(OsString::from));
+        for line in ["x -o json", "-ojson x", "-o=json", "--output json", "--output=json"] {
+            assert_eq!(format(line), PrintFormat::Json, "{line}");
+        }
+        for line in ["json", "-o table json", "--out json", "-- -o json"] {
+            assert_eq!(format(line), PrintFormat::Table, "{line}");
+        }
     }
 
     #[test]

@@ -9,11 +9,14 @@ use anyhow::{Context, Result, anyhow, bail};
 use archive::recover::{LostCluster, RecoveryResult, recover};
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
+use serde_json::json;
 use settings::keyspace::{DEFAULT, KeyspaceRecord};
 use settings::{Settings, SettingsLayers, permissions};
 use storage::{DirectoryStatus, Store};
 
 use super::environment::environment;
+use crate::output::{fail, invalid_usage, print_result};
+use crate::snapshot::summary_json;
 
 /// Disaster recovery: builds a snapshot from the remaining disks after a quorum of disks is lost. MAY LOSE ACKNOWLEDGED
 /// WRITES
@@ -63,11 +66,11 @@ pub(super) struct Arguments {
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
     if !arguments.accepted {
-        eprintln!(
-            "synod recover: this decides about writes whose outcome is unknown, and may lose acknowledged ones. Use --unsafe to accept \
+        let error = anyhow!(
+            "this decides about writes whose outcome is unknown, and may lose acknowledged ones. Use --unsafe to accept \
              that; synod recover --help names the alternatives."
         );
-        return ExitCode::from(2);
+        return invalid_usage("recover", error);
     }
     let (keyspace, is_other_keyspace) = (&arguments.keyspace, arguments.keyspace != DEFAULT);
     eprintln!(
@@ -83,16 +86,23 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
     }
     match recover_snapshot(arguments) {
         Ok((recovered, report)) => {
-            print!("{}", recovered.report.text());
-            println!("{}", next_steps(arguments, &report));
+            let (slots, next) = (&recovered.report, next_steps(arguments, &report));
+            let json = json!({
+                "file": arguments.to.to_string_lossy(),
+                "report": report.to_string_lossy(),
+                "snapshot": summary_json(&recovered.facts),
+                "slots": { "certain": slots.certain, "adopted": slots.adopted, "lost": slots.lost, "unknown": slots.unknown },
+                "next": next,
+            });
+            print_result(format!("{}{next}", slots.text()), json);
             ExitCode::SUCCESS
         }
         Err(reason) => {
-            eprintln!("synod recover: {reason:#}");
+            let code = fail("recover", reason);
             if let Some(others) = others(arguments).filter(|_| !is_other_keyspace) {
                 eprintln!("synod recover: {others}");
             }
-            ExitCode::FAILURE
+            code
         }
     }
 }

@@ -17,6 +17,18 @@ const INTRODUCTION: &str = "\
 
 `synod COMMAND --help` prints the same information. Results go to standard output, and errors to standard error. A flag
 overrides its environment variable. The old names are those of version 0.2.0, and still work.
+
+A duration is one or more numbers with units: `1.5s`, `1h30m`, `2w`, `'10 minutes'`. The units are `ns`, `us`, `ms`, `s`,
+`m`, `h`, `d` and `w`.
+
+Every command takes `-o json`. Standard output then has only JSON, and the exit code is the same:
+
+| case | standard output |
+|---|---|
+| a result, such as a list | one document |
+| a change in steps, or a command that keeps running | one object per line; a step has `step` and `text` |
+| a failure, including invalid usage | a last step `failed`, with the error in `text`, and the `risks` to accept |
+| a negative or partial result, as from `status --check` or `backup verify` | only that result |
 ";
 
 const TABLE_HEADER: &str = "\n| option | description | default | environment variable |\n|---|---|---|---|\n";
@@ -36,7 +48,8 @@ pub(crate) fn all_commands() -> Vec<(String, Command)> {
 }
 
 fn documented_arguments(command: &Command) -> impl Iterator<Item = &Arg> {
-    let arguments = command.get_arguments();
+    let is_inherited = |arg: &Arg| arg.get_id() == "output" && command.get_name() != "synod";
+    let arguments = command.get_arguments().filter(move |arg| !is_inherited(arg));
     arguments.filter(|arg| !arg.is_hide_set() && arg.get_id() != "help")
 }
 

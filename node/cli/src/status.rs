@@ -21,9 +21,9 @@ use tabled::builder::Builder;
 use tabled::settings::Style;
 use tabled::{Table, Tabled};
 
-use super::PrintFormat;
 use super::quorum::availability::Availability;
 use super::quorum::cluster_status::{ClusterStatus, Endpoints};
+use crate::output::{exit_code, is_json, print_json};
 
 const OLD_DATA_DIRECTORY: &str = "does not vote: old data directory, from an earlier membership";
 
@@ -43,9 +43,6 @@ Examples:
 
 Exit codes: 0 at least one Synod node responded; 1 none did, or --check has failed.")]
 pub(super) struct Arguments {
-    /// Output format
-    #[arg(short, long, value_enum, default_value = "table")]
-    output: PrintFormat,
     /// Exits with 0 only if every keyspace is known to work, or the one other than `default` that is selected
     #[arg(long)]
     check: bool,
@@ -59,57 +56,48 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
     let asked = widened.as_ref().map_or(asked, Endpoints::fetch_statuses);
     let answered = asked.iter().any(|(_, response)| parse_status(response).is_some());
     let timeout = arguments.admin.timeout;
-    let verdict = match arguments.output {
-        PrintFormat::Table => {
-            let mut rows: Vec<NodeRow> = asked
-                .iter()
-                .map(|(endpoint, response)| NodeRow::new(endpoint, response))
-                .collect();
-            let (sentence, keyspaces, verdict) = overview(&asked, timeout, &mut rows);
-            println!("{sentence}");
-            if !keyspaces.is_empty() {
-                println!("{}", keyspace_table(keyspaces));
+    let verdict = if is_json() {
+        let nodes: Vec<_> = asked
+            .iter()
+            .map(|(endpoint, response)| to_json(endpoint, response, timeout))
+            .collect();
+        print_json(serde_json::Value::Array(nodes));
+        match ClusterStatus::from_statuses(parse_statuses(&asked), Vec::new()) {
+            Ok(mut live) if arguments.check => {
+                live.discover_members(timeout);
+                fetch_verdict(&live, timeout)
             }
-            println!("{}", Table::new(rows).with(Style::sharp()));
-            for (endpoint, response) in &asked {
-                match response {
-                    Err(error) if error.is_placed_elsewhere() && answered => {}
-                    Err(error) => eprintln!("synod status: {error}"),
-                    Ok(_) if parse_status(response).is_none() => {
-                        eprintln!("synod status: {endpoint}: the response is not the status of a Synod node")
-                    }
-                    Ok(_) => {}
-                }
-            }
-            verdict
+            _ => Err(VerdictError::NoMember),
         }
-        PrintFormat::Json => {
-            let nodes: Vec<_> = asked
-                .iter()
-                .map(|(endpoint, response)| to_json(endpoint, response, timeout))
-                .collect();
-            println!("{:#}", serde_json::Value::Array(nodes));
-            match ClusterStatus::from_statuses(parse_statuses(&asked), Vec::new()) {
-                Ok(mut live) if arguments.check => {
-                    live.discover_members(timeout);
-                    fetch_verdict(&live, timeout)
+    } else {
+        let mut rows: Vec<NodeRow> = asked
+            .iter()
+            .map(|(endpoint, response)| NodeRow::new(endpoint, response))
+            .collect();
+        let (sentence, keyspaces, verdict) = overview(&asked, timeout, &mut rows);
+        println!("{sentence}");
+        if !keyspaces.is_empty() {
+            println!("{}", keyspace_table(keyspaces));
+        }
+        println!("{}", Table::new(rows).with(Style::sharp()));
+        for (endpoint, response) in &asked {
+            match response {
+                Err(error) if error.is_placed_elsewhere() && answered => {}
+                Err(error) => eprintln!("synod status: {error}"),
+                Ok(_) if parse_status(response).is_none() => {
+                    eprintln!("synod status: {endpoint}: the response is not the status of a Synod node")
                 }
-                _ => Err(VerdictError::NoMember),
+                Ok(_) => {}
             }
         }
+        verdict
     };
     if arguments.check {
         // The nodes outside a keyspace's regions give no status of it, but they judge it.
         let outside = asked.iter().find(|(_, response)| placement::is_outside(response));
         let verdict = verdict.or_else(|error| fetch_from(outside.ok_or(error)?.0, timeout));
         let name = asked.first().and_then(|(endpoint, _)| keyspace_of(endpoint));
-        return match verdict::check(verdict, name) {
-            Ok(()) => ExitCode::SUCCESS,
-            Err(error) => {
-                eprintln!("synod status: {error}");
-                ExitCode::FAILURE
-            }
-        };
+        return exit_code("status", verdict::check(verdict, name));
     }
     if answered { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

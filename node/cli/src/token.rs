@@ -9,6 +9,7 @@ use clap::{Args, Subcommand};
 use client::survey::admin::AdminCredentials;
 use client::survey::cluster_status::Endpoints;
 use serde::de::{DeserializeOwned, IgnoredAny};
+use serde_json::json;
 use server::http::tokens::{CreatedToken, MAX_CLOCK_SKEW_SECONDS, PATH, TokenList, TokenRequest, timestamp};
 use settings::parse_duration;
 use settings::token::{TokenNameError, check_name};
@@ -16,9 +17,8 @@ use storage::machine::AdminRole;
 use tabled::builder::Builder;
 use tabled::settings::Style;
 
-use crate::PrintFormat;
 use crate::admin_request::AdminRequest;
-use crate::output::exit_code;
+use crate::output::{exit_code, print_result};
 
 /// The time that a node may spend on a read and a write of the log.
 const PROCESSING_TIME: Duration = Duration::from_secs(15);
@@ -58,9 +58,6 @@ enum Command {
     },
     /// Lists the tokens, without their secrets
     List {
-        /// Output format
-        #[arg(short, long, value_enum, default_value = "table")]
-        output: PrintFormat,
         #[command(flatten)]
         cluster: ClusterArgs,
     },
@@ -107,21 +104,25 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
             expires,
             cluster,
         } => create(cluster, name, *role, *expires),
-        Command::List { output, cluster } => list(cluster, *output),
-        Command::Revoke { name, cluster } => cluster
-            .send("DELETE", &format!("{PATH}/{name}"), "")
-            .map(|IgnoredAny| format!("the token {name} is revoked")),
+        Command::List { cluster } => list(cluster),
+        Command::Revoke { name, cluster } => cluster.send("DELETE", &format!("{PATH}/{name}"), "").map(|IgnoredAny| {
+            print_result(
+                format!("the token {name} is revoked"),
+                json!({ "name": name, "revoked": true }),
+            )
+        }),
     };
-    exit_code("token", done.map(|text| println!("{text}")))
+    exit_code("token", done)
 }
 
-fn create(cluster: &ClusterArgs, name: &str, role: AdminRole, lifetime: Option<Duration>) -> Result<String> {
+fn create(cluster: &ClusterArgs, name: &str, role: AdminRole, lifetime: Option<Duration>) -> Result<()> {
     let request = TokenRequest {
         name: name.to_owned(),
         role,
         expires_in_seconds: lifetime.map(|lifetime| lifetime.as_secs()),
     };
-    let CreatedToken { secret, status } = cluster.send("POST", PATH, &serde_json::to_string(&request)?)?;
+    let created: CreatedToken = cluster.send("POST", PATH, &serde_json::to_string(&request)?)?;
+    let status = &created.status;
     let expiry = status.expires_at.map(|at| format!("expires at {}", timestamp(at)));
     let expiry = expiry.as_deref().unwrap_or("does not expire");
     eprintln!("the token {name} has the role {role}, and {expiry}. Its secret cannot be shown again");
@@ -129,30 +130,39 @@ fn create(cluster: &ClusterArgs, name: &str, role: AdminRole, lifetime: Option<D
     if lifetime.is_some() && skew > MAX_CLOCK_SKEW_SECONDS {
         eprintln!("warning: the clocks of the node and this machine differ by {skew} s, so the expiry may be wrong");
     }
-    Ok(secret)
+    print_result(&created.secret, &created);
+    Ok(())
 }
 
-fn list(cluster: &ClusterArgs, output: PrintFormat) -> Result<String> {
+fn list(cluster: &ClusterArgs) -> Result<()> {
     let list: TokenList = cluster.send("GET", PATH, "")?;
     if list.stale {
         eprintln!("warning: the node has no quorum, so this list may be outdated");
     }
-    if output == PrintFormat::Json {
-        return Ok(serde_json::to_string_pretty(&list)?);
-    }
+    print_result(format_tokens(&list), &list);
+    Ok(())
+}
+
+fn format_tokens(list: &TokenList) -> String {
     if list.tokens.is_empty() {
-        return Ok("there are no named tokens".to_owned());
+        return "there are no named tokens".to_owned();
     }
     let mut table = Builder::default();
     table.push_record(["name", "role", "expires", "created", "created by"]);
-    for token in list.tokens {
+    for token in &list.tokens {
         let expires = match token.expires_at.map(timestamp) {
             None => "never".to_owned(),
             Some(at) if token.expired => format!("{at} (expired)"),
             Some(at) => at.to_string(),
         };
         let created = timestamp(token.created_at).to_string();
-        table.push_record([token.name, token.role.to_string(), expires, created, token.created_by]);
+        table.push_record([
+            &token.name,
+            &token.role.to_string(),
+            &expires,
+            &created,
+            &token.created_by,
+        ]);
     }
-    Ok(table.build().with(Style::sharp()).to_string())
+    table.build().with(Style::sharp()).to_string()
 }

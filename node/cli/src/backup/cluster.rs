@@ -4,7 +4,6 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 use backup::{ArchiveReader, History, RestoreError, RestoredKeyspace, Target};
-use serde_json::json;
 use settings::keyspace::DEFAULT;
 
 use super::command_line::PrintedCommand;
@@ -15,9 +14,8 @@ use super::placement::{DestinationState, placement_of, resolve_unplaced};
 use super::restore::{RestoreArgs, rebuild, restored_json};
 use super::source::choices;
 use super::{origin, work_directory};
-use crate::PrintFormat;
 use crate::keyspace::PlacementChoice;
-use crate::output::print_step;
+use crate::output::{print_step, print_step_with};
 use crate::snapshot::{check_restore, send_restore};
 
 /// A keyspace whose state is in a file.
@@ -29,12 +27,7 @@ struct RebuiltKeyspace {
     placement: Option<PlacementChoice>,
 }
 
-pub(super) fn restore(
-    args: &RestoreArgs,
-    live: &LiveCluster<'_>,
-    reader: &ArchiveReader,
-    output: PrintFormat,
-) -> Result<()> {
+pub(super) fn restore(args: &RestoreArgs, live: &LiveCluster<'_>, reader: &ArchiveReader) -> Result<()> {
     let histories = select_cluster(args, reader)?;
     let cluster = histories
         .first()
@@ -43,9 +36,9 @@ pub(super) fn restore(
     let command = PrintedCommand::current("restore")
         .with_target(args.target())
         .with("--cluster", cluster);
-    let mut omissions = Omissions::new(args, live, &command, output);
+    let mut omissions = Omissions::new(args, live, &command);
     if let Some(dir) = &args.to {
-        write_files(args, live, reader, &histories, dir, &mut omissions, output)?;
+        write_files(args, live, reader, &histories, dir, &mut omissions)?;
         return omissions.into_result();
     }
     let dir = work_directory(args.work_dir.as_deref())?;
@@ -78,17 +71,17 @@ pub(super) fn restore(
             } else {
                 ""
             };
-            print_step(output, "info", &format!("{name} was restored by an earlier run{since}"));
+            print_step("info", &format!("{name} was restored by an earlier run{since}"));
         } else {
             if name == DEFAULT {
-                args.placement.configure_default(&args.admin, settings, output)?;
+                args.placement.configure_default(&args.admin, settings)?;
             } else if state == DestinationState::New {
                 args.placement.create(&args.admin, name, settings, placement)?;
             }
             send_restore(&args.admin, name, &steps)?;
         }
         one.restored.summary = steps.into_summary();
-        print_restored(&one, "the cluster", output);
+        print_restored(&one, "the cluster");
     }
     omissions.into_result()
 }
@@ -101,7 +94,6 @@ fn write_files(
     histories: &[History],
     dir: &Path,
     omissions: &mut Omissions<'_>,
-    output: PrintFormat,
 ) -> Result<()> {
     let place = |name: &str| dir.join(format!("{name}.snap"));
     let named = || dir.display().to_string();
@@ -117,7 +109,7 @@ fn write_files(
     }
     for one in rebuilt {
         std::fs::rename(&one.file, place(&one.name)).with_context(named)?;
-        print_restored(&one, &place(&one.name).display().to_string(), output);
+        print_restored(&one, &place(&one.name).display().to_string());
     }
     std::fs::File::open(dir)
         .and_then(|dir| dir.sync_all())
@@ -214,16 +206,9 @@ fn check_time(reader: &ArchiveReader, histories: &[History], target: Target) -> 
     Ok(())
 }
 
-fn print_restored(one: &RebuiltKeyspace, place: &str, output: PrintFormat) {
+fn print_restored(one: &RebuiltKeyspace, place: &str) {
     let (name, summary, time) = (&one.name, &one.restored.summary, one.restored.time);
     let (revision, keys) = (summary.revision, summary.keys);
     let text = format!("{name}: the state of {time} is in {place}, with revision {revision} and {keys} keys");
-    match output {
-        PrintFormat::Table => println!("{text}"),
-        PrintFormat::Json => {
-            let mut fields = restored_json(name, &one.restored);
-            (fields["step"], fields["text"]) = (json!("restored"), json!(text));
-            println!("{fields}");
-        }
-    }
+    print_step_with("restored", &text, restored_json(name, &one.restored));
 }

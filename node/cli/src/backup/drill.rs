@@ -20,8 +20,8 @@ use super::live::LiveCluster;
 use super::progress::ProgressDisplay;
 use super::source::BucketFlags;
 use super::work_directory;
-use crate::PrintFormat;
 use crate::keyspace::AdminTarget;
+use crate::output::{is_json, print_json};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -65,7 +65,7 @@ enum Outcome {
 }
 
 impl DrillArgs {
-    pub(super) fn run(&self, output: PrintFormat) -> Result<()> {
+    pub(super) fn run(&self) -> Result<()> {
         let region = ClusterStatus::fetch(&self.admin.nodes)?.nodes.swap_remove(0).1.region;
         let live = LiveCluster::fetch(&self.admin.nodes);
         let dir = work_directory(self.work_dir.as_deref())?;
@@ -84,14 +84,14 @@ impl DrillArgs {
                     ("failed", format!("{error:#}"), None)
                 }
             };
-            if output == PrintFormat::Table {
+            if !is_json() {
                 println!("{name}: {result}; {text}");
             }
             let url = live.current_url(name);
             results.push(json!({ "keyspace": name, "url": url, "result": result, "text": text, "state": state }));
         }
-        if output == PrintFormat::Json {
-            println!("{:#}", json!(results));
+        if is_json() {
+            print_json(json!(results));
         }
         if !failed.is_empty() {
             bail!("the restore drill failed for {}", failed.join(", "));

@@ -19,7 +19,7 @@ use super::inventory::{AbsentKeyspace, Archive, Inventory, KeyspaceSelection};
 use super::live::{LiveCluster, is_same_archive};
 use super::node_backup::{NodeBackup, hex};
 use super::source::SourceArgs;
-use crate::PrintFormat;
+use crate::output::{is_json, print_json};
 
 #[derive(Debug, Args)]
 pub(super) struct ListArgs {
@@ -46,7 +46,7 @@ struct ListedHistory {
 }
 
 impl ListArgs {
-    pub(super) fn run(&self, output: PrintFormat) -> Result<()> {
+    pub(super) fn run(&self) -> Result<()> {
         // Only a running cluster knows the lag, and the list must work without one.
         let cluster = LiveCluster::fetch(&self.nodes);
         let (mut listed, mut has_catalogue) = (Vec::new(), cluster.default.is_ok());
@@ -68,19 +68,16 @@ impl ListArgs {
             }
             Ok(())
         })?;
-        match output {
-            PrintFormat::Json => {
-                let absent = inventory.absent.iter().map(|AbsentKeyspace { name, url, reason }| {
+        if is_json() {
+            let absent = inventory.absent.iter().map(|AbsentKeyspace { name, url, reason }| {
                     json!({ "keyspace": name, "url": url, "windows": [], "note": format!("{name} {reason}") })
                 });
-                let entries = listed.iter().map(ListedHistory::json).chain(absent);
-                println!("{:#}", entries.collect::<Value>());
-            }
-            PrintFormat::Table => {
-                let tables = listed.chunk_by(|a, b| (&a.url, a.id.cluster_id) == (&b.url, b.id.cluster_id));
-                tables.for_each(print_cluster);
-                inventory.print_exempt();
-            }
+            let entries = listed.iter().map(ListedHistory::json).chain(absent);
+            print_json(entries.collect::<Value>());
+        } else {
+            let tables = listed.chunk_by(|a, b| (&a.url, a.id.cluster_id) == (&b.url, b.id.cluster_id));
+            tables.for_each(print_cluster);
+            inventory.print_exempt();
         }
         if !has_catalogue {
             eprintln!(

@@ -31,7 +31,6 @@ use tempfile::TempDir;
 pub(crate) use self::placement::{inherit_placement, placement_of};
 pub(crate) use self::predecessor::{fetch_tombstone, protect_revisions};
 pub(crate) use self::source::BucketFlags;
-use crate::PrintFormat;
 use crate::output::exit_code;
 
 /// Lists and verifies the continuous backup, and restores keyspaces to any point in it
@@ -55,9 +54,6 @@ Exit codes: 0 success; 1 the archive cannot be read, it is damaged or lacks a ke
 pub(super) struct Arguments {
     #[command(subcommand)]
     command: Command,
-    /// Output format
-    #[arg(short, long, value_enum, default_value = "table", global = true)]
-    output: PrintFormat,
 }
 
 #[derive(Debug, Subcommand)]
@@ -78,12 +74,12 @@ enum Command {
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
     let done = match &arguments.command {
-        Command::List(list) => list.run(arguments.output),
-        Command::Verify(verify) => verify.run(arguments.output),
-        Command::Drill(drill) => drill.run(arguments.output),
-        Command::Keygen(keygen) => keygen.run(arguments.output),
-        Command::Restore(restore) => signals::clean_up_on_signal().and_then(|()| restore.run(arguments.output)),
-        Command::Rollback(rollback) => rollback.run(arguments.output),
+        Command::List(list) => list.run(),
+        Command::Verify(verify) => verify.run(),
+        Command::Drill(drill) => drill.run(),
+        Command::Keygen(keygen) => keygen.run(),
+        Command::Restore(restore) => signals::clean_up_on_signal().and_then(|()| restore.run()),
+        Command::Rollback(rollback) => rollback.run(),
     };
     exit_code("backup", done)
 }

@@ -10,7 +10,6 @@ use super::command_line::PrintedCommand;
 use super::live::{LiveCluster, is_same_archive};
 use super::node_backup::hex;
 use super::restore::RestoreArgs;
-use crate::PrintFormat;
 use crate::output::print_step;
 
 /// The keyspaces that one run leaves out.
@@ -18,23 +17,16 @@ pub(super) struct Omissions<'a> {
     args: &'a RestoreArgs,
     live: &'a LiveCluster<'a>,
     command: &'a PrintedCommand,
-    output: PrintFormat,
     failures: Vec<String>,
 }
 
 impl<'a> Omissions<'a> {
     /// `command` is the one that restores all keyspaces.
-    pub(super) fn new(
-        args: &'a RestoreArgs,
-        live: &'a LiveCluster<'a>,
-        command: &'a PrintedCommand,
-        output: PrintFormat,
-    ) -> Omissions<'a> {
+    pub(super) fn new(args: &'a RestoreArgs, live: &'a LiveCluster<'a>, command: &'a PrintedCommand) -> Omissions<'a> {
         Omissions {
             args,
             live,
             command,
-            output,
             failures: Vec::new(),
         }
     }
@@ -59,7 +51,7 @@ impl<'a> Omissions<'a> {
                 .with_target(Target::Latest)
                 .starting_with(&[name]);
             let text = format!("{name} is left out, because {reason}. To restore it: {command}");
-            print_step(self.output, "info", &text);
+            print_step("info", &text);
         }
     }
 
@@ -75,7 +67,7 @@ impl<'a> Omissions<'a> {
                 let text = format!(
                     "{name} IS LEFT OUT, because it was not archived. It needs a snapshot: see `synod snapshot restore --help`"
                 );
-                print_step(self.output, "warning", &text);
+                print_step("warning", &text);
             }
         }
         true
@@ -85,7 +77,6 @@ impl<'a> Omissions<'a> {
         let (name, is_into_cluster) = (&entry.name, self.args.to.is_none());
         if is_into_cluster && self.args.is_served(name) {
             return print_step(
-                self.output,
                 "info",
                 &format!("{name} has a backup URL of its own, and already exists in the cluster"),
             );
@@ -113,7 +104,7 @@ impl<'a> Omissions<'a> {
         let text = format!(
             "{name} IS LEFT OUT, because it has a backup URL of its own. Restore it from one of its regions: {command}"
         );
-        print_step(self.output, "warning", &text);
+        print_step("warning", &text);
     }
 
     /// Lists a keyspace's own archive, and returns the point to restore from it.

@@ -18,7 +18,6 @@ use server::http::keyspaces::KeyspaceRequest;
 use settings::keyspace::{DEFAULT, check_name};
 use storage::machine::{CopyProgress, PlacementBackup, PlacementRule};
 
-use crate::PrintFormat;
 use crate::copy::{ImportStepSender, fetch_terms};
 use crate::keyspace::{AdminTarget, KeyspaceSpec, PlacementChoice, PlacementOptions, reads};
 use crate::quorum::apply::check_risks;
@@ -185,12 +184,7 @@ impl RestorePlacement {
     }
 
     /// Applies the archived settings to `default`, which every cluster has.
-    pub(super) fn configure_default(
-        &self,
-        admin: &AdminTarget,
-        archived: &ArchivedSettings,
-        output: PrintFormat,
-    ) -> Result<()> {
+    pub(super) fn configure_default(&self, admin: &AdminTarget, archived: &ArchivedSettings) -> Result<()> {
         let nodes = admin.nodes();
         let live = ClusterStatus::fetch_all(&nodes.admin)?;
         let before = live.newest();
@@ -205,7 +199,6 @@ impl RestorePlacement {
                 accept: RiskKind::value_variants(),
                 ends_goal: live.most_current().goal.is_some(),
                 timeout: RECONFIGURE_TIMEOUT,
-                output,
             };
             let changed = change.run(before, live.previous().as_ref().unwrap_or(before), &after);
             warn_unless_applied(DEFAULT, "quorum system", changed);

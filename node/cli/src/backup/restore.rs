@@ -17,9 +17,9 @@ use super::point::PointArgs;
 use super::progress::ProgressDisplay;
 use super::source::{SourceArgs, choices};
 use super::{fetch_tombstone, origin, protect_revisions, work_directory};
-use crate::PrintFormat;
 use crate::keyspace::{AdminTarget, backup_text};
-use crate::snapshot::{RevisionBump, check_restore, format_summary, send_restore};
+use crate::output::print_result;
+use crate::snapshot::{RevisionBump, check_restore, format_summary, send_restore, summary_json};
 
 #[derive(Debug, Args)]
 #[command(
@@ -78,14 +78,14 @@ pub(super) struct RestoreArgs {
 }
 
 impl RestoreArgs {
-    pub(super) fn run(&self, output: PrintFormat) -> Result<()> {
+    pub(super) fn run(&self) -> Result<()> {
         let bump = self.bump.amount()?;
         let mut live = LiveCluster::fetch(&self.admin.nodes);
         self.add_purged_placement(&mut live)?;
         let reader = self.source.open(&live, self.name.as_deref())?;
         reader.bucket().wait_for_first_response();
         let Some(name) = &self.name else {
-            return super::cluster::restore(self, &live, &reader, output);
+            return super::cluster::restore(self, &live, &reader);
         };
         let mut histories = self.source.select(&reader, Some(name))?;
         if histories.len() > 1
@@ -121,14 +121,8 @@ impl RestoreArgs {
                 file.as_deref().context("give --keyspace or --to")?,
             )?,
         };
-        match output {
-            PrintFormat::Json => println!("{:#}", restored_json(name, &restored)),
-            PrintFormat::Table => print!(
-                "time        {}\n{}",
-                restored.time,
-                format_summary(&restored.summary, output)
-            ),
-        }
+        let text = format!("time        {}\n{}", restored.time, format_summary(&restored.summary));
+        print_result(text, restored_json(name, &restored));
         Ok(())
     }
 
@@ -264,7 +258,7 @@ pub(super) fn rebuild(
 
 /// Returns the summary of the restored state, with its time and settings.
 pub(super) fn restored_json(name: &str, restored: &RestoredKeyspace) -> Value {
-    let (mut fields, settings) = (json!(restored.summary), &restored.settings);
+    let (mut fields, settings) = (summary_json(&restored.summary), &restored.settings);
     let write_within = settings.keyspaces.reads.write_within();
     fields["keyspace"] = json!(name);
     fields["time"] = json!(restored.time);

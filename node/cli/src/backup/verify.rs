@@ -18,7 +18,7 @@ use super::live::LiveCluster;
 use super::progress::ProgressDisplay;
 use super::source::SourceArgs;
 use super::work_directory;
-use crate::PrintFormat;
+use crate::output::{is_json, print_json};
 
 #[derive(Debug, Args)]
 pub(super) struct VerifyArgs {
@@ -34,32 +34,30 @@ pub(super) struct VerifyArgs {
 }
 
 impl VerifyArgs {
-    pub(super) fn run(&self, output: PrintFormat) -> Result<()> {
+    pub(super) fn run(&self) -> Result<()> {
         let cluster = LiveCluster::fetch(&self.nodes);
         let dir = work_directory(self.work_dir.as_deref())?;
         let mut verifier = Verifier {
             args: self,
             cluster: &cluster,
             dir: dir.path(),
-            output,
             results: Vec::new(),
             has_restorable: false,
         };
         let inventory = Inventory::take(&self.source, &cluster, &self.selection, |inventory, archive| {
             verifier.verify_archive(inventory, archive)
         })?;
-        match output {
-            PrintFormat::Table => inventory.print_exempt(),
-            PrintFormat::Json => {
-                let failed = inventory
-                    .absent
-                    .iter()
-                    .filter(|one| self.selection.is_failure(&one.reason));
-                verifier.results.extend(failed.map(|AbsentKeyspace { name, url, reason }| {
+        if is_json() {
+            let failed = inventory
+                .absent
+                .iter()
+                .filter(|one| self.selection.is_failure(&one.reason));
+            verifier.results.extend(failed.map(|AbsentKeyspace { name, url, reason }| {
                     json!({ "keyspace": name, "url": url, "ok": false, "problems": [format!("{name} {reason}")] })
                 }));
-                println!("{:#}", json!(verifier.results));
-            }
+            print_json(json!(verifier.results));
+        } else {
+            inventory.print_exempt();
         }
         inventory.finish()?;
         ensure!(verifier.has_restorable, "no matching keyspace has anything to restore");
@@ -71,7 +69,6 @@ struct Verifier<'a> {
     args: &'a VerifyArgs,
     cluster: &'a LiveCluster<'a>,
     dir: &'a Path,
-    output: PrintFormat,
     results: Vec<Value>,
     has_restorable: bool,
 }
@@ -79,7 +76,7 @@ struct Verifier<'a> {
 impl Verifier<'_> {
     fn verify_archive(&mut self, inventory: &mut Inventory<'_>, archive: &Archive) -> Result<()> {
         let (reader, url) = (&archive.reader, archive.reader.bucket().url());
-        if self.output == PrintFormat::Table && !archive.selected.is_empty() {
+        if !is_json() && !archive.selected.is_empty() {
             println!("archive {url}");
         }
         // The catalogues come first, because they say which other histories must exist.
@@ -140,9 +137,10 @@ impl Verifier<'_> {
         }
         problems.extend(inventory.record_found(url, id, &verified.timeline));
         self.has_restorable |= verified.replayed_revision.is_some();
-        match self.output {
-            PrintFormat::Table => print_result(id, &verified, &problems),
-            PrintFormat::Json => self.results.push(result_json(url, id, &verified, &problems)),
+        if is_json() {
+            self.results.push(result_json(url, id, &verified, &problems));
+        } else {
+            print_verified(id, &verified, &problems);
         }
         if let Some(successor) = self.cluster.successor(url, id) {
             eprintln!(
@@ -162,7 +160,7 @@ fn count_segments_without_base(timeline: &Timeline) -> usize {
         .count()
 }
 
-fn print_result(id: &HistoryId, verified: &Verification, problems: &[String]) {
+fn print_verified(id: &HistoryId, verified: &Verification, problems: &[String]) {
     let timeline = &verified.timeline;
     let verdict = match (problems, verified.replayed_revision) {
         ([], Some(_)) => "ok",

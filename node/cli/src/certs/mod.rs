@@ -10,7 +10,10 @@ use std::path::PathBuf;
 pub use ca::{CertificateAuthority, CertificateFiles, CertsError, IssuedCertificate};
 use clap::Subcommand;
 use quorum::NodeId;
+use serde_json::json;
 use transport::Identity;
+
+use crate::output::print_result;
 
 /// Creates a CA, and certificates for nodes and clients
 #[derive(Debug, clap::Args)]
@@ -111,12 +114,8 @@ pub fn run(args: Args) -> Result<(), CertsError> {
         Command::Ca(args) => {
             let files = CertificateFiles::for_ca(&args.dir);
             CertificateAuthority::create(&args.cluster, args.days)?.write(&args.dir, args.force)?;
-            println!("Wrote {} and {}", files.certificate.display(), files.key.display());
-            println!(
-                "Every node needs {}. Keep {} secret.",
-                files.certificate.display(),
-                files.key.display()
-            );
+            let (certificate, key) = (files.certificate.display(), files.key.display());
+            print_written(&files, &format!("\nEvery node needs {certificate}. Keep {key} secret."));
         }
         Command::Node(args) => {
             let identity = Identity::new(&args.cluster, NodeId(args.node), &args.region)
@@ -125,26 +124,25 @@ pub fn run(args: Args) -> Result<(), CertsError> {
             let files = authority
                 .issue(&identity, &args.host, args.days)?
                 .write(&args.dir, &identity, args.force)?;
-            println!(
-                "Wrote {} and {} for {identity}",
-                files.certificate.display(),
-                files.key.display()
-            );
+            print_written(&files, &format!(" for {identity}"));
         }
         Command::Client(args) => {
             let authority = CertificateAuthority::load(&args.dir, &args.cluster)?;
             let issued = authority.issue_client(&args.name, args.days)?;
             let files = CertificateFiles::for_client(&args.dir, &args.name);
             issued.write_to(&files, args.force)?;
-            println!(
-                "Wrote {} and {} for client {}",
-                files.certificate.display(),
-                files.key.display(),
-                args.name
-            );
+            print_written(&files, &format!(" for client {}", args.name));
         }
     }
     Ok(())
+}
+
+fn print_written(files: &CertificateFiles, suffix: &str) {
+    let (certificate, key) = (files.certificate.to_string_lossy(), files.key.to_string_lossy());
+    print_result(
+        format!("Wrote {certificate} and {key}{suffix}"),
+        json!({ "certificate": certificate, "key": key }),
+    );
 }
 
 #[cfg(test)]

@@ -26,7 +26,7 @@ use settings::{Settings, SettingsLayers, parse_duration};
 use storage::machine::PermitKind;
 
 use super::environment::environment;
-use super::output::exit_code;
+use crate::output::{exit_code, print_step};
 use permit::DrainingNode;
 use shutdown::ShutdownDetector;
 use supervisor::Supervisor;
@@ -97,7 +97,10 @@ fn parse_single_endpoint(text: &str) -> Result<String> {
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
     arguments.trust.install();
-    exit_code("drain", prepare_stop(arguments).map(|message| println!("{message}")))
+    exit_code(
+        "drain",
+        prepare_stop(arguments).map(|message| print_step("done", message)),
+    )
 }
 
 fn prepare_stop(arguments: &Arguments) -> Result<&'static str> {

@@ -19,7 +19,6 @@ use super::AdminTarget;
 use super::goal::{GoalOptions, GoalRequest};
 use super::placement::{PlacementChoice, PlacementOptions, backup_warning};
 use super::reads::{self, DEFAULT_WRITE_RATE, WriteOptions};
-use crate::PrintFormat;
 use crate::output::print_step;
 use crate::quorum::apply::check_risks;
 use crate::quorum::comparison::ConfigComparison;
@@ -57,25 +56,25 @@ pub(super) struct CreateArgs {
 }
 
 impl CreateArgs {
-    pub(super) fn run(&self, output: PrintFormat) -> Result<()> {
+    pub(super) fn run(&self) -> Result<()> {
         let (nodes, write_within) = (self.admin.nodes(), Some(self.writes.write_within.unwrap_or_default()));
         if self.everywhere {
             // Validate the read mode first, so that nothing is created if the cluster rejects it.
             nodes.send(&reads::request(DEFAULT, write_within, true))?;
         }
         match self.goal.survive {
-            Some(survive) => self.create_with_goal(survive, output)?,
-            None => self.spec(self.system.as_deref(), output).create(&self.admin)?,
+            Some(survive) => self.create_with_goal(survive)?,
+            None => self.spec(self.system.as_deref()).create(&self.admin)?,
         }
         if self.dry_run || !self.everywhere {
             return Ok(());
         }
-        reads::set_read_mode(&nodes, &self.name, write_within, output)
+        reads::set_read_mode(&nodes, &self.name, write_within)
     }
 
     /// Creates the keyspace with the quorum system that its leader would derive, and sets the goal. An existing
     /// keyspace without a goal gets this one, so that an interrupted command can be repeated.
-    fn create_with_goal(&self, survive: Survive, output: PrintFormat) -> Result<()> {
+    fn create_with_goal(&self, survive: Survive) -> Result<()> {
         let (name, nodes) = (self.name.as_str(), self.admin.nodes());
         let (home, adapt) = (Some(self.home.clone()), self.goal.adapt);
         let request = GoalRequest {
@@ -83,7 +82,6 @@ impl CreateArgs {
             goal: SurvivalGoal { survive, home, adapt },
             accept: &self.accept,
             dry_run: self.dry_run,
-            output,
         };
         if let Some(present) = nodes.find(name) {
             if let Some(other) = present
@@ -94,13 +92,13 @@ impl CreateArgs {
                     "{name} already exists, with another goal ({other}). Choose another name, or change it: synod keyspace goal {name}"
                 );
             }
-            self.spec(None, output).create(&self.admin)?;
+            self.spec(None).create(&self.admin)?;
             return request.run(&nodes);
         }
         // The nodes check the goal against the members of `default`, and `derive` against those in the regions.
         nodes.send(&request.request(DEFAULT, true))?;
         let live = ClusterStatus::fetch_all(&nodes.admin)?;
-        let now = self.spec(None, output).members(&live, &self.home)?;
+        let now = self.spec(None).members(&live, &self.home)?;
         let system = request.goal.derive(now.members(), &[], None, &live.round_trips())?;
         let text = system.to_string();
         let proposal = Proposal {
@@ -108,14 +106,14 @@ impl CreateArgs {
             ..now.proposal().clone()
         };
         request.check_region_risk(&live, &now.followed_by(proposal)?)?;
-        self.spec(Some(&text), output).create(&self.admin)?;
+        self.spec(Some(&text)).create(&self.admin)?;
         if self.dry_run {
             return Ok(());
         }
         request.set(&nodes)
     }
 
-    fn spec<'a>(&'a self, system: Option<&'a str>, output: PrintFormat) -> KeyspaceSpec<'a> {
+    fn spec<'a>(&'a self, system: Option<&'a str>) -> KeyspaceSpec<'a> {
         KeyspaceSpec {
             name: &self.name,
             home: Some(&self.home),
@@ -126,7 +124,6 @@ impl CreateArgs {
             validate_on_nodes: false,
             placement: self.placement.choice(),
             everywhere: self.everywhere.then_some(&self.writes),
-            output,
         }
     }
 }
@@ -149,8 +146,6 @@ pub(crate) struct KeyspaceSpec<'a> {
     pub(crate) validate_on_nodes: bool,
     /// If set, the preview also shows the cost of local reads with these write options.
     pub(crate) everywhere: Option<&'a WriteOptions>,
-    /// The format of the progress messages.
-    pub(crate) output: PrintFormat,
 }
 
 impl<'a> KeyspaceSpec<'a> {
@@ -171,7 +166,6 @@ impl<'a> KeyspaceSpec<'a> {
             validate_on_nodes: false,
             placement: PlacementChoice::default(),
             everywhere: None,
-            output: PrintFormat::Table,
         }
     }
 
@@ -249,7 +243,7 @@ impl<'a> KeyspaceSpec<'a> {
         if self.for_restore {
             eprintln!("{text}");
         } else {
-            print_step(self.output, step, text);
+            print_step(step, text);
         }
     }
 

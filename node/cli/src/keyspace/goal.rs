@@ -21,8 +21,7 @@ use status::{GoalStatus, NodeStatus};
 
 use super::AdminTarget;
 use super::admin_client::KeyspaceClient;
-use crate::PrintFormat;
-use crate::output::print_step;
+use crate::output::{print_step, print_step_with};
 use crate::quorum::apply::check_risks;
 use crate::quorum::comparison::ConfigComparison;
 use crate::quorum::risk::{RiskKind, UnacceptedRisksError};
@@ -89,11 +88,10 @@ pub(super) struct GoalRequest<'a> {
     pub(super) goal: SurvivalGoal,
     pub(super) accept: &'a [RiskKind],
     pub(super) dry_run: bool,
-    pub(super) output: PrintFormat,
 }
 
 impl GoalArgs {
-    pub(super) fn run(&self, output: PrintFormat) -> Result<()> {
+    pub(super) fn run(&self) -> Result<()> {
         let (name, nodes) = (self.name.as_str(), self.admin.nodes());
         if let Some(survive) = self.goal.survive {
             let (home, adapt) = (self.home.clone(), self.goal.adapt);
@@ -102,7 +100,6 @@ impl GoalArgs {
                 goal: SurvivalGoal { survive, home, adapt },
                 accept: &self.accept,
                 dry_run: self.dry_run,
-                output,
             };
             return request.run(&nodes);
         }
@@ -118,24 +115,23 @@ impl GoalArgs {
                 .and_then(|_| verdict::fetch(&live, nodes.admin.timeout).ok());
             if verdict.and_then(|verdict| verdict.keyspace(name)?.goal) == Some(Compliance::Unmet) {
                 print_step(
-                    output,
                     "warning",
                     "WARNING: the goal is NOT MET with the nodes' current labels and disks",
                 );
             }
-            print_goal(output, name, status);
+            print_goal(name, status);
             return Ok(());
         };
         nodes.send(&end_request(name, self.dry_run))?;
         let verb = if self.dry_run { "would end" } else { "has ended" };
         let system = live.newest().spec();
         let text = format!("the goal of {name} ({goal}) {verb}; its quorum system stays {system}");
-        print_step(output, "done", &text);
+        print_step("done", &text);
         if !goal.lost.is_empty() {
             let lost = status.names_of(&goal.lost);
             let text =
                 format!("WARNING: the weights stay adapted to the loss of {lost}; `synod quorum apply` changes them");
-            print_step(output, "warning", &text);
+            print_step("warning", &text);
         }
         Ok(())
     }
@@ -159,7 +155,7 @@ impl GoalRequest<'_> {
                 assessment: None,
                 accept: &accept,
             };
-            comparison.print(self.output, false);
+            comparison.print(false);
             check_risks(&comparison, self.dry_run)?;
         }
         self.check_region_risk(&live, &after)?;
@@ -168,11 +164,11 @@ impl GoalRequest<'_> {
                 "{} has no home region, so no region's writes are preferred; --home sets one",
                 self.name
             );
-            print_step(self.output, "info", &text);
+            print_step("info", &text);
         }
         if self.dry_run {
             let text = format!("with this goal, the quorum system would be {}", after.spec());
-            print_step(self.output, "done", &text);
+            print_step("done", &text);
             return Ok(());
         }
         self.set(nodes)
@@ -185,7 +181,7 @@ impl GoalRequest<'_> {
             (goal.survive, goal.adapt) == (self.goal.survive, self.goal.adapt)
                 && self.goal.home.as_ref().is_none_or(|home| *home == status.home)
         };
-        wait_until_in_force(nodes, self.name, self.output, is_set)
+        wait_until_in_force(nodes, self.name, is_set)
     }
 
     /// Returns the request that gives the keyspace `name` this goal.
@@ -233,7 +229,7 @@ impl GoalRequest<'_> {
             "RISK: {}\n      to accept it, add --accept-risk one-region",
             added.description
         );
-        print_step(self.output, "risk", &text);
+        print_step("risk", &text);
         if self.dry_run {
             return Ok(());
         }
@@ -267,7 +263,6 @@ fn end_request(name: &str, dry_run: bool) -> KeyspaceRequest {
 pub(super) fn wait_until_in_force(
     nodes: &KeyspaceClient<'_>,
     name: &str,
-    output: PrintFormat,
     is_wanted: impl Fn(&NodeStatus, &GoalStatus) -> bool,
 ) -> Result<()> {
     let started_at = Instant::now();
@@ -277,7 +272,7 @@ pub(super) fn wait_until_in_force(
             let status = live.most_current();
             reason = match status.goal.as_ref().filter(|goal| is_wanted(status, goal)) {
                 Some(goal) if goal.in_force && !status.is_changing() => {
-                    print_goal(output, name, status);
+                    print_goal(name, status);
                     return Ok(());
                 }
                 Some(goal) => (goal.problem.clone()).unwrap_or_else(|| Availability::evaluate(&live).summary()),
@@ -292,7 +287,7 @@ pub(super) fn wait_until_in_force(
     )
 }
 
-fn print_goal(output: PrintFormat, name: &str, status: &NodeStatus) {
+fn print_goal(name: &str, status: &NodeStatus) {
     let (home, system) = (&status.home, &status.quorum_system);
     let mut text = match status.describe_goal() {
         Some(goal) => format!("goal of {name}: {goal}"),
@@ -302,11 +297,9 @@ fn print_goal(output: PrintFormat, name: &str, status: &NodeStatus) {
         text += &format!("\nhome region: {home}");
     }
     text += &format!("\nquorum system: {system}");
-    match output {
-        PrintFormat::Table => println!("{text}"),
-        PrintFormat::Json => println!(
-            "{}",
-            json!({ "step": "done", "text": text, "goal": status.goal, "home": home, "quorum_system": system })
-        ),
-    }
+    print_step_with(
+        "done",
+        &text,
+        json!({ "goal": status.goal, "home": home, "quorum_system": system }),
+    );
 }

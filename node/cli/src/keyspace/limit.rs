@@ -7,7 +7,6 @@ use clap::{ArgGroup, Args};
 use server::http::keyspaces::KeyspaceRequest;
 
 use super::AdminTarget;
-use crate::PrintFormat;
 use crate::output::print_step;
 
 #[derive(Debug, Args)]
@@ -38,14 +37,14 @@ fn writes(text: &str) -> Result<NonZeroU32, &'static str> {
 }
 
 impl LimitArgs {
-    pub(super) fn run(&self, output: PrintFormat) -> Result<()> {
+    pub(super) fn run(&self) -> Result<()> {
         let (name, writes) = (self.name.clone(), self.writes);
         self.admin.nodes().send(&KeyspaceRequest::Limit { name, writes })?;
         let text = match writes {
             Some(writes) => format!("{} is limited to {writes} writes per second", self.name),
             None => format!("{} has no limit", self.name),
         };
-        print_step(output, "done", &text);
+        print_step("done", &text);
         Ok(())
     }
 }

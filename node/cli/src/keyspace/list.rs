@@ -11,7 +11,7 @@ use tabled::builder::Builder;
 use tabled::settings::Style;
 
 use super::admin_client::list_first;
-use crate::PrintFormat;
+use crate::output::{is_json, print_json};
 
 #[derive(Debug, Args)]
 pub(super) struct ListArgs {
@@ -20,10 +20,10 @@ pub(super) struct ListArgs {
 }
 
 impl ListArgs {
-    pub(super) fn run(&self, output: PrintFormat) -> Result<()> {
+    pub(super) fn run(&self) -> Result<()> {
         let all = list_first(&self.admin)?;
-        if output == PrintFormat::Json {
-            println!("{:#}", json!(all));
+        if is_json() {
+            print_json(json!(all));
             return Ok(());
         }
         let mut table = Builder::default();

@@ -25,9 +25,8 @@ use client::survey::admin::AdminCredentials;
 use server::http::keyspaces::{DeletionRisk, KeyspaceRequest};
 use settings::keyspace::check_name;
 
-use super::PrintFormat;
-use super::output::{change_exit_code, exit_code, invalid_usage, print_step};
 use super::quorum::cluster_status::Endpoints;
+use crate::output::{exit_code, invalid_usage, print_step};
 use admin_client::KeyspaceClient;
 use create::CreateArgs;
 use goal::GoalArgs;
@@ -59,9 +58,6 @@ Exit codes: 0 success; 1 the request was rejected, or no node responded; 2 inval
 pub(super) struct Arguments {
     #[command(subcommand)]
     command: Command,
-    /// Output format; in JSON, a change prints one line per step
-    #[arg(short, long, global = true, value_enum, default_value = "table")]
-    output: PrintFormat,
 }
 
 #[derive(Debug, Subcommand)]
@@ -134,25 +130,24 @@ pub(super) struct AdminTarget {
 }
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
-    let output = arguments.output;
     let done = match &arguments.command {
         Command::Create(create) => {
             if let Err(reason) = check_name(&create.name) {
                 return invalid_usage("keyspace create", reason);
             }
-            create.run(output)
+            create.run()
         }
-        Command::List(list) => return exit_code("keyspace", list.run(output)),
-        Command::Move(moved) => moved.run(output),
-        Command::Place(place) => place.run(output),
-        Command::Goal(goal) => goal.run(output),
-        Command::Reads(reads) => reads.run(output),
-        Command::Limit(limit) => limit.run(output),
-        Command::Delete(delete) => delete.run(output),
-        Command::Undelete(named) => named.undelete(output),
-        Command::Purge(named) => named.purge(output),
+        Command::List(list) => list.run(),
+        Command::Move(moved) => moved.run(),
+        Command::Place(place) => place.run(),
+        Command::Goal(goal) => goal.run(),
+        Command::Reads(reads) => reads.run(),
+        Command::Limit(limit) => limit.run(),
+        Command::Delete(delete) => delete.run(),
+        Command::Undelete(named) => named.undelete(),
+        Command::Purge(named) => named.purge(),
     };
-    change_exit_code("keyspace", output, done)
+    exit_code("keyspace", done)
 }
 
 impl AdminTarget {
@@ -172,19 +167,19 @@ impl AdminTarget {
 }
 
 impl MoveArgs {
-    fn run(&self, output: PrintFormat) -> Result<()> {
+    fn run(&self) -> Result<()> {
         let (name, home, nodes) = (self.name.clone(), self.home.clone(), self.admin.nodes());
         nodes.send(&KeyspaceRequest::Move { name, home })?;
-        print_step(output, "done", &nodes.wait_for_leader(&self.name, Some(&self.home))?);
+        print_step("done", &nodes.wait_for_leader(&self.name, Some(&self.home))?);
         if nodes.find(&self.name).is_some_and(|shown| shown.goal.is_some()) {
-            goal::wait_until_in_force(&nodes, &self.name, output, |status, _| status.home == self.home)?;
+            goal::wait_until_in_force(&nodes, &self.name, |status, _| status.home == self.home)?;
         }
         Ok(())
     }
 }
 
 impl DeleteArgs {
-    fn run(&self, output: PrintFormat) -> Result<()> {
+    fn run(&self) -> Result<()> {
         let name = &self.name;
         let warning = self.admin.nodes().send(&KeyspaceRequest::Delete {
             name: name.clone(),
@@ -194,23 +189,23 @@ impl DeleteArgs {
             "{name} is deleted; for one day, `synod keyspace undelete {name}` restores it\n\
              its data takes disk space until then; `synod keyspace purge {name}` erases it now"
         );
-        print_step(output, "done", &text);
+        print_step("done", &text);
         if let Some(warning) = warning {
-            print_step(output, "warning", &format!("WARNING: {warning}"));
+            print_step("warning", &format!("WARNING: {warning}"));
         }
         Ok(())
     }
 }
 
 impl NameArgs {
-    fn undelete(&self, output: PrintFormat) -> Result<()> {
+    fn undelete(&self) -> Result<()> {
         let name = self.name.clone();
         self.admin.nodes().send(&KeyspaceRequest::Undelete { name })?;
-        print_step(output, "done", &format!("{} is restored", self.name));
+        print_step("done", &format!("{} is restored", self.name));
         Ok(())
     }
 
-    fn purge(&self, output: PrintFormat) -> Result<()> {
+    fn purge(&self) -> Result<()> {
         let name = self.name.clone();
         let remark = self.admin.nodes().send(&KeyspaceRequest::Purge { name })?;
         let purged = || {
@@ -219,7 +214,7 @@ impl NameArgs {
                 self.name
             )
         };
-        print_step(output, "done", &remark.unwrap_or_else(purged));
+        print_step("done", &remark.unwrap_or_else(purged));
         Ok(())
     }
 }

@@ -22,8 +22,7 @@ use status::{KeyspaceStatus, PlacementStatus};
 use super::admin_client::KeyspaceClient;
 use super::placement::{PlacementOptions, backup_warning};
 use super::{AdminTarget, MembershipTracker};
-use crate::PrintFormat;
-use crate::output::print_step;
+use crate::output::{is_json, print_step, print_step_with};
 use crate::quorum::apply::check_risks;
 use crate::quorum::comparison::ConfigComparison;
 use crate::quorum::risk::RiskKind;
@@ -87,20 +86,20 @@ struct PlaceResponse {
 }
 
 impl PlaceArgs {
-    pub(super) fn run(&self, output: PrintFormat) -> Result<()> {
+    pub(super) fn run(&self) -> Result<()> {
         let (name, nodes) = (self.name.as_str(), self.admin.nodes());
         let plan = self.send(&nodes, true, false)?;
         let live = ClusterStatus::fetch_all(&nodes.admin)?;
         let before = Configuration::new(plan.present)?;
         let after = before.followed_by(plan.planned)?;
         if !before.is_same(&after) {
-            self.preview(&nodes, &live, [&before, &after], plan.assessment.as_ref(), output)?;
+            self.preview(&nodes, &live, [&before, &after], plan.assessment.as_ref())?;
         }
         if self.dry_run {
             let members: Vec<&str> = after.members().iter().map(|member| member.name.as_str()).collect();
             let (members, system) = (members.join(", "), after.spec());
             let text = format!("{name} would be on {members}, with the quorum system {system}");
-            print_step(output, "done", &text);
+            print_step("done", &text);
             return Ok(());
         }
         // The members may have changed since the preview, so the node checks the risks again, if all nodes can.
@@ -109,7 +108,7 @@ impl PlaceArgs {
         if self.wait.is_zero() {
             let text =
                 format!("the placement of {name} is stored; `synod keyspace list` shows the progress of the move");
-            print_step(output, "done", &text);
+            print_step("done", &text);
             return Ok(());
         }
         let mut watcher = MoveWatcher {
@@ -118,12 +117,11 @@ impl PlaceArgs {
             live,
             tracker: MembershipTracker::of_keyspace(name),
             printed: BTreeSet::new(),
-            output,
         };
         watcher.wait_until_met(version, self.placement.choice().regions(), self.wait)?;
-        print_step(output, "info", &nodes.wait_for_leader(name, self.home.as_deref())?);
+        print_step("info", &nodes.wait_for_leader(name, self.home.as_deref())?);
         let placed = watcher.wait_until_erased(ERASE_TIMEOUT.min(self.wait))?;
-        watcher.print_result(&placed);
+        watcher.print_placed(&placed);
         Ok(())
     }
 
@@ -152,7 +150,6 @@ impl PlaceArgs {
         live: &ClusterStatus,
         [before, after]: [&Configuration; 2],
         assessment: Option<&AssessmentReport>,
-        output: PrintFormat,
     ) -> Result<()> {
         // Whoever set the goal to survive a zone has accepted that one region may commit alone.
         let goal = nodes.find(&self.name).and_then(|shown| shown.goal);
@@ -169,7 +166,7 @@ impl PlaceArgs {
             assessment,
             accept: &accept,
         };
-        comparison.print(output, false);
+        comparison.print(false);
         check_risks(&comparison, self.dry_run)
     }
 }
@@ -182,7 +179,6 @@ struct MoveWatcher<'a> {
     live: ClusterStatus,
     tracker: MembershipTracker,
     printed: BTreeSet<String>,
-    output: PrintFormat,
 }
 
 impl MoveWatcher<'_> {
@@ -278,26 +274,24 @@ impl MoveWatcher<'_> {
 
     fn print_waiting(&mut self, text: &str) {
         if self.printed.insert(text.to_owned()) {
-            let indent = if self.output == PrintFormat::Table { "  " } else { "" };
-            print_step(self.output, "waiting", &format!("{indent}{text}"));
+            let indent = if is_json() { "" } else { "  " };
+            print_step("waiting", &format!("{indent}{text}"));
         }
     }
 
-    fn print_result(&self, placed: &KeyspaceStatus) {
+    fn print_placed(&self, placed: &KeyspaceStatus) {
         let (name, members) = (self.name, &placed.members);
         let unerased = placed.placement.iter().flat_map(|placement| &placement.unerased);
         let warnings = unerased.map(|node| self.unerased_warning(node));
         for warning in warnings.chain(backup_warning(placed, &self.live)) {
-            print_step(self.output, "warning", &warning);
+            print_step("warning", &warning);
         }
         let text = format!("{name} is on {}", members.join(", "));
-        match self.output {
-            PrintFormat::Table => println!("{text}"),
-            PrintFormat::Json => println!(
-                "{}",
-                json!({ "step": "done", "text": text, "members": members, "placement": placed.placement })
-            ),
-        }
+        print_step_with(
+            "done",
+            &text,
+            json!({ "members": members, "placement": placed.placement }),
+        );
     }
 
     fn unerased_warning(&self, node: &str) -> String {

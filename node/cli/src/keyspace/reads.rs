@@ -15,7 +15,6 @@ use tabled::settings::{Alignment, Style};
 
 use super::AdminTarget;
 use super::admin_client::KeyspaceClient;
-use crate::PrintFormat;
 use crate::output::print_step;
 use crate::quorum::comparison::format_millis;
 
@@ -73,7 +72,7 @@ fn rate(text: &str) -> Result<f64> {
 }
 
 impl ReadsArgs {
-    pub(super) fn run(&self, output: PrintFormat) -> Result<()> {
+    pub(super) fn run(&self) -> Result<()> {
         let (name, nodes) = (self.name.as_str(), self.admin.nodes());
         let write_within = self.everywhere.then(|| self.writes.write_within.unwrap_or_default());
         let changes = self.everywhere || self.at_leader;
@@ -91,12 +90,12 @@ impl ReadsArgs {
             .unwrap_or(DEFAULT_WRITE_RATE);
         let planned = status.reads.planned(rate, write_within);
         if let Some(trades) = trade_offs(status, &planned, &live.round_trips()) {
-            print_step(output, "info", &table(&trades, &planned));
+            print_step("info", &table(&trades, &planned));
         }
         if changes && !self.dry_run {
-            return set_read_mode(&nodes, name, write_within, output);
+            return set_read_mode(&nodes, name, write_within);
         }
-        print_step(output, "done", &describe_read_mode(name, status));
+        print_step("done", &describe_read_mode(name, status));
         Ok(())
     }
 }
@@ -112,12 +111,7 @@ pub(crate) fn request(name: &str, write_within: Option<Duration>, dry_run: bool)
 
 /// Enables local reads if `write_within` is set, and otherwise reads at the leader. Waits until the leader has applied
 /// the change, and prints the resulting read mode.
-pub(super) fn set_read_mode(
-    nodes: &KeyspaceClient<'_>,
-    name: &str,
-    write_within: Option<Duration>,
-    output: PrintFormat,
-) -> Result<()> {
+pub(super) fn set_read_mode(nodes: &KeyspaceClient<'_>, name: &str, write_within: Option<Duration>) -> Result<()> {
     nodes.send(&request(name, write_within, false))?;
     let is_settled = |status: &NodeStatus| {
         let reads = &status.reads;
@@ -130,7 +124,7 @@ pub(super) fn set_read_mode(
         let live = nodes.live(name)?;
         let status = live.most_current();
         if is_settled(status) || started_at.elapsed() > APPLY_TIMEOUT {
-            print_step(output, "done", &describe_read_mode(name, status));
+            print_step("done", &describe_read_mode(name, status));
             return Ok(());
         }
         std::thread::sleep(POLL_INTERVAL);

@@ -14,8 +14,7 @@ use super::activity::{self, MemberActivity};
 use super::editor::{MemberEditor, NewMember};
 use super::revocation::fetch_revoked;
 use super::{AddArgs, JoinArgs, ReplaceArgs, change_member};
-use crate::PrintFormat;
-use crate::output::print_step;
+use crate::output::{is_json, print_step, print_step_with};
 use crate::quorum::apply::reconfigure;
 
 pub(super) fn add(add: &AddArgs) -> Result<()> {
@@ -68,14 +67,13 @@ pub(super) fn add(add: &AddArgs) -> Result<()> {
             "{name} runs already, and needs no join document. If it loses its disk: {}",
             replace_command(admin, name)
         );
-        print_step(options.output, "running", &words);
+        print_step("running", &words);
     } else {
         write(
             &ClusterStatus::fetch(admin)?,
             name,
             JoinDiskState::Empty,
             add.out.as_deref(),
-            options.output,
         )?;
     }
     if add.voter {
@@ -115,8 +113,8 @@ pub(super) fn replace(replace: &ReplaceArgs) -> Result<()> {
                 // Fail, because the caller expects a join document.
                 bail!(words);
             }
-            print_step(options.output, "running", &words);
-            return reconfigure(&live, live.newest(), &options.common, options.dry_run, options.output);
+            print_step("running", &words);
+            return reconfigure(&live, live.newest(), &options.common, options.dry_run);
         }
         // The incarnation has never been used, so it can be kept.
         MemberActivity::Unstarted => goal.update(name, |member| {
@@ -126,18 +124,12 @@ pub(super) fn replace(replace: &ReplaceArgs) -> Result<()> {
         })?,
         MemberActivity::Running | MemberActivity::Stopped => goal.replace(name, address)?,
     };
-    reconfigure(&live, &after, &options.common, options.dry_run, options.output)?;
+    reconfigure(&live, &after, &options.common, options.dry_run)?;
     if options.dry_run {
         return Ok(());
     }
     let live = ClusterStatus::fetch(&options.common.admin)?;
-    write(
-        &live,
-        name,
-        JoinDiskState::Empty,
-        replace.out.as_deref(),
-        options.output,
-    )
+    write(&live, name, JoinDiskState::Empty, replace.out.as_deref())
 }
 
 pub(super) fn reissue(join: &JoinArgs) -> Result<()> {
@@ -162,7 +154,10 @@ pub(super) fn reissue(join: &JoinArgs) -> Result<()> {
     } else {
         JoinDiskState::Empty
     };
-    write(&live, name, disk, join.out.as_deref(), PrintFormat::Table)
+    if keyspace(&join.admin).is_some() && is_json() {
+        print_step("done", &format!("{name} joins this keyspace automatically"));
+    }
+    write(&live, name, disk, join.out.as_deref())
 }
 
 /// The state of the disk that a join document is meant for.
@@ -183,20 +178,14 @@ fn replace_command(admin: &Endpoints, name: &str) -> String {
 }
 
 /// Writes a member's join document.
-fn write(
-    live: &ClusterStatus,
-    member: &str,
-    disk: JoinDiskState,
-    out: Option<&Path>,
-    output: PrintFormat,
-) -> Result<()> {
+fn write(live: &ClusterStatus, member: &str, disk: JoinDiskState, out: Option<&Path>) -> Result<()> {
     let newest = live.newest();
     let goal = MemberEditor::new(newest);
     let member = goal.find(member)?;
     let (node, name) = (member.node, &member.name);
     let (endpoint, status) = &live.nodes[0];
     if keyspace_of(endpoint).is_some() {
-        if output == PrintFormat::Table {
+        if !is_json() {
             println!("node {node} ({name}) joins this keyspace automatically");
         }
         return Ok(());
@@ -211,7 +200,7 @@ fn write(
         introduced: newest.proposal().clone(),
     };
     let Some(path) = out else {
-        print!("{}", join.to_text());
+        print_step("document", join.to_text().trim_end());
         return Ok(());
     };
     let shown = path.display();
@@ -222,11 +211,9 @@ fn write(
         JoinDiskState::Empty => "on an empty disk",
         JoinDiskState::Kept => "on its data directory, never on an empty one,",
     };
-    match output {
-        PrintFormat::Table => println!(
-            "{shown} is written; start node {node} ({name}) {disk} with\n  synod start --settings FILE --join {shown}"
-        ),
-        PrintFormat::Json => println!("{}", json!({ "step": "document", "file": shown.to_string() })),
-    }
+    let text = format!(
+        "{shown} is written; start node {node} ({name}) {disk} with\n  synod start --settings FILE --join {shown}"
+    );
+    print_step_with("document", &text, json!({ "file": shown.to_string() }));
     Ok(())
 }

@@ -7,60 +7,51 @@ use serde_json::{Value, json};
 use tabled::builder::Builder;
 use tabled::settings::Style;
 
-use crate::PrintFormat;
+use crate::output::{is_json, print_json};
 use crate::quorum::cluster_status::ClusterStatus;
 
 #[derive(Debug, Args)]
 pub(super) struct ListArgs {
-    /// Output format
-    #[arg(short, long, value_enum, default_value = "table")]
-    output: PrintFormat,
     #[command(flatten)]
     admin: KeyspaceEndpoints,
 }
 
 pub(super) fn run(list: &ListArgs) -> Result<()> {
     let live = ClusterStatus::fetch_all(&list.admin)?;
-    match list.output {
-        PrintFormat::Table => {
-            let mut table = Builder::default();
+    if is_json() {
+        let members = live.newest().members().iter().map(|member| {
+            let mut json = json!(member);
+            json["chosen"] = json!(chosen(&live, member.node.0));
+            json
+        });
+        print_json(json!({ "epoch": live.newest().epoch(), "members": members.collect::<Vec<Value>>() }));
+    } else {
+        let mut table = Builder::default();
+        table.push_record([
+            "node",
+            "name",
+            "region",
+            "role",
+            "incarnation",
+            "peer address",
+            "chosen",
+        ]);
+        for member in live.newest().members() {
             table.push_record([
-                "node",
-                "name",
-                "region",
-                "role",
-                "incarnation",
-                "peer address",
-                "chosen",
+                member.node.to_string(),
+                member.name.clone(),
+                member.region.clone(),
+                member.role.to_string(),
+                member.incarnation.to_string(),
+                member.address.clone(),
+                chosen(&live, member.node.0).map_or_else(|| "not known".to_owned(), |slot| slot.to_string()),
             ]);
-            for member in live.newest().members() {
-                table.push_record([
-                    member.node.to_string(),
-                    member.name.clone(),
-                    member.region.clone(),
-                    member.role.to_string(),
-                    member.incarnation.to_string(),
-                    member.address.clone(),
-                    chosen(&live, member.node.0).map_or_else(|| "not known".to_owned(), |slot| slot.to_string()),
-                ]);
-            }
-            println!("{}", table.build().with(Style::sharp()));
-            println!(
-                "epoch {}; \"chosen\" is the last slot of the log that the member has, as reported by the member or the leader",
-                live.newest().epoch()
-            );
         }
-        PrintFormat::Json => {
-            let members = live.newest().members().iter().map(|member| {
-                let mut json = json!(member);
-                json["chosen"] = json!(chosen(&live, member.node.0));
-                json
-            });
-            println!(
-                "{:#}",
-                json!({ "epoch": live.newest().epoch(), "members": members.collect::<Vec<Value>>() })
-            );
-        }
+        println!("{}", table.build().with(Style::sharp()));
+        println!(
+            "epoch {}; \"chosen\" is the last slot of the log that the member has, as reported by the member or the leader",
+            live.newest().epoch()
+        );
     }
     Ok(())
 }

@@ -18,10 +18,9 @@ use client::survey::keyspace_endpoints::KeyspaceEndpoints;
 use quorum::{Configuration, Role};
 use settings::normalize::{host_and_port, trimmed};
 
-use super::PrintFormat;
-use super::output::{change_exit_code, exit_code};
 use super::quorum::apply::{ReconfigureOptions, reconfigure};
 use super::quorum::cluster_status::ClusterStatus;
+use crate::output::exit_code;
 use editor::MemberEditor;
 
 /// Shows and changes the members of a running cluster
@@ -206,9 +205,6 @@ struct MemberChangeOptions {
     /// Shows the effect of the change without making it
     #[arg(long)]
     dry_run: bool,
-    /// Output format
-    #[arg(short, long, value_enum, default_value = "table")]
-    output: PrintFormat,
     #[command(flatten)]
     common: ReconfigureOptions,
 }
@@ -216,21 +212,21 @@ struct MemberChangeOptions {
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
     let set_role =
         |options: &MemberChangeOptions, member: &str, role| change_member(options, |goal| goal.set_role(member, role));
-    let (options, result) = match &arguments.command {
-        Command::List(args) => return exit_code("member", list::run(args)),
-        Command::Join(args) => return exit_code("member", join::reissue(args)),
-        Command::Revoke(args) => return exit_code("member", revocation::revoke(args)),
-        Command::Revoked(args) => return exit_code("member", revocation::list(args)),
-        Command::Allow(args) => return exit_code("member", revocation::allow(args)),
-        Command::Add(args) => (&args.options, join::add(args)),
-        Command::Promote(args) => (&args.options, set_role(&args.options, &args.member, Role::Voter)),
-        Command::Demote(args) => (&args.options, set_role(&args.options, &args.member, Role::Learner)),
-        Command::Role(args) => (&args.options, set_role(&args.options, &args.member, args.role.into())),
-        Command::Remove(args) => (&args.options, run_remove(args)),
-        Command::Replace(args) => (&args.options, join::replace(args)),
-        Command::Update(args) => (&args.options, run_update(args)),
+    let result = match &arguments.command {
+        Command::List(args) => list::run(args),
+        Command::Join(args) => join::reissue(args),
+        Command::Revoke(args) => revocation::revoke(args),
+        Command::Revoked(args) => revocation::list(args),
+        Command::Allow(args) => revocation::allow(args),
+        Command::Add(args) => join::add(args),
+        Command::Promote(args) => set_role(&args.options, &args.member, Role::Voter),
+        Command::Demote(args) => set_role(&args.options, &args.member, Role::Learner),
+        Command::Role(args) => set_role(&args.options, &args.member, args.role.into()),
+        Command::Remove(args) => run_remove(args),
+        Command::Replace(args) => join::replace(args),
+        Command::Update(args) => run_update(args),
     };
-    change_exit_code("member", options.output, result)
+    exit_code("member", result)
 }
 
 /// Applies `edit` to the current configuration, and reconfigures the cluster to the result.
@@ -240,7 +236,7 @@ fn change_member(
 ) -> Result<()> {
     let live = ClusterStatus::fetch_all(&options.common.admin)?;
     let after = edit(&MemberEditor::of(&live))?;
-    reconfigure(&live, &after, &options.common, options.dry_run, options.output)
+    reconfigure(&live, &after, &options.common, options.dry_run)
 }
 
 fn run_remove(change: &MemberArgs) -> Result<()> {
@@ -256,7 +252,7 @@ fn run_remove(change: &MemberArgs) -> Result<()> {
         (Err(_), Some(Ok(node))) => (node, live.newest().clone()),
         (node, _) => (node?, MemberEditor::of(&live).remove(&change.member)?),
     };
-    reconfigure(&live, &after, &options.common, options.dry_run, options.output)?;
+    reconfigure(&live, &after, &options.common, options.dry_run)?;
     let is_keyspace = |endpoint: &String| keyspace_of(endpoint).is_some();
     if !options.dry_run && !options.common.admin.endpoints.iter().any(is_keyspace) {
         // Programs read the last line of standard output.

@@ -16,8 +16,8 @@ use tabled::settings::Style;
 use transport::{NodeCertificate, pem};
 
 use super::editor::MemberEditor;
-use crate::PrintFormat;
 use crate::admin_request::AdminRequest;
+use crate::output::{is_json, print_json, print_result};
 
 /// The request for the list.
 const LIST: AdminRequest<'static> = AdminRequest {
@@ -78,9 +78,6 @@ struct ChangeOptions {
 
 #[derive(Debug, Args)]
 pub(super) struct RevokedArgs {
-    /// Output format
-    #[arg(short, long, value_enum, default_value = "table")]
-    output: PrintFormat,
     #[command(flatten)]
     admin: Endpoints,
 }
@@ -115,17 +112,17 @@ pub(super) fn allow(args: &AllowArgs) -> Result<()> {
 
 pub(super) fn list(args: &RevokedArgs) -> Result<()> {
     let revoked = fetch_revoked(&args.admin)?;
-    match args.output {
-        PrintFormat::Json => println!("{:#}", json!(revoked)),
-        PrintFormat::Table if revoked.is_empty() => println!("no certificate is revoked"),
-        PrintFormat::Table => {
-            let mut table = Builder::default();
-            table.push_record(["node", "revoked", "at"]);
-            for entry in &revoked {
-                table.push_record([entry.node.to_string(), describe(entry), format_time(entry.revoked_at)]);
-            }
-            println!("{}", table.build().with(Style::sharp()));
+    if is_json() {
+        print_json(json!(revoked));
+    } else if revoked.is_empty() {
+        println!("no certificate is revoked");
+    } else {
+        let mut table = Builder::default();
+        table.push_record(["node", "revoked", "at"]);
+        for entry in &revoked {
+            table.push_record([entry.node.to_string(), describe(entry), format_time(entry.revoked_at)]);
         }
+        println!("{}", table.build().with(Style::sharp()));
     }
     Ok(())
 }
@@ -144,11 +141,11 @@ fn change(options: &ChangeOptions, node: NodeId, request: RevocationRequest) -> 
         ..LIST
     };
     let revoked: Vec<RevokedNode> = request.send(&options.common.admin, &options.operator)?;
-    match (options.common.output, revoked.iter().find(|entry| entry.node == node)) {
-        (PrintFormat::Json, _) => println!("{:#}", json!(revoked)),
-        (PrintFormat::Table, Some(entry)) => println!("node {node}: {} are revoked", describe(entry)),
-        (PrintFormat::Table, None) => println!("node {node}: no certificate is revoked"),
-    }
+    let text = match revoked.iter().find(|entry| entry.node == node) {
+        Some(entry) => format!("node {node}: {} are revoked", describe(entry)),
+        None => format!("node {node}: no certificate is revoked"),
+    };
+    print_result(text, json!(revoked));
     Ok(())
 }
 

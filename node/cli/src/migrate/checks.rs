@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use client::survey::admin::get;
 use indicatif::{DecimalBytes, HumanCount};
+use serde_json::json;
 use server::http::import::{ADDRESS_PATH, CHECK_PATH};
 use storage::machine::{CopyProgress, MirrorRejection};
 
@@ -16,7 +17,7 @@ use super::feed::{self, payload};
 use super::members::{MemberConsistency, V2ApiState};
 use super::preparation::CutoverPreparation;
 use super::replicator::check_storable;
-use super::report::line;
+use super::report::{print_line, print_line_with};
 use super::{Migration, MigrationMode};
 use crate::copy::{CopyError, ImportStepSender, STEP_TIMEOUT, retry_until};
 use crate::keyspace::KeyspaceSpec;
@@ -35,7 +36,7 @@ impl CheckResults {
     /// Prints the warnings, and fails if there are obstacles.
     pub(super) fn report(self) -> Result<(), CopyError> {
         for warning in &self.warnings {
-            println!("{}", line("warning", warning));
+            print_line("warning", warning);
         }
         if self.obstacles.is_empty() {
             return Ok(());
@@ -173,7 +174,7 @@ impl Migration<'_> {
         }));
         findings.report()?;
         let next = "nothing stops the move: run the command without --dry-run to start the migration";
-        println!("{}", line("next", next));
+        print_line("next", next);
         Ok(())
     }
 
@@ -194,8 +195,9 @@ impl Migration<'_> {
             });
             next = page.end;
         }
+        let fields = json!({ "keys": keys, "largest_bytes": largest });
         let (keys, largest) = (HumanCount(keys), DecimalBytes(largest as u64));
-        println!("{}", line("keys", &format!("{keys}, the largest with {largest}")));
+        print_line_with("keys", &format!("{keys}, the largest with {largest}"), fields);
         findings.obstacles.extend(oversized.map(|error| error.to_string()));
         let prepared = CutoverPreparation::read(etcd, &rounds.leased, self.max_request_bytes)?;
         findings.warnings.extend(prepared.latency_warning());

@@ -5,12 +5,13 @@ use std::time::Instant;
 
 use anyhow::{Result, anyhow, bail};
 use indicatif::HumanCount;
+use serde_json::json;
 use server::http::import::ROLLBACK_PATH;
 use storage::machine::{CopyProgress, MirrorRejection, MirrorStep};
 
 use super::etcd::EtcdClient;
 use super::replicator::{CHECK_INTERVAL, Replicator};
-use super::report::{format_clients, line};
+use super::report::{format_clients, print_line, print_line_with};
 use super::switch::CutoverSummary;
 use super::{Migration, MigrationMode};
 use crate::copy::{CopyError, ImportStepSender, RETRY_DELAY, STEP_RETRY_TIMEOUT, STEP_TIMEOUT, retry_until};
@@ -37,29 +38,23 @@ impl Migration<'_> {
         lifted.map_err(|trouble| {
             anyhow!("{name} will never open, but the old etcd may still be fenced: {trouble}. Repeat the command")
         })?;
-        println!(
-            "{}",
-            line(
-                "copy",
-                &format!("aborted: {name} will never open, and the old etcd is not fenced")
-            )
+        print_line(
+            "copy",
+            &format!("aborted: {name} will never open, and the old etcd is not fenced"),
         );
         let clients = self.clients();
         if !clients.is_empty() && !self.arguments.yes {
             // Do not delete the keyspace yet. Clients still use it, and the error for a deleted keyspace would not make
             // them fail over to their next endpoint.
-            println!(
-                "{}",
-                line("clients", &format!("at {name}: {}", format_clients(&clients)))
-            );
+            print_line("clients", &format!("at {name}: {}", format_clients(&clients)));
             let next = format!(
                 "1. remove the address of {name} from these clients   2. a minute later, run this command again to delete the copy"
             );
-            println!("{}", line("next", &next));
+            print_line("next", &next);
             return Ok(());
         }
         self.admin.delete_and_purge(name)?;
-        println!("{}", line("next", &format!("nothing: {name} is deleted")));
+        print_line("next", &format!("nothing: {name} is deleted"));
         Ok(())
     }
 
@@ -80,13 +75,13 @@ impl Migration<'_> {
         let copy = format!(
             "{name} is frozen at revision {revision}; `etcdctl alarm disarm` at its address would open it again"
         );
-        println!("{}", line("copy", &copy));
+        print_line_with("copy", &copy, json!({ "open": false, "revision": revision.0 }));
         self.warn_of_unfrozen_nodes();
         let next = format!(
             "1. `etcdctl snapshot save` at {name}; `etcdutl snapshot status` must show that revision   2. `etcdutl snapshot restore` into new \
              directories for the old members   3. start them"
         );
-        println!("{}", line("next", &next));
+        print_line("next", &next);
         Ok(())
     }
 
@@ -123,7 +118,7 @@ impl Migration<'_> {
             ),
         ] {
             if !nodes.is_empty() {
-                println!("{}", line("warning", &format!("{}: {consequence}", nodes.join(", "))));
+                print_line("warning", &format!("{}: {consequence}", nodes.join(", ")));
             }
         }
     }
@@ -137,23 +132,19 @@ impl Migration<'_> {
         revision: i64,
         opened: Option<CutoverSummary>,
     ) -> Result<()> {
+        let fields = json!({ "open": true, "revision": revision });
         let (name, aim, revision) = (self.name, self.arguments.mode(), HumanCount(revision.cast_unsigned()));
         if is_trial {
             let end = format!("`synod keyspace delete {name}` ends the trial");
             if aim != MigrationMode::Trial {
                 bail!("{name} is open for a trial, and has writes of its own: {end}");
             }
-            println!(
-                "{}",
-                line(
-                    "copy",
-                    &format!("{name} is open for a trial, with the keys of revision {revision}")
-                )
+            print_line_with(
+                "copy",
+                &format!("{name} is open for a trial, with the keys of revision {revision}"),
+                fields,
             );
-            println!(
-                "{}",
-                line("next", &format!("give its address to test clients only; {end}"))
-            );
+            print_line("next", &format!("give its address to test clients only; {end}"));
             return Ok(());
         }
         if matches!(aim, MigrationMode::Abort | MigrationMode::Trial) {
@@ -162,12 +153,10 @@ impl Migration<'_> {
         let pause = opened
             .as_ref()
             .map(|opened| format!("; writes paused for {:.2} s", opened.paused.as_secs_f64()));
-        println!(
-            "{}",
-            line(
-                "copy",
-                &format!("{name} is open since revision {revision}{}", pause.unwrap_or_default())
-            )
+        print_line_with(
+            "copy",
+            &format!("{name} is open since revision {revision}{}", pause.unwrap_or_default()),
+            fields,
         );
         let running: Vec<&str> = etcd
             .reachable_members()
@@ -187,7 +176,7 @@ impl Migration<'_> {
                 running.join(", ")
             )
         };
-        println!("{}", line("next", &next));
+        print_line("next", &next);
         Ok(())
     }
 

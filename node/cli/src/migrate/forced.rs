@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use archive::AuthData;
 use indicatif::HumanCount;
+use serde_json::json;
 use server::http::import::PAGE_PATH;
 use status::MigrationStatus;
 use storage::machine::{CopyProgress, CopyTotals, Mirror, MirrorPage, MirrorRejection, MirrorStep};
@@ -20,7 +21,7 @@ use super::checks::CheckResults;
 use super::error::EtcdError;
 use super::preparation::AuthImportSteps;
 use super::replicator::{CHECK_INTERVAL, Replicator};
-use super::report::line;
+use super::report::{print_line, print_line_with};
 use crate::copy::{CopyError, ImportStepSender, STEP_RETRY_TIMEOUT, STEP_TIMEOUT, fetch_terms, retry_until};
 
 /// The amount by which the revision is raised. The same amount is recommended for restoring an old backup.
@@ -76,10 +77,7 @@ impl Migration<'_> {
         // Fail before the first change if a node runs version 0.2.0, which lacks this route.
         follower.read_mirror_page()?;
         if arguments.dry_run {
-            println!(
-                "{}",
-                line("next", &format!("run the command without --dry-run to open {name}"))
-            );
+            print_line("next", &format!("run the command without --dry-run to open {name}"));
             return Ok(());
         }
         follower.claim(&self.origin())?;
@@ -107,7 +105,8 @@ impl Migration<'_> {
             if auth_enabled { "enabled" } else { "disabled" }
         );
         let next = "never start the old etcd again, because it has no fence. Remove its addresses from the clients";
-        println!("{}\n{}", line("copy", &copy), line("next", next));
+        print_line_with("copy", &copy, json!({ "open": true, "revision": at }));
+        print_line("next", next);
         Ok(())
     }
 
@@ -123,7 +122,7 @@ impl Migration<'_> {
         if mirror.equal.is_none() || mirror.part > 0 {
             state += ". It was being repaired or updated, so earlier changes may be missing, too";
         }
-        println!("{}", line("copy", &state));
+        print_line("copy", &state);
         let mut risks = Vec::new();
         if !arguments.accepts(MigrationRisk::LostWrites) {
             risks.push("--accept-risk lost-writes, because later writes are lost");

@@ -43,7 +43,6 @@ use storage::machine::{CopyProgress, MirrorOrigin, MirrorRejection};
 
 pub(crate) use arguments::Arguments;
 
-use crate::PrintFormat;
 use crate::copy::{CopyError, ImportStepSender, STEP_RETRY_TIMEOUT, fetch_terms, retry_until};
 use crate::keyspace::{AdminTarget, KeyspaceSpec, PlacementChoice, list_keyspaces};
 use crate::output::exit_code;
@@ -52,7 +51,7 @@ use discovery::{DiscoveryError, SourceEtcdState};
 use etcd::EtcdClient;
 use forced::FORCE_HINT;
 use replicator::{CHECK_INTERVAL, Replicator};
-use report::line;
+use report::print_line;
 use scan::KeyScanner;
 
 /// The mode that the command-line flags select.
@@ -169,7 +168,7 @@ impl<'a> Migration<'a> {
             Some(_) if !error.is_permanent() => anyhow!("{}.\n{FORCE_HINT}", error.with_advice()),
             _ => anyhow!(error.with_advice()),
         })?;
-        println!("{}", line("old etcd", &look.to_string()));
+        print_line("old etcd", &look.to_string());
         self.migrate(&etcd, &look, copy_state.as_ref())
     }
 
@@ -262,7 +261,6 @@ impl<'a> Migration<'a> {
             for_restore: true,
             validate_on_nodes: false,
             everywhere: None,
-            output: PrintFormat::Table,
         }
     }
 

@@ -7,10 +7,12 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use indicatif::{HumanCount, ProgressBar, ProgressDrawTarget, ProgressStyle};
+use serde_json::{Value, json};
 use status::MigrationStatus;
 
 use super::MigrationMode;
 use super::replicator::Replicator;
+use crate::output::{is_json, print_step_with};
 
 /// How often the status is printed. The first interval applies on a terminal, where the status is redrawn in place.
 /// Without a terminal, the second applies while data is being copied or compared, and the third while the keyspace is
@@ -34,8 +36,22 @@ pub(super) struct StatusDisplay<'a> {
     shown: Option<(Instant, String)>,
 }
 
+/// Prints a status line. In JSON, its label is the step.
+pub(super) fn print_line(label: &str, text: &str) {
+    print_line_with(label, text, json!({}));
+}
+
+/// Like [`print_line`], with further fields in the JSON.
+pub(super) fn print_line_with(label: &str, text: &str, fields: Value) {
+    if is_json() {
+        print_step_with(&label.replace(' ', "_"), text, fields);
+    } else {
+        println!("{}", line(label, text));
+    }
+}
+
 /// Formats a status line with its label.
-pub(super) fn line(label: &str, text: &str) -> String {
+fn line(label: &str, text: &str) -> String {
     format!("{label:<10} {text}")
 }
 
@@ -53,7 +69,7 @@ pub(super) fn format_clients(clients: &BTreeSet<IpAddr>) -> String {
 
 impl<'a> StatusDisplay<'a> {
     pub(super) fn new(aim: MigrationMode, clients: &'a Mutex<BTreeSet<IpAddr>>) -> StatusDisplay<'a> {
-        let terminal = std::io::stdout().is_terminal().then(|| {
+        let terminal = (std::io::stdout().is_terminal() && !is_json()).then(|| {
             let style = ProgressStyle::with_template("{msg}").expect("the template is valid");
             ProgressBar::with_draw_target(None, ProgressDrawTarget::stdout()).with_style(style)
         });
@@ -100,12 +116,21 @@ impl<'a> StatusDisplay<'a> {
             return;
         }
         self.shown = Some((Instant::now(), gist));
-        let lines = [("copy", progress(follower)), ("clients", clients), ("next", next)];
-        let text = lines.map(|(label, text)| line(label, &text)).join("\n");
-        match &self.terminal {
-            Some(terminal) => terminal.set_message(text),
-            None => println!("{text}"),
+        let copy = progress(follower);
+        if let Some(terminal) = &self.terminal {
+            return terminal
+                .set_message([line("copy", &copy), line("clients", &clients), line("next", &next)].join("\n"));
         }
+        let fields = json!({
+            "open": false,
+            "revision": follower.revision,
+            "source_revision": follower.source_revision,
+            "keys": mirror.keys,
+            "equal": mirror.equal.is_some(),
+        });
+        print_line_with("copy", &copy, fields);
+        print_line("clients", &clients);
+        print_line("next", &next);
     }
 
     /// Clears the status, so that other output can follow.

@@ -12,6 +12,7 @@ use super::preparation::{AuthImportSteps, CutoverPreparation, FENCE_TIMEOUT_FACT
 use super::replicator::{CHECK_INTERVAL, Replicator};
 use super::report::StatusDisplay;
 use crate::copy::{CopyError, RETRY_DELAY, retry_until};
+use crate::output::print_step;
 
 /// The maximum encoded size of a lease in a step.
 const MAX_LEASE_BYTES: usize = 20;
@@ -71,7 +72,7 @@ impl Replicator<'_> {
                     std::thread::sleep(RETRY_DELAY);
                 }
                 Err(trouble) => _ = failure.get_or_insert(trouble),
-                Ok(()) if step == SwitchStep::Fence => println!("the old etcd is fenced"),
+                Ok(()) if step == SwitchStep::Fence => print_step("fenced", "the old etcd is fenced"),
                 Ok(()) => {}
             }
         }

@@ -9,7 +9,7 @@ use status::KeyspaceStatus;
 use storage::machine::{CopyProgress, MirrorOrigin, MirrorRejection};
 
 use super::replicator::{CHECK_INTERVAL, Replicator};
-use super::report::{StatusDisplay, line};
+use super::report::{StatusDisplay, print_line};
 use super::switch::CutoverSummary;
 use super::{Migration, MigrationMode};
 use crate::copy::{CopyError, fetch_terms};
@@ -62,12 +62,9 @@ impl Migration<'_> {
             let mut ticked = follower.tick();
             if let Err(CopyError::Rejected(MirrorRejection::OtherTurn)) = ticked {
                 report.clear();
-                println!(
-                    "{}",
-                    line(
-                        "copy",
-                        "another command has taken over; this one resumes if that one stops"
-                    )
+                print_line(
+                    "copy",
+                    "another command has taken over; this one resumes if that one stops",
                 );
                 ticked = self
                     .stand_by(&follower.sender.endpoints)

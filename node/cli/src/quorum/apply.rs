@@ -23,9 +23,8 @@ use super::risk::{RiskKind, UnacceptedRisksError};
 use super::show::activation_status;
 use super::steps::Reconfiguration;
 use super::target::target_with_chooser;
-use crate::PrintFormat;
 use crate::keyspace::end_goal;
-use crate::output::{change_exit_code, invalid_usage, print_step};
+use crate::output::{exit_code, invalid_usage, is_json, print_step};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -59,9 +58,6 @@ pub(super) struct ApplyArgs {
     /// Shows the effect of the change without making it
     #[arg(long)]
     dry_run: bool,
-    /// Output format; JSON has one object for the effect of the change, then one line per step
-    #[arg(short, long, value_enum, default_value = "table")]
-    output: PrintFormat,
     #[command(flatten)]
     common: ReconfigureOptions,
 }
@@ -97,10 +93,10 @@ pub(super) fn run(apply: &ApplyArgs) -> ExitCode {
             let sets_system = apply.system.is_some() || (names_system && after.spec() != live.newest().spec());
             match &live.most_current().goal {
                 Some(goal) if sets_system => replace_goal(&live, goal, &after, apply),
-                _ => reconfigure(&live, &after, &apply.common, apply.dry_run, apply.output),
+                _ => reconfigure(&live, &after, &apply.common, apply.dry_run),
             }
         });
-    change_exit_code("quorum apply", apply.output, done)
+    exit_code("quorum apply", done)
 }
 
 /// Reconfigures a cluster that has a survival goal to an explicit quorum system, which ends the goal.
@@ -112,12 +108,12 @@ fn replace_goal(live: &ClusterStatus, goal: &GoalStatus, after: &Configuration, 
     } else if live.newest().is_same(after) {
         end_goal(&common.admin, &common.operator)?;
     }
-    change(live, after, common, apply.dry_run, apply.output, true)?;
+    change(live, after, common, apply.dry_run, true)?;
     if !apply.dry_run {
         // The change has ended the goal, unless the leader happened to derive the same system first.
         end_goal(&common.admin, &common.operator)?;
         let text = format!("the survival goal ({goal}) has ended: the quorum system is no longer derived from it");
-        print_step(apply.output, "goal_ended", &text);
+        print_step("goal_ended", &text);
     }
     Ok(())
 }
@@ -129,9 +125,8 @@ pub(crate) fn reconfigure(
     after: &Configuration,
     common: &ReconfigureOptions,
     dry_run: bool,
-    output: PrintFormat,
 ) -> Result<()> {
-    change(live, after, common, dry_run, output, false)
+    change(live, after, common, dry_run, false)
 }
 
 fn change(
@@ -139,17 +134,17 @@ fn change(
     after: &Configuration,
     common: &ReconfigureOptions,
     dry_run: bool,
-    output: PrintFormat,
     ends_goal: bool,
 ) -> Result<()> {
     let before = live.newest();
     if before.is_same(after) {
-        if output == PrintFormat::Table {
-            println!(
+        if dry_run || !is_json() {
+            let text = format!(
                 "epoch {} is that configuration already: {}",
                 before.epoch(),
                 activation_status(live)
             );
+            print_step("unchanged", &text);
         }
     } else {
         let round_trips = live.round_trips();
@@ -167,7 +162,7 @@ fn change(
             assessment: assessment.as_ref(),
             accept: &accept,
         };
-        comparison.print(output, dry_run);
+        comparison.print(dry_run);
         check_risks(&comparison, dry_run)?;
     }
     if dry_run {
@@ -180,7 +175,6 @@ fn change(
         accept: &common.accept,
         ends_goal,
         timeout: common.wait,
-        output,
     };
     way.run(before, live.previous().as_ref().unwrap_or(before), after)
 }

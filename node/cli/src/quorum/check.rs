@@ -3,13 +3,14 @@
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use anyhow::anyhow;
 use clap::Args;
 use quorum::Configuration;
 use serde_json::{Value, json};
 use settings::{SettingError, document, genesis, text};
 
 use super::describe::{describe, to_json};
-use crate::PrintFormat;
+use crate::output::{invalid_usage, is_json, print_json};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -24,41 +25,35 @@ Exit codes: 0 the configuration is safe; 1 it is unsafe, or the file is invalid;
 pub(super) struct CheckArgs {
     /// The file to check
     file: PathBuf,
-    /// Output format
-    #[arg(short, long, value_enum, default_value = "table")]
-    output: PrintFormat,
 }
 
 pub(super) fn run(check: &CheckArgs) -> ExitCode {
     let text = match text::read(&check.file) {
         Ok(text) => text,
-        Err(reason) => {
-            eprintln!("synod quorum check: {} {reason}", check.file.display());
-            return ExitCode::from(2);
-        }
+        Err(reason) => return invalid_usage("quorum check", anyhow!("{} {reason}", check.file.display())),
     };
-    match (read(&check.file, &text), check.output) {
-        (Ok(configuration), PrintFormat::Table) => {
+    match read(&check.file, &text) {
+        Ok(configuration) if is_json() => {
+            print_json(to_json(&configuration));
+            ExitCode::SUCCESS
+        }
+        Ok(configuration) => {
             print!("{}", describe(&configuration));
             ExitCode::SUCCESS
         }
-        (Ok(configuration), PrintFormat::Json) => {
-            println!("{:#}", to_json(&configuration));
-            ExitCode::SUCCESS
-        }
-        (Err(faults), PrintFormat::Table) => {
+        Err(faults) if !is_json() => {
             eprintln!("synod quorum check: {} cannot be used:", check.file.display());
             for fault in faults {
                 eprintln!("  {fault}");
             }
             ExitCode::FAILURE
         }
-        (Err(faults), PrintFormat::Json) => {
+        Err(faults) => {
             let faults: Vec<Value> = faults
                 .iter()
                 .map(|fault| json!({ "line": fault.line, "key": fault.key, "reason": fault.reason }))
                 .collect();
-            println!("{:#}", json!({ "valid": false, "faults": faults }));
+            print_json(json!({ "valid": false, "faults": faults }));
             ExitCode::FAILURE
         }
     }

@@ -13,7 +13,7 @@ use tabled::settings::Style;
 use super::describe;
 use super::estimate::predict;
 use super::risk::{RiskKind, describe_keyspaces};
-use crate::PrintFormat;
+use crate::output::{is_json, write_json};
 
 /// The configurations before and after a change.
 pub(crate) struct ConfigComparison<'a> {
@@ -30,11 +30,11 @@ pub(crate) struct ConfigComparison<'a> {
 
 impl ConfigComparison<'_> {
     /// Prints the comparison. JSON takes one line, unless it is the `only_output` of the command.
-    pub(crate) fn print(&self, output: PrintFormat, only_output: bool) {
-        match output {
-            PrintFormat::Table => print!("{}", self.table()),
-            PrintFormat::Json if only_output => println!("{:#}", self.json()),
-            PrintFormat::Json => println!("{}", self.json()),
+    pub(crate) fn print(&self, only_output: bool) {
+        match (is_json(), only_output) {
+            (false, _) => print!("{}", self.table()),
+            (true, true) => write_json(format_args!("{:#}", self.json())),
+            (true, false) => write_json(self.json()),
         }
     }
 

@@ -19,8 +19,8 @@ use status::ReadsStatus;
 
 use super::cluster_status::ClusterStatus;
 use super::plan_table::{commands, table};
-use crate::PrintFormat;
 use crate::keyspace::reads::{DEFAULT_WRITE_RATE, WriteOptions};
+use crate::output::{fail, failure_json, is_json, print_json};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -85,9 +85,6 @@ pub(super) struct PlanArgs {
     /// Adds this quorum system to the comparison; may be repeated
     #[arg(long = "system", value_name = "SYSTEM")]
     systems: Vec<String>,
-    /// Output format
-    #[arg(short, long, value_enum, default_value = "table")]
-    output: PrintFormat,
     #[command(flatten)]
     admin: KeyspaceEndpoints,
 }
@@ -125,21 +122,22 @@ impl PlanInput {
 pub(super) fn run(plan: &PlanArgs) -> ExitCode {
     match plan.compute() {
         Ok((input, requirements, planned)) => {
-            match plan.output {
-                PrintFormat::Table => print!("{}", table(&input, &requirements, &planned)),
-                PrintFormat::Json => println!(
-                    "{:#}",
-                    json!({ "wish": requirements, "plan": planned, "apply": commands(&input, &requirements, &planned) })
-                ),
+            if is_json() {
+                print_json(
+                    json!({ "wish": requirements, "plan": planned, "apply": commands(&input, &requirements, &planned) }),
+                );
+            } else {
+                print!("{}", table(&input, &requirements, &planned));
             }
             ExitCode::SUCCESS
         }
         Err(reason) => {
-            eprintln!("synod quorum plan: {reason:#}");
-            if plan.output == PrintFormat::Json {
-                println!("{:#}", json!({ "impossible": format!("{reason:#}") }));
+            if is_json() {
+                let mut failure = failure_json(&reason);
+                failure["impossible"] = failure["text"].clone();
+                print_json(failure);
             }
-            ExitCode::FAILURE
+            fail("quorum plan", reason)
         }
     }
 }

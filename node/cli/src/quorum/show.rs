@@ -14,7 +14,7 @@ use super::cluster_status::ClusterStatus;
 use super::comparison::{format_millis, predictions_json};
 use super::describe;
 use super::estimate::predict;
-use crate::PrintFormat;
+use crate::output::{fail, is_json, print_json};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -28,9 +28,6 @@ Examples:
 
 Exit codes: 0 at least one node responded; 1 no node responded.")]
 pub(super) struct ShowArgs {
-    /// Output format
-    #[arg(short, long, value_enum, default_value = "table")]
-    output: PrintFormat,
     #[command(flatten)]
     admin: KeyspaceEndpoints,
 }
@@ -38,14 +35,12 @@ pub(super) struct ShowArgs {
 pub(super) fn run(show: &ShowArgs) -> ExitCode {
     let live = match ClusterStatus::fetch_all(&show.admin) {
         Ok(live) => live,
-        Err(reason) => {
-            eprintln!("synod quorum show: {reason}");
-            return ExitCode::FAILURE;
-        }
+        Err(reason) => return fail("quorum show", reason),
     };
-    match show.output {
-        PrintFormat::Table => print!("{}", table(&live)),
-        PrintFormat::Json => println!("{:#}", to_json(&live)),
+    if is_json() {
+        print_json(to_json(&live));
+    } else {
+        print!("{}", table(&live));
     }
     for reason in &live.failures {
         eprintln!("synod quorum show: {reason}");

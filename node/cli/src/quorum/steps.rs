@@ -18,8 +18,8 @@ use status::NodeStatus;
 use super::change_client;
 use super::cluster_status::{ClusterStatus, Endpoints};
 use super::risk::RiskKind;
-use crate::PrintFormat;
 use crate::keyspace::{MembershipTracker, StuckKeyspace};
+use crate::output::{is_json, print_step_with};
 
 /// How often the nodes are polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(150);
@@ -43,13 +43,10 @@ pub(crate) struct Reconfiguration<'a> {
     pub(crate) ends_goal: bool,
     /// How long to wait. After that the command fails and leaves the change unfinished.
     pub(crate) timeout: Duration,
-    /// The output format.
-    pub(crate) output: PrintFormat,
 }
 
 /// Prints the steps of a change, and remembers which ones it has printed.
 struct ProgressReporter {
-    output: PrintFormat,
     bar: ProgressBar,
     chosen: Option<u64>,
     in_force: bool,
@@ -66,15 +63,14 @@ enum ReconfigureAction {
 }
 
 impl ProgressReporter {
-    fn new(output: PrintFormat) -> ProgressReporter {
-        let bar = if output == PrintFormat::Table && std::io::stderr().is_terminal() {
+    fn new() -> ProgressReporter {
+        let bar = if !is_json() && std::io::stderr().is_terminal() {
             ProgressBar::new_spinner()
         } else {
             ProgressBar::hidden()
         };
         bar.enable_steady_tick(POLL_INTERVAL);
         ProgressReporter {
-            output,
             bar,
             chosen: None,
             in_force: false,
@@ -86,16 +82,8 @@ impl ProgressReporter {
     /// Reports a completed step.
     fn step(&self, step: &str, facts: Value, words: &str) {
         self.bar.suspend(|| {
-            match self.output {
-                PrintFormat::Table => println!("  {words}"),
-                PrintFormat::Json => {
-                    let mut line = json!({ "step": step, "text": words });
-                    if let (Some(line), Value::Object(facts)) = (line.as_object_mut(), facts) {
-                        line.extend(facts);
-                    }
-                    println!("{line}");
-                }
-            }
+            let indent = if is_json() { "" } else { "  " };
+            print_step_with(step, &format!("{indent}{words}"), facts);
             // Flush, so that a process that reads the pipe gets the line immediately.
             let _ = std::io::stdout().flush();
         });
@@ -120,7 +108,7 @@ impl Reconfiguration<'_> {
     /// An error says which steps have finished and which have not.
     pub(crate) fn run(&self, before: &Configuration, oldest: &Configuration, goal: &Configuration) -> Result<()> {
         let started_at = Instant::now();
-        let (mut reporter, mut following) = (ProgressReporter::new(self.output), MembershipTracker::default());
+        let (mut reporter, mut following) = (ProgressReporter::new(), MembershipTracker::default());
         let (mut expected, mut goal) = (before.clone(), goal.clone());
         // The last requested configuration. It may be chosen long after its response was lost.
         let mut asked: Option<Configuration> = None;

@@ -13,6 +13,7 @@ use anyhow::{Context, Result, anyhow, bail};
 use archive::{BackupDirectory, BackupSummary};
 use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use serde_json::json;
 use settings::{Settings, SettingsLayers, permissions, restored};
 use storage::journal::Identity;
 
@@ -21,12 +22,11 @@ pub(crate) use self::decrypted::with_plaintext;
 use self::keyspace::RestoreTarget;
 pub(crate) use self::keyspace::{MAX_JOURNAL_BYTES, check_restore, is_unwritten_restore, send_restore};
 use self::save::SaveArgs;
-use super::PrintFormat;
 use super::backup::BucketFlags;
 use super::convert::ConvertArgs;
 use super::environment::environment;
-use super::output::exit_code;
 use super::start::path_as_str;
+use crate::output::{exit_code, print_result};
 
 /// Backs up and restores keyspaces, verifies backup files, and converts etcd backups
 #[derive(Debug, Args)]
@@ -81,9 +81,6 @@ enum Command {
 struct StatusArgs {
     /// The backup file, or a directory of backups, in which case the newest is used
     file: PathBuf,
-    /// Output format
-    #[arg(short, long, value_enum, default_value = "table")]
-    output: PrintFormat,
     #[command(flatten)]
     bucket: BucketFlags,
 }
@@ -106,9 +103,6 @@ struct RestoreArgs {
     node: Option<String>,
     #[command(flatten)]
     bump: RevisionBump,
-    /// Output format
-    #[arg(short, long, value_enum, default_value = "table")]
-    output: PrintFormat,
     #[command(flatten)]
     bucket: BucketFlags,
     #[command(flatten, next_help_heading = "With --keyspace")]
@@ -141,16 +135,15 @@ impl RevisionBump {
 }
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
-    let shown = |output| move |facts: BackupSummary| format_summary(&facts, output);
     let done = match &arguments.command {
         Command::Save(args) => args.run(),
         Command::Status(args) => resolve_backup(&args.file)
             .and_then(|file| read_backup(&file, &args.bucket, |file| Ok(archive::inspect(file)?)))
-            .map(shown(args.output)),
-        Command::Restore(args) => restore(args).map(shown(args.output)),
+            .map(|facts| print_summary(&facts)),
+        Command::Restore(args) => restore(args).map(|facts| print_summary(&facts)),
         Command::Convert(args) => args.run(),
     };
-    exit_code("snapshot", done.map(|summary| print!("{summary}")))
+    exit_code("snapshot", done)
 }
 
 /// Calls `read` with `path`, or with a temporary copy if it is a URL or encrypted.
@@ -233,24 +226,29 @@ fn restore_node(args: &RestoreArgs, settings: &Path, bump: u64) -> Result<Backup
     Ok(summary)
 }
 
-pub(super) fn format_summary(facts: &BackupSummary, output: PrintFormat) -> String {
-    match output {
-        PrintFormat::Json => format!(
-            "{:#}\n",
-            serde_json::to_value(facts).expect("texts and numbers are JSON")
-        ),
-        PrintFormat::Table => format!(
-            "cluster     {} ({:016x})\nslot        {}\nrevision    {}\ncompacted   {}\nkeys        {}\nrows        {}\nbytes       \
+pub(super) fn print_summary(facts: &BackupSummary) {
+    print_result(format_summary(facts), summary_json(facts));
+}
+
+/// Returns the summary as JSON. The cluster's ID is also a string, because jq and JavaScript round 64-bit numbers.
+pub(super) fn summary_json(facts: &BackupSummary) -> serde_json::Value {
+    let mut fields = json!(facts);
+    fields["cluster_id_hex"] = json!(format!("{:016x}", facts.cluster_id));
+    fields
+}
+
+pub(super) fn format_summary(facts: &BackupSummary) -> String {
+    format!(
+        "cluster     {} ({:016x})\nslot        {}\nrevision    {}\ncompacted   {}\nkeys        {}\nrows        {}\nbytes       \
              {}\nchecksum    {}, ok\n",
-            facts.cluster,
-            facts.cluster_id,
-            facts.slot,
-            facts.revision,
-            facts.compacted,
-            facts.keys,
-            facts.rows,
-            facts.bytes,
-            facts.checksum
-        ),
-    }
+        facts.cluster,
+        facts.cluster_id,
+        facts.slot,
+        facts.revision,
+        facts.compacted,
+        facts.keys,
+        facts.rows,
+        facts.bytes,
+        facts.checksum
+    )
 }

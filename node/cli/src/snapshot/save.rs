@@ -18,10 +18,10 @@ use settings::recipients::Recipients;
 use status::KeyspaceStatus;
 use time::OffsetDateTime;
 
-use super::{bucket, format_summary, progress_bar};
-use crate::PrintFormat;
+use super::{bucket, print_summary, progress_bar, summary_json};
 use crate::backup::BucketFlags;
 use crate::encryption::RecipientFlags;
+use crate::output::{is_json, print_json};
 
 /// Timeout for the next bytes from an admin port. It is longer than the node's own timeout.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
@@ -53,9 +53,6 @@ pub(super) struct SaveArgs {
 
     #[command(flatten)]
     operator: AdminCredentials,
-    /// Output format
-    #[arg(short, long, value_enum, default_value = "table")]
-    output: PrintFormat,
     #[command(flatten)]
     trust: TlsOptions,
     #[command(flatten)]
@@ -70,8 +67,8 @@ pub(super) struct SaveArgs {
 pub(super) type FetchBackup<'f> = dyn Fn(&Path) -> Result<BackupSummary> + 'f;
 
 impl SaveArgs {
-    /// Saves the backups, and returns the summary to print.
-    pub(super) fn run(&self) -> Result<String> {
+    /// Saves the backups, and prints a summary.
+    pub(super) fn run(&self) -> Result<()> {
         self.trust.install();
         let recipients = &self.recipients.load()?;
         let fetch = |file: &Path| match &self.keyspace {
@@ -87,7 +84,8 @@ impl SaveArgs {
             },
             (None, None) => bail!("give a file, or a directory with --into"),
         };
-        Ok(format_summary(&facts, self.output))
+        print_summary(&facts);
+        Ok(())
     }
 
     /// Adds a backup to a directory, and removes the oldest ones beyond `--keep`.
@@ -165,7 +163,7 @@ impl SaveArgs {
     }
 
     /// Saves as many keyspaces as possible, and fails if any could not be saved.
-    fn save_all(&self, dir: &Path, recipients: &Recipients) -> Result<String> {
+    fn save_all(&self, dir: &Path, recipients: &Recipients) -> Result<()> {
         let is_local = bucket::parse_url(dir)?.is_none();
         if is_local {
             BackupDirectory::open(dir)?;
@@ -200,11 +198,10 @@ impl SaveArgs {
                 save(&name);
             }
         }
-        let text = self.summary(&saved);
+        print_saved(&saved);
         if failed.is_empty() {
-            return Ok(text);
+            return Ok(());
         }
-        print!("{text}");
         Err(anyhow!(
             "not saved: {}. `synod keyspace list` shows their state; add more nodes to --endpoints if others serve them",
             failed.join(", ")
@@ -246,23 +243,22 @@ impl SaveArgs {
         all.retain(|name, _| check_name(name).is_ok());
         Ok(all)
     }
+}
 
-    fn summary(&self, saved: &[(String, PathBuf, BackupSummary)]) -> String {
-        if self.output == PrintFormat::Json {
-            let one = |(name, file, facts): &(String, PathBuf, BackupSummary)| {
-                let mut one = json!(facts);
-                (one["keyspace"], one["file"]) = (json!(name), json!(file.display().to_string()));
-                one
-            };
-            return format!("{:#}\n", json!(saved.iter().map(one).collect::<Vec<_>>()));
-        }
-        let line = |(name, _, facts): &(String, PathBuf, BackupSummary)| {
-            format!(
-                "{name}: revision {}, {} keys, {} bytes\n",
-                facts.revision, facts.keys, facts.bytes
-            )
+fn print_saved(saved: &[(String, PathBuf, BackupSummary)]) {
+    if is_json() {
+        let one = |(name, file, facts): &(String, PathBuf, BackupSummary)| {
+            let mut one = summary_json(facts);
+            (one["keyspace"], one["file"]) = (json!(name), json!(file.display().to_string()));
+            one
         };
-        saved.iter().map(line).collect()
+        return print_json(Vec::from_iter(saved.iter().map(one)));
+    }
+    for (name, _, facts) in saved {
+        println!(
+            "{name}: revision {}, {} keys, {} bytes",
+            facts.revision, facts.keys, facts.bytes
+        );
     }
 }
 

@@ -14,7 +14,7 @@ use anyhow::{Context, Result, bail};
 use backup::Target;
 use clap::{ArgGroup, Args};
 use paxos::Slot;
-use serde_json::{Value, json};
+use serde_json::json;
 use server::http::rollback::RollbackStatus;
 use status::BackupStatus;
 use storage::machine::{RollbackPhase, RollbackProgress, RollbackStep};
@@ -24,9 +24,8 @@ use self::plan::RollbackPlan;
 use super::live::is_same_archive;
 use super::point::PointArgs;
 use super::source::SourceArgs;
-use crate::PrintFormat;
 use crate::keyspace::AdminTarget;
-use crate::output::print_step;
+use crate::output::{print_step, print_step_with};
 
 const NO_UNDO: &str = "the replaced state cannot be restored (--no-undo accepts that)";
 
@@ -75,7 +74,7 @@ pub(super) struct RollbackArgs {
 }
 
 impl RollbackArgs {
-    pub(super) fn run(&self, output: PrintFormat) -> Result<()> {
+    pub(super) fn run(&self) -> Result<()> {
         let name = &self.name;
         if !(self.yes || self.dry_run || self.abort || std::io::stdin().is_terminal()) {
             bail!("a rollback discards all later writes to {name}: confirm that with --yes, or try it with --dry-run");
@@ -84,7 +83,7 @@ impl RollbackArgs {
         // This checks the token and the quorum before the long part.
         let found = keyspace.read_rollback()?;
         if self.abort {
-            return self.abort(&mut keyspace, &found.progress, output);
+            return self.abort(&mut keyspace, &found.progress);
         }
         let plan = RollbackPlan::build(self, &keyspace).context("nothing is changed")?;
         let RollbackStatus { mut progress, revision } = keyspace.read_rollback()?;
@@ -94,9 +93,9 @@ impl RollbackArgs {
         if has_switched {
             let text =
                 format!("an earlier run has already switched {name} to this state; the writes since then are kept");
-            print_step(output, "info", &text);
+            print_step("info", &text);
         } else {
-            self.print_plan(&plan, revision, output);
+            self.print_plan(&plan, revision);
             if !is_resumed {
                 plan.check_capacity(&keyspace, false).context("nothing is changed")?;
             }
@@ -108,7 +107,6 @@ impl RollbackArgs {
         if self.dry_run {
             let command = plan.command.without_flags(&["--dry-run"]);
             print_step(
-                output,
                 "dry_run",
                 &format!("dry run: nothing is changed. To roll back: {command}"),
             );
@@ -121,14 +119,14 @@ impl RollbackArgs {
             self.confirm()?;
             eprintln!("if this is interrupted, resume it with: {}", plan.command);
             let number = progress.number + u64::from(!is_resumed);
-            let switched = self.switch(&mut keyspace, &plan, number, output);
+            let switched = self.switch(&mut keyspace, &plan, number);
             progress =
                 switched.with_context(|| format!("the rollback is unfinished (to resume it: {})", plan.command))?;
         }
-        self.finish(&mut keyspace, &plan, &progress, output)
+        self.finish(&mut keyspace, &plan, &progress)
     }
 
-    fn print_plan(&self, plan: &RollbackPlan, current: i64, output: PrintFormat) {
+    fn print_plan(&self, plan: &RollbackPlan, current: i64) {
         let (name, leases) = (&self.name, plan.steps.inventory.leases);
         // For other targets, the archive may only know the time of a much earlier state.
         let time = self.point.at.map(|_| plan.restored.time);
@@ -141,7 +139,7 @@ impl RollbackArgs {
         let fields = json!({
             "current_revision": current, "target_revision": revision, "time": time, "keys": keys, "leases": leases,
         });
-        print_fields(output, "plan", &text, fields);
+        print_step_with("plan", &text, fields);
         if leases > 0 {
             eprintln!(
                 "warning: locks and elections return to their earlier state without notice. Afterwards, restart the \
@@ -170,16 +168,10 @@ impl RollbackArgs {
     }
 
     /// Stages the state as the rollback with this number, and commits it.
-    fn switch(
-        &self,
-        keyspace: &mut LiveKeyspace<'_>,
-        plan: &RollbackPlan,
-        number: u64,
-        output: PrintFormat,
-    ) -> Result<RollbackProgress> {
+    fn switch(&self, keyspace: &mut LiveKeyspace<'_>, plan: &RollbackPlan, number: u64) -> Result<RollbackProgress> {
         let id = (number, plan.source);
         let progress = keyspace.send(id, RollbackStep::Begin { floor: plan.floor })?;
-        print_step(output, "staging", "copying the state to the replicas");
+        print_step("staging", "copying the state to the replicas");
         let pages = keyspace.stage(&progress, &plan.steps)?;
         // Archiving may have begun to fail meanwhile.
         let revision = keyspace.read_rollback()?.revision;
@@ -187,18 +179,12 @@ impl RollbackArgs {
         if progress.phase == RollbackPhase::Staging {
             plan.check_capacity(keyspace, true)?;
         }
-        print_step(output, "switching", "switching to it");
+        print_step("switching", "switching to it");
         keyspace.send(id, RollbackStep::Commit { pages })
     }
 
     /// Reports the result. The rollback is closed only after that, so that a repeated command does not switch again.
-    fn finish(
-        &self,
-        keyspace: &mut LiveKeyspace<'_>,
-        plan: &RollbackPlan,
-        progress: &RollbackProgress,
-        output: PrintFormat,
-    ) -> Result<()> {
+    fn finish(&self, keyspace: &mut LiveKeyspace<'_>, plan: &RollbackPlan, progress: &RollbackProgress) -> Result<()> {
         let outcome = progress
             .outcome
             .context("nothing is changed, because the rollback was aborted meanwhile")?;
@@ -207,7 +193,7 @@ impl RollbackArgs {
             "{name} is rolled back, and continues at revision {}: {} keys are restored, and {} deleted",
             outcome.revision, outcome.restored_keys, outcome.deleted_keys
         );
-        print_fields(output, "switched", &text, json!(outcome));
+        print_step_with("switched", &text, json!(outcome));
         let unfinished = || {
             format!(
                 "{name} is rolled back, but the command is unfinished (to resume it: {})",
@@ -230,16 +216,16 @@ impl RollbackArgs {
                 undo = undo.with_provider(backup.endpoint.as_deref(), backup.region.as_deref());
             }
             let text = format!("the replaced state is archived as revision {replaced}. To return to it: {undo}");
-            print_fields(output, "archived", &text, json!({ "undo": undo.to_string() }));
+            print_step_with("archived", &text, json!({ "undo": undo.to_string() }));
         }
         let closed = keyspace.send((progress.number, progress.source), RollbackStep::Close);
         closed.map(drop).with_context(unfinished)
     }
 
-    fn abort(&self, keyspace: &mut LiveKeyspace<'_>, found: &RollbackProgress, output: PrintFormat) -> Result<()> {
+    fn abort(&self, keyspace: &mut LiveKeyspace<'_>, found: &RollbackProgress) -> Result<()> {
         let name = &self.name;
         if found.phase == RollbackPhase::Closed {
-            print_step(output, "aborted", &format!("{name} has no unfinished rollback"));
+            print_step("aborted", &format!("{name} has no unfinished rollback"));
             return Ok(());
         }
         let progress = keyspace.send((found.number, found.source), RollbackStep::Close)?;
@@ -252,20 +238,7 @@ impl RollbackArgs {
         if progress.phase != RollbackPhase::Closed {
             bail!("the rollback of {name} is already committed");
         }
-        print_step(
-            output,
-            "aborted",
-            &format!("the rollback is aborted, and {name} is unchanged"),
-        );
+        print_step("aborted", &format!("the rollback is aborted, and {name} is unchanged"));
         Ok(())
-    }
-}
-
-/// Like [`print_step`], with further fields in the JSON.
-fn print_fields(output: PrintFormat, step: &str, text: &str, mut fields: Value) {
-    (fields["step"], fields["text"]) = (json!(step), json!(text));
-    match output {
-        PrintFormat::Table => println!("{text}"),
-        PrintFormat::Json => println!("{fields}"),
     }
 }
