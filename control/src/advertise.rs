@@ -1,6 +1,6 @@
 //! Plans the change with which a node updates its own member entry.
 
-use quorum::{Configuration, Member, NodeId, Phase, QuorumSystem};
+use quorum::{Configuration, Member, NodeId, Phase, QuorumSystem, SystemSpec};
 
 use crate::assessment::Risk;
 use crate::system_chooser::{MemberFitError, SystemChooser};
@@ -76,7 +76,13 @@ impl Advertised {
     fn check_same_quorums(&self, view: &ClusterView, log: &LogView, node: NodeId) -> Result<(), AdvertiseError> {
         let Some(present) = log.newest() else { return Ok(()) };
         let next = SystemChooser::of(log, &view.round_trips).with_members(present, self.apply(present, node));
-        if next.is_ok_and(|next| Phase::BOTH.iter().all(|&phase| next.rule(phase) == present.rule(phase))) {
+        // Where whole regions count as zones, a learner with a zone of its own would later vote outside its region.
+        let counts_regions = matches!(present.spec(), SystemSpec::Zones { .. })
+            && present.member(node).is_some()
+            && present.members().iter().all(|member| member.zone == member.region);
+        if !counts_regions
+            && next.is_ok_and(|next| Phase::BOTH.iter().all(|&phase| next.rule(phase) == present.rule(phase)))
+        {
             return Ok(());
         }
         Err(AdvertiseError::ChangesQuorums {

@@ -109,20 +109,17 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.labels['topology.kubernetes.io/zone']
-            # New installations create this ConfigMap, which requires the admin token, and closes membership changes on the
-            # client port. CLI commands in the pod read the token too.
-            - name: SYNOD_OPERATORS_TOKEN_FILE
-              valueFrom:
-                configMapKeyRef:
-                  name: synod-security
-                  key: token_file
-                  optional: true
+            # New installations create this ConfigMap, which closes membership changes on the client port.
             - name: SYNOD_ADMIN_CLIENT_PORT_OPERATIONS
               valueFrom:
                 configMapKeyRef:
                   name: synod-security
                   key: client_port_operations
                   optional: true
+          # In a new installation this sets SYNOD_OPERATORS_TOKEN_FILE, for the node and for commands in the pod. A patch of
+          # `envFrom` replaces the list, so it must repeat this entry.
+          envFrom:
+            - configMapRef: {name: synod-security, optional: true}
           ports:
             - name: peers
               containerPort: 7400
@@ -195,8 +192,8 @@ spec:
               readOnly: true
             - name: tmp
               mountPath: /tmp
-            - name: operators
-              mountPath: /etc/synod/operators
+            - name: default-token
+              mountPath: /etc/synod/default-token
               readOnly: true
       volumes:
         - name: settings
@@ -209,7 +206,7 @@ spec:
         - name: tmp
           emptyDir:
             sizeLimit: 64Mi
-        - name: operators
+        - name: default-token
           secret:
             secretName: synod-operators
             defaultMode: 0440

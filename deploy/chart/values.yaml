@@ -37,7 +37,7 @@ resources:
 # How pods are spread: zones (one per zone and machine), machines (one per machine), or none for a test on one machine.
 spread: ""
 # Where nodes read their zone: pod (its label, since Kubernetes 1.35), node (the Node, with a ClusterRole), or none.
-# By default, a new installation chooses by the version of Kubernetes, and a running one stays as it is.
+# By default, a new installation uses pod, and a running one stays as it is.
 zones: ""
 nodeSelector: {}
 tolerations: []

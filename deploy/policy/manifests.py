@@ -112,6 +112,8 @@ class Region:
         """The container's variables in the pod with this index: references looked up, `$(NAME)` expanded."""
         maps = {item["metadata"]["name"]: item["data"] for item in self.all("ConfigMap")} | (extra_config_maps or {})
         values = {}
+        for source in (container or self.container).get("envFrom", []):
+            values |= maps.get(source.get("configMapRef", {}).get("name"), {})
         for entry in (container or self.container)["env"]:
             name = entry["name"]
             if "value" in entry:

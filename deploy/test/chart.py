@@ -43,7 +43,7 @@ RANGES = {"peerRanges": ["10.8.0.0/16", "10.9.0.0/16"]}
 
 # Whole clusters that must satisfy every rule of the policy: a topology, and the values of all its regions.
 CLUSTERS: list[tuple[str, Object]] = [
-    ("one-cluster", {"bootstrapUntil": from_now(timedelta(minutes=15))}),
+    ("one-cluster", {"bootstrapUntil": from_now(timedelta(minutes=15)), "zones": "node"}),
     ("one-cluster", NAMES | BACKUP | MONITORING | {"regions": ["no"], "certificates": "cert-manager", "storage": {"preset": "gcp"}}),
     ("one-cluster", BACKUP | CONTINUOUS | {"storage": {"preset": "local", "size": "1Ti"}, "resources": {"cpu": 2, "memory": "8Gi"}}),
     ("nested-3x3", NAMES | RANGES | {"backup": {"enabled": True, "keyspaces": "all"}}),
@@ -184,7 +184,7 @@ def same_as_manifests(package: Path) -> Iterator[str]:
         spec = at(template(adopting, chart=package), "StatefulSet/synod spec")
         if not hashlib.sha256(json.dumps(spec, sort_keys=True).encode()).hexdigest().startswith(digest):
             yield f"{name}: the adoption of a released installation would change its StatefulSet"
-    cases = [(t, r, {"topology": f"{t}/{r}", "zones": "pod"}) for t in manifests.topologies() for r in manifests.regions(t)]
+    cases = [(t, r, {"topology": f"{t}/{r}"}) for t in manifests.topologies() for r in manifests.regions(t)]
     cases.append(("nested-3x3", "ap-northeast-1", {"manifests": manifests.golden("nested-3x3", "ap-northeast-1").read_text()}))
     for topology, region, values in cases:
         made = by_name(template(values | ({"certificates": "secret"} if topology == "one-cluster" else {}), chart=package))
@@ -292,7 +292,7 @@ def running_cluster_is_protected() -> Iterator[str]:
     # Pods of 0.2.0 are adopted as they are.
     earlier = copy.deepcopy(running)
     node = at(earlier, NODE)
-    del node["env"][9:], node["volumeMounts"][-1], at(earlier, POD)["volumes"][-1]
+    del node["env"][9:], node["envFrom"], node["volumeMounts"][-1], at(earlier, POD)["volumes"][-1]
     for probe in ("startupProbe", "livenessProbe"):
         del node[probe]["terminationGracePeriodSeconds"]
     if at(template({}, running=[certificates, *earlier]), NODE) != node:
@@ -318,9 +318,11 @@ def only_new_clusters_close_the_client_port() -> Iterator[str]:
     for item in installed:
         item["metadata"]["annotations"] = {"meta.helm.sh/release-name": "synod"}
     older = copy.deepcopy([item for item in installed if item["metadata"]["name"] != "synod-security"])
-    at(older, NODE)["env"] = [variable for variable in at(older, NODE)["env"] if "synod-security" not in str(variable)]
+    del at(older, NODE)["envFrom"]
+    at(older, NODE)["env"] = [variable for variable in at(older, NODE)["env"] if variable["name"] != CLIENT_PORT_VARIABLE]
     cases: list[tuple[str, Object, list[Object], object]] = [
         ("a new cluster", new, [], ["false"]),
+        ("an added region", {"topology": "grid-3x3/d", "regions": list("abcd")}, [], ["false"]),
         ("its upgrade", {}, installed, ["false"]),
         ("opening it", {"settings": {"admin": {"client_port_operations": True}}}, installed, ["true"]),
         ("the upgrade of an older cluster", new, older, []),

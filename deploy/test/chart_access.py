@@ -40,13 +40,13 @@ EFFECTS: list[tuple[Object, list[str], Object]] = [
         "Certificate/synod-tls spec issuerRef name": "own", f"{NODE} readinessProbe httpGet scheme": "HTTPS",
     }),
     ({"settings": {"http_tls": HTTP_TLS}}, [], {f"{NODE} {probe}Probe httpGet scheme": "HTTPS" for probe in ("startup", "liveness", "readiness")}),
-    (NEW, [], {"Secret/synod-operators kind": "Secret", "ConfigMap/synod-security data token_file": "/etc/synod/operators/token"}),
+    (NEW | NESTED, [], {"Secret/synod-operators kind": "Secret", "ConfigMap/synod-security data SYNOD_OPERATORS_TOKEN_FILE": "/etc/synod/default-token/token"}),
     (NEW | NESTED | {"adminToken": {"value": TOKEN}}, [], {
         "Secret/synod-operators data token": b64encode(TOKEN.encode()).decode(),
     }),
     (NEW | NESTED | {"adminToken": {"existingSecret": True}}, [], {"Secret/synod-operators": None, f"{NODE} env -1 name": "SYNOD_OPERATORS_TOKEN_FILE"}),
-    (NEW | NESTED | {"adminToken": {"enabled": False}}, [], {"Secret/synod-operators": None, "ConfigMap/synod-security data token_file": None}),
-    ({}, ["--kube-version=1.35.0"], {"ClusterRole/synod-zones-synod": None, f"{NODE} env 10 name": "SYNOD_ADVERTISE_ZONE"}),
+    (NEW | NESTED | {"adminToken": {"enabled": False}}, [], {"Secret/synod-operators": None, "ConfigMap/synod-security data SYNOD_OPERATORS_TOKEN_FILE": None}),
+    ({}, [], {"ClusterRole/synod-zones-synod": None, f"{NODE} env 10 name": "SYNOD_ADVERTISE_ZONE"}),
     ({"settings": {"listen": {"keyspaces": f"{ORDERS}, private=127.0.0.1:2480"}}}, [], OPEN),
     ({"patches": {"StatefulSet/synod": PORT_PATCH, "Service/synod": {"spec": {"ports": [{"name": "orders", "port": 2479}]}}}}, [], OPEN),
     ({"manifests": MANIFESTS.replace("[listen]\n", f'[listen]\n    keyspaces = "{ORDERS}"\n')}, [], OPEN),
@@ -55,7 +55,6 @@ REJECTIONS: list[tuple[Object, str]] = [
     ({"tls": {"enabled": True}}, "tls.secret"),
     (NESTED | {"settings": {"http_tls": HTTP_TLS}}, "use the value tls"),
     ({"tls": {"secret": "own"}, "settings": {"http_tls": {"trusted_ca_file": "c"}}}, "probes have no client certificate"),
-    (NEW | NESTED, "all regions need the same token"),
     ({"adminToken": {"value": "short"}}, "adminToken"),
     ({"adminToken": {"enabled": False}, "operator": True}, "need the token"),
     ({"keyspaces": {"orders": {"port": 7480}}}, "already the admin port"),
@@ -81,7 +80,7 @@ def components_match() -> Iterator[str]:
         components = [f"{deploy}/components/{name}" for name in ("backup-keyspaces", "tls", "tls-cert-manager", "node-zones", "keyspace-port")]
         Path(directory, "kustomization.yaml").write_text(json.dumps({"resources": [f"{deploy}/topologies/{topology}"], "components": components}))
         objects = list(yaml.safe_load_all(subprocess.check_output(["kubectl", "kustomize", directory], text=True)))
-    values = {"topology": topology, "tls": {"enabled": True}, "keyspaces": {"orders": {"port": 2479}}, "backup": {"keyspaces": "all"}}
+    values = {"topology": topology, "zones": "node", "tls": {"enabled": True}, "keyspaces": {"orders": {"port": 2479}}, "backup": {"keyspaces": "all"}}
     made, wanted = ({f"{item['kind']}/{item['metadata']['name']}": unordered(item) for item in items} for items in (template(values), objects))
     # The component also names the peers of the two other regions.
     del wanted["Certificate/synod-tls"]["spec"]["dnsNames"][-3:-1]
@@ -90,6 +89,16 @@ def components_match() -> Iterator[str]:
     for name in (made | wanted).keys() - {"Namespace/synod", "Secret/synod-operators", "PersistentVolumeClaim/synod-backups"}:
         if made.get(name) != wanted.get(name):
             yield f"with TLS, zones and a keyspace's port, chart and components differ in {name}"
+
+
+def regions_derive_one_token() -> Iterator[str]:
+    def token(region: str, key: str) -> object:
+        ca = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "synod-ca"}, "data": {"tls.key": key}}
+        objects = template(NEW | {"topology": f"nested-3x3/{region}", "monitoring": {"enabled": False}}, running=[ca])
+        return Region("nested-3x3", region, objects).one("Secret", "synod-operators")["data"]
+
+    if not token("us-east-1", "b25l") == token("eu-west-1", "b25l") != token("eu-west-1", "dHdv"):
+        yield "the token must depend on the CA's key, and not on the region"
 
 
 def runbook_links_follow_the_value() -> Iterator[str]:
@@ -118,5 +127,6 @@ def any_regions_work(synod: str) -> Iterator[str]:
 
 def faults(synod: str) -> Iterator[str]:
     yield from components_match()
+    yield from regions_derive_one_token()
     yield from runbook_links_follow_the_value()
     yield from any_regions_work(synod)

@@ -31,11 +31,11 @@ EFFECTS: list[tuple[Object, list[str], Object]] = [
         EGRESS: [{"ports": [{"port": 9000, "protocol": "TCP"}]}], "CronJob/synod-backup": None,
     }),
     ({"continuousBackup": {"url": URL, "serviceAccountAnnotations": ROLE, "egress": RULES}, "manifests": MANIFESTS}, [], {
-        "ServiceAccount/synod metadata annotations": ROLE, EGRESS: RULES, f"{NODE} envFrom": None, f"{NODE} env -2 value": URL,
+        "ServiceAccount/synod metadata annotations": ROLE, EGRESS: RULES, f"{NODE} envFrom 1": None, f"{NODE} env -2 value": URL,
     }),
     ({"settings": {"backup": {"url": URL}}, "continuousBackup": None}, [], {f"{EGRESS} 0 ports 0 port": 443}),
     ({"continuousBackup": ENCRYPTED | {"url": "", "region": "eu-west-1"}}, [], {
-        EGRESS: None, DRILL: None, f"{NODE} envFrom": None, f"{NODE} env -1 name": "SYNOD_ADMIN_CLIENT_PORT_OPERATIONS",
+        EGRESS: None, DRILL: None, f"{NODE} envFrom 1": None, f"{NODE} env -1 name": "SYNOD_ADMIN_CLIENT_PORT_OPERATIONS",
     }),
     ({"continuousBackup": ENCRYPTED}, [], {
         f"{NODE} env -4": {"name": "SYNOD_BACKUP_RECIPIENTS", "value": ",".join(RECIPIENTS)},
@@ -79,5 +79,5 @@ def component_matches() -> Iterator[str]:
         kustomization = {"resources": [f"{deploy}/topologies/one-cluster/local"], "components": [f"{deploy}/components/continuous-backup"]}
         Path(directory, "kustomization.yaml").write_text(json.dumps(kustomization))
         component = summary(list(yaml.safe_load_all(subprocess.check_output(["kubectl", "kustomize", directory], text=True))))
-    chart = summary(template({"continuousBackup": BUCKET, "certificates": "secret", "zones": "pod"}))
+    chart = summary(template({"continuousBackup": BUCKET, "certificates": "secret"}))
     yield from (f"the component continuous-backup and the chart differ in {key}" for key in chart if chart[key] != component[key])

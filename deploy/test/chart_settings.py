@@ -51,6 +51,8 @@ def faults(synod: str, quick: bool) -> Iterator[str]:
         # The node would read the token file.
         settings = dict.fromkeys(types.keys() - {"operators.token_file"}, sample)
         by_node = {error["key"] for error in node_errors(synod, settings) if not re.search(CONFLICTS, error["reason"])}
+        # It checks this interval only under a valid compaction.mode.
+        by_node |= {error["key"] for error in node_errors(synod, {"compaction.interval": sample})}
         by_chart = {renamed.get(key, key) for key in re.findall(r'([\w.]+) is "', chart_error(settings))}
         if by_node != by_chart:
             yield f"{sample!r} is rejected only by the node for {by_node - by_chart}, and only by the chart for {by_chart - by_node}"

@@ -98,12 +98,17 @@ def render(chart: Path, values: Object, options: list[str]) -> Object:
     return objects
 
 
-def without_new_defaults(values: Object) -> Object:
-    """The chart omits these when it sees older pods, which `./dev kubernetes-test --scenario upgrade` checks."""
-    backup = values.get("backup", {})
-    has_own_backup = "synod-backup" in values.get("manifests", "") or values.get("topology") in ("nested-3x3/ap-northeast-1", "nested-3x3/no")
-    needs_token = values.get("operator") or backup.get("keyspaces") == "all" or ("schedule" in backup and not has_own_backup)
-    return {"zones": "none", "adminToken": {"value": "0123456789abcdef"} if needs_token else {"enabled": False}}
+def remove_new_defaults(new: Object, released: Object, values: Object) -> None:
+    """Removes the default token and the zone. The chart omits both when it sees older pods."""
+    pod = new["StatefulSet/synod"]["spec"]["template"]["spec"]
+    node, added = pod["containers"][0], {"default-token", "SYNOD_ADVERTISE_ZONE"}
+    node.pop("envFrom", None)
+    if "founding" in values:
+        del new["ConfigMap/synod-security"]
+        if "Secret/synod-operators" not in released and new.pop("Secret/synod-operators", None):
+            added |= {"operators", "SYNOD_OPERATORS_TOKEN_FILE"}
+    for items in (node["env"], node["volumeMounts"], pod["volumes"]):
+        items[:] = [item for item in items if item["name"] not in added]
 
 
 def apply_intended_changes(released: Object, values: Object) -> None:
@@ -146,10 +151,10 @@ def main() -> int:
         rendered += 3 * [released / "rendered/one-cluster/local.yaml"]
         for _ in range(arguments.cases):
             values, options = random_case(rng, rendered)
-            old, new = render(released / "chart", values, options), render(CHART, values | without_new_defaults(values), options)
+            old, new = render(released / "chart", values, options), render(CHART, values, options)
             apply_intended_changes(old, values)
-            if "founding" in values and "refused" not in new:
-                del new["ConfigMap/synod-security"]
+            if "refused" not in new:
+                remove_new_defaults(new, old, values)
             refused += "refused" in old
             if found := list(differences("", old, new)):
                 faults += 1

@@ -61,18 +61,26 @@ deadline. .token puts the token into the pod template itself.
   {{- if and $isOwn $given.value }}{{ fail "adminToken.value: the Secret synod-operators is your own, so put the token there" }}{{ end }}
   {{- if $isOff }}
     {{- if $config.token }}{{ fail "adminToken.enabled: the operator, restores, drills and backups of all keyspaces need the token" }}{{ end }}
-    {{- with $config.security }}{{ $_ := unset . "token_file" }}{{ end }}
+    {{- with $config.security }}{{ $_ := unset . "SYNOD_OPERATORS_TOKEN_FILE" }}{{ end }}
   {{- else }}
-    {{- $isDefault := and $config.isNew (not $hasOwnFile) }}
-    {{- if and (or $isDefault $given.enabled) (ne $config.initialNodes (len $config.members)) (not (or $existing $isOwn $given.value)) }}
-      {{- fail "adminToken: all regions need the same token. Give each the same adminToken.value, such as from `openssl rand -hex 32`, or create the Secret synod-operators with the key `token` in each and set adminToken.existingSecret=true" }}
+    {{- if and $config.isNew (not $hasOwnFile) }}{{ $_ := set $config.security "SYNOD_OPERATORS_TOKEN_FILE" "/etc/synod/default-token/token" }}{{ end }}
+    {{- $mayLackEnvFrom := or $values.manifests (contains "envFrom" (toJson $values.patches)) }}
+    {{- if or $given.enabled $given.value $given.existingSecret (and $mayLackEnvFrom ($config.security).SYNOD_OPERATORS_TOKEN_FILE) }}
+      {{- $_ := set $config "token" true }}
     {{- end }}
-    {{- if $isDefault }}{{ $_ := set $config.security "token_file" "/etc/synod/operators/token" }}{{ end }}
-    {{- if or $given.enabled $given.value $given.existingSecret (and $values.manifests ($config.security).token_file) }}{{ $_ := set $config "token" true }}{{ end }}
   {{- end }}
-  {{- $_ := set $config "optionalToken" (not (or $config.token $isOff $hasOwnFile $values.manifests $config.podRelease $config.omitSecurityVariable)) }}
-  {{- if and (or $config.token ($config.security).token_file) (not $isOwn) }}
-    {{- $data := $existing.data | default (dict "token" (randAlphaNum 32 | b64enc)) }}
+  {{- $_ := set $config "optionalToken" (not (or $isOff $hasOwnFile $values.manifests $config.podRelease $config.omitSecurityVariable)) }}
+  {{- if and (or $config.token ($config.security).SYNOD_OPERATORS_TOKEN_FILE) (not $isOwn) }}
+    {{- $token := randAlphaNum 32 }}
+    {{- if and (ne $config.initialNodes (len $config.members)) (not (or $existing $given.value)) }}
+      {{- /* The CA's key is the only secret that regions share. Whoever has it controls the cluster anyway. */}}
+      {{- with lookup "v1" "Secret" $config.namespace "synod-ca" | dig "data" "tls.key" "" }}
+        {{- $token = printf "admin token of %s: %s" $config.cluster (b64dec . | nospace) | sha256sum }}
+      {{- else }}
+        {{- $_ := set $config "hasRegionalToken" true }}
+      {{- end }}
+    {{- end }}
+    {{- $data := $existing.data | default (dict "token" (b64enc $token)) }}
     {{- with $given.value }}{{ $_ := set $data "token" (b64enc .) }}{{ end }}
     {{- $_ := set $config "tokenData" $data }}
   {{- end }}

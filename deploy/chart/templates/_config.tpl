@@ -329,9 +329,12 @@ in Argo CD, but a bootstrap deadline in the future can.
   {{- $config := last . }}
   {{- $existing := lookup "v1" "ConfigMap" $config.namespace "synod-security" }}
   {{- $running := lookup "apps/v1" "StatefulSet" $config.namespace "synod" }}
+  {{- $bootstraps := and $config.bootstrapUntil ((toDate "2006-01-02T15:04:05Z07:00" $config.bootstrapUntil).After now) }}
+  {{- /* An added region has no deadline, but no older chart could install a fourth one. */}}
+  {{- $isAdded := ge (int $config.reluctance) 3 }}
   {{- if $existing }}
     {{- if dig "metadata" "annotations" "meta.helm.sh/release-name" "" $existing }}{{ $_ := set $config "security" $existing.data }}{{ end }}
-  {{- else if and (not $running) $config.bootstrapUntil ((toDate "2006-01-02T15:04:05Z07:00" $config.bootstrapUntil).After now) }}
+  {{- else if and (not $running) (or $bootstraps $isAdded) }}
     {{- $_ := set $config "security" (dict "client_port_operations" "false") }}
     {{- $_ := set $config "isNew" true }}
   {{- else if $running }}
@@ -360,11 +363,11 @@ in Argo CD, but a bootstrap deadline in the future can.
   {{- end }}
 {{- end }}
 
-{{- /* Running pods keep their source of the zone. Kubernetes copies the label from the Node to the pod since 1.35. */ -}}
+{{- /* Running pods keep their source of the zone. `node` is no default, because not every installer may create a ClusterRole. */ -}}
 {{- define "synod.config.zones" }}
   {{- $root := first . }}
   {{- $config := last . }}
-  {{- $zones := ternary "pod" "node" (semverCompare ">=1.35.0-0" $root.Capabilities.KubeVersion.Version) }}
+  {{- $zones := "pod" }}
   {{- with lookup "apps/v1" "StatefulSet" $config.namespace "synod" }}
     {{- $zones = ternary "pod" "none" (contains "SYNOD_ADVERTISE_ZONE" (toJson .spec)) }}
     {{- if contains "SYNOD_ADVERTISE_KUBERNETES_NODE" (toJson .spec) }}{{ $zones = "node" }}{{ end }}

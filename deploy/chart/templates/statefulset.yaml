@@ -144,11 +144,6 @@ spec:
             - name: ETCDCTL_CACERT
               value: /etc/synod/tls/ca.crt
             {{- end }}
-            {{- if .optionalToken }}
-            - name: SYNOD_OPERATORS_TOKEN_FILE
-              valueFrom:
-                configMapKeyRef: {name: synod-security, key: token_file, optional: true}
-            {{- end }}
             {{- if not (or .podRelease .omitSecurityVariable (hasKey $settings "admin.client_port_operations")) }}
             - name: SYNOD_ADMIN_CLIENT_PORT_OPERATIONS
               valueFrom:
@@ -166,9 +161,14 @@ spec:
             - name: TMPDIR
               value: /var/lib/synod
             {{- end }}
-          {{- with .bucket.secret }}
+          {{- if or .optionalToken .bucket.secret }}
           envFrom:
+            {{- if .optionalToken }}
+            - configMapRef: {name: synod-security, optional: true}
+            {{- end }}
+            {{- with .bucket.secret }}
             - secretRef: {name: {{ quote . }}}
+            {{- end }}
           {{- end }}
           ports:
             - {name: peers, containerPort: 7400, protocol: UDP}
@@ -220,7 +220,10 @@ spec:
             - {name: settings, mountPath: /etc/synod/settings, readOnly: true}
             - {name: join, mountPath: /etc/synod/join, readOnly: true}
             - {name: tmp, mountPath: /tmp}
-            {{- if or .token .optionalToken }}
+            {{- if .optionalToken }}
+            - {name: default-token, mountPath: /etc/synod/default-token, readOnly: true}
+            {{- end }}
+            {{- if .token }}
             - {name: operators, mountPath: /etc/synod/operators, readOnly: true}
             {{- end }}
             {{- if .bucket.secret }}
@@ -265,9 +268,13 @@ spec:
           configMap: {name: synod-join, optional: true}
         - name: tmp
           emptyDir: {sizeLimit: 64Mi}
-        {{- if or .token .optionalToken }}
+        {{- if .optionalToken }}
+        - name: default-token
+          secret: {secretName: synod-operators, defaultMode: 0440, optional: true}
+        {{- end }}
+        {{- if .token }}
         - name: operators
-          secret: {secretName: synod-operators, defaultMode: 0440{{ if .optionalToken }}, optional: true{{ end }}}
+          secret: {secretName: synod-operators, defaultMode: 0440}
         {{- end }}
         {{- with .bucket.secret }}
         - name: bucket

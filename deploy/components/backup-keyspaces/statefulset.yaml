@@ -12,7 +12,6 @@ spec:
             # CLI commands in the pod read this variable too.
             - name: SYNOD_OPERATORS_TOKEN_FILE
               value: /etc/synod/operators/token
-              valueFrom: null
           volumeMounts:
             - name: operators
               mountPath: /etc/synod/operators
@@ -22,4 +21,3 @@ spec:
           secret:
             secretName: synod-operators
             defaultMode: 0440
-            optional: null

@@ -13,6 +13,7 @@ spec:
             - name: TMPDIR
               value: /var/lib/synod
           envFrom:
+            - configMapRef: {name: synod-security, optional: true}
             - secretRef:
                 name: synod-bucket
           # For credentials that must be files, such as the key that GOOGLE_APPLICATION_CREDENTIALS names.

@@ -346,18 +346,16 @@ spec:
           valueFrom:
             fieldRef:
               fieldPath: metadata.labels['topology.kubernetes.io/zone']
-        - name: SYNOD_OPERATORS_TOKEN_FILE
-          valueFrom:
-            configMapKeyRef:
-              key: token_file
-              name: synod-security
-              optional: true
         - name: SYNOD_ADMIN_CLIENT_PORT_OPERATIONS
           valueFrom:
             configMapKeyRef:
               key: client_port_operations
               name: synod-security
               optional: true
+        envFrom:
+        - configMapRef:
+            name: synod-security
+            optional: true
         image: registry.example.com/synod:0.3.0
         imagePullPolicy: IfNotPresent
         lifecycle:
@@ -429,8 +427,8 @@ spec:
           readOnly: true
         - mountPath: /tmp
           name: tmp
-        - mountPath: /etc/synod/operators
-          name: operators
+        - mountPath: /etc/synod/default-token
+          name: default-token
           readOnly: true
       enableServiceLinks: false
       priorityClassName: synod-critical
@@ -473,7 +471,7 @@ spec:
       - emptyDir:
           sizeLimit: 64Mi
         name: tmp
-      - name: operators
+      - name: default-token
         secret:
           defaultMode: 288
           optional: true

@@ -86,7 +86,7 @@ def renew_certificates(harness: Harness) -> None:
 
     def renewals(pod: str) -> float:
         lines = harness.admin_request(pod, "/metrics").splitlines()
-        return sum(float(line.split()[-1]) for line in lines if line.startswith("synod_tls_renewals_total") and "failed" not in line)
+        return sum(float(line.split()[-1]) for line in lines if line.startswith('synod_tls_renewals_total{result="ok"'))
 
     def containers() -> list[str]:
         return [pod["status"]["containerStatuses"][0]["containerID"] for pod in harness.pods().values()]
@@ -115,7 +115,8 @@ def install_0_3_0(harness: Harness) -> None:
     (harness.directory / "released").mkdir()
     chart = released_deploy(harness.directory / "released", COMMIT_0_3_0) / "chart"
     options = f"{chart} --set settings.listen.keyspaces=orders=0.0.0.0:2479"
-    harness.shell(manual(CHART_MANUAL, "--create-namespace").replace("deploy/chart", options).replace(IMAGE, OLD_IMAGE))
+    commands = manual(CHART_MANUAL, "--create-namespace").replace("--set zones=node", "")
+    harness.shell(commands.replace("deploy/chart", options).replace(IMAGE, OLD_IMAGE))
     # The revision to roll back to, without the Job for certificates.
     harness.shell(UPGRADE.replace("deploy/chart", str(chart)))
     harness.start_writer()

@@ -40,7 +40,7 @@ def install(harness: Harness) -> None:
 def install_release(harness: Harness) -> None:
     (harness.directory / "released").mkdir()
     chart = released_deploy(harness.directory / "released") / "chart"
-    commands = manual(CHART_MANUAL, "--create-namespace").replace("bootstrapUntil", "founding")
+    commands = manual(CHART_MANUAL, "--create-namespace").replace("bootstrapUntil", "founding").replace("--set zones=node", "")
     harness.shell(commands.replace("deploy/chart", str(chart)).replace(IMAGE, OLD_IMAGE))
     harness.start_writer()
 

@@ -78,14 +78,15 @@ async fn record(logs: ClusterLogs, others: OtherKeyspaces, value: Advertised) {
 
 async fn retry<T, E: Display, F: Future<Output = Result<T, E>>>(attempt: impl Fn() -> F) -> T {
     let (started, mut reported) = (Instant::now(), String::new());
+    let mut reported_at = started;
     loop {
         let reason = match attempt().await {
             Ok(result) => return result,
             Err(error) => error.to_string(),
         };
-        if started.elapsed() >= WARNING_DELAY && reason != reported {
+        if started.elapsed() >= WARNING_DELAY && (reason != reported || reported_at.elapsed() >= MAX_RETRY_INTERVAL) {
             warn!(reason, "advertised zone or client URL not recorded yet");
-            reported = reason;
+            (reported, reported_at) = (reason, Instant::now());
         }
         sleep((started.elapsed() / 10).clamp(MIN_RETRY_INTERVAL, MAX_RETRY_INTERVAL)).await;
     }
