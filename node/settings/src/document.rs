@@ -17,7 +17,12 @@ pub fn parse(name: &str, text: &str) -> (Map<String, Value>, Vec<SettingError>) 
         .iter()
         .map(|error| {
             let at = error.span().map_or(0, |span| span.start);
-            SettingError::new(&lines.origin(at), "", format!("not TOML: {}", error.message()))
+            let line = text.lines().nth(lines.number(at) - 1).unwrap_or_default();
+            let space = line.chars().find(|letter| letter.is_whitespace() && !letter.is_ascii());
+            let hint = space.map_or(String::new(), |space| {
+                format!("; replace the special space U+{:04X} in this line", u32::from(space))
+            });
+            SettingError::new(&lines.origin(at), "", format!("not TOML: {}{hint}", error.message()))
         })
         .collect();
     (lines.table(table.get_ref()), faults)
@@ -58,9 +63,12 @@ fn line_starts(text: &str) -> Vec<usize> {
 }
 
 impl LineIndex<'_> {
+    fn number(&self, at: usize) -> usize {
+        self.starts.partition_point(|start| *start <= at)
+    }
+
     fn origin(&self, at: usize) -> String {
-        let line = self.starts.partition_point(|start| *start <= at);
-        format!("{} line {line}", self.name)
+        format!("{} line {}", self.name, self.number(at))
     }
 
     fn table(&self, table: &DeTable<'_>) -> Map<String, Value> {

@@ -293,6 +293,9 @@ impl Settings {
         let cors = keys.or("listen.cors", AllowedOrigins::none(), AllowedOrigins::parse);
         let domain = keys.or("listen.domain", None, keyspace::domain);
         let keyspace_ports = keys.or("listen.keyspaces", Vec::new(), keyspace::ports);
+        if let Some(listen) = listen {
+            listen.check_conflicts(keyspace_ports.as_deref().unwrap_or_default(), keys);
+        }
         let admin_token_file = read_admin_token(keys);
         let client_port_operations = keys.or("admin.client_port_operations", true, |text| {
             text.parse().map_err(|_| "is neither true nor false".to_owned())
@@ -487,17 +490,28 @@ impl ListenAddresses {
         let peers = keys.or("listen.peers", SocketAddr::from(([0, 0, 0, 0], 7400)), keys::socket);
         let clients = keys.or("listen.clients", SocketAddr::from(([127, 0, 0, 1], 2379)), keys::socket);
         let http = keys.or("listen.http", SocketAddr::from(([127, 0, 0, 1], 7480)), keys::socket);
-        let listen = ListenAddresses {
+        Some(ListenAddresses {
             peers: peers?,
             clients: clients?,
             http: http?,
-        };
-        // Peers use UDP, so only the other two ports can conflict.
-        if listen.clients == listen.http && listen.http.port() != 0 {
-            keys.add_error("listen.http", &format!("{} is taken by listen.clients", listen.http));
-        }
-        Some(listen)
+        })
     }
+
+    /// Records an error for each TCP port that cannot be bound beside an earlier one. Peers use UDP.
+    fn check_conflicts(self, keyspaces: &[(String, SocketAddr)], keys: &mut SettingsReader) {
+        let mut ports = vec![("listen.clients", self.clients), ("listen.http", self.http)];
+        ports.extend(keyspaces.iter().map(|(_, address)| ("listen.keyspaces", *address)));
+        for (position, (key, address)) in ports.iter().enumerate() {
+            if let Some((owner, _)) = ports[..position].iter().find(|(_, other)| overlap(*address, *other)) {
+                keys.add_error(key, &format!("{address} is taken by {owner}"));
+            }
+        }
+    }
+}
+
+fn overlap(one: SocketAddr, other: SocketAddr) -> bool {
+    let has_wildcard = one.is_ipv4() == other.is_ipv4() && (one.ip().is_unspecified() || other.ip().is_unspecified());
+    one.port() != 0 && one.port() == other.port() && (one == other || has_wildcard)
 }
 
 impl PeerCertificateFiles {

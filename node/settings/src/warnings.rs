@@ -39,7 +39,27 @@ impl Settings {
                 "limits.max_request_bytes is {configured} bytes, but nodes can exchange requests of only up to {largest}: larger requests are rejected"
             ));
         }
+        if self.data_dir.iter().any(|part| part == "~") {
+            warnings.push(format!(
+                "data_dir is {}, in which ~ is an ordinary name and not the home directory: write the full path",
+                self.data_dir.display()
+            ));
+        }
+        warnings.extend(self.check_audit_file());
         warnings
+    }
+
+    fn check_audit_file(&self) -> Option<String> {
+        let file = std::path::absolute(self.audit_file.as_ref()?).ok()?;
+        let (parent, data_dir) = (file.parent()?, std::path::absolute(&self.data_dir).ok()?);
+        // The first start creates the data directory and its ancestors.
+        let is_usable = !file.is_dir() && (parent.is_dir() || data_dir.starts_with(parent));
+        (!is_usable).then(|| {
+            format!(
+                "audit.file {} is not a file in an existing directory, so its events go to the ordinary log",
+                file.display()
+            )
+        })
     }
 
     /// Returns a warning if the members or the quorum system in the settings match neither the current nor the initial

@@ -113,6 +113,12 @@ fn dev_keeps_its_keys_after_a_kill_and_a_move() {
     etcdctl(&url, "put hello world");
     assert_fails(dir, &dev_command(), 1, "another `synod dev` is using synod-data");
     drop(node);
+    assert_fails(
+        dir,
+        &format!("{} --data-dir synod-data/data", dev_command()),
+        1,
+        "give its parent",
+    );
 
     fs::rename(dir.join("synod-data"), dir.join("moved")).expect("moved");
     let (_node, url) = start_dev(dir, &format!("{} --data-dir moved", dev_command()));
@@ -140,7 +146,7 @@ fn a_refused_start_says_what_to_do_and_writes_nothing() {
             1,
             "choose another --admin-port",
         ),
-        ("--data-dir .", 1, "`synod dev` did not create it"),
+        ("--data-dir .", 1, "is not empty (it has \"other\")"),
         ("--data-dir other", 1, "the data of another node"),
         ("--set data_dir=other", 2, "cannot change data_dir"),
     ] {
@@ -201,6 +207,7 @@ fn settings_check_finds_invalid_values_and_wrong_certificates() {
     assert_eq!(run_json(dir, check, 0)["valid"], true);
     for (flags, key) in [
         ("--set log.format=xml", "log.format"),
+        ("--set listen.keyspaces=orders=0.0.0.0:7480", "listen.keyspaces"),
         ("--node n2", "certificates"),
         ("--set certificates.ca_file=second/ca/ca.pem", "certificates"),
         (
@@ -214,5 +221,22 @@ fn settings_check_finds_invalid_values_and_wrong_certificates() {
     }
     run(dir, &format!("{check} --node n2 --skip-certificates"), 0);
     assert_fails(dir, "synod settings check none.toml", 2, "none.toml");
+    for (setting, count) in [
+        ("audit.file=shop/n1/data/audit", 0),
+        ("audit.file=none/audit", 1),
+        ("audit.file=shop", 1),
+        ("data_dir=~/synod", 1),
+    ] {
+        let report = run_json(dir, &format!("{check} --set {setting}"), 0);
+        assert_eq!(report["warnings"].as_array().map(Vec::len), Some(count), "{report}");
+    }
+    let edit = |file: &str, from: &str, to: &str| {
+        let path = dir.join("shop/n1").join(file);
+        fs::write(&path, fs::read_to_string(&path).expect("text").replacen(from, to, 1)).expect("written");
+    };
+    edit("certificates/ca.pem", "-", "\u{feff}-");
+    run(dir, check, 0);
+    edit("synod.toml", "cluster = ", "cluster =\u{a0}");
+    assert_fails(dir, check, 1, "U+00A0");
     assert!(!dir.join("shop/n1/data").exists());
 }

@@ -48,7 +48,7 @@ pub fn provider() -> Arc<CryptoProvider> {
 
 /// Parses all certificates of a file, which must contain at least one. `what` names the expected content in errors.
 pub fn certificates(what: &str, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, PemError> {
-    let certificates = CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>();
+    let certificates = CertificateDer::pem_slice_iter(strip_bom(pem)).collect::<Result<Vec<_>, _>>();
     match certificates? {
         empty if empty.is_empty() => Err(PemError::NotFound(what.to_owned())),
         certificates => Ok(certificates),
@@ -57,7 +57,7 @@ pub fn certificates(what: &str, pem: &[u8]) -> Result<Vec<CertificateDer<'static
 
 /// Parses the private key of a file.
 pub fn private_key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, PemError> {
-    PrivateKeyDer::from_pem_slice(pem).map_err(|error| {
+    PrivateKeyDer::from_pem_slice(strip_bom(pem)).map_err(|error| {
         let text = String::from_utf8_lossy(pem);
         // An encrypted PKCS #8 key has the word ENCRYPTED in its PEM label, and older formats have it in a header.
         if text.contains("ENCRYPTED") {
@@ -68,6 +68,11 @@ pub fn private_key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, PemError> {
             other => other.into(),
         }
     })
+}
+
+/// Removes the byte order mark that some editors write, which would hide the first item.
+fn strip_bom(pem: &[u8]) -> &[u8] {
+    pem.strip_prefix("\u{feff}".as_bytes()).unwrap_or(pem)
 }
 
 /// Returns the expiry of a certificate as a Unix timestamp.

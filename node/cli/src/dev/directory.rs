@@ -17,15 +17,26 @@ pub(super) fn check(dir: &Path) -> Result<()> {
         dir.is_dir() || !dir.exists(),
         "{shown} is not a directory: choose another --data-dir"
     );
-    if dir.exists() {
-        fs::read_dir(dir).with_context(|| format!("cannot read the directory {shown}"))?;
+    if !dir.exists() {
+        return Ok(());
     }
+    let entries = fs::read_dir(dir).with_context(|| format!("cannot read the directory {shown}"))?;
+    let example = entries
+        .flatten()
+        .map(|entry| entry.file_name())
+        .min()
+        .unwrap_or_default();
     let is_marked = fs::metadata(dir.join(MARKER_FILE)).is_ok_and(|file| file.is_file() && file.len() == 0);
     match Store::directory_status(dir) {
         _ if is_marked => Ok(()),
         DirectoryStatus::Nothing => Ok(()),
         DirectoryStatus::Strangers => {
-            bail!("{shown} is not empty, and `synod dev` did not create it: choose a new or empty --data-dir")
+            bail!(
+                "{shown} is not empty (it has {example:?}), and `synod dev` did not create it: choose a new or empty --data-dir"
+            )
+        }
+        DirectoryStatus::Something if dir.with_file_name(MARKER_FILE).is_file() => {
+            bail!("{shown} is inside a directory of `synod dev`: give its parent as --data-dir")
         }
         DirectoryStatus::Something | DirectoryStatus::HalfMade => bail!(
             "{shown} holds the data of another node: run that with `synod start`, or choose a new or empty --data-dir"

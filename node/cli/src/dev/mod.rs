@@ -167,7 +167,7 @@ fn url(mut address: SocketAddr, has_tls: bool) -> String {
 fn print_addresses(settings: &Settings) {
     let clients = url(settings.listen.clients, settings.client_tls.is_some());
     let console = url(settings.listen.http, settings.http_tls.is_some()) + "/";
-    let dir = settings.data_dir.parent().unwrap_or(&settings.data_dir);
+    let dir = &settings.data_dir;
     let dir = std::path::absolute(dir)
         .unwrap_or_else(|_| dir.to_owned())
         .display()
