@@ -140,6 +140,7 @@ impl fmt::Display for InitReport {
             BOOTSTRAP_WINDOW.whole_hours()
         )?;
         let admin: Vec<&str> = self.nodes.iter().map(|node| node.admin_endpoint.as_str()).collect();
+        let clients: Vec<&str> = self.nodes.iter().map(|node| node.client_endpoint.as_str()).collect();
         let first = &self.nodes[0];
         let token = std::path::absolute(&self.token_file).unwrap_or_else(|_| self.token_file.clone());
         writeln!(
@@ -153,6 +154,7 @@ impl fmt::Display for InitReport {
             quote(&admin.join(",")),
             quote(&token)
         )?;
+        writeln!(f, "  export SYNOD_CLIENT_ENDPOINTS={}", quote(&clients.join(",")))?;
         writeln!(f, "  synod status")?;
         write!(
             f,

@@ -91,6 +91,7 @@ fn the_report_quotes_paths_and_warns_of_shared_machines() {
     let (_, report) = plan("shop --dir ann's --node a,us --node a,eu").expect("valid");
     for part in [
         r"synod start --settings 'ann'\''s/n2/synod.toml' --bootstrap=1970-01-01T04:00:00Z",
+        "export SYNOD_CLIENT_ENDPOINTS=a:2379,a:2389",
         "n1, n2 share the machine a",
         "does not survive the loss of a node",
     ] {
