@@ -82,11 +82,12 @@ def back_up_and_restore(harness: Harness) -> None:
 
 
 def renew_certificates(harness: Harness) -> None:
-    """Those of all three ports, without a restart."""
+    """Those of all ports, without a restart."""
 
-    def renewals(pod: str) -> float:
-        lines = harness.admin_request(pod, "/metrics").splitlines()
-        return sum(float(line.split()[-1]) for line in lines if line.startswith('synod_tls_renewals_total{result="ok"'))
+    def is_renewed(name: str, address: str) -> bool:
+        issued = harness.shell("openssl x509 -in tls/node-1.pem")
+        is_served = all(issued in harness.shell(f"openssl s_client -connect {address}:{port} || true") for port in (2379, 2479, 7480))
+        return is_served and 'synod_tls_renewals_total{result="ok"} 1' in harness.admin_request(name, "/metrics")
 
     def containers() -> list[str]:
         return [pod["status"]["containerStatuses"][0]["containerID"] for pod in harness.pods().values()]
@@ -96,10 +97,7 @@ def renew_certificates(harness: Harness) -> None:
     for index in range(3):
         commands = manual(CHART_MANUAL, "--node 4").partition("helm")[0].replace("node-3.", f"node-{index}.")
         harness.shell(commands.replace("node-4.", f"node-{index + 1}.").replace("--node 4", f"--node {index + 1}"))
-    wait_for("every node has loaded three certificates", lambda: all(renewals(pod) >= 3 for pod in harness.pods()))
-    issued = harness.shell("openssl x509 -in tls/node-1.pem")
-    for pod in harness.pods():
-        assert issued in harness.shell(f"openssl s_client -connect {pod}.synod-peers.synod.svc.cluster.local:2379 || true")
+    wait_for("the new certificates", lambda: all(is_renewed(name, pod["status"]["podIP"]) for name, pod in harness.pods().items()))
     assert containers() == before
 
 
