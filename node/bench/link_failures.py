@@ -48,8 +48,8 @@ MAX_RECOVERY_SECONDS = 3
 MAX_LATENCY_RATIO = 1.2
 MAX_HEALING_PAUSE_SECONDS = 0.3
 COLUMNS = (
-    "trial", "system", "client", "leader", "write / read again after, s", "before, ms", "during, ms", "predicted, ms",
-    "watch", "lease", "pause at healing, s", "targets",
+    "trial", "system", "client", "leader", "write / read again after, s", "longest pause, s", "before, ms", "during, ms",
+    "predicted, ms", "watch", "lease", "pause at healing, s", "targets",
 )
 
 
@@ -102,9 +102,9 @@ def report(name: str, system: str, results: list[Result]) -> bool:
         missed = missed_targets(result)
         verdict = f"MISSED: {', '.join(missed)}" if missed else "met"
         print_row(
-            name, system, result.region, result.leader, pair(result.recovery_seconds, 2, "never"), pair(result.before_ms, 0),
-            pair(result.during_ms, 0), f"{result.predicted_ms:.0f}" if has_targets else "", survival[result.has_watch],
-            survival[result.has_lease], f"{result.healing_pause_seconds:.2f}", verdict if has_targets else "",
+            name, system, result.region, result.leader, pair(result.recovery_seconds, 2, "never"), pair(result.pause_seconds, 2),
+            pair(result.before_ms, 0), pair(result.during_ms, 0), f"{result.predicted_ms:.0f}" if has_targets else "",
+            survival[result.has_watch], survival[result.has_lease], f"{result.healing_pause_seconds:.2f}", verdict if has_targets else "",
         )
     return not has_targets or not any(map(missed_targets, results))
 

@@ -59,6 +59,7 @@ class Result:
     region: str
     leader: str
     recovery_seconds: list[float]
+    pause_seconds: list[float]
     before_ms: list[float]
     during_ms: list[float]
     predicted_ms: float
@@ -154,6 +155,7 @@ def run(arguments: argparse.Namespace, trial: Trial, system: str) -> list[Result
                 region=region.name,
                 leader="none" if leader is None else cluster.regions[leader],
                 recovery_seconds=[kind.recovery(fault, healed) for kind in kinds],
+                pause_seconds=[kind.longest_pause(fault, healed) for kind in kinds],
                 before_ms=[kind.median_ms(cut - SAMPLE_SECONDS, cut) for kind in kinds],
                 during_ms=[kind.median_ms(healed - SAMPLE_SECONDS, healed) for kind in kinds],
                 predicted_ms=predict_ms(cluster, trial, client.member, first_leader if leader is None else leader),

@@ -49,8 +49,10 @@ impl Subject<'_> {
             let now = old_paths.capability(&old_voters, &lost);
             self.find_separation(now, &paths, &voters, &(&lost | &replaced))
         });
+        let mut outsiders = self.cluster.members().to_vec();
+        outsiders.retain(|member| after.member(member.node).is_none());
         let is_newly_fatal = |domain: &FailureDomain| {
-            let survives = |paths: &Reachability, voters| paths.tolerance(voters, &none, &[], *domain, 1) > 0;
+            let survives = |paths: &Reachability, voters| paths.tolerance(voters, &none, &outsiders, *domain, 1) > 0;
             survives(&old_paths, &old_voters)
                 && survives(&Reachability::default(), &voters)
                 && !survives(&paths, &voters)

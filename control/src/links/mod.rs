@@ -69,17 +69,32 @@ impl LinkReport {
 /// Returns the failed links, sorted by their nodes.
 #[must_use]
 pub fn find_failed(reports: &[LinkReport]) -> Vec<FailedLink> {
+    find(reports, |link, age| link.via.is_some() && age >= CONFIRMATION_TIME)
+}
+
+/// Like [`find_failed`], for assessments. It adds new detours, and the links that a node has not established since
+/// it has returned, because a rolling restart asks for the next permit at that very moment.
+#[must_use]
+pub fn find_unusable(reports: &[LinkReport]) -> Vec<FailedLink> {
+    let is_reached = |node| reports.iter().any(|link| link.to == node && link.is_direct);
+    find(reports, |link, age| {
+        link.via.is_some() || (!link.is_direct && is_reached(link.from) && age >= CONFIRMATION_TIME)
+    })
+}
+
+/// A restart or a pause resets the ages of a node's links. So a link also counts if the report of each end
+/// `confirms` its failure, given the age that either end reports.
+fn find(reports: &[LinkReport], confirms: impl Fn(&LinkReport, Duration) -> bool) -> Vec<FailedLink> {
     let was_running = |node, down: &LinkReport| {
         let mut working = reports.iter().filter(|link| link.is_direct);
         working.any(|link| [link.from, link.to].contains(&node) && link.overlap(down) >= CONFIRMATION_TIME)
     };
     let table = LinkTable(reports.iter().map(|link| ((link.from, link.to), link)).collect());
-    // A detour proves that both ends run, even if a pause of the forwarder has just interrupted their other links.
-    let has_detour = |link: &LinkReport| link.via.is_some() && link.overlap(link) >= CONFIRMATION_TIME;
     let mut ages = BTreeMap::new();
     for link in reports.iter().filter(|link| !link.is_direct) {
         let ends = [link.from, link.to];
-        if table.both(ends, has_detour) || ends.iter().all(|end| was_running(*end, link)) {
+        let is_confirmed = table.both(ends, |end| confirms(end, link.age));
+        if is_confirmed || ends.iter().all(|end| was_running(*end, link)) {
             // A node that has restarted reports the shorter time.
             let age = ages.entry([link.from.min(link.to), link.from.max(link.to)]);
             let age = age.or_insert(link.age);

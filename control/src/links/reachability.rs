@@ -27,10 +27,14 @@ pub(crate) struct Reachability(BTreeMap<[NodeId; 2], BTreeSet<NodeId>>);
 impl Reachability {
     pub(crate) fn new(links: &[FailedLink], configurations: &[Configuration]) -> Reachability {
         let is_member = |node: &NodeId| configurations.iter().any(|known| known.member(*node).is_some());
+        let newest = configurations.iter().max_by_key(|known| known.epoch());
         let links = links.iter().filter(|_| !mutated(ControlMutant::FailedLinksIgnored));
         let links = links.filter(|link| link.nodes.iter().all(is_member)).map(|link| {
             let forwarders = link.forwarders.iter().copied();
-            let permitted = forwarders.filter(|node| link.allows_any_forwarder || is_member(node));
+            let is_permitted =
+                |node: &NodeId| link.allows_any_forwarder || newest.is_some_and(|known| known.member(*node).is_some());
+            // All logs share one detour, so a log that may not use it cannot count on another one.
+            let permitted = forwarders.filter(|node| is_permitted(node) && link.via.iter().all(is_permitted));
             (link.nodes, permitted.collect())
         });
         Reachability(links.collect())

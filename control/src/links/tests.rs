@@ -66,17 +66,36 @@ fn a_node_that_is_down_or_starting_has_no_failed_link() {
 }
 
 #[test]
-fn a_detour_counts_after_a_pause_of_its_forwarder_but_not_during_a_start() {
-    let count = |is_recent: fn(&&mut LinkReport) -> bool| {
-        let mut reports = reports(3, &[[2, 3]]);
-        reports
+fn a_restart_of_one_end_does_not_hide_a_failed_link() {
+    let mut reports = reports(3, &[[2, 3]]);
+    let mut counts = |change: fn(&mut LinkReport)| {
+        let restarted = reports
             .iter_mut()
-            .filter(is_recent)
-            .for_each(|link| link.age = Duration::from_secs(1));
-        find_failed(&reports).len()
+            .filter(|link| link.is_direct || link.from == NodeId(3));
+        restarted.for_each(change);
+        (find_failed(&reports).len(), find_unusable(&reports).len())
     };
-    assert_eq!(count(|link| link.is_direct), 1);
-    assert_eq!(count(|link| link.is_direct || link.from == NodeId(3)), 0);
+    assert_eq!(counts(|link| link.age = Duration::from_secs(1)), (1, 1));
+    assert_eq!(counts(|link| link.via = None), (0, 1), "it may still be dialling");
+    assert_eq!(
+        counts(|link| link.is_direct = true),
+        (0, 0),
+        "only its peer has yet to dial"
+    );
+}
+
+#[test]
+fn a_new_detour_counts_in_assessments_before_it_raises_an_alarm() {
+    let mut reports = reports(3, &[[2, 3]]);
+    reports.iter_mut().for_each(|link| link.age = Duration::from_secs(1));
+    assert_eq!((find_failed(&reports).len(), find_unusable(&reports).len()), (0, 1));
+}
+
+#[test]
+fn a_keyspace_has_no_detour_while_the_one_in_use_is_outside_its_placement() {
+    let view = with_cuts(with_orders(cluster("majority", "baaac"), "majority", "a"), &[[2, 3]]);
+    let paths = Reachability::new(&view.failed_links, &view.keyspaces[0].configurations);
+    assert_eq!(paths.separated(&BTreeSet::new()), [[NodeId(2), NodeId(3)]]);
 }
 
 #[test]

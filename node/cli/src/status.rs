@@ -165,6 +165,7 @@ fn overview(
             }
             (
                 verdict::summary(&now, verdict.as_ref(), keyspace_of(&live.nodes[0].0), &keyspaces)
+                    + &verdict::describe_cut_off(live.newest().members(), &now.down, verdict.as_ref().ok())
                     + &placement::summary(&keyspaces)
                     + &goals(&live, &keyspaces)
                     + &blockers(&keyspaces)

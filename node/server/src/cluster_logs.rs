@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use control::links::find_unusable;
 use control::view::{ClusterView, LogView};
 use engine::current_state::StateHandle;
 use engine::requests::RequestHandle;
@@ -19,7 +20,7 @@ use transport::PeerAddress;
 use crate::announcements::Announcements;
 use crate::calls::{CallClient, CallRequest, CallResponse, KeyspaceVoters};
 use crate::directory::KeyspaceDirectory;
-use crate::links::failed_links;
+use crate::links::to_reports;
 
 /// The timeout for each step that needs a leader.
 pub(crate) const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -82,7 +83,7 @@ impl ClusterLogs {
             keyspaces: keyspaces?,
             permits: Arc::unwrap_or_clone(permits),
             round_trips: self.default.status().round_trips(),
-            failed_links: failed_links(&self.caller.links()),
+            failed_links: find_unusable(&to_reports(&self.caller.links())),
         })
     }
 

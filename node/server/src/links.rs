@@ -1,6 +1,6 @@
 //! Converts the transport's table of links for the control plane and for `GET /v1/links`.
 
-use control::links::{FailedLink, LinkReport, find_failed};
+use control::links::LinkReport;
 use quorum::NodeId;
 use serde::Serialize;
 use transport::{DetourMode, Link, LinkState};
@@ -35,8 +35,7 @@ impl From<&Link> for LinkStatus {
     }
 }
 
-/// Returns the links that are down although both of their nodes run.
-pub(crate) fn failed_links(links: &[Link]) -> Vec<FailedLink> {
+pub(crate) fn to_reports(links: &[Link]) -> Vec<LinkReport> {
     let reports = links.iter().map(|link| LinkReport {
         from: link.from,
         to: link.to,
@@ -47,7 +46,7 @@ pub(crate) fn failed_links(links: &[Link]) -> Vec<FailedLink> {
         forwards: link.detours != DetourMode::Off,
         allows_any_forwarder: link.detours == DetourMode::Anywhere,
     });
-    find_failed(&Vec::from_iter(reports))
+    reports.collect()
 }
 
 fn forwarder(link: &Link) -> Option<NodeId> {

@@ -5,6 +5,7 @@ use client::survey::availability::{Availability, describe_tolerance};
 use client::survey::keyspaces::{KeyspaceHealth, KeyspaceSummary};
 use client::survey::verdict::VerdictError;
 use control::verdict::{Compliance, LinkVerdict, State, Verdict};
+use quorum::{Member, NodeId};
 
 const GOAL_UNMET: &str = "NOT MET with the nodes' current labels and disks";
 
@@ -47,6 +48,21 @@ fn describe_links(links: &[LinkVerdict]) -> String {
     links
         .iter()
         .fold(count, |text, link| format!("{text}\nlink down: {link}"))
+}
+
+/// Returns an extra line for each member that counts as `down` although it runs, as the ends of a failed link do.
+pub(super) fn describe_cut_off(members: &[Member], down: &[NodeId], verdict: Option<&Verdict>) -> String {
+    let links = verdict.map_or(&[][..], |verdict| &verdict.failed_links);
+    let line = |member: &Member| {
+        let is_cut_off = down.contains(&member.node) && links.iter().any(|link| link.between.contains(&member.name));
+        is_cut_off.then(|| {
+            format!(
+                "\n{} is running, but counts as down because no leader reaches it",
+                member.name
+            )
+        })
+    };
+    members.iter().filter_map(line).collect()
 }
 
 /// Counts the keyspaces with this health, if it is worse than that of `default`.
@@ -114,6 +130,28 @@ pub(super) fn apply(verdict: &Verdict, rows: &mut [KeyspaceSummary]) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_node_behind_a_failed_link_is_distinguished_from_one_that_has_stopped() {
+        let members: [Member; 3] = [1, 2, 3].map(|node| {
+            let member =
+                serde_json::json!({ "node": node, "name": format!("n{node}"), "region": "r", "address": "h:1" });
+            serde_json::from_value(member).expect("a member")
+        });
+        let verdict = serde_json::json!({
+            "state": "working", "summary": "", "weakest": [], "down": [], "keyspaces": [],
+            "failed_links": [{ "between": ["n1", "n2"], "seconds": 9, "via": [] }],
+        });
+        let verdict: Verdict = serde_json::from_value(verdict).expect("a verdict");
+        assert_eq!(
+            describe_links(&verdict.failed_links),
+            "; 1 link is down\nlink down: n1 - n2 for 9 s, NO DETOUR"
+        );
+        assert_eq!(
+            describe_cut_off(&members, &[NodeId(2), NodeId(3)], Some(&verdict)),
+            "\nn2 is running, but counts as down because no leader reaches it"
+        );
+    }
 
     #[test]
     fn the_check_fails_unless_the_keyspaces_are_known_to_work() {

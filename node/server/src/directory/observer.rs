@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use control::links::find_failed;
 use control::verdict::{LogObservation, Observation, ReplicaReport, ToleranceCache, Verdict, judge};
 use quorum::NodeId;
 use status::NodeStatus;
@@ -17,7 +18,7 @@ use transport::{Link, PeerAddress};
 
 use super::{AdminState, KeyspaceDirectory};
 use crate::calls::{CallClient, CallRequest, CallResponse};
-use crate::links::failed_links;
+use crate::links::to_reports;
 
 /// The first wire version that answers [`CallRequest::Reports`].
 const REPORTS_SINCE: u16 = 12;
@@ -105,7 +106,7 @@ impl AdminState {
             members,
             connected: status.connected_nodes(),
             assumed_down: BTreeSet::new(),
-            failed_links: failed_links(&self.links()),
+            failed_links: find_failed(&to_reports(&self.links())),
             logs,
         })
     }

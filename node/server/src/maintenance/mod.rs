@@ -19,6 +19,7 @@ use std::time::Duration;
 use base::audit::{Event, Outcome};
 use base::clock::Clock;
 use control::assessment::Refusal;
+use control::links::find_unusable;
 use control::permits::{
     EndReason, NodeObservations, PermitDecision, PermitRequest, PermitTimers, may_need, stopped_logs,
 };
@@ -37,7 +38,7 @@ use transport::wire::MAINTENANCE_SINCE;
 
 use crate::cluster_logs::{ClusterLogs, LEADER_TIMEOUT, ViewError};
 use crate::directory::UnservedReason;
-use crate::links::failed_links;
+use crate::links::to_reports;
 
 /// How often a request is retried when other requests change the list of permits concurrently.
 const MAX_ATTEMPTS: usize = 5;
@@ -130,7 +131,7 @@ impl MaintenanceManager {
 
     /// Returns the keyspaces that would stop with the node. This needs no quorum.
     pub(crate) async fn preview_stop(&self, node: NodeId) -> Result<Vec<String>, PermitError> {
-        let links = failed_links(&self.logs.caller.links());
+        let links = find_unusable(&to_reports(&self.logs.caller.links()));
         let view = self.logs.view_of(|row| may_need(row, node, &links)).await?;
         Ok(stopped_logs(&view, node, &self.observe(node)))
     }

@@ -12,7 +12,7 @@ const SCRIPT: &str = "text/javascript; charset=utf-8";
 const PICTURE: &str = "image/svg+xml";
 
 /// The name, content type and content of each file.
-const FILES: [(&str, &str, &str); 25] = [
+const FILES: [(&str, &str, &str); 26] = [
     ("", HTML, include_str!("page/index.html")),
     ("base.css", STYLE, include_str!("page/base.css")),
     ("parts.css", STYLE, include_str!("page/parts.css")),
