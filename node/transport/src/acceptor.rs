@@ -78,7 +78,15 @@ pub(super) async fn accept(shared: Arc<SharedState>, endpoint: Endpoint, inbound
 /// Completes the handshake, and accepts or rejects the peer.
 async fn admit(shared: &Arc<SharedState>, incoming: quinn::Incoming) -> Option<(NodeCertificate, Connection)> {
     let address = incoming.remote_address();
-    let connection = match async { incoming.accept()?.await }.await {
+    let connecting = incoming.accept();
+    // A late packet of an abandoned dial looks like a new connection that cannot be decrypted. It is no rejection.
+    if let Err(ConnectionError::TransportError(error)) = &connecting
+        && error.code == quinn::TransportErrorCode::PROTOCOL_VIOLATION
+    {
+        debug!(%address, %error, "ignored an invalid first packet");
+        return None;
+    }
+    let connection = match async { connecting?.await }.await {
         Ok(connection) => connection,
         Err(error) => {
             match PeerRejection::from_connection(&error) {

@@ -2,6 +2,7 @@
 
 mod dial;
 mod direct;
+mod heavy_loss;
 mod liveness;
 mod replacement;
 mod rerouting;
@@ -67,6 +68,7 @@ pub(super) struct PeerLink {
     /// Held by the task that drains each queue, because a queue wakes only one task.
     pub(super) writer_locks: [tokio::sync::Mutex<()>; TrafficClass::STREAMS.len()],
     connected: AtomicBool,
+    heavy_loss: AtomicBool,
     outbound: Mutex<Option<OutboundConnection>>,
     /// The wire version of the latest connection, or 0 if there has been none.
     last_version: AtomicU16,
@@ -126,6 +128,7 @@ impl PeerLink {
             queues: [settings.control, settings.replication, settings.bulk, DETOUR_QUEUE].map(FrameQueue::new),
             writer_locks: Default::default(),
             connected: AtomicBool::new(false),
+            heavy_loss: AtomicBool::new(false),
             outbound: Mutex::new(None),
             last_version: AtomicU16::new(0),
             rejection: Mutex::new(None),
@@ -407,7 +410,7 @@ impl PeerLink {
                 ended = &mut ended => match ended {
                     Ok(next) => {
                         drop(in_use);
-                        if self.state() == LinkState::Down {
+                        if self.state() == LinkState::Down || (is_direct && next.forwarder.is_some()) {
                             // Its writers may be blocked, and would delay those of the next connection.
                             connection.close(CLOSE_REPLACED, b"the path has failed");
                         }

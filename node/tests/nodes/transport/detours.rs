@@ -1,7 +1,9 @@
 //! Detours around failed links, between transports that reach each other through a relay.
 
 use std::collections::BTreeSet;
+use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use transport::frames::{Frame, FrameScope};
 use transport::wire::DETOURS_SINCE;
@@ -99,6 +101,14 @@ fn via(forwarder: u64) -> LinkState {
     LinkState::Detour(NodeId(forwarder))
 }
 
+/// Returns bytes that do not compress.
+fn random_bytes(length: usize) -> Bytes {
+    let random = RandomState::new();
+    (0..length / 8)
+        .flat_map(|at| random.hash_one(at).to_le_bytes())
+        .collect()
+}
+
 fn frame_of_log(log: u64, text: &'static str) -> Frame {
     Frame {
         scope: FrameScope::Log(log),
@@ -159,6 +169,18 @@ async fn healing_loses_no_frame_and_a_new_cut_does_not_wait_for_the_idle_timeout
     assert_eq!(queued, [true, true, false]);
     mesh.wait_for(via(3)).await;
     mesh.deliver(Bytes::from("again")).await;
+}
+
+#[tokio::test]
+async fn a_path_that_drops_only_large_packets_is_left() {
+    let mut mesh = Mesh::start_cut(3, |_, _| {}).await;
+    let max_size = Arc::new(AtomicUsize::new(usize::MAX));
+    let (target, limit) = (mesh.transport(2).local_address(), max_size.clone());
+    let filter = source_ports::start_filter(target, move |_, size| size <= limit.load(Ordering::Relaxed)).await;
+    mesh.nodes[&1].set_peers(&[(2, filter), mesh.peers[&1][1]]);
+    until("the direct path", || mesh.state(1, 1, 2) == Some(LinkState::Direct)).await;
+    max_size.store(1100, Ordering::Relaxed);
+    mesh.deliver(random_bytes(3000)).await;
 }
 
 #[tokio::test]
@@ -264,7 +286,6 @@ async fn a_shutdown_delivers_the_last_frames_over_a_detour() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a measurement"]
 async fn throughput() {
-    use std::hash::{BuildHasher, RandomState};
     let mut mesh = Mesh::start_cut(4, |node, settings| {
         if node == 3 {
             settings.detours = DetourMode::Off;
@@ -273,8 +294,7 @@ async fn throughput() {
     .await;
     mesh.wait_for(via(4)).await;
     for _ in 0..4 {
-        let random = RandomState::new();
-        let payload = Bytes::from_iter((0..1 << 20).flat_map(|at| random.hash_one(at).to_le_bytes()));
+        let payload = random_bytes(8 << 20);
         let start = std::time::Instant::now();
         mesh.deliver(payload).await;
         println!("8 MiB in {:?}", start.elapsed());

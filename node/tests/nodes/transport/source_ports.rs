@@ -7,8 +7,11 @@ use transport::call;
 
 use super::*;
 
-/// Starts a proxy for `target` that passes the source ports which `admits` accepts, and returns its port.
-async fn start_filter(target: SocketAddr, mut admits: impl FnMut(u16) -> bool + Send + 'static) -> u16 {
+/// Starts a proxy for `target` that passes the source ports and sizes which `admits` accepts, and returns its port.
+pub(super) async fn start_filter(
+    target: SocketAddr,
+    mut admits: impl FnMut(u16, usize) -> bool + Send + 'static,
+) -> u16 {
     let socket = UdpSocket::bind("127.0.0.1:0").await.expect("binds");
     let port = socket.local_addr().expect("bound").port();
     tokio::spawn(async move {
@@ -17,7 +20,7 @@ async fn start_filter(target: SocketAddr, mut admits: impl FnMut(u16) -> bool + 
             // A single byte is a probe for a closed port, which has a socket of its own.
             let destination = if source == target {
                 dialler
-            } else if length > 1 && admits(source.port()) {
+            } else if length > 1 && admits(source.port(), length) {
                 dialler = Some(source);
                 Some(target)
             } else {
@@ -37,7 +40,7 @@ async fn dial_through(ca: &TestCa, mut admits: impl FnMut(bool) -> bool + Send +
     let one = TestNode::start(settings(1, ca.credentials(&identity(1)))).await;
     let two = TestNode::start(settings(2, ca.credentials(&identity(2)))).await;
     let peer_port = one.port();
-    let filter = start_filter(two.transport.local_address(), move |port| admits(port == peer_port)).await;
+    let filter = start_filter(two.transport.local_address(), move |port, _| admits(port == peer_port)).await;
     two.set_peers(&[]);
     one.set_peers(&[(2, filter)]);
     one.wait_for_connection(2).await;

@@ -118,7 +118,10 @@ pub(crate) fn own_report(shared: &SharedState, reports: &Reports) -> LinkReport 
             state,
             age: since.elapsed(),
             round_trip: link.min_round_trip().unwrap_or_default(),
-            forwards: detours != DetourMode::Off && state == LinkState::Direct && peer_accepts,
+            forwards: detours != DetourMode::Off
+                && state == LinkState::Direct
+                && peer_accepts
+                && !link.has_heavy_loss(),
         };
         (link.node, reported)
     };

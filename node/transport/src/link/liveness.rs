@@ -1,6 +1,6 @@
 //! Detects within a second that a connection's path has failed. The connection itself stays open until its idle timeout.
 //!
-//! Only acknowledgements count, because they prove that both directions work. Silence is counted in checks and not in
+//! Only new acknowledgements count, because they prove that both directions work. Silence is counted in checks and not in
 //! elapsed time, so that a pause of this process is not blamed on the path.
 
 use std::time::Duration;
@@ -19,22 +19,23 @@ const SILENCE_TIMEOUT: Duration = Duration::from_millis(500);
 /// The longest round trip that this timeout allows for, so that congestion cannot hide a later failure.
 const MAX_ROUND_TRIP: Duration = Duration::from_secs(2);
 
-/// Returns the number of acknowledgements that a connection has received.
-pub(super) fn count_acks(connection: &Connection) -> u64 {
-    connection.stats().frame_rx.acks
+/// Returns a value that changes whenever a new packet is acknowledged: the smoothed round trip in nanoseconds. The
+/// number of ACK frames is no such value, because a peer that receives nothing repeats its old ones.
+pub(super) fn ack_marker(connection: &Connection) -> u128 {
+    connection.rtt().as_nanos()
 }
 
 /// Returns once the path has failed.
 pub(super) async fn wait_for_silence(outbound: &OutboundConnection) {
     let connection = &outbound.connection;
-    let (mut acks, mut silence) = (count_acks(connection), Duration::ZERO);
+    let (mut acks, mut silence) = (ack_marker(connection), Duration::ZERO);
     loop {
         sleep(CHECK_INTERVAL).await;
-        let stats = connection.stats();
-        let round_trip = outbound.recent_round_trips.limit(stats.path.rtt).min(MAX_ROUND_TRIP);
+        let latest = ack_marker(connection);
+        let round_trip = outbound.recent_round_trips.limit(connection.rtt()).min(MAX_ROUND_TRIP);
         silence += CHECK_INTERVAL;
-        if stats.frame_rx.acks != acks {
-            (acks, silence) = (stats.frame_rx.acks, Duration::ZERO);
+        if latest != acks {
+            (acks, silence) = (latest, Duration::ZERO);
         } else if silence >= SILENCE_TIMEOUT + round_trip {
             return;
         } else if silence >= PING_AFTER {
@@ -45,8 +46,8 @@ pub(super) async fn wait_for_silence(outbound: &OutboundConnection) {
 
 /// Returns once a failed path works again.
 pub(super) async fn wait_for_ack(connection: &Connection) {
-    let acks = count_acks(connection);
-    while count_acks(connection) == acks {
+    let acks = ack_marker(connection);
+    while ack_marker(connection) == acks {
         let _ = connection.send_datagram(Bytes::new());
         sleep(CHECK_INTERVAL).await;
     }

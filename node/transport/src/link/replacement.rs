@@ -44,6 +44,7 @@ impl PeerLink {
             next = replacement => Ok(next),
             direct = dialer.resume(), if current.forwarder.is_some() => Ok(direct),
             detour = self.find_detour(shared, Some(current)) => Ok(detour),
+            detour = self.avoid_heavy_loss(shared, current), if current.forwarder.is_none() => Ok(detour),
             error = connection.closed() => Err(error),
             _ = shared.certificates.close_when_invalid(connection, &current.peer_certificate) => {
                 Err(ConnectionError::LocallyClosed)

@@ -9,8 +9,8 @@ use tokio::time::sleep;
 use tracing::debug;
 
 use super::dial::DialError;
-use super::liveness::count_acks;
-use super::{OutboundConnection, PeerLink};
+use super::liveness::ack_marker;
+use super::{MAX_DIAL_TIMEOUT, OutboundConnection, PeerLink};
 use crate::LinkState;
 use crate::detour::choice::{Candidate, choose, predict_round_trip};
 use crate::detour::links::own_report;
@@ -22,15 +22,13 @@ use crate::quic::PacketOrdering;
 const CHOICE_INTERVAL: Duration = Duration::from_millis(50);
 /// Without a connection, the direct dial gets this head start, so that a starting node takes no needless detour.
 const DIRECT_HEAD_START: Duration = Duration::from_millis(300);
-/// The timeout of a dial, in addition to three round trips.
-const DIAL_MARGIN: Duration = Duration::from_secs(1);
 /// The minimum time from the start of a failed dial to the next one.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The failures of a forwarder are forgotten after this time.
 const FAILURE_LIFETIME: Duration = Duration::from_secs(30);
 
 /// The number of failures of each forwarder, and the time of the last one.
-type Failures = BTreeMap<NodeId, (u32, Instant)>;
+pub(super) type Failures = BTreeMap<NodeId, (u32, Instant)>;
 
 impl PeerLink {
     /// Returns a detour that should replace `current`. Does nothing while the direct path works.
@@ -41,14 +39,16 @@ impl PeerLink {
     ) -> OutboundConnection {
         let mut failures = Failures::new();
         let direct = current.filter(|current| current.forwarder.is_none());
-        let direct_acks = || direct.map(|direct| count_acks(&direct.connection));
+        let direct_acks = || direct.map(|direct| ack_marker(&direct.connection));
         loop {
             let chosen = self.wait_for_candidate(shared, current, &mut failures).await;
             let (acks, retry) = (direct_acks(), sleep(RETRY_INTERVAL));
             // When a whole region is cut off, a neighbour's report may be a moment behind.
             let withdrawn = async {
                 let is_chosen = |candidate: &Candidate| candidate.forwarder == chosen.forwarder;
-                while self.list_candidates(shared, &failures).iter().any(is_chosen) {
+                let may_continue =
+                    |candidates: Vec<Candidate>| candidates.is_empty() || candidates.iter().any(is_chosen);
+                while may_continue(self.list_candidates(shared, &failures)) {
                     sleep(CHOICE_INTERVAL).await;
                 }
             };
@@ -111,7 +111,7 @@ impl PeerLink {
         }
     }
 
-    fn list_candidates(&self, shared: &SharedState, failures: &Failures) -> Vec<Candidate> {
+    pub(super) fn list_candidates(&self, shared: &SharedState, failures: &Failures) -> Vec<Candidate> {
         let reports = shared.detours.reports.current();
         let (me, own) = (shared.settings.identity.node, own_report(shared, &reports));
         let candidates = reports.iter().filter_map(|(&forwarder, (report, _))| {
@@ -125,15 +125,24 @@ impl PeerLink {
         candidates.collect()
     }
 
-    async fn dial_detour(&self, shared: &SharedState, chosen: Candidate) -> Result<OutboundConnection, DialError> {
+    pub(super) async fn dial_detour(
+        &self,
+        shared: &SharedState,
+        chosen: Candidate,
+    ) -> Result<OutboundConnection, DialError> {
         let endpoint = shared.detours.endpoint().ok_or(quinn::ConnectError::EndpointStopping)?;
         let address = DetourAddress {
             forwarder: chosen.forwarder,
             peer: self.node,
         };
-        // Queues on the hops can make a dial slower than their minimum round trips predict.
-        let limit = chosen.round_trip * 3 + DIAL_MARGIN * (chosen.failures.min(4) + 1);
-        self.connect(shared, endpoint, address.encode(), PacketOrdering::InOrder, limit)
-            .await
+        // A busy forwarder is far slower than its round trips predict, and the reports reveal a failed one sooner.
+        self.connect(
+            shared,
+            endpoint,
+            address.encode(),
+            PacketOrdering::InOrder,
+            MAX_DIAL_TIMEOUT,
+        )
+        .await
     }
 }
