@@ -21,8 +21,9 @@ webhook: true
 # blocks all other traffic to them.
 networkPolicy: true
 
+# With a much smaller CPU request, TLS handshakes time out while the machine is busy.
 resources:
-  requests: {cpu: 10m, memory: 64Mi}
+  requests: {cpu: 250m, memory: 64Mi}
   limits: {memory: 256Mi}
 nodeSelector: {}
 tolerations: []
