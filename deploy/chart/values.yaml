@@ -132,7 +132,7 @@ continuousBackup:
     schedule: ""
     # With `recipients`: the name of a Secret whose key `identity` has the private keys. Only the drill mounts it.
     identitySecret: ""
-    # With settings.http_tls instead of `tls`: the name of a Secret with ca.crt and, with http_tls.trusted_ca_file, tls.crt and tls.key.
+    # With settings.http_tls: the name of a Secret with ca.crt and, with http_tls.trusted_ca_file, tls.crt and tls.key.
     tlsSecret: ""
     # 1Gi by default.
     memory: ""
