@@ -180,7 +180,7 @@ async fn a_path_that_drops_only_large_packets_is_left() {
     mesh.nodes[&1].set_peers(&[(2, filter), mesh.peers[&1][1]]);
     until("the direct path", || mesh.state(1, 1, 2) == Some(LinkState::Direct)).await;
     max_size.store(1100, Ordering::Relaxed);
-    mesh.deliver(random_bytes(3000)).await;
+    mesh.deliver(random_bytes(30_000)).await;
 }
 
 #[tokio::test]

@@ -6,7 +6,7 @@ use quorum::NodeId;
 
 use super::super::{add_keyspace_listeners, get_with_retry, put_with_retry};
 use super::Regions;
-use crate::support::admin::{move_leader, run_ok};
+use crate::support::admin::{run_ok, synod};
 use crate::support::{Cluster, free_port, put};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -51,7 +51,16 @@ async fn a_placed_keyspace_takes_detours_only_within_its_regions() {
     put_with_retry(&cluster, cluster.members[1].clients, put("default", "works")).await;
 
     // The forwarder probes its leader's port, and passes on that it is closed.
-    move_leader(&cluster, 1).await;
+    let endpoints = Vec::from_iter(
+        cluster
+            .members
+            .iter()
+            .map(|member| format!("127.0.0.1:{}", member.clients)),
+    )
+    .join(",");
+    let transfer = ["move-leader", "--to", "1", "--endpoints", &endpoints];
+    let is_moved = async || synod(&cluster, &transfer).await.status.success().then_some(());
+    cluster.until("node 1 leads", is_moved).await;
     put_with_retry(&cluster, cluster.members[3].clients, put("default", "moved")).await;
     cluster.members[0].kill();
     await_metric(&cluster, 1, r#"synod_peer_port_closed_total{peer="1"}"#).await;
