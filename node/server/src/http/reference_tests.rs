@@ -16,8 +16,14 @@ use super::StatusResponse;
 
 const REFERENCE: &str = include_str!("../../../../docs/reference/http-api.md");
 
-/// String literals that start with a slash but are only parts of routes.
-const FRAGMENTS: [&str; 3] = ["/v3", "/keyspaces/", "/console{call}"];
+/// String literals that start with a slash but are only parts of routes, or paths of Kubernetes.
+const NOT_ROUTES: [&str; 5] = [
+    "/v3",
+    "/keyspaces/",
+    "/console{call}",
+    "/api/v1/nodes/{name}",
+    "/var/run/secrets/kubernetes.io/serviceaccount",
+];
 
 /// Objects that the reference describes by pointing to another object with the same fields.
 const DESCRIBED_ELSEWHERE: [&str; 4] = [
@@ -74,7 +80,7 @@ fn every_route_is_documented() {
             .iter()
             .any(|end| REFERENCE.contains(&format!("{route}{end}")))
     };
-    routes.retain(|route| !FRAGMENTS.contains(&route.as_str()) && !is_documented(route));
+    routes.retain(|route| !NOT_ROUTES.contains(&route.as_str()) && !is_documented(route));
     assert!(routes.is_empty(), "add these routes to http-api.md: {routes:?}");
 }
 
@@ -87,7 +93,7 @@ fn every_route_has_a_role() {
         let forms = [path.clone(), format!("{path}/a"), path.replace("/v3/", "/console/v3/")];
         forms.iter().any(|form| super::routes::with_path(form).next().is_some())
     };
-    paths.retain(|path| !FRAGMENTS.contains(&path.as_str()) && !has_row(path));
+    paths.retain(|path| !NOT_ROUTES.contains(&path.as_str()) && !has_row(path));
     assert!(paths.is_empty(), "add these routes to routes.rs: {paths:?}");
 }
 
