@@ -1,7 +1,7 @@
 //! The value of `synod start --bootstrap`: whether a node may start on an empty disk as an initial member.
 
 use anyhow::{Context, Result, anyhow};
-use backup::Timestamp;
+use archive::Timestamp;
 use time::{Duration, OffsetDateTime};
 
 /// How far in the future the bootstrap deadline may be. Until the deadline, a node that loses its disk would bootstrap

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use anyhow::Result;
-use archive::{ConvertOptions, ConvertSummary, ConvertTarget, EtcdBackupSummary};
+use backup::{ConvertOptions, ConvertSummary, ConvertTarget, EtcdBackupSummary};
 use clap::{Args, ValueEnum};
 use serde_json::json;
 
@@ -66,7 +66,7 @@ impl ConvertArgs {
         };
         let mut notes = Vec::new();
         let converted = with_plaintext(&self.from, &self.identities, |from| {
-            Ok(archive::convert(from, &self.into, conversion, &mut notes, &mut tell)?)
+            Ok(backup::convert(from, &self.into, conversion, &mut notes, &mut tell)?)
         });
         bar.finish_and_clear();
         let converted = converted?;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use anyhow::{Context, Result, anyhow, bail};
-use archive::encryption::{Identities, KeyPair, read_key_file};
+use backup::encryption::{Identities, KeyPair, read_key_file};
 use clap::Args;
 use serde_json::json;
 use settings::recipients::Recipients;

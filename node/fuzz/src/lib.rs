@@ -1,5 +1,5 @@
 //! The parts of the fuzz targets that need only public interfaces. The other parts are in the `fuzz` modules of `api`,
-//! `archive` and `transport`.
+//! `backup` and `transport`.
 
 pub mod expression;
 pub mod message;

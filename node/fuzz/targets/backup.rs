@@ -2,6 +2,6 @@
 
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(init: synod_fuzz::add_seeds("backup", archive::fuzz::seeds()), |input: &[u8]| {
-    archive::fuzz::run(input);
+libfuzzer_sys::fuzz_target!(init: synod_fuzz::add_seeds("backup", backup::fuzz::seeds()), |input: &[u8]| {
+    backup::fuzz::run(input);
 });

@@ -95,7 +95,7 @@ impl CallServer {
             CallRequest::MoveLeader(transfer) => leadership::serve_forwarded(logs, node, transfer).await,
             CallRequest::Serving(query) => CallResponse::Serving(self.serving_check.report(&query).await),
             CallRequest::Announcements => CallResponse::Announcements(logs.announcements.list()),
-            CallRequest::Clock => CallResponse::Clock(backup::Timestamp::now().0),
+            CallRequest::Clock => CallResponse::Clock(archive::Timestamp::now().0),
         }
     }
 }

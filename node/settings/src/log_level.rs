@@ -28,7 +28,7 @@ const MODULE_ALIASES: [(&str, &str, &str); 6] = [
         "engine::",
         "builds current_state drain driver guard leases metrics peer_versions present requests scrub shares snapshots throttle",
     ),
-    ("", "archive::", "recover"),
+    ("", "backup::", "recover"),
     (
         "",
         "server::",

@@ -1,6 +1,6 @@
 //! Backup files decode from chunks of any size, and a single flipped bit is detected.
 
-use archive::{DecodeError, Decoder, Encoder};
+use backup::{DecodeError, Decoder, Encoder};
 use paxos::ClusterId;
 use proptest::prelude::*;
 use quorum::Epoch;

@@ -4,7 +4,7 @@ mod bucket;
 
 use std::path::Path;
 
-use backup::{Bucket, BucketOptions, History, Segment, Timeline};
+use archive::{Bucket, BucketOptions, History, Segment, Timeline};
 use proto::authpb::UserAddOptions;
 use proto::etcdserverpb::auth_client::AuthClient;
 use proto::etcdserverpb::{AuthEnableRequest, AuthUserAddRequest, AuthUserGrantRoleRequest};

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use archive::Encoder;
+use backup::Encoder;
 use paxos::{ClusterId, Slot};
 use proto::etcdserverpb::RangeRequest;
 use quorum::Epoch;

@@ -4,7 +4,7 @@ mod coverage;
 
 use std::path::{Path, PathBuf};
 
-use backup::{ArchiveReader, Bucket, BucketOptions, Segment};
+use archive::{ArchiveReader, Bucket, BucketOptions, Segment};
 use proto::etcdserverpb::kv_client::KvClient;
 use serde_json::{Value, json};
 use status::NodeStatus;

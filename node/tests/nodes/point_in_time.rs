@@ -5,7 +5,7 @@ mod rollback;
 use std::path::Path;
 use std::process::Command;
 
-use backup::Timestamp;
+use archive::Timestamp;
 use serde_json::{Value, json};
 
 use crate::support::admin::{run_failing, run_ok, run_until, synod};

@@ -5,7 +5,7 @@
 
 use std::io::{self, ErrorKind, Write};
 
-use archive::{Exporter, FORMAT_HEADER};
+use backup::{Exporter, FORMAT_HEADER};
 use base::space::DiskReserve;
 use bytes::{Bytes, BytesMut};
 use etcd_backup::PreparedBackup;

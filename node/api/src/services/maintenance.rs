@@ -3,7 +3,7 @@
 use std::pin::Pin;
 use std::time::{Duration, Instant};
 
-use archive::Encoder;
+use backup::Encoder;
 use base::worker::lower_thread_priority;
 use bytes::Bytes;
 use engine::requests::TransferError;

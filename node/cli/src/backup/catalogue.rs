@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
-use backup::{ArchiveReader, BucketUrl, History, HistoryId};
+use archive::{ArchiveReader, BucketUrl, History, HistoryId};
 use settings::keyspace::DEFAULT;
 use storage::machine::Keyspaces;
 

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
-use backup::{ArchiveReader, History, RestoreError, RestoredKeyspace, Target};
+use archive::{ArchiveReader, History, RestoreError, RestoredKeyspace, Target};
 use settings::keyspace::DEFAULT;
 
 use super::command_line::PrintedCommand;
@@ -103,7 +103,7 @@ fn write_files(
     for one in &rebuilt {
         // An interrupted run may have written the same state.
         let (file, summary) = (place(&one.name), &one.restored.summary);
-        if file.exists() && !archive::inspect(&file).is_ok_and(|found| found.checksum == summary.checksum) {
+        if file.exists() && !backup::inspect(&file).is_ok_and(|found| found.checksum == summary.checksum) {
             bail!("{} already exists: choose another directory", file.display());
         }
     }

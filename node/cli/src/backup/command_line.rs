@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use backup::{HistoryId, RestoredKeyspace, Target};
+use archive::{HistoryId, RestoredKeyspace, Target};
 
 use super::node_backup::hex;
 

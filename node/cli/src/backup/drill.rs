@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail};
-use backup::{ArchiveReader, Comparison, History, Progress, StateHash};
+use archive::{ArchiveReader, Comparison, History, Progress, StateHash};
 use clap::Args;
 use client::survey::admin::{RequestError, request};
 use client::survey::cluster_status::ClusterStatus;

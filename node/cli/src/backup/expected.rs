@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::bail;
-use backup::{ArchiveReader, BucketUrl, History, HistoryId, Import, Timeline};
+use archive::{ArchiveReader, BucketUrl, History, HistoryId, Import, Timeline};
 use client::survey::cluster_status::ClusterStatus;
 use status::{KeyspaceStatus, NodeStatus};
 use storage::machine::{Keyspace, PlacementBackup};
@@ -164,7 +164,7 @@ fn archive_id(status: &NodeStatus) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    use backup::{Point, StoredObject, Timestamp};
+    use archive::{Point, StoredObject, Timestamp};
     use paxos::Slot;
     use status::BackupStatus;
 

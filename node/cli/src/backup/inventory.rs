@@ -1,7 +1,7 @@
 //! Visits the archives of a cluster, and accounts for every keyspace that should be in one.
 
 use anyhow::{Result, bail};
-use backup::{ArchiveReader, BucketUrl, History, HistoryId, Timeline};
+use archive::{ArchiveReader, BucketUrl, History, HistoryId, Timeline};
 use clap::Args;
 use storage::machine::Keyspaces;
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anyhow::Result;
-use backup::{ArchiveReader, History, HistoryId, Point, Timeline, Window};
+use archive::{ArchiveReader, History, HistoryId, Point, Timeline, Window};
 use base::space::ByteSize;
 use clap::Args;
 use client::survey::cluster_status::Endpoints;

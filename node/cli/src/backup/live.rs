@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 
 use anyhow::{Result, anyhow};
-use backup::{BucketUrl, HistoryId};
+use archive::{BucketUrl, HistoryId};
 use client::survey::admin::{get, in_keyspace, split_keyspace};
 use client::survey::cluster_status::{ClusterStatus, Endpoints};
 use client::survey::placement::{CLUSTER_BACKUP, NO_BACKUP};

@@ -88,6 +88,6 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
 pub(crate) fn work_directory(parent: Option<&Path>) -> Result<TempDir> {
     signals::clean_up_on_signal()?;
     let parent = parent.map_or_else(std::env::temp_dir, Path::to_owned);
-    let created = backup::private_directory(&parent);
+    let created = archive::private_directory(&parent);
     created.with_context(|| format!("cannot create a temporary directory in {}", parent.display()))
 }

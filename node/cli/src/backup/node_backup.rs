@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow};
-use backup::HistoryId;
+use archive::HistoryId;
 use client::survey::admin::{get, in_keyspace, split_keyspace};
 use client::survey::cluster_status::Endpoints;
 use serde::Deserialize;

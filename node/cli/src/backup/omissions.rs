@@ -1,7 +1,7 @@
 //! Reports the keyspaces that `synod backup restore --all` leaves out, each with the command that restores it.
 
 use anyhow::{Context, Result, bail, ensure};
-use backup::{BucketUrl, History, Target};
+use archive::{BucketUrl, History, Target};
 use settings::keyspace::DEFAULT;
 use settings::shares_provider;
 use storage::machine::{Keyspace, Keyspaces, PlacementBackup};

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use backup::{ArchiveReader, History};
+use archive::{ArchiveReader, History};
 use status::{NodeStatus, Role};
 
 use super::live::{LiveCluster, is_same_archive};
@@ -93,7 +93,7 @@ fn find_origin(status: &NodeStatus, history: &History, revision: i64) -> Origin 
 
 #[cfg(test)]
 mod tests {
-    use backup::{Bucket, BucketOptions, HistoryId};
+    use archive::{Bucket, BucketOptions, HistoryId};
     use status::BackupStatus;
 
     use super::*;

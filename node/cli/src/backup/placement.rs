@@ -7,8 +7,8 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
-use archive::RestoreSteps;
-use backup::ArchivedSettings;
+use archive::ArchivedSettings;
+use backup::RestoreSteps;
 use clap::{Args, ValueEnum};
 use client::survey::availability::Availability;
 use client::survey::cluster_status::ClusterStatus;

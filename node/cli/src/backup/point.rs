@@ -1,6 +1,6 @@
 //! The options that select a point in an archive.
 
-use backup::{Target, TimeError, Timestamp};
+use archive::{Target, TimeError, Timestamp};
 use clap::Args;
 use paxos::Slot;
 

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use backup::Progress;
+use archive::Progress;
 use base::space::ByteSize;
 use indicatif::ProgressBar;
 

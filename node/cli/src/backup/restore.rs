@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
-use backup::{ArchiveReader, History, RestoreError, RestoredKeyspace, Target};
+use archive::{ArchiveReader, History, RestoreError, RestoredKeyspace, Target};
 use clap::{ArgGroup, Args};
 use serde_json::{Value, json};
 use settings::keyspace::DEFAULT;

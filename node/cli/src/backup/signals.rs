@@ -27,7 +27,7 @@ fn install() -> std::io::Result<()> {
         }
     };
     std::thread::Builder::new().name("signals".to_owned()).spawn(move || {
-        backup::remove_temporary_files_and_exit(128 + runtime.block_on(received).as_raw_value());
+        archive::remove_temporary_files_and_exit(128 + runtime.block_on(received).as_raw_value());
     })?;
     Ok(())
 }

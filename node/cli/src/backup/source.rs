@@ -4,7 +4,7 @@ use std::ffi::OsStr;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail};
-use backup::{ArchiveReader, Bucket, BucketOptions, BucketUrl, History, HistoryId, OutagePolicy};
+use archive::{ArchiveReader, Bucket, BucketOptions, BucketUrl, History, HistoryId, OutagePolicy};
 use clap::builder::{StringValueParser, TypedValueParser};
 use clap::parser::ValueSource;
 use clap::{Arg, Args, Command};

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use backup::{BucketUrl, History, HistoryId, Timeline, Verification};
+use archive::{BucketUrl, History, HistoryId, Timeline, Verification};
 use base::space::ByteSize;
 use clap::Args;
 use client::survey::cluster_status::Endpoints;

@@ -12,7 +12,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
-use backup::BucketUrl;
+use archive::BucketUrl;
 use client::survey::admin::get;
 use quorum::NodeId;
 use relay::Relay;

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use backup::Timestamp;
+use archive::Timestamp;
 use clap::Args;
 use client::survey::admin::AdminCredentials;
 use client::survey::cluster_status::{ClusterStatus, Endpoints};

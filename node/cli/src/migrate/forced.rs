@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use archive::AuthData;
+use backup::AuthData;
 use indicatif::HumanCount;
 use serde_json::json;
 use server::http::import::PAGE_PATH;

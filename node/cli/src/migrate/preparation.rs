@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use archive::{AuthData, quote_key};
+use backup::{AuthData, quote_key};
 use bytes::Bytes;
 use proto::etcdserverpb::RangeRequest;
 use storage::machine::{Command, CopyChange, CopyStep, CopyTotals, MirrorStep};

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, bail};
-use archive::quote_key;
+use backup::quote_key;
 use proto::etcdserverpb::RangeRequest;
 use status::MigrationStatus;
 use storage::machine::{

@@ -5,8 +5,8 @@ use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, bail};
-use archive::{BackupDirectory, BackupSummary};
-use backup::{ArchiveReader, BucketUrl};
+use archive::{ArchiveReader, BucketUrl};
+use backup::{BackupDirectory, BackupSummary};
 use futures_util::StreamExt;
 use tempfile::TempDir;
 use time::OffsetDateTime;

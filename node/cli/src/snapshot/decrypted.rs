@@ -5,7 +5,7 @@ use std::io::Read;
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use archive::encryption::{DecryptError, PREFIX_BYTES, decrypt, is_encrypted};
+use backup::encryption::{DecryptError, PREFIX_BYTES, decrypt, is_encrypted};
 
 use crate::backup::work_directory;
 use crate::encryption::IdentityFlags;

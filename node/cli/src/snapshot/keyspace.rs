@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Instant;
 
 use anyhow::{Result, anyhow};
-use archive::{BackupSummary, RestoreSteps};
+use backup::{BackupSummary, RestoreSteps};
 use clap::{ArgGroup, Args};
 use client::survey::admin::split_keyspace;
 use client::survey::cluster_status::ClusterStatus;

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context, Result, anyhow, bail};
-use archive::{BackupDirectory, BackupSummary};
+use backup::{BackupDirectory, BackupSummary};
 use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde_json::json;
@@ -138,7 +138,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
     let done = match &arguments.command {
         Command::Save(args) => args.run(),
         Command::Status(args) => resolve_backup(&args.file)
-            .and_then(|file| read_backup(&file, &args.bucket, |file| Ok(archive::inspect(file)?)))
+            .and_then(|file| read_backup(&file, &args.bucket, |file| Ok(backup::inspect(file)?)))
             .map(|facts| print_summary(&facts)),
         Command::Restore(args) => restore(args).map(|facts| print_summary(&facts)),
         Command::Convert(args) => args.run(),
@@ -217,7 +217,7 @@ fn restore_node(args: &RestoreArgs, settings: &Path, bump: u64) -> Result<Backup
         bail!("give the URL of one backup that ends with .snap, so that every node is restored from the same one");
     }
     let summary = read_backup(&args.file, &args.bucket, |file| {
-        Ok(archive::restore(file, &settings, bump, identity)?)
+        Ok(backup::restore(file, &settings, bump, identity)?)
     })?;
     eprintln!(
         "note: the new cluster has no named admin tokens and no revoked certificates. Use the token in admin.token_file, \

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
-use archive::{BackupDirectory, BackupSummary};
+use backup::{BackupDirectory, BackupSummary};
 use clap::{ArgGroup, Args};
 use client::connection::{LoginOptions, TlsOptions};
 use client::survey::admin::{AdminCredentials, download, get, in_keyspace, split_keyspace};
@@ -118,7 +118,7 @@ impl SaveArgs {
                 bar.set_length(expected);
                 bar.set_position(there);
             };
-            let saved = runtime.block_on(archive::save(endpoint, file, recipients, &mut progress));
+            let saved = runtime.block_on(backup::save(endpoint, file, recipients, &mut progress));
             bar.finish_and_clear();
             Ok(saved?)
         })
@@ -148,7 +148,7 @@ impl SaveArgs {
         let endpoints = endpoints.collect::<Result<Vec<_>, _>>()?;
         let fetch = |page: &str| {
             try_endpoints(&endpoints, |endpoint| {
-                archive::save_encrypted_from(file, recipients, |take| {
+                backup::save_encrypted_from(file, recipients, |take| {
                     download(endpoint, page, &self.operator, READ_TIMEOUT, take)
                 })
             })

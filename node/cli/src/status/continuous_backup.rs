@@ -1,6 +1,6 @@
 //! The lines about continuous backup in `synod status`.
 
-use backup::Timestamp;
+use archive::Timestamp;
 use client::survey::cluster_status::ClusterStatus;
 use client::survey::keyspaces::KeyspaceSummary;
 use status::BackupStatus;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use backup::Timestamp;
+use archive::Timestamp;
 use base::audit::Actor;
 use base::clock::unix_time;
 use engine::peer_versions::{self, VersionError};

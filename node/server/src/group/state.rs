@@ -6,7 +6,7 @@ use std::sync::mpsc::{SyncSender, TrySendError, sync_channel};
 use std::time::Duration;
 
 use api::{AppliedState, StateReadError};
-use archive::seal;
+use backup::seal;
 use bytes::Bytes;
 use engine::current_state::{NoStateError, StateHandle};
 use engine::guard::StateErrorHandler;

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Output;
 
-use archive::RestoreSteps;
+use ::backup::RestoreSteps;
 use proto::etcdserverpb::auth_client::AuthClient;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::lease_client::LeaseClient;
@@ -128,7 +128,7 @@ async fn restore_partly(cluster: &Cluster, file: &Path, name: &str) {
         Ok(())
     };
     steps
-        .for_each_remaining::<archive::ArchiveError>(&mut keep)
+        .for_each_remaining::<::backup::BackupFileError>(&mut keep)
         .expect("a whole file");
     assert!(matches!(all[2..4], [CopyStep::Page { .. }, CopyStep::Page { .. }]));
     for step in all.into_iter().take(3) {

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail};
-use archive::RestoreSteps;
+use backup::RestoreSteps;
 use client::survey::admin::get;
 use client::survey::cluster_status::ClusterStatus;
 use server::http::import::ImportInfo;

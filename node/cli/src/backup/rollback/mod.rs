@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use backup::Target;
+use archive::Target;
 use clap::{ArgGroup, Args};
 use paxos::Slot;
 use serde_json::json;

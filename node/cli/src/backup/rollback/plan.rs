@@ -1,8 +1,8 @@
 //! Rebuilds and checks the state to which a keyspace is rolled back. Nothing changes in the cluster.
 
 use anyhow::{Context, Result, bail};
-use archive::RestoreSteps;
-use backup::{ArchiveReader, BucketUrl, History, RestoredKeyspace, Target};
+use archive::{ArchiveReader, BucketUrl, History, RestoredKeyspace, Target};
+use backup::RestoreSteps;
 use settings::keyspace::DEFAULT;
 use tempfile::TempDir;
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use backup::BucketUrl;
+use archive::BucketUrl;
 use control::assessment::{Change, Risk};
 use engine::peer_versions;
 use quorum::{Configuration, Member};

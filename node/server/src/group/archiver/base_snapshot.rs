@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use archive::{Encoder, seal};
-use backup::{Descriptor, History, Mark, Point, StoredObject, Upload};
+use archive::{Descriptor, History, Mark, Point, StoredObject, Upload};
+use backup::{Encoder, seal};
 use base::worker::lower_thread_priority;
 use bytes::Bytes;
 use engine::current_state::StateHandle;

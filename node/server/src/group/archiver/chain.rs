@@ -8,7 +8,7 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use backup::{BucketErrorKind, History};
+use archive::{BucketErrorKind, History};
 use bytes::Bytes;
 use paxos::{Slot, Value};
 use serde::{Deserialize, Serialize};

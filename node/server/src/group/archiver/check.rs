@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use backup::History;
+use archive::History;
 use tokio::time::Instant;
 use tracing::{Instrument, warn};
 

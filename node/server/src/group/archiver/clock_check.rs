@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use backup::{History, Timestamp};
+use archive::{History, Timestamp};
 use bytes::Bytes;
 use paxos::Slot;
 use tracing::warn;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use backup::{History, Point, StoredObject, Timeline};
+use archive::{History, Point, StoredObject, Timeline};
 use bytes::Bytes;
 
 use super::destination::with_timeout;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
-use backup::{Bucket, BucketError, BucketOptions, BucketUrl, UrlError};
+use archive::{Bucket, BucketError, BucketOptions, BucketUrl, UrlError};
 use settings::BackupSettings;
 use storage::machine::PlacementBackup;
 use tokio::sync::{OnceCell, Semaphore, SemaphorePermit};

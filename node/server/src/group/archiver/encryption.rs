@@ -1,6 +1,6 @@
 //! Compares `backup.recipients` with the keys to which an archive is encrypted.
 
-use backup::{History, Timeline};
+use archive::{History, Timeline};
 use settings::keyspace::DEFAULT;
 
 use super::destination::{Destination, with_timeout};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use backup::{BucketError, UrlError};
+use archive::{BucketError, UrlError};
 use engine::peer_versions::VersionError;
 use engine::requests::RequestError;
 use paxos::Slot;

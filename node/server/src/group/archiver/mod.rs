@@ -1,5 +1,5 @@
 //! Continuous backup: the archiver of each log uploads base snapshots and segments of chosen entries to a bucket. The
-//! crate `backup` defines the objects, and restores from them.
+//! crate `archive` defines the objects, and restores from them.
 //!
 //! ```text
 //! journal ─ chosen entries ─▶ segment ─┐

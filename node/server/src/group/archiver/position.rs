@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use backup::{Import, Point, StoredObject, Timeline, Timestamp, Window};
+use archive::{Import, Point, StoredObject, Timeline, Timestamp, Window};
 use paxos::Slot;
 use serde::{Deserialize, Serialize};
 

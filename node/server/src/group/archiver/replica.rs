@@ -4,7 +4,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use backup::Timestamp;
+use archive::Timestamp;
 use bytes::Bytes;
 use engine::current_state::StateHandle;
 use engine::requests::RequestHandle;

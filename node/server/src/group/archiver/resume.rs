@@ -1,6 +1,6 @@
 //! Finds the place at which a new uploader continues an archive.
 
-use backup::{History, Segment, SegmentName, StoredObject, Timeline};
+use archive::{History, Segment, SegmentName, StoredObject, Timeline};
 use paxos::{CommandId, Slot, Value};
 use tracing::warn;
 
@@ -97,7 +97,7 @@ async fn check_last_segment(
     };
     let size = usize::try_from(last.bytes).unwrap_or(usize::MAX);
     let bytes = with_timeout(size, history.bucket().get(&history.segment_key(last.name))).await?;
-    if archive::encryption::is_encrypted(&bytes) {
+    if backup::encryption::is_encrypted(&bytes) {
         // Nodes have no private key, and every build that encrypts also writes links.
         return Ok(true);
     }

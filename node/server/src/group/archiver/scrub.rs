@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use archive::encryption::is_encrypted;
-use archive::{DecodeError, Decoder};
-use backup::{BucketErrorKind, FormatError, History, Point, Segment, SegmentName, StoredObject, Timeline};
+use archive::{BucketErrorKind, FormatError, History, Point, Segment, SegmentName, StoredObject, Timeline};
+use backup::encryption::is_encrypted;
+use backup::{DecodeError, Decoder};
 use bytes::Bytes;
 use paxos::Slot;
 use status::Role;
@@ -189,7 +189,7 @@ impl Scrubber {
 
 #[cfg(test)]
 mod tests {
-    use backup::Timestamp;
+    use archive::Timestamp;
 
     use super::*;
 

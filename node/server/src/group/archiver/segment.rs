@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use backup::{History, Mark, SegmentBuilder, SegmentName};
+use archive::{History, Mark, SegmentBuilder, SegmentName};
 use bytes::Bytes;
 use paxos::{Slot, Value};
 use storage::journal::LoadError;

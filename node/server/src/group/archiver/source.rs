@@ -3,7 +3,7 @@
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, UNIX_EPOCH};
 
-use backup::{Descriptor, HistoryId, Mark, Timestamp};
+use archive::{Descriptor, HistoryId, Mark, Timestamp};
 use engine::backup::{BackupProgress, ProgressSample};
 use engine::metrics::BackupMetrics;
 use paxos::{Slot, Value};

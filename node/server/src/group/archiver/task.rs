@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use backup::{History, Point, StoredObject};
+use archive::{History, Point, StoredObject};
 use engine::backup::{BackupProgress, FLUSH_QUERY, REPORT_QUERY};
 use paxos::Slot;
 use serde::{Deserialize, Serialize};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use backup::{History, Import, Mark, Point, StoredObject, Timeline};
+use archive::{History, Import, Mark, Point, StoredObject, Timeline};
 use paxos::Slot;
 use storage::journal::LoadError;
 use tokio::time::Instant;

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use backup::{BucketErrorKind, History, Timestamp};
+use archive::{BucketErrorKind, History, Timestamp};
 use bytes::Bytes;
 use engine::steady_clock::ClockReading;
 use tokio::time::Instant;

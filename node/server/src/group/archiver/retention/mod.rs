@@ -7,7 +7,7 @@ pub(super) mod ages;
 mod plan;
 pub(super) mod purged;
 
-use backup::{Bucket, History, Point, SegmentName, Timeline, Window};
+use archive::{Bucket, History, Point, SegmentName, Timeline, Window};
 use tokio::task::JoinSet;
 use tracing::info;
 

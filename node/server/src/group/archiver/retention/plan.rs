@@ -1,6 +1,6 @@
 //! Decides which objects of a history have expired. Nothing here does I/O.
 
-use backup::{Point, SegmentName, StoredObject, Timeline};
+use archive::{Point, SegmentName, StoredObject, Timeline};
 
 /// The division of a history into objects to delete and objects to keep.
 pub(super) struct RetentionPlan {
@@ -31,7 +31,7 @@ pub(super) fn plan(timeline: Timeline, old: usize) -> RetentionPlan {
 
 #[cfg(test)]
 mod tests {
-    use backup::Timestamp;
+    use archive::Timestamp;
     use paxos::Slot;
     use proptest::collection::vec;
     use proptest::prelude::*;

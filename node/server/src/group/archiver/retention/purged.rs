@@ -8,7 +8,7 @@
 //! Only the catalogue decides what is purged, not the replicas on this node. The earlier archive of a keyspace that has
 //! got another destination stays: it may be the only one that can be restored.
 
-use backup::{BucketErrorKind, History, Timestamp};
+use archive::{BucketErrorKind, History, Timestamp};
 use base::audit::{Event, Outcome};
 use serde::{Deserialize, Serialize};
 use settings::keyspace::DEFAULT;

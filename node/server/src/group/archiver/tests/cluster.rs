@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard};
 use std::time::Duration;
 
-use archive::encryption::{Identities, KeyPair};
-use backup::{ArchiveReader, History, RestoreError, Target, Timeline};
+use archive::{ArchiveReader, History, RestoreError, Target, Timeline};
+use backup::encryption::{Identities, KeyPair};
 use bytes::Bytes;
 use engine::backup::{BackupProgress, ProgressSample};
 use engine::metrics::BackupMetrics;
@@ -433,7 +433,7 @@ impl Cluster {
                 Slot(restored.summary.slot),
                 MemorySink::new(),
             );
-            archive::read(&file, &mut |chunk| stager.take(chunk).map(drop)).unwrap();
+            backup::read(&file, &mut |chunk| stager.take(chunk).map(drop)).unwrap();
             let state = StateMachine::open(stager.finish().unwrap().0, 1 << 10)
                 .unwrap()
                 .reader();

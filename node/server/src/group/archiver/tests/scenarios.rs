@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use backup::{RestoreError, Target};
+use archive::{RestoreError, Target};
 use storage::machine::{RollbackCommand, RollbackStep};
 
 use super::super::mutant::{ACTIVE, ArchiverMutant};

@@ -3,8 +3,8 @@
 use std::io::Read;
 use std::time::Duration;
 
-use archive::encryption::decrypt;
-use backup::{Segment, Target};
+use archive::{Segment, Target};
+use backup::encryption::decrypt;
 
 use super::super::mutant::{ACTIVE, ArchiverMutant};
 use super::super::source::timestamp;

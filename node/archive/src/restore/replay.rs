@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::sync_channel;
 
-use archive::Encoder;
+use backup::Encoder;
 use base::space::DiskReserve;
 use paxos::{ClusterId, Entry, Slot};
 use quorum::{Incarnation, NodeId};
@@ -174,7 +174,7 @@ impl Replay {
         let (sender, chunks) = sync_channel(QUEUED_CHUNKS);
         let read = move || -> Result<(), TablesError> {
             let source = SnapshotSource::new(tables.freeze(), origin, tables.rows(), CHUNK_BYTES)?;
-            let (mut source, mut number) = (source.for_backup(archive::seal), 0);
+            let (mut source, mut number) = (source.for_backup(backup::seal), 0);
             while source
                 .chunk(number)?
                 .is_some_and(|chunk| sender.send(chunk.payload).is_ok())

@@ -12,7 +12,7 @@ use storage::machine::{AccessRecords, ApplyProgress, CompactionFilter, CopiedVer
 use storage::snapshot::{CHUNK_BYTES, SnapshotError, SnapshotVerifier};
 use storage::tables::TablesError;
 
-use super::ArchiveError;
+use super::BackupFileError;
 use super::backup_file::BackupFile;
 use super::convert::bumped_progress;
 use super::file::BackupSummary;
@@ -57,7 +57,7 @@ enum StepItem {
 impl RestoreSteps {
     /// Verifies a snapshot or an etcd backup for a cluster whose requests have at most `largest` bytes. If `bump` is
     /// above 0, the revision is raised by it and the store is compacted at the new revision.
-    pub fn check(file: &Path, bump: u64, largest: usize) -> Result<RestoreSteps, ArchiveError> {
+    pub fn check(file: &Path, bump: u64, largest: usize) -> Result<RestoreSteps, BackupFileError> {
         let saved = BackupFile::open(file, &std::env::temp_dir())?;
         let mut size = CompressedSizeEstimator::default();
         let (mut inventory, mut chunks) = (CopyTotals::default(), Vec::new());
@@ -75,7 +75,7 @@ impl RestoreSteps {
                     StepItem::Version(version) => {
                         let is_orphan = version.key != last_key && !leases.contains(&version.lease());
                         if is_orphan || !version.is_possible(progress.revision.0) {
-                            return Err(ArchiveError::ImpossibleVersion {
+                            return Err(BackupFileError::ImpossibleVersion {
                                 path: file.to_owned(),
                                 key: quote_key(&version.key),
                             });
@@ -120,7 +120,7 @@ impl RestoreSteps {
     }
 
     /// Reads the file again, and passes all remaining steps to `take` in order.
-    pub fn for_each_remaining<E: From<ArchiveError>>(
+    pub fn for_each_remaining<E: From<BackupFileError>>(
         &self,
         take: &mut dyn FnMut(CopyStep) -> Result<(), E>,
     ) -> Result<(), E> {
@@ -128,7 +128,9 @@ impl RestoreSteps {
         let bump = (self.progress.revision.0 - self.facts.revision).unsigned_abs();
         read(&self.saved, bump, &mut |checksum, items, _| {
             if chunks.next() != Some(&checksum) {
-                return Err(E::from(ArchiveError::ChangedWhileReading(self.saved.path().to_owned())));
+                return Err(E::from(BackupFileError::ChangedWhileReading(
+                    self.saved.path().to_owned(),
+                )));
             }
             let mut full = items.into_iter().filter_map(|item| filling.push(item, self.step_bytes));
             full.try_for_each(&mut *take)
@@ -153,7 +155,7 @@ type ChunkCallback<'t, E> = dyn FnMut([u8; 4], Vec<StepItem>, ApplyProgress) -> 
 
 /// Reads the file, and passes its items to `take`. If `bump` is above 0, the store will be compacted at its new
 /// revision, so the versions that this compaction would remove are skipped. Also returns the revoked nodes.
-fn read<E: From<ArchiveError>>(
+fn read<E: From<BackupFileError>>(
     saved: &BackupFile,
     bump: u64,
     take: &mut ChunkCallback<'_, E>,
@@ -220,7 +222,7 @@ impl StepItem {
     }
 
     /// Checks the item against the size limit of a put, which applies to everything that goes through the log.
-    fn check_size(&self, largest: usize, file: &Path) -> Result<(), ArchiveError> {
+    fn check_size(&self, largest: usize, file: &Path) -> Result<(), BackupFileError> {
         let size = self.size() + PUT_OVERHEAD_BYTES;
         let item = match self {
             _ if size <= largest => return Ok(()),
@@ -231,7 +233,7 @@ impl StepItem {
             StepItem::Role(name, _) => format!("the role {name}"),
             StepItem::Lease(..) | StepItem::Auth(..) => return Ok(()),
         };
-        Err(ArchiveError::ItemTooLarge {
+        Err(BackupFileError::ItemTooLarge {
             path: file.to_owned(),
             item,
             size,

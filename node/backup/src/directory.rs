@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use time::{Date, Duration, Month, OffsetDateTime};
 
-use super::ArchiveError;
+use super::BackupFileError;
 
 const PREFIX: &str = "backup-";
 const SUFFIX: &str = ".snap";
@@ -22,17 +22,17 @@ pub struct BackupDirectory {
 
 impl BackupDirectory {
     /// Opens an existing directory.
-    pub fn open(dir: &Path) -> Result<BackupDirectory, ArchiveError> {
+    pub fn open(dir: &Path) -> Result<BackupDirectory, BackupFileError> {
         if dir.is_dir() {
             Ok(BackupDirectory { dir: dir.to_owned() })
         } else {
-            Err(ArchiveError::NotDirectory(dir.to_owned()))
+            Err(BackupFileError::NotDirectory(dir.to_owned()))
         }
     }
 
     /// Returns the path for a backup that starts at `now`. If the clock is wrong and the newest backup has a later
     /// timestamp, the new backup gets that timestamp plus one second, so that names still sort in order of creation.
-    pub fn next_path(&self, now: OffsetDateTime) -> Result<PathBuf, ArchiveError> {
+    pub fn next_path(&self, now: OffsetDateTime) -> Result<PathBuf, BackupFileError> {
         let last = self.list(SUFFIX)?.iter().rev().find_map(|path| time_of(path));
         let least = last.map_or(now, |last| last.saturating_add(Duration::SECOND));
         let at = now.max(least).to_utc();
@@ -55,21 +55,21 @@ impl BackupDirectory {
     }
 
     /// Returns the path of the newest backup.
-    pub fn newest(&self) -> Result<PathBuf, ArchiveError> {
+    pub fn newest(&self) -> Result<PathBuf, BackupFileError> {
         let newest = self.list(SUFFIX)?.pop();
-        newest.ok_or_else(|| ArchiveError::NoBackup(self.dir.clone()))
+        newest.ok_or_else(|| BackupFileError::NoBackup(self.dir.clone()))
     }
 
     /// Removes all but the newest `keep` backups, and incomplete backups that are older than the newest. Returns the
     /// removed files.
-    pub fn prune(&self, keep: usize) -> Result<Vec<PathBuf>, ArchiveError> {
+    pub fn prune(&self, keep: usize) -> Result<Vec<PathBuf>, BackupFileError> {
         let mut old = self.list(SUFFIX)?;
         let newest = old.last().cloned();
         old.truncate(old.len().saturating_sub(keep));
         let parts = self.list(PARTIAL_SUFFIX)?.into_iter();
         old.extend(parts.filter(|part| newest.as_ref().is_some_and(|newest| part < newest)));
         for path in &old {
-            fs::remove_file(path).map_err(|cause| ArchiveError::Remove {
+            fs::remove_file(path).map_err(|cause| BackupFileError::Remove {
                 path: path.clone(),
                 cause,
             })?;
@@ -78,8 +78,8 @@ impl BackupDirectory {
     }
 
     /// Returns the backup files with the suffix `end`, oldest first.
-    fn list(&self, end: &str) -> Result<Vec<PathBuf>, ArchiveError> {
-        let failed = ArchiveError::io(&self.dir);
+    fn list(&self, end: &str) -> Result<Vec<PathBuf>, BackupFileError> {
+        let failed = BackupFileError::io(&self.dir);
         let mut found = Vec::new();
         for entry in fs::read_dir(&self.dir).map_err(failed)? {
             let path = entry.map_err(failed)?.path();
@@ -121,7 +121,7 @@ mod tests {
     fn pruning_removes_old_backups_and_keeps_other_files() {
         let directory = tempfile::tempdir().expect("a directory");
         let backups = BackupDirectory::open(directory.path()).expect("it is there");
-        assert!(matches!(backups.newest(), Err(ArchiveError::NoBackup(_))));
+        assert!(matches!(backups.newest(), Err(BackupFileError::NoBackup(_))));
         // The third backup starts in the same second as the second one, and the fourth has a wrong clock.
         let made = [1_792_000_000, 1_792_086_400, 1_792_086_400, 0].map(|seconds| {
             let now = OffsetDateTime::from_unix_timestamp(seconds).expect("a time");

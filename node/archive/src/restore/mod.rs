@@ -16,7 +16,7 @@ mod verify;
 use std::path::Path;
 use std::sync::Arc;
 
-use archive::BackupSummary;
+use backup::BackupSummary;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use paxos::Slot;
 use quorum::Configuration;
@@ -146,7 +146,7 @@ impl ArchiveReader {
         let work_dir = to.parent().filter(|dir| *dir != Path::new(""));
         temporary::register_file(to.with_added_extension("part"));
         let mut found = None;
-        let summary = archive::save_from(to, |write| {
+        let summary = backup::save_from(to, |write| {
             let replayed = self.replay(history, target, work_dir.unwrap_or(Path::new(".")), report)?;
             if replayed.replay.is_importing() {
                 return Err(RestoreError::Importing);

@@ -1,6 +1,6 @@
 //! Finds out to which keys a history is encrypted. That needs no private key.
 
-use archive::encryption::{PREFIX_BYTES, recipient_ids};
+use backup::encryption::{PREFIX_BYTES, recipient_ids};
 
 use crate::{BucketError, BucketErrorKind, History, Timeline};
 

@@ -40,6 +40,6 @@ fn seal_command(command: Command) -> Option<Command> {
     let Command::Auth(AuthChange::Enable { secret }) = command else {
         return None;
     };
-    let secret = seal_secret(&secret, archive::seal).into();
+    let secret = seal_secret(&secret, backup::seal).into();
     Some(Command::Auth(AuthChange::Enable { secret }))
 }

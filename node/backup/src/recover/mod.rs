@@ -31,7 +31,7 @@ use quorum::{Configuration, NodeId, Phase};
 use storage::journal::Identity;
 use storage::{InspectError, InspectionProgress, RecoveredDisk, RecoveredDiskError};
 
-use crate::{ArchiveError, BackupSummary, RecoverError};
+use crate::{BackupFileError, BackupSummary, RecoverError};
 use history::ConfigurationHistory;
 pub use report::RecoveryReport;
 
@@ -69,7 +69,7 @@ pub fn recover(
     on_progress: &mut dyn FnMut(&Path, InspectionProgress),
 ) -> Result<RecoveryResult, RecoverError> {
     if to.exists() {
-        return Err(ArchiveError::AlreadyExists(to.to_owned()).into());
+        return Err(BackupFileError::AlreadyExists(to.to_owned()).into());
     }
     let survivors = open_all(lost, on_progress)?;
     let mut governing = ConfigurationHistory::new(lost.genesis);

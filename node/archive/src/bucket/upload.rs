@@ -1,6 +1,6 @@
 //! Uploads a large object with bounded memory.
 
-use archive::encryption::Encryptor;
+use backup::encryption::Encryptor;
 use bytes::Bytes;
 use object_store::PutPayload;
 

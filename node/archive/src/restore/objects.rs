@@ -2,8 +2,8 @@
 
 use std::io::{self, Read};
 
-use archive::encryption::{DecryptError, decrypt, is_encrypted};
-use archive::{DecodeError, Decoder};
+use backup::encryption::{DecryptError, decrypt, is_encrypted};
+use backup::{DecodeError, Decoder};
 use bytes::{Buf, Bytes};
 use futures_util::{StreamExt, stream};
 use storage::snapshot::{SnapshotError, SnapshotHeader};

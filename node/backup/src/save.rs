@@ -15,7 +15,7 @@ use storage::machine::LiveKeyCount;
 use tonic::Request;
 use tonic::metadata::MetadataValue;
 
-use super::ArchiveError;
+use super::BackupFileError;
 use super::FORMAT_HEADER;
 use super::decoder::{DecodeError, Decoder};
 use super::encryption::Encryptor;
@@ -32,11 +32,11 @@ pub async fn save(
     path: &Path,
     recipients: &Recipients,
     progress: &mut dyn FnMut(u64, u64),
-) -> Result<BackupSummary, ArchiveError> {
+) -> Result<BackupSummary, BackupFileError> {
     let mut writer = BackupWriter::create(path, recipients)?;
     let received = receive(endpoint, &mut writer, progress).await;
     received.and_then(|()| writer.commit()).map_err(|error| match error {
-        ArchiveError::InvalidSnapshot { cause, .. } => ArchiveError::InvalidStream {
+        BackupFileError::InvalidSnapshot { cause, .. } => BackupFileError::InvalidStream {
             endpoint: endpoint.to_owned(),
             cause,
         },
@@ -46,7 +46,7 @@ pub async fn save(
 
 /// Saves a snapshot from any source. `fetch` downloads the snapshot, and passes its bytes to the callback that it
 /// receives.
-pub fn save_from<E: From<ArchiveError>>(
+pub fn save_from<E: From<BackupFileError>>(
     path: &Path,
     fetch: impl FnOnce(&mut dyn FnMut(&[u8]) -> Result<(), E>) -> Result<(), E>,
 ) -> Result<BackupSummary, E> {
@@ -54,7 +54,7 @@ pub fn save_from<E: From<ArchiveError>>(
 }
 
 /// Like [`save_from`]. If there are recipients, the file is encrypted, and no plaintext reaches the disk.
-pub fn save_encrypted_from<E: From<ArchiveError>>(
+pub fn save_encrypted_from<E: From<BackupFileError>>(
     path: &Path,
     recipients: &Recipients,
     fetch: impl FnOnce(&mut dyn FnMut(&[u8]) -> Result<(), E>) -> Result<(), E>,
@@ -75,7 +75,7 @@ struct BackupWriter {
 }
 
 impl BackupWriter {
-    fn create(path: &Path, recipients: &Recipients) -> Result<BackupWriter, ArchiveError> {
+    fn create(path: &Path, recipients: &Recipients) -> Result<BackupWriter, BackupFileError> {
         let (part, file) = PartialFile::create(path)?;
         Ok(BackupWriter {
             part,
@@ -87,7 +87,7 @@ impl BackupWriter {
         })
     }
 
-    fn write(&mut self, bytes: &[u8]) -> Result<(), ArchiveError> {
+    fn write(&mut self, bytes: &[u8]) -> Result<(), BackupFileError> {
         let mut count = |key: &[u8], value: &[u8]| {
             self.keys.row(key, value);
             Ok(())
@@ -102,14 +102,14 @@ impl BackupWriter {
             .map_err(|error| self.part.write_error(error))
     }
 
-    fn commit(self) -> Result<BackupSummary, ArchiveError> {
+    fn commit(self) -> Result<BackupSummary, BackupFileError> {
         let BackupWriter { part, mut file, .. } = self;
         let summary = self.decoder.finish().map_err(invalid(part.path()))?;
         file.write_all(&self.encryptor.finish())
             .map_err(|error| part.write_error(error))?;
         let checksum = file.crc32c();
         part.sync(file.into_inner())?;
-        read_back(part.path(), checksum).map_err(ArchiveError::io(part.path()))?;
+        read_back(part.path(), checksum).map_err(BackupFileError::io(part.path()))?;
         part.commit()?;
         Ok(facts(&summary, self.keys.keys(), self.bytes))
     }
@@ -126,8 +126,8 @@ fn read_back(path: &Path, checksum: u32) -> io::Result<()> {
     Ok(())
 }
 
-fn invalid(path: &Path) -> impl Fn(DecodeError) -> ArchiveError {
-    move |cause| ArchiveError::InvalidSnapshot {
+fn invalid(path: &Path) -> impl Fn(DecodeError) -> BackupFileError {
+    move |cause| BackupFileError::InvalidSnapshot {
         path: path.to_owned(),
         cause,
     }
@@ -137,8 +137,8 @@ async fn receive(
     endpoint: &str,
     writer: &mut BackupWriter,
     progress: &mut dyn FnMut(u64, u64),
-) -> Result<(), ArchiveError> {
-    let call_failed = |status| ArchiveError::Call {
+) -> Result<(), BackupFileError> {
+    let call_failed = |status| BackupFileError::Call {
         endpoint: endpoint.to_owned(),
         status: Box::new(status),
     };

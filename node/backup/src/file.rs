@@ -8,7 +8,7 @@ use serde::Serialize;
 use storage::machine::LiveKeyCount;
 use storage::snapshot::{RowVisitor, SnapshotError, SnapshotHeader, SnapshotSummary};
 
-use super::ArchiveError;
+use super::BackupFileError;
 use super::MAGIC;
 use super::decoder::Decoder;
 
@@ -42,7 +42,7 @@ pub struct BackupSummary {
 pub fn read(
     path: &Path,
     chunk: &mut dyn FnMut(&[u8]) -> Result<(), SnapshotError>,
-) -> Result<BackupSummary, ArchiveError> {
+) -> Result<BackupSummary, BackupFileError> {
     scan(path, chunk, &mut |_, _| Ok(())).map(|(facts, _)| facts)
 }
 
@@ -52,16 +52,16 @@ pub(super) fn scan(
     path: &Path,
     chunk: &mut dyn FnMut(&[u8]) -> Result<(), SnapshotError>,
     take: &mut RowVisitor<'_>,
-) -> Result<(BackupSummary, SnapshotHeader), ArchiveError> {
-    let invalid = |cause| ArchiveError::InvalidSnapshot {
+) -> Result<(BackupSummary, SnapshotHeader), BackupFileError> {
+    let invalid = |cause| BackupFileError::InvalidSnapshot {
         path: path.to_owned(),
         cause,
     };
-    let mut file = File::open(path).map_err(ArchiveError::io(path))?;
+    let mut file = File::open(path).map_err(BackupFileError::io(path))?;
     let (mut decoder, mut keys, mut bytes) = (Decoder::default(), LiveKeyCount::default(), 0);
     let mut buffer = vec![0; READ_BUFFER_BYTES];
     loop {
-        let count = file.read(&mut buffer).map_err(ArchiveError::io(path))?;
+        let count = file.read(&mut buffer).map_err(BackupFileError::io(path))?;
         if count == 0 {
             break;
         }
@@ -93,10 +93,10 @@ pub(super) fn facts(summary: &SnapshotSummary, keys: u64, bytes: u64) -> BackupS
 }
 
 /// Returns whether a file begins like a snapshot of any format version.
-pub(super) fn is_snapshot(path: &Path) -> Result<bool, ArchiveError> {
+pub(super) fn is_snapshot(path: &Path) -> Result<bool, BackupFileError> {
     let name = &MAGIC[..MAGIC.len() - 1];
     let mut start = Vec::new();
     let file = File::open(path).and_then(|file| file.take(name.len() as u64).read_to_end(&mut start));
-    file.map_err(ArchiveError::io(path))?;
+    file.map_err(BackupFileError::io(path))?;
     Ok(start == name)
 }

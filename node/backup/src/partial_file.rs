@@ -9,7 +9,7 @@ use base::space::DiskReserve;
 use etcd_backup::SpaceCheck;
 use settings::{permissions, reserve};
 
-use super::ArchiveError;
+use super::BackupFileError;
 
 /// A temporary file that is renamed to its final path once it is complete and verified. Dropping it earlier removes the
 /// file.
@@ -39,15 +39,15 @@ impl Write for PartialFileWriter {
 
 impl PartialFile {
     /// Creates the temporary file for the final path `place`, which must not exist.
-    pub(super) fn create(place: &Path) -> Result<(PartialFile, BufWriter<PartialFileWriter>), ArchiveError> {
+    pub(super) fn create(place: &Path) -> Result<(PartialFile, BufWriter<PartialFileWriter>), BackupFileError> {
         if place == Path::new("-") {
-            return Err(ArchiveError::StdoutUnsupported);
+            return Err(BackupFileError::StdoutUnsupported);
         }
         if place.exists() {
-            return Err(ArchiveError::AlreadyExists(place.to_owned()));
+            return Err(BackupFileError::AlreadyExists(place.to_owned()));
         }
         let part = PartialFile::temporary_path(place);
-        let file = permissions::create(&part).map_err(ArchiveError::io(&part))?;
+        let file = permissions::create(&part).map_err(BackupFileError::io(&part))?;
         let reserve = reserve::for_directory(directory(place));
         let file = PartialFileWriter {
             file,
@@ -81,27 +81,27 @@ impl PartialFile {
     }
 
     /// Checks in advance that `bytes` more bytes fit on the disk.
-    pub(super) fn require_space(&self, bytes: u64) -> Result<(), ArchiveError> {
+    pub(super) fn require_space(&self, bytes: u64) -> Result<(), BackupFileError> {
         self.reserve
             .check(bytes)
             .map_err(|error| self.write_error(error.into()))
     }
 
     /// Converts the error of a failed write.
-    pub(super) fn write_error(&self, error: io::Error) -> ArchiveError {
-        ArchiveError::write(&self.place, error)
+    pub(super) fn write_error(&self, error: io::Error) -> BackupFileError {
+        BackupFileError::write(&self.place, error)
     }
 
     /// Flushes `file` and syncs it to disk.
-    pub(super) fn sync(&self, file: BufWriter<PartialFileWriter>) -> Result<(), ArchiveError> {
+    pub(super) fn sync(&self, file: BufWriter<PartialFileWriter>) -> Result<(), BackupFileError> {
         let file = file.into_inner().map_err(io::IntoInnerError::into_error);
         file.and_then(|writer| writer.file.sync_all())
             .map_err(|error| self.write_error(error))
     }
 
     /// Renames the file to its final path.
-    pub(super) fn commit(mut self) -> Result<(), ArchiveError> {
-        let named = ArchiveError::io(&self.place);
+    pub(super) fn commit(mut self) -> Result<(), BackupFileError> {
+        let named = BackupFileError::io(&self.place);
         fs::rename(&self.part, &self.place).map_err(named)?;
         self.committed = true;
         File::open(directory(&self.place))

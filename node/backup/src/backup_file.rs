@@ -8,7 +8,7 @@ use etcd_backup::{Backup, ChecksumMode, EtcdBackupError};
 use storage::machine::LiveKeyCount;
 use storage::snapshot::{SnapshotError, SnapshotVerifier};
 
-use super::ArchiveError;
+use super::BackupFileError;
 use super::file::{BackupSummary, facts, is_snapshot, read};
 use super::import::EtcdImport;
 
@@ -30,7 +30,7 @@ pub(super) enum BackupFile {
 impl BackupFile {
     /// Opens a file and detects its format. The rows of an etcd backup are sorted in the directory of `reserve`, which
     /// is created if it is missing.
-    pub(super) fn open_with(path: &Path, reserve: &DiskReserve) -> Result<BackupFile, ArchiveError> {
+    pub(super) fn open_with(path: &Path, reserve: &DiskReserve) -> Result<BackupFile, BackupFileError> {
         if is_snapshot(path)? {
             return Ok(BackupFile::Snapshot(path.to_owned()));
         }
@@ -39,19 +39,19 @@ impl BackupFile {
             Err(EtcdBackupError::NotABackup | EtcdBackupError::Empty) => {
                 return Ok(BackupFile::Snapshot(path.to_owned()));
             }
-            backup => backup.map_err(ArchiveError::etcd_backup(path))?,
+            backup => backup.map_err(BackupFileError::etcd_backup(path))?,
         };
         let dir = reserve.dir();
-        fs::create_dir_all(dir).map_err(ArchiveError::io(dir))?;
+        fs::create_dir_all(dir).map_err(BackupFileError::io(dir))?;
         let import = EtcdImport::from_backup(&backup, reserve, 0, &mut |_, _, _| {}).map_err(|fault| match fault {
-            EtcdBackupError::Io(cause) => ArchiveError::Sort {
+            EtcdBackupError::Io(cause) => BackupFileError::Sort {
                 path: path.to_owned(),
                 dir: dir.to_owned(),
                 cause,
             },
-            fault => ArchiveError::etcd_backup(path)(fault),
+            fault => BackupFileError::etcd_backup(path)(fault),
         })?;
-        let bytes = fs::metadata(path).map_err(ArchiveError::io(path))?;
+        let bytes = fs::metadata(path).map_err(BackupFileError::io(path))?;
         Ok(BackupFile::Backup {
             path: path.to_owned(),
             bytes: bytes.len(),
@@ -61,7 +61,7 @@ impl BackupFile {
 
     /// Like [`BackupFile::open_with`], for a command that has no node settings. The rows of an etcd backup are sorted
     /// in `dir`.
-    pub(super) fn open(path: &Path, dir: &Path) -> Result<BackupFile, ArchiveError> {
+    pub(super) fn open(path: &Path, dir: &Path) -> Result<BackupFile, BackupFileError> {
         BackupFile::open_with(path, &settings::reserve::for_directory(dir))
     }
 
@@ -69,7 +69,7 @@ impl BackupFile {
     pub(super) fn read(
         &self,
         take: &mut dyn FnMut(&[u8]) -> Result<(), SnapshotError>,
-    ) -> Result<BackupSummary, ArchiveError> {
+    ) -> Result<BackupSummary, BackupFileError> {
         let (path, bytes, import) = match self {
             BackupFile::Snapshot(path) => return read(path, take),
             BackupFile::Backup { path, bytes, import } => (path, *bytes, import),
@@ -84,7 +84,7 @@ impl BackupFile {
             let taken = taken.and_then(|_| take(&chunk.payload));
             taken.map_err(|error| EtcdBackupError::Refused(error.to_string()))
         });
-        read.map_err(ArchiveError::etcd_backup(path))?;
+        read.map_err(BackupFileError::etcd_backup(path))?;
         let summary = verifier.summary().expect("the last piece was taken");
         Ok(facts(summary, keys.keys(), bytes))
     }

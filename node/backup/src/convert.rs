@@ -8,7 +8,7 @@ use storage::machine::{ApplyProgress, BootstrapOptions, progress_row};
 use storage::snapshot::{SnapshotBuilder, SnapshotChunk, SnapshotHeader};
 use storage::tables::TablesError;
 
-use super::ArchiveError;
+use super::BackupFileError;
 use super::encoder::Encoder;
 use super::export::{EtcdBackupSummary, Exporter};
 use super::file::{BackupSummary, is_snapshot, read, scan};
@@ -60,10 +60,10 @@ pub fn convert(
     conversion: ConvertOptions,
     notes: &mut Vec<String>,
     on_progress: &mut ProgressCallback<'_>,
-) -> Result<ConvertSummary, ArchiveError> {
+) -> Result<ConvertSummary, BackupFileError> {
     let part = PartialFile::temporary_path(into).canonicalize();
     if part.is_ok_and(|part| from.canonicalize().is_ok_and(|from| from == part)) {
-        return Err(ArchiveError::WouldOverwriteInput {
+        return Err(BackupFileError::WouldOverwriteInput {
             from: from.to_owned(),
             into: into.to_owned(),
         });
@@ -82,13 +82,13 @@ pub fn convert(
         (true, ConvertTarget::Synod) if bump > 0 => {
             bump_snapshot(from, into, bump, on_progress).map(ConvertSummary::Snapshot)
         }
-        (true, ConvertTarget::Synod) => Err(ArchiveError::AlreadySnapshot(from.to_owned())),
-        (false, ConvertTarget::Etcd) => Err(ArchiveError::NotSnapshot(from.to_owned())),
+        (true, ConvertTarget::Synod) => Err(BackupFileError::AlreadySnapshot(from.to_owned())),
+        (false, ConvertTarget::Etcd) => Err(BackupFileError::NotSnapshot(from.to_owned())),
     }
 }
 
 /// Returns `progress` with its revision raised by `bump`.
-pub(super) fn bumped_progress(progress: ApplyProgress, bump: u64) -> Result<ApplyProgress, ArchiveError> {
+pub(super) fn bumped_progress(progress: ApplyProgress, bump: u64) -> Result<ApplyProgress, BackupFileError> {
     let bump = check_bump(progress.revision.0, bump)?;
     Ok(progress.raised(bump).expect("the bump was checked"))
 }
@@ -100,10 +100,10 @@ fn from_etcd(
     sum: ChecksumMode,
     notes: &mut Vec<String>,
     on_progress: &mut ProgressCallback<'_>,
-) -> Result<BackupSummary, ArchiveError> {
+) -> Result<BackupSummary, BackupFileError> {
     let failed = |fault: EtcdBackupError| match fault {
         EtcdBackupError::Io(error) => conversion_error(from, into, error),
-        fault => ArchiveError::etcd_backup(from)(fault),
+        fault => BackupFileError::etcd_backup(from)(fault),
     };
     let (part, mut file) = PartialFile::create(into)?;
     let backup = Backup::open(from, sum, &mut |read, all| on_progress("checking", read, all)).map_err(failed)?;
@@ -136,7 +136,7 @@ fn to_etcd(
     bump: u64,
     notes: &mut Vec<String>,
     on_progress: &mut ProgressCallback<'_>,
-) -> Result<EtcdBackupSummary, ArchiveError> {
+) -> Result<EtcdBackupSummary, BackupFileError> {
     let failed = |error: io::Error| conversion_error(from, into, error);
     let (part, mut file) = PartialFile::create(into)?;
     // The sorted rows and the output exist at the same time, and each is about as large as the source.
@@ -163,7 +163,7 @@ fn to_etcd(
     let checked = Backup::open(part.path(), ChecksumMode::Checked, &mut |read, all| {
         on_progress("checking", read, all)
     });
-    checked.map_err(ArchiveError::etcd_backup(part.path()))?;
+    checked.map_err(BackupFileError::etcd_backup(part.path()))?;
     part.commit()?;
     if raised_alarms > 0 {
         notes.push(alarms_note(raised_alarms));
@@ -177,7 +177,7 @@ fn bump_snapshot(
     into: &Path,
     bump: u64,
     on_progress: &mut ProgressCallback<'_>,
-) -> Result<BackupSummary, ArchiveError> {
+) -> Result<BackupSummary, BackupFileError> {
     let (part, mut file) = PartialFile::create(into)?;
     part.require_space(length(from))?;
     let (facts, header) = scan(
@@ -217,7 +217,7 @@ fn bump_snapshot(
         },
     )?;
     if again != facts {
-        return Err(ArchiveError::ChangedWhileReading(from.to_owned()));
+        return Err(BackupFileError::ChangedWhileReading(from.to_owned()));
     }
     added
         .and_then(|(key, row)| composer.push(&key, &row))
@@ -254,14 +254,14 @@ fn alarms_note(count: usize) -> String {
     format!("{count} alarms were active, and are not converted")
 }
 
-fn conversion_error(from: &Path, into: &Path, cause: io::Error) -> ArchiveError {
+fn conversion_error(from: &Path, into: &Path, cause: io::Error) -> BackupFileError {
     let from = from.to_owned();
     if cause.kind() == ErrorKind::StorageFull {
-        let cause = Box::new(ArchiveError::write(into, cause));
-        return ArchiveError::ConversionDiskFull { from, cause };
+        let cause = Box::new(BackupFileError::write(into, cause));
+        return BackupFileError::ConversionDiskFull { from, cause };
     }
     let into = into.to_owned();
-    ArchiveError::ConversionIo { from, into, cause }
+    BackupFileError::ConversionIo { from, into, cause }
 }
 
 /// A writer that reports its progress.

@@ -12,7 +12,7 @@ use storage::snapshot::{RocksSink, RocksSinkOptions, SnapshotStager};
 use storage::tables::{StateSettings, TablesError};
 use storage::{DirectoryStatus, Store};
 
-use super::ArchiveError;
+use super::BackupFileError;
 use super::backup_file::BackupFile;
 use super::file::BackupSummary;
 use super::seal;
@@ -37,10 +37,10 @@ pub fn restore(
     settings: &Settings,
     bump: u64,
     identity: impl Fn(Epoch) -> Identity,
-) -> Result<BackupSummary, ArchiveError> {
+) -> Result<BackupSummary, BackupFileError> {
     let dir = &settings.data_dir;
     if Store::directory_status(dir) == DirectoryStatus::Something {
-        return Err(ArchiveError::DirectoryNotEmpty(dir.clone()));
+        return Err(BackupFileError::DirectoryNotEmpty(dir.clone()));
     }
     // The whole file is checked before anything is written.
     let reserve = DiskReserve::new(dir, settings.reserve_bytes);
@@ -57,23 +57,23 @@ pub fn restore(
     let epoch = restored::epoch(crc32c::crc32c(began.as_bytes()));
     let identity = identity(epoch);
     if facts.cluster == identity.cluster {
-        return Err(ArchiveError::SameClusterName(facts.cluster));
+        return Err(BackupFileError::SameClusterName(facts.cluster));
     }
     let (stored, quota) = (size.compressed(), settings.quota_bytes);
     if (1..stored).contains(&quota) {
-        return Err(ArchiveError::QuotaTooSmall { stored, quota });
+        return Err(BackupFileError::QuotaTooSmall { stored, quota });
     }
-    reserve.check(stored).map_err(ArchiveError::RestoreDiskFull)?;
+    reserve.check(stored).map_err(BackupFileError::RestoreDiskFull)?;
     // The state is staged inside the data directory, because that directory may be a mount point. A node refuses to
     // start on the files of an interrupted restore, and the next restore replaces them.
     let made = Store::create_with(dir, &identity, |making| {
         let staged = stage(&saved, making, &identity, &facts, bump, &reserve).and_then(|()| {
             let path = making.join(restored::FILE_NAME);
-            std::fs::write(&path, restored::to_text(epoch)).map_err(ArchiveError::io(&path))
+            std::fs::write(&path, restored::to_text(epoch)).map_err(BackupFileError::io(&path))
         });
         staged.map_err(|error| error.to_string())
     });
-    made.map_err(|cause| ArchiveError::CreateStore {
+    made.map_err(|cause| BackupFileError::CreateStore {
         dir: dir.clone(),
         cause: Box::new(cause),
     })?;
@@ -86,10 +86,10 @@ pub fn restore(
 }
 
 /// Checks that `revision` can be raised by `bump`, and returns `bump` as an `i64`.
-pub(super) fn check_bump(revision: i64, bump: u64) -> Result<i64, ArchiveError> {
+pub(super) fn check_bump(revision: i64, bump: u64) -> Result<i64, BackupFileError> {
     let most = MAX_RESTORED_REVISION - revision;
     let bump = i64::try_from(bump).ok().filter(|bump| *bump <= most);
-    bump.ok_or(ArchiveError::BumpTooLarge {
+    bump.ok_or(BackupFileError::BumpTooLarge {
         revision,
         max_bump: most,
     })
@@ -103,7 +103,7 @@ fn stage(
     facts: &BackupSummary,
     bump: i64,
     reserve: &DiskReserve,
-) -> Result<(), ArchiveError> {
+) -> Result<(), BackupFileError> {
     let options = RocksSinkOptions::new(StateSettings::default());
     let sink = RocksSink::begin(making, identity, &options)?;
     let sink = sink.for_bootstrap(BootstrapOptions { bump, seal });
@@ -116,9 +116,9 @@ fn stage(
         }
         staging.take(chunk).map(|_| ())
     });
-    let again = again.map_err(|error| no_space.map_or(error, ArchiveError::RestoreDiskFull))?;
+    let again = again.map_err(|error| no_space.map_or(error, BackupFileError::RestoreDiskFull))?;
     if again != *facts {
-        return Err(ArchiveError::ChangedWhileReading(saved.path().to_owned()));
+        return Err(BackupFileError::ChangedWhileReading(saved.path().to_owned()));
     }
     staging.finish()?;
     Ok(())

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use archive::Encoder;
+use backup::Encoder;
 use bytes::Bytes;
 use paxos::{Batch, ClusterId, CommandId, Entry, Slot, Value};
 use quorum::{Configuration, Epoch, NodeId};
@@ -75,7 +75,7 @@ pub(super) fn restore(
         Slot(restored.summary.slot),
         MemorySink::new(),
     );
-    archive::read(&file, &mut |chunk| stager.take(chunk).map(drop)).unwrap();
+    backup::read(&file, &mut |chunk| stager.take(chunk).map(drop)).unwrap();
     let machine = StateMachine::open(stager.finish().unwrap().0, 1 << 10).unwrap();
     Ok((restored, machine.reader()))
 }
@@ -173,7 +173,7 @@ impl Keyspace {
             epoch: Epoch(1),
         };
         let source = SnapshotSource::new(tables.freeze(), origin, 0, CHUNK_BYTES).unwrap();
-        let mut source = source.for_backup(archive::seal);
+        let mut source = source.for_backup(backup::seal);
         let point = Mark::new(progress, time_of(progress.applied.0)).point;
         let (mut upload, mut encoder) = (self.history.upload_base(point), Encoder::default());
         for chunk in (0..).map_while(|number| source.chunk(number).unwrap()) {

@@ -15,7 +15,7 @@ use storage::snapshot::{SnapshotBuilder, SnapshotHeader, SnapshotOrigin, Snapsho
 
 use super::backup_file::BackupFile;
 use super::convert::{SORT_MEMORY_BYTES, bumped_progress};
-use super::{ArchiveError, CHECKSUM_BYTES, Encoder, Exporter, RestoreSteps, file, seal};
+use super::{BackupFileError, CHECKSUM_BYTES, Encoder, Exporter, RestoreSteps, file, seal};
 
 /// An unmodified file of either format.
 const RAW_FILE: u8 = 0;
@@ -53,7 +53,7 @@ pub fn run(input: &[u8]) -> bool {
         return false;
     };
     steps
-        .for_each_remaining::<ArchiveError>(&mut |_| Ok(()))
+        .for_each_remaining::<BackupFileError>(&mut |_| Ok(()))
         .expect("a checked file can be read again");
     true
 }

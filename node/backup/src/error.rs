@@ -17,7 +17,7 @@ use super::DecodeError;
 
 /// A backup cannot be saved, read, converted or restored.
 #[derive(Debug, Error)]
-pub enum ArchiveError {
+pub enum BackupFileError {
     /// A file operation failed.
     #[error("{}: {cause}", path.display())]
     Io {
@@ -121,8 +121,8 @@ pub enum ArchiveError {
     ConversionDiskFull {
         /// The input file.
         from: PathBuf,
-        /// The [`ArchiveError::DiskFull`] of the output file.
-        cause: Box<ArchiveError>,
+        /// The [`BackupFileError::DiskFull`] of the output file.
+        cause: Box<BackupFileError>,
     },
     /// Reading an etcd backup or sorting its rows on disk failed.
     #[error("{} cannot be read, or its rows cannot be sorted in {}, which needs about as much free space: {cause}", path.display(), dir.display())]
@@ -199,29 +199,29 @@ pub enum ArchiveError {
     Snapshot(#[from] SnapshotError),
 }
 
-impl ArchiveError {
+impl BackupFileError {
     /// Returns a function that adds `path` to an I/O error.
-    pub(super) fn io(path: &Path) -> impl Fn(io::Error) -> ArchiveError + Copy {
-        move |cause| ArchiveError::Io {
+    pub(super) fn io(path: &Path) -> impl Fn(io::Error) -> BackupFileError + Copy {
+        move |cause| BackupFileError::Io {
             path: path.to_owned(),
             cause,
         }
     }
 
     /// Returns a function that adds `path` to an error of the etcd backup reader.
-    pub(super) fn etcd_backup(path: &Path) -> impl Fn(etcd_backup::EtcdBackupError) -> ArchiveError + Copy {
-        move |cause| ArchiveError::InvalidEtcdBackup {
+    pub(super) fn etcd_backup(path: &Path) -> impl Fn(etcd_backup::EtcdBackupError) -> BackupFileError + Copy {
+        move |cause| BackupFileError::InvalidEtcdBackup {
             path: path.to_owned(),
             cause,
         }
     }
 
     /// Classifies an error of writing the output file `path`.
-    pub(super) fn write(path: &Path, cause: io::Error) -> ArchiveError {
+    pub(super) fn write(path: &Path, cause: io::Error) -> BackupFileError {
         let path = path.to_owned();
         match cause.kind() {
-            io::ErrorKind::StorageFull => ArchiveError::DiskFull { path, cause },
-            _ => ArchiveError::Io { path, cause },
+            io::ErrorKind::StorageFull => BackupFileError::DiskFull { path, cause },
+            _ => BackupFileError::Io { path, cause },
         }
     }
 }
@@ -296,5 +296,5 @@ pub enum RecoverError {
     Tables(#[from] TablesError),
     /// The output file cannot be written.
     #[error(transparent)]
-    Output(#[from] ArchiveError),
+    Output(#[from] BackupFileError),
 }

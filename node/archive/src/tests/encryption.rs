@@ -1,6 +1,6 @@
 //! Restores from encrypted archives.
 
-use archive::encryption::{Identities, KeyPair};
+use backup::encryption::{Identities, KeyPair};
 
 use super::keyspace::{Keyspace, history_id, local_reader};
 use crate::*;

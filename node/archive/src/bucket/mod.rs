@@ -12,7 +12,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use archive::encryption::{Encryptor, Identities};
+use backup::encryption::{Encryptor, Identities};
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, TryFutureExt, TryStreamExt, stream};
 use object_store::path::Path;

@@ -14,7 +14,7 @@ use storage::tables::{RocksTables, StateSettings, Tables};
 use super::decide::{ContradictionError, SlotOutcome, decide};
 use super::{ConfigurationHistory, LostCluster, RecoveryReport, disk_entries};
 use crate::partial_file::{PartialFile, PartialFileWriter, directory};
-use crate::{ArchiveError, BackupSummary, Encoder, RecoverError, read, seal};
+use crate::{BackupFileError, BackupSummary, Encoder, RecoverError, read, seal};
 
 /// The number of slots that are applied in one batch.
 const APPLY_BATCH_SLOTS: usize = 64;
@@ -28,7 +28,7 @@ pub(super) fn rebuild(
     report: &mut RecoveryReport,
 ) -> Result<BackupSummary, RecoverError> {
     let building = with_suffix(to, ".recovering");
-    let named = ArchiveError::io(&building);
+    let named = BackupFileError::io(&building);
     if building.exists() {
         fs::remove_dir_all(&building).map_err(named)?;
     }

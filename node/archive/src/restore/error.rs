@@ -34,7 +34,7 @@ pub enum RestoreError {
         /// The object.
         url: String,
         /// Which key is needed.
-        cause: archive::encryption::DecryptError,
+        cause: backup::encryption::DecryptError,
     },
     /// The history has no base.
     #[error("its archive has no base snapshot yet; `synod status` shows whether the upload is failing")]
@@ -163,7 +163,7 @@ pub enum RestoreError {
     },
     /// The backup file cannot be written.
     #[error(transparent)]
-    File(#[from] archive::ArchiveError),
+    File(#[from] backup::BackupFileError),
     /// The threads for downloads cannot be started.
     #[error("cannot start the runtime: {0}")]
     Runtime(std::io::Error),
