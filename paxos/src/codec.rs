@@ -23,6 +23,7 @@ use crate::ballot::{Ballot, Slot};
 use crate::change::{ChangeRejection, ConfigChange, RiskWaivers};
 use crate::configurations::Configurations;
 use crate::effect::{JournalEntry, RejectionReason};
+use crate::extension::{Endorse, Endorsement, Extension};
 use crate::lease::{AckTiming, HeartbeatTiming, LeaseRelease, ProcessTime};
 use crate::message::{self, ClusterId, Envelope, MemberId, Message, SnapshotId, Vote};
 use crate::time::Time;
@@ -103,6 +104,8 @@ record! {
     HeartbeatTiming { sent, lease, confirmed, heard }
     AckTiming { sent, granted, heard, fit }
     LeaseRelease { ballot, round }
+    Endorse { leader, boot, batch }
+    Endorsement { reader, boot, batch, promised }
 }
 
 impl<T: Field> Field for Result<T, RejectionReason> {
@@ -345,6 +348,24 @@ fn decode_exact<T: Field>(mut input: Bytes) -> Result<T, CodecError> {
         Err(CodecError::Long)
     } else {
         Ok(item)
+    }
+}
+
+impl Extension {
+    /// Returns the tag and the encoded fields.
+    pub(crate) fn encode(self) -> (u64, Bytes) {
+        match self {
+            Extension::Endorse(request) => (1, Encoder::contiguous(|out| request.put(out))),
+            Extension::Endorsement(endorsement) => (2, Encoder::contiguous(|out| endorsement.put(out))),
+        }
+    }
+
+    pub(crate) fn decode(tag: u64, fields: Bytes) -> Option<Extension> {
+        match tag {
+            1 => decode_exact(fields).ok().map(Extension::Endorse),
+            2 => decode_exact(fields).ok().map(Extension::Endorsement),
+            _ => None,
+        }
     }
 }
 

@@ -11,8 +11,9 @@ use crate::configurations::index_of;
 use crate::context::Context;
 use crate::effect::{JournalEntry, Record};
 use crate::election::Role;
+use crate::endorsement::Endorsements;
 use crate::event::Event;
-use crate::far_writers::FarWriters;
+use crate::far_clients::FarClients;
 use crate::follower::Followers;
 use crate::heartbeat::HeartbeatState;
 use crate::leader_context::LeaderContext;
@@ -21,7 +22,7 @@ use crate::mutant::{Mutant, mutated, wrong};
 use crate::mutant_helpers::invent_vote;
 use crate::phase_one::PhaseOne;
 use crate::proposals::ProposalTracker;
-use crate::reads::ReadRounds;
+use crate::read_rounds::ReadRounds;
 use crate::reconfiguration::ProposableSlots;
 use crate::relay::DistantRelayPlan;
 use crate::replica::Replica;
@@ -71,9 +72,10 @@ pub(crate) struct LeaderState {
     pub(crate) followers: Followers,
     /// N8: the members that receive proposals through a relay in another region.
     pub(crate) detour: DistantRelayPlan,
-    pub(crate) far_writers: FarWriters,
+    pub(crate) far_clients: FarClients,
     pub(crate) heartbeat: HeartbeatState,
     pub(crate) rounds: ReadRounds,
+    pub(crate) endorsements: Endorsements,
     pub(crate) transfer: LeadershipTransfer,
 }
 
@@ -96,9 +98,10 @@ impl LeaderState {
             announced: Slot::ZERO,
             followers: Followers::default(),
             detour: DistantRelayPlan::default(),
-            far_writers: FarWriters::default(),
+            far_clients: FarClients::default(),
             heartbeat: HeartbeatState::new(cx),
             rounds: ReadRounds::default(),
+            endorsements: Endorsements::default(),
             transfer: LeadershipTransfer::default(),
         };
         leading.followers.sync_with_peers(cx);
@@ -357,7 +360,7 @@ impl LeaderContext<'_> {
         let proposal = (slot, value);
         let mut origins = self.cx.far_origins(&proposal.1);
         self.leading.record_sources(self.cx, &proposal.1, &origins);
-        self.leading.far_writers.record(self.cx, bytes, &origins);
+        self.leading.far_clients.record_proposal(self.cx, bytes, &origins);
         let witnesses = self.leading.witnesses(self.cx, self.read_leases, &proposal.1, &origins);
         if slot <= horizon {
             // N9: send full payloads for a recovered value, because its origin nodes may have dropped their commands.
@@ -500,6 +503,7 @@ impl Replica {
             leader_cx.send_heartbeats();
             leader_cx.leading.check_relays(leader_cx.cx);
             leader_cx.leading.resend_skipped(leader_cx.cx);
+            leader_cx.leading.endorsements.expire(leader_cx.cx);
             self.tick_reconfiguration();
         }
     }

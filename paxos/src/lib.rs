@@ -32,10 +32,11 @@
 //! | `witness` | sending votes directly to the clients' nodes (C5) |
 //! | `payload_elision` | omitting payloads that the receiver already has (N9) |
 //! | `relay` | one copy of each value for each region (N6 to N8) |
-//! | `far_writers` | the distant members whose clients are writing (C5, N8) |
+//! | `far_clients` | the distant members whose clients are writing or reading (C5, N8) |
 //! | `paths` | round trips |
 //! | `transfer` | leadership transfer (E4) |
-//! | `reads` | linearizable reads (D1, D2, D6) |
+//! | `reads`, `read_rounds` | linearizable reads, at the client's node and at the leader (D1, D2, D6) |
+//! | `endorsement` | confirming a distant read in one round trip (D17, D18) |
 //! | `lease` | leader leases (D3–D5, D7) |
 //! | `staleness` | the bound on the age of the applied state (D6) |
 //! | `local_reads`, `read_lease` | reads at every node, under read leases (D10–D15) |
@@ -83,8 +84,10 @@ mod context;
 mod deprecated;
 mod effect;
 mod election;
+mod endorsement;
 mod event;
-mod far_writers;
+pub mod extension;
+mod far_clients;
 mod fingerprint;
 mod follower;
 mod forwards;
@@ -110,6 +113,7 @@ mod proposals;
 mod queries;
 mod queue;
 mod read_lease;
+mod read_rounds;
 mod reads;
 mod reconfiguration;
 mod relay;

@@ -429,7 +429,7 @@ pub struct Ask {
     pub question: Bytes,
 }
 
-/// The response to a query, [`Message::Ask`].
+/// The response to a query, [`Message::Ask`]. It also carries [extensions](crate::extension).
 #[derive(Clone, PartialEq, Debug)]
 pub struct Told {
     /// The boot ID of the requesting process.

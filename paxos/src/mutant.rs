@@ -456,4 +456,16 @@ mutants! {
     BackoffEndsWithTerm = "backoff-ends-with-term", "E12";
     /// An automatic transfer may go to a member that is at least as reluctant as the leader.
     ReluctantSuccessorPreferred = "reluctant-successor-preferred", "E13";
+    /// An endorsement counts although its sender has promised a higher ballot.
+    EndorsedPromiseIgnored = "endorsed-promise-ignored", "D17";
+    /// A process endorses reads before a peer has confirmed its disk.
+    UnconfirmedDiskEndorses = "unconfirmed-disk-endorses", "D17";
+    /// An endorsement also counts for the reader's later requests.
+    EndorsementReused = "endorsement-reused", "D18";
+    /// An endorsement also counts for the requests of other readers.
+    EndorsementShared = "endorsement-shared", "D18";
+    /// An endorsement also counts for the requests of the reader's next process.
+    EndorsementOutlivesProcess = "endorsement-outlives-process", "D18";
+    /// An endorsement counts as an acknowledgement of heartbeat rounds.
+    EndorsementConfirmsRound = "endorsement-confirms-round", "D18";
 }

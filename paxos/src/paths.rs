@@ -6,10 +6,14 @@ use core::time::Duration;
 use quorum::NodeId;
 
 use crate::context::Context;
+use crate::message::MemberId;
 use crate::time::Time;
 
 /// The round trip that is assumed before the first measurement.
 const ASSUMED_ROUND_TRIP: Duration = Duration::from_millis(50);
+
+/// A peer is distant if its round trip exceeds this many batch intervals.
+const DISTANT_BATCH_INTERVALS: u32 = 4;
 
 /// The properties of the network path to a peer.
 #[derive(Copy, Clone, PartialEq, Eq, Hash, Debug)]
@@ -63,6 +67,11 @@ impl PeerPaths {
         was_live
     }
 
+    /// Returns whether the node has stopped responding.
+    pub(crate) fn is_down(&self, node: NodeId) -> bool {
+        self.down.contains(&node)
+    }
+
     fn to(&self, node: NodeId) -> Option<PeerPath> {
         self.known.iter().find(|(peer, _)| *peer == node).map(|(_, path)| *path)
     }
@@ -92,6 +101,12 @@ impl Context {
     /// Returns the last measured round trip to a peer.
     pub(crate) fn round_trip(&self, node: NodeId) -> Duration {
         self.paths.to(node).map_or(ASSUMED_ROUND_TRIP, |path| path.round_trip)
+    }
+
+    /// Returns whether a round trip to `peer` takes so long that it pays to save one with extra messages (C5, D17).
+    pub(crate) fn is_distant(&self, peer: MemberId) -> bool {
+        let threshold = self.options.batch_interval * DISTANT_BATCH_INTERVALS;
+        self.paths.relays(peer.node) && self.round_trip(peer.node) > threshold
     }
 
     /// E14: returns the longest round trip to a peer that responds. A phase that needs all of them takes this long.

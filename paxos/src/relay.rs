@@ -9,7 +9,7 @@
 //! A member is a relay only if it has responded to this leader, and within the last election timeout. The leader
 //! bypasses a relay that fails to reach a member (N7), but for the farthest regions only after four election timeouts:
 //! no slot waits for their votes (N8), and they receive a proposal no later than its `Commit`. A distant region whose
-//! clients are writing is served directly (`far_writers`). With local reads, `Commit`s are sent directly, because reads
+//! clients are active is served directly (`far_clients`). With local reads, `Commit`s are sent directly, because reads
 //! wait for them (D14).
 
 use alloc::vec::Vec;
@@ -138,7 +138,7 @@ impl Context {
         groups
     }
 
-    fn region(&self, member: MemberId) -> Option<&str> {
+    pub(crate) fn region(&self, member: MemberId) -> Option<&str> {
         let known = self.configurations.newest().member(member.node);
         known.map(|member| member.region.as_str())
     }
@@ -159,8 +159,12 @@ impl LeaderState {
             able && (apart.is_some_and(|until| until <= cx.now) || mutated(Mutant::RelayTrusted))
         };
         let (mut far, mut peers) = (self.detour.to.clone(), cx.peers());
-        let has_writer = |region| self.far_writers.recent().any(|writer| cx.region(writer) == region);
-        far.retain(|member| peers.contains(member) && !has_writer(cx.region(*member)));
+        let has_clients = |region| {
+            self.far_clients
+                .served_directly()
+                .any(|member| cx.region(member) == region)
+        };
+        far.retain(|member| peers.contains(member) && !has_clients(cx.region(*member)));
         peers.retain(|member| !far.contains(member));
         let through = self.detour.through.and_then(|relay| cx.region(relay));
         let near = peers.into_iter().map(|peer| (peer, cx.region(peer)));

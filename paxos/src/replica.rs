@@ -16,6 +16,7 @@ use crate::context::Context;
 use crate::effect::{Input, Outcome, Output, Record, RejectionReason, WriteId};
 use crate::election::{Election, Role};
 use crate::event::Event;
+use crate::extension::Extension;
 use crate::learner::Learner;
 use crate::lease::LeaseState;
 use crate::local_reads::ReadLeaseState;
@@ -276,7 +277,11 @@ impl Replica {
             }
             return;
         }
-        self.on_message(from, message);
+        match Extension::of(&message) {
+            Some(Extension::Endorse(request)) => self.on_endorse(from, request),
+            Some(Extension::Endorsement(endorsement)) => self.on_endorsement(from, &endorsement),
+            None => self.on_message(from, message),
+        }
     }
 
     /// Dispatches a message to its handler.

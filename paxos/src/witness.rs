@@ -19,10 +19,6 @@ use crate::message::MemberId;
 use crate::mutant::{Mutant, mutated};
 use crate::value::Value;
 
-/// A node becomes a witness only if its round trip exceeds this many batch intervals. Below that, the extra messages do
-/// not pay off.
-const MIN_ROUND_TRIP_BATCHES: u32 = 4;
-
 /// The votes that a node has received as a witness.
 #[derive(Clone, Hash, Debug, Default)]
 pub(crate) struct Witness {
@@ -33,7 +29,7 @@ pub(crate) struct Witness {
 
 impl LeaderState {
     /// C5: returns the witnesses for a value: the distant members whose clients wait for it, and those whose next
-    /// command will probably have to wait for it. The latter matter only if a commit takes long.
+    /// request will probably have to wait for it. The latter matter only if a commit takes long.
     ///
     /// There are none under a leader lease, because the leader then serves reads alone and must be the first to know
     /// what is chosen (D5). The same holds while read leases are valid (D11).
@@ -53,9 +49,22 @@ impl LeaderState {
         if cx.lease().is_some() || (leases.granted_for(cx).is_some() && !mutated(Mutant::WitnessWhileLending)) {
             return Vec::new();
         }
-        let is_further = |writer: &MemberId| !far_origins.contains(writer) && self.commits_across_regions(cx);
-        let writers = self.far_writers.frequent().filter(is_further);
-        far_origins.iter().copied().chain(writers).collect()
+        let mut witnesses = far_origins.to_vec();
+        let add = |witnesses: &mut Vec<MemberId>, member| {
+            if !witnesses.contains(&member) && self.commits_across_regions(cx) {
+                witnesses.push(member);
+            }
+        };
+        for writer in self.far_clients.frequent_writers() {
+            add(&mut witnesses, writer);
+        }
+        // D2: reads wait for an unchosen slot only if it has witnesses.
+        if !witnesses.is_empty() {
+            for reader in self.far_clients.frequent_readers() {
+                add(&mut witnesses, reader);
+            }
+        }
+        witnesses
     }
 }
 
@@ -66,8 +75,7 @@ impl Context {
             return Vec::new();
         };
         let mut members = self.peers();
-        let far = self.options.batch_interval * MIN_ROUND_TRIP_BATCHES;
-        members.retain(|peer| self.paths.relays(peer.node) && self.round_trip(peer.node) > far);
+        members.retain(|peer| self.is_distant(*peer));
         if members.is_empty() {
             return Vec::new();
         }

@@ -51,7 +51,8 @@ fn vote_delay(origin: u8, leader: u8, voter: u8, round_trip: &impl Fn(u8, u8) ->
 }
 
 /// Returns the latency of a write at member `origin`, without leases and local reads. It completes when the leader
-/// reports the commit, or earlier if the votes of a phase 2 quorum reach `origin` first (C5).
+/// reports the commit, or earlier if the votes of a phase 2 quorum reach `origin` first (C5). A linearizable read takes
+/// as long, because its endorsements travel the same route in reverse (D17).
 ///
 /// `round_trip` gives the round trip between two different members, in any unit, or `u64::MAX` if one does not respond.
 /// Returns `None` if no quorum responds.

@@ -138,9 +138,10 @@ impl LocalReadModel {
                 let (node, way) = there.min_by_key(|(_, way)| **way)?;
                 let votes = from(node).filter(|_| !leases);
                 let heard = votes.and_then(|back| witnessed_write_latency(configuration, ways, &back, *way));
+                let write = heard.unwrap_or(u64::MAX).min(way + commit);
                 let at_leader = MeanLatency {
-                    write: heard.unwrap_or(u64::MAX).min(way + commit),
-                    read: if leases { *way } else { way + commit },
+                    write,
+                    read: if leases { *way } else { write },
                 };
                 Some((at_leader, self.latency(*way, *commit, ways.iter().copied())))
             });
@@ -327,7 +328,7 @@ mod tests {
         assert_eq!(told(&trips, false), [None, None]);
         trips.record(&members[0], &members[2], 152 * MS);
         trips.record(&members[1], &members[2], 204 * MS);
-        assert_eq!(told(&trips, false), [Some((70, 140)), Some((266, 0))]);
+        assert_eq!(told(&trips, false), [Some((70, 70)), Some((266, 0))]);
         assert_eq!(told(&trips, true), [Some((140, 70)), Some((266, 0))]);
     }
 }

@@ -466,6 +466,11 @@ fn client_latency_matches_the_reference_values() {
             continue;
         }
         let system = format!("{} / {}", phase1.join(" or "), phase2.join(" or "));
+        // The reference values are for a write that waits for the leader's reply, as every write does under leases.
+        let request = PlanRequest {
+            leases: true,
+            ..request
+        };
         let choices = evaluate(&request, &system.parse().expect("a system")).expect("safe");
         for leader in scenario["leaders"].as_array().expect("leaders") {
             let choice = choices
@@ -473,18 +478,17 @@ fn client_latency_matches_the_reference_values() {
                 .find(|choice| choice.region == leader["region"].as_str().expect("a region"));
             let choice = choice.expect("every region has a leader");
             assert_eq!(choice.commit, micros(&leader["commit_ms"]));
-            // The reference values are for a request that waits for the leader's reply, as every read does.
             for wait in &choice.clients {
-                assert!(wait.write <= wait.read);
+                assert_eq!(wait.read + choice.commit, wait.write);
                 assert_eq!(
-                    wait.read,
+                    wait.write,
                     micros(&leader["client_write_ms"][&wait.region]),
                     "{}: {}",
                     scenario["name"],
                     wait.region
                 );
             }
-            let mean = choice.clients.iter().map(|wait| wait.read).sum::<u64>() / choice.clients.len() as u64;
+            let mean = choice.clients.iter().map(|wait| wait.write).sum::<u64>() / choice.clients.len() as u64;
             assert!(mean.abs_diff(micros(&leader["mean_client_write_ms"])) <= 1);
         }
     }
@@ -505,12 +509,12 @@ fn an_outage_reports_which_operations_still_work() {
     assert_eq!(ever(&every_day), (true, true, Some(1)));
     assert_eq!((every_day.commit, every_day.election), (Some(70_508), Some(141_016)));
     assert_eq!(every_day.quorum, [1, 2, 3].map(NodeId));
-    // A far node receives the votes directly, so its writes need only one round trip, and its reads two.
+    // A far node's writes and reads need only one round trip.
     let millis = every_day
         .clients
         .iter()
         .map(|wait| (wait.write / 1000, wait.read / 1000));
-    assert_eq!(millis.collect::<Vec<_>>(), [(70, 70), (70, 141), (152, 222)]);
+    assert_eq!(millis.collect::<Vec<_>>(), [(70, 70), (70, 70), (152, 152)]);
     assert_eq!(
         every_day.electing,
         Some(FailureCounts {

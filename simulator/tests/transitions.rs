@@ -24,6 +24,7 @@ fn a_seeded_search_passes_and_reaches_every_kind_of_transition() {
         CoveragePoint::OutOfReach,
         CoveragePoint::LeadershipTransferred,
         CoveragePoint::Relayed,
+        CoveragePoint::Endorsed,
         CoveragePoint::LeaseRead,
         CoveragePoint::LocalRead,
         CoveragePoint::StalenessChecked,

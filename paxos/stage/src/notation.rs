@@ -1,5 +1,6 @@
 //! Describes nodes, ballots, values and messages for scripts, scenario diagrams and the explorer's paths.
 
+use paxos::extension::Extension;
 use paxos::message::TransferStep;
 use paxos::{Ballot, Command, LeaseRelease, Message, Slot, SnapshotId, Value, Vote, message};
 use quorum::NodeId;
@@ -117,7 +118,11 @@ impl Notation {
                 format!("ReadLease: nothing above slot {prefix} for {}ms", span.as_millis())
             }
             Message::Ask(it) => format!("Ask {}", it.number),
-            Message::Told(it) => format!("Told {}", it.number),
+            Message::Told(it) => match Extension::of(message) {
+                Some(Extension::Endorse(it)) => format!("Endorse {}", it.batch),
+                Some(Extension::Endorsement(it)) => format!("Endorsement {}: promised {}", it.batch, b(it.promised)),
+                _ => format!("Told {}", it.number),
+            },
             Message::Fetch(it) => format!("Fetch slots {} to {}", it.from, it.to),
             Message::Chosen(it) => self.chosen(it),
             Message::Trimmed(it) => format!("Trimmed up to slot {}", it.trimmed),

@@ -103,7 +103,7 @@ pub(super) fn millis(micros: u64) -> String {
 
 /// Returns the write and read latency of a client in region `from` with the leader in region `to`: the round trip to
 /// the leader plus the leader's wait for a quorum. Without leases, a write ends earlier if the client's node has
-/// `witnessed` the votes by then (C5).
+/// `witnessed` the votes by then (C5). A read's endorsements take the same route in reverse (D17).
 pub(super) fn client_latency(
     wish: &PlanRequest,
     from: usize,
@@ -119,10 +119,8 @@ pub(super) fn client_latency(
     if wish.leases {
         return (via_leader, way);
     }
-    (
-        witnessed.map_or(via_leader, |witnessed| witnessed.min(via_leader)),
-        via_leader,
-    )
+    let direct = witnessed.map_or(via_leader, |witnessed| witnessed.min(via_leader));
+    (direct, direct)
 }
 
 /// Returns the latency of a write at the first voter that is up in region `from`, unless the leader is there.

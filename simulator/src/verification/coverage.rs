@@ -213,6 +213,8 @@ counted! {
         InstalledInPhase1 = "a snapshot was installed in mid-phase-1",
         /// A snapshot transfer was resumed from a chunk other than the first.
         SnapshotResumed = "a snapshot was resumed after a cut",
+        /// A member endorsed a read of another member.
+        Endorsed = "a member endorsed another member's read",
         /// A member relayed a message of the leader.
         Relayed = "a member passed on what a leader said",
         /// A node that had lost its state rebuilt it from a snapshot.

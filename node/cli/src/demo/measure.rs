@@ -27,9 +27,7 @@ pub(super) struct RegionLatency {
     pub(super) write: Duration,
     /// Median of the measured linearizable reads.
     pub(super) read: Duration,
-    /// The predicted write and read latency, computed from the quorum system and the round-trip times. A read travels
-    /// to the leader and back, and waits there for one round trip to a phase 2 quorum. A write may finish sooner
-    /// ([`DemoPlan::write_cost`]).
+    /// The predicted write and read latency, computed from the quorum system and the round-trip times.
     pub(super) predicted: [Duration; 2],
 }
 
@@ -42,16 +40,12 @@ pub(super) async fn measure(
     samples: usize,
     done: impl Fn() + Clone + Send + 'static,
 ) -> Result<Vec<RegionLatency>> {
-    let commit = plan.commit_cost(system, leader);
     let at_once = if plan.sequential { 1 } else { plan.regions.len() };
     let turns = Arc::new(Semaphore::new(at_once));
     let mut running = JoinSet::new();
     for (position, region) in plan.regions.iter().cloned().enumerate() {
         let node = plan.nearest(&region, leader).clone();
-        let predicted = [
-            plan.write_cost(system, leader, &node),
-            plan.round_trip(&node, leader) + commit,
-        ];
+        let predicted = [plan.request_cost(system, leader, &node); 2];
         let (leads, done, turns) = (node.node == leader.node, done.clone(), turns.clone());
         running.spawn(async move {
             let _turn = turns.acquire().await;

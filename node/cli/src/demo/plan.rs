@@ -276,8 +276,8 @@ impl DemoPlan {
         Duration::from_micros(cost.expect("every member answers, and a checked system has a quorum"))
     }
 
-    /// Returns the predicted latency of a write for a client of `node`.
-    pub(super) fn write_cost(&self, system: &PlannedSystem, leader: &PlannedNode, node: &PlannedNode) -> Duration {
+    /// Returns the predicted latency of a write or linearizable read for a client of `node`.
+    pub(super) fn request_cost(&self, system: &PlannedSystem, leader: &PlannedNode, node: &PlannedNode) -> Duration {
         // The nodes are numbered from 1, in the order of the members.
         let index = |node: &PlannedNode| (node.node.0 - 1) as u8;
         let trip = |from: u8, to: u8| {

@@ -97,8 +97,8 @@ pub(super) fn report(plan: &DemoPlan, measured: &[SystemMeasurement], samples: u
     )
     .expect("writing to a String cannot fail");
     text.push_str(
-        "Predictions in brackets count network delay only. A read takes a round trip to the leader, plus one from there to the nearest phase 2 \
-         quorum; a write completes as soon as the votes of such a quorum reach the client's node.\n",
+        "Predictions in brackets count network delay only. A write travels to the leader, on to a phase 2 quorum, and from there to \
+         the client's node; a read takes the same route in reverse.\n",
     );
     for one in measured {
         if one.short_name() != one.system {

@@ -378,7 +378,10 @@ mod tests {
         assert_eq!((wish.electing.regions, wish.electing.nodes), (1, 1));
         let text = table(&ground, &wish, &plan);
         assert!(text.contains("a commit waits for eu-west-1-1, 70.5 ms"), "{text}");
-        assert!(text.contains("70.6 ms / 141.0 ms"), "a far read takes longer:\n{text}");
+        assert!(
+            text.contains("a write, or a linearizable read") && text.contains("70.6 ms"),
+            "a far read takes as long as a write:\n{text}"
+        );
         assert!(text.lines().all(|line| line.chars().count() < 200), "{text}");
         let lines = commands(&ground, &wish, &plan);
         assert!(
@@ -442,7 +445,7 @@ mod tests {
         let text = table(&ground, &wish, &plan);
         let squeezed = text.split_whitespace().collect::<Vec<_>>().join(" ").replace("│ ", "");
         for part in [
-            "ap-northeast-1 222.9 ms 14.3 ms",
+            "ap-northeast-1 152.6 ms 14.3 ms",
             "writes at 3/s",
             "synod keyspace reads default --local --max-write-delay 1000ms",
         ] {

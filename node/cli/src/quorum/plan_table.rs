@@ -53,7 +53,7 @@ fn write(ground: &PlanInput, wish: &PlanRequest, plan: &Plan, out: &mut String) 
     for (number, choice) in (1..).zip(&plan.choices) {
         writeln!(out, "{number}: {}: {}", reason(ground, choice), choice.why)?;
     }
-    let what = if has_separate_read_latency(wish, plan) {
+    let what = if has_separate_read_latency(wish) {
         "a write / a read"
     } else {
         "a write, or a linearizable read"
@@ -89,9 +89,8 @@ fn write(ground: &PlanInput, wish: &PlanRequest, plan: &Plan, out: &mut String) 
     Ok(())
 }
 
-fn has_separate_read_latency(wish: &PlanRequest, plan: &Plan) -> bool {
-    let mut waits = plan.choices.iter().flat_map(|choice| &choice.clients);
-    wish.leases || wish.everywhere.is_some() || waits.any(|wait| wait.write != wait.read)
+fn has_separate_read_latency(wish: &PlanRequest) -> bool {
+    wish.leases || wish.everywhere.is_some()
 }
 
 /// Breaks a long quorum system into lines, after commas.
@@ -171,7 +170,7 @@ fn waits(wish: &PlanRequest, plan: &Plan) -> String {
     for (number, choice) in (1..).zip(&plan.choices) {
         let waits = choice.clients.iter().map(|wait| {
             let write = format_millis(wait.write);
-            if has_separate_read_latency(wish, plan) {
+            if has_separate_read_latency(wish) {
                 format!("{write} / {}", format_millis(wait.read))
             } else {
                 write

@@ -1,6 +1,7 @@
 //! Sends messages. Each message is shown to the checkers before it enters the network.
 
 use bytes::Bytes;
+use paxos::extension::Extension;
 use paxos::{Envelope, Input, Message, MessagePriority};
 
 use super::transitions::message_filters::{FilterAction, MessageFilter};
@@ -41,6 +42,9 @@ impl Cluster {
                     ..envelope.clone()
                 },
             );
+        }
+        if matches!(Extension::of(&envelope.message), Some(Extension::Endorsement(it)) if it.reader != envelope.from) {
+            self.tally.coverage.hit(CoveragePoint::Endorsed);
         }
         self.count_message(&envelope.message);
         self.change_facts.on_send(host, envelope);
