@@ -395,13 +395,13 @@ fn no_plain_system_beats_what_is_recommended() {
         .iter()
         .flat_map(|table| [[2, 2, 1], [2, 2, 2], [3, 3, 3]].map(|sizes| (table, sizes)))
     {
-        let wishes = [(node, node), (region, region), (region, node)];
-        let wishes = wishes.map(|(electing, committing)| request(provider, sizes, electing, committing));
-        let best = wishes.each_ref().map(recommended);
-        for other in plain_systems(&wishes[0]) {
+        let requests = [(node, node), (region, region), (region, node)];
+        let requests = requests.map(|(electing, committing)| request(provider, sizes, electing, committing));
+        let best = requests.each_ref().map(recommended);
+        for other in plain_systems(&requests[0]) {
             let fragility = fragility(&other);
             for leader in other.universe() {
-                let mut theirs = columns(&wishes[0], &other, leader);
+                let mut theirs = columns(&requests[0], &other, leader);
                 theirs.extend(&fragility);
                 for ours in &best {
                     if theirs.iter().zip(&ours.columns).any(|(theirs, ours)| theirs > ours) {

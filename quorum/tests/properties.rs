@@ -562,7 +562,7 @@ proptest! {
         places.sort_unstable();
         places.dedup();
         let members = members(&regions);
-        let wish = quorum::planner::PlanRequest {
+        let request = quorum::planner::PlanRequest {
             round_trips: places.iter().map(|_| places.iter().map(|_| far).collect()).collect(),
             regions: places,
             clients: vec![],
@@ -575,8 +575,8 @@ proptest! {
             members,
         };
         let lost: Vec<quorum::NodeId> = (0..8).filter(|bit| gone >> bit & 1 == 1).map(|bit| quorum::NodeId(bit + 1)).collect();
-        for system in [Some(spec), SystemSpec::read(&text, &wish.members).ok()].into_iter().flatten() {
-            let told = quorum::planner::outage(&wish, &system, Some(quorum::NodeId(leader)), &lost);
+        for system in [Some(spec), SystemSpec::read(&text, &request.members).ok()].into_iter().flatten() {
+            let told = quorum::planner::outage(&request, &system, Some(quorum::NodeId(leader)), &lost);
             let Ok(configuration) = try_spec(&regions, system) else {
                 prop_assert!(told.is_err());
                 continue;

@@ -362,7 +362,7 @@ impl NodeRow {
         };
         let health = if status.draining { "draining".to_owned() } else { health };
         let health = match (&status.snapshot_trouble, &status.catching_up) {
-            (Some(trouble), _) => format!("CANNOT CATCH UP: {trouble}"),
+            (Some(problem), _) => format!("CANNOT CATCH UP: {problem}"),
             (None, Some(copy)) => format!("catching up: snapshot {} %", copy.percent),
             (None, None) => health,
         };

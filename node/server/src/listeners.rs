@@ -192,11 +192,11 @@ impl ServiceBuilder {
             logs: self.logs.clone(),
             transport: self.transport.clone(),
         };
-        let leaves = http::maintenance::router(self.maintenance)
+        let maintenance = http::maintenance::router(self.maintenance)
             .merge(http::leadership::router(self.logs.clone()))
             .merge(http::listeners::router(settings))
             .merge(http::revocations::router(revocations));
-        let pages = tokio::spawn(http::serve(pages, catalogue, leaves, operators, stopping.clone()));
+        let pages = tokio::spawn(http::serve(pages, catalogue, maintenance, operators, stopping.clone()));
         async move {
             if let Err(panic) = clients.await {
                 error!(error = %panic, "client API task panicked");

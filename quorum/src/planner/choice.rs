@@ -105,18 +105,18 @@ pub(super) fn millis(micros: u64) -> String {
 /// the leader plus the leader's wait for a quorum. Without leases, a write ends earlier if the client's node has
 /// `witnessed` the votes by then (C5).
 pub(super) fn client_latency(
-    wish: &PlanRequest,
+    request: &PlanRequest,
     from: usize,
     to: usize,
     commit: u64,
     witnessed: Option<u64>,
 ) -> (u64, u64) {
-    if let Some(everywhere) = wish.everywhere {
-        return client_latency_with_local_reads(wish, &everywhere, from, to, commit);
+    if let Some(everywhere) = request.everywhere {
+        return client_latency_with_local_reads(request, &everywhere, from, to, commit);
     }
-    let way = wish.round_trips[from][to];
+    let way = request.round_trips[from][to];
     let via_leader = way.saturating_add(commit);
-    if wish.leases {
+    if request.leases {
         return (via_leader, way);
     }
     (
@@ -127,13 +127,13 @@ pub(super) fn client_latency(
 
 /// Returns the latency of a write at the first voter that is up in region `from`, unless the leader is there.
 pub(super) fn witnessed_write(
-    wish: &PlanRequest,
+    request: &PlanRequest,
     configuration: &Configuration,
     leader: u8,
     from: usize,
     gone: NodeSet,
 ) -> Option<u64> {
-    let is_there = |member: &u8| configuration.members()[usize::from(*member)].region == wish.regions[from];
+    let is_there = |member: &u8| configuration.members()[usize::from(*member)].region == request.regions[from];
     let origin = configuration
         .universe()
         .minus(gone)
@@ -141,32 +141,43 @@ pub(super) fn witnessed_write(
         .find(is_there)
         .filter(|_| !is_there(&leader))?;
     write_cost(configuration, leader, origin, |from, to| {
-        round_trip(wish, configuration, from, to, gone)
+        round_trip(request, configuration, from, to, gone)
     })
 }
 
 /// Returns the round trip between two members, which is `u64::MAX` if one of them is `gone`.
-pub(super) fn round_trip(wish: &PlanRequest, configuration: &Configuration, from: u8, to: u8, gone: NodeSet) -> u64 {
-    let region = |member: u8| wish.region_index(&configuration.members()[usize::from(member)].region);
+pub(super) fn round_trip(request: &PlanRequest, configuration: &Configuration, from: u8, to: u8, gone: NodeSet) -> u64 {
+    let region = |member: u8| request.region_index(&configuration.members()[usize::from(member)].region);
     if gone.contains(from) || gone.contains(to) {
         u64::MAX
     } else if from == to {
         0
     } else {
-        wish.round_trips[region(from)][region(to)]
+        request.round_trips[region(from)][region(to)]
     }
 }
 
 /// Returns the write and read latency of a client in region `from` with local reads. The client uses the nearest node.
 fn client_latency_with_local_reads(
-    wish: &PlanRequest,
+    request: &PlanRequest,
     everywhere: &LocalReadModel,
     from: usize,
     to: usize,
     commit: u64,
 ) -> (u64, u64) {
-    let places = || wish.members.iter().map(|member| wish.region_index(&member.region));
-    let way = |one: usize, other: usize| if one == other { 0 } else { wish.round_trips[one][other] };
+    let places = || {
+        request
+            .members
+            .iter()
+            .map(|member| request.region_index(&member.region))
+    };
+    let way = |one: usize, other: usize| {
+        if one == other {
+            0
+        } else {
+            request.round_trips[one][other]
+        }
+    };
     let node = places().min_by_key(|place| way(from, *place)).unwrap_or(to);
     let client_latency = everywhere.latency(way(to, node), commit, places().map(|place| way(to, place)));
     let hop = way(from, node);
@@ -179,20 +190,25 @@ fn client_latency_with_local_reads(
 impl PlanChoice {
     /// Compares the latency with and without local reads. Returns `None` unless the request has local reads.
     #[must_use]
-    pub fn compare_read_modes(&self, wish: &PlanRequest) -> Option<Vec<ReadModeComparison>> {
+    pub fn compare_read_modes(&self, request: &PlanRequest) -> Option<Vec<ReadModeComparison>> {
         let (everywhere, configuration) = (
-            wish.everywhere?,
-            super::build_configuration(wish, self.system.clone()).ok()?,
+            request.everywhere?,
+            super::build_configuration(request, self.system.clone()).ok()?,
         );
         let (members, mut trips) = (configuration.members(), RoundTrips::default());
         for (from, to) in members.iter().flat_map(|from| members.iter().map(move |to| (from, to))) {
             trips.record(
                 from,
                 to,
-                wish.round_trips[wish.region_index(&from.region)][wish.region_index(&to.region)],
+                request.round_trips[request.region_index(&from.region)][request.region_index(&to.region)],
             );
         }
-        Some(everywhere.compare_read_modes(&configuration, configuration.member(self.leader)?, &trips, wish.leases))
+        Some(everywhere.compare_read_modes(
+            &configuration,
+            configuration.member(self.leader)?,
+            &trips,
+            request.leases,
+        ))
     }
 }
 
@@ -225,7 +241,7 @@ pub(super) fn capacity_of(configuration: &Configuration) -> Option<f64> {
 
 /// Computes the fields of a [`PlanChoice`].
 pub(super) struct ChoiceBuilder<'a> {
-    pub(super) wish: &'a PlanRequest,
+    pub(super) request: &'a PlanRequest,
     pub(super) topology: &'a Topology,
     pub(super) demand: &'a [(usize, u64)],
 }
@@ -243,12 +259,12 @@ impl ChoiceBuilder<'_> {
         let mut clients = Vec::new();
         let (mut sum, mut requests) = (0, 0);
         for (region, share) in self.demand {
-            let witnessed = witnessed_write(self.wish, configuration, seat.leader, *region, NodeSet::EMPTY);
-            let (write, read) = client_latency(self.wish, *region, seat.region, costs.commit, witnessed);
-            let reads = u64::from(self.wish.reads);
+            let witnessed = witnessed_write(self.request, configuration, seat.leader, *region, NodeSet::EMPTY);
+            let (write, read) = client_latency(self.request, *region, seat.region, costs.commit, witnessed);
+            let reads = u64::from(self.request.reads);
             sum += share * (write * (100 - reads) + read * reads);
             requests += share * 100;
-            let region = self.wish.regions[*region].clone();
+            let region = self.request.regions[*region].clone();
             clients.push(ClientLatency { region, write, read });
         }
         let hazards = configuration.hazards_with_regions();
@@ -283,7 +299,7 @@ impl ChoiceBuilder<'_> {
             if member.node == configuration.members()[usize::from(seat.leader)].node {
                 0
             } else {
-                self.wish.round_trips[seat.region][self.wish.region_index(&member.region)]
+                self.request.round_trips[seat.region][self.request.region_index(&member.region)]
             }
         };
         let cost: Vec<u64> = configuration.members().iter().map(away).collect();

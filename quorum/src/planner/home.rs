@@ -29,7 +29,7 @@ const STEP_MICROS: u64 = 10_000;
 /// # Errors
 /// [`PlanError`] if a round trip from `home` is unknown, or no system tolerates the default failures.
 pub fn plan_for_home(cluster: &Configuration, home: &str, measured: &RoundTrips) -> Result<SystemSpec, PlanError> {
-    let usual = wish(cluster, home, measured)?;
+    let usual = plan_request(cluster, home, measured)?;
     let from_home = |choices: Vec<PlanChoice>| choices.into_iter().find(|choice| choice.region == home);
     let nobody = || PlanError(format!("no member in {home} may lead"));
     let own = from_home(evaluate(&usual, cluster.spec())?).ok_or_else(nobody)?;
@@ -61,7 +61,7 @@ pub fn plan_for_home(cluster: &Configuration, home: &str, measured: &RoundTrips)
 }
 
 /// Builds the default request for clients in the home region, with quantized distances.
-fn wish(cluster: &Configuration, home: &str, measured: &RoundTrips) -> Result<PlanRequest, PlanError> {
+fn plan_request(cluster: &Configuration, home: &str, measured: &RoundTrips) -> Result<PlanRequest, PlanError> {
     let mut regions: Vec<String> = cluster.members().iter().map(|member| member.region.clone()).collect();
     regions.sort_unstable();
     regions.dedup();

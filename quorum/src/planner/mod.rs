@@ -60,16 +60,16 @@ impl core::error::Error for PlanError {}
 ///
 /// # Errors
 /// [`PlanError`] if the request is invalid or cannot be satisfied.
-pub fn plan(wish: &PlanRequest) -> Result<Plan, PlanError> {
-    let members = build_configuration(wish, SystemSpec::Majority)?;
-    if let Some(find_conflict) = find_conflict(wish, &members) {
+pub fn plan(request: &PlanRequest) -> Result<Plan, PlanError> {
+    let members = build_configuration(request, SystemSpec::Majority)?;
+    if let Some(find_conflict) = find_conflict(request, &members) {
         return Err(PlanError(find_conflict));
     }
-    let field = Topology::new(wish, &members);
-    let mut search = PlanSearch::new(wish, &members, &field);
+    let field = Topology::new(request, &members);
+    let mut search = PlanSearch::new(request, &members, &field);
     search.run();
     let told = ChoiceBuilder {
-        wish,
+        request,
         topology: &field,
         demand: &search.demand,
     };
@@ -77,9 +77,11 @@ pub fn plan(wish: &PlanRequest) -> Result<Plan, PlanError> {
     for goal in &search.goals {
         let Some(best) = search.best(goal) else { continue };
         let next = told.build(&best.configuration, best.seat, goal.reason.clone());
-        if let Some(allowed) = wish.commit_within.filter(|allowed| next.commit > *allowed) {
+        if let Some(allowed) = request.commit_within.filter(|allowed| next.commit > *allowed) {
             if goal.reason == ChoiceReason::Recommended {
-                return Err(PlanError(explain_latency_limit(wish, &members, &field, &next, allowed)));
+                return Err(PlanError(explain_latency_limit(
+                    request, &members, &field, &next, allowed,
+                )));
             }
             continue;
         }
@@ -94,7 +96,7 @@ pub fn plan(wish: &PlanRequest) -> Result<Plan, PlanError> {
     {
         return Err(PlanError(format!(
             "no system was found that survives the loss of {} while electing and of {} while committing",
-            wish.electing, wish.committing
+            request.electing, request.committing
         )));
     }
     Ok(Plan {
@@ -108,13 +110,13 @@ pub fn plan(wish: &PlanRequest) -> Result<Plan, PlanError> {
 ///
 /// # Errors
 /// [`PlanError`] if the request or the system is invalid.
-pub fn evaluate(wish: &PlanRequest, system: &SystemSpec) -> Result<Vec<PlanChoice>, PlanError> {
-    let configuration = build_configuration(wish, system.clone())?;
-    let field = Topology::new(wish, &configuration);
+pub fn evaluate(request: &PlanRequest, system: &SystemSpec) -> Result<Vec<PlanChoice>, PlanError> {
+    let configuration = build_configuration(request, system.clone())?;
+    let field = Topology::new(request, &configuration);
     let told = ChoiceBuilder {
-        wish,
+        request,
         topology: &field,
-        demand: &wish.demand(&configuration),
+        demand: &request.demand(&configuration),
     };
     let judge = QuorumCheck::Rules(&configuration);
     let mut seats: Vec<(&LeaderCandidate, SystemCosts)> = Vec::new();
@@ -133,11 +135,11 @@ pub fn evaluate(wish: &PlanRequest, system: &SystemSpec) -> Result<Vec<PlanChoic
 }
 
 /// Validates the request, and builds a configuration of its members with `system`.
-fn build_configuration(wish: &PlanRequest, system: SystemSpec) -> Result<Configuration, PlanError> {
-    if let Some(fault) = wish.validation_error() {
+fn build_configuration(request: &PlanRequest, system: SystemSpec) -> Result<Configuration, PlanError> {
+    if let Some(fault) = request.validation_error() {
         return Err(PlanError(fault));
     }
-    let mut members = wish.members.clone();
+    let mut members = request.members.clone();
     members.sort_by_key(|member| member.node);
     let proposal = Proposal {
         epoch: crate::Epoch(1),
@@ -151,9 +153,9 @@ fn build_configuration(wish: &PlanRequest, system: SystemSpec) -> Result<Configu
 /// Checks whether the requested fault tolerance is impossible, and if so returns an explanation. It is impossible if
 /// the survivors of one failure must be able to elect, the survivors of another must be able to commit, and the two
 /// groups have no node in common.
-fn find_conflict(wish: &PlanRequest, members: &Configuration) -> Option<String> {
+fn find_conflict(request: &PlanRequest, members: &Configuration) -> Option<String> {
     for domain in FailureDomain::ALL.into_iter().rev() {
-        let (electing, committing) = (wish.electing.of(domain), wish.committing.of(domain));
+        let (electing, committing) = (request.electing.of(domain), request.committing.of(domain));
         let there = members.units(domain).len();
         let needed = electing as usize + committing as usize + 1;
         if needed > there {
@@ -172,9 +174,9 @@ fn find_conflict(wish: &PlanRequest, members: &Configuration) -> Option<String> 
     }
     for one in FailureDomain::ALL {
         for two in FailureDomain::ALL.into_iter().filter(|two| *two != one) {
-            for away in losses(members, one, wish.electing.of(one)) {
+            for away in losses(members, one, request.electing.of(one)) {
                 let rest = members.universe().minus(away);
-                let other = losses(members, two, wish.committing.of(two))
+                let other = losses(members, two, request.committing.of(two))
                     .into_iter()
                     .find(|lost| rest.is_subset(*lost));
                 if let Some(other) = other {
@@ -214,7 +216,7 @@ fn losses(members: &Configuration, domain: FailureDomain, count: u32) -> Vec<Nod
 
 /// Explains why commits cannot be as fast as required. `quickest` is the choice with the fastest commits.
 fn explain_latency_limit(
-    wish: &PlanRequest,
+    request: &PlanRequest,
     members: &Configuration,
     field: &Topology,
     quickest: &PlanChoice,
@@ -222,23 +224,23 @@ fn explain_latency_limit(
 ) -> String {
     let allowed = choice::millis(allowed);
     for domain in FailureDomain::ALL.into_iter().rev() {
-        let fatal = losses(members, domain, wish.electing.of(domain));
+        let fatal = losses(members, domain, request.electing.of(domain));
         let floor = field
             .candidates()
             .iter()
             .filter_map(|seat| Some((Topology::min_commit_latency(seat, &fatal)?, seat)))
             .min_by_key(|(floor, _)| *floor);
         if let Some((floor, seat)) =
-            floor.filter(|(floor, _)| !fatal.is_empty() && *floor > wish.commit_within.unwrap_or(0))
+            floor.filter(|(floor, _)| !fatal.is_empty() && *floor > request.commit_within.unwrap_or(0))
         {
-            let leave = match wish.electing.of(domain) {
+            let leave = match request.electing.of(domain) {
                 1 => format!("the {domain}"),
                 count => format!("any {count} {domain}s"),
             };
             let leader = &members.members()[usize::from(seat.leader)];
             return format!(
                 "to survive the loss of {} while electing, commits must leave {leave}: {} at least, with the leader in {}; the limit is {allowed}",
-                counted(wish.electing.of(domain), domain),
+                counted(request.electing.of(domain), domain),
                 choice::millis(floor),
                 leader.region
             );

@@ -41,12 +41,12 @@ pub struct OutageReport {
 /// # Errors
 /// [`PlanError`] if the request or the system is invalid.
 pub fn outage(
-    wish: &PlanRequest,
+    request: &PlanRequest,
     system: &SystemSpec,
     leader: Option<NodeId>,
     gone: &[NodeId],
 ) -> Result<OutageReport, PlanError> {
-    let configuration = build_configuration(wish, system.clone())?;
+    let configuration = build_configuration(request, system.clone())?;
     let members = configuration.members();
     let index = |node: NodeId| {
         let found = members.iter().position(|member| member.node == node)?;
@@ -67,7 +67,7 @@ pub fn outage(
     let led = candidates
         .iter()
         .filter_map(|leader| {
-            let costs = costs(wish, &configuration, leader, gone);
+            let costs = costs(request, &configuration, leader, gone);
             let commit = commit_cost(&configuration, Phase::Two, leader, &costs)?;
             Some((commit, leader, costs))
         })
@@ -78,7 +78,7 @@ pub fn outage(
             ..stopped(&configuration, elections, left)
         });
     };
-    let home = wish.region_index(&members[usize::from(leader)].region);
+    let home = request.region_index(&members[usize::from(leader)].region);
     let quorum = configuration.pick(Phase::Two, &costs).unwrap_or_default();
     let phase1 = commit_cost(&configuration, Phase::One, leader, &costs);
     let clients = configuration
@@ -86,9 +86,9 @@ pub fn outage(
         .into_iter()
         .filter(|region| !(region.members & left).is_empty());
     let clients = clients.map(|region| {
-        let from = wish.region_index(&region.name);
-        let witnessed = witnessed_write(wish, &configuration, leader, from, gone);
-        let (write, read) = client_latency(wish, from, home, commit, witnessed);
+        let from = request.region_index(&region.name);
+        let witnessed = witnessed_write(request, &configuration, leader, from, gone);
+        let (write, read) = client_latency(request, from, home, commit, witnessed);
         ClientLatency {
             region: region.name,
             write,
@@ -135,9 +135,9 @@ fn stopped(configuration: &Configuration, elections: bool, left: NodeSet) -> Out
 }
 
 /// Returns the response time of each member to `leader`, which is `u64::MAX` for members that are down.
-fn costs(wish: &PlanRequest, configuration: &Configuration, leader: u8, gone: NodeSet) -> Vec<u64> {
+fn costs(request: &PlanRequest, configuration: &Configuration, leader: u8, gone: NodeSet) -> Vec<u64> {
     let members = 0..configuration.members().len() as u8;
     members
-        .map(|member| round_trip(wish, configuration, leader, member, gone))
+        .map(|member| round_trip(request, configuration, leader, member, gone))
         .collect()
 }

@@ -43,7 +43,7 @@ pub(super) struct BestChoice<'a> {
 const MAX_TIES: usize = 64;
 
 pub(super) struct PlanSearch<'a> {
-    wish: &'a PlanRequest,
+    request: &'a PlanRequest,
     members: &'a Configuration,
     topology: &'a Topology,
     pub(super) demand: Vec<(usize, u64)>,
@@ -56,20 +56,20 @@ pub(super) struct PlanSearch<'a> {
 }
 
 impl<'a> PlanSearch<'a> {
-    pub(super) fn new(wish: &'a PlanRequest, members: &'a Configuration, topology: &'a Topology) -> PlanSearch<'a> {
+    pub(super) fn new(request: &'a PlanRequest, members: &'a Configuration, topology: &'a Topology) -> PlanSearch<'a> {
         let mut goals = vec![SearchGoal {
             reason: ChoiceReason::Recommended,
-            electing: wish.electing,
-            committing: wish.committing,
+            electing: request.electing,
+            committing: request.committing,
             region: None,
         }];
         let firsts = topology.candidates().iter().filter(|seat| seat.is_representative);
         goals.extend(firsts.map(|seat| SearchGoal {
             reason: ChoiceReason::Led {
-                region: wish.regions[seat.region].clone(),
+                region: request.regions[seat.region].clone(),
             },
-            electing: wish.electing,
-            committing: wish.committing,
+            electing: request.electing,
+            committing: request.committing,
             region: Some(seat.region),
         }));
         let (node, region) = (
@@ -92,10 +92,10 @@ impl<'a> PlanSearch<'a> {
             });
         }
         PlanSearch {
-            wish,
+            request,
             members,
             topology,
-            demand: wish.demand(members),
+            demand: request.demand(members),
             named: BTreeSet::new(),
             found: goals.iter().map(|_| None).collect(),
             goals,
@@ -183,15 +183,17 @@ impl<'a> PlanSearch<'a> {
         let requests: u64 = self.demand.iter().map(|(_, share)| share).sum();
         let waits = self.demand.iter().map(|(region, share)| {
             // Rank by the wait for the leader's reply. A far node's direct votes are faster, but not under a high load.
-            let (write, read) = choice::client_latency(self.wish, *region, seat.region, costs.commit, None);
-            let reads = u64::from(self.wish.reads);
+            let (write, read) = choice::client_latency(self.request, *region, seat.region, costs.commit, None);
+            let reads = u64::from(self.request.reads);
             share * (write * (100 - reads) + read * reads)
         });
         let mean = waits.sum::<u64>() / requests.max(1);
         let less = |count: u32| 64 - u64::from(count);
         [
             // This is 0 for every system within the latency limit. If none is, the fastest one ranks first.
-            costs.commit.saturating_sub(self.wish.commit_within.unwrap_or(u64::MAX)),
+            costs
+                .commit
+                .saturating_sub(self.request.commit_within.unwrap_or(u64::MAX)),
             rounded(mean),
             rounded(costs.region_down),
             less(electing.regions),

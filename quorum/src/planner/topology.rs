@@ -125,13 +125,13 @@ pub(super) struct SystemCosts {
 }
 
 impl Topology {
-    pub(super) fn new(wish: &PlanRequest, members: &Configuration) -> Topology {
+    pub(super) fn new(request: &PlanRequest, members: &Configuration) -> Topology {
         let units = members.units(FailureDomain::Region);
         let regions: Vec<NodeSet> = units.iter().map(|unit| unit.members).collect();
         // If some members may not lead, the nodes of a region are not equivalent.
         let alike = members.leaders() == members.universe();
         let shape = if alike { RegionShape::new(regions.clone()) } else { None };
-        let scene = |lost: NodeSet, first: bool| FailureScenario::new(wish, members, shape.as_ref(), lost, first);
+        let scene = |lost: NodeSet, first: bool| FailureScenario::new(request, members, shape.as_ref(), lost, first);
         let rank = |node: u8| {
             let region = regions.iter().find(|region| region.contains(node));
             region.map_or(0, |region| region.iter().take_while(|other| *other != node).count())
@@ -207,7 +207,7 @@ fn survivors_of_losses(members: &Configuration, shape: Option<&RegionShape>) -> 
 
 impl FailureScenario {
     fn new(
-        wish: &PlanRequest,
+        request: &PlanRequest,
         members: &Configuration,
         shape: Option<&RegionShape>,
         lost: NodeSet,
@@ -217,7 +217,7 @@ impl FailureScenario {
         let place: Vec<usize> = members
             .members()
             .iter()
-            .map(|member| wish.region_index(&member.region))
+            .map(|member| request.region_index(&member.region))
             .collect();
         let step = |time, set| RespondersAtTime {
             time,
@@ -229,7 +229,7 @@ impl FailureScenario {
             let region = place[usize::from(leader)];
             let mut answers: Vec<(u64, u8)> = Vec::new();
             for member in alive {
-                let away = wish.round_trips[region][place[usize::from(member)]];
+                let away = request.round_trips[region][place[usize::from(member)]];
                 answers.push((if member == leader { 0 } else { away }, member));
             }
             answers.sort_unstable();

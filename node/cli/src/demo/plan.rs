@@ -206,8 +206,8 @@ impl DemoPlan {
         };
         let row = |from: &String| self.regions.iter().map(|to| trip(from, to)).collect();
         let round_trips: Result<Vec<Vec<u64>>> = self.regions.iter().map(row).collect();
-        let wish = PlanRequest::with_defaults(members, self.regions.clone(), round_trips?);
-        let planned = planner::plan(&wish)?;
+        let request = PlanRequest::with_defaults(members, self.regions.clone(), round_trips?);
+        let planned = planner::plan(&request)?;
         let systems = planned.choices.into_iter().map(|choice| {
             Ok(PlannedSystem {
                 leader: choice.leader,

@@ -167,10 +167,10 @@ impl Migration<'_> {
         if nodes_check && self.keyspace().is_some() {
             results.push(self.dry_run_steps());
         }
-        let troubles = results.into_iter().filter_map(Result::err);
-        findings.obstacles.extend(troubles.map(|trouble| match trouble {
+        let errors = results.into_iter().filter_map(Result::err);
+        findings.obstacles.extend(errors.map(|error| match error {
             CopyError::Transient(reason) => reason,
-            trouble => self.explain(trouble).to_string(),
+            error => self.explain(error).to_string(),
         }));
         findings.report()?;
         let next = "nothing stops the move: run the command without --dry-run to start the migration";

@@ -26,17 +26,15 @@ impl Migration<'_> {
         }
         if copied.is_none() {
             // The first run exited before it proposed its first step.
-            follower
-                .claim(&self.origin())
-                .map_err(|trouble| self.explain(trouble))?;
+            follower.claim(&self.origin()).map_err(|error| self.explain(error))?;
         }
         match follower.end_turn(&MirrorStep::Abandon) {
             Ok(()) | Err(CopyError::Rejected(MirrorRejection::Abandoned)) => follower.mirror.abandoned = true,
-            Err(trouble) => return Err(self.explain(trouble)),
+            Err(error) => return Err(self.explain(error)),
         }
         let lifted = retry_until(Instant::now() + STEP_RETRY_TIMEOUT, || follower.lift_fences());
-        lifted.map_err(|trouble| {
-            anyhow!("{name} will never open, but the old etcd may still be fenced: {trouble}. Repeat the command")
+        lifted.map_err(|error| {
+            anyhow!("{name} will never open, but the old etcd may still be fenced: {error}. Repeat the command")
         })?;
         print_line(
             "copy",
@@ -70,7 +68,7 @@ impl Migration<'_> {
         }) {
             Ok(revision) => HumanCount(revision),
             Err(CopyError::Fatal(reason)) => bail!(reason),
-            Err(trouble) => bail!("{trouble}. {name} may still accept writes: repeat the command"),
+            Err(error) => bail!("{error}. {name} may still accept writes: repeat the command"),
         };
         let copy = format!(
             "{name} is frozen at revision {revision}; `etcdctl alarm disarm` at its address would open it again"
@@ -181,9 +179,9 @@ impl Migration<'_> {
     }
 
     /// Turns an error into a message that includes a suggested fix.
-    pub(super) fn explain(&self, trouble: CopyError) -> anyhow::Error {
+    pub(super) fn explain(&self, error: CopyError) -> anyhow::Error {
         let name = self.name;
-        let message = match trouble {
+        let message = match error {
             CopyError::Rejected(MirrorRejection::NotEmpty) => {
                 format!("{name} has data, and a migration needs an empty keyspace: choose another name")
             }
@@ -203,7 +201,7 @@ impl Migration<'_> {
                  (`etcdctl endpoint hashkv --cluster`). Run the command with --abort to delete the copy, and then start again"
             ),
             CopyError::Fatal(reason) => reason,
-            trouble => format!("{trouble}. The old etcd is unchanged: repeat the command"),
+            error => format!("{error}. The old etcd is unchanged: repeat the command"),
         };
         anyhow!(message)
     }

@@ -97,7 +97,7 @@ impl Migration<'_> {
         }) {
             // `MirrorRejection::Open` means that an earlier attempt succeeded and its response was lost.
             Ok(()) | Err(CopyError::Rejected(MirrorRejection::Open)) => {}
-            Err(trouble) => return Err(trouble),
+            Err(error) => return Err(error),
         }
         let copy = format!(
             "{name} is open at revision {}, with authentication {}",

@@ -160,7 +160,7 @@ impl<'a> Migration<'a> {
                 }
                 return self
                     .open_without_etcd(copy_state, mirror, &error)
-                    .map_err(|trouble| self.explain(trouble));
+                    .map_err(|error| self.explain(error));
             }
             (Err(error), _) => return Err(error.into()),
         };
@@ -176,7 +176,7 @@ impl<'a> Migration<'a> {
     /// clients yet.
     fn migrate(&self, etcd: &EtcdClient, look: &SourceEtcdState, copy_state: Option<&CopyProgress>) -> Result<()> {
         let (arguments, aim) = (self.arguments, self.arguments.mode());
-        let explain = |trouble| self.explain(trouble);
+        let explain = |error| self.explain(error);
         let mut follower = Replicator::new(
             etcd,
             ImportStepSender::new(self.name, self.admin)?,
@@ -210,7 +210,7 @@ impl<'a> Migration<'a> {
         }
         let opened = self
             .run_until_open(&mut follower)
-            .map_err(|trouble| self.explain(trouble))?;
+            .map_err(|error| self.explain(error))?;
         if aim == MigrationMode::Follow && base::output::is_stdout_closed() {
             return Ok(());
         }

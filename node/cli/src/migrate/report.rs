@@ -87,11 +87,11 @@ impl<'a> StatusDisplay<'a> {
             Ok(clients) if !clients.is_empty() => format!("at {name}: {clients}"),
             _ => format!("none has called {name} in the last minute"),
         };
-        let trouble = follower
+        let error = follower
             .last_error
             .as_ref()
             .filter(|(_, since)| since.elapsed() > ERROR_DISPLAY_DELAY);
-        let next = match (trouble, self.aim, mirror.equal) {
+        let next = match (error, self.aim, mirror.equal) {
             (Some((reason, _)), ..) => format!("retrying until this error is resolved: {reason}"),
             (_, MigrationMode::Switch, _) => "the switch, as soon as the copy is ready".to_owned(),
             (_, MigrationMode::Trial, _) => format!("{name} opens for the trial, as soon as the copy is ready"),

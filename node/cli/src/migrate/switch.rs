@@ -65,13 +65,13 @@ impl Replicator<'_> {
             next = step.after(outcome);
             match result {
                 Err(CopyError::Fatal(reason)) if next == step => return Err(still_fenced_error(&reason)),
-                Err(trouble) if next == step => {
+                Err(error) if next == step => {
                     if reported.replace(step) != Some(step) {
-                        eprintln!("the old etcd may be fenced, retrying until that is resolved: {trouble}");
+                        eprintln!("the old etcd may be fenced, retrying until that is resolved: {error}");
                     }
                     std::thread::sleep(RETRY_DELAY);
                 }
-                Err(trouble) => _ = failure.get_or_insert(trouble),
+                Err(error) => _ = failure.get_or_insert(error),
                 Ok(()) if step == SwitchStep::Fence => print_step("fenced", "the old etcd is fenced"),
                 Ok(()) => {}
             }
@@ -257,7 +257,7 @@ fn cancelled_error(failure: Option<CopyError>) -> CopyError {
         CopyError::Rejected(MirrorRejection::Incomplete) => {
             "the copy has other keys or leases than the old etcd".to_owned()
         }
-        trouble => trouble.to_string(),
+        error => error.to_string(),
     };
     CopyError::Fatal(format!(
         "the switch is cancelled, and its fence is removed: {reason}. Nothing is lost: repeat the command"

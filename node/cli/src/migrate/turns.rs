@@ -76,7 +76,7 @@ impl Migration<'_> {
             }
             match ticked {
                 Ok(()) | Err(CopyError::Transient(_)) => report.show(follower),
-                Err(trouble) => return Err(trouble),
+                Err(error) => return Err(error),
             }
         }
         Ok(())

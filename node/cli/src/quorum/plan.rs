@@ -226,9 +226,9 @@ impl PlanArgs {
 }
 
 /// Evaluates a quorum system with its leader in `region`, or else in the best region.
-fn evaluate_system(wish: &PlanRequest, text: &str, region: Option<&String>) -> Result<PlanChoice> {
-    let system = SystemSpec::read(text, &wish.members)?;
-    let choices = evaluate(wish, &system)?;
+fn evaluate_system(request: &PlanRequest, text: &str, region: Option<&String>) -> Result<PlanChoice> {
+    let system = SystemSpec::read(text, &request.members)?;
+    let choices = evaluate(request, &system)?;
     let elsewhere = |choice: &PlanChoice| region.is_some_and(|region| *region != choice.region);
     let best = choices
         .into_iter()
@@ -373,14 +373,14 @@ mod tests {
 
     #[test]
     fn regions_alone_make_a_plan_that_can_be_applied() {
-        let (ground, wish, plan) =
+        let (input, request, plan) =
             planned(&["--regions", "us-east-1,eu-west-1,ap-northeast-1", "--nodes", "2,2,1"]).expect("possible");
-        assert_eq!((wish.electing.regions, wish.electing.nodes), (1, 1));
-        let text = table(&ground, &wish, &plan);
+        assert_eq!((request.electing.regions, request.electing.nodes), (1, 1));
+        let text = table(&input, &request, &plan);
         assert!(text.contains("a commit waits for eu-west-1-1, 70.5 ms"), "{text}");
         assert!(text.contains("70.6 ms / 141.0 ms"), "a far read takes longer:\n{text}");
         assert!(text.lines().all(|line| line.chars().count() < 200), "{text}");
-        let lines = commands(&ground, &wish, &plan);
+        let lines = commands(&input, &request, &plan);
         assert!(
             lines.iter().any(|line| line.starts_with("synod quorum apply --system")),
             "{lines:?}"
@@ -393,18 +393,18 @@ mod tests {
             "--survive",
             "node",
         ]);
-        let (ground, _, near) = near.expect("possible");
+        let (input, _, near) = near.expect("possible");
         assert!(near.choices[0].commit < 1_000);
         assert!(
-            commands(&ground, &wish, &near)
+            commands(&input, &request, &near)
                 .concat()
                 .contains("--accept-risk one-zone")
         );
         let orders = PlanInput {
             keyspace: Some("orders".to_owned()),
-            ..ground
+            ..input
         };
-        let lines = commands(&orders, &wish, &near);
+        let lines = commands(&orders, &request, &near);
         assert!(
             lines[0].starts_with("synod quorum apply --keyspace orders --system"),
             "{lines:?}"
@@ -424,13 +424,13 @@ mod tests {
         let file = directory.path().join("cluster.toml");
         std::fs::write(&file, text).expect("written");
         let file = file.to_str().expect("a plain name");
-        let (ground, wish, plan) = planned(&[file, "--survive", "node"]).expect("possible");
-        let text = table(&ground, &wish, &plan);
+        let (input, request, plan) = planned(&[file, "--survive", "node"]).expect("possible");
+        let text = table(&input, &request, &plan);
         assert!(
             text.contains("warning: phase 2 quorum {n1, n2} lies within one region: losing us-east-1"),
             "{text}"
         );
-        let lines = commands(&ground, &wish, &plan);
+        let lines = commands(&input, &request, &plan);
         assert!(lines[0].ends_with(" --accept-risk one-region"), "{lines:?}");
     }
 
@@ -438,8 +438,8 @@ mod tests {
     fn local_reads_are_compared_with_reads_at_the_leader() {
         let three = ["--regions", "us-east-1,eu-west-1,ap-northeast-1", "--nodes", "2,2,1"];
         let more = ["--local-reads", "--writes-per-second", "3", "--max-write-delay", "1s"];
-        let (ground, wish, plan) = planned(&[&three[..], &more].concat()).expect("possible");
-        let text = table(&ground, &wish, &plan);
+        let (input, request, plan) = planned(&[&three[..], &more].concat()).expect("possible");
+        let text = table(&input, &request, &plan);
         let squeezed = text.split_whitespace().collect::<Vec<_>>().join(" ").replace("│ ", "");
         for part in [
             "ap-northeast-1 222.9 ms 14.3 ms",

@@ -21,27 +21,27 @@ const DOMAIN_ORDER: [FailureDomain; 3] = [FailureDomain::Region, FailureDomain::
 const MAX_SYSTEM_WIDTH: usize = 56;
 
 /// Formats the plan as text and tables.
-pub(super) fn table(ground: &PlanInput, wish: &PlanRequest, plan: &Plan) -> String {
+pub(super) fn table(input: &PlanInput, request: &PlanRequest, plan: &Plan) -> String {
     let mut text = String::new();
     // Writing to a `String` cannot fail.
-    let _ = write(ground, wish, plan, &mut text);
+    let _ = write(input, request, plan, &mut text);
     text
 }
 
-fn write(ground: &PlanInput, wish: &PlanRequest, plan: &Plan, out: &mut String) -> std::fmt::Result {
+fn write(input: &PlanInput, request: &PlanRequest, plan: &Plan, out: &mut String) -> std::fmt::Result {
     let best = &plan.choices[0];
-    writeln!(out, "{}", format_placement(wish))?;
-    if wish.electing == wish.committing {
+    writeln!(out, "{}", format_placement(request))?;
+    if request.electing == request.committing {
         writeln!(
             out,
             "to survive, electing and committing: the loss of {}",
-            wish.electing
+            request.electing
         )?;
     } else {
         writeln!(
             out,
             "to survive, electing: the loss of {}; committing: of {}",
-            wish.electing, wish.committing
+            request.electing, request.committing
         )?;
     }
     writeln!(
@@ -51,15 +51,15 @@ fn write(ground: &PlanInput, wish: &PlanRequest, plan: &Plan, out: &mut String) 
     )?;
     writeln!(out, "{}\n", costs(plan))?;
     for (number, choice) in (1..).zip(&plan.choices) {
-        writeln!(out, "{number}: {}: {}", reason(ground, choice), choice.why)?;
+        writeln!(out, "{number}: {}: {}", reason(input, choice), choice.why)?;
     }
-    let what = if has_separate_read_latency(wish, plan) {
+    let what = if has_separate_read_latency(request, plan) {
         "a write / a read"
     } else {
         "a write, or a linearizable read"
     };
-    writeln!(out, "\nclients wait for {what}:\n{}", waits(wish, plan))?;
-    if let Some((planned, trades)) = wish.everywhere.zip(best.compare_read_modes(wish)) {
+    writeln!(out, "\nclients wait for {what}:\n{}", waits(request, plan))?;
+    if let Some((planned, trades)) = request.everywhere.zip(best.compare_read_modes(request)) {
         writeln!(
             out,
             "\nchoice 1 in both read modes:\n{}",
@@ -69,8 +69,8 @@ fn write(ground: &PlanInput, wish: &PlanRequest, plan: &Plan, out: &mut String) 
     for hazard in &best.hazards {
         writeln!(out, "\nwarning: {hazard}")?;
     }
-    let commands = commands(ground, wish, plan);
-    let heading = match &ground.current {
+    let commands = commands(input, request, plan);
+    let heading = match &input.current {
         Some(_) if commands.is_empty() => "the cluster already has this system",
         Some(_) => "to apply it:",
         None => "to apply it to a running cluster:",
@@ -79,7 +79,7 @@ fn write(ground: &PlanInput, wish: &PlanRequest, plan: &Plan, out: &mut String) 
     for command in commands {
         writeln!(out, "  {command}")?;
     }
-    if ground.current.is_none() {
+    if input.current.is_none() {
         writeln!(
             out,
             "for a new cluster, in the settings of every initial member:\n  system = {}",
@@ -89,9 +89,9 @@ fn write(ground: &PlanInput, wish: &PlanRequest, plan: &Plan, out: &mut String) 
     Ok(())
 }
 
-fn has_separate_read_latency(wish: &PlanRequest, plan: &Plan) -> bool {
+fn has_separate_read_latency(request: &PlanRequest, plan: &Plan) -> bool {
     let mut waits = plan.choices.iter().flat_map(|choice| &choice.clients);
-    wish.leases || wish.everywhere.is_some() || waits.any(|wait| wait.write != wait.read)
+    request.leases || request.everywhere.is_some() || waits.any(|wait| wait.write != wait.read)
 }
 
 /// Breaks a long quorum system into lines, after commas.
@@ -107,15 +107,15 @@ fn wrap_system(system: &str) -> String {
 }
 
 /// Formats the voters per region, such as `nodes: 2 in us-east-1, 1 in eu-west-1`.
-fn format_placement(wish: &PlanRequest) -> String {
+fn format_placement(request: &PlanRequest) -> String {
     let count = |region: &String| {
-        let voters = wish
+        let voters = request
             .members
             .iter()
             .filter(|member| member.role.votes() && member.region == *region);
         voters.count()
     };
-    let counts = wish
+    let counts = request
         .regions
         .iter()
         .map(|region| (region, count(region)))
@@ -158,7 +158,7 @@ fn costs(plan: &Plan) -> String {
     table.build().with(Style::sharp()).to_string()
 }
 
-fn waits(wish: &PlanRequest, plan: &Plan) -> String {
+fn waits(request: &PlanRequest, plan: &Plan) -> String {
     let mut table = Builder::default();
     let clients = &plan.choices[0].clients;
     let regions = clients.iter().map(|wait| wait.region.clone());
@@ -171,7 +171,7 @@ fn waits(wish: &PlanRequest, plan: &Plan) -> String {
     for (number, choice) in (1..).zip(&plan.choices) {
         let waits = choice.clients.iter().map(|wait| {
             let write = format_millis(wait.write);
-            if has_separate_read_latency(wish, plan) {
+            if has_separate_read_latency(request, plan) {
                 format!("{write} / {}", format_millis(wait.read))
             } else {
                 write
@@ -205,11 +205,11 @@ fn format_losses(losses: FailureCounts) -> String {
     }
 }
 
-fn reason(ground: &PlanInput, choice: &PlanChoice) -> String {
+fn reason(input: &PlanInput, choice: &PlanChoice) -> String {
     match &choice.reason {
         ChoiceReason::Recommended => "recommended".to_owned(),
         ChoiceReason::Led { region } => format!("the best with the leader in {region}"),
-        ChoiceReason::Asked if ground.current.as_ref().is_some_and(|now| *now.spec() == choice.system) => {
+        ChoiceReason::Asked if input.current.as_ref().is_some_and(|now| *now.spec() == choice.system) => {
             "as it is now".to_owned()
         }
         ChoiceReason::Asked => "as you asked".to_owned(),
@@ -223,31 +223,31 @@ fn reason(ground: &PlanInput, choice: &PlanChoice) -> String {
 }
 
 /// Returns the commands that change a running cluster to the recommended choice.
-pub(super) fn commands(ground: &PlanInput, wish: &PlanRequest, plan: &Plan) -> Vec<String> {
+pub(super) fn commands(input: &PlanInput, request: &PlanRequest, plan: &Plan) -> Vec<String> {
     let best = &plan.choices[0];
     let mut commands = Vec::new();
-    let keyspace = ground.keyspace.as_ref();
+    let keyspace = input.keyspace.as_ref();
     let of = keyspace.map_or(String::new(), |name| format!(" --keyspace {name}"));
-    let there = ground.current.as_ref().is_some_and(|now| *now.spec() == best.system);
+    let there = input.current.as_ref().is_some_and(|now| *now.spec() == best.system);
     if !there {
         let mut system = best.system.to_string();
         if system.contains(|c: char| !c.is_ascii_alphanumeric()) {
             system = format!("'{}'", system.replace('\'', "'\\''"));
         }
-        let risks: String = risks(ground, best)
+        let risks: String = risks(input, best)
             .iter()
             .map(|risk| format!(" --accept-risk {risk}"))
             .collect();
         commands.push(format!("synod quorum apply{of} --system {system}{risks}"));
     }
-    if ground.led_from.as_ref() != Some(&best.region) {
+    if input.led_from.as_ref() != Some(&best.region) {
         commands.push(match keyspace {
             Some(name) => format!("synod keyspace move {name} --home {}", best.region),
             None => format!("synod move-leader --to {}", best.leader),
         });
     }
-    let within = wish.everywhere.map(|planned| planned.write_within / 1000);
-    if let Some(within) = within.filter(|within| !ground.reads.everywhere || *within != ground.reads.write_within_ms) {
+    let within = request.everywhere.map(|planned| planned.write_within / 1000);
+    if let Some(within) = within.filter(|within| !input.reads.everywhere || *within != input.reads.write_within_ms) {
         let name = keyspace.map_or(DEFAULT, String::as_str);
         let within = (within > 0).then(|| format!(" --max-write-delay {within}ms"));
         commands.push(format!(
@@ -260,8 +260,8 @@ pub(super) fn commands(ground: &PlanInput, wish: &PlanRequest, plan: &Plan) -> V
 
 /// Returns the risks that must be accepted when the plan is applied with `synod quorum apply`. For a running cluster,
 /// these are the risks that the change adds. Otherwise they are all risks of the quorum system.
-fn risks(ground: &PlanInput, best: &PlanChoice) -> Vec<String> {
-    let Some(now) = &ground.current else {
+fn risks(input: &PlanInput, best: &PlanChoice) -> Vec<String> {
+    let Some(now) = &input.current else {
         return best.risk.iter().cloned().collect();
     };
     let proposal = Proposal {

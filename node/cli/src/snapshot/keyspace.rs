@@ -167,10 +167,10 @@ pub(crate) fn send_restore(admin: &AdminTarget, name: &str, steps: &RestoreSteps
         let sent = retry_until(Instant::now() + STEP_RETRY_TIMEOUT, || {
             sender.send(steps.source, step.clone(), STEP_TIMEOUT)
         });
-        sent.map_err(|trouble| match trouble {
+        sent.map_err(|error| match error {
             CopyError::Fatal(reason) => anyhow!(reason),
-            trouble => {
-                anyhow!("{name} is not restored yet, and running the command again resumes the restore: {trouble}")
+            error => {
+                anyhow!("{name} is not restored yet, and running the command again resumes the restore: {error}")
             }
         })
     };

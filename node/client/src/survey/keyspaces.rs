@@ -216,8 +216,8 @@ fn summarize_replicas(name: &str, reports: &[&KeyspaceReport<'_>], timeout: Dura
     let closed: Vec<&NodeStatus> = closed.map(|report| report.node).collect();
     let mut line = summary_from_status(name, status, &recent, &closed);
     for report in reports {
-        if let Some(trouble) = &report.status.snapshot_trouble {
-            line.state += &format!("; {} CANNOT CATCH UP: {trouble}", report.node.name);
+        if let Some(problem) = &report.status.snapshot_trouble {
+            line.state += &format!("; {} CANNOT CATCH UP: {problem}", report.node.name);
         }
     }
     line

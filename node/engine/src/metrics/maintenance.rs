@@ -10,7 +10,7 @@ use super::{gauge, gauges};
 /// Gauges for the cluster's maintenance permits, and for the longest time that this node has kept a permit request
 /// waiting.
 pub struct MaintenanceMetrics {
-    leaves: IntGaugeVec,
+    permits: IntGaugeVec,
     wait: IntGauge,
 }
 
@@ -19,7 +19,7 @@ impl MaintenanceMetrics {
     #[must_use]
     pub fn new(registry: &Registry) -> MaintenanceMetrics {
         MaintenanceMetrics {
-            leaves: gauges(
+            permits: gauges(
                 registry,
                 "synod_leaves",
                 "Maintenance permits by kind: granted, taken (the node is stopping), or forced (without a quorum check).",
@@ -34,10 +34,10 @@ impl MaintenanceMetrics {
     }
 
     /// Updates the gauges from the current permits and the longest wait.
-    pub fn update(&self, leaves: &MaintenancePermits, wait: Duration) {
+    pub fn update(&self, permits: &MaintenancePermits, wait: Duration) {
         for kind in PermitKind::ALL {
-            let count = leaves.nodes.values().filter(|leave| leave.kind == kind).count();
-            let gauge = self.leaves.with_label_values(&[kind.name()]);
+            let count = permits.nodes.values().filter(|permit| permit.kind == kind).count();
+            let gauge = self.permits.with_label_values(&[kind.name()]);
             gauge.set(i64::try_from(count).unwrap_or(i64::MAX));
         }
         self.wait.set(i64::try_from(wait.as_secs()).unwrap_or(i64::MAX));

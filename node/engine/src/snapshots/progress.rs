@@ -215,20 +215,20 @@ mod tests {
             progress.begin(Slot(9));
             progress.record_received((1, bytes), 200);
         };
-        let trouble = |applied| progress.problem(Slot(applied)).unwrap_or_default();
+        let problem = |applied| progress.problem(Slot(applied)).unwrap_or_default();
         attempt(1000);
-        assert_eq!(trouble(2), "");
+        assert_eq!(problem(2), "");
         progress.lock().as_mut().expect("it has begun").heard -= STALL_TIMEOUT;
-        assert!(trouble(2).starts_with("no data received from node 3"));
+        assert!(problem(2).starts_with("no data received from node 3"));
         progress.fail(NodeId(3), SnapshotAbortReason::Silent, Slot(2));
         assert_eq!(progress.get(), None);
         attempt(1000);
-        assert!(trouble(2).starts_with("attempt 1 has failed: node 3 has stopped sending"));
+        assert!(problem(2).starts_with("attempt 1 has failed: node 3 has stopped sending"));
         progress.record_rejection(&SnapshotError::Newer { found: 9 });
         progress.fail(NodeId(3), SnapshotAbortReason::Refused, Slot(2));
-        assert!(trouble(2).starts_with("attempt 2") && trouble(2).contains("format 9"));
-        assert_eq!(trouble(3), "", "the log has brought what was missing");
+        assert!(problem(2).starts_with("attempt 2") && problem(2).contains("format 9"));
+        assert_eq!(problem(3), "", "the log has brought what was missing");
         attempt(1001);
-        assert_eq!(trouble(2), "", "this attempt got further than all earlier ones");
+        assert_eq!(problem(2), "", "this attempt got further than all earlier ones");
     }
 }

@@ -100,14 +100,14 @@ async fn fill(member: &Member) -> i64 {
 async fn create_for_restore(cluster: &Cluster, name: &str) {
     let member = &cluster.members[0];
     let status = member.status().await.expect("it answers");
-    let wish = KeyspaceRequest::Create {
+    let request = KeyspaceRequest::Create {
         placement: None,
         name: name.to_owned(),
         home: "region-1".to_owned(),
         configuration: status.genesis.expect("it is an initial member"),
         for_restore: true,
     };
-    post(cluster, "/v1/keyspaces", &wish, "done").await;
+    post(cluster, "/v1/keyspaces", &request, "done").await;
 }
 
 async fn post(cluster: &Cluster, path: &str, request: &impl serde::Serialize, wanted: &str) {

@@ -178,16 +178,16 @@ async fn a_snapshot_that_does_not_fit_is_dropped_above_the_reserve() {
     }
     leave_free(&mut disk, RESERVE_BYTES + (20 << 20));
     cluster.members[2].start(false);
-    let trouble = retry_until_ok(&cluster, async || {
-        let trouble = cluster.members[2]
+    let problem = retry_until_ok(&cluster, async || {
+        let problem = cluster.members[2]
             .status()
             .await
             .and_then(|status| status.snapshot_trouble);
-        let trouble = trouble.filter(|trouble| trouble.contains("too little free space"));
-        trouble.ok_or_else(|| Status::unavailable("no attempt has failed for lack of space"))
+        let problem = problem.filter(|problem| problem.contains("too little free space"));
+        problem.ok_or_else(|| Status::unavailable("no attempt has failed for lack of space"))
     })
     .await;
-    assert!(trouble.contains("above the reserve"), "{trouble}");
+    assert!(problem.contains("above the reserve"), "{problem}");
     assert!(has_enough(&cluster.members[2]).await);
 }
 

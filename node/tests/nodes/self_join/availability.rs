@@ -212,9 +212,9 @@ async fn a_node_without_a_keyspace_neither_fails_its_writes_nor_blocks_maintenan
     run_until(&cluster, &["drain", "--linger=0s", "--wait=1m", &settings], "drained").await;
     let listed: serde_json::Value =
         serde_json::from_str(&run_ok(&cluster, &["maintenance", "-o", "json"]).await).expect("JSON");
-    let leave = &listed["leaves"][0];
+    let permit = &listed["leaves"][0];
     assert!(
-        leave["kind"] == "taken" && leave["seconds_left"].as_u64() > Some(3600),
+        permit["kind"] == "taken" && permit["seconds_left"].as_u64() > Some(3600),
         "{listed}"
     );
 }

@@ -110,7 +110,7 @@ impl MaintenancePermits {
         PermitChange::Grant {
             node,
             seconds,
-            kind: self.nodes.get(&node).map_or(kind, |leave| leave.kind.max(kind)),
+            kind: self.nodes.get(&node).map_or(kind, |permit| permit.kind.max(kind)),
             judged: self.version,
         }
     }
@@ -170,8 +170,8 @@ impl PermitState {
     }
 }
 
-fn encode(leaves: &MaintenancePermits) -> Vec<u8> {
-    postcard::to_extend(leaves, vec![FORMAT]).expect("writing to a vector does not fail")
+fn encode(permits: &MaintenancePermits) -> Vec<u8> {
+    postcard::to_extend(permits, vec![FORMAT]).expect("writing to a vector does not fail")
 }
 
 pub(super) fn decode(row: &[u8]) -> Option<MaintenancePermits> {
@@ -192,18 +192,18 @@ impl<T: Tables> StateMachine<T> {
             PermitChange::End { node, .. } => present.end(node) == Some(change),
         };
         if changed {
-            let leaves = Arc::make_mut(&mut self.permit_state.permits);
+            let permits = Arc::make_mut(&mut self.permit_state.permits);
             match change {
                 PermitChange::Grant {
                     node, seconds, kind, ..
                 } => {
                     let granted = slot;
-                    leaves.nodes.insert(node, MaintenancePermit { granted, seconds, kind })
+                    permits.nodes.insert(node, MaintenancePermit { granted, seconds, kind })
                 }
-                PermitChange::End { node, .. } => leaves.nodes.remove(&node),
+                PermitChange::End { node, .. } => permits.nodes.remove(&node),
             };
-            leaves.version = slot;
-            self.digest.bytes(&encode(leaves));
+            permits.version = slot;
+            self.digest.bytes(&encode(permits));
             self.permit_state.dirty = true;
             self.leases.was_ever_used = true;
         }

@@ -58,7 +58,7 @@ struct PermitRequest {
     kind: PermitKind,
     /// Whether the node itself waits for the response.
     is_own: bool,
-    leaves: Arc<MaintenancePermits>,
+    permits: Arc<MaintenancePermits>,
     responses: Vec<LogAvailability>,
     /// The nodes that have been down ever since the request began.
     down: NodeSet,
@@ -115,7 +115,7 @@ impl MaintenanceSimulation {
         found.map(|(index, _)| index).collect()
     }
 
-    fn leaves(&self) -> Arc<MaintenancePermits> {
+    fn permits(&self) -> Arc<MaintenancePermits> {
         self.machine.reader().maintenance_permits()
     }
 
@@ -169,7 +169,9 @@ impl MaintenanceSimulation {
 
     /// Expires the node's permit. A node that is still absent then counts as crashed.
     fn expire(&mut self, node: u8) {
-        let Some(end) = self.leaves().end(id(node)) else { return };
+        let Some(end) = self.permits().end(id(node)) else {
+            return;
+        };
         if self.nodes_in(&[NodeState::Stopping, NodeState::Stopped]).contains(node) {
             self.stop(node, NodeState::Dead);
         }
@@ -186,7 +188,7 @@ impl MaintenanceSimulation {
 
     /// Lets a node take its next action.
     fn step_node(&mut self, index: u8) {
-        let (leaves, now) = (self.leaves(), self.machine.progress().applied);
+        let (permits, now) = (self.permits(), self.machine.progress().applied);
         let is_asking = self
             .requests
             .iter()
@@ -195,7 +197,7 @@ impl MaintenanceSimulation {
         let node = &mut self.nodes[usize::from(index)];
         if matches!(node.state, NodeState::Running | NodeState::Stopping) {
             self.ends
-                .extend(leaves.end_after_restart(id(index), *node.begun.get_or_insert(now)));
+                .extend(permits.end_after_restart(id(index), *node.begun.get_or_insert(now)));
         }
         match node.state {
             NodeState::Running => {
@@ -221,7 +223,7 @@ impl MaintenanceSimulation {
             node,
             kind,
             is_own,
-            leaves: self.leaves(),
+            permits: self.permits(),
             responses: Vec::new(),
             down: self.nodes_in(&[NodeState::Stopped, NodeState::Dead]),
         });
@@ -246,15 +248,15 @@ impl MaintenanceSimulation {
             self.requests.push(request);
             return Ok(());
         }
-        let (node, leaves) = (id(request.node), &request.leaves);
-        let is_judged = leaves.needs_check(node, request.kind);
-        if is_judged && leaves.check(node, &request.responses).is_err() {
-            self.ends.extend(leaves.end(node));
+        let (node, permits) = (id(request.node), &request.permits);
+        let is_judged = permits.needs_check(node, request.kind);
+        if is_judged && permits.check(node, &request.responses).is_err() {
+            self.ends.extend(permits.end(node));
             return Ok(());
         }
         let applied = apply(
             &mut self.machine,
-            &Command::Leave(leaves.grant(node, 600, request.kind)),
+            &Command::Leave(permits.grant(node, 600, request.kind)),
         );
         if applied.result != Ok(Reply::Leave { changed: true }) {
             return Ok(());
@@ -266,7 +268,7 @@ impl MaintenanceSimulation {
                 asker.state = NodeState::Stopping;
             }
         }
-        if !is_judged || !request.responses.iter().all(|hearing| hearing.is_reachable(node)) {
+        if !is_judged || !request.responses.iter().all(|response| response.is_reachable(node)) {
             return Ok(());
         }
         // Granting a permit to a working node must not break a quorum, counting as unavailable the nodes in maintenance
@@ -286,11 +288,11 @@ impl MaintenanceSimulation {
         for _ in 0..MAX_RECOVERY_STEPS {
             self.step(false)?;
             let is_done = |node: &Node| node.is_upgraded && node.wants.is_none() && node.state == NodeState::Running;
-            if self.nodes.iter().all(is_done) && self.leaves().nodes.is_empty() {
+            if self.nodes.iter().all(is_done) && self.permits().nodes.is_empty() {
                 return Ok(self.most_absent);
             }
         }
-        Err(format!("the upgrade does not finish: {:?}", self.leaves()))
+        Err(format!("the upgrade does not finish: {:?}", self.permits()))
     }
 }
 

@@ -222,7 +222,7 @@ impl PlannerInput {
         best_leader: Option<u64>,
     ) -> SystemRow {
         let told = system.and_then(|system| {
-            let compute = |wish| outage(wish, &system, self.leader, gone).map_err(|reason| reason.to_string());
+            let compute = |request| outage(request, &system, self.leader, gone).map_err(|reason| reason.to_string());
             let least = compute(&self.least)?;
             let most = if self.unknown.is_some() {
                 compute(&self.most)?
@@ -299,7 +299,7 @@ mod tests {
             toml::from_str(&text).expect("a member")
         };
         let members: Vec<Member> = (1..).zip(["us", "us", "eu", "eu", "ap"]).map(member).collect();
-        let wish = |unknown: u64| PlanRequest {
+        let request = |unknown: u64| PlanRequest {
             members: members.clone(),
             regions: regions.clone(),
             round_trips: vec![
@@ -316,8 +316,8 @@ mod tests {
             commit_within: None,
         };
         PlannerInput {
-            least: wish(0),
-            most: wish(INFINITE_ROUND_TRIP),
+            least: request(0),
+            most: request(INFINITE_ROUND_TRIP),
             leader: Some(NodeId(1)),
             unknown: Some(("eu".to_owned(), "ap".to_owned())),
         }
