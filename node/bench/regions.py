@@ -1,4 +1,4 @@
-"""Clusters whose five members are spread over three regions of a network."""
+"""Clusters whose members are spread over three regions of a network."""
 
 import argparse
 import json
@@ -133,4 +133,4 @@ class FarEtcd(Far, Etcd):
 
 class FarSynod(Far, Synod):
     def more(self, index: int) -> list[str]:
-        return [] if self.names[index] in VIRGINIA.hosts else ["--set", "reluctance=3"]
+        return [] if self.regions[index] == VIRGINIA.name else ["--set", "reluctance=3"]
