@@ -11,9 +11,10 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use quorum::Phase;
+use quorum::{Phase, QuorumSystem};
 
 use crate::ballot::Ballot;
+use crate::configurations::index_of;
 use crate::context::Context;
 use crate::extension::{Endorse, Endorsement, Extension};
 use crate::message::MemberId;
@@ -34,11 +35,17 @@ struct EndorsedRequest {
 pub(crate) struct Endorsements {
     /// By reader and endorsing member.
     last: BTreeMap<(MemberId, MemberId), EndorsedRequest>,
+    needs_check: bool,
 }
 
 impl Endorsements {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.last.is_empty()
+    /// Notes that an endorsed request may have reached its quorum.
+    pub(crate) fn request_check(&mut self) {
+        self.needs_check = !self.last.is_empty();
+    }
+
+    pub(crate) fn take_needs_check(&mut self) -> bool {
+        core::mem::take(&mut self.needs_check)
     }
 
     /// D17: records an endorsement, unless its sender has promised a ballot above the leader's.
@@ -52,6 +59,7 @@ impl Endorsements {
         if (boot, batch) >= (last.boot, last.batch) {
             *last = request;
         }
+        self.request_check();
     }
 
     /// D18: returns the members that have endorsed this request, or a later one of the same process. Only they are
@@ -81,16 +89,25 @@ impl Endorsements {
 }
 
 impl Context {
+    /// Returns whether `member` votes in any governing configuration.
+    fn is_voter(&self, member: MemberId) -> bool {
+        self.configurations
+            .governing(self.log.chosen())
+            .any(|(_, configuration)| {
+                index_of(configuration, member).is_some_and(|index| configuration.universe().contains(index))
+            })
+    }
+
     /// Returns the members that should endorse this node's reads. The leader's own region answers its round quickly, so
     /// this is the first of these sets that completes a quorum with that region: no member, this node, this node's
-    /// region, all other members. The choice affects only latency.
+    /// region, all other voters. The choice affects only latency.
     fn choose_endorsers(&self, leader: MemberId) -> Vec<MemberId> {
         // D5: under a lease, the leader needs no confirmation.
         if !self.is_distant(leader) || self.lease().is_some() {
             return Vec::new();
         }
         let mut others = self.peers();
-        others.retain(|peer| !self.paths.is_down(peer.node));
+        others.retain(|peer| self.is_voter(*peer) && !self.paths.is_down(peer.node));
         let mut take_region_of = |member| -> Vec<MemberId> {
             let region = self.region(member);
             others.extract_if(.., |peer| self.region(*peer) == region).collect()

@@ -127,23 +127,23 @@ impl LeaderState {
 
     /// D17: answers the requests whose endorsements complete a quorum before their round does.
     fn answer_endorsed(&mut self, cx: &mut Context) {
-        if self.endorsements.is_empty() {
+        if !self.endorsements.take_needs_check() {
             return;
         }
-        // A reader's later requests have no more confirmations than its earlier ones, so they need no check.
-        let mut unconfirmed: Vec<MemberId> = Vec::new();
+        // A process's later requests have no more confirmations than its earlier ones, so they need no check.
+        let mut unconfirmed: Vec<(MemberId, u64)> = Vec::new();
         for round in &mut self.rounds.open {
             if round.is_outlived(cx) {
                 continue;
             }
             round.waiters.retain(|waiter| match *waiter {
-                RoundWaiter::Peer { peer, boot, batch } if !unconfirmed.contains(&peer) => {
+                RoundWaiter::Peer { peer, boot, batch } if !unconfirmed.contains(&(peer, boot)) => {
                     let endorsers = || self.endorsements.endorsers(peer, boot, batch);
                     let is_confirmed = cx.is_confirmed(&self.followers, round.number, endorsers);
                     if is_confirmed {
                         cx.answer_peer(peer, boot, batch, Ok(round.prefix));
                     } else {
-                        unconfirmed.push(peer);
+                        unconfirmed.push((peer, boot));
                     }
                     !is_confirmed
                 }
@@ -232,6 +232,7 @@ impl LeaderContext<'_> {
             endorsements,
             ..
         } = &mut *self.leading;
+        endorsements.request_check();
         let is_confirmed = |round: &&ReadRound| {
             self.cx
                 .is_confirmed(followers, round.number, || endorsements.counted_by_mutant())

@@ -60,6 +60,8 @@ fn only_the_members_that_the_quorum_needs_are_asked() {
     assert_eq!(asked("5 majority", "relays 3; path-down 3 2"), [1, 4]);
     assert_eq!(asked("7 majority", "relays 3"), [1, 4]);
     assert_eq!(asked("7 majority", "relays 3; path-down 3 4"), [1, 5, 6, 7]);
+    let demote = "change 1 majority of 1 2 3 4? 5 6 7 forced; run 2s 1 1000; relays 3";
+    assert_eq!(asked("7 majority", demote), [1, 5, 6, 7]);
 }
 
 #[test]
