@@ -213,15 +213,33 @@ impl TransportMetrics {
         self.expiry.with_label_values(&[certificate]).set(at);
     }
 
-    /// Removes the gauges of a former peer. Its counters are kept.
+    /// Removes all series of a former peer.
     pub(super) fn remove_peer(&self, peer: NodeId) {
-        let peer = peer.0.to_string();
+        let peer = &*peer.0.to_string();
         // The series may not exist.
-        let _ = self.up.remove_label_values(&[&peer]);
-        let _ = self.direct.remove_label_values(&[&peer]);
-        let _ = self.detour.remove_label_values(&[&peer]);
-        let _ = self.rtt.remove_label_values(&[&peer]);
-        let _ = self.mtu.remove_label_values(&[&peer]);
+        for gauges in [&self.up, &self.direct, &self.detour, &self.mtu] {
+            let _ = gauges.remove_label_values(&[peer]);
+        }
+        for counters in [
+            &self.forwarded,
+            &self.lost,
+            &self.restored,
+            &self.saved,
+            &self.reconnects,
+            &self.port_closed,
+        ] {
+            let _ = counters.remove_label_values(&[peer]);
+        }
+        let _ = self.rtt.remove_label_values(&[peer]);
+        let _ = self.round_trips.remove_label_values(&[peer]);
+        let _ = self.sent.remove_label_values(&[peer, "parity"]);
+        for class in TrafficClass::STREAMS {
+            let _ = self.sent.remove_label_values(&[peer, class.name()]);
+            let _ = self.received.remove_label_values(&[peer, class.name()]);
+            for drop in DropReason::ALL {
+                let _ = self.dropped.remove_label_values(&[peer, class.name(), drop.reason()]);
+            }
+        }
     }
 
     pub(super) fn peer(&self, peer: NodeId) -> PeerMetrics {
@@ -319,4 +337,21 @@ fn gauge(registry: &Registry, name: &str, help: &str, labels: &[&str]) -> Result
 
 fn counter(registry: &Registry, name: &str, help: &str, labels: &[&str]) -> Result<IntCounterVec, prometheus::Error> {
     register(registry, IntCounterVec::new(Opts::new(name, help), labels)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_removed_peer_leaves_no_series() {
+        let registry = Registry::new();
+        let metrics = TransportMetrics::register(&registry).expect("the registry is empty");
+        metrics.peer(NodeId(2));
+        let before = registry.gather();
+        metrics.peer(NodeId(3));
+        assert_ne!(registry.gather(), before);
+        metrics.remove_peer(NodeId(3));
+        assert_eq!(registry.gather(), before);
+    }
 }

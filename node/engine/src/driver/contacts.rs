@@ -53,7 +53,8 @@ impl NodePeers {
 
     fn set_peers(&self, peers: &[PeerAddress], transport: &Transport) {
         transport.set_peers(peers);
-        self.vote_reports.set_peers(peers.iter().map(|peer| peer.node));
+        self.vote_reports
+            .set_peers(peers.iter().map(|peer| peer.node), transport);
     }
 }
 
@@ -78,6 +79,8 @@ pub struct LogPeers {
     /// The configuration that has made this node a member, if it has joined later.
     introduced: Option<Configuration>,
     known: Vec<PeerAddress>,
+    /// The members that the transport was last given. Setting them takes a lock that all logs share.
+    members: Vec<NodeId>,
     node_peers: NodePeers,
     /// Notified when a peer's vote status in this log changes.
     pub(super) changed: Arc<Notify>,
@@ -94,6 +97,7 @@ impl LogPeers {
             dial: settings.dial.clone(),
             introduced: settings.introduced.clone(),
             known: Vec::new(),
+            members: Vec::new(),
             changed: node_peers.vote_reports.add_log(log),
             node_peers,
         }
@@ -113,8 +117,11 @@ impl LogPeers {
             .introduced
             .as_ref()
             .filter(|introduced| introduced.epoch() > known.epoch());
-        let members = introduced.unwrap_or(known).members();
-        transport.set_log_members(self.log.0, members.iter().map(|member| member.node).collect());
+        let members = introduced.unwrap_or(known).members().iter().map(|member| member.node);
+        if !members.clone().eq(self.members.iter().copied()) {
+            self.members = members.clone().collect();
+            transport.set_log_members(self.log.0, members.collect());
+        }
         let mut peers: Vec<PeerAddress> = Vec::new();
         for member in replica.contacts() {
             // The first entry for a node is the newest; an earlier incarnation of the node has the same address.

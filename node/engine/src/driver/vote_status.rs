@@ -172,10 +172,12 @@ impl VoteReports {
         self.set_own_status(log, None, transport);
     }
 
-    /// Sets the peers that receive this node's report.
-    pub(super) fn set_peers(&self, peers: impl Iterator<Item = NodeId>) {
-        let sent = &mut self.lock().sent;
+    /// Sets the peers that receive this node's report, and drops the reports of former peers.
+    pub(super) fn set_peers(&self, peers: impl Iterator<Item = NodeId>, transport: &Transport) {
+        let VoteReportsState { sent, received, .. } = &mut *self.lock();
         *sent = peers.map(|peer| (peer, sent.get(&peer).copied().flatten())).collect();
+        // A connected node may be a member that this node has yet to learn of.
+        received.retain(|node, _| sent.contains_key(node) || transport.is_connected(*node));
     }
 
     /// Records this node's vote status in a log. Sends the report to the peers for which it is due.

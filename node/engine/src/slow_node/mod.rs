@@ -146,7 +146,9 @@ impl SlowNodeMonitor {
     /// Stores a peer's frame if it is a delay report, and returns whether it was one.
     pub(crate) fn receive_report(&self, from: NodeId, frame: &[u8]) -> bool {
         DelayReport::decode(frame).is_some_and(|report| {
-            self.lock().peers.insert(from, (report, Instant::now()));
+            let (peers, now) = (&mut self.lock().peers, Instant::now());
+            peers.retain(|_, (_, arrived)| now < *arrived + REPORT_TTL);
+            peers.insert(from, (report, now));
             true
         })
     }
