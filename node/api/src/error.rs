@@ -8,6 +8,7 @@ use std::error::Error;
 use std::sync::Arc;
 
 use engine::requests::{RequestError, TransferError};
+use engine::resource_limits::THREAD_LIMIT_ADVICE;
 use paxos::{RejectionReason, TransferRejection, UnknownOutcome};
 use status::NodeStatus;
 use storage::machine::KvError;
@@ -132,6 +133,9 @@ pub(super) fn from_transfer_error(stayed: TransferError) -> Status {
 pub(super) fn from_state_error(unread: StateReadError, status: &NodeStatus) -> Status {
     match unread {
         StateReadError::InvalidRevision(error) => from_kv_error(error),
+        StateReadError::NoThread => {
+            Status::unavailable(format!("synod: failed to start a thread. {THREAD_LIMIT_ADVICE}"))
+        }
         StateReadError::Stopping => from_failure(RequestError::Stopping, status),
     }
 }

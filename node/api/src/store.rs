@@ -20,6 +20,8 @@ pub enum StateReadError {
     InvalidRevision(KvError),
     /// The node is stopping, possibly because this read found corruption.
     Stopping,
+    /// The OS cannot create the thread for this read.
+    NoThread,
 }
 
 impl From<KvError> for StateReadError {

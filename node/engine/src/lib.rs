@@ -38,6 +38,7 @@ pub mod metrics;
 pub mod peer_versions;
 pub mod probes;
 pub mod requests;
+pub mod reserved_thread;
 pub mod resource_limits;
 pub mod scrub;
 pub mod slow_node;

@@ -1,6 +1,6 @@
 //! The operating system's limits on open files and threads for this process.
 //!
-//! If a database cannot open a file or start a thread, the whole node exits, with all its keyspaces. Nothing else
+//! If a database cannot open a file, the whole node exits, with all its keyspaces. Nothing else
 //! limits the number of keyspaces and client connections, so each new one is checked here, and must leave a reserve for
 //! storage and peers. At the limit, a new keyspace is not opened, and a new connection waits.
 
@@ -14,18 +14,23 @@ use base::failure::FatalError;
 use rustix::process::{Resource, getrlimit, getuid};
 
 use crate::cgroup;
+use crate::reserved_thread::ReservedThread;
 
 /// The maximum number of keyspaces that are opened concurrently. Opening one temporarily needs many files and threads.
 pub const MAX_CONCURRENT_OPENS: usize = 4;
 /// The number of files that a keyspace keeps open, excluding the SST files of its state.
 const KEYSPACE_FILES: usize = 16;
-/// The number of threads per keyspace, including those that RocksDB starts while opening it.
+/// The number of threads per keyspace, including its readers.
 const KEYSPACE_THREADS: usize = 32;
 /// The minimum number of free threads for a node to start. With fewer, RocksDB would abort the process without a
 /// message.
 const MIN_START_THREADS: usize = 24;
 /// The reserve for short-lived threads: readers, logins, snapshots and compactions.
 const SPARE_THREADS: usize = 96;
+/// The threads that every running keyspace has: the journal's writer, the applier and the watch dispatcher.
+const PERMANENT_THREADS: usize = 3;
+/// What an administrator can do about a thread that does not start.
+pub const THREAD_LIMIT_ADVICE: &str = "Raise the limit (TasksMax of systemd, podPidsLimit of Kubernetes, ulimit -u)";
 /// The number of connections that each port may take from the reserve, so that administrators can reach a node whose
 /// clients have used up all other file descriptors.
 const RESERVED_CONNECTIONS: usize = 8;
@@ -82,10 +87,7 @@ pub enum ResourceLimitError {
         open: usize,
     },
     /// Too few threads can be started.
-    #[error(
-        "the node may start {free} more threads, which is too few for another keyspace. Raise the limit \
-         (TasksMax of systemd, podPidsLimit of Kubernetes, ulimit -u)"
-    )]
+    #[error("the node may start {free} more threads, which is too few for another keyspace. {THREAD_LIMIT_ADVICE}")]
     Threads {
         /// The number of threads that can still be started.
         free: usize,
@@ -112,9 +114,10 @@ pub fn check_keyspace_limits(keyspaces: usize, files: usize) -> Result<(), Resou
             return Err(ResourceLimitError::OpenFiles { limit, open });
         }
     }
-    match free_threads() {
-        Some(free) if free < keyspaces * KEYSPACE_THREADS + SPARE_THREADS => Err(ResourceLimitError::Threads { free }),
-        _ => Ok(()),
+    let visible = free_threads().filter(|free| *free < keyspaces * KEYSPACE_THREADS + SPARE_THREADS);
+    match visible.or_else(|| probe_thread_limit(keyspaces * PERMANENT_THREADS + MIN_START_THREADS)) {
+        Some(free) => Err(ResourceLimitError::Threads { free }),
+        None => Ok(()),
     }
 }
 
@@ -123,14 +126,25 @@ pub fn check_keyspace_limits(keyspaces: usize, files: usize) -> Result<(), Resou
 /// # Errors
 /// Returns [`FatalError`] if the thread limit is too low.
 pub fn check_start_limits() -> Result<(), FatalError> {
-    match free_threads() {
-        Some(free) if free < MIN_START_THREADS => Err(FatalError(format!(
-            "the node may start {free} more threads, and needs about {}. Raise the limit (TasksMax of systemd, podPidsLimit of \
-             Kubernetes, ulimit -u)",
+    match probe_thread_limit(MIN_START_THREADS) {
+        Some(free) => Err(FatalError(format!(
+            "the node may start {free} more threads, and needs about {}. {THREAD_LIMIT_ADVICE}",
             KEYSPACE_THREADS + SPARE_THREADS
         ))),
-        _ => Ok(()),
+        None => Ok(()),
     }
+}
+
+/// Starts `needed` threads and stops them again. If not all of them start, returns how many did. This finds the limits
+/// that the process cannot read: a container does not see the cgroup of its pod.
+fn probe_thread_limit(needed: usize) -> Option<usize> {
+    // Concurrent probes would count each other's threads.
+    static PROBING: Mutex<()> = Mutex::new(());
+    let _probing = PROBING.lock().unwrap_or_else(PoisonError::into_inner);
+    let threads: Vec<ReservedThread> = (0..needed).map_while(|_| ReservedThread::start("probe").ok()).collect();
+    let stopping: Vec<_> = threads.into_iter().map(|thread| thread.run(|| ())).collect();
+    let started = stopping.into_iter().filter_map(|thread| thread.join().ok()).count();
+    (started < needed).then_some(started)
 }
 
 struct FileUsage {

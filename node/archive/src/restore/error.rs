@@ -164,8 +164,8 @@ pub enum RestoreError {
     /// The backup file cannot be written.
     #[error(transparent)]
     File(#[from] backup::BackupFileError),
-    /// The threads for downloads cannot be started.
-    #[error("cannot start the runtime: {0}")]
+    /// A thread cannot be started.
+    #[error("cannot start a thread: {0}")]
     Runtime(std::io::Error),
 }
 

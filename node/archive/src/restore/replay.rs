@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::sync_channel;
+use std::thread;
 
 use backup::Encoder;
 use base::space::DiskReserve;
@@ -51,20 +52,20 @@ impl Replay {
         let sink = RocksSink::begin(dir, &identity, &options).map_err(RestoreError::local(dir))?;
         let mut stager = SnapshotStager::new(identity.cluster_id, base.name.slot, sink);
         let (sender, chunks) = sync_channel::<Vec<u8>>(QUEUED_CHUNKS);
-        let (staged, header) = std::thread::scope(|scope| {
+        let (staged, header) = thread::scope(|scope| {
             let download = move || reader.read_base(history, base, &mut |chunk| sender.send(chunk.to_vec()).is_ok());
-            let download = scope.spawn(download);
+            let download = thread::Builder::new()
+                .spawn_scoped(scope, download)
+                .map_err(RestoreError::Runtime)?;
             let staged = chunks.into_iter().try_for_each(|chunk| {
                 reserve.check(chunk.len() as u64).map_err(RestoreError::local(dir))?;
                 stager.take(&chunk).map_err(RestoreError::local(dir))?;
                 advance(chunk.len() as u64);
                 Ok::<(), RestoreError>(())
             });
-            (
-                staged,
-                download.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)),
-            )
-        });
+            let header = download.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+            Ok::<_, RestoreError>((staged, header))
+        })?;
         // A failed download ends the chunks without an error, but a failed stager also makes the download fail.
         // Both reject a foreign base, and only the download's error names the object.
         let header = match header {
@@ -183,8 +184,9 @@ impl Replay {
             }
             Ok(())
         };
-        std::thread::scope(|scope| {
-            let (reading, mut encoder) = (scope.spawn(read), Encoder::default());
+        thread::scope(|scope| {
+            let reading = thread::Builder::new().spawn_scoped(scope, read);
+            let (reading, mut encoder) = (reading.map_err(RestoreError::Runtime)?, Encoder::default());
             chunks
                 .into_iter()
                 .try_for_each(|payload| write(&encoder.chunk(&payload)))?;

@@ -16,6 +16,7 @@ use tracing::Span;
 use super::DriverError;
 use crate::leases::LeaseTable;
 use crate::requests::PendingRequests;
+use crate::reserved_thread::ReservedThread;
 
 /// The maximum number of entries in one write. It bounds how long the first entry waits for the last.
 const MAX_ENTRIES: usize = 64;
@@ -60,14 +61,14 @@ impl Applier {
     /// Starts the thread. `failed` is called once if a write to the state machine fails or a newer process has
     /// superseded this one. The node must then stop.
     pub fn start<T: Tables>(
+        thread: ReservedThread,
         (mut machine, mark): (StateMachine<T>, Option<AppliedMark>),
-        me: MemberId,
-        boot: u64,
+        (me, boot): (MemberId, u64),
         waiters: Arc<PendingRequests>,
         leases: Arc<LeaseTable>,
         core: mpsc::Sender<Input>,
         failed: impl Fn(ApplierError) + Send + 'static,
-    ) -> std::io::Result<Applier> {
+    ) -> Applier {
         #[expect(
             clippy::disallowed_methods,
             reason = "the driver must never wait here; the core's window and its limit of bytes in memory are the bound"
@@ -86,13 +87,10 @@ impl Applier {
             failed: Box::new(failed),
         };
         let span = Span::current();
-        let thread = std::thread::Builder::new()
-            .name("applier".to_owned())
-            .spawn(move || span.in_scope(|| work.run()))?;
-        Ok(Applier {
+        Applier {
             entries: sender,
-            thread,
-        })
+            thread: thread.run(move || span.in_scope(|| work.run())),
+        }
     }
 
     /// Queues the next chosen entry. Fails with [`DriverError::ApplierStopped`] if the thread has exited.
@@ -189,18 +187,17 @@ mod tests {
         let (core, mut applied) = mpsc::channel(1024);
         let (failed, stopped) = std::sync::mpsc::sync_channel(1);
         let applier = Applier::start(
+            ReservedThread::start("applier").expect("a thread"),
             (
                 StateMachine::open(MemoryTables::new(), 1 << 10).expect("memory does not fail"),
                 None,
             ),
-            me,
-            BOOT,
+            (me, BOOT),
             inbox.waiters.clone(),
             Arc::new(LeaseTable::new(Clock::start(), 0, std::iter::empty(), metrics)),
             core,
             move |why| failed.send(why).expect("the test holds the receiver"),
-        )
-        .expect("a thread");
+        );
         for (slot, (boot, sequence)) in (1..).zip(earlier.chain([(BOOT, 1)])) {
             let id = CommandId {
                 origin: me.node,

@@ -38,7 +38,9 @@ pub(crate) fn open(
     let dir = &settings.data_dir;
     let identity = identity(settings, me);
     check_access(dir)?;
-    check_start_limits()?;
+    if settings.keyspace.is_none() {
+        check_start_limits()?;
+    }
     let found = Store::directory_status(dir);
     if let (DirectoryStatus::Something, Some(document)) = (found, &settings.join_document) {
         warn!(document = %document.display(), "join document is no longer needed, remove it: on another empty disk it would reuse this incarnation, and the node would vote after forgetting its promises");

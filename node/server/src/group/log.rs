@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use api::listen::stopped;
 use base::failure::{FatalError, during};
 use engine::driver::{CoreSender, DriverExit, ExitReason};
 use engine::guard::JournalErrorHandler;
@@ -21,6 +22,7 @@ use tokio::task::block_in_place;
 use tracing::info;
 
 use super::run::GroupRun;
+use super::threads::RunThreads;
 use super::{GroupHandles, NodeParts, options};
 
 /// An open log: everything that its successive [`GroupRun`]s share.
@@ -93,8 +95,17 @@ impl OpenLog {
             let begun = Instant::now();
             run.mark_state_unavailable();
             let watches = run.shut_down(|| self.handles.current_state.withdraw()).await?;
+            let threads = tokio::select! {
+                biased;
+                threads = RunThreads::reserve_with_retries() => threads,
+                () = stopped(self.halt.clone()) => {
+                    // The next start installs the snapshot.
+                    self.handles.current_state.close();
+                    return Ok(());
+                }
+            };
             let (machine, recovered) = block_in_place(|| self.reopen())?;
-            run = GroupRun::start(&self, machine, recovered, frames, watches)?;
+            run = GroupRun::start(&self, threads, machine, recovered, frames, watches)?;
             info!(took = ?begun.elapsed(), "resumed from installed snapshot");
         }
     }

@@ -16,6 +16,7 @@
 
 mod archiver;
 mod auto_compaction;
+mod blocking_pool;
 mod canary;
 mod clock_difference;
 mod controller;
@@ -36,6 +37,7 @@ mod running;
 mod space;
 mod state;
 mod state_flusher;
+mod threads;
 
 pub use archiver::ArchiverRuntime;
 pub use controller::{DefaultLog, MAX_CONCURRENT_GOAL_CHANGES};

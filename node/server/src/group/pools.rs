@@ -13,11 +13,12 @@ pub struct BackgroundPools {
 }
 
 impl BackgroundPools {
-    /// Starts the pools.
+    /// Starts the pools. Must be called within the tokio runtime.
     ///
     /// # Errors
     /// Returns [`FatalError`] if the OS cannot create a thread.
     pub fn start() -> Result<BackgroundPools, FatalError> {
+        tokio::spawn(super::blocking_pool::keep_alive());
         let start = |name| TaskPool::start(name).map_err(during("cannot start the background threads"));
         Ok(BackgroundPools {
             checks: start("checks")?,

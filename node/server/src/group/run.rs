@@ -12,6 +12,7 @@ use engine::driver::{Applier, ApplierError, Driver, DriverExit, LogPeers, LossCo
 use engine::leases;
 use engine::memory::LogMemory;
 use engine::requests::{PendingRequests, RequestInbox};
+use engine::reserved_thread::ReservedThread;
 use engine::slow_requests::StepTimer;
 use engine::snapshots::{SnapshotContext, SnapshotManager, SnapshotProgress};
 use paxos::{DiskSpace, Input, RecoveredState, Replica};
@@ -31,6 +32,7 @@ use transport::InboundFrames;
 use super::controller::ControllerTask;
 use super::gc::GcHandle;
 use super::log::OpenLog;
+use super::threads::RunThreads;
 use super::{
     auto_compaction, canary, clock_difference, gc, layout_migration, local_reads, options, replay, reserve,
     state_flusher,
@@ -61,6 +63,7 @@ impl GroupRun {
     /// watches that the previous run left open.
     pub(super) fn start(
         log: &OpenLog,
+        threads: RunThreads,
         mut machine: StateMachine<RocksTables>,
         mut recovered: RecoveredState,
         frames: mpsc::Receiver<InboundFrames>,
@@ -89,7 +92,7 @@ impl GroupRun {
         handles.current_state.set(reader.clone(), recovered.chosen);
         handles.swept.send_replace(reader.collected_revision());
         handles.leases.table.reset(machine.leases());
-        let dispatcher = dispatcher(log, machine.hub(WatchLimits::default()), watches)?;
+        let dispatcher = dispatcher(log, threads.watches, machine.hub(WatchLimits::default()), watches);
         let restoring = replay::run(
             handles.clone(),
             &recovered,
@@ -120,9 +123,9 @@ impl GroupRun {
         } = handles.requests.open_inbox();
         let (guard, failed) = (handles.guard.clone(), log.failed.clone());
         let applier = Applier::start(
+            threads.applier,
             (machine, mark),
-            me,
-            boot,
+            (me, boot),
             waiters.clone(),
             handles.leases.table.clone(),
             core.clone(),
@@ -132,8 +135,7 @@ impl GroupRun {
                 ApplierError::Failed(error @ ApplyError::Newer { .. }) => _ = failed.try_send(error.to_string()),
                 ApplierError::Superseded => _ = failed.try_send(ApplierError::SUPERSEDED.to_owned()),
             },
-        )
-        .map_err(during("cannot start the applier"))?;
+        );
         let (pool, guard) = (&node.pools.storage, &handles.guard);
         let budget = node.memory.usage().budget;
         let state_flusher = state_flusher::start(
@@ -291,17 +293,15 @@ fn close(reader: Reader<RocksTables>) -> Result<(), FatalError> {
 /// Starts the thread that sends events to watches.
 fn dispatcher(
     log: &OpenLog,
+    thread: ReservedThread<OpenWatches>,
     mut hub: WatchHub<RocksTables>,
     watches: OpenWatches,
-) -> Result<WatchDispatcher, FatalError> {
+) -> WatchDispatcher {
     hub.attach(watches);
     let guard = log.handles.guard.clone();
     let failed = move |error: &_| guard.report("cannot read events for watches", error);
-    let started = log
-        .handles
-        .watches
-        .start_dispatcher(hub, log.metrics.watches.clone(), failed);
-    started.map_err(during("cannot start the watch dispatcher"))
+    let metrics = log.metrics.watches.clone();
+    log.handles.watches.start_dispatcher(thread, hub, metrics, failed)
 }
 
 /// Creates the manager that serves and fetches snapshots. Also returns the progress of incoming snapshots.

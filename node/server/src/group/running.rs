@@ -23,6 +23,7 @@ use tracing::{Instrument, warn};
 use super::archiver::ArchiverHandle;
 use super::log::{LogMetrics, OpenLog};
 use super::run::GroupRun;
+use super::threads::RunThreads;
 use super::{FrameRouter, GroupHandles, NodeParts, disk, space};
 
 /// How long a stopping group may take to flush its state. Whatever is not flushed is replayed at the next start.
@@ -58,6 +59,7 @@ impl Group {
         // may never have scraped the previous process's counter.
         let was_damaged = Store::is_state_marked_damaged(&settings.data_dir);
         let store = open(disk::hooks(me, outbound, core.clone(), failed.clone()))?;
+        let threads = RunThreads::reserve()?;
         let newest = store.recovered.configurations.as_ref().map(Configurations::newest);
         let members = newest.unwrap_or(&settings.genesis).members().len();
         let shut = node.shut.clone();
@@ -93,7 +95,14 @@ impl Group {
         };
         let id = settings.cluster_id();
         let frames = node.frame_router.connect(id);
-        let run = GroupRun::start(&log, store.machine, store.recovered, frames, OpenWatches::default())?;
+        let run = GroupRun::start(
+            &log,
+            threads,
+            store.machine,
+            store.recovered,
+            frames,
+            OpenWatches::default(),
+        )?;
         let archiver = node.archivers.start_archiver(&settings, &handles, &journal, registry);
         let scrub_metrics = ScrubMetrics::new(registry);
         let faults = scrub_metrics.faults.with_label_values(&["state"]);

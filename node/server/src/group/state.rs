@@ -171,20 +171,19 @@ impl AppliedState for LocalState {
     ) -> Result<(), StateReadError> {
         let reader = self.present.reader(&|| true).map_err(|_| StateReadError::Stopping)?;
         let (client, chunks) = sync_channel(1);
-        let read = std::thread::scope(|scope| {
-            let work = scope.spawn(move || self.chunks(&reader, origin, &client));
+        std::thread::scope(|scope| {
+            let thread = std::thread::Builder::new().name("backup-reader".to_owned());
+            let work = thread.spawn_scoped(scope, move || self.chunks(&reader, origin, &client));
+            let work = work.map_err(|_| StateReadError::NoThread)?;
             for (revision, chunk) in chunks {
                 if !take(revision, chunk) {
                     break;
                 }
             }
-            work.join()
-        });
-        match read {
-            Ok(read) => read.map_err(|error| self.handle_read_error(&error)),
             // A panic has already aborted the process.
-            Err(_panic) => Err(StateReadError::Stopping),
-        }
+            let read = work.join().map_err(|_panic| StateReadError::Stopping)?;
+            read.map_err(|error| self.handle_read_error(&error))
+        })
     }
 
     fn directory(&self) -> &Path {

@@ -95,9 +95,8 @@ impl StandaloneNode {
         let fail = |error: &TablesError| panic!("memory does not fail: {error}");
         let hub = machine.hub(WatchLimits::default());
         let watches = WatchHandle::new(intervals);
-        let dispatcher = watches
-            .start_dispatcher(hub, WatchMetrics::new(&registry), fail)
-            .expect("the thread starts");
+        let thread = engine::reserved_thread::ReservedThread::start("watches").expect("the thread starts");
+        let dispatcher = watches.start_dispatcher(thread, hub, WatchMetrics::new(&registry), fail);
         let log = InstantLog {
             machine,
             slot: Slot::ZERO,

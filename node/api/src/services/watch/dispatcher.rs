@@ -5,6 +5,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use engine::metrics::WatchMetrics;
+use engine::reserved_thread::ReservedThread;
 use settings::TimingSettings;
 use storage::machine::watch::{CloseReason, HistoryScan, Mailbox, OpenWatches, WatchHub, WatchSpec};
 use storage::tables::{Tables, TablesError};
@@ -140,15 +141,13 @@ impl WatchHandle {
     /// Starts the dispatcher thread. A previous thread must have been [detached](WatchDispatcher::detach). `failed` is
     /// called if the tables cannot be read, and must stop the node. History scans run on the blocking threads of the
     /// current runtime.
-    ///
-    /// # Errors
-    /// Fails if the OS cannot create a thread.
     pub fn start_dispatcher<T: Tables>(
         &self,
+        thread: ReservedThread<OpenWatches>,
         hub: WatchHub<T>,
         metrics: WatchMetrics,
         failed: impl Fn(&TablesError) + Send + 'static,
-    ) -> std::io::Result<WatchDispatcher> {
+    ) -> WatchDispatcher {
         let inbox = self.inbox.clone();
         let news = inbox.clone();
         hub.set_waker(move || news.notify_updates());
@@ -168,11 +167,10 @@ impl WatchHandle {
                 OpenWatches::default()
             })
         };
-        let thread = std::thread::Builder::new().name("watches".to_owned()).spawn(run)?;
-        Ok(WatchDispatcher {
+        WatchDispatcher {
             inbox,
-            thread: Some(thread),
-        })
+            thread: Some(thread.run(run)),
+        }
     }
 
     pub(crate) fn intervals(&self) -> WatchIntervals {

@@ -105,6 +105,7 @@ impl ArchiverRuntime {
             .thread_name("archiver")
             .build()
             .map_err(during("cannot start the archiver"))?;
+        runtime.spawn(super::blocking_pool::keep_alive());
         Ok(Arc::new(ArchiverRuntime {
             runtime: Some(runtime),
             destinations: Arc::new(destinations),
