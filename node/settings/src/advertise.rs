@@ -3,6 +3,7 @@
 use quorum::Configuration;
 
 use super::keys::SettingsReader;
+use super::value_error::ValueError;
 
 /// The values that this node advertises. An empty setting is `None`, because Kubernetes passes a missing label so.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,20 +29,26 @@ impl AdvertiseSettings {
     }
 }
 
-fn name(text: &str) -> Result<Option<String>, String> {
+fn name(text: &str) -> Result<Option<String>, ValueError> {
     let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
     if text.len() > Configuration::MAX_TEXT || !text.bytes().all(is_valid) {
-        return Err(format!("\"{text}\" is not a name of letters, digits, '-', '_' and '.'"));
+        return Err(ValueError::malformed(
+            text,
+            "a name of letters, digits, '-', '_' and '.'",
+        ));
     }
     Ok((!text.is_empty()).then(|| text.to_owned()))
 }
 
-fn url(text: &str) -> Result<Option<String>, String> {
+fn url(text: &str) -> Result<Option<String>, ValueError> {
     match text.split_once("://") {
         None if text.is_empty() => Ok(None),
         Some(("http" | "https", rest)) if !rest.is_empty() && !rest.contains(char::is_whitespace) => {
             Ok(Some(text.to_owned()))
         }
-        _ => Err(format!("\"{text}\" is not a URL such as https://db1.example.com:2379")),
+        _ => Err(ValueError::malformed(
+            text,
+            "a URL such as https://db1.example.com:2379",
+        )),
     }
 }

@@ -10,6 +10,7 @@ use base::rate_limit::RateLimit;
 use super::keys::SettingsReader;
 use super::recipients::Recipients;
 use super::units;
+use super::value_error::{LocationError, ValueError};
 
 /// Settings of continuous backup. They contain no credentials, so they may be logged.
 #[derive(Clone, Debug)]
@@ -87,7 +88,7 @@ pub fn shares_provider(cluster_url: Option<&str>, own_url: &str) -> bool {
 }
 
 /// Treats an empty value as absent, so that a variable or a flag can override the file.
-fn optional(text: &str, check: fn(&str) -> Result<(), &'static str>) -> Result<Option<String>, String> {
+fn optional(text: &str, check: fn(&str) -> Result<(), LocationError>) -> Result<Option<String>, ValueError> {
     if text.is_empty() {
         return Ok(None);
     }
@@ -95,64 +96,62 @@ fn optional(text: &str, check: fn(&str) -> Result<(), &'static str>) -> Result<O
     Ok(Some(text.to_owned()))
 }
 
-fn bucket_url(text: &str) -> Result<(), &'static str> {
+fn bucket_url(text: &str) -> Result<(), LocationError> {
     match text.split_once("://") {
         Some(("file", path)) if path.starts_with('/') && !path.contains(['?', '#']) => Ok(()),
-        Some(("file", _)) => Err("needs an absolute path without ? or #, as in file:///mnt/backups"),
+        Some(("file", _)) => Err(LocationError::FilePath),
         Some(("s3" | "gs" | "az", rest)) => check_location(rest),
-        Some(("http" | "https", _)) => {
-            Err("is a web address: set it as backup.endpoint, and name the bucket here, as in s3://BUCKET/PREFIX")
-        }
-        _ => Err("is none of s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX, file:///DIRECTORY"),
+        Some(("http" | "https", _)) => Err(LocationError::WebAddress),
+        _ => Err(LocationError::Scheme),
     }
 }
 
-fn endpoint(text: &str) -> Result<(), &'static str> {
+fn endpoint(text: &str) -> Result<(), LocationError> {
     match text.split_once("://") {
         Some(("http" | "https", rest)) => check_location(rest),
-        _ => Err("is not a URL such as https://s3.example.com:9000"),
+        _ => Err(LocationError::Endpoint),
     }
 }
 
 /// Checks the part of a URL that follows the scheme.
-fn check_location(rest: &str) -> Result<(), &'static str> {
+fn check_location(rest: &str) -> Result<(), LocationError> {
     if rest.contains(['@', '?', '#']) {
-        Err(
-            "must not contain credentials or options (@, ? or #): pass credentials in the provider's environment variables",
-        )
+        Err(LocationError::Credentials)
     } else if rest.is_empty() || rest.starts_with('/') {
-        Err("has no name after ://")
+        Err(LocationError::NoName)
     } else if rest.contains(char::is_whitespace) {
-        Err("contains a space")
+        Err(LocationError::Whitespace)
     } else {
         Ok(())
     }
 }
 
-fn region(text: &str) -> Result<(), &'static str> {
+fn region(text: &str) -> Result<(), LocationError> {
     let is_valid = text
         .bytes()
         .all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
-    is_valid.then_some(()).ok_or("is not a region such as eu-west-1")
+    is_valid.then_some(()).ok_or(LocationError::Region)
 }
 
-fn recipients(text: &str) -> Result<Option<Recipients>, String> {
+fn recipients(text: &str) -> Result<Option<Recipients>, ValueError> {
     match text {
         "" => Ok(None),
         _ if text.trim_end_matches(',') == "none" => Ok(Some(Recipients::default())),
-        _ => text.parse::<Recipients>().map(Some).map_err(|error| error.to_string()),
+        _ => text.parse::<Recipients>().map(Some).map_err(ValueError::from),
     }
 }
 
-fn interval(text: &str) -> Result<Duration, String> {
+fn interval(text: &str) -> Result<Duration, ValueError> {
     let interval = units::duration(text)?;
     let allowed = Duration::from_millis(100)..=Duration::from_secs(600);
-    (allowed.contains(&interval).then_some(interval)).ok_or_else(|| "is not between 100ms and 10m".to_owned())
+    (allowed.contains(&interval).then_some(interval)).ok_or(ValueError::OutOfRange("100ms", "10m"))
 }
 
-fn rate(text: &str) -> Result<usize, String> {
+fn rate(text: &str) -> Result<usize, ValueError> {
     match units::bytes(text)? {
-        0..0x10_0000 => Err("is below 1MiB: a base snapshot would delay the log for too long".to_owned()),
+        0..0x10_0000 => Err(ValueError::RateTooLow {
+            consequence: "a base snapshot would delay the log for too long",
+        }),
         bytes => Ok(bytes),
     }
 }

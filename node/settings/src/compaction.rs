@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::keys::{self, SettingsReader};
 use super::units;
+use super::value_error::ValueError;
 
 /// Settings of automatic compaction by the leader.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
@@ -34,7 +35,7 @@ impl CompactionSettings {
             ["off", "revisions", "age"]
                 .into_iter()
                 .find(|mode| *mode == text)
-                .ok_or_else(|| format!("\"{text}\" is none of \"off\", \"revisions\", \"age\""))
+                .ok_or_else(|| ValueError::CompactionMode(text.to_owned()))
         });
         let keep = match mode {
             Some("revisions") => {

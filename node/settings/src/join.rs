@@ -20,6 +20,7 @@ use super::FileError;
 use super::credentials::{self, CredentialDirectory};
 use super::keys::SettingsReader;
 use super::text::{self, TextError};
+use super::value_error::ValueError;
 
 /// The name of the copy in the data directory.
 pub const FILE_NAME: &str = "join.toml";
@@ -160,7 +161,7 @@ pub(super) fn read(keys: &mut SettingsReader, data_dir: Option<&Path>) -> Option
     let given = match named.transpose() {
         Ok(path) => path.flatten(),
         Err(reason) => {
-            keys.add_error("join", &reason);
+            keys.add_error("join", &reason.to_string());
             return None;
         }
     };
@@ -182,11 +183,11 @@ pub(super) fn read(keys: &mut SettingsReader, data_dir: Option<&Path>) -> Option
 
 /// Resolves the `join` setting to a file. If the setting names a directory, the file is `NODE.toml` in it, where `NODE`
 /// is the value of the `node` setting. Returns `None` if the directory has no such file.
-fn resolve_path(named: CredentialDirectory, node: Option<String>) -> Result<Option<PathBuf>, String> {
+fn resolve_path(named: CredentialDirectory, node: Option<String>) -> Result<Option<PathBuf>, ValueError> {
     let Ok(files) = named.files() else {
         return Ok(Some(credentials::readable_path(named.path, named.copies.as_deref())));
     };
-    let node = node.ok_or("is a directory, so `node` must be set to select a document in it")?;
+    let node = node.ok_or(ValueError::JoinDirectoryWithoutNode)?;
     let own = files.into_iter().find(|(name, _)| *name == format!("{node}.toml"));
     Ok(own.map(|(_, path)| path).filter(|path| path.exists()))
 }
@@ -316,6 +317,11 @@ mod tests {
             Some(directory.path().join("n4.toml"))
         );
         let nameless = resolve_path(directory.path().to_owned().into(), None);
-        assert!(nameless.expect_err("no node is set").starts_with("is a directory"));
+        assert!(
+            nameless
+                .expect_err("no node is set")
+                .to_string()
+                .starts_with("is a directory")
+        );
     }
 }

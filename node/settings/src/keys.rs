@@ -12,6 +12,7 @@ use super::aliases::{ALIASES, current_name, old_name};
 use super::credentials::{self, CredentialDirectory};
 use super::normalize::{host_and_port, trimmed};
 use super::validation::SettingError;
+use super::value_error::ValueError;
 
 /// The keys with a single string or number as their value. Environment variables and flags can set them too.
 pub(super) const SCALAR_KEYS: [&str; 88] = [
@@ -182,7 +183,7 @@ impl SettingsReader {
     pub(super) fn required<T>(
         &mut self,
         key: &'static str,
-        parse: impl FnOnce(&str) -> Result<T, String>,
+        parse: impl FnOnce(&str) -> Result<T, ValueError>,
     ) -> Option<T> {
         let there = self.remaining.contains_key(key);
         let value = self.scalar(key, parse);
@@ -197,7 +198,7 @@ impl SettingsReader {
         &mut self,
         key: &'static str,
         default: T,
-        parse: impl FnOnce(&str) -> Result<T, String>,
+        parse: impl FnOnce(&str) -> Result<T, ValueError>,
     ) -> Option<T> {
         if self.remaining.contains_key(key) {
             self.scalar(key, parse)
@@ -220,21 +221,13 @@ impl SettingsReader {
     pub(super) fn path(&mut self, key: &'static str) -> Option<PathBuf> {
         #[cfg(test)]
         self.paths.insert(key);
-        let path = self.required(key, |text| {
-            if text.is_empty() {
-                Err("is empty; a path is needed".to_owned())
-            } else {
-                Ok(PathBuf::from(text))
-            }
-        })?;
         let origin = self.origins.get(key).map_or("", String::as_str);
         let directory = self
             .directory
             .as_ref()
             .filter(|(name, _)| origin.starts_with(&format!("{name} line ")));
-        Some(directory.map_or(path.clone(), |(_, directory): &(String, PathBuf)| {
-            Path::new(directory).join(&path)
-        }))
+        let directory = directory.map(|(_, directory)| directory.clone()).unwrap_or_default();
+        self.required(key, |text| resolve_path(&directory, text))
     }
 
     /// Takes an optional path.
@@ -305,7 +298,7 @@ impl SettingsReader {
         self.errors
     }
 
-    fn scalar<T>(&mut self, key: &'static str, parse: impl FnOnce(&str) -> Result<T, String>) -> Option<T> {
+    fn scalar<T>(&mut self, key: &'static str, parse: impl FnOnce(&str) -> Result<T, ValueError>) -> Option<T> {
         self.known.insert(key);
         let value = self.remaining.remove(key)?;
         let text = match &value.kind {
@@ -318,7 +311,7 @@ impl SettingsReader {
         match parse(trimmed(&text)) {
             Ok(parsed) => Some(parsed),
             Err(reason) => {
-                self.add_error(key, &reason);
+                self.add_error(key, &reason.to_string());
                 None
             }
         }
@@ -388,14 +381,33 @@ pub(super) fn nearest<'a>(key: &str, known: &[&'a str]) -> Option<&'a str> {
     (distance <= 1 + last(key).len() / 3).then_some(near)
 }
 
-/// Validates a cluster name. The name also appears in certificates.
-pub(super) fn cluster(text: &str) -> Result<String, String> {
-    check_label("the name", text)
-        .map(|()| text.to_owned())
-        .map_err(|reason| format!("is invalid: {reason}"))
+fn resolve_path(directory: &Path, text: &str) -> Result<PathBuf, ValueError> {
+    if text.is_empty() {
+        return Err(ValueError::EmptyPath);
+    }
+    if has_unexpanded_tilde(directory, Path::new(text)) {
+        return Err(ValueError::UnexpandedTilde(text.to_owned()));
+    }
+    Ok(directory.join(text))
 }
 
-pub(super) fn socket(text: &str) -> Result<SocketAddr, String> {
+/// Returns whether `path` begins with a `~` that was meant for a shell. That is not assumed if `directory` has an entry
+/// of that name, because a node may already keep its data there.
+#[must_use]
+pub fn has_unexpanded_tilde(directory: &Path, path: &Path) -> bool {
+    path.iter().next().is_some_and(|first| {
+        first.as_encoded_bytes().starts_with(b"~") && matches!(directory.join(first).try_exists(), Ok(false))
+    })
+}
+
+/// Validates a cluster name. The name also appears in certificates.
+pub(super) fn cluster(text: &str) -> Result<String, ValueError> {
+    check_label("the name", text)
+        .map(|()| text.to_owned())
+        .map_err(ValueError::ClusterName)
+}
+
+pub(super) fn socket(text: &str) -> Result<SocketAddr, ValueError> {
     // etcd users write addresses as URLs, often with `localhost`.
     let bare = host_and_port(text);
     let bare = bare
@@ -403,15 +415,19 @@ pub(super) fn socket(text: &str) -> Result<SocketAddr, String> {
         .map(|port| format!("127.0.0.1:{port}"))
         .unwrap_or_else(|| bare.to_owned());
     bare.parse()
-        .map_err(|_| format!("\"{text}\" is not an address such as 127.0.0.1:2379 or [::]:2379"))
+        .map_err(|_| ValueError::malformed(text, "an address such as 127.0.0.1:2379 or [::]:2379"))
 }
 
-pub(super) fn integer(text: &str, range: RangeInclusive<u64>) -> Result<u64, String> {
-    let (least, most) = (range.start(), range.end());
+pub(super) fn integer(text: &str, range: RangeInclusive<u64>) -> Result<u64, ValueError> {
+    let (min, max) = (i128::from(*range.start()), i128::from(*range.end()));
     let number: Option<u64> = text.trim().parse().ok();
     number
         .filter(|number| range.contains(number))
-        .ok_or_else(|| format!("\"{text}\" is not a whole number between {least} and {most}"))
+        .ok_or_else(|| ValueError::Integer {
+            text: text.to_owned(),
+            min,
+            max,
+        })
 }
 
 #[cfg(test)]

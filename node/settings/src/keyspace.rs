@@ -17,6 +17,7 @@ use thiserror::Error;
 use super::Settings;
 use super::join::write_atomically;
 use super::keys::socket;
+use super::value_error::ValueError;
 
 /// The keyspace that every cluster has. It receives the requests that name no keyspace.
 pub const DEFAULT: &str = "default";
@@ -217,29 +218,29 @@ pub fn check_name(name: &str) -> Result<(), KeyspaceNameError> {
 }
 
 /// Parses `listen.domain`. An empty string means no domain.
-pub(super) fn domain(text: &str) -> Result<Option<String>, String> {
+pub(super) fn domain(text: &str) -> Result<Option<String>, ValueError> {
     let domain = text.trim().trim_matches('.').to_ascii_lowercase();
     let is_valid = |label: &str| {
         let mut bytes = label.bytes();
         !label.is_empty() && bytes.all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
     };
     if !domain.is_empty() && !domain.split('.').all(is_valid) {
-        return Err(format!("\"{text}\" is not a domain such as synod.example"));
+        return Err(ValueError::malformed(text, "a domain such as synod.example"));
     }
     Ok((!domain.is_empty()).then_some(domain))
 }
 
 /// Parses `listen.keyspaces`, such as `orders=0.0.0.0:2479, billing=0.0.0.0:2480`.
-pub(super) fn ports(text: &str) -> Result<Vec<(String, SocketAddr)>, String> {
+pub(super) fn ports(text: &str) -> Result<Vec<(String, SocketAddr)>, ValueError> {
     let mut ports: Vec<(String, SocketAddr)> = Vec::new();
     for entry in text.split(',').map(str::trim).filter(|entry| !entry.is_empty()) {
         let Some((name, at)) = entry.split_once('=') else {
-            return Err(format!("\"{entry}\" is not of the form NAME=ADDRESS:PORT"));
+            return Err(ValueError::malformed(entry, "of the form NAME=ADDRESS:PORT"));
         };
         let (name, at) = (name.trim().to_owned(), socket(at.trim())?);
-        check_name(&name).map_err(|error| error.to_string())?;
+        check_name(&name)?;
         if ports.iter().any(|(_, taken)| *taken == at && at.port() != 0) {
-            return Err(format!("lists {at} twice"));
+            return Err(ValueError::DuplicateAddress(at));
         }
         ports.push((name, at));
     }
@@ -330,16 +331,16 @@ mod tests {
 
     #[test]
     fn domains_and_ports_are_parsed_leniently() {
-        assert_eq!(domain(""), Ok(None));
-        assert_eq!(domain(" .Synod.example. "), Ok(Some("synod.example".to_owned())));
+        assert_eq!(domain("").ok(), Some(None));
+        assert_eq!(domain(" .Synod.example. ").ok(), Some(Some("synod.example".to_owned())));
         assert!(domain("synod..example").is_err() && domain("https://synod.example").is_err());
         let at = |port| SocketAddr::from(([127, 0, 0, 1], port));
         let read = ports("orders=localhost:2479, billing = 127.0.0.1:2480,");
         assert_eq!(
-            read,
-            Ok(vec![("orders".to_owned(), at(2479)), ("billing".to_owned(), at(2480))])
+            read.ok(),
+            Some(vec![("orders".to_owned(), at(2479)), ("billing".to_owned(), at(2480))])
         );
-        assert_eq!(ports(""), Ok(Vec::new()));
+        assert_eq!(ports("").ok(), Some(Vec::new()));
         for wrong in [
             "orders",
             "orders=2479",

@@ -56,6 +56,7 @@ mod tls;
 pub mod token;
 mod units;
 mod validation;
+mod value_error;
 mod warnings;
 
 use std::collections::BTreeMap;
@@ -74,6 +75,7 @@ pub use bootstrap::FILE_NAME as FOUNDED;
 pub use compaction::{CompactionSettings, Retention};
 pub use credentials::CredentialDirectory;
 pub use error::FileError;
+pub use keys::has_unexpanded_tilde;
 pub use layers::{SettingsLayers, is_setting};
 pub use limits::Limits;
 pub use log_level::{LogLevelError, parse as parse_log_level};
@@ -89,6 +91,7 @@ use transport::{CongestionControl, DetourMode};
 
 use keys::SettingsReader;
 use layers::MergedLayers;
+use value_error::ValueError;
 
 /// The default disk reserve. It leaves space for the work in progress when a node stops accepting writes: memtable
 /// flushes of journal and state, their log files, and a compaction.
@@ -298,7 +301,7 @@ impl Settings {
         }
         let admin_token_file = read_admin_token(keys);
         let client_port_operations = keys.or("admin.client_port_operations", true, |text| {
-            text.parse().map_err(|_| "is neither true nor false".to_owned())
+            text.parse().map_err(|_| ValueError::Neither("true", "false"))
         });
         let audit_file = keys.optional_path("audit.file");
         let certificates = PeerCertificateFiles::read(keys);
@@ -311,13 +314,13 @@ impl Settings {
         let congestion = keys.or("peers.congestion_control", CongestionControl::Rate, |text| match text {
             "rate" => Ok(CongestionControl::Rate),
             "cubic" => Ok(CongestionControl::Cubic),
-            _ => Err("is neither rate nor cubic".to_owned()),
+            _ => Err(ValueError::Neither("rate", "cubic")),
         });
         let detours = keys.or("peers.detours", DetourMode::On, |text| match text {
             "on" => Ok(DetourMode::On),
             "off" => Ok(DetourMode::Off),
             "anywhere" => Ok(DetourMode::Anywhere),
-            _ => Err("is not on, off or anywhere".to_owned()),
+            _ => Err(ValueError::DetourMode),
         });
         let limits = Limits::read(keys);
         let compaction = CompactionSettings::read(keys);
@@ -467,10 +470,14 @@ fn read_admin_token(keys: &mut SettingsReader) -> Option<Option<PathBuf>> {
 }
 
 /// Parses `clock_rate_ppm`.
-fn clock_rate(text: &str) -> Result<i32, String> {
+fn clock_rate(text: &str) -> Result<i32, ValueError> {
     let rate: Option<i32> = text.trim().parse().ok();
     rate.filter(|rate| rate.unsigned_abs() <= MAX_RATE_PPM)
-        .ok_or_else(|| format!("\"{text}\" is not a whole number between -{MAX_RATE_PPM} and {MAX_RATE_PPM}"))
+        .ok_or_else(|| ValueError::Integer {
+            text: text.to_owned(),
+            min: -i128::from(MAX_RATE_PPM),
+            max: i128::from(MAX_RATE_PPM),
+        })
 }
 
 /// Returns the read lease options and the clock drift. Read leases are off by default, because they depend on clocks.
@@ -532,7 +539,9 @@ impl CatchUpSettings {
         let max_bytes_per_second = keys.or("catch_up.max_bytes_per_second", 32 << 20, |text| {
             // A snapshot chunk is about 1 MiB, and the receiver times out if none arrives for a few seconds.
             units::bytes(text).and_then(|bytes| match bytes {
-                0..0x10_0000 => Err("is below 1MiB: snapshot transfers would time out".to_owned()),
+                0..0x10_0000 => Err(ValueError::RateTooLow {
+                    consequence: "snapshot transfers would time out",
+                }),
                 _ => Ok(bytes),
             })
         });
@@ -557,10 +566,10 @@ impl LogSettings {
         let format = keys.or("log.format", LogFormat::Text, |text| match text {
             "text" => Ok(LogFormat::Text),
             "json" => Ok(LogFormat::Json),
-            _ => Err("is neither \"text\" nor \"json\"".to_owned()),
+            _ => Err(ValueError::Neither("\"text\"", "\"json\"")),
         });
         let level = keys.or("log.level", log_level::DEFAULT_LEVEL.to_owned(), |text| {
-            log_level::parse(text).map_err(|error| error.to_string())
+            log_level::parse(text).map_err(ValueError::from)
         });
         let slow_request = keys.or("log.slow_request", DEFAULT_SLOW_REQUEST_THRESHOLD, units::duration);
         Some(LogSettings {

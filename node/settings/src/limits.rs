@@ -5,6 +5,7 @@ use transport::frames::MAX_FRAME;
 use super::keys::{self, SettingsReader};
 use super::memory::MemoryBudgetSetting;
 use super::units;
+use super::value_error::ValueError;
 
 /// Limits on requests, queues and the journal. Sizes are in bytes.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
@@ -86,7 +87,7 @@ impl Limits {
         let fair_scheduling = keys.or("limits.keyspace_scheduling", true, |text| match text {
             "fair" => Ok(true),
             "off" => Ok(false),
-            _ => Err(format!("\"{text}\" is neither fair nor off")),
+            _ => Err(ValueError::SchedulingMode(text.to_owned())),
         });
         let memory_budget = keys.or(
             "limits.memory_budget",

@@ -1,6 +1,7 @@
 //! The setting `limits.memory_budget`.
 
 use super::units;
+use super::value_error::ValueError;
 
 /// The smallest budget. It leaves a node with one keyspace about as much for caches as the node itself needs.
 const MIN_BYTES: u64 = 128 << 20;
@@ -30,7 +31,7 @@ impl MemoryBudgetSetting {
         }
     }
 
-    pub(super) fn parse(text: &str) -> Result<MemoryBudgetSetting, String> {
+    pub(super) fn parse(text: &str) -> Result<MemoryBudgetSetting, ValueError> {
         let setting = match text.trim().strip_suffix('%') {
             Some(number) => (number.trim().parse().ok())
                 .filter(|percent| (1..=MAX_PERCENT).contains(percent))
@@ -39,12 +40,10 @@ impl MemoryBudgetSetting {
                 .filter(|bytes| *bytes >= MIN_BYTES)
                 .map(MemoryBudgetSetting::Bytes),
         };
-        setting.ok_or_else(|| {
-            format!(
-                "\"{text}\" is not a valid budget: use a size from {}MiB to 1024GiB, such as \"2GiB\", or a whole percentage \
-                 of the memory limit from \"1%\" to \"{MAX_PERCENT}%\"",
-                MIN_BYTES >> 20
-            )
+        setting.ok_or_else(|| ValueError::MemoryBudget {
+            text: text.to_owned(),
+            min_mebibytes: MIN_BYTES >> 20,
+            max_percent: MAX_PERCENT,
         })
     }
 }
@@ -56,13 +55,13 @@ mod tests {
     #[test]
     fn a_budget_is_a_size_or_a_share_of_the_limit() {
         let bytes = |text| MemoryBudgetSetting::parse(text).map(|setting| setting.bytes(2 << 30));
-        assert_eq!(bytes("512MiB"), Ok(512 << 20));
-        assert_eq!(bytes("4Gi"), Ok(4 << 30));
-        assert_eq!(bytes("25 %"), Ok(512 << 20));
+        assert_eq!(bytes("512MiB").ok(), Some(512 << 20));
+        assert_eq!(bytes("4Gi").ok(), Some(4 << 30));
+        assert_eq!(bytes("25 %").ok(), Some(512 << 20));
         for wrong in [
             "", "0", "512", "0.5", "127MiB", "1GB", "-1GiB", "0%", "81%", "12.5%", "%", "auto",
         ] {
-            let error = bytes(wrong).expect_err(wrong);
+            let error = bytes(wrong).expect_err(wrong).to_string();
             assert!(error.contains("from 128MiB") && error.contains("80%"), "{error}");
         }
     }

@@ -1,5 +1,7 @@
 //! `listen.cors`: the web pages that may call the JSON gateway.
 
+use super::value_error::ValueError;
+
 /// The origins whose web pages may call the gateway, in addition to the port's own origin.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AllowedOrigins {
@@ -17,7 +19,7 @@ impl AllowedOrigins {
     }
 
     /// Parses a list such as `https://app.example.org,http://localhost:3000`, or `*` for any origin.
-    pub(super) fn parse(text: &str) -> Result<AllowedOrigins, String> {
+    pub(super) fn parse(text: &str) -> Result<AllowedOrigins, ValueError> {
         let parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
         let origins = parts.map(|part| {
             if part == "*" {
@@ -33,13 +35,11 @@ impl AllowedOrigins {
 }
 
 /// Normalises an origin to the form that browsers send: lower case, without a path and without the default port.
-fn canonical(text: &str) -> Result<String, String> {
+fn canonical(text: &str) -> Result<String, ValueError> {
     let origin = text.strip_suffix('/').unwrap_or(text).to_ascii_lowercase();
     let (scheme, authority) = origin.split_once("://").unwrap_or_default();
     if scheme.is_empty() || authority.is_empty() || authority.contains(['/', '?', '#', '@', ' ', '*']) {
-        return Err(format!(
-            "\"{text}\" is neither an origin such as https://app.example.org nor *"
-        ));
+        return Err(ValueError::Origin(text.to_owned()));
     }
     let own = match scheme {
         "http" => ":80",
@@ -56,20 +56,20 @@ mod tests {
     #[test]
     fn origins_are_compared_as_browsers_write_them() {
         let listed = |origins: &[&str]| {
-            Ok(AllowedOrigins::Listed(
+            Some(AllowedOrigins::Listed(
                 origins.iter().map(|one| (*one).to_owned()).collect(),
             ))
         };
         for (text, origins) in [
             ("", listed(&[])),
-            ("*", Ok(AllowedOrigins::Any)),
-            ("https://a.example, *", Ok(AllowedOrigins::Any)),
+            ("*", Some(AllowedOrigins::Any)),
+            ("https://a.example, *", Some(AllowedOrigins::Any)),
             (
                 " https://App.example:443/,http://localhost:3000",
                 listed(&["https://app.example", "http://localhost:3000"]),
             ),
         ] {
-            assert_eq!(AllowedOrigins::parse(text), origins, "{text}");
+            assert_eq!(AllowedOrigins::parse(text).ok(), origins, "{text}");
         }
         for wrong in [
             "app.example",

@@ -6,6 +6,7 @@ use transport::Credentials;
 use super::PeerCertificateFiles;
 use super::keys::SettingsReader;
 use super::normalize::normalize_member;
+use super::value_error::ValueError;
 
 /// The self-join settings. With them, a node can join without a join document, and admits other nodes that do so.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,7 +27,7 @@ impl SelfJoinSettings {
             "none" => Ok(None),
             "learner" => Ok(Some(false)),
             "voter" => Ok(Some(true)),
-            _ => Err("is none of \"none\", \"learner\" and \"voter\"".to_owned()),
+            _ => Err(ValueError::SelfJoinRole),
         });
         let [zone, address, client_url] = ["self_join.zone", "self_join.address", "self_join.client_url"]
             .map(|key| keys.or(key, String::new(), |text| Ok(text.to_owned())));

@@ -225,6 +225,29 @@ fn paths_of_the_file_are_relative_to_its_directory_and_others_are_not() {
 }
 
 #[test]
+fn a_leading_tilde_is_rejected_unless_that_directory_exists() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let resolve = |path: &str| {
+        let others = MINIMAL.lines().filter(|line| !line.starts_with("data_dir"));
+        let text = format!("data_dir = '{path}'\n{}", Vec::from_iter(others).join("\n"));
+        Settings::resolve(&SettingsLayers::new().with_text("synod.toml", directory.path().to_owned(), text))
+    };
+    for path in ["~", "~/data", "~synod/data"] {
+        let from_flag = Settings::resolve(&layers(MINIMAL).with_flag("data_dir", path));
+        for result in [resolve(path), from_flag] {
+            let error = result.expect_err(path).to_string();
+            assert!(error.contains("data_dir") && error.contains("begins with ~"), "{error}");
+        }
+    }
+    assert!(resolve("./~/data").is_ok() && resolve("data~").is_ok());
+    std::fs::create_dir(directory.path().join("~")).expect("created");
+    assert_eq!(
+        resolve("~/data").expect("valid").data_dir,
+        directory.path().join("~/data")
+    );
+}
+
+#[test]
 fn flags_beat_the_environment_which_beats_the_file() {
     let text = MINIMAL.replace("data_dir = \"data\"", "data_dir = \"data\"\nreluctance = 1");
     let variables = [

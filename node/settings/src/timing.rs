@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::keys::SettingsReader;
 use super::units;
+use super::value_error::ValueError;
 
 /// The default lifetime of an auth token.
 pub const DEFAULT_AUTH_TOKEN_TTL: Duration = Duration::from_secs(24 * 3600);
@@ -43,7 +44,7 @@ impl TimingSettings {
         let auth_token_ttl = keys.or("timing.auth_token_ttl", DEFAULT_AUTH_TOKEN_TTL, |text| {
             let life = units::duration(text)?;
             if life.as_secs() == 0 {
-                return Err("is shorter than a second: a login would expire before its first use".to_owned());
+                return Err(ValueError::TokenTtlTooShort);
             }
             Ok(life)
         });

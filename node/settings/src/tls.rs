@@ -7,6 +7,7 @@ use std::path::PathBuf;
 
 use super::CredentialDirectory;
 use super::keys::SettingsReader;
+use super::value_error::ValueError;
 
 /// The TLS settings of one port.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,11 +37,11 @@ pub enum TlsVersion {
 
 impl TlsVersion {
     /// Parses the values of etcd's `--tls-min-version`.
-    fn parse(text: &str) -> Result<TlsVersion, String> {
+    fn parse(text: &str) -> Result<TlsVersion, ValueError> {
         match text {
             "TLS1.2" => Ok(TlsVersion::Tls12),
             "TLS1.3" => Ok(TlsVersion::Tls13),
-            _ => Err("is neither \"TLS1.2\" nor \"TLS1.3\"".to_owned()),
+            _ => Err(ValueError::Neither("\"TLS1.2\"", "\"TLS1.3\"")),
         }
     }
 }
@@ -111,7 +112,7 @@ fn read_port(keys: &mut SettingsReader, names: &TlsSettingNames) -> Option<Optio
     let required = keys.or(names.required, None, |text| match text {
         "true" => Ok(Some(true)),
         "false" => Ok(Some(false)),
-        _ => Err("is neither true nor false".to_owned()),
+        _ => Err(ValueError::Neither("true", "false")),
     })?;
     let min_version = min_version?;
     let is_unset = (&client_ca, &revoked, &keyspace_ca_dir, required) == (&None, &None, &None, None);

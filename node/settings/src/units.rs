@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use thiserror::Error;
 
+use super::value_error::ValueError;
+
 /// A string is not a valid duration or size. Each variant contains the invalid string.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ParseUnitError {
@@ -88,23 +90,23 @@ fn split(text: &str) -> (&str, &str) {
     (&text[..end], text[end..].trim_start())
 }
 
-pub(super) fn duration(text: &str) -> Result<Duration, String> {
-    parse_duration(text).map_err(|reason| format!("is invalid: {reason}"))
+pub(super) fn duration(text: &str) -> Result<Duration, ValueError> {
+    parse_duration(text).map_err(ValueError::from)
 }
 
-pub(super) fn positive_duration(text: &str) -> Result<Duration, String> {
+pub(super) fn positive_duration(text: &str) -> Result<Duration, ValueError> {
     match duration(text)? {
-        Duration::ZERO => Err("must be greater than 0".to_owned()),
+        Duration::ZERO => Err(ValueError::Zero),
         positive => Ok(positive),
     }
 }
 
-pub(super) fn bytes(text: &str) -> Result<usize, String> {
-    parse_bytes(text).map_err(|reason| format!("is invalid: {reason}"))
+pub(super) fn bytes(text: &str) -> Result<usize, ValueError> {
+    parse_bytes(text).map_err(ValueError::from)
 }
 
 /// Parses a size for a key that also allows 0.
-pub(super) fn bytes_or_zero(text: &str) -> Result<usize, String> {
+pub(super) fn bytes_or_zero(text: &str) -> Result<usize, ValueError> {
     if text.trim() == "0" { Ok(0) } else { bytes(text) }
 }
 
