@@ -1,5 +1,6 @@
 //! The sequence of requests.
 
+use base::random::Random;
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
 use proto::etcdserverpb::request_op::Request;
@@ -34,7 +35,7 @@ pub(super) struct PreparedRequest {
 /// Generates the requests of one client from that client's own random number sequence.
 pub(super) struct RequestGenerator {
     work: WorkloadKind,
-    random: SplitMix64,
+    random: Random,
     pool: Bytes,
     key_space: u64,
     key_size: usize,
@@ -43,11 +44,11 @@ pub(super) struct RequestGenerator {
 
 /// Returns the random pool that all clients share.
 pub(super) fn pool(plan: &BenchPlan) -> Bytes {
-    let mut random = SplitMix64(plan.seed);
+    let mut random = Random::new(plan.seed);
     let bytes = POOL_BYTES + plan.value_size;
     let mut pool = BytesMut::with_capacity(bytes + 8);
     while pool.len() < bytes {
-        pool.put_u64_le(random.next());
+        pool.put_u64_le(random.next_u64());
     }
     pool.freeze()
 }
@@ -60,7 +61,7 @@ impl RequestGenerator {
             .wrapping_add((client as u64 + 1).wrapping_mul(0xD134_2543_DE82_EF95));
         RequestGenerator {
             work: plan.work,
-            random: SplitMix64(seed),
+            random: Random::new(seed),
             pool,
             key_space: plan.key_space,
             key_size: plan.key_size,
@@ -87,11 +88,11 @@ impl RequestGenerator {
             }),
             WorkloadKind::TxnPut { ops } => {
                 // The keys are consecutive from a random start, because a transaction needs distinct keys.
-                let first = self.random.below(self.key_space);
+                let first = pick_below(&mut self.random, self.key_space);
                 self.txn((0..ops as u64).map(|step| (first + step) % self.key_space).collect())
             }
             WorkloadKind::Mixed { serializable, reads } => {
-                if self.random.unit() < reads {
+                if self.random.fraction() < reads {
                     self.range(serializable)
                 } else {
                     self.put()
@@ -121,7 +122,7 @@ impl RequestGenerator {
     }
 
     fn put(&mut self) -> PreparedRequest {
-        let number = self.random.below(self.key_space);
+        let number = pick_below(&mut self.random, self.key_space);
         let request = self.put_of(number);
         PreparedRequest {
             kind: RequestKind::Write,
@@ -132,7 +133,7 @@ impl RequestGenerator {
     }
 
     fn watched_put(&mut self, stamp: u64, watchers: u64, prefix: bool) -> PreparedRequest {
-        let number = self.random.below(self.key_space);
+        let number = pick_below(&mut self.random, self.key_space);
         let mut request = self.put_of(number);
         request.value = [&stamp.to_be_bytes()[..], &request.value[8..]].concat().into();
         PreparedRequest {
@@ -148,7 +149,7 @@ impl RequestGenerator {
     }
 
     fn range(&mut self, serializable: bool) -> PreparedRequest {
-        let number = self.random.below(self.key_space);
+        let number = pick_below(&mut self.random, self.key_space);
         let request = RangeRequest {
             key: key(number, self.key_size),
             serializable,
@@ -178,7 +179,7 @@ impl RequestGenerator {
     }
 
     fn put_of(&mut self, number: u64) -> PutRequest {
-        let start = self.random.below(POOL_BYTES as u64) as usize;
+        let start = pick_below(&mut self.random, POOL_BYTES as u64) as usize;
         let value = self.pool.slice(start..start + self.value_size);
         PutRequest {
             key: key(number, self.key_size),
@@ -209,23 +210,7 @@ pub(super) fn frame(message: &impl Message) -> Bytes {
     frame.freeze()
 }
 
-/// SplitMix64, which is fast and random enough for choosing keys.
-struct SplitMix64(u64);
-
-impl SplitMix64 {
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-        mixed ^ (mixed >> 31)
-    }
-
-    fn below(&mut self, bound: u64) -> u64 {
-        ((u128::from(self.next()) * u128::from(bound)) >> 64) as u64
-    }
-
-    fn unit(&mut self) -> f64 {
-        (self.next() >> 11) as f64 / (1u64 << 53) as f64
-    }
+/// Returns a number below `bound`. Unlike [`Random::below`] it needs no division, and the keys of a `--seed` depend on it.
+fn pick_below(random: &mut Random, bound: u64) -> u64 {
+    ((u128::from(random.next_u64()) * u128::from(bound)) >> 64) as u64
 }

@@ -9,6 +9,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use base::random::Random;
+
 use super::shaper::{Bandwidth, TrafficShaper};
 
 /// Datagram counters of one direction.
@@ -143,13 +145,9 @@ impl DirectedLink {
         counter.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Returns 32 random bits (SplitMix64).
+    /// Returns 32 random bits.
     fn draw(&self) -> u64 {
-        const STEP: u64 = 0x9e37_79b9_7f4a_7c15;
-        let mut bits = self.random.fetch_add(STEP, Ordering::Relaxed).wrapping_add(STEP);
-        bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (bits ^ (bits >> 31)) >> 32
+        Random::new(self.random.fetch_add(Random::STEP, Ordering::Relaxed)).next_u64() >> 32
     }
 }
 

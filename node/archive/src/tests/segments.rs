@@ -1,5 +1,6 @@
 //! The segment decoder returns what was encoded, detects all damage, and never panics.
 
+use base::random::Random;
 use bytes::Bytes;
 use paxos::{Batch, Command, CommandId, Slot, Value};
 use proptest::collection::vec;
@@ -117,12 +118,7 @@ proptest! {
 
 #[test]
 fn text_is_compressed_and_random_data_is_not() {
-    let mut state = 1_u64;
-    let random = std::iter::repeat_with(|| {
-        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-        state.to_be_bytes()[0]
-    });
-    let (random, text) = (random.take(100_000).collect(), b"text ".repeat(20_000));
+    let (random, text) = (Random::new(1).bytes(100_000), b"text ".repeat(20_000));
     for (payload, compression, sizes) in [(random, 0, 100_000..100_200), (text, 1, 0..5_000)] {
         let value = commands(vec![payload]);
         let (name, bytes, _) = encode(&[(value.clone(), None)]);

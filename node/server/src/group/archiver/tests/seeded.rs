@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use archive::{Segment, Target};
 use backup::encryption::decrypt;
+use base::random::Random;
 
 use super::super::mutant::{ACTIVE, ArchiverMutant};
 use super::super::source::timestamp;
 use super::cluster::Cluster;
 use super::store::{DIRECTORY_URL, FaultyStore, URL};
-use super::{KEEP, MONTH_SECONDS, Random, wait};
+use super::{KEEP, MONTH_SECONDS, wait};
 
 /// Seeds in which a damaged segment, and a damaged base, are older than the first intact base.
 const RARE_CASES: [u64; 2] = [24, 67];
@@ -82,7 +83,7 @@ struct Simulation {
 }
 
 async fn run(seed: u64) {
-    let mut random = Random(seed);
+    let mut random = Random::new(seed);
     let store = FaultyStore::new(seed, [URL, DIRECTORY_URL][random.index(2)]);
     let clock_errors = [0, 1].map(|node| {
         if random.below(3) == 0 {

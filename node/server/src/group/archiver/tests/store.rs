@@ -6,6 +6,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use archive::Bucket;
 use async_trait::async_trait;
+use base::random::Random;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};
 use object_store::memory::InMemory;
@@ -16,8 +17,8 @@ use object_store::{
 };
 use tokio::time::sleep;
 
+use super::TrueClock;
 use super::cluster::Log;
-use super::{Random, TrueClock};
 
 pub(super) const URL: &str = "s3://bucket";
 /// A store with this URL dates each object by the clock of its writer, as a local directory does.
@@ -58,7 +59,7 @@ pub(super) struct StoreState {
 impl FaultyStore {
     pub(super) fn new(seed: u64, url: &'static str) -> FaultyStore {
         let state = StoreState {
-            random: Random(!seed),
+            random: Random::new(!seed),
             ..StoreState::default()
         };
         FaultyStore {
