@@ -31,6 +31,7 @@ from typing import Any
 
 import generator
 from clusters import TICKS, Failed, Synod, fetch, run_script
+from options import add_cluster_options, executable
 from seaweedfs import CREDENTIALS, SeaweedFS
 
 MODES = ["off", "file", "encrypted", "s3", "dead", "hanging"]
@@ -113,20 +114,15 @@ def print_table(clusters: list[Archiving]) -> None:
 
 def parse() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--synod", default="target/release/synod", help="the binary; also the generator")
+    parser.add_argument("--synod", type=executable, default="target/release/synod", help="the binary; also the generator")
     parser.add_argument("--weed", help="SeaweedFS's binary; without it, the mode s3 is skipped")
     parser.add_argument("--modes", nargs="+", choices=MODES, default=MODES, help="the modes; ratios are relative to the first")
     parser.add_argument("--rounds", type=int, default=5, help="turns of each cluster")
     parser.add_argument("--duration", type=int, default=10, help="seconds of each turn")
     parser.add_argument("--clients", type=int, default=64, help="concurrent clients")
     parser.add_argument("--value-size", type=int, default=256, help="bytes of each value")
-    parser.add_argument("--system", default="majority", help="the quorum system")
-    parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", help="a setting of the nodes")
-    parser.add_argument("--dir", default=".", help="where data directories are created: choose the disk to measure")
-    parser.add_argument("--keep", action="store_true", help="keep data and logs")
-    arguments = parser.parse_args()
-    arguments.synod = os.path.abspath(arguments.synod)
-    return arguments
+    add_cluster_options(parser)
+    return parser.parse_args()
 
 
 def main() -> int:

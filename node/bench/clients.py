@@ -27,6 +27,7 @@ from typing import Any
 import generator
 import peer
 from clusters import Cluster, Etcd, Synod, run_script
+from options import add_cluster_options, executable
 from rows import number
 
 SYSTEMS: tuple[type[Cluster], ...] = (Etcd, Synod)
@@ -186,25 +187,17 @@ PARTS = {part.__name__: part for part in (watches, silence, leases, connections,
 
 def parse() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--synod", default="target/release/synod", help="the binary; also the generator")
-    parser.add_argument("--etcd", help="the binary to compare with [default: version 3.5 or newer, installed or fetched]")
-    parser.add_argument("--before", metavar="SYNOD", help="the binary of an earlier build")
+    parser.add_argument("--synod", type=executable, default="target/release/synod", help="the binary; also the generator")
+    parser.add_argument("--etcd", type=executable, help="the binary to compare with [default: version 3.5 or newer, installed or fetched]")
+    parser.add_argument("--before", type=executable, metavar="SYNOD", help="the binary of an earlier build")
     parser.add_argument("--only", default=",".join(PARTS), help="which parts, separated by commas [default: all: %(default)s]")
     parser.add_argument("--rounds", type=int, default=3, help="of the watches")
     parser.add_argument("--duration", type=int, default=5, help="seconds of each measurement of watches")
-    parser.add_argument("--system", default="majority", help="Synod's quorum system")
-    parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", help="a setting of Synod's nodes")
-    parser.add_argument("--dir", default=".", help="where data folders are made: choose the disk to measure")
-    parser.add_argument("--keep", action="store_true", help="keep data and logs")
+    add_cluster_options(parser)
     arguments = parser.parse_args()
     arguments.only = arguments.only.split(",")
     if unknown := set(arguments.only) - set(PARTS):
         parser.error(f"there is no part {', '.join(unknown)}; there are {', '.join(PARTS)}")
-    for name in ("synod", "before"):
-        if (binary := getattr(arguments, name)) is not None:
-            setattr(arguments, name, os.path.abspath(os.path.expanduser(binary)))
-            if not os.access(getattr(arguments, name), os.X_OK):
-                parser.error(f"{binary} is not an executable file")
     arguments.etcd = os.path.abspath(arguments.etcd or peer.find())
     return arguments
 

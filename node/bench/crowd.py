@@ -19,6 +19,7 @@ from typing import Any
 
 import generator
 from clusters import Cluster, Etcd, Failed, Synod, run_script
+from options import add_cluster_options, executable
 
 CROWDS = {"limit 1": ["--limit", "1"], "limit 500": ["--limit", "500"], "count": ["--count"]}
 
@@ -78,7 +79,7 @@ def measure(arguments: argparse.Namespace, cluster: Cluster) -> None:
 
 def parse() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--synod", default="target/release/synod", help="the binary; also the generator")
+    parser.add_argument("--synod", type=executable, default="target/release/synod", help="the binary; also the generator")
     parser.add_argument("--etcd", default="/usr/bin/etcd")
     parser.add_argument("--only", choices=["etcd", "synod"], help="measure one of them")
     parser.add_argument("--keys", type=int, default=1_000_000)
@@ -87,13 +88,8 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--readers", type=int, default=32)
     parser.add_argument("--duration", type=int, default=8, help="seconds of each measurement")
     parser.add_argument("--rest", type=int, default=5, help="seconds between filling and measuring")
-    parser.add_argument("--system", default="majority", help="Synod's quorum system")
-    parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", help="a setting of Synod's nodes")
-    parser.add_argument("--dir", default=".", help="where data folders are made: choose the disk to measure")
-    parser.add_argument("--keep", action="store_true", help="keep data and logs")
-    arguments = parser.parse_args()
-    arguments.synod = os.path.abspath(arguments.synod)
-    return arguments
+    add_cluster_options(parser)
+    return parser.parse_args()
 
 
 def main() -> int:

@@ -46,8 +46,8 @@ import network
 import peer
 from clusters import Failed, run_script
 from failover_trials import Figures
+from options import among, executable
 from results import machine
-from wan import among
 
 SYSTEMS = ("weights", "majority", "etcd")
 MEDIAN, LONGEST, WINS = "median pause, s", "longest pause, s", "won by the client's node"
@@ -137,9 +137,9 @@ def report(results: dict[tuple[str, str], Figures | None]) -> int:
 def parse() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("trials", nargs="*", metavar="TRIAL", help="[default: the short ones; throughput only with --baseline]")
-    parser.add_argument("--synod", default="target/release/synod", help="[default: %(default)s]")
-    parser.add_argument("--baseline", help="an earlier build of Synod, for the trial throughput")
-    parser.add_argument("--etcd", help="the binary to compare with [default: version 3.5 or newer, installed or fetched]")
+    parser.add_argument("--synod", type=executable, default="target/release/synod", help="[default: %(default)s]")
+    parser.add_argument("--baseline", type=executable, help="an earlier build of Synod, for the trial throughput")
+    parser.add_argument("--etcd", type=executable, help="the binary to compare with [default: version 3.5 or newer, installed or fetched]")
     parser.add_argument("--systems", type=among(*SYSTEMS), default=list(SYSTEMS), help=f"[default: {','.join(SYSTEMS)}]")
     parser.add_argument("--kills", type=int, default=20, help="rounds of the trial kill [default: %(default)s]")
     parser.add_argument("--rounds", type=int, default=5, help="rounds of the other trials that measure a pause [default: %(default)s]")
@@ -165,12 +165,7 @@ def parse() -> argparse.Namespace:
     if lack := network.missing():
         parser.error(lack)
     if any(system == "etcd" for _, system in arguments.runs):
-        arguments.etcd = arguments.etcd or peer.find()
-    for option in ("synod", "baseline", "etcd"):
-        if path := getattr(arguments, option):
-            if not os.path.isfile(path) or not os.access(path, os.X_OK):
-                parser.error(f"--{option}: {path} is not an executable file")
-            setattr(arguments, option, os.path.abspath(path))
+        arguments.etcd = arguments.etcd or os.path.abspath(peer.find())
     return arguments
 
 

@@ -22,6 +22,7 @@ from collections.abc import Callable
 from statistics import mean, median
 
 from clusters import TICKS, Failed, Synod, fetch, run_script
+from options import add_cluster_options, executable
 
 TIMEOUT_SECONDS = 300
 # The nodes get this long to finish the work of a creation or restart, before they count as idle.
@@ -142,22 +143,16 @@ def counts(text: str) -> list[int]:
 
 def parse() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--synod", default="target/release/synod", help="the binary")
-    parser.add_argument("--baseline", help="another binary, which is measured afterwards")
+    parser.add_argument("--synod", type=executable, default="target/release/synod", help="the binary")
+    parser.add_argument("--baseline", type=executable, help="another binary, which is measured afterwards")
     parser.add_argument("--counts", type=counts, default="0,100,300", help="numbers of keyspaces beside `default`, separated by commas")
     parser.add_argument("--members", type=int, default=3, help="the number of nodes")
     parser.add_argument("--duration", type=float, default=5, help="seconds for which the idle CPU time is measured")
     parser.add_argument("--restarts", type=int, default=3, help="restarts for each number; the table has their median")
-    parser.add_argument("--system", default="majority", help="the quorum system")
-    parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", help="a setting of the nodes")
-    parser.add_argument("--dir", default=".", help="where data directories are created")
-    parser.add_argument("--keep", action="store_true", help="keep data and logs")
+    add_cluster_options(parser)
     arguments = parser.parse_args()
     if arguments.members < 1 or arguments.duration <= 0 or arguments.counts[0] < 0:
         parser.error("--members and --duration must be positive, and --counts must not be negative")
-    for binary in filter(None, [arguments.synod, arguments.baseline]):
-        if not os.access(binary, os.X_OK):
-            parser.error(f"{binary} is not an executable file")
     return arguments
 
 
@@ -167,7 +162,7 @@ def main() -> int:
     print("|---" * len(COLUMNS) + "|")
     for label, binary in [("synod", arguments.synod), ("baseline", arguments.baseline)]:
         if binary:
-            arguments.synod = os.path.abspath(binary)
+            arguments.synod = binary
             with ManyKeyspaces(arguments) as cluster:
                 for total in arguments.counts:
                     print_row([label, *measure(cluster, total, arguments.duration, arguments.restarts)])

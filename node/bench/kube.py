@@ -16,7 +16,6 @@ import argparse
 import asyncio
 import json
 import math
-import os
 import resource
 import shutil
 import signal
@@ -35,6 +34,7 @@ from kube_objects import RANDOM
 from kube_report import Report
 from kube_run import Measurement, Run
 from kube_stores import BASELINE, ETCD, SYNOD, Setup, start_store
+from options import executable
 
 
 @dataclass(frozen=True)
@@ -92,12 +92,6 @@ def append_json(path: str, scale: float, measurements: list[Measurement]) -> Non
             # JSON has neither NaN nor infinity, so they become null.
             figures = json.loads(json.dumps(vars(measurement)), parse_constant=lambda _: None)
             print(json.dumps({"scale": scale, **figures}), file=file)
-
-
-def executable(path: str) -> str:
-    if not (found := shutil.which(os.path.expanduser(path))):
-        raise argparse.ArgumentTypeError(f"{path} is not an executable file")
-    return os.path.abspath(found)
 
 
 def selection(choices: Collection[str]) -> Callable[[str], list[str]]:

@@ -40,8 +40,8 @@ import network
 import peer
 from clusters import Failed, run_script
 from link_trials import TRIALS, Result
+from options import among, require_executable
 from results import machine
-from wan import among
 
 SYSTEMS = ("synod", "etcd")
 MAX_RECOVERY_SECONDS = 3
@@ -129,10 +129,7 @@ def parse() -> argparse.Namespace:
     if "etcd" in arguments.systems:
         arguments.etcd = arguments.etcd or peer.find()
     for option in arguments.systems:
-        path = getattr(arguments, option)
-        if not os.path.isfile(path) or not os.access(path, os.X_OK):
-            parser.error(f"--{option}: {path} is not an executable file")
-        setattr(arguments, option, os.path.abspath(path))
+        setattr(arguments, option, require_executable(parser, option, getattr(arguments, option)))
     return arguments
 
 

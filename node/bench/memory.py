@@ -11,12 +11,12 @@ Exit codes: 0 within 1.25 times the budget; 1 above that, or a cluster did not s
 """
 
 import argparse
-import os
 from concurrent.futures import ThreadPoolExecutor
 
 import generator
 from clusters import Failed, fetch, run_script
 from keyspaces import Keyspaces
+from options import add_cluster_options, executable
 
 MAX_RATIO = 1.25
 MIB = 1 << 20
@@ -41,7 +41,7 @@ def write_and_read(cluster: Keyspaces, number: int) -> None:
 
 def parse() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--synod", default="target/release/synod", help="the binary; also the generator")
+    parser.add_argument("--synod", type=executable, default="target/release/synod", help="the binary; also the generator")
     parser.add_argument("--count", type=int, default=30, help="keyspaces")
     parser.add_argument("--megabytes", type=int, default=20, help="the values in each keyspace")
     parser.add_argument("--value-size", type=int, default=1000, help="bytes of one value")
@@ -49,13 +49,8 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--parallel", type=int, default=2, help="keyspaces that are used at the same time")
     parser.add_argument("--budget", type=int, default=512, help="limits.memory_budget in MiB; 0 leaves it unset")
     parser.add_argument("--members", type=int, default=1, help="nodes")
-    parser.add_argument("--system", default="majority", help="the quorum system")
-    parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", help="a setting of the nodes")
-    parser.add_argument("--dir", default=".", help="where data directories are created")
-    parser.add_argument("--keep", action="store_true", help="keep data and logs")
-    arguments = parser.parse_args()
-    arguments.synod = os.path.abspath(arguments.synod)
-    return arguments
+    add_cluster_options(parser)
+    return parser.parse_args()
 
 
 def main() -> int:

@@ -32,7 +32,7 @@ import os
 import subprocess
 import sys
 import tempfile
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 
 import network
@@ -40,6 +40,7 @@ import outages
 import peer
 import probe
 from clusters import Failed
+from options import among, require_executable
 from regions import IRELAND, REGIONS, TOKYO, VIRGINIA, Far, FarEtcd, FarSynod
 from results import Cell, Figures, Results, machine
 
@@ -132,26 +133,12 @@ def numbers(text: str) -> list[float]:
     return [float(word) for word in text.split(",")]
 
 
-def among(*known: str) -> Callable[[str], list[str]]:
-    """Reads a list of some of these words."""
-
-    def read(text: str) -> list[str]:
-        found = text.split(",")
-        if unknown := [word for word in found if word not in known]:
-            raise argparse.ArgumentTypeError(f"there is no {', '.join(unknown)}; there are {', '.join(known)}")
-        return found
-
-    return read
-
-
 def builds(parser: argparse.ArgumentParser, given: list[str]) -> dict[str, str]:
     """Binaries, by their names in the table."""
     found: dict[str, str] = {}
     for word in given:
         name, _, path = word.rpartition("=")
-        path = os.path.abspath(os.path.expanduser(path))
-        if not os.access(path, os.X_OK) or os.path.isdir(path):
-            parser.error(f"{path} is not an executable file")
+        path = require_executable(parser, "synod", path)
         name = name or ("Synod" if len(given) == 1 else f"Synod {len(found) + 1}")
         if name in found or name.startswith("etcd"):
             parser.error(f"the name {name} is taken: write --synod NAME={path}")
