@@ -133,6 +133,7 @@ REJECTIONS: list[tuple[Object, str]] = [
     ({"topology": "ring"}, "only five-node-2-2-1, grid-3x3, nested-3x3, one-cluster, weighted-2-2-1"),
     ({"topology": "grid-3x3"}, "one of us-east-1, eu-west-1, ap-northeast-1"),
     ({"topology": "grid-3x3/a", "regions": ["a"]}, "one region needs the topology one-cluster"),
+    ({"topology": "nested-3x3/a", "regions": list("abcd")}, "CIDR ranges of all 4 regions"),
     ({"topology": "five-node-2-2-1/us-east-1"} | RANGES, "firewall"),
     ({"domain": "db.acme.test"}, "domain:"),
     ({"bootstrapUntil": True}, "bootstrapUntil"),
@@ -285,10 +286,11 @@ def running_cluster_is_protected() -> Iterator[str]:
     nested["data"]["synod.toml"] = re.sub(r"2 of \(.*\)", "zones 2x2/2x2", nested["data"]["synod.toml"])
     for count in (3, 4):
         # The system of 0.3.0 stays, but would be invalid with a fourth region.
-        objects = template(chart_access.NESTED | {"regions": regions[:count], "tls": {"enabled": True}, "monitoring": {"enabled": False}}, running=[nested])
+        grown = {"regions": regions[:count], "tls": {"enabled": True}, "monitoring": {"enabled": False}}
+        objects = template(chart_access.NESTED | RANGES | grown, running=[nested])
         if ("zones 2x2/2x2" in at(objects, "ConfigMap/synod-settings data synod.toml")) != (count == 3):
             yield f"nested-3x3 of 0.3.0 gets the wrong system with {count} regions"
-    yield from refused(chart_access.NESTED | {"regions": regions[::-1]}, "a different cluster", [nested])
+    yield from refused(chart_access.NESTED | RANGES | {"regions": regions[::-1]}, "a different cluster", [nested])
     # Pods of 0.2.0 are adopted as they are.
     earlier = copy.deepcopy(running)
     node = at(earlier, NODE)
@@ -322,7 +324,7 @@ def only_new_clusters_close_the_client_port() -> Iterator[str]:
     at(older, NODE)["env"] = [variable for variable in at(older, NODE)["env"] if variable["name"] != CLIENT_PORT_VARIABLE]
     cases: list[tuple[str, Object, list[Object], object]] = [
         ("a new cluster", new, [], ["false"]),
-        ("an added region", {"topology": "grid-3x3/d", "regions": list("abcd")}, [], ["false"]),
+        ("an added region", {"topology": "grid-3x3/d", "regions": list("abcd")} | RANGES, [], ["false"]),
         ("its upgrade", {}, installed, ["false"]),
         ("opening it", {"settings": {"admin": {"client_port_operations": True}}}, installed, ["true"]),
         ("the upgrade of an older cluster", new, older, []),

@@ -111,8 +111,9 @@ def runbook_links_follow_the_value() -> Iterator[str]:
 def any_regions_work(synod: str) -> Iterator[str]:
     """Every topology survives a node, keeps its promise about regions, and has the same quorums with and without zones."""
     for topology in ("nested-3x3", "grid-3x3", "five-node-2-2-1", "weighted-2-2-1"):
+        ranges = {"peerRanges": ["10.0.0.0/8"]} if topology.endswith("3x3") else {}
         for names in (["eu-1", "or"], ["eu-1", "or", "7", "westus2"]):
-            region = Region(topology, names[-1], template({"topology": f"{topology}/{names[-1]}", "regions": names}))
+            region = Region(topology, names[-1], template({"topology": f"{topology}/{names[-1]}", "regions": names} | ranges))
             quorums, members = Quorums(synod, region.settings_text), region.settings["member"]
             losses = [{member["name"]} for member in members]
             if len(names) > 2 and topology in ("nested-3x3", "five-node-2-2-1"):

@@ -62,6 +62,9 @@ monitoring: {labels: {}, namespace: monitoring, runbookUrl: dashboards/runbooks}
   {{- if ne (eq (len $regions) 1) (eq (len $examples) 1) }}
     {{- fail "regions: one region needs the topology one-cluster, and several need another, such as nested-3x3/REGION" }}
   {{- end }}
+  {{- if and $topology.peerRanges (not $values.peerRanges) (gt (len $regions) (len $examples)) }}
+    {{- fail (printf "peerRanges: list the CIDR ranges of all %d regions. The default has only %d, so the NetworkPolicy would block the others" (len $regions) (len $examples)) }}
+  {{- end }}
   {{- if and $values.domain (not (has $topology.network (list "lb-per-pod" "host-network"))) }}
     {{- fail (printf "domain: the peer addresses of %s use no domain" $name) }}
   {{- end }}
