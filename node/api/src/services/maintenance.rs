@@ -152,8 +152,8 @@ impl Maintenance for Api {
 
     type SnapshotStream = SnapshotStream;
 
-    /// Streams a point-in-time snapshot of this member's state, followed by a checksum. The format is etcd's (`backup`)
-    /// or, if the request asks for it, Synod's own (`archive`).
+    /// Streams a point-in-time snapshot of this member's state, followed by a checksum. The format is etcd's
+    /// or, if the request asks for it, Synod's own (see the crate `backup`).
     async fn snapshot(&self, request: Request<SnapshotRequest>) -> Result<Response<SnapshotStream>, Status> {
         let mut auth = self.stream_auth_for_root(&request);
         let native = wants_native_format(request.metadata());
