@@ -37,6 +37,8 @@ def install_with_tls(harness: Harness) -> None:
     harness.has_tls = True
     harness.start_writer()
     check_token_is_required(harness)
+    rejection = harness.shell(f"kubectl exec writer -- {harness.etcdctl} member remove ff 2>&1 || true")
+    assert "client_port_operations is false" in rejection, f"clients can change the members: {rejection}"
 
 
 def set_zone_goal(harness: Harness) -> None:
@@ -106,6 +108,10 @@ def add_node_under_goal(harness: Harness) -> None:
     harness.shell(f"kubectl uncordon machine-{harness.machines}\n" + manual(CHART_MANUAL, "--node 4"))
     harness.wait_until_ready(4)
     wait_for_zones(harness)
+    # The restored keyspace has no goal, and a majority of four nodes in three zones would not survive a zone.
+    wait_for("the promotion is postponed", lambda: "in copy, the loss of one zone" in harness.shell("kubectl -n synod logs synod-3"))
+    assert not harness.members()["local-3"]["voter"]
+    harness.shell(manual(CHART_MANUAL, "keyspace goal default").replace("default", "copy"))
     wait_for("local-3 votes", lambda: harness.members()["local-3"]["voter"])
 
 

@@ -64,7 +64,11 @@ impl SettingsLayers {
         let named = variables
             .into_iter()
             .filter_map(|(name, value)| Some((name.into().into_string().ok()?, value.into())));
-        let ours = named.filter(|(name, _)| name.starts_with(PREFIX) && !is_service_link(name));
+        // A setting may look like a service link, as `SYNOD_ADMIN_CLIENT_PORT_OPERATIONS` does.
+        let ours = named.filter(|(name, _)| {
+            name.strip_prefix(PREFIX)
+                .is_some_and(|key| keys::key_for_variable(key).is_some() || !is_service_link(name))
+        });
         self.environment.extend(ours);
         self
     }
@@ -190,5 +194,19 @@ impl Source for ParsedLayer {
 
     fn collect(&self) -> Result<Map<String, Value>, ConfigError> {
         Ok(self.0.clone())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_setting_is_read_from_its_variable() {
+        for key in keys::SCALAR_KEYS {
+            let layers = SettingsLayers::new().with_environment([(keys::variable(key), "value")]);
+            let reader = keys::SettingsReader::new(layers.merge().values, None);
+            assert_eq!(reader.peek(key).as_deref(), Some("value"), "{key}");
+        }
     }
 }
