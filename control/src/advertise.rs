@@ -3,6 +3,7 @@
 use quorum::{Configuration, Member, NodeId, Phase, QuorumSystem, SystemSpec};
 
 use crate::assessment::Risk;
+use crate::mutant::{ControlMutant, mutated};
 use crate::system_chooser::{MemberFitError, SystemChooser};
 use crate::view::{ClusterView, LogView};
 
@@ -25,7 +26,7 @@ pub enum AdvertiseError {
     /// The node is not in the newest configuration.
     #[error("this node is not a member")]
     NotMember,
-    /// Only an administrator or a survival goal may change quorums.
+    /// M8: only an administrator or a survival goal may change quorums.
     #[error(
         "the quorum system \"{system}\" of {keyspace} depends on the recorded zones. Choose a system over regions with \
          `synod quorum apply`, or record the zone with `synod member update`"
@@ -64,7 +65,7 @@ impl Advertised {
         if members == present.members() {
             return Ok(None);
         }
-        if matches!(self, Advertised::Zone(_)) {
+        if matches!(self, Advertised::Zone(_)) && !mutated(ControlMutant::ZoneChangesQuorums) {
             for log in view.logs().filter(|log| log.goal.is_none()) {
                 self.check_same_quorums(view, log, node)?;
             }
@@ -73,6 +74,7 @@ impl Advertised {
         Ok(Some(chooser.with_members(present, members)?))
     }
 
+    /// M8: fails if the zone would change the quorums of `log`, now or when the node is promoted.
     fn check_same_quorums(&self, view: &ClusterView, log: &LogView, node: NodeId) -> Result<(), AdvertiseError> {
         let Some(present) = log.newest() else { return Ok(()) };
         let next = SystemChooser::of(log, &view.round_trips).with_members(present, self.apply(present, node));
@@ -89,5 +91,61 @@ impl Advertised {
             keyspace: log.name().to_owned(),
             system: present.spec().to_string(),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorum::latency::RoundTrips;
+    use storage::machine::MaintenancePermits;
+
+    use super::*;
+    use crate::mutant;
+
+    /// Returns a log with three voters in the zones `z1` to `z3`.
+    fn log(system: &str) -> LogView {
+        let members = [1, 2, 3].map(|node| {
+            format!("[[member]]\nnode = {node}\nname = \"n{node}\"\nregion = \"eu\"\nzone = \"z{node}\"\naddress = \"h:{node}\"\n")
+        });
+        let text = format!("system = \"{system}\"\n{}", members.concat());
+        LogView {
+            configurations: vec![toml::from_str(&text).expect("a valid configuration")],
+            ..LogView::default()
+        }
+    }
+
+    #[test]
+    fn a_zone_is_recorded_only_if_all_logs_keep_their_quorums() {
+        const ZONES: &str = "zones 2x1/2x1";
+        // With n1 in the zone of n2, every quorum of `ZONES` would need n3.
+        for (default, other, zone, is_recorded) in [
+            ("majority", "majority", "z2", true),
+            (ZONES, ZONES, "z0", true),
+            (ZONES, "majority", "z2", false),
+            ("majority", ZONES, "z2", false),
+        ] {
+            let view = ClusterView {
+                default: log(default),
+                keyspaces: vec![log(other)],
+                permits: MaintenancePermits::default(),
+                round_trips: RoundTrips::default(),
+                failed_links: Vec::new(),
+            };
+            match Advertised::Zone(zone.to_owned()).plan(&view, NodeId(1)) {
+                Ok(Some(next)) => {
+                    assert!(is_recorded, "the quorums have changed: {default}, {other}");
+                    assert_eq!(next.members()[0].zone, zone);
+                }
+                Err(AdvertiseError::ChangesQuorums { .. }) if !is_recorded => {}
+                result => panic!("{default}, {other}, {zone}: {result:?}"),
+            }
+        }
+    }
+
+    #[test]
+    #[should_panic(expected = "the quorums have changed")]
+    fn a_zone_that_changes_quorums_is_detected() {
+        mutant::set(Some(ControlMutant::ZoneChangesQuorums));
+        a_zone_is_recorded_only_if_all_logs_keep_their_quorums();
     }
 }

@@ -43,4 +43,8 @@ paxos::mutants! {
     VerdictOldDisks = "verdict-old-disks", "M7";
     /// The verdict and the assessment assume that all running nodes reach each other.
     FailedLinksIgnored = "failed-links-ignored", "M7";
+    /// The verdict uses the recorded zone of a node that advertises another one.
+    AdvertisedZoneIgnored = "advertised-zone-ignored", "M7";
+    /// A node records its zone although that changes the quorums of a log without a survival goal.
+    ZoneChangesQuorums = "zone-changes-quorums", "M8";
 }

@@ -22,7 +22,8 @@ use crate::view::DEFAULT_KEYSPACE;
 pub fn judge(observation: &Observation, cache: &mut ToleranceCache) -> Verdict {
     let logs = observation.logs.iter();
     let logs = logs.filter(|log| log.row.is_none() || !mutated(ControlMutant::VerdictDefaultOnly));
-    let judged = logs.map(|log| ObservedLog::new(observation, log, cache).judge(cache));
+    let cluster = observation.locate_members();
+    let judged = logs.map(|log| ObservedLog::new(observation, log, cache).judge(&cluster, cache));
     let (keyspaces, causes): (Vec<KeyspaceVerdict>, Vec<Causes>) = judged.unzip();
     let is_closed = |keyspace: &KeyspaceVerdict| {
         keyspace.name != DEFAULT_KEYSPACE && keyspace.reason.is_some_and(Reason::is_planned)
@@ -53,6 +54,7 @@ pub fn judge(observation: &Observation, cache: &mut ToleranceCache) -> Verdict {
         failed_links: links
             .filter_map(|link| LinkVerdict::of(link, &observation.members))
             .collect(),
+        zone_mismatches: observation.find_zone_mismatches(),
         keyspaces,
     }
 }
@@ -95,8 +97,8 @@ impl<'a> ObservedLog<'a> {
         }
     }
 
-    fn judge(&self, cache: &mut ToleranceCache) -> (KeyspaceVerdict, Causes) {
-        let (cluster, row) = (&self.observation.members, self.log.row.as_ref());
+    fn judge(&self, cluster: &[Member], cache: &mut ToleranceCache) -> (KeyspaceVerdict, Causes) {
+        let row = self.log.row.as_ref();
         let voters = self.voters(|_| true);
         let reason = self
             .reason(&voters)
@@ -125,7 +127,7 @@ impl<'a> ObservedLog<'a> {
             can_elect: (self.report.is_some() || !can_elect).then_some(can_elect),
             voting: voting.collect(),
             goal: match self.report.zip(self.configurations.last()) {
-                Some((report, newest)) => report.survive.map(|survive| self.goal(survive, newest, cache)),
+                Some((report, newest)) => report.survive.map(|survive| self.goal(survive, newest, cluster, cache)),
                 None => Some(Compliance::Unknown),
             },
             placement: residency.as_ref().map(|residency| residency.is_met.into()),
@@ -245,8 +247,14 @@ impl<'a> ObservedLog<'a> {
     }
 
     /// Returns whether the disks that the cluster still has survive the goal's failure, without losing a write.
-    fn goal(&self, survive: Survive, newest: &Configuration, cache: &mut ToleranceCache) -> Compliance {
-        let (cluster, domain) = (&self.observation.members, survive.domain());
+    fn goal(
+        &self,
+        survive: Survive,
+        newest: &Configuration,
+        cluster: &[Member],
+        cache: &mut ToleranceCache,
+    ) -> Compliance {
+        let domain = survive.domain();
         let has_disk = |index: &u8| {
             let node = newest.members()[usize::from(*index)].node;
             self.current(node).is_some() && !self.has_lost_disk(node)

@@ -1,8 +1,8 @@
 //! M7: whether every keyspace works, and which further failures all of them survive.
 //!
 //! `synod status`, the console, the metrics and the operator all show this one [`Verdict`]. It uses the labels and disks
-//! that the nodes have in `default` now, because a keyspace's own configuration may be unable to follow them. The field
-//! names are those of `GET /v1/verdict`.
+//! that the nodes have in `default` now, because a keyspace's own configuration may be unable to follow them. A zone
+//! that a node advertises counts even if it is not recorded. The field names are those of `GET /v1/verdict`.
 
 mod cause;
 mod judge;
@@ -12,6 +12,7 @@ mod residency;
 #[cfg(test)]
 mod tests;
 mod tolerance;
+mod zones;
 
 use std::collections::BTreeSet;
 
@@ -23,6 +24,7 @@ pub use links::LinkVerdict;
 pub use observation::{LogObservation, Observation, ReplicaReport};
 pub use residency::Residency;
 pub use tolerance::{Tolerance, ToleranceCache};
+pub use zones::{ZoneMismatch, ZoneReport};
 
 /// The state of the whole cluster, as one node sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,6 +42,9 @@ pub struct Verdict {
     /// The links that are down although both of their nodes run.
     #[serde(default)]
     pub failed_links: Vec<LinkVerdict>,
+    /// The members that run in another zone than the recorded one.
+    #[serde(default)]
+    pub zone_mismatches: Vec<ZoneMismatch>,
     /// All keyspaces that are not deleted, starting with `default`.
     pub keyspaces: Vec<KeyspaceVerdict>,
 }
@@ -148,6 +153,7 @@ impl Verdict {
             weakest: Vec::new(),
             down: self.down.clone(),
             failed_links: self.failed_links.clone(),
+            zone_mismatches: self.zone_mismatches.clone(),
             keyspaces: vec![keyspace.clone()],
         })
     }

@@ -7,7 +7,7 @@ use quorum::{Member, NodeId, Proposal};
 use serde::{Deserialize, Serialize};
 use storage::machine::Keyspace;
 
-use super::Reason;
+use super::{Reason, ZoneMismatch, ZoneReport};
 use crate::abstention::Abstention;
 use crate::links::FailedLink;
 use crate::mutant::{ControlMutant, mutated};
@@ -25,6 +25,8 @@ pub struct Observation {
     pub assumed_down: BTreeSet<NodeId>,
     /// The links that are down although both of their nodes run.
     pub failed_links: Vec<FailedLink>,
+    /// The zones that nodes advertise but have not recorded.
+    pub zone_reports: BTreeMap<NodeId, ZoneReport>,
     /// All logs that are not deleted, starting with `default`.
     pub logs: Vec<LogObservation>,
 }
@@ -36,6 +38,24 @@ impl Observation {
         for report in self.logs.iter_mut().filter_map(|log| log.report.as_mut()) {
             report.connected = &report.connected - nodes;
         }
+    }
+
+    /// M7: returns the members of `default`, each with the zone in which it runs.
+    pub(super) fn locate_members(&self) -> Vec<Member> {
+        let mut members = self.members.clone();
+        for member in &mut members {
+            if let Some(report) = self.zone_reports.get(&member.node)
+                && !mutated(ControlMutant::AdvertisedZoneIgnored)
+            {
+                member.zone.clone_from(&report.zone);
+            }
+        }
+        members
+    }
+
+    pub(super) fn find_zone_mismatches(&self) -> Vec<ZoneMismatch> {
+        let mismatch = |member: &Member| ZoneMismatch::of(member, self.zone_reports.get(&member.node)?);
+        self.members.iter().filter_map(mismatch).collect()
     }
 }
 

@@ -66,6 +66,7 @@ fn cluster(count: u64) -> Observation {
         draining: BTreeSet::new(),
         assumed_down: BTreeSet::new(),
         failed_links: Vec::new(),
+        zone_reports: BTreeMap::new(),
         logs,
     }
 }
@@ -347,4 +348,31 @@ fn the_loss_of_a_node_that_all_paths_need_is_not_survivable() {
 fn a_verdict_without_links_is_detected() {
     mutant::set(Some(ControlMutant::FailedLinksIgnored));
     the_loss_of_a_node_that_all_paths_need_is_not_survivable();
+}
+
+#[test]
+fn a_zone_counts_before_it_is_recorded() {
+    let mut observation = cluster(1);
+    let report = ZoneReport {
+        zone: "z3".to_owned(),
+        reason: String::new(),
+    };
+    observation.zone_reports = [3, 4].map(|node| (NodeId(node), report.clone())).into();
+    let verdict = verdict(&observation);
+    assert_eq!(counts(verdict.tolerance), Some([1, 0, 0]), "the advertised zone");
+    assert_eq!(verdict.keyspaces[1].goal, Some(Compliance::Unmet));
+    let [mismatch] = verdict.zone_mismatches.as_slice() else {
+        panic!("only n4 has moved: {verdict:?}");
+    };
+    assert_eq!(
+        [&mismatch.name, &mismatch.recorded, &mismatch.advertised],
+        ["n4", "z4", "z3"]
+    );
+}
+
+#[test]
+#[should_panic(expected = "the advertised zone")]
+fn a_verdict_without_advertised_zones_is_detected() {
+    mutant::set(Some(ControlMutant::AdvertisedZoneIgnored));
+    a_zone_counts_before_it_is_recorded();
 }

@@ -95,6 +95,10 @@ impl CallServer {
             CallRequest::MoveLeader(transfer) => leadership::serve_forwarded(logs, node, transfer).await,
             CallRequest::Serving(query) => CallResponse::Serving(self.serving_check.report(&query).await),
             CallRequest::Announcements => CallResponse::Announcements(logs.announcements.list()),
+            CallRequest::ReportZone(report) => {
+                logs.zone_reports.insert(node, report);
+                CallResponse::ZoneReported
+            }
             CallRequest::Clock => CallResponse::Clock(archive::Timestamp::now().0),
         }
     }

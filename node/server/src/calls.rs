@@ -13,7 +13,7 @@ use std::time::Duration;
 use control::change_lock::Announcement;
 use control::node_access::CallKind;
 use control::serving::ServingReport;
-use control::verdict::ReplicaReport;
+use control::verdict::{ReplicaReport, ZoneReport};
 use quorum::{Incarnation, Member, NodeId, Proposal};
 use serde::{Deserialize, Serialize};
 use settings::{PeerCertificateFiles, Settings};
@@ -55,6 +55,8 @@ pub(crate) enum CallRequest {
     Clock,
     /// Forwards a leadership transfer that the caller has authorized. Sent by a follower to its leader.
     MoveLeader(ForwardedTransfer),
+    /// Reports the caller's zone. Sent repeatedly by a member whose entry has another one.
+    ReportZone(ZoneReport),
 }
 
 /// The content of [`CallRequest::MoveLeader`].
@@ -80,6 +82,7 @@ impl CallRequest {
             | Self::Reports(_)
             | Self::Serving(_)
             | Self::Announcements
+            | Self::ReportZone(_)
             | Self::Clock => CallKind::Status,
             Self::ChangeKeyspace(_) => CallKind::Change(None),
             Self::ForwardChange(change) => CallKind::Change(change.incarnation),
@@ -136,6 +139,8 @@ pub(crate) enum CallResponse {
     Clock(i64),
     /// The new leader after a forwarded transfer.
     LeaderMoved(NodeId),
+    /// The responder's verdict uses the reported zone.
+    ZoneReported,
     /// The request cannot be served now, for the given reason. A retry at the same node or at another node may succeed.
     Later(String),
     /// The request is rejected, for this reason. An administrator must act.

@@ -21,6 +21,7 @@ use crate::announcements::Announcements;
 use crate::calls::{CallClient, CallRequest, CallResponse, KeyspaceVoters};
 use crate::directory::KeyspaceDirectory;
 use crate::links::to_reports;
+use crate::zone_reports::ZoneReports;
 
 /// The timeout for each step that needs a leader.
 pub(crate) const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -49,6 +50,7 @@ pub(crate) struct ClusterLogs {
     /// Calls other nodes about the keyspaces that this node does not serve.
     pub(crate) caller: CallClient,
     pub(crate) announcements: Announcements,
+    pub(crate) zone_reports: ZoneReports,
 }
 
 /// This node has no complete state of `default`.

@@ -24,6 +24,7 @@ pub mod keyspaces;
 mod links;
 mod listeners;
 mod maintenance;
+mod number_file;
 mod options;
 mod peer_port;
 mod renewal;
@@ -32,6 +33,7 @@ mod self_join;
 mod serving_check;
 mod stop;
 mod superseded;
+mod zone_reports;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -127,18 +129,20 @@ async fn serve(settings: Arc<Settings>, start: StartOptions, stop_signal: stop::
     let me = options::me(&settings)?;
     let registry = options::registry();
     let ports = listeners::bind(&settings)?;
-    let switch = FrameRouter::default();
+    let (memory, _memory_thread) =
+        engine::memory::start(settings.limits.memory_budget, start.release_memory, &registry)
+            .map_err(during("cannot start the thread of the memory budget"))?;
+    let peer_bytes = engine::memory::QueueLimits::new(&settings.limits, memory.usage().budget).peer_frames;
+    let switch = FrameRouter::new(peer_bytes);
     let certified = renewal::content(&settings.certificates).await;
     let transport = peer_port::bind(&settings, switch.clone(), &registry, |options| {
+        options.limit_buffers(peer_bytes);
         options.wire_versions = start.wire_versions.unwrap_or(options.wire_versions);
     })
     .await?;
     let (stop, stopping) = watch::channel(false);
     let (drain, signs) = DrainHandle::new();
     let on_leave = watch::Sender::default();
-    let (memory, _memory_thread) =
-        engine::memory::start(settings.limits.memory_budget, start.release_memory, &registry)
-            .map_err(during("cannot start the thread of the memory budget"))?;
     let api_memory = listeners::ApiMemory::new(&settings.limits, &memory);
     let node = NodeParts {
         clock,
@@ -189,6 +193,7 @@ async fn serve(settings: Arc<Settings>, start: StartOptions, stop_signal: stop::
         directory: KeyspaceDirectory::default(),
         caller: CallClient::new(&settings, transport.clone()),
         announcements: announcements::Announcements::default(),
+        zone_reports: zone_reports::ZoneReports::default(),
     };
     tokio::spawn(admin::removal::log_until_dispensable(
         logs.default.clone(),

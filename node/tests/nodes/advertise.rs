@@ -1,8 +1,10 @@
 //! Nodes record their zones and client URLs in their own member entries.
 
+use serde_json::Value;
 use status::NodeStatus;
 
 use crate::support::Cluster;
+use crate::support::admin::run_until;
 
 const URL: &str = "https://db.example:2379";
 
@@ -46,4 +48,34 @@ async fn a_zone_that_would_change_the_quorums_is_not_recorded() {
         })
         .await;
     await_entries(&cluster, &["zone-1", "zone-2", "zone-3"]).await;
+}
+
+/// Waits until the verdict of every node has this number of mismatches, and tolerates the loss of this many zones.
+async fn await_verdicts(cluster: &Cluster, mismatches: usize, zones: u64) {
+    for member in &cluster.members {
+        let has_verdict = async || {
+            let verdict: Value = serde_json::from_str(&member.get("/v1/verdict").await?).ok()?;
+            let tolerance = &verdict["tolerance"];
+            let is_expected = tolerance["nodes"] == 1 && tolerance["zones"] == zones;
+            (is_expected && verdict["zone_mismatches"].as_array()?.len() == mismatches).then_some(())
+        };
+        cluster.until("the verdict", has_verdict).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn all_nodes_judge_by_a_rejected_zone_until_its_node_moves_back() {
+    let mut cluster = start("zones 2x1/2x1", &["zone-2", "", ""]);
+    await_verdicts(&cluster, 1, 0).await;
+    let status = run_until(&cluster, &["status"], "synod member update").await;
+    assert!(
+        status.contains("n1 runs in zone-2, but is recorded in zone-1"),
+        "{status}"
+    );
+
+    let moved = &mut cluster.members[0];
+    moved.kill();
+    moved.arguments.retain(|argument| !argument.contains("advertise.zone"));
+    moved.start(false);
+    await_verdicts(&cluster, 0, 1).await;
 }

@@ -35,7 +35,9 @@ pub(super) fn summary(
         [only] if only.goal == Some(Compliance::Unmet) => format!("{line}; the goal is {GOAL_UNMET}"),
         _ => line,
     };
-    line + &describe_links(&verdict.failed_links)
+    let text = line + &describe_links(&verdict.failed_links);
+    let mismatches = verdict.zone_mismatches.iter();
+    mismatches.fold(text, |text, mismatch| format!("{text}\nZONE MISMATCH: {mismatch}"))
 }
 
 /// Returns the end of the first line, and one more line for each failed link.

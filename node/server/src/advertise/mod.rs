@@ -8,15 +8,19 @@ use std::time::Duration;
 use base::audit::Event;
 use control::advertise::{ACCEPTED_RISKS, AdvertiseError, Advertised};
 use control::assessment::{Refusal, Risk};
+use control::verdict::ZoneReport;
 use engine::peer_versions::{self, VersionError};
 use engine::requests::RequestError;
 use settings::AdvertiseSettings;
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
+use crate::calls::CallRequest;
 use crate::cluster_logs::{ClusterLogs, ViewError};
 use crate::directory::OtherKeyspaces;
 use crate::self_join::record_change;
+use crate::zone_reports::REPORT_INTERVAL;
 
 /// A change of the configuration is not safe while a member speaks an older wire version.
 const SAFE_CHANGES_SINCE: u16 = 12;
@@ -51,11 +55,11 @@ enum UpdateError {
 pub(crate) fn start(settings: &AdvertiseSettings, logs: &ClusterLogs, others: &OtherKeyspaces) {
     let (settings, logs, others) = (settings.clone(), logs.clone(), others.clone());
     if let Some(url) = settings.client_url.clone() {
-        tokio::spawn(record(logs.clone(), others.clone(), Advertised::ClientUrl(url)));
+        tokio::spawn(record_client_url(logs.clone(), others.clone(), url));
     }
     tokio::spawn(async move {
         if let Some(zone) = find_zone(settings).await {
-            record(logs, others, Advertised::Zone(zone)).await;
+            record_zone(&logs, &others, zone).await;
         }
     });
 }
@@ -72,8 +76,47 @@ async fn find_zone(settings: AdvertiseSettings) -> Option<String> {
     zone
 }
 
-async fn record(logs: ClusterLogs, others: OtherKeyspaces, value: Advertised) {
+async fn record_client_url(logs: ClusterLogs, others: OtherKeyspaces, url: String) {
+    let value = Advertised::ClientUrl(url);
     retry(|| update_member(&logs, &others, &value)).await;
+}
+
+async fn record_zone(logs: &ClusterLogs, others: &OtherKeyspaces, zone: String) {
+    let value = Advertised::Zone(zone.clone());
+    let reason = "the change of the member entry is not committed yet".to_owned();
+    let (sender, report) = watch::channel(ZoneReport { zone, reason });
+    let recording = retry(|| async {
+        let result = update_member(logs, others, &value).await;
+        result.inspect_err(|error| sender.send_modify(|report| report.reason = error.to_string()))
+    });
+    tokio::select! {
+        () = recording => {}
+        () = report_zone(logs, report) => {}
+    }
+}
+
+/// M7: tells all members this node's zone whenever its entry has another one. Never returns.
+async fn report_zone(logs: &ClusterLogs, report: watch::Receiver<ZoneReport>) {
+    loop {
+        let report = report.borrow().clone();
+        let status = logs.default.status();
+        let members = status.newest().map_or(&[][..], |newest| &newest.configuration.members);
+        let is_outdated = members
+            .iter()
+            .any(|member| member.node == logs.me && member.zone != report.zone);
+        // Calls that have not finished are cancelled at the end of the round. Older releases reject them.
+        let _calls = is_outdated.then(|| {
+            logs.zone_reports.insert(logs.me, report.clone());
+            logs.caller
+                .call_all(&logs.caller.peers(members), &CallRequest::ReportZone(report))
+        });
+        sleep(if is_outdated {
+            REPORT_INTERVAL
+        } else {
+            MIN_RETRY_INTERVAL
+        })
+        .await;
+    }
 }
 
 async fn retry<T, E: Display, F: Future<Output = Result<T, E>>>(attempt: impl Fn() -> F) -> T {

@@ -19,6 +19,7 @@ use transport::{Link, PeerAddress};
 use super::{AdminState, KeyspaceDirectory};
 use crate::calls::{CallClient, CallRequest, CallResponse};
 use crate::links::to_reports;
+use crate::zone_reports::ZoneReports;
 
 /// The first wire version that answers [`CallRequest::Reports`].
 const REPORTS_SINCE: u16 = 12;
@@ -46,6 +47,7 @@ pub(crate) struct NoVerdictError;
 pub(crate) struct Observer {
     /// `None` in tests without a transport.
     caller: Option<CallClient>,
+    zone_reports: ZoneReports,
     fetched: tokio::sync::Mutex<Option<(Instant, RemoteLogs)>>,
     tolerances: Mutex<ToleranceCache>,
 }
@@ -107,6 +109,7 @@ impl AdminState {
             connected: status.connected_nodes(),
             assumed_down: BTreeSet::new(),
             failed_links: find_failed(&to_reports(&self.links())),
+            zone_reports: others.observer.zone_reports.list(),
             logs,
         })
     }
@@ -141,9 +144,10 @@ impl AdminState {
 }
 
 impl Observer {
-    pub(crate) fn new(caller: CallClient) -> Arc<Observer> {
+    pub(crate) fn new(caller: CallClient, zone_reports: ZoneReports) -> Arc<Observer> {
         Arc::new(Observer {
             caller: Some(caller),
+            zone_reports,
             ..Observer::default()
         })
     }

@@ -123,6 +123,20 @@ pub(super) const CONTROL_PLANE: Chapter = Chapter {
             expected: Elsewhere(Liveness),
         },
         CatalogueEntry {
+            name: "advertised-zone-ignored",
+            title: "A verdict from an outdated zone",
+            change: "The verdict uses the recorded zone of a node that advertises another one.",
+            outcome: "It promises that any zone may fail, although two of three voters run in the same one.",
+            expected: Elsewhere(Liveness),
+        },
+        CatalogueEntry {
+            name: "zone-changes-quorums",
+            title: "A zone label that changes the quorums",
+            change: "A node records its zone although that changes the quorums of a log without a survival goal.",
+            outcome: "After a pod has moved, a failure that the administrator's quorums survived stops the log.",
+            expected: Elsewhere(Liveness),
+        },
+        CatalogueEntry {
             name: "stale-users-accepted",
             title: "A renewal under outdated users",
             change: "The leader renews a lease for a node that has authorized the renewal with outdated users.",

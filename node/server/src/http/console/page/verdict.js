@@ -97,9 +97,16 @@ function change(view) {
   return view.next_system && html("p", { class: "note" }, `The quorum system is being changed to ${view.next_system}.`);
 }
 
+function zoneWarnings(view) {
+  return (view.verdict?.zone_mismatches ?? []).map(({ name, advertised, recorded, reason }) => ({
+    title: "The zone of a node is not recorded.",
+    text: `${name} runs in ${advertised}, but is recorded in ${recorded}. If the node has moved, move it back. Otherwise it records its zone once this is resolved: ${reason}`,
+  }));
+}
+
 export function showVerdict(root, view) {
   const health = assessHealth(view);
-  const warnings = [...linkWarnings(view), ...backupWarnings(view), ...goalWarnings(view), ...placementWarnings(view)];
+  const warnings = [...linkWarnings(view), ...zoneWarnings(view), ...backupWarnings(view), ...goalWarnings(view), ...placementWarnings(view)];
   // A problem with writes or votes is more urgent, and keeps the headline.
   const { level, title, text } = health.level === "good" && warnings.length ? { ...health, level: "warn", title: warnings[0].title } : health;
   const notes = warnings.map((warning) => html("p", { class: "warn" }, warning.text));
