@@ -51,7 +51,8 @@ struct CheckArgs {
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
     let Command::Check(check) = &arguments.command;
     let progress_bar = std::io::stderr().is_terminal().then(progress_bar);
-    let inspected = DiskReport::inspect(&check.dir, &mut |looked| {
+    let dir = crate::dev::find_data_dir(&check.dir).unwrap_or_else(|| check.dir.clone());
+    let inspected = DiskReport::inspect(&dir, &mut |looked| {
         if let Some(progress_bar) = &progress_bar {
             update_progress(progress_bar, looked);
         }

@@ -113,6 +113,7 @@ fn dev_keeps_its_keys_after_a_kill_and_a_move() {
     etcdctl(&url, "put hello world");
     assert_fails(dir, &dev_command(), 1, "another `synod dev` is using synod-data");
     drop(node);
+    run(dir, "synod disk check synod-data", 0);
     assert_fails(
         dir,
         &format!("{} --data-dir synod-data/data", dev_command()),
@@ -147,6 +148,7 @@ fn a_refused_start_says_what_to_do_and_writes_nothing() {
             "choose another --admin-port",
         ),
         ("--data-dir .", 1, "is not empty (it has \"other\")"),
+        ("--data-dir=~/x", 1, "begins with ~"),
         ("--data-dir other", 1, "the data of another node"),
         ("--set data_dir=other", 2, "cannot change data_dir"),
     ] {
@@ -208,6 +210,7 @@ fn settings_check_finds_invalid_values_and_wrong_certificates() {
     for (flags, key) in [
         ("--set log.format=xml", "log.format"),
         ("--set listen.keyspaces=orders=0.0.0.0:7480", "listen.keyspaces"),
+        ("--set data_dir=~/synod", "data_dir"),
         ("--node n2", "certificates"),
         ("--set certificates.ca_file=second/ca/ca.pem", "certificates"),
         (
@@ -225,7 +228,7 @@ fn settings_check_finds_invalid_values_and_wrong_certificates() {
         ("audit.file=shop/n1/data/audit", 0),
         ("audit.file=none/audit", 1),
         ("audit.file=shop", 1),
-        ("data_dir=~/synod", 1),
+        ("data_dir=./~/synod", 1),
     ] {
         let report = run_json(dir, &format!("{check} --set {setting}"), 0);
         assert_eq!(report["warnings"].as_array().map(Vec::len), Some(count), "{report}");

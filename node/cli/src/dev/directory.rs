@@ -1,7 +1,7 @@
 //! Recognises and locks the directory of `synod dev`.
 
 use std::fs::{self, File, TryLockError};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
 use storage::{DirectoryStatus, Store};
@@ -10,9 +10,22 @@ use storage::{DirectoryStatus, Store};
 /// directory is recognised after a crash at any point of the first start.
 const MARKER_FILE: &str = "synod-dev";
 
+fn is_marked(dir: &Path) -> bool {
+    fs::metadata(dir.join(MARKER_FILE)).is_ok_and(|file| file.is_file() && file.len() == 0)
+}
+
+/// Returns the node's data directory inside `dir`, if `synod dev` has created `dir`.
+pub(crate) fn find_data_dir(dir: &Path) -> Option<PathBuf> {
+    is_marked(dir).then(|| dir.join("data"))
+}
+
 /// Fails unless `dir` is missing, empty, or from an earlier `synod dev`.
 pub(super) fn check(dir: &Path) -> Result<()> {
     let shown = dir.display();
+    ensure!(
+        !settings::has_unexpanded_tilde(Path::new("."), dir),
+        "{shown} begins with ~, which only a shell expands to a home directory: use an absolute --data-dir"
+    );
     ensure!(
         dir.is_dir() || !dir.exists(),
         "{shown} is not a directory: choose another --data-dir"
@@ -26,9 +39,8 @@ pub(super) fn check(dir: &Path) -> Result<()> {
         .map(|entry| entry.file_name())
         .min()
         .unwrap_or_default();
-    let is_marked = fs::metadata(dir.join(MARKER_FILE)).is_ok_and(|file| file.is_file() && file.len() == 0);
     match Store::directory_status(dir) {
-        _ if is_marked => Ok(()),
+        _ if is_marked(dir) => Ok(()),
         DirectoryStatus::Nothing => Ok(()),
         DirectoryStatus::Strangers => {
             bail!(

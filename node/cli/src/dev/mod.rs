@@ -21,6 +21,7 @@ use storage::{DirectoryStatus, Store};
 use crate::layout::{ClusterLayout, NodeLayout, Ports};
 use crate::output::{exit_code, invalid_usage, print_step_with};
 use crate::start::{run_node, split_override, start_logging};
+pub(crate) use directory::find_data_dir;
 
 /// The settings that would make this another node than the one in its directory.
 const FIXED_KEYS: [&str; 4] = ["cluster", "node", "data_dir", "join"];
