@@ -36,11 +36,11 @@ pub fn backup_page(api: Api, has_token: bool) -> MethodRouter {
         let mut chunks = api.backup(&query).await.map_err(unavailable)?;
         // Wait for the first chunk, by which time the snapshot has been taken. The check below then sees an auth state
         // that is at least as new as the snapshot.
-        let first = chunks.recv().await;
+        let first = chunks.recv().await.transpose().map_err(unavailable)?;
         if !has_token && api.check_logged_in().is_err() {
             return Err((StatusCode::FORBIDDEN, TOKEN_REQUIRED_MESSAGE.to_owned()));
         }
-        let blobs = iter(first).chain(ReceiverStream::new(chunks));
+        let blobs = iter(first.map(Ok)).chain(ReceiverStream::new(chunks));
         Ok(Body::from_stream(blobs.map_ok(|response| response.blob)))
     };
     get(answer).with_state(api)
