@@ -253,6 +253,12 @@ impl LeaderState {
 }
 
 impl Replica {
+    /// D4: extends the wait after a restart, because an earlier process may have granted leases of this `duration`. Call
+    /// it before the first input if [`Options::lease`] has been shortened or removed.
+    pub fn assume_earlier_lease(&mut self, duration: Duration) {
+        self.leases.free_at = self.leases.free_at.max(self.cx.now + duration);
+    }
+
     /// D3: returns whether a granted lease forbids this acceptor to vote in `ballot`, since a vote implies a promise.
     /// The check is needed because the leader of `ballot` may have been elected without this node's promise, by another
     /// quorum or under R3.

@@ -2,21 +2,32 @@
 //!
 //! Every node tracks the age of revisions, so that a new leader already has this information. If a client or an earlier
 //! leader has already compacted further, the state machine rejects the command, which is harmless.
+//!
+//! The ages are saved in a file, so that restarts do not reset them. They count only the time in which the node has run,
+//! so a wrong wall clock cannot cause an early compaction, and the loss of the file only delays one.
 
 use std::collections::VecDeque;
+use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use base::clock::Clock;
 use engine::requests::RequestHandle;
 use engine::throttle::KeyspaceThrottle;
 use paxos::Time;
-use settings::{CompactionSettings, Retention};
+use settings::{Retention, Settings};
 use status::Role;
 use storage::machine::{Command, CommandResult, Compact, Reader};
 use storage::tables::RocksTables;
 use tokio::sync::watch;
+use tokio::task::spawn_blocking;
 use tokio::time::{MissedTickBehavior, interval};
 use tracing::{info, warn};
+
+use crate::number_file;
+
+/// The name of the file in the log's directory. Each row is a sample: the running time in nanoseconds, and the revision.
+const FILE: &str = "REVISION-AGES";
 
 /// The maximum number of samples. With this many, age-based retention is accurate to a thousandth of the configured
 /// age.
@@ -34,6 +45,30 @@ impl CompactionSchedule {
         CompactionSchedule {
             keep,
             samples: VecDeque::new(),
+        }
+    }
+
+    /// Loads the samples of earlier processes, and returns the running time at which this one continues.
+    fn load(&mut self, dir: &Path) -> Time {
+        let rows = number_file::load(dir, FILE).unwrap_or_else(|error| {
+            warn!(%error, file = FILE, "cannot read the ages of revisions, counting from zero");
+            Vec::new()
+        });
+        let samples = rows
+            .into_iter()
+            .map(|[at, revision]| (Time(at), revision.cast_signed()));
+        self.samples = samples.collect();
+        self.samples.back().map_or(Time(0), |(at, _)| *at)
+    }
+
+    async fn save(&self, dir: &Path) {
+        let rows = self
+            .samples
+            .iter()
+            .map(|(at, revision)| [at.0, revision.cast_unsigned()]);
+        let (dir, rows) = (dir.to_owned(), rows.collect::<Vec<_>>());
+        if let Ok(Err(error)) = spawn_blocking(move || number_file::save(&dir, FILE, &rows)).await {
+            warn!(%error, file = FILE, "cannot save the ages of revisions");
         }
     }
 
@@ -68,19 +103,20 @@ impl CompactionSchedule {
 
 /// Runs until `stop` becomes true.
 pub(super) async fn run(
-    settings: CompactionSettings,
+    settings: Arc<Settings>,
     clock: Clock,
     reader: Reader<RocksTables>,
     requests: RequestHandle,
     share: KeyspaceThrottle,
-    timeout: Duration,
     mut stop: watch::Receiver<bool>,
 ) {
-    if settings.keep == Retention::Everything {
+    let (compaction, timeout) = (settings.compaction, settings.timing.request_timeout);
+    if compaction.keep == Retention::Everything {
         return;
     }
-    let mut schedule = CompactionSchedule::new(settings.keep);
-    let mut rounds = interval(settings.interval);
+    let mut schedule = CompactionSchedule::new(compaction.keep);
+    let (resumed_at, started_at) = (schedule.load(&settings.data_dir), clock.now());
+    let mut rounds = interval(compaction.interval);
     rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
@@ -88,7 +124,11 @@ pub(super) async fn run(
             _ = rounds.tick() => {}
         }
         let progress = reader.progress();
-        let due = schedule.observe(clock.now(), progress.revision.0);
+        let last_sample = schedule.samples.back().copied();
+        let due = schedule.observe(resumed_at + clock.now().since(started_at), progress.revision.0);
+        if schedule.samples.back().copied() != last_sample && progress.revision.0 > progress.compacted {
+            schedule.save(&settings.data_dir).await;
+        }
         let Some(revision) = due.filter(|revision| *revision > progress.compacted) else {
             continue;
         };
@@ -142,6 +182,17 @@ mod tests {
         assert_eq!(schedule.observe(at(80), 50), Some(10));
         assert_eq!(schedule.observe(at(95), 60), Some(20));
         assert_eq!(schedule.observe(at(1000), 60), Some(60), "it was there since second 95");
+    }
+
+    #[tokio::test]
+    async fn a_restart_neither_resets_nor_advances_the_ages() {
+        let dir = tempfile::tempdir().expect("a directory");
+        for (revision, due) in [(10, None), (20, None), (30, Some(10)), (40, Some(20))] {
+            let mut schedule = CompactionSchedule::new(Retention::Age(Duration::from_secs(60)));
+            let now = schedule.load(dir.path()) + Duration::from_secs(40);
+            assert_eq!(schedule.observe(now, revision), due);
+            schedule.save(dir.path()).await;
+        }
     }
 
     #[test]

@@ -25,6 +25,7 @@ mod frame_router;
 mod gc;
 mod handles;
 mod layout_migration;
+mod lease_record;
 mod local_reads;
 mod log;
 mod node_parts;

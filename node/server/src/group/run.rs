@@ -31,6 +31,7 @@ use transport::InboundFrames;
 
 use super::controller::ControllerTask;
 use super::gc::GcHandle;
+use super::lease_record::LeaseRecord;
 use super::log::OpenLog;
 use super::threads::RunThreads;
 use super::{
@@ -98,21 +99,7 @@ impl GroupRun {
             &recovered,
             WatchIntervals::new(&settings.timing).leaderless,
         );
-        let mut replica = Replica::new(
-            options::options(
-                settings,
-                me,
-                boot,
-                settings.home(&reader.keyspaces().home),
-                node.memory.usage().budget,
-            ),
-            recovered,
-            options::random_u64(),
-            clock.now(),
-        );
-        if let Some(parts) = clock_difference::load(settings) {
-            replica.assume_clock_difference(parts);
-        }
+        let (replica, lease_record) = create_core(log, boot, &reader, recovered);
         let (clock_difference, differences) = watch::channel(replica.clock_difference());
         let (core, news) = mpsc::channel::<Input>(CORE_CHANNEL_CAPACITY);
         log.core.connect(core.clone());
@@ -156,6 +143,7 @@ impl GroupRun {
         let controller = ControllerTask::new(log, reader.clone(), core.clone(), blockers);
         tasks.spawn(controller.run().in_current_span());
         tasks.spawn(restoring);
+        tasks.spawn(lease_record.lower_after_expiry().in_current_span());
         tasks.spawn(clock_difference::persist(settings.data_dir.clone(), differences).in_current_span());
         let mut driver = Driver {
             loss_counts: LossCounts::default(),
@@ -274,6 +262,26 @@ fn begin_process(
     Ok((boot, mark.ok()))
 }
 
+/// Creates the core, with what earlier processes have recorded about their leases and the clock.
+fn create_core(
+    log: &OpenLog,
+    boot: u64,
+    reader: &Reader<RocksTables>,
+    recovered: RecoveredState,
+) -> (Replica, LeaseRecord) {
+    let (settings, keyspaces) = (&log.settings, reader.keyspaces());
+    let lease_record = LeaseRecord::open(&settings.data_dir, settings.lease);
+    let budget = log.node.memory.usage().budget;
+    let mut options = options::options(settings, log.me, boot, settings.home(&keyspaces.home), budget);
+    options.lease = lease_record.lease;
+    let mut replica = Replica::new(options, recovered, options::random_u64(), log.node.clock.now());
+    replica.assume_earlier_lease(lease_record.longest);
+    if let Some(parts) = clock_difference::load(settings) {
+        replica.assume_clock_difference(parts);
+    }
+    (replica, lease_record)
+}
+
 /// Closes the state once nothing else has it open.
 fn close(reader: Reader<RocksTables>) -> Result<(), FatalError> {
     let begun = Instant::now();
@@ -350,12 +358,11 @@ fn tasks(log: &OpenLog, reader: Reader<RocksTables>, core: mpsc::Sender<Input>) 
     tasks.spawn(forward_maintenance(node.in_maintenance.clone(), core.clone()));
     tasks.spawn(local_reads::run(settings.clone(), reader.clone(), core).in_current_span());
     let compacting = auto_compaction::run(
-        settings.compaction,
+        settings.clone(),
         node.clock,
         reader,
         requests.clone(),
         handles.throttle.clone(),
-        timeout,
         stopping.clone(),
     );
     tasks.spawn(compacting.in_current_span());
