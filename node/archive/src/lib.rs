@@ -9,12 +9,14 @@
 //! | `format` | the names and contents of objects |
 //! | `history` | the objects of one keyspace |
 //! | `records` | checksums, and the markers of forks and of clock skew |
+//! | `damage` | the records that identify damaged objects |
 //! | `timeline` | what can be restored, computed from the names of objects |
 //! | `restore` | replays a history into a backup file, and verifies it |
 //!
 //! The node's uploader is in the crate `server`. `docs/reference/archive-format.md` specifies the format.
 
 mod bucket;
+mod damage;
 mod format;
 mod history;
 mod recipients;
@@ -27,6 +29,7 @@ mod timeline;
 mod timestamp;
 
 pub use bucket::{Bucket, BucketError, BucketErrorKind, BucketOptions, BucketUrl, OutagePolicy, Upload, UrlError};
+pub use damage::Damage;
 pub use format::{Descriptor, FORMAT, FormatError, HistoryId, Mark, Point, Segment, SegmentBuilder, SegmentName};
 pub use history::History;
 pub use restore::{

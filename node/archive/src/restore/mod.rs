@@ -29,7 +29,7 @@ pub use error::RestoreError;
 pub use plan::Target;
 pub use verify::Verification;
 
-use crate::{Bucket, BucketError, Descriptor, History, Timeline, Timestamp, temporary};
+use crate::{Bucket, BucketError, Damage, Descriptor, History, Timeline, Timestamp, temporary};
 use plan::Plan;
 use replay::Replay;
 
@@ -128,9 +128,13 @@ impl ArchiveReader {
         self.block_on(History::list(&self.bucket))
     }
 
-    /// Lists the objects of each history.
+    /// Lists the objects of each history, without those that are recorded as damaged.
     pub fn timelines(&self, histories: &[History]) -> Result<Vec<Timeline>, BucketError> {
-        let listings = stream::iter(histories.iter().map(History::timeline));
+        let listings = stream::iter(histories.iter().map(|history| async move {
+            let mut timeline = history.timeline().await?;
+            Damage::exclude(history, &mut timeline).await?;
+            Ok(timeline)
+        }));
         self.block_on(listings.buffered(PARALLEL_LISTINGS).try_collect())
     }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use archive::{Descriptor, History, Mark, Point, StoredObject, Upload};
+use archive::{Damage, Descriptor, History, Mark, Point, StoredObject, Upload};
 use backup::{Encoder, seal};
 use base::worker::lower_thread_priority;
 use bytes::Bytes;
@@ -16,7 +16,6 @@ use tokio::sync::{mpsc, watch};
 
 use super::chain::Chain;
 use super::clock_check::ClockCheck;
-use super::damage;
 use super::destination::{Destination, with_timeout};
 use super::error::ArchiverError;
 use super::routing::wait_for_stop;
@@ -116,7 +115,7 @@ async fn send(
     }
     // The records come first, so that a crash leaves no base without them.
     let size = with_timeout(bytes.min(MAX_PART_BYTES), open.end_content()).await?;
-    damage::record_size(history, StoredObject { name, bytes: size }).await?;
+    with_timeout(0, Damage::record_size(history, StoredObject { name, bytes: size })).await?;
     if let Some(checksum) = open.checksum() {
         with_timeout(0, history.record_checksum(&history.base_key(name), checksum)).await?;
     }

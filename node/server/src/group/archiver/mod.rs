@@ -25,7 +25,7 @@
 //! | `resume` | finding the place at which to extend it |
 //! | `chain` | keeping a copied or rolled-back cluster from extending it |
 //! | `check` | comparing what the archiver knows with the bucket |
-//! | `scrub`, `damage` | finding damaged objects, and recording them |
+//! | `scrub` | finding damaged objects, and recording them |
 //! | `clock_check` | comparing the node's clock with others |
 //! | `position` | what an archiver knows about the archive, and when a new base is due |
 //! | `segment`, `base_snapshot` | producing the two kinds of objects |
@@ -35,7 +35,6 @@ mod base_snapshot;
 mod chain;
 mod check;
 mod clock_check;
-mod damage;
 mod default_log;
 mod destination;
 mod encryption;

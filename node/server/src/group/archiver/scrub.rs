@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use archive::{BucketErrorKind, FormatError, History, Point, Segment, SegmentName, StoredObject, Timeline};
+use archive::{BucketErrorKind, Damage, FormatError, History, Point, Segment, SegmentName, StoredObject, Timeline};
 use backup::encryption::is_encrypted;
 use backup::{DecodeError, Decoder};
 use bytes::Bytes;
@@ -10,7 +10,6 @@ use paxos::Slot;
 use status::Role;
 use tracing::warn;
 
-use super::damage::{self, Damage};
 use super::destination::{Destination, with_timeout};
 use super::error::ArchiverError;
 use super::source::LogSource;
@@ -124,7 +123,7 @@ impl Scrubber {
             ObjectName::Base(name) => (history.base_key(name), self.check_base(name, object.bytes).await?),
             ObjectName::Segment(name) => (history.segment_key(name), self.check_segment(name, object.bytes).await?),
         };
-        let marker = damage::marker_key(history, &key);
+        let marker = Damage::marker_key(history, &key);
         match (is_intact, object.is_damaged) {
             (Some(false), false) => {
                 warn!(object = key, "an object of the archive is damaged");

@@ -3,13 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use archive::{History, Import, Mark, Point, StoredObject, Timeline};
+use archive::{Damage, History, Import, Mark, Point, StoredObject, Timeline};
 use paxos::Slot;
 use storage::journal::LoadError;
 use tokio::time::Instant;
 use tracing::{Instrument, info, warn};
 
-use super::damage::Damage;
 use super::destination::{exists, with_timeout};
 use super::error::ArchiverError;
 use super::mutant::{ArchiverMutant, mutated};

@@ -7,12 +7,11 @@ pub(super) mod ages;
 mod plan;
 pub(super) mod purged;
 
-use archive::{Bucket, History, Point, SegmentName, Timeline, Window};
+use archive::{Bucket, Damage, History, Point, SegmentName, Timeline, Window};
 use tokio::task::JoinSet;
 use tracing::info;
 
 use super::chain;
-use super::damage::{self, Damage};
 use super::destination::{Destination, with_timeout};
 use super::error::ArchiverError;
 use super::position::Position;
@@ -103,7 +102,7 @@ async fn count_old_bases(
 
 async fn execute(history: &History, plan: &RetentionPlan, damage: &Damage) -> Result<(), ArchiverError> {
     for base in damage.unrecorded.iter().filter(|base| plan.kept.bases.contains(base)) {
-        damage::record_size(history, *base).await?;
+        with_timeout(0, Damage::record_size(history, *base)).await?;
     }
     if let Some(oldest) = plan.kept.bases.first().filter(|_| !plan.bases.is_empty()) {
         // The links go first, so that an interrupted run is continued.

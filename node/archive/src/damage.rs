@@ -1,26 +1,24 @@
-//! The records from which any leader knows the damaged objects: the size of each base (H2), and the scrub's markers (H6).
+//! The records that identify the damaged objects: the size of each base (H2), and the scrub's markers (H6).
 
 use std::collections::BTreeSet;
 
-use archive::{History, Point, StoredObject, Timeline};
 use bytes::Bytes;
 
-use super::destination::with_timeout;
-use super::error::ArchiverError;
+use crate::{BucketError, History, Point, StoredObject, Timeline};
 
 /// The result of comparing a listing with the records.
-pub(super) struct Damage {
+pub struct Damage {
     /// The objects that are not what was uploaded.
-    pub(super) objects: Timeline,
+    pub objects: Timeline,
     /// The bases of builds that write no records.
-    pub(super) unrecorded: Vec<StoredObject<Point>>,
+    pub unrecorded: Vec<StoredObject<Point>>,
     /// The keys of all records.
     records: BTreeSet<String>,
 }
 
 impl Damage {
     /// Lists the records, and takes the damaged objects out of `timeline`.
-    pub(super) async fn exclude(history: &History, timeline: &mut Timeline) -> Result<Damage, ArchiverError> {
+    pub async fn exclude(history: &History, timeline: &mut Timeline) -> Result<Damage, BucketError> {
         let directory = format!("{}/sizes", history.id());
         let listed = history
             .bucket()
@@ -39,9 +37,9 @@ impl Damage {
                 }
                 unrecorded.push(*base);
             }
-            records.contains(&marker_key(history, &history.base_key(base.name)))
+            records.contains(&Damage::marker_key(history, &history.base_key(base.name)))
         });
-        let is_marked = |name| records.contains(&marker_key(history, &history.segment_key(name)));
+        let is_marked = |name| records.contains(&Damage::marker_key(history, &history.segment_key(name)));
         let segments = timeline.segments.extract_if(.., |segment| is_marked(segment.name));
         let objects = Timeline::new(bases.collect(), segments.collect());
         Ok(Damage {
@@ -52,27 +50,29 @@ impl Damage {
     }
 
     /// Returns the keys of the records of the objects before `base`.
-    pub(super) fn keys_before(&self, history: &History, base: Point) -> Vec<String> {
+    #[must_use]
+    pub fn keys_before(&self, history: &History, base: Point) -> Vec<String> {
         let end = history.base_size_prefix(base);
         self.records.iter().filter(|key| **key < end).cloned().collect()
     }
-}
 
-/// Writes the record of a base. It is an empty object, so a listing reads all records.
-pub(super) async fn record_size(history: &History, base: StoredObject<Point>) -> Result<(), ArchiverError> {
-    with_timeout(0, history.bucket().create(&record_key(history, base), Bytes::new())).await?;
-    Ok(())
+    /// Writes the record of a base. It is an empty object, so a listing reads all records.
+    pub async fn record_size(history: &History, base: StoredObject<Point>) -> Result<(), BucketError> {
+        history
+            .bucket()
+            .create(&record_key(history, base), Bytes::new())
+            .await?;
+        Ok(())
+    }
+
+    /// Returns the key of the empty object that marks the base or segment `key` as damaged.
+    #[must_use]
+    pub fn marker_key(history: &History, key: &str) -> String {
+        let name = key.rsplit('/').next().unwrap_or(key);
+        format!("{}/sizes/{name}.damaged", history.id())
+    }
 }
 
 fn record_key(history: &History, base: StoredObject<Point>) -> String {
     format!("{}{}", history.base_size_prefix(base.name), base.bytes)
-}
-
-/// Returns the key of the empty object that marks the base or segment `key` as damaged.
-pub(super) fn marker_key(history: &History, key: &str) -> String {
-    format!(
-        "{}/sizes/{}.damaged",
-        history.id(),
-        key.rsplit('/').next().unwrap_or(key)
-    )
 }
