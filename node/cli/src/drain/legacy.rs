@@ -1,6 +1,7 @@
-//! Decides whether a node may stop while some member runs a version without maintenance permits.
+//! Decides whether a node may stop while some member runs a version without maintenance permits, or while requests for a
+//! permit fail.
 //!
-//! In such a cluster, no permit can be recorded in the log, so the command applies the rules for permits (V2, V3)
+//! In both cases, no permit can be recorded in the log, so the command applies the rules for permits (V2, V3)
 //! itself. It considers a member available if the member is ready and the keyspace's leader is in contact with it. If a
 //! leader's status is unavailable, the draining node's own connections are used instead.
 
@@ -42,7 +43,7 @@ pub(super) fn decide(departure: &DrainingNode<'_>, own: NodeStatus, kind: Permit
         .unwrap_or_default();
     let served = listed
         .iter()
-        .filter(|row| row.name != DEFAULT && row.deleted.is_none() && row.unserved.is_none());
+        .filter(|row| row.name != DEFAULT && row.deleted.is_none() && row.unserved.is_none() && !row.remote);
     let mut availabilities = Vec::new();
     for log in [DEFAULT].into_iter().chain(served.map(|row| row.name.as_str())) {
         let pages = if log == DEFAULT {

@@ -21,7 +21,8 @@ const PERMIT_DURATION: Duration = Duration::from_secs(600);
 /// The delay before a rejected request is retried.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// After this many consecutive failed requests, the node is assumed to have stopped or to serve no clients.
+/// After this many consecutive failed requests, the command checks the quorums itself. If that fails too, the node is
+/// assumed to have stopped or to serve no clients.
 const MAX_FAILED_REQUESTS: u32 = 3;
 
 /// The node that is being drained, and the state of its wait for a permit.
@@ -50,7 +51,12 @@ impl DrainingNode<'_> {
     pub(super) fn wait_for(&self, kind: PermitKind, watch: &mut ShutdownDetector) -> bool {
         let (mut last_reason, mut failures) = (String::new(), 0);
         loop {
-            match self.request_permit(kind) {
+            let mut decision = self.request_permit(kind);
+            failures = if decision.is_ok() { 0 } else { failures + 1 };
+            if failures >= MAX_FAILED_REQUESTS {
+                decision = decision.or_else(|error| self.wait_if_needed(kind, error));
+            }
+            match decision {
                 Ok(PermitDecision::Granted) => return true,
                 Ok(PermitDecision::Wait(reason)) if self.started_at.elapsed() >= self.max_wait => {
                     eprintln!(
@@ -68,15 +74,26 @@ impl DrainingNode<'_> {
                     if reason != last_reason {
                         eprintln!("synod drain: waiting for a maintenance permit: {reason}");
                     }
-                    (last_reason, failures) = (reason, 0);
+                    last_reason = reason;
                 }
-                Err(reason) if failures + 1 == MAX_FAILED_REQUESTS => {
+                Err(reason) if failures >= MAX_FAILED_REQUESTS => {
                     eprintln!("synod drain: continuing without a maintenance permit: {reason:#}");
                     return false;
                 }
-                Err(_) => failures += 1,
+                Err(_) => {}
             }
             std::thread::sleep(RETRY_DELAY);
+        }
+    }
+
+    /// Keeps the node running if a quorum needs it, although no permit can be requested, for example with a wrong token.
+    /// Otherwise returns the request's `error`.
+    fn wait_if_needed(&self, kind: PermitKind, error: anyhow::Error) -> Result<PermitDecision> {
+        match self.status("").and_then(|status| legacy::decide(self, status, kind)) {
+            Ok(PermitDecision::Wait(reason)) => Ok(PermitDecision::Wait(format!(
+                "{reason}; the request has failed: {error:#}"
+            ))),
+            _ => Err(error),
         }
     }
 
@@ -158,7 +175,12 @@ impl DrainingNode<'_> {
 
     /// Fetches `path` from the node's admin port. Returns `None` on status 404.
     pub(super) fn fetch(&self, path: &str) -> Result<Option<String>> {
-        match request("GET", self.endpoint, path, "", self.operator, RESPONSE_GRACE_PERIOD)? {
+        // These routes need no token, so they work even if its file is unreadable.
+        let anonymous = AdminCredentials {
+            token_file: None,
+            ..self.operator.clone()
+        };
+        match request("GET", self.endpoint, path, "", &anonymous, RESPONSE_GRACE_PERIOD)? {
             (200, body) => Ok(Some(body)),
             (404, _) => Ok(None),
             (code, body) => Err(anyhow!("{}: HTTP status {code}: {}", self.endpoint, body.trim())),
