@@ -122,8 +122,14 @@ impl Migration<'_> {
         leads_to_switch: bool,
         findings: &mut CheckResults,
     ) {
+        let is_before_3_6 = look.oldest_version().is_none_or(|version| version < (3, 6));
         match etcd.v2_api(&look.responding_members()) {
-            V2ApiState::Disabled => {}
+            V2ApiState::Unknown if is_before_3_6 => findings.warnings.push(
+                "cannot check for keys in the v2 API, which are neither copied nor fenced: the old etcd's client port does not respond \
+                 to HTTP/1. If it runs with --enable-v2, check /v2/keys at its --listen-client-http-urls"
+                    .to_owned(),
+            ),
+            V2ApiState::Disabled | V2ApiState::Unknown => {}
             V2ApiState::Empty => (findings.warnings)
                 .push("the old etcd serves the v2 API, which Synod lacks and the fence does not stop. It lists no keys".to_owned()),
             V2ApiState::InUse => findings.add(
@@ -133,7 +139,7 @@ impl Migration<'_> {
                     .to_owned(),
             ),
         }
-        if look.oldest_version().is_none_or(|version| version < (3, 6)) {
+        if is_before_3_6 {
             findings.warnings.push(
                 "etcd before 3.6 accepts writes again when the fence's alarm NOSPACE is disarmed: stop jobs that disarm alarms before the switch"
                     .to_owned(),

@@ -1,4 +1,4 @@
-//! Checks of the old etcd's individual members: data consistency, gRPC proxies, and the v2 API.
+//! Checks of the old etcd's individual members: data consistency, gRPC proxies, the auth revision, and the v2 API.
 
 use std::time::Duration;
 
@@ -26,6 +26,8 @@ pub(super) enum MemberConsistency {
 pub(super) enum V2ApiState {
     Disabled,
     Empty,
+    /// The client port does not respond to HTTP/1, which may be served on a separate port.
+    Unknown,
     /// The API has keys, or requires a password to list them.
     InUse,
 }
@@ -117,6 +119,16 @@ impl EtcdClient {
             || matches!(page("/version"), Some((404, _))) && matches!(page("/health"), Some((200 | 503, _)))
     }
 
+    /// Returns the auth revision from the metrics of the member that has responded last. etcd 3.4 has no request for it.
+    pub(super) fn auth_revision_metric(&self) -> Option<String> {
+        let (_, page) = self
+            .runtime
+            .block_on(self.server(self.preferred()).get("/metrics"))
+            .ok()?;
+        let (_, rest) = page.split_once("\netcd_debugging_auth_revision ")?;
+        Some(rest.split_once('\n')?.0.to_owned())
+    }
+
     /// Returns the highest level of v2 API use among these members.
     pub(super) fn v2_api(&self, members: &[usize]) -> V2ApiState {
         let pages = members.iter().map(|member| self.server(*member).get("/v2/keys"));
@@ -128,7 +140,8 @@ impl EtcdClient {
                 Ok((200, body)) if body.contains("\"nodes\"") => V2ApiState::InUse,
                 Ok((200, body)) if body.contains("\"action\"") => V2ApiState::Empty,
                 Ok((401, body)) if body.contains("\"errorCode\"") => V2ApiState::InUse,
-                _ => V2ApiState::Disabled,
+                Ok(_) => V2ApiState::Disabled,
+                Err(_) => V2ApiState::Unknown,
             });
         states.max().unwrap_or(V2ApiState::Disabled)
     }

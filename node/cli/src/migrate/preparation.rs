@@ -28,7 +28,7 @@ const MIN_CALL_TIMEOUT: Duration = Duration::from_secs(1);
 const FENCED_CALLS: u32 = 8;
 
 pub(super) struct CutoverPreparation {
-    pub(super) stamp: AuthFingerprint,
+    pub(super) stamp: AuthVersion,
     pub(super) accounts: AuthImportSteps,
     /// The granted TTL of each lease, in seconds.
     pub(super) lease_ttls: BTreeMap<i64, i64>,
@@ -38,6 +38,22 @@ pub(super) struct CutoverPreparation {
     latency: Duration,
     /// The timeout for each request while the fence is up.
     pub(super) call_timeout: Duration,
+}
+
+/// Identifies the state of the users and roles that were read.
+pub(super) struct AuthVersion {
+    fingerprint: AuthFingerprint,
+    /// The auth revision from the metrics, if the fingerprint covers only names.
+    metric: Option<String>,
+}
+
+impl AuthVersion {
+    /// Returns whether the users and roles are unchanged.
+    pub(super) fn is_current(&self, etcd: &EtcdClient) -> Result<bool, EtcdError> {
+        // The fingerprint comes first: its requests go through the log, so the member has applied all earlier changes.
+        Ok(etcd.auth_fingerprint()? == self.fingerprint
+            && (self.metric.is_none() || etcd.auth_revision_metric() == self.metric))
+    }
 }
 
 /// The steps that import the users and roles, and the totals that the mirror must have after those steps.
@@ -175,11 +191,23 @@ fn find_orphan(
     Ok(None)
 }
 
-/// Returns the users and roles, with a fingerprint that was taken before they were read.
-fn read_accounts(etcd: &EtcdClient) -> Result<(AuthFingerprint, AuthData), CopyError> {
+/// Returns the users and roles, with a version that was taken before they were read.
+fn read_accounts(etcd: &EtcdClient) -> Result<(AuthVersion, AuthData), CopyError> {
     let stamp = etcd.auth_fingerprint()?;
     if stamp.users.is_empty() && stamp.roles.is_empty() {
-        return Ok((stamp, AuthData::default()));
+        return Ok((
+            AuthVersion {
+                fingerprint: stamp,
+                metric: None,
+            },
+            AuthData::default(),
+        ));
+    }
+    let metric = stamp.status.is_none().then(|| etcd.auth_revision_metric());
+    if metric == Some(None) {
+        eprintln!(
+            "warning: the old etcd does not report its auth revision: change no password or permission during the switch"
+        );
     }
     let file = tempfile::NamedTempFile::new();
     let file = file.map_err(|error| CopyError::Fatal(format!("cannot create a file in TMPDIR: {error}")))?;
@@ -194,5 +222,6 @@ fn read_accounts(etcd: &EtcdClient) -> Result<(AuthFingerprint, AuthData), CopyE
             "the old etcd's users or roles keep changing".to_owned(),
         ));
     }
-    Ok((stamp, accounts))
+    let (fingerprint, metric) = (stamp, metric.flatten());
+    Ok((AuthVersion { fingerprint, metric }, accounts))
 }

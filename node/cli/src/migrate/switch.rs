@@ -177,7 +177,7 @@ impl Replicator<'_> {
             ));
         }
         // The fence does not stop changes to users and roles.
-        if retry(deadline, || etcd.auth_fingerprint())? != prepared.stamp {
+        if !retry(deadline, || prepared.stamp.is_current(etcd))? {
             return Err(CopyError::Transient(
                 "the old etcd's users or roles have just changed".to_owned(),
             ));
