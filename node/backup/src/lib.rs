@@ -43,7 +43,7 @@ pub use export::{EtcdBackupSummary, Exporter};
 pub use file::{BackupSummary, read};
 pub use restore::restore;
 pub use save::{save, save_encrypted_from, save_from};
-pub use steps::RestoreSteps;
+pub use steps::{OmittedSettings, RestoreSteps};
 
 use std::path::Path;
 

@@ -8,7 +8,9 @@ use base::space::CompressedSizeEstimator;
 use quorum::NodeId;
 use ring::digest::{SHA256, digest};
 use storage::machine::auth::{Role, User};
-use storage::machine::{AccessRecords, ApplyProgress, CompactionFilter, CopiedVersion, CopyStep, CopyTotals, StateRow};
+use storage::machine::{
+    AccessRecords, ApplyProgress, CompactionFilter, CopiedVersion, CopyStep, CopyTotals, Keyspaces, StateRow,
+};
 use storage::snapshot::{CHUNK_BYTES, SnapshotError, SnapshotVerifier};
 use storage::tables::TablesError;
 
@@ -35,13 +37,42 @@ pub struct RestoreSteps {
     pub raw_bytes: u64,
     /// The estimated size of the keys and values in a store, after compression.
     pub stored_bytes: u64,
-    /// The nodes whose certificates the saved cluster had revoked. No step restores that.
-    pub revoked_nodes: Vec<NodeId>,
+    /// What the file contains, but no step restores.
+    pub omitted: OmittedSettings,
     progress: ApplyProgress,
     /// The checksum of each chunk, to detect that the file has changed since it was verified.
     chunks: Vec<[u8; 4]>,
     /// Approximate size of a step.
     step_bytes: usize,
+}
+
+/// The settings in a backup that belong to the saved cluster.
+#[derive(Default)]
+pub struct OmittedSettings {
+    /// The nodes whose certificates were revoked.
+    pub revoked_nodes: Vec<NodeId>,
+    /// The regions to which the keyspace was restricted; none if it was on all nodes.
+    pub regions: Vec<String>,
+    /// The maximum number of writes per second.
+    pub write_limit: Option<u32>,
+    /// Whether local reads were enabled.
+    pub local_reads: bool,
+}
+
+impl OmittedSettings {
+    fn add_row(&mut self, key: &[u8], value: &[u8]) {
+        if let Some(records) = AccessRecords::from_row(key, value) {
+            self.revoked_nodes.extend(records.revoked_nodes.into_keys());
+        }
+        if let Some((keyspaces, placement)) = Keyspaces::from_row(key, value) {
+            self.regions = placement
+                .iter()
+                .flat_map(|placed| placed.rule.regions.clone())
+                .collect();
+            self.write_limit = keyspaces.write_limit.map(u32::from);
+            self.local_reads = keyspaces.reads.write_within().is_some();
+        }
+    }
 }
 
 /// One item of a step. An item is never split across steps.
@@ -62,7 +93,7 @@ impl RestoreSteps {
         let mut size = CompressedSizeEstimator::default();
         let (mut inventory, mut chunks) = (CopyTotals::default(), Vec::new());
         let (mut leases, mut last_key) = (BTreeSet::from([0]), Default::default());
-        let (facts, progress, revoked_nodes) = read(&saved, bump, &mut |checksum, items, progress| {
+        let (facts, progress, omitted) = read(&saved, bump, &mut |checksum, items, progress| {
             chunks.push(checksum);
             for item in items {
                 item.check_size(largest, file)?;
@@ -97,7 +128,7 @@ impl RestoreSteps {
             inventory,
             raw_bytes: size.raw(),
             stored_bytes: size.compressed(),
-            revoked_nodes,
+            omitted,
             progress,
             chunks,
             step_bytes: largest.min(CHUNK_BYTES),
@@ -154,22 +185,20 @@ impl RestoreSteps {
 type ChunkCallback<'t, E> = dyn FnMut([u8; 4], Vec<StepItem>, ApplyProgress) -> Result<(), E> + 't;
 
 /// Reads the file, and passes its items to `take`. If `bump` is above 0, the store will be compacted at its new
-/// revision, so the versions that this compaction would remove are skipped. Also returns the revoked nodes.
+/// revision, so the versions that this compaction would remove are skipped. Also returns the omitted settings.
 fn read<E: From<BackupFileError>>(
     saved: &BackupFile,
     bump: u64,
     take: &mut ChunkCallback<'_, E>,
-) -> Result<(BackupSummary, ApplyProgress, Vec<NodeId>), E> {
+) -> Result<(BackupSummary, ApplyProgress, OmittedSettings), E> {
     let (mut verifier, mut callback_error, mut progress) = (SnapshotVerifier::new(), None, None);
     // A store that is compacted at its newest revision keeps only the newest versions.
     let mut leftovers = CompactionFilter::new(if bump > 0 { i64::MAX } else { -1 });
-    let mut revoked_nodes = Vec::new();
+    let mut omitted = OmittedSettings::default();
     let facts = saved.read(&mut |chunk| {
         let mut items = Vec::new();
         verifier.take(chunk, &mut |key, value| {
-            if let Some(records) = AccessRecords::from_row(key, value) {
-                revoked_nodes.extend(records.revoked_nodes.into_keys());
-            }
+            omitted.add_row(key, value);
             if !leftovers.drops(key, value) {
                 items.extend(StateRow::read(key, value)?.and_then(StepItem::of));
             }
@@ -186,7 +215,7 @@ fn read<E: From<BackupFileError>>(
         })
     });
     let facts = facts.map_err(|error| callback_error.unwrap_or_else(|| error.into()))?;
-    Ok((facts, progress.expect("a checked file has a piece"), revoked_nodes))
+    Ok((facts, progress.expect("a checked file has a piece"), omitted))
 }
 
 impl StepItem {

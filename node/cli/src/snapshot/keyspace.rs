@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Instant;
 
 use anyhow::{Result, anyhow};
-use backup::{BackupSummary, RestoreSteps};
+use backup::{BackupSummary, OmittedSettings, RestoreSteps};
 use clap::{ArgGroup, Args};
 use client::survey::admin::split_keyspace;
 use client::survey::cluster_status::ClusterStatus;
@@ -12,6 +12,7 @@ use client::survey::placement::{allows, regions_of};
 use engine::capacity::{CapacityError, KEYSPACE_BYTES, LogCapacity};
 use server::http::import::ImportInfo;
 use settings::keyspace::{DEFAULT, check_name};
+use status::KeyspaceStatus;
 use storage::machine::{CopyProgress, CopyStep};
 
 use super::progress_bar;
@@ -67,6 +68,9 @@ impl RestoreTarget {
             wanted.placement.check_restore_target(name, &self.admin.nodes())?;
         } else {
             wanted.create(&self.admin)?;
+        }
+        if let Some(target) = self.admin.nodes().find(name) {
+            report_omitted_settings(&steps.omitted, &target);
         }
         send_restore(&self.admin, name, &steps)?;
         Ok(steps.into_summary())
@@ -137,6 +141,26 @@ pub(crate) fn is_unwritten_restore(info: &ImportInfo, steps: &RestoreSteps) -> b
     import.source == steps.source && revision.abs_diff(import.revision) <= steps.inventory.leases.saturating_sub(leases)
 }
 
+/// Warns of each saved setting that the `target` lacks. A file may come from any cluster, so it changes no settings.
+fn report_omitted_settings(saved: &OmittedSettings, target: &KeyspaceStatus) {
+    let name = &target.name;
+    let warn = |setting: &str, command: String| {
+        eprintln!("warning: {name} does not get the saved {setting}: synod keyspace {command}");
+    };
+    if !saved.regions.is_empty() && regions_of(target).is_empty() {
+        warn(
+            "placement",
+            format!("place {name} --regions {}", saved.regions.join(",")),
+        );
+    }
+    if let (Some(writes), None) = (saved.write_limit, target.write_limit) {
+        warn("write limit", format!("limit {name} --writes {writes}"));
+    }
+    if saved.local_reads && !target.read_everywhere {
+        warn("read mode", format!("reads {name} --local"));
+    }
+}
+
 /// U6: says that a restore leaves the access records as they are. This cluster may have the name and the CA of the saved
 /// one, and would then accept the certificates that were revoked there.
 fn report_access_records(steps: &RestoreSteps) {
@@ -144,7 +168,7 @@ fn report_access_records(steps: &RestoreSteps) {
         "note: named admin tokens and revocations of node certificates are not restored. If this cluster has the name and \
          the CA of the saved one, repeat every `synod member revoke`, including those after the backup"
     );
-    for node in &steps.revoked_nodes {
+    for node in &steps.omitted.revoked_nodes {
         eprintln!("warning: the saved cluster had revoked certificates of node {node}: synod member revoke {node}");
     }
 }

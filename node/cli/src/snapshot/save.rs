@@ -1,7 +1,7 @@
 //! `synod snapshot save`: backs up keyspaces. A client port gives access to its own keyspace, and the admin port to all
 //! keyspaces.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use serde_json::json;
 use server::http::BACKUP_PATH;
 use settings::keyspace::{DEFAULT, check_name};
 use settings::recipients::Recipients;
-use status::KeyspaceStatus;
+use status::{KeyspaceStatus, NodeStatus};
 use time::OffsetDateTime;
 
 use super::{bucket, print_summary, progress_bar, summary_json};
@@ -187,15 +187,21 @@ impl SaveArgs {
         };
         // Save `default` first, so that the list of keyspaces read next is at least as new as this backup.
         save(DEFAULT);
-        for (name, keyspace) in self.other_keyspaces()? {
-            if keyspace.remote {
-                // This is no failure, because each region has a job that saves the keyspaces of that region.
-                eprintln!(
-                    "WARNING: {name} is NOT saved, because no endpoint that responds has a replica. Save it from {}",
-                    describe_regions(regions_of(&keyspace))
-                );
-            } else {
-                save(&name);
+        let (keyspaces, responding) = self.other_keyspaces()?;
+        let (remote, local): (Vec<_>, Vec<_>) = keyspaces.into_values().partition(|keyspace| keyspace.remote);
+        let may_skip = remote.is_empty() || self.has_reached_all_regions(&responding);
+        for keyspace in local {
+            save(&keyspace.name);
+        }
+        for keyspace in remote {
+            eprintln!(
+                "WARNING: {} is NOT saved, because no endpoint that responds has a replica. Save it from {}",
+                keyspace.name,
+                describe_regions(regions_of(&keyspace))
+            );
+            // A keyspace outside the regions of all endpoints is no failure, because each region has its own job.
+            if !may_skip {
+                failed.push(keyspace.name);
             }
         }
         print_saved(&saved);
@@ -208,9 +214,23 @@ impl SaveArgs {
         ))
     }
 
+    /// Returns whether a node has responded in the region of every endpoint. The region of a failed endpoint is unknown,
+    /// so each must be accounted for by a member that is down in the region of a `responding` node.
+    fn has_reached_all_regions(&self, responding: &[String]) -> bool {
+        let failed = self.admin_endpoints().len() - responding.len();
+        let fetch =
+            |node: &String| serde_json::from_str::<NodeStatus>(&get(node, "/v1/status", READ_TIMEOUT).ok()?).ok();
+        let down = responding.iter().filter_map(fetch).flat_map(|status| {
+            let members = status.members.into_iter();
+            members.filter(move |member| member.region == status.region && !member.connected)
+        });
+        failed == 0 || failed <= down.map(|member| member.node).collect::<BTreeSet<_>>().len()
+    }
+
     /// Returns the keyspaces other than `default` that any node knows, except those that are deleted or being migrated
-    /// from etcd. A keyspace is `remote` only if it is at every node that knows it.
-    fn other_keyspaces(&self) -> Result<BTreeMap<String, KeyspaceStatus>> {
+    /// from etcd. A keyspace is `remote` only if it is at every node that knows it. Also returns the nodes that responded.
+    fn other_keyspaces(&self) -> Result<(BTreeMap<String, KeyspaceStatus>, Vec<String>)> {
+        let mut responding = Vec::new();
         let (mut all, mut reasons, nodes) = (
             BTreeMap::<String, KeyspaceStatus>::new(),
             Vec::new(),
@@ -224,6 +244,7 @@ impl SaveArgs {
                 .and_then(read)
             {
                 Ok(keyspaces) => {
+                    responding.push(node.to_owned());
                     let keyspaces = keyspaces
                         .into_iter()
                         .filter(|one| one.deleted.is_none() && one.take_over.is_none());
@@ -236,12 +257,12 @@ impl SaveArgs {
                 Err(reason) => reasons.push(format!("{reason:#}")),
             }
         }
-        if reasons.len() == nodes.len() {
+        if responding.is_empty() {
             bail!("cannot list the keyspaces: {}", reasons.join("; "));
         }
         // Each name becomes a directory name, so it must be valid.
         all.retain(|name, _| check_name(name).is_ok());
-        Ok(all)
+        Ok((all, responding))
     }
 }
 

@@ -103,6 +103,15 @@ impl KeyspaceState {
     }
 }
 
+impl Keyspaces {
+    /// Decodes a row of a snapshot into the keyspace data and the adopted placement. Returns `None` for any other row.
+    #[must_use]
+    pub fn from_row(table_key: &[u8], value: &[u8]) -> Option<(Arc<Keyspaces>, Option<Arc<AdoptedPlacement>>)> {
+        let state = (table_key == keys::KEYSPACES).then(|| KeyspaceState::decode(value))??;
+        Some((state.keyspaces, state.adopted))
+    }
+}
+
 /// Returns `false` if this is the row of keyspaces and it is invalid.
 #[cfg(feature = "rocks")]
 pub(in crate::machine) fn is_valid_row(table_key: &[u8], value: &[u8]) -> bool {
