@@ -15,6 +15,7 @@ use super::command::Command;
 use super::configurations::ConfigurationState;
 use super::copying::ImportState;
 use super::deferred_reads::ReadRecorder;
+use super::deletion::BulkDeletions;
 use super::digest::Digest;
 use super::encoding::CommandDecodeError;
 use super::error::KvError;
@@ -45,7 +46,8 @@ pub struct StateMachine<T: Tables> {
     pub(super) heads: KeyMetadataCache,
     pub(super) pending: PendingVersions,
     /// The keys that the versions in `pending` create or delete.
-    changed: Vec<KeyChange>,
+    pub(super) changed: Vec<KeyChange>,
+    pub(super) deletions: BulkDeletions<T::Batch>,
     pub(super) revision: i64,
     pub(super) compacted: i64,
     pub(super) applied: Slot,
@@ -133,6 +135,7 @@ impl<T: Tables> StateMachine<T> {
             heads: KeyMetadataCache::new(head_cache_bytes, empty),
             pending: PendingVersions::default(),
             changed: Vec::new(),
+            deletions: BulkDeletions::new(),
             revision: progress.revision.0,
             compacted: progress.compacted,
             applied: progress.applied,
@@ -271,7 +274,8 @@ impl<T: Tables> StateMachine<T> {
             }
             self.apply_entry(entry, &mut finder, wanted, &mut answers)?;
             unwritten = true;
-            if self.pending.bytes() >= BATCH_BYTES || self.copying.opening || self.rollback.dirty {
+            let is_full = self.pending.bytes() >= BATCH_BYTES || self.deletions.is_batch_due();
+            if is_full || self.copying.opening || self.rollback.dirty {
                 self.write_pending()?;
                 finder = shared.tables.finder();
                 answers.drain(..).for_each(|(id, applied)| answer(id, applied));
@@ -379,18 +383,20 @@ impl<T: Tables> StateMachine<T> {
                 self.shared.read_cache.invalidate(key, revision);
             }
         }
-        let mut batch = self.shared.tables.batch(self.pending.row_bytes() + 64);
+        let spilled = self.deletions.end_batch();
+        let has_spilled = spilled.is_some();
+        let mut batch = spilled.unwrap_or_else(|| self.shared.tables.batch(self.pending.row_bytes() + 64));
         // While another store is imported, its keys are added without watch events or key count updates. When the
         // import opens to clients, watches and the key count index must therefore read the keys from the tables.
         // The same holds for the switch of a rollback.
+        let is_unindexed = self.is_unindexed();
         let opened = std::mem::take(&mut self.copying.opening) | std::mem::take(&mut self.rollback.has_switched);
-        let is_unindexed = opened || self.copying.is_closed();
         if is_unindexed {
             self.shared.changes.restart_after(self.revision);
         } else {
             self.pending.index_into(&mut batch, &self.shared.changes);
         }
-        let mut changes = self.shared.feed.collect().filter(|_| !opened);
+        let mut changes = self.shared.feed.collect().filter(|_| !opened && !has_spilled);
         self.pending.drain_into(&mut batch, changes.as_mut());
         self.configs.drain_into(&mut batch);
         self.sessions.drain_into(&mut batch);
@@ -426,6 +432,11 @@ impl<T: Tables> StateMachine<T> {
         self.shared.publish_copy_progress(self.copying.progress.as_ref());
         self.shared.feed.push(before.0, progress.revision.0, changes);
         Ok(())
+    }
+
+    /// Returns whether the current batch belongs to an import or a rollback, and so gets no change index.
+    pub(super) fn is_unindexed(&self) -> bool {
+        self.copying.opening || self.rollback.has_switched || self.copying.is_closed()
     }
 
     /// Encodes the progress row in the oldest format that supports everything in this state.

@@ -125,16 +125,16 @@ impl ChangeIndex {
         self.covered_from.store(revision.saturating_add(1), Ordering::Release);
     }
 
-    /// Adds the changes of whole revisions to a batch. Each item has the revision, the key, whether the key was
-    /// deleted, and the replaced version.
+    /// Adds changes to a batch. Each item has the revision, the key, whether the key was deleted, and the replaced
+    /// version. `position` is that of the batch's last change so far, and the new one is returned.
     pub(super) fn append<'k>(
         &self,
         batch: &mut impl TableBatch,
         changes: impl Iterator<Item = (i64, &'k [u8], bool, PreviousVersion)>,
-    ) {
+        mut position: ChangePosition,
+    ) -> ChangePosition {
         let covered_from = self.covered_from.load(Ordering::Relaxed);
         let mut changes = changes.peekable();
-        let mut position = ChangePosition::default();
         while changes.peek().is_some() {
             let mut row = encode(&RowHeader { covered_from }, Vec::with_capacity(512));
             let (mut last_revision, mut last_key): (i64, &[u8]) = (0, &[]);
@@ -159,6 +159,7 @@ impl ChangeIndex {
             }
             batch.put(&position.table_key(), &row);
         }
+        position
     }
 }
 

@@ -8,7 +8,6 @@
 //! and ending a lease reads only its own keys.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use bytes::Bytes;
 use paxos::{Ballot, Slot};
@@ -20,8 +19,8 @@ use super::error::KvError;
 use super::keys;
 use super::progress;
 use super::reader::Reader;
-use super::record::VersionRecord;
 use super::reply::Reply;
+use super::spilled::SpilledDeletions;
 use crate::tables::{ScanStep, TableBatch, Tables, TablesError};
 
 /// An existing lease.
@@ -121,8 +120,10 @@ impl LeaseState {
             ids.extend(id);
             id.map_or(ScanStep::Next, |id| ScanStep::Seek(keys::after_attached(id)))
         })?;
-        for id in ids {
-            if !self.exists(id) && !self.keys_of(id, tables)?.is_empty() {
+        for id in ids.into_iter().filter(|id| !self.exists(*id)) {
+            // An import spills no deletions.
+            let (keys, _) = self.keys_from(id, Bytes::new(), tables, &SpilledDeletions::default(), |_| true)?;
+            if !keys.is_empty() {
                 return Ok(true);
             }
         }
@@ -163,31 +164,63 @@ impl LeaseState {
         }
     }
 
-    /// Returns the keys attached to a lease, in order, including changes that are not in the tables yet.
-    fn keys_of(&self, id: i64, tables: &impl Tables) -> Result<BTreeSet<Bytes>, TablesError> {
-        let mut found = attached(tables, id)?;
-        let moved = self.moved.range((id, Bytes::new())..);
-        for ((_, key), attached) in moved.take_while(|((of, _), _)| *of == id) {
+    /// Moves the detachment of a deleted key into a batch.
+    pub(super) fn spill_detachment(&mut self, id: i64, key: &Bytes, batch: &mut impl TableBatch) {
+        if id != 0 {
+            self.moved.remove(&(id, key.clone()));
+            batch.delete(&keys::attached(id, key));
+        }
+    }
+
+    /// Like [`attached`], but includes changes that are not in the tables yet.
+    pub(super) fn keys_from(
+        &self,
+        id: i64,
+        from: Bytes,
+        tables: &impl Tables,
+        spilled: &SpilledDeletions,
+        fits: impl FnMut(&[u8]) -> bool,
+    ) -> Result<AttachedPage, TablesError> {
+        let (mut found, next) = attached(tables, id, &from, fits)?;
+        found.retain(|key| !spilled.hides(key, id, i64::MAX));
+        let is_in_page = |(of, key): &(i64, Bytes)| *of == id && next.as_ref().is_none_or(|next| key < next);
+        for ((_, key), attached) in self
+            .moved
+            .range((id, from)..)
+            .take_while(|(moved, _)| is_in_page(moved))
+        {
             if *attached {
                 found.insert(key.clone());
             } else {
                 found.remove(key);
             }
         }
-        Ok(found)
+        Ok((found, next))
     }
 }
 
-/// Returns the attached keys of a lease in the tables.
-fn attached(tables: &impl Tables, id: i64) -> Result<BTreeSet<Bytes>, TablesError> {
-    let from = keys::attached(id, b"");
-    let to = keys::after_attached(id);
-    let mut found = BTreeSet::new();
-    tables.scan(&from, Some(&to), &mut |table_key, _| {
-        found.insert(Bytes::copy_from_slice(&table_key[from.len()..]));
+/// Some keys of a lease, and the key at which the next page starts.
+type AttachedPage = (BTreeSet<Bytes>, Option<Bytes>);
+
+/// Returns the attached keys of a lease in the tables, starting at `from`, as long as `fits` accepts them.
+fn attached(
+    tables: &impl Tables,
+    id: i64,
+    from: &[u8],
+    mut fits: impl FnMut(&[u8]) -> bool,
+) -> Result<AttachedPage, TablesError> {
+    let start = keys::attached(id, from);
+    let (mut found, mut next) = (BTreeSet::new(), None);
+    tables.scan(&start, Some(&keys::after_attached(id)), &mut |table_key, _| {
+        let key = Bytes::copy_from_slice(&table_key[start.len() - from.len()..]);
+        if !fits(&key) {
+            next = Some(key);
+            return ScanStep::Stop;
+        }
+        found.insert(key);
         ScanStep::Next
     })?;
-    Ok(found)
+    Ok((found, next))
 }
 
 impl<T: Tables> StateMachine<T> {
@@ -251,16 +284,8 @@ impl<T: Tables> StateMachine<T> {
         if !self.leases.exists(id) {
             return Ok(false);
         }
-        let shared = Arc::clone(&self.shared);
-        let keys = self.leases.keys_of(id, &shared.tables)?;
         let revision = self.revision + 1;
-        let mut finder = shared.tables.finder();
-        for key in &keys {
-            let mut before = self.head(key, &mut finder)?.unwrap_or_default();
-            before.lease = id;
-            self.record_change(key, revision, VersionRecord::Deleted, before);
-        }
-        if !keys.is_empty() {
+        if self.delete_attached(id, revision)? > 0 {
             self.revision = revision;
         }
         self.leases.all.remove(&id);
@@ -322,7 +347,7 @@ impl<T: Tables> Reader<T> {
     /// # Errors
     /// Returns a [`TablesError`], after which the node must stop.
     pub fn lease_keys(&self, id: i64) -> Result<Vec<Bytes>, TablesError> {
-        Ok(attached(self.tables(), id)?.into_iter().collect())
+        Ok(attached(self.tables(), id, b"", |_| true)?.0.into_iter().collect())
     }
 }
 

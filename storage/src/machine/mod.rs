@@ -55,6 +55,7 @@ mod compaction_filter;
 pub(crate) mod configurations;
 mod copying;
 mod deferred_reads;
+mod deletion;
 pub(crate) mod digest;
 mod encoding;
 mod error;
@@ -83,7 +84,9 @@ mod reply;
 pub(crate) mod rollback;
 mod scan_hints;
 mod sessions;
+mod sorter;
 mod span;
+mod spilled;
 mod state_row;
 mod tagged;
 #[cfg(test)]

@@ -5,10 +5,11 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
-use super::change_index::{ChangeIndex, PreviousVersion};
+use super::change_index::{ChangeIndex, ChangePosition, PreviousVersion};
 use super::keys;
 use super::record::VersionRecord;
 use super::span::KeySpan;
+use super::spilled::SpilledDeletions;
 use super::watch::feed::FeedChange;
 use crate::tables::{TableBatch, ValueSource};
 
@@ -21,6 +22,9 @@ pub(super) struct PendingVersions {
     large_bytes: usize,
     /// The number of versions added, which gives each its position within a revision.
     order: usize,
+    /// The number of versions that are in the batch's change index, and the position of the last one.
+    indexed: (usize, ChangePosition),
+    pub(super) spilled: SpilledDeletions,
 }
 
 /// A pending version of a key. Each key's list is ordered from old to new.
@@ -78,7 +82,19 @@ impl PendingVersions {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.keys.is_empty()
+        self.keys.is_empty() && self.spilled.is_empty()
+    }
+
+    /// Moves the deletion of `key` into a table batch, unless it hides another pending version. Returns whether it did.
+    pub(super) fn spill_deletion(&mut self, key: &[u8], batch: &mut impl TableBatch) -> bool {
+        let Some([deletion]) = self.keys.get(key).map(Vec::as_slice) else {
+            return false;
+        };
+        let mut table_key = Vec::with_capacity(key.len() + 16);
+        keys::version_key(&mut table_key, key, deletion.revision);
+        batch.put(&table_key, &deletion.record);
+        self.keys.remove(key);
+        true
     }
 
     /// Returns the approximate size of the versions in a table batch.
@@ -97,23 +113,24 @@ impl PendingVersions {
         self.keys.iter().filter_map(newest)
     }
 
-    /// Adds the rows of the change index to a batch. No version may be imported.
-    pub(super) fn index_into(&self, batch: &mut impl TableBatch, index: &ChangeIndex) {
-        let mut ordered = vec![None; self.order];
+    /// Adds the rows of the change index that a batch still lacks. No version may be imported.
+    pub(super) fn index_into(&mut self, batch: &mut impl TableBatch, index: &ChangeIndex) {
+        let (indexed, position) = self.indexed;
+        let mut ordered = vec![None; self.order - indexed];
         for (key, versions) in &self.keys {
-            for version in versions {
+            for version in versions.iter().filter(|version| version.order > indexed) {
                 let previous = version.previous.unwrap_or_default();
                 let deleted = VersionRecord::is_deletion(&version.record);
-                ordered[version.order - 1] = Some((version.revision, &key[..], deleted, previous));
+                ordered[version.order - indexed - 1] = Some((version.revision, &key[..], deleted, previous));
             }
         }
-        index.append(batch, ordered.into_iter().flatten());
+        self.indexed = (self.order, index.append(batch, ordered.into_iter().flatten(), position));
     }
 
     /// Moves all versions into a table batch, and also appends them to `changes` if that is given.
     pub(super) fn drain_into(&mut self, batch: &mut impl TableBatch, mut changes: Option<&mut Vec<FeedChange>>) {
         let mut table_key = Vec::with_capacity(64);
-        for (key, versions) in std::mem::take(&mut self.keys) {
+        for (key, versions) in std::mem::take(self).keys {
             for version in versions {
                 keys::version_key(&mut table_key, &key, version.revision);
                 match &version.large {
@@ -137,7 +154,6 @@ impl PendingVersions {
                 }
             }
         }
-        (self.bytes, self.large_bytes, self.order) = (0, 0, 0);
     }
 
     /// Returns the version of one key that is seen at `revision`.

@@ -1,7 +1,6 @@
 //! Reading a range: filters, sorting, limits, counting.
 
 use std::cell::Cell;
-use std::cmp::Ordering;
 use std::ops::ControlFlow;
 
 use super::command::{Range, SortOrder, SortTarget};
@@ -9,6 +8,7 @@ use super::error::KvError;
 use super::key_count_index::RangeCount;
 use super::reply::{KeyValue, RangeReply};
 use super::scan_hints::{ListCount, ScanHint};
+use super::sorter::RangeSorter;
 use super::span::KeySpan;
 use super::view::{KeyValueRef, ReadView, ValueRequirement};
 use crate::tables::{Tables, TablesError};
@@ -46,7 +46,7 @@ impl Range {
         } else {
             indexed
         };
-        let mut collector = RangeCollector::new(self, page);
+        let mut collector = RangeCollector::new(self, view, page);
         let mut before = 0;
         let mut counted = false;
         let values = Cell::new(collector.values());
@@ -90,7 +90,7 @@ impl Range {
         parts: &[(KeySpan<'_>, i64)],
         page: &mut dyn Page,
     ) -> Result<RangeSummary, TablesError> {
-        let mut collector = RangeCollector::new(self, page);
+        let mut collector = RangeCollector::new(self, view, page);
         let values = Cell::new(collector.values());
         for &(span, revision) in parts {
             view.walk_changing(span, revision, &values, &mut |found| {
@@ -98,7 +98,7 @@ impl Range {
                 values.set(collector.values());
                 flow
             })?;
-            if collector.is_full {
+            if collector.result.is_err() {
                 break;
             }
         }
@@ -135,23 +135,6 @@ impl Range {
 
     fn in_key_order(&self) -> bool {
         self.sort_target == SortTarget::Key && self.sort_order != SortOrder::Descend
-    }
-
-    /// Compares two keys for sorting the reply. Keys are read in ascending order, and the stable sort keeps that order
-    /// for ties.
-    fn order(&self, a: &KeyValue, b: &KeyValue) -> Ordering {
-        let ascending = match self.sort_target {
-            SortTarget::Key => a.key.cmp(&b.key),
-            SortTarget::Version => a.version.cmp(&b.version),
-            SortTarget::Create => a.create_revision.cmp(&b.create_revision),
-            SortTarget::Mod => a.mod_revision.cmp(&b.mod_revision),
-            SortTarget::Value => a.value.cmp(&b.value),
-        };
-        if self.sort_order == SortOrder::Descend {
-            ascending.reverse()
-        } else {
-            ascending
-        }
     }
 }
 
@@ -191,28 +174,22 @@ pub struct RangeSummary {
     pub count: i64,
 }
 
-/// Up to this many bytes of unsorted rows are buffered before the rows beyond the limit are dropped.
-const MAX_UNSORTED_BYTES: usize = 1 << 20;
-
 /// Collects the rows of a range read.
-struct RangeCollector<'r, 'p> {
+struct RangeCollector<'r, 'v, T> {
     range: &'r Range,
     limit: usize,
-    page: &'p mut dyn Page,
-    /// The unsorted rows, and their size.
-    unsorted: Vec<KeyValue>,
-    bytes: usize,
-    /// The buffer size at which rows that cannot be in the reply are dropped.
-    prune_at_bytes: usize,
-    is_full: bool,
+    page: &'r mut dyn Page,
+    sorter: RangeSorter<'r, 'v, T>,
+    /// An error ends the read.
+    result: Result<(), TablesError>,
     /// Keys in the range.
     count: i64,
     /// Keys that passed the filters.
     passed: usize,
 }
 
-impl<'r, 'p> RangeCollector<'r, 'p> {
-    fn new(range: &'r Range, page: &'p mut dyn Page) -> RangeCollector<'r, 'p> {
+impl<'r, 'v, T: Tables> RangeCollector<'r, 'v, T> {
+    fn new(range: &'r Range, view: &'r ReadView<'v, T>, page: &'r mut dyn Page) -> RangeCollector<'r, 'v, T> {
         let limit = usize::try_from(range.limit)
             .ok()
             .filter(|limit| *limit > 0)
@@ -221,10 +198,8 @@ impl<'r, 'p> RangeCollector<'r, 'p> {
             range,
             limit,
             page,
-            unsorted: Vec::new(),
-            bytes: 0,
-            prune_at_bytes: MAX_UNSORTED_BYTES,
-            is_full: false,
+            sorter: RangeSorter::new(range, view, limit),
+            result: Ok(()),
             count: 0,
             passed: 0,
         }
@@ -248,48 +223,25 @@ impl<'r, 'p> RangeCollector<'r, 'p> {
             return ControlFlow::Continue(());
         }
         self.passed += 1;
+        if let Err(error) = self.add(found) {
+            self.result = Err(error);
+            return ControlFlow::Break(());
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn add(&mut self, found: &KeyValueRef<'_>) -> Result<(), TablesError> {
         if self.range.in_key_order() {
-            self.is_full = self.passed <= self.limit && !self.put(found);
-        } else {
-            let with_value = !self.range.keys_only || self.range.sort_target == SortTarget::Value;
-            let kv = found.to_key_value(with_value);
-            self.bytes += size(&kv);
-            self.unsorted.push(kv);
-            // A small limit on a large range needs little memory: rows that cannot be in the reply are dropped early.
-            if self.unsorted.len() >= self.limit.saturating_mul(2).max(1024)
-                || self.unsorted.len() > self.limit && self.bytes >= self.prune_at_bytes
-            {
-                self.sort_and_cut();
-            }
-            self.is_full = !self.page.holds(self.bytes);
+            return require_room(self.passed > self.limit || put(self.range, self.page, found));
         }
-        if self.is_full {
-            ControlFlow::Break(())
-        } else {
-            ControlFlow::Continue(())
-        }
+        self.sorter.add(found)?;
+        require_room(self.page.holds(self.sorter.bytes()))
     }
 
-    fn put(&mut self, found: &KeyValueRef<'_>) -> bool {
-        let value = if self.range.keys_only { b"" } else { found.value };
-        self.page.take(&KeyValueRef { value, ..*found })
-    }
-
-    fn sort_and_cut(&mut self) {
-        self.unsorted.sort_by(|a, b| self.range.order(a, b));
-        self.unsorted.truncate(self.limit);
-        self.bytes = self.unsorted.iter().map(size).sum();
-        self.prune_at_bytes = MAX_UNSORTED_BYTES.max(2 * self.bytes);
-    }
-
-    fn finish(mut self) -> Result<RangeSummary, TablesError> {
-        self.sort_and_cut();
-        for kv in std::mem::take(&mut self.unsorted) {
-            self.is_full = self.is_full || !self.put(&KeyValueRef::from(&kv));
-        }
-        if self.is_full {
-            return Err(TablesError::Unwanted);
-        }
+    fn finish(self) -> Result<RangeSummary, TablesError> {
+        self.result?;
+        self.sorter
+            .finish(|kv| require_room(put(self.range, self.page, &kv.into())))?;
         Ok(RangeSummary {
             more: self.passed > self.limit,
             count: self.count,
@@ -297,14 +249,21 @@ impl<'r, 'p> RangeCollector<'r, 'p> {
     }
 }
 
-fn size(kv: &KeyValue) -> usize {
-    kv.key.len() + kv.value.len() + size_of::<KeyValue>()
+fn put(range: &Range, page: &mut dyn Page, found: &KeyValueRef<'_>) -> bool {
+    let value = if range.keys_only { b"" } else { found.value };
+    page.take(&KeyValueRef { value, ..*found })
+}
+
+/// A full page ends a read as a cancellation does.
+fn require_room(fits: bool) -> Result<(), TablesError> {
+    if fits { Ok(()) } else { Err(TablesError::Unwanted) }
 }
 
 #[cfg(test)]
 mod tests {
     use super::super::apply::StateMachine;
     use super::super::command::{Command, Put};
+    use super::super::sorter::MAX_UNSORTED_BYTES;
     use super::super::testing::apply;
     use super::*;
     use crate::tables::MemoryTables;
@@ -329,6 +288,43 @@ mod tests {
 
         fn clear(&mut self) {
             *self = MeasuringPage::default();
+        }
+    }
+
+    #[test]
+    fn sorting_by_value_keeps_ties_in_key_order_and_only_the_values_of_the_reply() {
+        const VALUE_BYTES: usize = 100_000;
+        let mut machine = StateMachine::open(MemoryTables::new(), 0).expect("empty tables");
+        let rank = |revision: &i64| revision * 37 % 50;
+        for revision in 2..202 {
+            let put = Put {
+                key: format!("{revision:03}").into(),
+                value: [vec![0; VALUE_BYTES], vec![rank(&revision) as u8]].concat().into(),
+                ..Put::default()
+            };
+            assert!(apply(&mut machine, &Command::Put(put)).result.is_ok());
+        }
+        for (keys_only, limit, sort_order, sign) in [
+            (true, 200, SortOrder::None, 1),
+            (true, 70, SortOrder::Descend, -1),
+            (false, 25, SortOrder::Descend, -1),
+        ] {
+            let range = Range {
+                key: "0".into(),
+                range_end: "\0".into(),
+                limit: limit as i64,
+                keys_only,
+                sort_order,
+                sort_target: SortTarget::Value,
+                ..Range::default()
+            };
+            let mut page = MeasuringPage::default();
+            machine.reader().page_while(&range, &mut page, &|| true).unwrap();
+            let mut expected: Vec<i64> = (2..202).collect();
+            expected.sort_by_key(|revision| sign * rank(revision));
+            assert_eq!(page.revisions, expected[..limit]);
+            let reply_bytes = if keys_only { 0 } else { limit * VALUE_BYTES };
+            assert!(page.most < 2 * reply_bytes + (3 << 20), "{}", page.most);
         }
     }
 

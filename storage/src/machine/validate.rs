@@ -71,6 +71,11 @@ pub fn validate_txn(txn: &Txn, limits: RequestLimits) -> Result<(), KvError> {
     Ok(())
 }
 
+/// Returns whether these operations could change a key twice, which no valid request does.
+pub(super) fn has_duplicate_key(ops: &[Op]) -> bool {
+    WrittenKeys::of(ops).is_err()
+}
+
 impl TryFrom<i32> for SortOrder {
     type Error = KvError;
 

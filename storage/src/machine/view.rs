@@ -316,7 +316,7 @@ impl<'a, T: Tables> ReadView<'a, T> {
                     return flow;
                 }
             }
-            flow = visit_record(key, mod_revision, record, visit);
+            flow = visit_record(key, mod_revision, pending.spilled.apply(key, record, revision), visit);
             flow
         })?;
         for (key, mod_revision, record) in newer {
@@ -364,6 +364,9 @@ impl<'a, T: Tables> ReadView<'a, T> {
                     if let Some(read_cache) = self.read_cache.filter(|_| is_whole && revision == self.now) {
                         read_cache.insert(key, mod_revision, bytes, revision);
                     }
+                    let record = self
+                        .pending
+                        .map_or(record, |pending| pending.spilled.apply(key, record, revision));
                     let _ = visit_record(key, mod_revision, record, visit);
                 }
                 _ => damage = Some(damaged(table_key)),

@@ -12,6 +12,7 @@ use super::mutant::{StorageMutant, mutated};
 use super::record::VersionRecord;
 use super::reply::{DeleteRangeReply, KeyValue, OpReply, OpResult, PutReply, RangeReply, Reply, Revision, TxnReply};
 use super::span::KeySpan;
+use super::validate::has_duplicate_key;
 use super::view::{ReadView, ValueRequirement};
 use crate::tables::{RowFinder, Tables, TablesError};
 
@@ -25,6 +26,8 @@ pub(super) struct CommandExecutor<'m, 't, T: Tables> {
     changed: bool,
     /// Whether the reply will be read.
     needs_reply: bool,
+    /// See [`StateMachine::delete_span`].
+    may_spill: bool,
 }
 
 /// The result of a command: the outer error is a storage failure, and the inner one a rejection of the command.
@@ -46,6 +49,7 @@ impl<'m, 't, T: Tables> CommandExecutor<'m, 't, T> {
             revision,
             changed: false,
             needs_reply,
+            may_spill: true,
         }
     }
 
@@ -99,6 +103,8 @@ impl<'m, 't, T: Tables> CommandExecutor<'m, 't, T> {
                 if let Err(error) = check_ranges(&txn, self.now(), kept, &mut path.clone().into_iter()) {
                     return Ok(Err(error));
                 }
+                let ops = txn.branch(path[0]);
+                self.may_spill = ops.iter().any(may_delete_range) && !has_duplicate_key(ops);
                 Reply::Txn(self.txn(&txn, &mut path.into_iter())?)
             }
             Command::Compact(compact) => match self.machine.compact(compact.revision) {
@@ -222,44 +228,31 @@ impl<'m, 't, T: Tables> CommandExecutor<'m, 't, T> {
         let span = KeySpan::new(&delete.key, &delete.range_end);
         let is_deferred = delete.prev_kv && self.machine.recorder.defers();
         let wants_previous = delete.prev_kv && self.needs_reply && !is_deferred;
-        let mut keys: Vec<(Bytes, KeyMetadata)> = Vec::new();
         let mut prev_kvs: Vec<KeyValue> = Vec::new();
-        if let (KeySpan::One(key), false) = (span, wants_previous) {
-            keys.extend(
-                self.machine
-                    .head(key, self.finder)?
-                    .map(|head| (delete.key.clone(), head)),
-            );
-        } else {
-            let view = self.view();
-            view.walk(
-                span,
-                view.now,
-                ValueRequirement::needed_if(wants_previous),
-                &mut |found| {
-                    if wants_previous {
-                        let previous = found.to_key_value(true);
-                        keys.push((previous.key.clone(), found.into()));
-                        prev_kvs.push(previous);
-                    } else {
-                        keys.push((Bytes::copy_from_slice(found.key), found.into()));
-                    }
+        if wants_previous {
+            self.view()
+                .walk(span, self.now(), ValueRequirement::Needed, &mut |found| {
+                    prev_kvs.push(found.to_key_value(true));
                     ControlFlow::Continue(())
-                },
-            )?;
+                })?;
         }
-        for (key, before) in &keys {
+        let deleted = if !delete.range_end.is_empty() {
+            self.machine.delete_span(delete, self.revision, self.may_spill)?
+        } else if let Some(before) = self.machine.head(&delete.key, self.finder)? {
             self.machine
-                .record_change(key, self.revision, VersionRecord::Deleted, *before);
-        }
-        if is_deferred && !keys.is_empty() {
+                .record_change(&delete.key, self.revision, VersionRecord::Deleted, before);
+            1
+        } else {
+            0
+        };
+        if is_deferred && deleted > 0 {
             self.machine
                 .recorder
                 .record_read(whole_range(&delete.key, &delete.range_end), true);
         }
-        self.changed |= !keys.is_empty();
+        self.changed |= deleted > 0;
         Ok(DeleteRangeReply {
-            deleted: keys.len() as i64,
+            deleted: deleted as i64,
             prev_kvs,
         })
     }
@@ -304,6 +297,14 @@ impl<'m, 't, T: Tables> CommandExecutor<'m, 't, T> {
             }
         }
         Ok(TxnReply { succeeded, responses })
+    }
+}
+
+fn may_delete_range(op: &Op) -> bool {
+    match op {
+        Op::DeleteRange(delete) => !delete.range_end.is_empty(),
+        Op::Txn(_) => true,
+        Op::Range(_) | Op::Put(_) => false,
     }
 }
 

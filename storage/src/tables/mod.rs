@@ -133,6 +133,14 @@ pub trait Tables: Send + Sync + 'static {
         usize::MAX
     }
 
+    /// Moves the rows of an unfinished batch to the disk, if there is one. They stay part of the batch.
+    ///
+    /// # Errors
+    /// Returns a [`TablesError`]; the batch must not be written then.
+    fn spill(&self, _batch: &mut Self::Batch) -> Result<(), TablesError> {
+        Ok(())
+    }
+
     /// Writes the batch atomically. It becomes durable with the next flush at the latest.
     ///
     /// # Errors

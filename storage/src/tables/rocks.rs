@@ -11,6 +11,7 @@ mod options;
 mod reference_cache;
 mod references;
 mod resolver;
+mod spill;
 pub(crate) mod value_rows;
 mod walk;
 
@@ -22,7 +23,7 @@ pub(super) use options::group;
 pub(crate) use options::options;
 
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
 use prometheus::Histogram;
@@ -55,8 +56,8 @@ const BLOB_GC_STOP_PERCENT: u64 = 12;
 
 /// Tables in a RocksDB directory: one column family, no write-ahead log.
 ///
-/// Each batch goes into a single memtable, and memtables reach the disk in order. After a crash, the tables therefore
-/// contain a prefix of the batches, and never part of a batch.
+/// Each batch goes into a single memtable or SST file, and these reach the disk in order. After a crash, the tables
+/// therefore contain a prefix of the batches, and never part of a batch.
 pub struct RocksTables {
     db: DB,
     dir: PathBuf,
@@ -81,6 +82,8 @@ pub struct RocksTables {
     deletions: UnflushedDeletions,
     /// See [`RocksTables::lock_rewrites`].
     rewriting: Mutex<()>,
+    /// Numbers the directories of spilled batches.
+    spilled_batches: AtomicU64,
 }
 
 impl RocksTables {
@@ -114,6 +117,7 @@ impl RocksTables {
         let db = DB::open(&options, dir).map_err(|error| open_error(dir, &error))?;
         crate::info_log::remove_oversized(dir);
         let tables = RocksTables::from_db(db, dir, None, settings, memory)?;
+        tables.remove_spilled()?;
         if let Some(budget) = budget {
             budget.register(&tables.links.recent.memory, MemoryKind::KeyCache);
         }
@@ -155,6 +159,7 @@ impl RocksTables {
             migration: LayoutMigration::default(),
             deletions: UnflushedDeletions::default(),
             rewriting: Mutex::default(),
+            spilled_batches: AtomicU64::new(0),
         };
         tables.load_value_row_status()?;
         tables.load_links()?;
@@ -362,6 +367,10 @@ impl Tables for RocksTables {
 
     fn freeze(&self) -> RocksSnapshot<'_> {
         RocksSnapshot::new(self)
+    }
+
+    fn spill(&self, batch: &mut RocksBatch) -> Result<(), TablesError> {
+        self.spill_rows(&mut batch.rows, &mut batch.spilled)
     }
 
     fn write(&self, batch: RocksBatch) -> Result<(), TablesError> {

@@ -8,6 +8,7 @@ use rocksdb::WriteBatch;
 
 use super::RocksTables;
 use super::references::{ValueReference, back_ref_key};
+use super::spill::SpilledRows;
 use super::value_rows::{RowReference, value_row_key};
 use crate::tables::{TableBatch, Tables as _, TablesError, ValueSource};
 use crate::values::mutant::{ValueLogMutant, mutated};
@@ -17,7 +18,8 @@ const FLUSH_DELETIONS_DIVISOR: u64 = 32;
 
 /// A batch of writes for [`RocksTables`].
 pub struct RocksBatch {
-    rows: WriteBatch,
+    pub(super) spilled: Option<SpilledRows>,
+    pub(super) rows: WriteBatch,
     /// Rows with values that may be in the value log: key, head, value.
     large: Vec<(Vec<u8>, Vec<u8>, Bytes, ValueSource)>,
     /// The keys of removed rows that may be references.
@@ -31,6 +33,7 @@ pub struct RocksBatch {
 impl RocksBatch {
     pub(super) fn new(bytes: usize, allows_value_rows: bool) -> RocksBatch {
         RocksBatch {
+            spilled: None,
             rows: WriteBatch::with_capacity_bytes(bytes),
             large: Vec::new(),
             removed: Vec::new(),
@@ -129,14 +132,18 @@ impl RocksTables {
         self.add_large_values(&mut batch);
         self.delete_large_values(&mut batch)?;
         self.deletions.rows.fetch_add(batch.deletions, Ordering::Relaxed);
-        if batch.has_large_value && batch.allows_value_rows {
+        let has_value_rows = batch.has_large_value && batch.allows_value_rows;
+        if has_value_rows {
             self.mark_value_rows()?;
-            if !mutated(ValueLogMutant::ValueRowBuffered) {
-                return self.write_unbuffered(batch.rows);
-            }
         }
-        self.write_rows(batch.rows)?;
-        if batch.has_large_value {
+        match batch.spilled {
+            Some(spilled) => self.write_spilled(spilled, &batch.rows)?,
+            None if has_value_rows && !mutated(ValueLogMutant::ValueRowBuffered) => {
+                self.write_unbuffered(batch.rows)?
+            }
+            None => self.write_rows(batch.rows)?,
+        }
+        if batch.has_large_value && !has_value_rows {
             self.migration.request();
         }
         Ok(())
