@@ -296,7 +296,8 @@ impl StreamReader {
     async fn run(self, mut stream: RecvStream, parities: ParityReceivers, inbound: impl FrameSink) {
         let end = match self.read_hello(&mut stream, &parities).await {
             Ok((class, parity)) => {
-                let stream = RecoveringStream::new(stream, parity, HELLO_LEN as u64);
+                let stream =
+                    RecoveringStream::new(stream, parity, HELLO_LEN as u64, self.shared.settings.stream_window);
                 self.read_frames(stream, class, &inbound).await
             }
             Err(end) => end,
@@ -404,6 +405,7 @@ impl StreamReader {
                 from: self.peer,
                 class,
                 frames,
+                permit: None,
             };
             if !arrived.frames.is_empty() && !inbound.deliver(arrived).await {
                 self.connection.close(CLOSE_SHUTDOWN, b"shutting down");

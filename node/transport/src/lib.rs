@@ -151,7 +151,7 @@ impl TrafficClass {
 /// A batch contains all frames that became complete with one read from the stream, so that a busy driver wakes once per
 /// read instead of once per frame. Frames are slices of the read buffer, so keeping one frame keeps up to 128 KiB
 /// allocated.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub struct InboundFrames {
     /// The sender, from its certificate.
     pub from: NodeId,
@@ -159,6 +159,8 @@ pub struct InboundFrames {
     pub class: TrafficClass,
     /// The frames, oldest first; never empty.
     pub frames: Vec<Bytes>,
+    /// A sink may attach the batch's share of its queue, which is released with the batch.
+    pub permit: Option<tokio::sync::OwnedSemaphorePermit>,
 }
 
 /// Receives the frames of peers.

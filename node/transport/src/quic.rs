@@ -22,11 +22,6 @@ use super::{
     congestion::{ACK_THRESHOLD, RateControllerFactory, has_reordering},
 };
 
-/// The flow-control window of a stream. It is enough for 1 Gbit/s at a round trip of 250 ms.
-const STREAM_WINDOW: u32 = 32 << 20;
-/// Flow-control and send window of a connection. All four streams fit with full windows, so a class with a full
-/// window never blocks the others.
-const CONNECTION_WINDOW: u32 = 4 * STREAM_WINDOW + (1 << 20);
 /// The initial congestion window. With Cubic's default of 14 kB, a path with a round trip of 200 ms takes seven seconds
 /// to reach its full rate.
 const INITIAL_WINDOW: u64 = 256 << 10;
@@ -147,7 +142,7 @@ pub(super) fn with_transport_config(
     congestion: CongestionControl,
     order: PacketOrdering,
 ) -> ClientConfig {
-    let mut transport = transport_config(settings.idle_timeout, congestion, order);
+    let mut transport = transport_config(settings.idle_timeout, settings.stream_window, congestion, order);
     // Only the dialling side sends keep-alives. If both sides did, a path that is cut in one direction would look alive
     // to the side that still receives the other side's pings.
     transport.keep_alive_interval(Some(settings.keep_alive));
@@ -164,6 +159,7 @@ pub(super) fn server_config(
     let mut config = ServerConfig::with_crypto(Arc::new(crypto));
     config.transport_config(Arc::new(transport_config(
         settings.idle_timeout,
+        settings.stream_window,
         settings.congestion,
         PacketOrdering::InOrder,
     )));
@@ -174,6 +170,7 @@ pub(super) fn server_config(
 
 fn transport_config(
     idle_timeout: Duration,
+    stream_window: u32,
     congestion: CongestionControl,
     order: PacketOrdering,
 ) -> quinn::TransportConfig {
@@ -196,6 +193,8 @@ fn transport_config(
     // be delayed until the packet counts as lost.
     acks.reordering_threshold(VarInt::from_u32(1));
 
+    // All four streams fit with full windows, so a class with a full window never blocks the others.
+    let connection_window = stream_window.saturating_mul(4).saturating_add(1 << 20);
     let mut config = quinn::TransportConfig::default();
     config
         .max_idle_timeout(Some(idle))
@@ -205,9 +204,9 @@ fn transport_config(
         .max_concurrent_bidi_streams(VarInt::from_u32(0))
         // The dialling side opens one stream for each class, and the accepting side one for the welcome message.
         .max_concurrent_uni_streams(VarInt::from_u32(4))
-        .stream_receive_window(VarInt::from_u32(STREAM_WINDOW))
-        .receive_window(VarInt::from_u32(CONNECTION_WINDOW))
-        .send_window(u64::from(CONNECTION_WINDOW))
+        .stream_receive_window(VarInt::from_u32(stream_window))
+        .receive_window(VarInt::from_u32(connection_window))
+        .send_window(u64::from(connection_window))
         .datagram_receive_buffer_size(Some(PARITY_BUFFER))
         .datagram_send_buffer_size(PARITY_BUFFER)
         .mtu_discovery_config(Some(mtu))

@@ -39,6 +39,9 @@ pub enum DetourMode {
     Anywhere,
 }
 
+/// A window that is enough for 1 Gbit/s at a round trip of 250 ms.
+pub(super) const DEFAULT_STREAM_WINDOW: u32 = 32 << 20;
+
 /// The limits of a send queue. The queue is full when either limit is reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QueueLimits {
@@ -70,6 +73,8 @@ pub struct TransportSettings {
     pub replication: QueueLimits,
     /// The limits of a peer's bulk queue.
     pub bulk: QueueLimits,
+    /// The flow-control window of a stream, which limits the bytes that QUIC buffers at both ends.
+    pub stream_window: u32,
     /// Whether only [calls](super::call()) are accepted, so that other nodes do not mistake this process for a running
     /// member.
     pub calls_only: bool,
@@ -122,6 +127,7 @@ impl TransportSettings {
                 frames: 4 << 10,
                 bytes: 64 << 20,
             },
+            stream_window: DEFAULT_STREAM_WINDOW,
             calls_only: false,
             max_frame: MAX_FRAME,
             congestion: CongestionControl::Rate,
@@ -132,6 +138,14 @@ impl TransportSettings {
             backoff_max: Duration::from_secs(2),
             wire_versions: wire::VERSIONS,
         }
+    }
+
+    /// Lowers the size of each send queue and each stream window to at most `bytes`.
+    pub fn limit_buffers(&mut self, bytes: usize) {
+        for queue in [&mut self.control, &mut self.replication, &mut self.bulk] {
+            queue.bytes = queue.bytes.min(bytes);
+        }
+        self.stream_window = self.stream_window.min(u32::try_from(bytes).unwrap_or(u32::MAX));
     }
 
     /// Checks that the certificate is this node's, matches its key, and would be accepted by peers with the same CAs.

@@ -23,6 +23,8 @@ pub struct QueueLimits {
     pub in_flight: usize,
     /// Entries that wait for the journal or for the applier.
     pub backlog: usize,
+    /// Frames in one queue or stream window to or from peers.
+    pub peer_frames: usize,
 }
 
 impl QueueLimits {
@@ -38,6 +40,7 @@ impl QueueLimits {
         QueueLimits {
             // Requests should wait at the socket, where a full queue would reject them.
             large_requests: share.min(limits.max_queued_bytes.max(limits.max_inflight_bytes)),
+            peer_frames: share,
             queued: limits.max_queued_bytes,
             in_flight: limits.max_inflight_bytes.min(share),
             backlog: backlog

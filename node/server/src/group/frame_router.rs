@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use paxos::{ClusterId, Envelope};
-use tokio::sync::mpsc;
+use tokio::sync::{Semaphore, mpsc};
 use tokio::time::timeout;
 use tracing::debug;
 use transport::{FrameSink, InboundFrames};
@@ -20,15 +20,42 @@ const QUEUE_CAPACITY: usize = 4096;
 const QUEUE_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Routes incoming frames to the logs of this node. Clones share the same routes.
-#[derive(Clone, Default)]
-pub struct FrameRouter(Arc<RwLock<BTreeMap<ClusterId, mpsc::Sender<InboundFrames>>>>);
+#[derive(Clone)]
+pub struct FrameRouter {
+    logs: Arc<RwLock<BTreeMap<ClusterId, LogQueue>>>,
+    queue_bytes: u32,
+}
+
+#[derive(Clone)]
+struct LogQueue {
+    sender: mpsc::Sender<InboundFrames>,
+    free_bytes: Arc<Semaphore>,
+}
 
 impl FrameRouter {
+    /// Creates a router that queues up to `queue_bytes` for each log, or one batch if that is larger.
+    #[must_use]
+    pub fn new(queue_bytes: usize) -> FrameRouter {
+        FrameRouter {
+            logs: Arc::default(),
+            queue_bytes: u32::try_from(queue_bytes).unwrap_or(u32::MAX),
+        }
+    }
+
+    /// Waits for room in `queue`, and adds the frames. Returns `false` if the log has stopped.
+    async fn send(&self, queue: LogQueue, mut inbound: InboundFrames) -> bool {
+        let bytes: usize = inbound.frames.iter().map(Bytes::len).sum();
+        let bytes = bytes.min(self.queue_bytes as usize) as u32;
+        inbound.permit = queue.free_bytes.acquire_many_owned(bytes).await.ok();
+        queue.sender.send(inbound).await.is_ok()
+    }
+
     /// Registers a log, and returns the receiver of its frames.
     #[must_use]
     pub fn connect(&self, log: ClusterId) -> mpsc::Receiver<InboundFrames> {
         let (sender, frames) = mpsc::channel(QUEUE_CAPACITY);
-        self.logs_mut().insert(log, sender);
+        let free_bytes = Arc::new(Semaphore::new(self.queue_bytes as usize));
+        self.logs_mut().insert(log, LogQueue { sender, free_bytes });
         frames
     }
 
@@ -37,19 +64,19 @@ impl FrameRouter {
         self.logs_mut().remove(&log);
     }
 
-    fn logs_mut(&self) -> std::sync::RwLockWriteGuard<'_, BTreeMap<ClusterId, mpsc::Sender<InboundFrames>>> {
-        self.0.write().unwrap_or_else(PoisonError::into_inner)
+    fn logs_mut(&self) -> std::sync::RwLockWriteGuard<'_, BTreeMap<ClusterId, LogQueue>> {
+        self.logs.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the sender of the only registered log, or `None` unless there is exactly one. A single log can receive
+    /// Returns the queue of the only registered log, or `None` unless there is exactly one. A single log can receive
     /// all frames, because its core ignores those for other logs.
-    fn only(&self) -> Option<mpsc::Sender<InboundFrames>> {
-        let logs = self.0.read().unwrap_or_else(PoisonError::into_inner);
+    fn only(&self) -> Option<LogQueue> {
+        let logs = self.logs.read().unwrap_or_else(PoisonError::into_inner);
         logs.values().next().filter(|_| logs.len() == 1).cloned()
     }
 
-    fn log(&self, log: ClusterId) -> Option<mpsc::Sender<InboundFrames>> {
-        let logs = self.0.read().unwrap_or_else(PoisonError::into_inner);
+    fn log(&self, log: ClusterId) -> Option<LogQueue> {
+        let logs = self.logs.read().unwrap_or_else(PoisonError::into_inner);
         logs.get(&log).cloned()
     }
 }
@@ -58,9 +85,11 @@ impl FrameSink for FrameRouter {
     async fn deliver(&self, inbound: InboundFrames) -> bool {
         if let Some(only) = self.only() {
             // Apply backpressure to the peers while the queue is full. There is no other log that this could delay.
-            return only.send(inbound).await.is_ok();
+            return self.send(only, inbound).await;
         }
-        let InboundFrames { from, class, frames } = inbound;
+        let InboundFrames {
+            from, class, frames, ..
+        } = inbound;
         let mut sorted: BTreeMap<ClusterId, Vec<Bytes>> = BTreeMap::new();
         for frame in frames {
             if let Some(log) = Envelope::cluster_of(&frame) {
@@ -68,9 +97,14 @@ impl FrameSink for FrameRouter {
             }
         }
         for (log, frames) in sorted {
-            let Some(sender) = self.log(log) else { continue };
-            let inbound = InboundFrames { from, class, frames };
-            if timeout(QUEUE_TIMEOUT, sender.send(inbound)).await.is_err() {
+            let Some(queue) = self.log(log) else { continue };
+            let inbound = InboundFrames {
+                from,
+                class,
+                frames,
+                permit: None,
+            };
+            if timeout(QUEUE_TIMEOUT, self.send(queue, inbound)).await.is_err() {
                 debug!(peer = %from, log = log.0, "inbound queue of log is full, dropping frames from peer");
             }
         }
@@ -88,6 +122,7 @@ mod tests {
     fn inbound(logs: &[u64]) -> InboundFrames {
         InboundFrames {
             from: NodeId(2),
+            permit: None,
             class: TrafficClass::Control,
             frames: logs
                 .iter()
@@ -104,7 +139,7 @@ mod tests {
 
     #[tokio::test]
     async fn each_log_gets_its_own_frames() {
-        let switch = FrameRouter::default();
+        let switch = FrameRouter::new(1 << 20);
         let mut one = switch.connect(ClusterId(1));
         assert!(switch.deliver(inbound(&[1, 9])).await);
         assert_eq!(taken(&mut one), 2, "a single log gets all frames");
@@ -116,9 +151,21 @@ mod tests {
         assert_eq!((taken(&mut one), taken(&mut two)), (1, 0));
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn a_queue_holds_its_bytes_or_one_larger_batch() {
+        let switch = FrameRouter::new(3 * size_of::<u64>());
+        let (mut one, _other) = (switch.connect(ClusterId(1)), switch.connect(ClusterId(2)));
+        for (batch, queued) in [(&[1][..], 3), (&[1; 5], 5)] {
+            for _ in 0..10 {
+                assert!(switch.deliver(inbound(batch)).await);
+            }
+            assert_eq!(taken(&mut one), queued);
+        }
+    }
+
     #[tokio::test]
     async fn a_full_queue_does_not_block_other_logs() {
-        let switch = FrameRouter::default();
+        let switch = FrameRouter::new(1 << 20);
         let (mut one, _busy) = (switch.connect(ClusterId(1)), switch.connect(ClusterId(2)));
         for _ in 0..=QUEUE_CAPACITY {
             assert!(switch.deliver(inbound(&[2])).await);

@@ -86,7 +86,7 @@ pub(crate) fn join_if_empty(settings: &mut Settings, may_bootstrap: bool) -> Res
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(during("cannot start the runtime"))?;
     let admission = runtime.block_on(async {
-        let transport = peer_port::bind(settings, FrameRouter::default(), &Registry::new(), |options| {
+        let transport = peer_port::bind(settings, FrameRouter::new(0), &Registry::new(), |options| {
             options.calls_only = true
         })
         .await?;

@@ -9,8 +9,7 @@ use tokio::{io::AsyncReadExt, sync::mpsc};
 
 use super::{block::ParityDatagram, reassembly::Reassembler};
 
-/// If more than this many bytes are buffered behind a lost packet, each read is delayed by `BACKPRESSURE_DELAY`.
-const MAX_BUFFERED_BYTES: usize = 64 << 20;
+/// The delay of each read while more than two stream windows are buffered behind a lost packet.
 const BACKPRESSURE_DELAY: Duration = Duration::from_millis(10);
 /// The maximum number of chunks to process before the in-order bytes are returned.
 const MAX_CHUNKS_PER_READ: usize = 128;
@@ -21,6 +20,7 @@ pub(crate) struct RecoveringStream {
     parity: mpsc::Receiver<Bytes>,
     /// The number of bytes returned in order.
     read: u64,
+    window: u32,
     /// The reassembler, which is created when the first parity datagram arrives. Until then, QUIC itself delivers the
     /// stream in order.
     reassembly: Option<Reassembler>,
@@ -28,11 +28,12 @@ pub(crate) struct RecoveringStream {
 
 impl RecoveringStream {
     /// Wraps a stream from which `read` bytes were already read.
-    pub(crate) fn new(stream: RecvStream, parity: mpsc::Receiver<Bytes>, read: u64) -> Self {
+    pub(crate) fn new(stream: RecvStream, parity: mpsc::Receiver<Bytes>, read: u64, window: u32) -> Self {
         Self {
             stream,
             parity,
             read,
+            window,
             reassembly: None,
         }
     }
@@ -53,7 +54,7 @@ impl RecoveringStream {
             }
         }
         loop {
-            if self.waiting() > MAX_BUFFERED_BYTES {
+            if self.waiting() > 2 * self.window as usize {
                 tokio::time::sleep(BACKPRESSURE_DELAY).await;
             }
             let mut more = self.receive_next().await?;

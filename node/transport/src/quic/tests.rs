@@ -172,7 +172,12 @@ fn measure(path: SimulatedPath, window: usize, transport: TransportConfig) -> (f
 }
 
 fn synod_config(order: PacketOrdering) -> TransportConfig {
-    transport_config(Duration::from_secs(60), CongestionControl::Rate, order)
+    transport_config(
+        Duration::from_secs(60),
+        crate::settings::DEFAULT_STREAM_WINDOW,
+        CongestionControl::Rate,
+        order,
+    )
 }
 
 /// Returns a configuration with QUIC's default loss detection, which reacts fastest.
