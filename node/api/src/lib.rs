@@ -50,8 +50,8 @@ pub use context::CertificateName;
 #[cfg(any(test, feature = "fuzzing"))]
 pub use edge::fast_path::fuzz;
 pub use edge::keyspace_selector::{DefaultKeyspaceResolver, KeyspaceResolver};
+pub use edge::keyspace_services::KeyspaceServices;
 use edge::request_budget::RequestBudget;
-pub use edge::routing::KeyspaceServices;
 use reads::budget::ResponseBudget;
 pub use reads::budget::ResponseMemory;
 use reads::readers::ReaderPool;

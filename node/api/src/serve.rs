@@ -16,7 +16,8 @@ use crate::context::TlsHandshake;
 use crate::edge::fast_path::FastPathConnection;
 use crate::edge::http2::Http2Service;
 use crate::edge::keyspace_selector::{KeyspaceResolver, KeyspaceSelector};
-use crate::edge::routing::{ConnectionRouter, KeyspaceServices};
+use crate::edge::keyspace_services::KeyspaceServices;
+use crate::edge::routing::ConnectionRouter;
 use crate::listen::{self, AcceptedConnection, HttpVersion, Port, RequestRejection};
 
 /// TCP keep-alive: the idle time before the first probe, and the interval between probes.

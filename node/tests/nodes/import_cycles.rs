@@ -15,6 +15,14 @@ fn top_level_modules_have_no_import_cycles() {
     }
 }
 
+#[test]
+fn the_modules_of_the_protocol_layer_have_no_import_cycles() {
+    for dir in ["edge", "edge/gateway"] {
+        let imports = imports(&Path::new(env!("CARGO_MANIFEST_DIR")).join("api/src").join(dir));
+        assert_eq!(cycles(imports), Imports::new(), "in node/api/src/{dir}");
+    }
+}
+
 /// `http` only parses requests and renders responses, so no other part of the server may depend on it.
 #[test]
 fn only_the_listeners_import_the_http_module() {
@@ -75,7 +83,8 @@ fn imports(src: &Path) -> Imports {
 
 /// Maps each name that the crate root re-exports to the top-level module that defines it.
 fn reexports(src: &Path) -> BTreeMap<String, String> {
-    let root = std::fs::read_to_string(src.join("lib.rs")).expect("a crate root");
+    let root = std::fs::read_to_string(src.join("lib.rs")).or_else(|_| std::fs::read_to_string(src.join("mod.rs")));
+    let root = root.expect("a root module");
     let mut reexports = BTreeMap::new();
     for rest in root.split("pub use ").skip(1) {
         let Some((module, path)) = rest.split(';').next().and_then(|path| path.split_once("::")) else {

@@ -20,6 +20,7 @@ use tonic::{Request, Status};
 use super::fast_path::call::{self, KvReply, KvReplyFuture, Message};
 use super::request_budget::RequestBudget;
 use crate::Api;
+use crate::reads::budget::ResponseBudget;
 use crate::reads::range_encoder;
 use crate::services::admission::DelayedMarker;
 use crate::services::auth::AuthGuard;
@@ -67,6 +68,10 @@ impl ServiceRouter {
     /// Returns the memory budget for partially received requests.
     pub(crate) fn request_budget(&self) -> &Arc<RequestBudget> {
         &self.api.request_budget
+    }
+
+    pub(crate) fn response_budget(&self) -> &Arc<ResponseBudget> {
+        &self.api.response_budget
     }
 
     pub(crate) fn new(api: Api) -> ServiceRouter {

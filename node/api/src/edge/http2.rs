@@ -5,21 +5,19 @@
 
 use std::convert::Infallible;
 use std::future::ready;
-use std::pin::Pin;
-use std::task::{Context, Poll, ready};
 
-use http::{Extensions, HeaderMap, HeaderValue, header};
+use http::Extensions;
 use hyper::body::Incoming;
 use hyper::service::Service;
 use tonic::body::Body;
-use tonic::codegen::BoxFuture;
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Status};
 
 use super::dispatch::ServiceRouter;
 use super::fast_path::call::{KvReply, KvReplyFuture, KvService, Message};
 use super::fast_path::{CallHeaders, FastPathService};
-use super::request_budget::{BudgetedBody, larger_than_max};
+use super::grpc::{ResponseFuture, is_grpc};
+use super::request_budget::BudgetedBody;
 use super::routing::ConnectionRouter;
 use super::stream_window::{SharedWindow, WindowUpdates, WindowedBody};
 use super::{compression, reflection};
@@ -136,72 +134,9 @@ impl Http2Service {
             request.extensions_mut().insert(name.clone());
         }
         ResponseFuture {
-            compressed: compression::is_gzip(request.headers()),
+            compression: compression::is_gzip(request.headers()).then(|| calls.response_budget().clone()),
             inner: calls
                 .call(request.map(|body| BudgetedBody::new(body, calls.request_budget().clone(), window, reservation))),
         }
     }
-}
-
-/// Returns whether the request is a gRPC call.
-pub(crate) fn is_grpc(headers: &HeaderMap) -> bool {
-    let kind = headers.get(header::CONTENT_TYPE).map(HeaderValue::as_bytes);
-    kind.is_some_and(|kind| kind.starts_with(b"application/grpc"))
-}
-
-/// The future of an HTTP response.
-pub(crate) struct ResponseFuture {
-    inner: BoxFuture<http::Response<Body>, Infallible>,
-    /// Whether the response must be compressed.
-    compressed: bool,
-}
-
-impl ResponseFuture {
-    pub(crate) fn plain(inner: BoxFuture<http::Response<Body>, Infallible>) -> ResponseFuture {
-        ResponseFuture {
-            inner,
-            compressed: false,
-        }
-    }
-
-    fn error(status: Status) -> ResponseFuture {
-        ResponseFuture::plain(Box::pin(ready(Ok(status.into_http()))))
-    }
-}
-
-impl Future for ResponseFuture {
-    type Output = Result<http::Response<Body>, Infallible>;
-
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        Poll::Ready(ready!(self.inner.as_mut().poll(cx)).map(|mut answer| {
-            rewrite_size_error(answer.headers_mut());
-            if self.compressed {
-                compression::compress(answer)
-            } else {
-                answer
-            }
-        }))
-    }
-}
-
-/// Replaces tonic's OUT_OF_RANGE error for an oversized message with the error that etcd returns. etcd clients would
-/// interpret OUT_OF_RANGE as "the revision is compacted".
-pub(crate) fn rewrite_size_error(headers: &mut HeaderMap) {
-    const OUT_OF_RANGE: HeaderValue = HeaderValue::from_static("11");
-    const TOO_LARGE: &str = "message length too large";
-    if headers.get(Status::GRPC_STATUS) != Some(&OUT_OF_RANGE) {
-        return;
-    }
-    let Some(refused) = Status::from_header_map(headers) else {
-        return;
-    };
-    let Some((_, sizes)) = refused.message().split_once(TOO_LARGE) else {
-        return;
-    };
-    let mut sizes = sizes
-        .split(|letter: char| !letter.is_ascii_digit())
-        .filter(|digits| !digits.is_empty());
-    let (size, limit) = (sizes.next().unwrap_or("?"), sizes.next().unwrap_or("?"));
-    // This cannot fail: both headers already exist, and the message is ASCII.
-    let _ = larger_than_max(size, limit).add_header(headers);
 }

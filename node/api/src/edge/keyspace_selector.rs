@@ -11,8 +11,8 @@ use std::time::Duration;
 use settings::keyspace::DEFAULT;
 use tokio::time::{Instant, sleep};
 
+use super::keyspace_services::KeyspaceServices;
 use super::rejection::RequestRejection;
-use super::routing::KeyspaceServices;
 use crate::context::TlsHandshake;
 use crate::context::host::{Host, is_address, strip_domain};
 

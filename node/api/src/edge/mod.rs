@@ -2,12 +2,12 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | [`routing`] | the services of a keyspace, and the routing of a connection's requests; start here |
+//! | [`routing`], [`keyspace_services`] | the services of a keyspace, and the routing of a connection's requests; start here |
 //! | [`keyspace_selector`], [`rejection`] | selects the keyspace for a request, or rejects the request |
 //! | [`fast_path`] | serves ordinary KV calls directly from the socket |
-//! | [`connection`], [`http2`] | serve all other HTTP/2 requests through hyper and tonic |
+//! | [`connection`], [`http2`], [`grpc`] | serve all other HTTP/2 requests through hyper and tonic |
 //! | [`dispatch`] | routes a gRPC call to its service |
-//! | [`gateway`] | the JSON gateway |
+//! | [`gateway`], [`origin`] | the JSON gateway; its cross-origin protection |
 //! | [`request_budget`], [`compression`] | the memory limit for incoming requests; gzip for responses |
 //! | [`stream_window`] | holds back large requests at their clients |
 //! | [`reflection`] | gRPC reflection and health, for generic tools |
@@ -17,8 +17,11 @@ pub(crate) mod connection;
 pub(crate) mod dispatch;
 pub(crate) mod fast_path;
 pub(crate) mod gateway;
+mod grpc;
 pub(crate) mod http2;
 pub(crate) mod keyspace_selector;
+pub(crate) mod keyspace_services;
+mod origin;
 pub(crate) mod reflection;
 pub(crate) mod rejection;
 pub(crate) mod request_budget;

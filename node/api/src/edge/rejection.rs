@@ -22,7 +22,7 @@ use tonic::{Code, Status};
 use super::fast_path::call::{KvReply, KvReplyFuture, KvService, Message};
 use super::fast_path::{CallHeaders, ConnectionError, FastPathConnection, FastPathService};
 use super::gateway;
-use super::http2::{ResponseFuture, is_grpc};
+use super::grpc::{ResponseFuture, is_grpc};
 use super::stream_window::{SharedWindow, WindowUpdates, WindowedBody};
 use crate::error::RETRY_NEXT_ENDPOINT;
 

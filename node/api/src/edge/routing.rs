@@ -13,19 +13,12 @@ use tonic::codegen::{BoxFuture, Service as _};
 
 use super::dispatch::ServiceRouter;
 use super::keyspace_selector::KeyspaceSelector;
+use super::keyspace_services::KeyspaceServices;
 use super::rejection::RequestRejection;
-use super::{gateway, reflection};
+use super::{gateway, origin, reflection};
 use crate::Api;
 use crate::context::host::hosts;
 use crate::services::health_page;
-
-/// The gRPC services and HTTP routes of one keyspace.
-pub struct KeyspaceServices {
-    pub(crate) grpc: ServiceRouter,
-    pages: Router,
-    /// Becomes true when the keyspace's clients must be disconnected.
-    pub(crate) stop: watch::Receiver<bool>,
-}
 
 impl KeyspaceServices {
     /// Serves `api` together with `pages`. `stop` becomes true when the clients must be disconnected.
@@ -34,12 +27,12 @@ impl KeyspaceServices {
         tokio::spawn(api.clone().supervise_streams(stop.clone()));
         let grpc = ServiceRouter::new(api.clone());
         let origins = api.origins.clone();
-        let more = gateway::client_router(grpc.clone(), origins.clone()).merge(health_page::router(api.clone()));
+        let check_origin = middleware::from_fn_with_state(origins.clone(), origin::check_origin);
+        let more = gateway::router(grpc.clone())
+            .layer(check_origin)
+            .merge(health_page::router(api.clone()));
         let pages = pages.merge(more).merge(reflection::router(api));
-        let pages = pages.layer(middleware::from_fn_with_state(
-            origins,
-            gateway::origin::add_cors_headers,
-        ));
+        let pages = pages.layer(middleware::from_fn_with_state(origins, origin::add_cors_headers));
         KeyspaceServices {
             grpc,
             pages,

@@ -4,7 +4,8 @@
 //! [ledger](super::ledger) has no room, the read releases what it has and waits for all that it needs, so reads cannot
 //! deadlock. Small responses have a part of the memory to themselves, which they use without a lock.
 //!
-//! While reads wait, the responses of clients that have stopped reading are evicted, and their calls fail.
+//! While reads wait, the responses of clients that have stopped reading are evicted. A range is evicted early, because
+//! it can be read again when its client continues. Other calls fail.
 
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering::Relaxed;
@@ -12,7 +13,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
+use futures_util::future::BoxFuture;
 use prometheus::IntGauge;
 use storage::memory::MemoryAccount;
 use tokio::sync::oneshot;
@@ -27,6 +29,9 @@ pub(super) const SMALL_RESPONSE_BYTES: usize = 64 << 10;
 /// The part of the memory that is set aside for small responses is the limit divided by this.
 const SMALL_RESPONSES_DIVISOR: usize = 8;
 
+/// Copies of responses may use the limit divided by this, in addition to the responses.
+const COPIES_DIVISOR: usize = 4;
+
 /// An estimate from a small sample is at most the limit divided by this.
 const MAX_ESTIMATE_DIVISOR: usize = 8;
 
@@ -36,8 +41,11 @@ pub(super) const MAX_WAITERS: usize = 16 << 10;
 /// A response may be evicted once its client has not read anything for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The same for a response that can be read again.
+const RESUMABLE_STALL_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// How often stalled responses are looked for while reads wait.
-const EVICTION_INTERVAL: Duration = Duration::from_secs(1);
+const EVICTION_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Too many reads are already waiting.
 #[derive(Copy, Clone, Debug)]
@@ -57,6 +65,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 pub struct ResponseMemory {
     account: Arc<MemoryAccount>,
     small_bytes: AtomicUsize,
+    copy_bytes: AtomicUsize,
     ledger: Mutex<ResponseLedger>,
     has_waiters: AtomicBool,
     evictable: Mutex<Vec<Weak<UnsentResponse>>>,
@@ -70,6 +79,7 @@ impl ResponseMemory {
         Arc::new(ResponseMemory {
             account,
             small_bytes: AtomicUsize::new(0),
+            copy_bytes: AtomicUsize::new(0),
             ledger: Mutex::new(Ledger::new()),
             has_waiters: AtomicBool::new(false),
             evictable: Mutex::default(),
@@ -88,7 +98,8 @@ impl ResponseMemory {
         let result = change(&mut ledger);
         let admitted = ledger.admit_waiters();
         self.has_waiters.store(ledger.waiting() > 0, Relaxed);
-        self.account.set_used(ledger.used() as u64);
+        self.account
+            .set_used(ledger.used().saturating_add(self.copy_bytes.load(Relaxed)) as u64);
         drop(ledger);
         for (waiter, placement) in admitted {
             let (client, sender) = waiter.reply;
@@ -110,15 +121,33 @@ impl ResponseMemory {
         }
         // The limit may have been raised.
         self.update(|_| ());
-        let responses: Vec<_> = lock(&self.evictable).iter().filter_map(Weak::upgrade).collect();
+        let mut responses: Vec<_> = lock(&self.evictable).iter().filter_map(Weak::upgrade).collect();
+        // All stalled connections are marked first, so that none of them gets the released memory.
+        responses.retain(|response| lock(&response.state).evict_if_stalled());
         for response in responses {
-            let mut state = lock(&response.state);
-            if state.last_read_at.elapsed() >= STALL_TIMEOUT {
-                state.evicted |= !state.chunks.is_empty();
-                state.chunks.clear();
-                state.reservation.shrink_to(0);
-            }
+            lock(&response.state).reservation.shrink_to(0);
         }
+    }
+}
+
+/// The memory for an optional copy of a response, such as its compressed form. No read ever waits for this memory.
+pub(crate) struct CopyReservation {
+    memory: Arc<ResponseMemory>,
+    bytes: usize,
+}
+
+impl CopyReservation {
+    pub(crate) fn shrink_to(&mut self, bytes: usize) {
+        let released = self.bytes.saturating_sub(bytes);
+        self.bytes -= released;
+        self.memory
+            .update(|_| self.memory.copy_bytes.fetch_sub(released, Relaxed));
+    }
+}
+
+impl Drop for CopyReservation {
+    fn drop(&mut self) {
+        self.shrink_to(0);
     }
 }
 
@@ -136,6 +165,15 @@ impl ResponseBudget {
 
     pub(crate) fn unlimited(gauge: IntGauge) -> Arc<ResponseBudget> {
         ResponseBudget::new(ResponseMemory::new(Arc::default()), gauge)
+    }
+
+    pub(crate) fn try_reserve_copy(&self, bytes: usize) -> Option<CopyReservation> {
+        let memory = self.memory.clone();
+        memory.update(|_| {
+            let total = memory.copy_bytes.load(Relaxed) + bytes;
+            (total <= memory.limit() / COPIES_DIVISOR).then(|| memory.copy_bytes.store(total, Relaxed))
+        })?;
+        Some(CopyReservation { memory, bytes })
     }
 
     /// Returns the budget of a call. A call without a known connection counts as a connection of its own.
@@ -207,10 +245,18 @@ impl ClientBudget {
             ticket: ticket.ok_or(QueueFullError)?,
         };
         loop {
-            match timeout(EVICTION_INTERVAL, &mut granted).await {
-                Ok(granted) => return granted.map_err(|_closed| QueueFullError),
-                Err(_elapsed) => memory.evict_stalled(),
+            memory.evict_stalled();
+            if let Ok(granted) = timeout(EVICTION_INTERVAL, &mut granted).await {
+                return granted.map_err(|_closed| QueueFullError);
             }
+        }
+    }
+
+    fn set_stalled(&self, is_stalled: bool) {
+        if self.connection.0.is_stalled.load(Relaxed) != is_stalled {
+            self.budget
+                .memory
+                .update(|ledger| ledger.set_stalled(&self.connection, is_stalled));
         }
     }
 
@@ -332,6 +378,7 @@ impl Reservation {
                 reservation: self,
                 last_read_at: Instant::now(),
                 evicted: false,
+                read_again: None,
             }),
         });
         if let Some(memory) = memory {
@@ -364,19 +411,60 @@ struct UnsentChunks {
     /// When the client last took a chunk.
     last_read_at: Instant,
     evicted: bool,
+    read_again: Option<RepeatedRead>,
+}
+
+/// A read that has not started, and yields the same bytes as an earlier one unless it fails.
+pub(crate) type RepeatedRead = BoxFuture<'static, Option<Arc<UnsentResponse>>>;
+
+impl UnsentChunks {
+    /// Drops the chunks if the client has stopped reading, and returns whether it has.
+    fn evict_if_stalled(&mut self) -> bool {
+        let timeout = if self.read_again.is_some() {
+            RESUMABLE_STALL_TIMEOUT
+        } else {
+            STALL_TIMEOUT
+        };
+        let is_stalled = self.last_read_at.elapsed() >= timeout;
+        if is_stalled && !std::mem::take(&mut self.chunks).is_empty() {
+            self.evicted = true;
+            self.reservation.client.set_stalled(true);
+        }
+        is_stalled
+    }
+
+    /// Drops all but the last `bytes`.
+    fn keep_last(&mut self, bytes: usize) {
+        while self.queued_bytes > bytes
+            && let Some(chunk) = self.chunks.front_mut()
+        {
+            let dropped = chunk.len().min(self.queued_bytes - bytes);
+            chunk.advance(dropped);
+            self.queued_bytes -= dropped;
+            if chunk.is_empty() {
+                self.chunks.pop_front();
+            }
+        }
+    }
 }
 
 impl UnsentResponse {
-    /// Returns the size of the chunks that have not been taken yet.
-    pub(crate) fn queued_bytes(&self) -> usize {
-        lock(&self.state).queued_bytes
+    /// Lets the response survive one eviction. `read_again` is called only if it can be evicted at all.
+    pub(crate) fn allow_resuming(&self, read_again: impl FnOnce() -> RepeatedRead) {
+        let mut state = lock(&self.state);
+        state.read_again = state.reservation.placement.map(|_| read_again());
     }
 
-    /// Passes the reservation to a caller that converts the whole message, so that taking chunks releases nothing.
-    pub(crate) fn take_reservation(&self) -> Reservation {
-        let reservation = &mut lock(&self.state).reservation;
-        let empty = reservation.client.empty();
-        std::mem::replace(reservation, empty)
+    /// Returns the unsent part of an evicted response, if that can be read again.
+    pub(crate) async fn resume(self: Arc<Self>) -> Result<Arc<UnsentResponse>, EvictedError> {
+        let (read_again, unsent_bytes) = {
+            let mut state = lock(&self.state);
+            state.reservation.client.set_stalled(false);
+            (state.read_again.take(), state.queued_bytes)
+        };
+        let response = read_again.ok_or(EvictedError)?.await.ok_or(EvictedError)?;
+        lock(&response.state).keep_last(unsent_bytes);
+        Ok(response)
     }
 
     /// Returns the next chunk, and releases the memory of the previous one.
@@ -387,6 +475,7 @@ impl UnsentResponse {
         }
         state.reservation.shrink_to(state.queued_bytes);
         let Some(chunk) = state.chunks.pop_front() else {
+            state.reservation.client.set_stalled(false);
             return Ok(None);
         };
         state.queued_bytes -= chunk.len();

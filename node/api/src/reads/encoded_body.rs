@@ -5,13 +5,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
+use futures_util::future::{BoxFuture, FutureExt};
 use futures_util::stream::{BoxStream, StreamExt, empty};
 use http::HeaderMap;
 use hyper::body::{Body, Frame};
 use tonic::{Response, Status};
 
-use super::budget::{EvictedError, Reservation, UnsentResponse};
-use super::chunks::ChunkWriter;
+use super::budget::{EvictedError, UnsentResponse};
 
 type MessageStream = BoxStream<'static, Result<Arc<UnsentResponse>, Status>>;
 
@@ -42,7 +42,7 @@ pub(crate) fn encoded_stream<T: Send + 'static>(messages: MessageStream) -> Resp
 /// Replaces the empty body of a response with its encoded messages, if it has any.
 pub(crate) fn use_encoded_body(mut response: http::Response<tonic::body::Body>) -> http::Response<tonic::body::Body> {
     let extensions = response.extensions_mut();
-    let current = extensions.get().map(|EncodedMessage(message)| message.clone());
+    let current = extensions.remove().map(|EncodedMessage(message)| message);
     let rest = extensions
         .remove()
         .and_then(|EncodedStream(rest)| rest.lock().unwrap_or_else(PoisonError::into_inner).take());
@@ -52,6 +52,7 @@ pub(crate) fn use_encoded_body(mut response: http::Response<tonic::body::Body>) 
     response.map(|_| {
         tonic::body::Body::new(EncodedBody {
             current,
+            resumed: None,
             rest,
             ended: false,
         })
@@ -64,23 +65,7 @@ pub(crate) fn take_encoded<T>(response: &mut Response<T>) -> Option<Arc<UnsentRe
     Some(unsent)
 }
 
-/// Returns the only message of a response's body, if that message is in the budget.
-pub(crate) fn budgeted_message<B>(response: &http::Response<B>) -> Option<&UnsentResponse> {
-    response.extensions().get().map(|EncodedMessage(message)| &**message)
-}
-
-/// Keeps the compressed or translated form of a message in the budget, in place of the original.
-pub(crate) fn converted_chunks(bytes: &[u8], reservation: Reservation) -> BoxStream<'static, Result<Bytes, Status>> {
-    let mut writer = ChunkWriter::with_capacity(bytes.len());
-    writer.write(bytes);
-    let unsent = reservation.into_response(writer.finish());
-    futures_util::stream::iter(std::iter::from_fn(move || {
-        unsent.next().map_err(eviction_status).transpose()
-    }))
-    .boxed()
-}
-
-fn eviction_status(_: EvictedError) -> Status {
+pub(crate) fn eviction_status(_: EvictedError) -> Status {
     Status::unavailable(
         "synod: the response was dropped because the client stopped reading while other reads were waiting for memory",
     )
@@ -89,6 +74,8 @@ fn eviction_status(_: EvictedError) -> Status {
 /// A response body that sends encoded messages, followed by the trailers.
 struct EncodedBody {
     current: Option<Arc<UnsentResponse>>,
+    /// Reads the current message again after its eviction.
+    resumed: Option<BoxFuture<'static, Result<Arc<UnsentResponse>, EvictedError>>>,
     rest: Option<MessageStream>,
     ended: bool,
 }
@@ -105,10 +92,13 @@ impl Body for EncodedBody {
             match self.current.as_ref().map_or(Ok(None), |message| message.next()) {
                 Ok(Some(chunk)) => return Poll::Ready(Some(Ok(Frame::data(chunk)))),
                 Ok(None) => self.current = None,
-                Err(EvictedError) => {
-                    self.ended = true;
-                    return Poll::Ready(Some(Err(eviction_status(EvictedError))));
-                }
+                Err(EvictedError) => self.resumed = self.current.take().map(|message| message.resume().boxed()),
+            }
+            if let Some(resumed) = &mut self.resumed {
+                let resumed = ready!(resumed.poll_unpin(cx));
+                (self.resumed, self.ended) = (None, resumed.is_err());
+                self.current = Some(resumed.map_err(eviction_status)?);
+                continue;
             }
             let Some(rest) = &mut self.rest else {
                 break Status::ok("");

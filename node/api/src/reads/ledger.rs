@@ -7,12 +7,13 @@
 //!
 //! One response at a time may be outside the pool, in the *overflow slot*. Waiters get that slot in the order of
 //! arrival, so every response is eventually built, even if it is larger than the pool. A waiter whose connection already
-//! holds as much as it asks for lets some others go first, because its client may have stopped reading.
+//! holds as much as it asks for lets some others go first, because its client may have stopped reading. A connection
+//! that is known to have stopped gets only that slot.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 /// Responses are of a similar size if they lie between the same powers of four.
 const SIZE_CLASSES: usize = usize::BITS as usize / 2;
@@ -30,6 +31,8 @@ pub(super) struct ConnectionCounters {
     pub(super) small: AtomicUsize,
     /// The bytes in the pool. Only the ledger changes this.
     pooled: AtomicUsize,
+    /// Whether the client has stopped reading. Only the ledger changes this.
+    pub(super) is_stalled: AtomicBool,
 }
 
 /// Where the ledger counts a response.
@@ -104,6 +107,9 @@ impl<T> Ledger<T> {
 
     /// Returns how much larger the pool would have to be to take a response.
     fn shortfall(&self, connection: &ConnectionUsage, bytes: usize) -> usize {
+        if connection.0.is_stalled.load(Relaxed) {
+            return usize::MAX;
+        }
         let of_connection = connection.0.pooled.load(Relaxed).saturating_add(bytes);
         let of_size = self.by_size[size_class(bytes)].saturating_add(of_connection);
         let must_stay_free = of_connection.max(of_size / 2);
@@ -141,6 +147,13 @@ impl<T> Ledger<T> {
                 self.min_shortfall = self.min_shortfall.saturating_sub(2 * bytes);
             }
             Placement::Overflow => self.overflow = None,
+        }
+    }
+
+    pub(super) fn set_stalled(&mut self, connection: &ConnectionUsage, is_stalled: bool) {
+        connection.0.is_stalled.store(is_stalled, Relaxed);
+        if !is_stalled {
+            self.min_shortfall = 0;
         }
     }
 
@@ -184,7 +197,8 @@ impl<T> Ledger<T> {
     fn assign_overflow(&mut self) -> Option<Waiter<T>> {
         let longest = *self.waiters.keys().next().filter(|_| self.overflow.is_none())?;
         let is_due = |waiter: &Waiter<T>| {
-            self.bypasses == MAX_BYPASSES || waiter.connection.0.pooled.load(Relaxed) < waiter.bytes
+            let ConnectionCounters { pooled, is_stalled, .. } = &*waiter.connection.0;
+            self.bypasses == MAX_BYPASSES || (pooled.load(Relaxed) < waiter.bytes && !is_stalled.load(Relaxed))
         };
         let due = self.waiters.iter().find(|(_, waiter)| is_due(waiter));
         let ticket = due.map_or(longest, |(ticket, _)| *ticket);

@@ -53,14 +53,32 @@ impl Api {
         until: Option<Instant>,
     ) -> Result<Response<RangeResponse>, Status> {
         let range = Arc::new(range);
-        let mut attempt = self.try_range_inline(client, &range, until).await?;
+        let (encoder, summary, revision) = self.encode_range(client, &range, until).await?;
+        let header = self.header(revision);
+        let response = encoder.finish(framing, Some(&header), summary)?;
+        response.allow_resuming(|| {
+            let (api, client, mut range) = (self.clone(), client.clone(), Arc::unwrap_or_clone(range));
+            if range.revision <= 0 {
+                range.revision = revision.0;
+            }
+            Box::pin(async move {
+                let (encoder, ..) = api.encode_range(&client, &Arc::new(range), until).await.ok()?;
+                encoder.finish(framing, Some(&header), summary).ok()
+            })
+        });
+        Ok(encoded_response(response))
+    }
+
+    async fn encode_range(
+        &self,
+        client: &ClientBudget,
+        range: &Arc<Range>,
+        until: Option<Instant>,
+    ) -> Result<(RangeEncoder, RangeSummary, Revision), Status> {
+        let mut attempt = self.try_range_inline(client, range, until).await?;
         loop {
             let (reservation, sample) = match attempt {
-                Some(ReadAttempt::Complete(encoder, summary, revision)) => {
-                    return encoder
-                        .finish(framing, Some(&self.header(revision)), summary)
-                        .map(encoded_response);
-                }
+                Some(ReadAttempt::Complete(encoder, summary, revision)) => return Ok((encoder, summary, revision)),
                 Some(ReadAttempt::NeedsMemory(bytes)) => (self.reserve_response(client, bytes, until).await?, None),
                 Some(ReadAttempt::Sampled(partial)) => (client.empty(), Some(partial)),
                 None => (client.empty(), None),

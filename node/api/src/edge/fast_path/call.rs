@@ -9,34 +9,13 @@ use proto::etcdserverpb::kv_server::Kv;
 use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest};
 use tonic::{Request, Response, Status};
 
-use super::headers::CallHeaders;
+use super::headers::{CallHeaders, KvMethod};
 use crate::reads::budget::UnsentResponse;
+use crate::reads::encoded_body::eviction_status;
 use crate::reads::range_encoder::take_encoded;
 
 /// The length of gRPC's message prefix: a compression flag and the message length.
 const PREFIX_LEN: usize = 5;
-
-/// The KV methods that the fast path serves.
-#[derive(Copy, Clone, Debug, PartialEq, Eq)]
-pub(super) enum KvMethod {
-    Range,
-    Put,
-    DeleteRange,
-    Txn,
-}
-
-impl KvMethod {
-    /// Returns the method for a request path, if the fast path serves it.
-    pub(super) fn from_path(path: &[u8]) -> Option<KvMethod> {
-        Some(match path {
-            b"/etcdserverpb.KV/Range" => KvMethod::Range,
-            b"/etcdserverpb.KV/Put" => KvMethod::Put,
-            b"/etcdserverpb.KV/DeleteRange" => KvMethod::DeleteRange,
-            b"/etcdserverpb.KV/Txn" => KvMethod::Txn,
-            _ => return None,
-        })
-    }
-}
 
 /// A decoded KV request.
 #[derive(Debug)]
@@ -113,6 +92,14 @@ pub(crate) async fn handle(handler: Arc<impl Kv>, request: Request<Message>) -> 
         }
     };
     answered.unwrap_or_else(KvReply::Error)
+}
+
+/// Returns the rest of an evicted response.
+pub(super) fn resume(response: Arc<UnsentResponse>) -> KvReplyFuture {
+    Box::pin(async move {
+        let rest = response.resume().await.map_err(eviction_status);
+        rest.map_or_else(KvReply::Error, KvReply::Chunked)
+    })
 }
 
 fn encode_response(mut response: Response<impl prost::Message>) -> Result<KvReply, Status> {

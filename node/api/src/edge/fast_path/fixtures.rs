@@ -21,7 +21,7 @@ use tonic::codegen::Service as _;
 use tonic::{Request, Response, Status};
 
 use super::super::connection::MAX_RESET_STREAMS;
-use super::super::http2::ResponseFuture;
+use super::super::grpc::ResponseFuture;
 use super::super::stream_window::{SharedWindow, WindowUpdates, WindowedBody};
 use super::call::{self, KvReplyFuture, KvService, Message};
 use super::{CallHeaders, FastPathService, frame};

@@ -17,6 +17,11 @@ pub(super) const GOAWAY: u8 = 7;
 pub(super) const WINDOW_UPDATE: u8 = 8;
 pub(super) const CONTINUATION: u8 = 9;
 
+/// The length of one setting in a SETTINGS frame.
+pub(super) const SETTING_LEN: usize = 6;
+/// The identifier of the setting for the initial window of a stream.
+pub(super) const INITIAL_WINDOW_SIZE: u16 = 4;
+
 /// Frame flags. Each flag applies only to certain frame types.
 pub(super) const END_STREAM: u8 = 0x01;
 pub(super) const ACK: u8 = 0x01;

@@ -11,7 +11,6 @@ use http::uri::Authority;
 use http::{HeaderMap, HeaderName, HeaderValue};
 
 use super::super::connection::MAX_HEADER_LIST_BYTES;
-use super::call::KvMethod;
 use super::{authority, hpack};
 
 /// The size of the dynamic table in bytes. This is HTTP/2's default, which the node does not change.
@@ -98,6 +97,28 @@ impl FieldKind {
                 _ => FieldKind::Unsupported,
             },
         }
+    }
+}
+
+/// The KV methods that the fast path serves.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub(super) enum KvMethod {
+    Range,
+    Put,
+    DeleteRange,
+    Txn,
+}
+
+impl KvMethod {
+    /// Returns the method for a request path, if the fast path serves it.
+    pub(super) fn from_path(path: &[u8]) -> Option<KvMethod> {
+        Some(match path {
+            b"/etcdserverpb.KV/Range" => KvMethod::Range,
+            b"/etcdserverpb.KV/Put" => KvMethod::Put,
+            b"/etcdserverpb.KV/DeleteRange" => KvMethod::DeleteRange,
+            b"/etcdserverpb.KV/Txn" => KvMethod::Txn,
+            _ => return None,
+        })
     }
 }
 

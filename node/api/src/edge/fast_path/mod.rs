@@ -300,10 +300,24 @@ where
         taken > 0
     }
 
+    fn resume_evicted(&mut self) {
+        for (stream, response) in std::mem::take(&mut self.responses.evicted) {
+            let (task, registration) = AbortHandle::new_pair();
+            if self.responses.attach_task(stream, task) {
+                let reply = Abortable::new(call::resume(response), registration);
+                self.tasks.push(ConnectionTask::Call { stream, reply });
+            }
+        }
+    }
+
     fn poll_connection(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), ConnectionError>> {
         loop {
             self.poll_tasks(cx);
             let hyper_output = self.write(cx)?;
+            if !self.responses.evicted.is_empty() {
+                self.resume_evicted();
+                continue;
+            }
             let is_done = match &self.hyper_result {
                 None => false,
                 Some(Ok(())) => self.responses.is_idle(),

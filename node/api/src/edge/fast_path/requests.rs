@@ -13,7 +13,7 @@ use h2::Reason;
 use super::super::connection::{MAX_RESET_STREAMS, MAX_STREAMS};
 use super::super::stream_window::STREAM_ID_HEADER;
 use super::call::{Message, is_single_message};
-use super::frame::{self, FrameHeader};
+use super::frame::{self, FrameHeader, INITIAL_WINDOW_SIZE, SETTING_LEN};
 use super::headers::{HeaderList, HpackDecoder};
 use super::hpack;
 use super::responses::ResponseWriter;
@@ -31,9 +31,6 @@ const WINDOW_UPDATE_THRESHOLD: u32 = 256 << 10;
 const MAX_CONTINUATIONS: usize = 10;
 /// The identifier of the setting that limits the dynamic table for responses.
 const HEADER_TABLE_SIZE: u16 = 1;
-pub(super) const INITIAL_WINDOW_SIZE: u16 = 4;
-/// The length of one setting in a SETTINGS frame.
-pub(super) const SETTING_LEN: usize = 6;
 /// The length of the priority fields in a HEADERS frame.
 const PRIORITY_LEN: usize = 5;
 

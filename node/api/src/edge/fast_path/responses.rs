@@ -14,9 +14,8 @@ use tonic::Status;
 
 use super::super::stream_window::INITIAL_WINDOW;
 use super::call::KvReply;
-use super::frame::{self, FrameHeader};
+use super::frame::{self, FrameHeader, INITIAL_WINDOW_SIZE, SETTING_LEN};
 use super::hpack;
-use super::requests::{INITIAL_WINDOW_SIZE, SETTING_LEN};
 use crate::reads::budget::{EvictedError, UnsentResponse};
 
 /// The default flow-control window of a connection and of each stream.
@@ -49,6 +48,8 @@ pub(super) struct ResponseWriter {
     streams: HashMap<u32, OpenStream>,
     /// Streams that have data to send, in round-robin order.
     send_queue: VecDeque<u32>,
+    /// Streams whose responses were evicted, and whose clients are reading again.
+    pub(super) evicted: Vec<(u32, Arc<UnsentResponse>)>,
     /// The remaining connection window.
     window: i64,
     /// The initial stream window size that is currently in effect.
@@ -74,6 +75,8 @@ struct OpenStream {
     response: Option<OutgoingResponse>,
     /// Whether the response is blocked by the stream's window.
     is_blocked: bool,
+    /// Whether the next reply continues an evicted response.
+    is_resumed: bool,
 }
 
 impl Drop for OpenStream {
@@ -107,7 +110,7 @@ impl OutgoingResponse {
 enum WriteOutcome {
     /// The stream has more data to send.
     MoreData,
-    /// The stream's window is exhausted.
+    /// The stream's window is exhausted, or its response is not ready.
     StreamBlocked,
     /// The connection's window is exhausted.
     ConnectionBlocked,
@@ -120,6 +123,7 @@ impl ResponseWriter {
             out: BytesMut::new(),
             streams: HashMap::new(),
             send_queue: VecDeque::new(),
+            evicted: Vec::new(),
             window: DEFAULT_WINDOW,
             initial: DEFAULT_WINDOW,
             acknowledged: DEFAULT_WINDOW,
@@ -139,6 +143,7 @@ impl ResponseWriter {
             task: None,
             response: None,
             is_blocked: false,
+            is_resumed: false,
         };
         self.streams.insert(stream, opened);
         self.last_stream = self.last_stream.max(stream);
@@ -367,7 +372,7 @@ impl ResponseWriter {
             return;
         };
         let mut respond = OutgoingResponse {
-            block: Some(Bytes::from_static(HEADERS)),
+            block: (!found.is_resumed).then_some(Bytes::from_static(HEADERS)),
             chunk: Bytes::new(),
             rest: None,
             is_error: false,
@@ -375,6 +380,10 @@ impl ResponseWriter {
         match reply {
             KvReply::Message(message) => respond.chunk = message,
             KvReply::Chunked(chunks) => respond.rest = Some(chunks),
+            KvReply::Error(_) if found.is_resumed => {
+                self.streams.remove(&stream);
+                return frame::write_reset(stream, Reason::INTERNAL_ERROR, &mut self.out);
+            }
             KvReply::Error(status) => {
                 respond.block = Some(error_headers(status));
                 respond.is_error = true;
@@ -420,7 +429,11 @@ impl ResponseWriter {
                 match respond.next() {
                     Ok(true) => continue,
                     Ok(false) => frame::write_headers(frame::END_STREAM, id, TRAILERS, &mut self.out),
-                    Err(EvictedError) => frame::write_reset(id, Reason::INTERNAL_ERROR, &mut self.out),
+                    Err(EvictedError) => {
+                        self.evicted.extend(respond.rest.take().map(|rest| (id, rest)));
+                        (stream.response, stream.is_resumed) = (None, true);
+                        return WriteOutcome::StreamBlocked;
+                    }
                 }
                 return WriteOutcome::Finished;
             }

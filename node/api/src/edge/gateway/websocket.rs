@@ -1,4 +1,4 @@
-//! Watches over WebSocket at `/v3/watch`. Each frame carries one JSON message, in both directions.
+//! Watches over WebSocket at `/v3/watch`. Each message is one JSON document, in both directions.
 //!
 //! A browser can neither stream messages in an HTTP request nor set the headers of a WebSocket. As in etcd's gateway,
 //! the token is therefore sent as a subprotocol: `Sec-WebSocket-Protocol: Bearer, TOKEN`.
@@ -6,21 +6,29 @@
 use std::convert::Infallible;
 use std::pin::pin;
 
+use axum::Extension;
 use axum::body::Body;
+use axum::extract::ws::WebSocketUpgrade;
 use axum::extract::ws::rejection::WebSocketUpgradeRejection;
-use axum::extract::ws::{Message, Utf8Bytes, WebSocket, WebSocketUpgrade};
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
-use axum::{Error, Extension};
 use bytes::Bytes;
-use futures_util::StreamExt;
+use futures_util::{SinkExt, StreamExt};
 use http::{HeaderMap, HeaderValue, StatusCode, header};
+use hyper::upgrade::{OnUpgrade, Upgraded};
+use hyper_util::rt::TokioIo;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
+use tokio_tungstenite::WebSocketStream;
+use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
+use tokio_tungstenite::tungstenite::protocol::frame::Frame;
+use tokio_tungstenite::tungstenite::protocol::frame::coding::{Data, OpCode};
+use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
+use tokio_tungstenite::tungstenite::{Error, Message};
 use tonic::{Code, Status};
 
-use super::stream::{MessageReader, error_line};
-use super::{frames, method, request, to_json};
+use super::request::{frames, method, request};
+use super::stream::{JsonPart, MessageReader, error_line};
 use crate::context::ConnectionGuard;
 use crate::edge::dispatch::ServiceRouter;
 
@@ -32,30 +40,48 @@ const MAX_MESSAGE_BYTES: usize = 64 << 10;
 /// The size of the read buffer. It is small because watch clients send little.
 const READ_BUFFER_BYTES: usize = 4 << 10;
 
+/// axum's own socket cannot send a message in fragments, and would keep a copy of the largest one.
+type WebSocket = WebSocketStream<TokioIo<Upgraded>>;
+
 /// Upgrades a watch request to a WebSocket. All other calls must use `POST`.
 pub(super) async fn handle(
     State(calls): State<ServiceRouter>,
     Path(path): Path<String>,
     guard: Option<Extension<ConnectionGuard>>,
     mut headers: HeaderMap,
+    connection: Option<Extension<OnUpgrade>>,
     upgrade: Result<WebSocketUpgrade, WebSocketUpgradeRejection>,
 ) -> Response {
-    let upgrade = match upgrade {
-        Ok(upgrade) if path == "watch" => upgrade,
-        _ => return (StatusCode::METHOD_NOT_ALLOWED, [(header::ALLOW, "POST")]).into_response(),
+    let key = headers.get(header::SEC_WEBSOCKET_KEY).filter(|_| path == "watch");
+    let (Some(key), Some(Extension(connection)), Ok(upgrade)) = (key, connection, upgrade) else {
+        return (StatusCode::METHOD_NOT_ALLOWED, [(header::ALLOW, "POST")]).into_response();
     };
+    let upgrade = upgrade.protocols(["Bearer"]);
+    let response = (
+        StatusCode::SWITCHING_PROTOCOLS,
+        [(header::CONNECTION, "upgrade"), (header::UPGRADE, "websocket")],
+        [(header::SEC_WEBSOCKET_ACCEPT, derive_accept_key(key.as_bytes()))],
+        upgrade
+            .selected_protocol()
+            .map(|protocol| [(header::SEC_WEBSOCKET_PROTOCOL, protocol.clone())]),
+        (),
+    );
     if let Some(token) = token(&headers) {
         headers.insert(header::AUTHORIZATION, token);
     }
-    let upgrade = upgrade
-        .max_message_size(MAX_MESSAGE_BYTES)
-        .max_frame_size(MAX_MESSAGE_BYTES);
-    let upgrade = upgrade.read_buffer_size(READ_BUFFER_BYTES).write_buffer_size(0);
-    upgrade.protocols(["Bearer"]).on_upgrade(move |mut socket| async move {
+    let config = WebSocketConfig::default()
+        .max_message_size(Some(MAX_MESSAGE_BYTES))
+        .max_frame_size(Some(MAX_MESSAGE_BYTES))
+        .read_buffer_size(READ_BUFFER_BYTES)
+        .write_buffer_size(0);
+    tokio::spawn(async move {
         // An error only means that the client has disconnected.
+        let Ok(connection) = connection.await else { return };
+        let mut socket = WebSocket::from_raw_socket(TokioIo::new(connection), Role::Server, Some(config)).await;
         let _ = forward(&mut socket, &calls, &headers).await;
         drop(guard);
-    })
+    });
+    response.into_response()
 }
 
 /// Returns the token that follows `Bearer` in the list of subprotocols.
@@ -76,27 +102,30 @@ async fn forward(socket: &mut WebSocket, calls: &ServiceRouter, headers: &Header
     if let Some(status) = Status::from_header_map(response.headers()).filter(|status| status.code() != Code::Ok) {
         return close_with_error(socket, &status).await;
     }
-    let output = method.output();
-    let lines = MessageReader::new(response.into_body()).lines(move |message| to_json(&output, message));
-    let mut lines = pin!(lines);
+    let mut parts = pin!(MessageReader::new(response.into_body(), &method).into_parts());
+    // No request is read within a fragmented response, because its error could not be sent there.
+    let mut is_between_messages = true;
     // A client message that the gRPC call has not accepted yet. No further message is read from the socket until it has
     // been accepted.
     let mut pending = None;
     loop {
         tokio::select! {
-            line = lines.next() => match line {
-                Some(Ok(line)) => socket.send(text_message(&line)).await?,
-                None => return socket.send(Message::Close(None)).await,
+            part = parts.next() => match part {
+                Some(Ok(part)) => {
+                    is_between_messages = part.is_last;
+                    socket.send(text_frame(part)).await?;
+                }
+                Some(Err(_)) | None => return socket.send(Message::Close(None)).await,
             },
-            message = socket.recv(), if pending.is_none() => match message.transpose()? {
+            message = socket.next(), if pending.is_none() && is_between_messages => match message.transpose()? {
                 Some(message @ (Message::Text(_) | Message::Binary(_))) => match frames(&message.into_data(), &method) {
                     Ok(frames) => pending = Some(frames),
                     Err(status) => return close_with_error(socket, &status).await,
                 },
-                Some(Message::Ping(_) | Message::Pong(_)) => {}
+                Some(Message::Ping(_) | Message::Pong(_) | Message::Frame(_)) => {}
                 Some(Message::Close(_)) => {
                     // The WebSocket library sends its close frame during the next read.
-                    let _ = socket.recv().await;
+                    let _ = socket.next().await;
                     return Ok(());
                 }
                 None => return Ok(()),
@@ -112,12 +141,13 @@ async fn forward(socket: &mut WebSocket, calls: &ServiceRouter, headers: &Header
 
 /// Sends an error and closes the WebSocket.
 async fn close_with_error(socket: &mut WebSocket, status: &Status) -> Result<(), Error> {
-    socket.send(text_message(&error_line(status))).await?;
+    socket.send(text_frame(error_line(status))).await?;
     socket.send(Message::Close(None)).await
 }
 
-/// Converts a JSON line to a text message.
-fn text_message(line: &[u8]) -> Message {
-    let line = Bytes::copy_from_slice(line.trim_ascii_end());
-    Message::Text(Utf8Bytes::try_from(line).expect("JSON is UTF-8"))
+/// Converts a part of a JSON line to a frame of a text message, which has no final newline.
+fn text_frame(mut part: JsonPart) -> Message {
+    part.bytes.truncate(part.bytes.len() - usize::from(part.is_last));
+    let kind = if part.is_first { Data::Text } else { Data::Continue };
+    Message::Frame(Frame::message(part.bytes, OpCode::Data(kind), part.is_last))
 }

@@ -165,3 +165,35 @@ async fn a_connection_with_unread_responses_lets_some_others_go_first() {
     }
     assert!(longest.now_or_never().is_some());
 }
+
+#[tokio::test(start_paused = true)]
+async fn frozen_connections_give_way_and_later_get_the_rest_of_their_ranges() {
+    let budget = budget();
+    let chunks = |size| -> Vec<Bytes> { b"abcdef".chunks(size).map(Bytes::from_static).collect() };
+    let frozen = [(); 5].map(|()| budget.client(None));
+    let responses = frozen.clone().map(|client| {
+        let response = client
+            .empty()
+            .into_response([vec![vec![0; 20 * MIB].into()], chunks(2)].concat());
+        response.allow_resuming(|| async move { Some(client.empty().into_response(chunks(3))) }.boxed());
+        response
+    });
+    (0..2).for_each(|_| drop(responses[0].next()));
+    let mut queued: Vec<_> = frozen
+        .iter()
+        .cycle()
+        .take(50)
+        .map(|client| Box::pin(client.reserve(40 * MIB)))
+        .collect();
+    assert!(queued.iter_mut().all(|read| read.now_or_never().is_none()));
+    sleep(RESUMABLE_STALL_TIMEOUT).await;
+    assert!(budget.client(None).reserve(40 * MIB).now_or_never().is_some());
+    assert!(responses[0].next().is_err());
+    let rest = responses[0].clone().resume().await.unwrap();
+    assert_eq!(
+        Vec::from_iter(std::iter::from_fn(|| rest.next().unwrap())),
+        ["c", "def"]
+    );
+    drop((queued, responses, rest));
+    assert_unused(&budget);
+}

@@ -15,10 +15,10 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use settings::AllowedOrigins;
 use tonic::Status;
 
-use super::error_response;
+use super::gateway::error_response;
+use super::keyspace_selector::KeyspaceSelector;
 use crate::context::ConnectionInfo;
 use crate::context::host::is_address;
-use crate::edge::keyspace_selector::KeyspaceSelector;
 
 const CROSS_ORIGIN_MESSAGE: &str = "synod: cross-origin requests are not allowed. Add the origin to listen.cors, or proxy the request through the page's own server without the Origin header";
 

@@ -1,0 +1,79 @@
+//! gRPC over HTTP: recognizes calls, and adapts tonic's responses to those of etcd.
+
+use std::convert::Infallible;
+use std::future::ready;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use http::{HeaderMap, HeaderValue, header};
+use tonic::Status;
+use tonic::body::Body;
+use tonic::codegen::BoxFuture;
+
+use super::compression;
+use super::request_budget::larger_than_max;
+use crate::reads::budget::ResponseBudget;
+
+/// Returns whether the request is a gRPC call.
+pub(crate) fn is_grpc(headers: &HeaderMap) -> bool {
+    let kind = headers.get(header::CONTENT_TYPE).map(HeaderValue::as_bytes);
+    kind.is_some_and(|kind| kind.starts_with(b"application/grpc"))
+}
+
+/// The future of an HTTP response.
+pub(crate) struct ResponseFuture {
+    pub(super) inner: BoxFuture<http::Response<Body>, Infallible>,
+    /// The budget for compressing the response, if the client wants that.
+    pub(super) compression: Option<Arc<ResponseBudget>>,
+}
+
+impl ResponseFuture {
+    pub(crate) fn plain(inner: BoxFuture<http::Response<Body>, Infallible>) -> ResponseFuture {
+        ResponseFuture {
+            inner,
+            compression: None,
+        }
+    }
+
+    pub(super) fn error(status: Status) -> ResponseFuture {
+        ResponseFuture::plain(Box::pin(ready(Ok(status.into_http()))))
+    }
+}
+
+impl Future for ResponseFuture {
+    type Output = Result<http::Response<Body>, Infallible>;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        Poll::Ready(ready!(self.inner.as_mut().poll(cx)).map(|mut answer| {
+            rewrite_size_error(answer.headers_mut());
+            if let Some(budget) = self.compression.take() {
+                compression::compress(answer, budget)
+            } else {
+                answer
+            }
+        }))
+    }
+}
+
+/// Replaces tonic's OUT_OF_RANGE error for an oversized message with the error that etcd returns. etcd clients would
+/// interpret OUT_OF_RANGE as "the revision is compacted".
+pub(crate) fn rewrite_size_error(headers: &mut HeaderMap) {
+    const OUT_OF_RANGE: HeaderValue = HeaderValue::from_static("11");
+    const TOO_LARGE: &str = "message length too large";
+    if headers.get(Status::GRPC_STATUS) != Some(&OUT_OF_RANGE) {
+        return;
+    }
+    let Some(refused) = Status::from_header_map(headers) else {
+        return;
+    };
+    let Some((_, sizes)) = refused.message().split_once(TOO_LARGE) else {
+        return;
+    };
+    let mut sizes = sizes
+        .split(|letter: char| !letter.is_ascii_digit())
+        .filter(|digits| !digits.is_empty());
+    let (size, limit) = (sizes.next().unwrap_or("?"), sizes.next().unwrap_or("?"));
+    // This cannot fail: both headers already exist, and the message is ASCII.
+    let _ = larger_than_max(size, limit).add_header(headers);
+}
