@@ -14,7 +14,6 @@
 //! All databases of the process share one thread pool. The pool must be large enough that the journal's flushes never
 //! wait for a long compaction of the state. The pool and the rate limit grow with the number of cores.
 
-use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Condvar, LazyLock, Mutex, PoisonError};
 use std::time::Duration;
@@ -64,10 +63,6 @@ const MAX_MANIFEST_BYTES: usize = 1 << 20;
 /// The size of the blocks in which a memtable allocates memory. With RocksDB's default, the first few rows would take
 /// 1 MiB. RocksDB also reports a memtable's size in whole blocks, so small blocks keep that size accurate.
 const MEMTABLE_BLOCK_BYTES: usize = 64 << 10;
-
-/// A database is opened with one thread for this many files, up to RocksDB's default number of threads.
-const FILES_PER_OPENING_THREAD: usize = 32;
-const MAX_OPENING_THREADS: usize = 16;
 
 static LIMITS: LazyLock<BackgroundLimits> =
     LazyLock::new(|| BackgroundLimits::for_cores(std::thread::available_parallelism().map_or(1, usize::from)));
@@ -156,15 +151,9 @@ pub(crate) fn set_common_options(options: &mut Options) {
     options.set_arena_block_size(MEMTABLE_BLOCK_BYTES);
     // All files stay open, so reads do not use the table cache, and it needs no shards.
     options.set_table_cache_num_shard_bits(0);
+    // RocksDB aborts the process if it cannot start a thread, so only the calling thread opens the files.
     options.set_max_file_opening_threads(1);
     limit_writes(options);
-}
-
-/// Opens the files in `dir` in parallel if there are many. RocksDB would start all its threads for a single file.
-pub(crate) fn set_opening_threads(options: &mut Options, dir: &Path) {
-    let files = std::fs::read_dir(dir).map_or(0, Iterator::count);
-    let threads = (files / FILES_PER_OPENING_THREAD).clamp(1, MAX_OPENING_THREADS);
-    options.set_max_file_opening_threads(threads as i32);
 }
 
 /// Limits the write rate of flushes and compactions, and moves the deletion of files to RocksDB's background threads.

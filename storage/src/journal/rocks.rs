@@ -366,7 +366,6 @@ fn open_db(
 ) -> Result<(DB, Arc<MemoryAccount>), OpenError> {
     let (mut options, memory) = (options(settings, budget), Arc::default());
     options.create_if_missing(false);
-    background::set_opening_threads(&mut options, dir);
     if let Some(budget) = budget {
         budget.register_database(&memory, &mut options, BLOCK_CACHE_BYTES);
     }

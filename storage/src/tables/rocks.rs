@@ -111,7 +111,6 @@ impl RocksTables {
         if let Some(budget) = budget {
             budget.register_database(&memory, &mut options, settings.block_cache_bytes);
         }
-        background::set_opening_threads(&mut options, dir);
         options.create_if_missing(create);
         options.set_error_if_exists(create);
         let db = DB::open(&options, dir).map_err(|error| open_error(dir, &error))?;
