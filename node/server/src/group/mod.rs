@@ -16,6 +16,7 @@
 
 mod archiver;
 mod auto_compaction;
+mod blocking_pool;
 mod canary;
 mod clock_difference;
 mod controller;
@@ -24,6 +25,7 @@ mod frame_router;
 mod gc;
 mod handles;
 mod layout_migration;
+mod lease_record;
 mod local_reads;
 mod log;
 mod node_parts;
@@ -36,6 +38,7 @@ mod running;
 mod space;
 mod state;
 mod state_flusher;
+mod threads;
 
 pub use archiver::ArchiverRuntime;
 pub use controller::{DefaultLog, MAX_CONCURRENT_GOAL_CHANGES};

@@ -12,6 +12,7 @@ use engine::driver::{Applier, ApplierError, Driver, DriverExit, LogPeers, LossCo
 use engine::leases;
 use engine::memory::LogMemory;
 use engine::requests::{PendingRequests, RequestInbox};
+use engine::reserved_thread::ReservedThread;
 use engine::slow_requests::StepTimer;
 use engine::snapshots::{SnapshotContext, SnapshotManager, SnapshotProgress};
 use paxos::{DiskSpace, Input, RecoveredState, Replica};
@@ -30,7 +31,9 @@ use transport::InboundFrames;
 
 use super::controller::ControllerTask;
 use super::gc::GcHandle;
+use super::lease_record::LeaseRecord;
 use super::log::OpenLog;
+use super::threads::RunThreads;
 use super::{
     auto_compaction, canary, clock_difference, gc, layout_migration, local_reads, options, replay, reserve,
     state_flusher,
@@ -61,6 +64,7 @@ impl GroupRun {
     /// watches that the previous run left open.
     pub(super) fn start(
         log: &OpenLog,
+        threads: RunThreads,
         mut machine: StateMachine<RocksTables>,
         mut recovered: RecoveredState,
         frames: mpsc::Receiver<InboundFrames>,
@@ -89,27 +93,13 @@ impl GroupRun {
         handles.current_state.set(reader.clone(), recovered.chosen);
         handles.swept.send_replace(reader.collected_revision());
         handles.leases.table.reset(machine.leases());
-        let dispatcher = dispatcher(log, machine.hub(WatchLimits::default()), watches)?;
+        let dispatcher = dispatcher(log, threads.watches, machine.hub(WatchLimits::default()), watches);
         let restoring = replay::run(
             handles.clone(),
             &recovered,
             WatchIntervals::new(&settings.timing).leaderless,
         );
-        let mut replica = Replica::new(
-            options::options(
-                settings,
-                me,
-                boot,
-                settings.home(&reader.keyspaces().home),
-                node.memory.usage().budget,
-            ),
-            recovered,
-            options::random_u64(),
-            clock.now(),
-        );
-        if let Some(parts) = clock_difference::load(settings) {
-            replica.assume_clock_difference(parts);
-        }
+        let (replica, lease_record) = create_core(log, boot, &reader, recovered);
         let (clock_difference, differences) = watch::channel(replica.clock_difference());
         let (core, news) = mpsc::channel::<Input>(CORE_CHANNEL_CAPACITY);
         log.core.connect(core.clone());
@@ -120,9 +110,9 @@ impl GroupRun {
         } = handles.requests.open_inbox();
         let (guard, failed) = (handles.guard.clone(), log.failed.clone());
         let applier = Applier::start(
+            threads.applier,
             (machine, mark),
-            me,
-            boot,
+            (me, boot),
             waiters.clone(),
             handles.leases.table.clone(),
             core.clone(),
@@ -132,8 +122,7 @@ impl GroupRun {
                 ApplierError::Failed(error @ ApplyError::Newer { .. }) => _ = failed.try_send(error.to_string()),
                 ApplierError::Superseded => _ = failed.try_send(ApplierError::SUPERSEDED.to_owned()),
             },
-        )
-        .map_err(during("cannot start the applier"))?;
+        );
         let (pool, guard) = (&node.pools.storage, &handles.guard);
         let budget = node.memory.usage().budget;
         let state_flusher = state_flusher::start(
@@ -154,6 +143,7 @@ impl GroupRun {
         let controller = ControllerTask::new(log, reader.clone(), core.clone(), blockers);
         tasks.spawn(controller.run().in_current_span());
         tasks.spawn(restoring);
+        tasks.spawn(lease_record.lower_after_expiry().in_current_span());
         tasks.spawn(clock_difference::persist(settings.data_dir.clone(), differences).in_current_span());
         let mut driver = Driver {
             loss_counts: LossCounts::default(),
@@ -272,6 +262,26 @@ fn begin_process(
     Ok((boot, mark.ok()))
 }
 
+/// Creates the core, with what earlier processes have recorded about their leases and the clock.
+fn create_core(
+    log: &OpenLog,
+    boot: u64,
+    reader: &Reader<RocksTables>,
+    recovered: RecoveredState,
+) -> (Replica, LeaseRecord) {
+    let (settings, keyspaces) = (&log.settings, reader.keyspaces());
+    let lease_record = LeaseRecord::open(&settings.data_dir, settings.lease);
+    let budget = log.node.memory.usage().budget;
+    let mut options = options::options(settings, log.me, boot, settings.home(&keyspaces.home), budget);
+    options.lease = lease_record.lease;
+    let mut replica = Replica::new(options, recovered, options::random_u64(), log.node.clock.now());
+    replica.assume_earlier_lease(lease_record.longest);
+    if let Some(parts) = clock_difference::load(settings) {
+        replica.assume_clock_difference(parts);
+    }
+    (replica, lease_record)
+}
+
 /// Closes the state once nothing else has it open.
 fn close(reader: Reader<RocksTables>) -> Result<(), FatalError> {
     let begun = Instant::now();
@@ -291,17 +301,15 @@ fn close(reader: Reader<RocksTables>) -> Result<(), FatalError> {
 /// Starts the thread that sends events to watches.
 fn dispatcher(
     log: &OpenLog,
+    thread: ReservedThread<OpenWatches>,
     mut hub: WatchHub<RocksTables>,
     watches: OpenWatches,
-) -> Result<WatchDispatcher, FatalError> {
+) -> WatchDispatcher {
     hub.attach(watches);
     let guard = log.handles.guard.clone();
     let failed = move |error: &_| guard.report("cannot read events for watches", error);
-    let started = log
-        .handles
-        .watches
-        .start_dispatcher(hub, log.metrics.watches.clone(), failed);
-    started.map_err(during("cannot start the watch dispatcher"))
+    let metrics = log.metrics.watches.clone();
+    log.handles.watches.start_dispatcher(thread, hub, metrics, failed)
 }
 
 /// Creates the manager that serves and fetches snapshots. Also returns the progress of incoming snapshots.
@@ -350,12 +358,11 @@ fn tasks(log: &OpenLog, reader: Reader<RocksTables>, core: mpsc::Sender<Input>) 
     tasks.spawn(forward_maintenance(node.in_maintenance.clone(), core.clone()));
     tasks.spawn(local_reads::run(settings.clone(), reader.clone(), core).in_current_span());
     let compacting = auto_compaction::run(
-        settings.compaction,
+        settings.clone(),
         node.clock,
         reader,
         requests.clone(),
         handles.throttle.clone(),
-        timeout,
         stopping.clone(),
     );
     tasks.spawn(compacting.in_current_span());
