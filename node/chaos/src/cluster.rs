@@ -1,29 +1,27 @@
 //! The processes of one cluster, the relay between them, and queries of their status.
 
-use std::fmt::Write;
-use std::fs;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Output;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
-use cli::certs::CertificateAuthority;
+use cli::layout::{ClusterLayout, NodeLayout};
 use client::connection::http1;
 use quorum::NodeId;
 use relay::Relay;
 use serde::de::DeserializeOwned;
 use simulator::random::{Random, RandomStream};
 use status::{KeyspaceStatus, NodeStatus, Role};
+use testkit::layout::{describe_node, start_relay, write_cluster};
+use testkit::{isolate_environment, try_free_port};
 use tokio::net::TcpStream;
 use tonic::codegen::http::Request;
 use tonic::codegen::http::request::Builder;
-use transport::Identity;
 
-use crate::node_process::{DiskFault, NodeProcess, NodeState, first_port, free_ports, isolate_environment};
+use crate::node_process::{DiskFault, NodeProcess, NodeState};
 use crate::plan::{CLUSTER, DOMAIN, KEYSPACE, MIGRATED_KEYSPACE, REGIONS, RoundPlan, TENANTS};
-use crate::process::ProcessSpawner;
 
 const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
 /// A node asks its peers about the keyspaces that are placed elsewhere.
@@ -37,45 +35,45 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 pub(crate) struct Cluster {
     pub(crate) plan: RoundPlan,
     pub(crate) directory: PathBuf,
-    pub(crate) synod: PathBuf,
+    synod: PathBuf,
     pub(crate) relay: Relay,
     processes: Vec<Mutex<NodeProcess>>,
-    // Must be dropped last: when its thread exits, the kernel kills the remaining processes.
-    spawner: ProcessSpawner,
 }
 
 impl Cluster {
     /// Writes the certificates and settings, opens the relay's links, and starts the initial members.
     pub(crate) fn start(plan: RoundPlan, directory: &Path, synod: &Path) -> anyhow::Result<Cluster> {
-        let relay = Relay::start().context("cannot start the relay")?;
-        let spawner = ProcessSpawner::new().context("cannot start the spawner thread")?;
-        let mut port = first_port();
-        let mut ports = Vec::new();
-        for _ in plan.nodes() {
-            ports.push(free_ports(&mut port)?);
+        let (mut nodes, mut ports) = (Vec::new(), Vec::new());
+        for node in plan.nodes() {
+            let mut own = BTreeMap::new();
+            for keyspace in TENANTS.into_iter().chain([KEYSPACE, MIGRATED_KEYSPACE]) {
+                own.insert(keyspace, try_free_port()?);
+            }
+            nodes.push(describe(&plan, node, &own)?);
+            ports.push(own);
         }
-        write_certificates(&plan, directory)?;
-        let mut processes = Vec::new();
+        let spare = nodes.split_off(plan.initial_members as usize);
+        let mut layout = ClusterLayout::new(CLUSTER, nodes);
+        layout.system.clone_from(&plan.system);
+        let members = write_cluster(&layout, &spare, directory, synod).context("cannot write the cluster's files")?;
+        let relay = start_relay(&Vec::from_iter(&members), |from, to| plan.round_trip(from, to))
+            .context("cannot start the relay")?;
         let mut random = Random::new(plan.seed, RandomStream::Clock);
-        for (node, own) in plan.nodes().zip(&ports) {
-            let settings = directory.join(format!("n{node}.toml"));
-            let clock_rate = plan.clock_rate(&mut random);
-            let mut process = NodeProcess::new(node, *own, settings, clock_rate);
-            process.self_join = node.0 <= plan.initial_members;
-            processes.push(process);
-        }
-        for (node, process) in plan.nodes().zip(&processes) {
-            let text = settings(&plan, &relay, process, &processes)?;
-            let path = directory.join(format!("n{node}.toml"));
-            fs::write(&path, text).with_context(|| format!("cannot write {}", path.display()))?;
-        }
+        let processes = std::iter::zip(members, ports).map(|(member, keyspace_ports)| NodeProcess {
+            state: NodeState::Vacant,
+            keyspace_ports,
+            join: None,
+            clock_rate: plan.clock_rate(&mut random),
+            self_join: member.node <= plan.initial_members,
+            disk_fault: None,
+            member,
+        });
         let cluster = Cluster {
+            processes: processes.map(Mutex::new).collect(),
             plan,
             directory: directory.to_owned(),
             synod: synod.to_owned(),
             relay,
-            processes: processes.into_iter().map(Mutex::new).collect(),
-            spawner,
         };
         for node in 1..=cluster.plan.initial_members {
             cluster.boot(NodeId(node), true, None)?;
@@ -88,14 +86,9 @@ impl Cluster {
         self.processes[place].lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn spawner(&self) -> &ProcessSpawner {
-        &self.spawner
-    }
-
     /// Starts a node's process.
     pub(crate) fn boot(&self, node: NodeId, bootstrap: bool, disk_fault: Option<DiskFault>) -> anyhow::Result<()> {
-        self.process(node)
-            .start(&self.spawner, &self.synod, bootstrap, disk_fault)
+        self.process(node).start(bootstrap, disk_fault)
     }
 
     /// Restarts a node that is down. Does nothing if the node is in another state, for example because it was removed.
@@ -104,7 +97,7 @@ impl Cluster {
         if process.state != NodeState::Down {
             return Ok(());
         }
-        process.start(&self.spawner, &self.synod, false, disk_fault)
+        process.start(false, disk_fault)
     }
 
     /// Returns all nodes that are in one of these states.
@@ -118,16 +111,15 @@ impl Cluster {
     /// Returns the admin ports of all nodes that are up.
     pub(crate) fn http_ports(&self) -> Vec<u16> {
         let up = self.nodes_in(&[NodeState::Up]);
-        up.into_iter().map(|node| self.process(node).ports.http).collect()
+        up.into_iter().map(|node| self.process(node).member.http).collect()
     }
 
     /// Returns the port at which a node serves the clients' keyspace.
     pub(crate) fn port(&self, node: NodeId) -> u16 {
-        let ports = self.process(node).ports;
         if self.plan.in_keyspace {
-            ports.keyspace
+            self.process(node).keyspace_ports[KEYSPACE]
         } else {
-            ports.clients
+            self.process(node).member.clients
         }
     }
 
@@ -139,7 +131,7 @@ impl Cluster {
 
     /// Returns one node's status of the keyspace `default`, or `None` if it does not respond.
     pub(crate) async fn status(&self, node: NodeId) -> Option<NodeStatus> {
-        let port = self.process(node).ports.http;
+        let port = self.process(node).member.http;
         get_json(port, "/v1/status").await
     }
 
@@ -159,7 +151,7 @@ impl Cluster {
 
     /// Returns the status of a listed keyspace from its leader, if that node still leads and is healthy.
     pub(crate) async fn leader_status(&self, keyspace: &KeyspaceStatus) -> Option<NodeStatus> {
-        let port = self.process(NodeId(keyspace.leader?)).ports.http;
+        let port = self.process(NodeId(keyspace.leader?)).member.http;
         let request = Request::get(format!("/keyspaces/{}/v1/status", keyspace.name));
         let status: NodeStatus = request_json(port, request, String::new(), LISTING_TIMEOUT).await?;
         (status.role == Role::Leader && status.healthy).then_some(status)
@@ -190,7 +182,7 @@ impl Cluster {
 
     /// Returns the keyspaces as this node lists them, or `None` if it does not respond.
     pub(crate) async fn keyspaces_at(&self, node: NodeId) -> Option<Vec<KeyspaceStatus>> {
-        let port = self.process(node).ports.http;
+        let port = self.process(node).member.http;
         request_json(port, Request::get("/v1/keyspaces"), String::new(), LISTING_TIMEOUT).await
     }
 
@@ -253,7 +245,7 @@ impl Cluster {
             if begun.elapsed() > STARTUP_TIMEOUT {
                 bail!(
                     "no leader within {STARTUP_TIMEOUT:?}\n{}",
-                    self.process(NodeId(1)).log_tail()
+                    self.process(NodeId(1)).member.log_tail()
                 );
             }
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -273,7 +265,7 @@ impl Cluster {
         let clients = self.nodes_in(&[NodeState::Up]);
         let clients: Vec<String> = clients
             .into_iter()
-            .map(|node| format!("127.0.0.1:{}", self.process(node).ports.clients))
+            .map(|node| format!("127.0.0.1:{}", self.process(node).member.clients))
             .collect();
         command
             .args(arguments)
@@ -366,96 +358,30 @@ pub(crate) async fn request_json<T: DeserializeOwned>(
     tokio::time::timeout(timeout, exchange).await.ok()?
 }
 
-fn write_certificates(plan: &RoundPlan, directory: &Path) -> anyhow::Result<()> {
-    let dir = directory.join("certs");
-    let ca = CertificateAuthority::create(CLUSTER, 30)?;
-    ca.write(&dir, false)?;
-    for node in plan.nodes() {
-        let identity = Identity::new(CLUSTER, node, RoundPlan::region(node))?;
-        let issued = ca.issue(&identity, &[], 30)?;
-        issued.write(&dir, &identity, false)?;
-    }
-    Ok(())
-}
-
-/// Returns the settings file of one node, and opens a relay link from it to every other node.
-fn settings(
-    plan: &RoundPlan,
-    relay: &Relay,
-    process: &NodeProcess,
-    processes: &[NodeProcess],
-) -> anyhow::Result<String> {
-    let node = process.node;
-    let mut text = String::new();
-    if node.0 <= plan.initial_members {
-        write!(
-            text,
-            "cluster = \"{CLUSTER}\"\nnode = {node}\nsystem = \"{}\"\n",
-            plan.system
-        )
-        .expect("writing to a String cannot fail");
-    }
-    let lease = plan
-        .lease
-        .map_or("0".to_owned(), |lease| format!("{}ms", lease.as_millis()));
-    let hand_back = plan
-        .hand_back
-        .map_or("0".to_owned(), |span| format!("{}ms", span.as_millis()));
-    let keyspaces = if plan.in_keyspace {
-        let ports = TENANTS.into_iter().zip(process.ports.tenants).chain([
-            (KEYSPACE, process.ports.keyspace),
-            (MIGRATED_KEYSPACE, process.ports.migrated),
-        ]);
-        let ports: Vec<String> = ports.map(|(name, port)| format!("{name}=127.0.0.1:{port}")).collect();
-        format!("keyspaces = \"{}\"\n", ports.join(","))
+/// Describes one node with the settings of the plan.
+fn describe(plan: &RoundPlan, node: NodeId, keyspace_ports: &BTreeMap<&str, u16>) -> anyhow::Result<NodeLayout> {
+    let mut layout = describe_node(node, RoundPlan::region(node))?;
+    layout.member.zone = plan.zone(node);
+    let millis = |span: Option<Duration>| span.map_or("0".to_owned(), |span| format!("{}ms", span.as_millis()));
+    let keep_slots = i64::try_from(plan.keep_slots)?;
+    layout.set("reluctance", plan.reluctance(node), "");
+    layout.set("failback_delay", millis(plan.hand_back), "");
+    layout.set("timing.election_timeout", "700ms", "");
+    layout.set("reads.lease", millis(plan.lease), "");
+    layout.set("reads.clock_drift_ppm", plan.drift_ppm, "");
+    layout.set("limits.keep_slots", keep_slots, "");
+    layout.set("limits.max_log_slots", (keep_slots * 4).max(1000), "");
+    layout.set("limits.cache_bytes", "64KiB", "");
+    if plan.in_keyspace {
+        let listeners = keyspace_ports
+            .iter()
+            .map(|(name, port)| format!("{name}=127.0.0.1:{port}"));
+        layout.set("listen.keyspaces", Vec::from_iter(listeners).join(","), "");
     } else if plan.verdicts.is_some() {
-        format!("domain = \"{DOMAIN}\"\n")
-    } else {
-        String::new()
-    };
-    write!(
-        text,
-        "data_dir = \"data-{node}\"\nreluctance = {}\nfailback_delay = \"{hand_back}\"\n\n\
-         [listen]\npeers = \"127.0.0.1:{}\"\nclients = \"127.0.0.1:{}\"\nhttp = \"127.0.0.1:{}\"\n{keyspaces}\n\
-         [certificates]\nca_file = \"certs/ca.pem\"\ncert_file = \"certs/node-{node}.pem\"\nkey_file = \"certs/node-{node}.key\"\n\n\
-         [timing]\nelection_timeout = \"700ms\"\n\n\
-         [reads]\nlease = \"{lease}\"\nclock_drift_ppm = {drift}\n\n\
-         [limits]\nkeep_slots = {keep}\nmax_log_slots = {most}\ncache_bytes = \"64KiB\"\n",
-        plan.reluctance(node),
-        process.ports.peers,
-        process.ports.clients,
-        process.ports.http,
-        drift = plan.drift_ppm,
-        keep = plan.keep_slots,
-        most = (plan.keep_slots * 4).max(1000),
-    )
-    .expect("writing to a String cannot fail");
+        layout.set("listen.domain", DOMAIN, "");
+    }
     if !plan.detours {
-        text += "\n[peers]\ndetours = \"off\"\n";
+        layout.set("peers.detours", "off", "");
     }
-    if node.0 <= plan.initial_members {
-        for member in processes.iter().take(plan.initial_members as usize) {
-            write!(
-                text,
-                "\n[[member]]\nnode = {}\nname = \"{}\"\nregion = \"{}\"\nzone = \"{}\"\naddress = \"127.0.0.1:{}\"\n\
-                 client_url = \"http://127.0.0.1:{}\"\n",
-                member.node,
-                member.name(),
-                RoundPlan::region(member.node),
-                plan.zone(member.node),
-                member.ports.peers,
-                member.ports.clients,
-            )
-            .expect("writing to a String cannot fail");
-        }
-    }
-    for other in processes.iter().filter(|other| other.node != node) {
-        let target = SocketAddr::from((Ipv4Addr::LOCALHOST, other.ports.peers));
-        let address = relay
-            .link(node, other.node, target, plan.round_trip(node, other.node))
-            .with_context(|| format!("cannot open a link from node {node} to node {}", other.node))?;
-        write!(text, "\n[[dial]]\nnode = {}\naddress = \"{address}\"\n", other.node)
-            .expect("writing to a String cannot fail");
-    }
-    Ok(text)
+    Ok(layout)
 }

@@ -7,7 +7,7 @@
 //! | module | content |
 //! |---|---|
 //! | [`plan`] | the settings that the seed determines |
-//! | [`process`], [`node_process`], [`cluster`] | child processes that never outlive this one; one node; all nodes and the relay |
+//! | [`node_process`], [`cluster`] | one node; all nodes and the relay, which `testkit` starts |
 //! | [`faults`] | faults of the network, processes and keyspaces; administrative changes; drills of automatic actions |
 //! | [`client`], [`watcher`], [`lease_client`] | clients that read and write, that watch, and that hold leases and a lock |
 //! | [`wire`] | the clients' requests and responses |
@@ -33,7 +33,6 @@ mod lease_client;
 mod node_monitor;
 mod node_process;
 mod plan;
-mod process;
 mod promise;
 mod report;
 mod round;

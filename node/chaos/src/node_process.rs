@@ -1,23 +1,15 @@
 //! One node of the cluster: its ID, ports, data directory and process.
 
+use std::collections::BTreeMap;
 use std::fs;
-use std::net::{TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow};
-use quorum::NodeId;
+use testkit::{Member, Signal};
 
-use crate::plan::TENANTS;
-use crate::process::{ProcessSpawner, signal};
-
-/// The ports to use. They are below the kernel's ephemeral range, so that a client's connection cannot take the port of
-/// a node that is down.
-const PORT_RANGE: std::ops::Range<u16> = 20_000..32_000;
 /// The name to which `keyspaces/` is renamed in the data directory while it is not mounted.
 const UNMOUNTED_DIRECTORY: &str = "unmounted";
-const LOG_TAIL_LINES: usize = 12;
 
 /// The state of a node's process. The state also determines which fault injection task may control the process.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
@@ -70,10 +62,10 @@ impl DiskFault {
 }
 
 pub(crate) struct NodeProcess {
-    pub(crate) node: NodeId,
+    pub(crate) member: Member,
     pub(crate) state: NodeState,
-    pub(crate) ports: NodePorts,
-    settings: PathBuf,
+    /// The client ports of the keyspaces other than `default`.
+    pub(crate) keyspace_ports: BTreeMap<&'static str, u16>,
     /// The join document from `synod member`, unless the node is an initial member on its first disk.
     pub(crate) join: Option<PathBuf>,
     /// The clock drift of the next process, in parts per million. Positive is too fast.
@@ -83,114 +75,31 @@ pub(crate) struct NodeProcess {
     pub(crate) self_join: bool,
     /// The fault with which the last process was started.
     pub(crate) disk_fault: Option<DiskFault>,
-    child: Option<Child>,
-}
-
-#[derive(Copy, Clone, Debug)]
-pub(crate) struct NodePorts {
-    pub(crate) peers: u16,
-    pub(crate) clients: u16,
-    /// The client port of the clients' keyspace, if that is not `default`.
-    pub(crate) keyspace: u16,
-    pub(crate) tenants: [u16; TENANTS.len()],
-    /// The client port of the keyspace into which an etcd is migrated.
-    pub(crate) migrated: u16,
-    pub(crate) http: u16,
-}
-
-/// Returns free ports above `from`, and advances `from` to the last one.
-pub(crate) fn free_ports(from: &mut u16) -> anyhow::Result<NodePorts> {
-    let mut next = |free: fn(u16) -> bool| {
-        for _ in PORT_RANGE {
-            *from = if *from + 1 < PORT_RANGE.end {
-                *from + 1
-            } else {
-                PORT_RANGE.start
-            };
-            if free(*from) {
-                return Ok(*from);
-            }
-        }
-        Err(anyhow!("none of the ports {PORT_RANGE:?} is free"))
-    };
-    let tcp = |port| TcpListener::bind(("127.0.0.1", port)).is_ok();
-    Ok(NodePorts {
-        peers: next(|port| UdpSocket::bind(("127.0.0.1", port)).is_ok())?,
-        clients: next(tcp)?,
-        keyspace: next(tcp)?,
-        tenants: [next(tcp)?, next(tcp)?],
-        migrated: next(tcp)?,
-        http: next(tcp)?,
-    })
-}
-
-/// Returns the port at which the search for free ports begins. It differs between processes.
-pub(crate) fn first_port() -> u16 {
-    let span = u32::from(PORT_RANGE.end - PORT_RANGE.start);
-    PORT_RANGE.start + (std::process::id().wrapping_mul(97) % span) as u16
 }
 
 impl NodeProcess {
-    pub(crate) fn new(node: NodeId, ports: NodePorts, settings: PathBuf, clock_rate: i32) -> NodeProcess {
-        NodeProcess {
-            node,
-            state: NodeState::Vacant,
-            ports,
-            settings,
-            join: None,
-            clock_rate,
-            self_join: false,
-            disk_fault: None,
-            child: None,
-        }
-    }
-
     pub(crate) fn name(&self) -> String {
-        format!("n{}", self.node)
+        format!("n{}", self.member.node)
     }
 
     fn data(&self) -> PathBuf {
-        self.settings.with_file_name(format!("data-{}", self.node))
-    }
-
-    fn log(&self) -> PathBuf {
-        self.settings.with_extension("log")
+        self.member.data()
     }
 
     /// Starts the process. `bootstrap` is for an initial member's empty disk.
-    pub(crate) fn start(
-        &mut self,
-        spawner: &ProcessSpawner,
-        synod: &Path,
-        bootstrap: bool,
-        disk_fault: Option<DiskFault>,
-    ) -> anyhow::Result<()> {
-        let failed = || format!("cannot start node {}", self.node);
-        let log = fs::OpenOptions::new().create(true).append(true).open(self.log());
-        let mut command = spawner.command(synod);
-        command
-            .args(["start", "--exit-with-stdin", "--settings"])
-            .arg(&self.settings);
-        if bootstrap {
-            command.arg("--bootstrap");
-        }
-        if let Some(join) = &self.join {
-            command.arg("--join").arg(join);
-        }
+    pub(crate) fn start(&mut self, bootstrap: bool, disk_fault: Option<DiskFault>) -> anyhow::Result<()> {
+        let member = &mut self.member;
+        member.arguments = Vec::from_iter(self.join.iter().map(|join| format!("--join={}", join.display())));
         if self.self_join {
-            command.args(["--set", "self_join.role=voter"]);
+            member.set("self_join.role=voter");
         }
         if let Some(disk_fault) = disk_fault {
-            command.args(["--set", &disk_fault.setting()]);
+            member.set(&disk_fault.setting());
         }
         self.disk_fault = disk_fault;
-        command.args(["--set", &format!("clock_rate_ppm={}", self.clock_rate)]);
-        isolate_environment(&mut command);
-        command
-            .stdin(Stdio::piped())
-            .stdout(Stdio::null())
-            .stderr(log.with_context(failed)?);
-        self.child = Some(spawner.start(command).with_context(failed)?);
+        member.set(&format!("clock_rate_ppm={}", self.clock_rate));
+        let started = member.try_start(bootstrap);
+        started.with_context(|| format!("cannot start node {}", member.node))?;
         self.state = NodeState::Up;
         Ok(())
     }
@@ -216,7 +125,7 @@ impl NodeProcess {
 
     /// Sends SIGKILL without waiting for the exit. [`NodeProcess::kill`] must follow before a restart.
     pub(crate) fn send_kill(&mut self) {
-        if let Some(child) = &mut self.child {
+        if let Some(child) = &mut self.member.child {
             // This fails only if the process has already exited.
             let _ = child.kill();
         }
@@ -225,19 +134,14 @@ impl NodeProcess {
 
     /// Kills the process with SIGKILL.
     pub(crate) fn kill(&mut self) {
-        if let Some(mut child) = self.child.take() {
-            // Both calls fail only if the process has already exited.
-            let _ = child.kill();
-            let _ = child.wait();
-        }
+        self.member.kill();
         self.state = NodeState::Down;
     }
 
     /// Sends SIGTERM, which lets a leader transfer leadership. Returns whether the node was up.
     pub(crate) fn terminate(&mut self) -> bool {
         let up = self.state == NodeState::Up;
-        if let Some(child) = self.child.as_ref().filter(|_| up) {
-            signal(child, "TERM");
+        if up && self.member.try_signal(Signal::TERM) {
             self.state = NodeState::Stopping;
         }
         up
@@ -245,25 +149,17 @@ impl NodeProcess {
 
     /// Returns whether the process has exited after SIGTERM.
     pub(crate) fn has_stopped(&mut self) -> bool {
-        self.child
-            .as_mut()
-            .is_none_or(|child| !matches!(child.try_wait(), Ok(None)))
+        !self.member.is_alive()
     }
 
     pub(crate) fn pause(&mut self) {
-        if let Some(child) = &self.child
-            && self.state == NodeState::Up
-            && signal(child, "STOP")
-        {
+        if self.state == NodeState::Up && self.member.try_signal(Signal::STOP) {
             self.state = NodeState::Paused;
         }
     }
 
     pub(crate) fn resume(&mut self) {
-        if let Some(child) = &self.child
-            && self.state == NodeState::Paused
-        {
-            signal(child, "CONT");
+        if self.state == NodeState::Paused && self.member.try_signal(Signal::CONT) {
             self.state = NodeState::Up;
         }
     }
@@ -273,21 +169,10 @@ impl NodeProcess {
         if self.state != NodeState::Up {
             return None;
         }
-        let status = self.child.as_mut()?.try_wait().ok()??;
-        self.child = None;
-        self.state = NodeState::Down;
-        Some(format!(
-            "node {} exited by itself: {status}\n{}",
-            self.node,
-            self.log_tail()
-        ))
-    }
-
-    /// Returns the last lines of the node's log.
-    pub(crate) fn log_tail(&self) -> String {
-        let text = fs::read_to_string(self.log()).unwrap_or_default();
-        let lines: Vec<&str> = text.lines().collect();
-        lines[lines.len().saturating_sub(LOG_TAIL_LINES)..].join("\n")
+        let status = self.member.child.as_mut()?.try_wait().ok()??;
+        self.kill();
+        let (node, log) = (self.member.node, self.member.log_tail());
+        Some(format!("node {node} exited by itself: {status}\n{log}"))
     }
 
     /// Deletes the data directory.
@@ -346,7 +231,8 @@ impl NodeProcess {
 
     /// Saves a copy of a stopped node's data directory or, if `back` is true, restores the directory from that copy.
     pub(crate) fn copy_disk(&self, back: bool) -> anyhow::Result<()> {
-        let (data, copy) = (self.data(), self.settings.with_file_name(format!("copy-{}", self.node)));
+        let data = self.data();
+        let copy = data.with_file_name(format!("copy-{}", self.member.node));
         let (from, to) = if back { (&copy, &data) } else { (&data, &copy) };
         // The target may not exist.
         let _ = fs::remove_dir_all(to);
@@ -360,7 +246,7 @@ impl NodeProcess {
     /// Stops the process by closing its standard input, and kills it if it does not exit in time.
     pub(crate) fn shut_down(&mut self) {
         let timeout = Duration::from_secs(3);
-        if let Some(child) = &mut self.child {
+        if let Some(child) = &mut self.member.child {
             drop(child.stdin.take());
             if self.state == NodeState::Paused {
                 let _ = child.kill();
@@ -381,14 +267,4 @@ fn remove(directory: &Path) {
         "cannot remove {}: {gone:?}",
         directory.display()
     );
-}
-
-/// Isolates a child process from this one. Removes the `SYNOD_` environment variables, which would change a node's
-/// settings, and puts the child in a new process group, so that Ctrl-C does not reach it.
-pub(crate) fn isolate_environment(command: &mut std::process::Command) {
-    use std::os::unix::process::CommandExt;
-    command
-        .env_clear()
-        .envs(std::env::vars_os().filter(|(name, _)| !name.to_string_lossy().starts_with("SYNOD_")))
-        .process_group(0);
 }

@@ -110,13 +110,13 @@ pub(crate) struct Permit {
 
 impl Cluster {
     pub(crate) async fn verdict_at(&self, observer: NodeId) -> Option<Verdict> {
-        let port = self.process(observer).ports.http;
+        let port = self.process(observer).member.http;
         request_json(port, Request::get("/v1/verdict"), String::new(), RESPONSE_TIMEOUT).await
     }
 
     /// Requests a permit that the cluster cannot revoke. Returns `None` unless it is granted.
     pub(crate) async fn request_permit(&self, observer: NodeId, node: NodeId, force: bool) -> Option<Permit> {
-        let port = self.process(observer).ports.http;
+        let port = self.process(observer).member.http;
         let request = Request::post("/v1/maintenance").header("content-type", "application/json");
         let body = json!({ "node": node.to_string(), "seconds": 120, "taken": true, "force": force });
         request_json(port, request, body.to_string(), RESPONSE_TIMEOUT).await
@@ -124,7 +124,7 @@ impl Cluster {
 
     /// Ends a running node's permit. If that fails, the permit expires.
     pub(crate) async fn end_permit(&self, node: NodeId) {
-        let port = self.process(node).ports.http;
+        let port = self.process(node).member.http;
         let request = Request::delete(format!("/v1/maintenance/{node}"));
         request_json::<Value>(port, request, String::new(), RESPONSE_TIMEOUT).await;
     }

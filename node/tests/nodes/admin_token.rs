@@ -3,6 +3,7 @@
 use std::process::{Command, Output};
 
 use crate::support::Cluster;
+use crate::support::admin::output_text;
 
 fn synod(arguments: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_synod"))
@@ -10,10 +11,6 @@ fn synod(arguments: &[&str]) -> Output {
         .env_remove("SYNOD_OPERATORS_TOKEN_FILE")
         .output()
         .expect("the binary runs")
-}
-
-fn output_text(output: &Output) -> String {
-    String::from_utf8_lossy(&[&output.stdout[..], &output.stderr[..]].concat()).into_owned()
 }
 
 #[tokio::test]
@@ -27,8 +24,7 @@ async fn changes_need_the_admin_token_and_reads_do_not() {
     assert_eq!(code, Some(2), "{reason}");
     assert!(cluster.logs().contains("operators.token_file"), "{}", cluster.logs());
     std::fs::write(&token, "the word of the day, renewed now and then".replace(' ', "-")).expect("written");
-    cluster.members[0].start(true);
-    cluster.leader().await;
+    cluster.bootstrap().await;
 
     let endpoint = format!("127.0.0.1:{}", cluster.members[0].http);
     let wrong = cluster.directory.path().join("wrong");

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use proto::etcdserverpb::RangeRequest;
 
+use crate::support::admin::output_text;
 use crate::support::{Cluster, Member, put};
 
 pub(crate) const ETCDCTL: &str = "/usr/bin/etcdctl";
@@ -17,10 +18,6 @@ pub(crate) fn synod(arguments: &[&str]) -> Output {
         .args(arguments)
         .output()
         .expect("the binary runs")
-}
-
-pub(crate) fn output_text(output: &Output) -> String {
-    String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr)
 }
 
 pub(crate) fn json_output(output: &Output) -> serde_json::Value {

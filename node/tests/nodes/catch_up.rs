@@ -3,6 +3,7 @@
 
 use std::time::{Duration, Instant};
 
+use base::random::Random;
 use proto::etcdserverpb::RangeRequest;
 use status::{NodeStatus, SnapshotTransferStatus};
 
@@ -38,17 +39,10 @@ pub(crate) async fn fill(cluster: &Cluster, through: usize, mebibytes: u64) {
     for task in 0..8 {
         let mut client = cluster.members[through].client().await.expect("the node answers");
         tasks.spawn(async move {
-            let mut seed = 0x9e37_79b9_7f4a_7c15_u64 ^ task;
+            let mut random = Random::new(task);
             for count in 0..mebibytes * 2 {
-                let mut value = Vec::with_capacity(LENGTH);
-                while value.len() < LENGTH {
-                    seed ^= seed << 13;
-                    seed ^= seed >> 7;
-                    seed ^= seed << 17;
-                    value.extend(seed.to_le_bytes());
-                }
                 let mut request = put(&format!("fill/{task}/{count:06}"), "");
-                request.value = value.into();
+                request.value = random.bytes(LENGTH).into();
                 client.put(request).await.expect("a write");
             }
         });
@@ -178,10 +172,7 @@ async fn snapshot_transfer_survives_kills_of_receiver_and_sender() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_voter_that_lost_its_state_fetches_it_and_keeps_its_vote() {
     let mut cluster = Cluster::prepare_with(3, "majority", &[], SETTINGS);
-    for member in 0..3 {
-        cluster.members[member].start(true);
-    }
-    let leader = cluster.leader().await;
+    let leader = cluster.bootstrap().await;
     // The journal is trimmed in large steps, so much must be written before it can no longer rebuild the lost state.
     fill(&cluster, leader, 100).await;
     await_trimmed(&cluster, &[0, 1, 2]).await;

@@ -2,13 +2,12 @@
 
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::{CompactionRequest, HashKvRequest, HashKvResponse, RangeRequest};
 use tonic::transport::Channel;
 
-use crate::support::{Cluster, Member, TIMEOUT, put, read_prefix};
+use crate::support::{Cluster, Member, put, read_prefix};
 
 const ETCDCTL: &str = "/usr/bin/etcdctl";
 
@@ -31,35 +30,20 @@ fn etcdctl(cluster: &Cluster, arguments: &[&str]) -> Option<String> {
     Some(text(&output.stdout) + &text(&output.stderr))
 }
 
-/// Polls until the closure returns a value; panics with `what` and the logs after the timeout.
-async fn until<T>(cluster: &Cluster, what: &str, ask: impl AsyncFn() -> Option<T>) -> T {
-    let begin = Instant::now();
-    loop {
-        if let Some(answer) = ask().await {
-            return answer;
-        }
-        assert!(
-            begin.elapsed() < TIMEOUT,
-            "not within {TIMEOUT:?}: {what}; logs:\n{}",
-            cluster.logs()
-        );
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-}
-
 /// Returns the hash of a member's keys, once it has applied the given revision and compaction.
 async fn hash(cluster: &Cluster, member: &Member, revision: i64, compacted: i64) -> HashKvResponse {
-    until(cluster, "the hash of a node that has caught up", async || {
-        let channel = Channel::from_shared(member.endpoint())
-            .expect("a URL")
-            .connect()
-            .await
-            .ok()?;
-        let mut client = MaintenanceClient::new(channel);
-        let hash = client.hash_kv(HashKvRequest { revision }).await.ok()?.into_inner();
-        (hash.compact_revision == compacted).then_some(hash)
-    })
-    .await
+    cluster
+        .until("the hash of a node that has caught up", async || {
+            let channel = Channel::from_shared(member.endpoint())
+                .expect("a URL")
+                .connect()
+                .await
+                .ok()?;
+            let mut client = MaintenanceClient::new(channel);
+            let hash = client.hash_kv(HashKvRequest { revision }).await.ok()?.into_inner();
+            (hash.compact_revision == compacted).then_some(hash)
+        })
+        .await
 }
 
 async fn write(cluster: &Cluster, rounds: u64) -> i64 {
@@ -137,7 +121,7 @@ async fn a_compaction_reaches_every_node_and_survives_a_kill() {
     cluster.leader().await;
     let there = hash(&cluster, &cluster.members[killed], last, 250).await.hash;
     assert_eq!(there, hash(&cluster, &cluster.members[0], last, 250).await.hash);
-    let swept = until(&cluster, "the killed node collects garbage", async || {
+    let swept = cluster.until("the killed node collects garbage", async || {
         let status = cluster.members[killed].status().await?;
         (status.swept == 250).then_some(status)
     });
@@ -166,14 +150,10 @@ async fn leader_compacts_revisions_beyond_the_configured_retention() {
     cluster.leader().await;
     let last = write(&cluster, 100).await;
     for member in &cluster.members {
-        let status = until(
-            &cluster,
-            "the leader compacts and the node collects garbage",
-            async || {
-                let status = member.status().await?;
-                (status.swept == last - 20).then_some(status)
-            },
-        );
+        let status = cluster.until("the leader compacts and the node collects garbage", async || {
+            let status = member.status().await?;
+            (status.swept == last - 20).then_some(status)
+        });
         assert_eq!(status.await.compacted, last - 20);
         let page = member.get("/metrics").await.expect("the page");
         for line in [
@@ -183,4 +163,23 @@ async fn leader_compacts_revisions_beyond_the_configured_retention() {
             assert!(page.contains(&line), "{line} is missing in\n{page}");
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn compaction_by_age_counts_the_running_time_of_earlier_processes() {
+    let settings = "[compaction]\nmode = \"age\"\nkeep = \"1h\"\ninterval = \"1s\"\n";
+    let mut cluster = Cluster::prepare_with(1, "majority", &[], settings);
+    cluster.bootstrap().await;
+    write(&cluster, 10).await;
+    let file = cluster.members[0].data().join("REVISION-AGES");
+    cluster
+        .until("the ages are saved", async || file.exists().then_some(()))
+        .await;
+    cluster.members[0].stop();
+    // Revision 5 is one second short of an hour old.
+    std::fs::write(file, "0 5\n3599000000000 11\ncrc32c 6708d934\n").expect("written");
+    cluster.members[0].start(false);
+    cluster
+        .await_status(0, "the compaction", |status| status.compacted == 5)
+        .await;
 }

@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use base::random::Random;
+
 use crate::faulty_disk::FaultyDisk;
 use crate::keyspaces::put_with_retry;
 use crate::support::admin::move_leader;
@@ -16,14 +18,6 @@ fn kills() -> u64 {
     std::env::var("CRASH_CYCLES").map_or(KILLS, |text| text.parse().expect("a number"))
 }
 
-/// Returns a pseudo-random number below `limit` (splitmix64).
-fn random_below(seed: &mut u64, limit: u64) -> u64 {
-    *seed = seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
-    let mixed = (*seed ^ (*seed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    (mixed ^ (mixed >> 31)) % limit
-}
-
 /// Moves a node's data directory onto a faulty disk.
 fn use_disk(cluster: &mut Cluster, index: usize, disk: &FaultyDisk) {
     let directory = disk.directory().join("data").display().to_string();
@@ -32,22 +26,19 @@ fn use_disk(cluster: &mut Cluster, index: usize, disk: &FaultyDisk) {
 
 /// Kills one, two or all three nodes at random under load. With faulty disks, unsynced writes are lost too.
 async fn kill_and_compare(mut disks: Vec<FaultyDisk>, mut cluster: Cluster) {
-    for member in &mut cluster.members {
-        member.start(true);
-    }
-    cluster.leader().await;
+    cluster.bootstrap().await;
     // The larger values are stored in the value log.
     let (writers, large) = (Writers::start(&cluster, 3, 20), Writers::start(&cluster, 1, 5_000));
-    let (mut seed, mut dropped) = (1, 0);
+    let (mut random, mut dropped) = (Random::new(1), 0);
     for round in 0..kills() {
-        writers.wait_for(&cluster, 1 + random_below(&mut seed, 200)).await;
-        let count = [1, 1, 1, 2, 3][random_below(&mut seed, 5) as usize];
-        let first = random_below(&mut seed, 3) as usize;
+        writers.wait_for(&cluster, 1 + random.below(200)).await;
+        let count = [1, 1, 1, 2, 3][random.below(5) as usize];
+        let first = random.below(3) as usize;
         let victims: Vec<usize> = (0..count).map(|victim| (first + victim) % 3).collect();
         for victim in &victims {
             cluster.members[*victim].kill();
             if let Some(disk) = disks.get_mut(*victim) {
-                let way = if random_below(&mut seed, 2) == 0 {
+                let way = if random.below(2) == 0 {
                     "all".to_owned()
                 } else {
                     format!("tail {round}")
@@ -56,7 +47,7 @@ async fn kill_and_compare(mut disks: Vec<FaultyDisk>, mut cluster: Cluster) {
             }
         }
         // Some stay down for a while, some restart at once, perhaps before the others have detected the failure.
-        tokio::time::sleep(Duration::from_millis(random_below(&mut seed, 3) * 200)).await;
+        tokio::time::sleep(Duration::from_millis(random.below(3) * 200)).await;
         for victim in &victims {
             cluster.members[*victim].start(false);
         }
@@ -103,10 +94,7 @@ async fn disk_error_stops_the_node_immediately_and_loses_nothing() {
     };
     let mut cluster = Cluster::prepare(3, "majority");
     use_disk(&mut cluster, 0, &disk);
-    for member in &mut cluster.members {
-        member.start(true);
-    }
-    cluster.leader().await;
+    cluster.bootstrap().await;
     // Large values, so that the state is flushed soon.
     let writers = Writers::start(&cluster, 4, 100_000);
     for (fault, failed) in [
@@ -173,13 +161,8 @@ async fn full_disk_raises_an_alarm_that_clears_automatically() {
     };
     let mut cluster = Cluster::prepare(3, "majority");
     use_disk(&mut cluster, 0, &disk);
-    cluster.members[0]
-        .arguments
-        .extend(["--set".to_owned(), "storage.reserve_bytes=64MiB".to_owned()]);
-    for member in &mut cluster.members {
-        member.start(true);
-    }
-    cluster.leader().await;
+    cluster.members[0].set("storage.reserve_bytes=64MiB");
+    cluster.bootstrap().await;
     // The harder case: the node whose disk fills up is the leader.
     move_leader(&cluster, 1).await;
     assert_eq!(put_through(&cluster, 0, "before").await, Ok(()));
@@ -246,10 +229,7 @@ async fn writes_continue_while_the_leaders_disk_hangs() {
         use_disk(&mut cluster, index, &disk);
         disks.push(disk);
     }
-    for member in &mut cluster.members {
-        member.start(true);
-    }
-    let leader = cluster.leader().await;
+    let leader = cluster.bootstrap().await;
     let writers = Writers::start(&cluster, 4, 20);
     writers.wait_for(&cluster, 20).await;
     disks[leader].order("delay sync journal/ 600000");

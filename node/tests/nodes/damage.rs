@@ -5,6 +5,7 @@ use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use base::random::Random;
 use proto::etcdserverpb::RangeRequest;
 
 use crate::catch_up;
@@ -22,11 +23,10 @@ fn key(number: u64) -> String {
 
 /// Returns a value that compresses poorly, and is small enough to be stored in a block.
 fn value(number: u64, round: u64) -> String {
-    let mut word = number << 8 | round;
+    let mut random = Random::new(number << 8 | round);
     let mut text = String::new();
     while text.len() < 250 {
-        word = word.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-        text += &format!("{word:x}");
+        text += &format!("{:x}", random.next_u64());
     }
     text
 }
@@ -65,10 +65,7 @@ fn corrupt_blocks(directory: &Path) {
 /// Starts three nodes with the same state, and corrupts the state of one of them. Returns that node's index too.
 async fn cluster_with_corrupt_state() -> (Cluster, usize) {
     let mut cluster = Cluster::prepare_with(3, "majority", &[], SETTINGS);
-    for member in &mut cluster.members {
-        member.start(true);
-    }
-    let leader = cluster.leader().await;
+    let leader = cluster.bootstrap().await;
     write_all(&cluster, leader, 1).await;
     cluster.await_agreement().await;
     let victim = (leader + 1) % 3;
@@ -141,10 +138,7 @@ async fn applying_over_a_corrupt_block_stops_the_node_and_it_fetches_a_snapshot(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn serving_a_corrupt_slot_stops_the_node_and_prevents_a_restart() {
     let mut cluster = Cluster::prepare_with(3, "majority", &[], SETTINGS);
-    for member in &mut cluster.members {
-        member.start(true);
-    }
-    let leader = cluster.leader().await;
+    let leader = cluster.bootstrap().await;
     let behind = (leader + 1) % 3;
     cluster.members[behind].stop();
     write_all(&cluster, leader, 1).await;
@@ -189,8 +183,7 @@ async fn serving_a_corrupt_slot_stops_the_node_and_prevents_a_restart() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_damaged_large_value_of_the_first_key_is_fetched_again() {
     let mut cluster = Cluster::prepare_with(3, "majority", &[], &format!("{SETTINGS}\n{}", catch_up::SETTINGS));
-    cluster.members.iter_mut().for_each(|member| member.start(true));
-    let leader = cluster.leader().await;
+    let leader = cluster.bootstrap().await;
     let (victim, port) = ((leader + 1) % 3, cluster.members[leader].clients);
     let (data, large) = (cluster.members[victim].data(), "m".repeat(9000));
     let begun = Instant::now();

@@ -1,6 +1,5 @@
 //! Draining running nodes, and renewing their certificates.
 
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use cli::certs::CertificateAuthority;
@@ -8,35 +7,14 @@ use quorum::NodeId;
 use status::Role;
 use transport::Identity;
 
-use crate::support::{Cluster, Member, TIMEOUT, put};
+use crate::support::admin::{output_text, words};
+use crate::support::observe::eventually;
+use crate::support::{Cluster, Member, Signal, TIMEOUT, put};
 
 fn drain(member: &Member) -> (bool, String) {
-    let output = Command::new(env!("CARGO_BIN_EXE_synod"))
-        .args(["drain", "--linger", "0", "--timeout", "30s", "--endpoints"])
-        .arg(format!("127.0.0.1:{}", member.http))
-        .output()
-        .expect("the binary runs");
-    let text = [output.stdout, output.stderr].concat();
-    (output.status.success(), String::from_utf8_lossy(&text).into_owned())
-}
-
-async fn until(what: &str, cluster: &Cluster, mut good: impl AsyncFnMut() -> bool) {
-    let begin = Instant::now();
-    while !good().await {
-        assert!(
-            begin.elapsed() < TIMEOUT,
-            "{what}: not within {TIMEOUT:?}\n{}",
-            cluster.logs()
-        );
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-}
-
-/// Returns the value of a series on a node's `/metrics`.
-async fn metric(member: &Member, series: &str) -> Option<f64> {
-    let page = member.get("/metrics").await?;
-    let line = page.lines().find_map(|line| line.strip_prefix(&format!("{series} ")))?;
-    line.parse().ok()
+    let line = format!("drain --linger 0 --timeout 30s --endpoints 127.0.0.1:{}", member.http);
+    let output = crate::backup::synod(&words(&line));
+    (output.status.success(), output_text(&output))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -70,9 +48,7 @@ async fn drained_leader_steps_down_and_rejects_clients_but_still_votes() {
     let (again, said) = drain(&cluster.members[first]);
     assert!(again, "a second request gets the same answer: {said}");
 
-    let pid = cluster.members[first].pid().to_string();
-    let sent = Command::new("kill").args(["-s", "TERM", &pid]).status();
-    assert!(sent.expect("kill runs").success());
+    cluster.members[first].signal(Signal::TERM);
     assert_eq!(
         cluster.members[first].await_exit().await.0,
         Some(0),
@@ -101,7 +77,7 @@ async fn drain_reports_that_no_other_node_can_lead() {
 /// Waits until every node is connected to every other.
 async fn await_full_mesh(cluster: &Cluster) {
     for member in &cluster.members {
-        until("all nodes reach each other", cluster, async || {
+        eventually(cluster, "all nodes reach each other", async || {
             let status = member.status().await;
             status.is_some_and(|status| status.members.len() == 3 && status.members.iter().all(|peer| peer.connected))
         })
@@ -112,7 +88,7 @@ async fn await_full_mesh(cluster: &Cluster) {
 /// Waits until every node's count of successful renewals exceeds its count in `before`.
 async fn await_renewal(cluster: &Cluster, before: &[f64]) {
     for (member, before) in cluster.members.iter().zip(before) {
-        until("the new files are loaded", cluster, async || {
+        eventually(cluster, "the new files are loaded", async || {
             renewals(member, "ok").await > *before
         })
         .await;
@@ -121,7 +97,7 @@ async fn await_renewal(cluster: &Cluster, before: &[f64]) {
 
 async fn renewals(member: &Member, result: &str) -> f64 {
     let series = format!("synod_tls_renewals_total{{result=\"{result}\"}}");
-    metric(member, &series).await.expect("the node exports the metric")
+    member.metric(&series).await.expect("the node exports the metric")
 }
 
 async fn all_renewals(cluster: &Cluster) -> Vec<f64> {
@@ -178,7 +154,7 @@ async fn ca_is_replaced_without_a_restart_and_invalid_files_are_ignored() {
     for broken in ["no certificate at all", &another, &good[..good.len() / 2]] {
         let before = renewals(&cluster.members[0], "fail").await;
         replace_file(&certificate, broken);
-        until("the broken file is noticed", &cluster, async || {
+        eventually(&cluster, "the broken file is noticed", async || {
             renewals(&cluster.members[0], "fail").await > before
         })
         .await;

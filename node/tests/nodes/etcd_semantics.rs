@@ -118,13 +118,8 @@ async fn a_follower_of_a_cluster_answers_as_etcd_does() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_keyspace_answers_as_etcd_does_beside_a_busy_one() {
     let mut cluster = Cluster::prepare(3, "majority");
-    for member in &mut cluster.members {
-        member
-            .arguments
-            .extend(["--set", "listen.domain=synod.example"].map(str::to_owned));
-        member.start(true);
-    }
-    cluster.leader().await;
+    cluster.set("listen.domain=synod.example");
+    cluster.bootstrap().await;
     for (name, home) in [("orders", "region-1"), ("busy", "region-2")] {
         run_ok(&cluster, &["keyspace", "create", name, "--home", home]).await;
     }

@@ -62,7 +62,7 @@ async fn a_firewall_that_refuses_the_probes_of_all_followers_does_not_depose_the
     let mut cluster = Cluster::prepare_with(3, "majority", &[], "[timing]\nslow_node_threshold = \"0\"");
     for member in &cluster.members[1..] {
         let port = firewall(member.peers, cluster.members[0].peers).await;
-        member.configure(&format!("\n[[dial]]\nnode = 1\naddress = \"127.0.0.1:{port}\"\n"));
+        member.dial(1, port);
     }
     start_with_first_as_leader(&mut cluster).await;
     let before = cluster.await_status(0, "a status", |_| true).await.ballot;

@@ -13,8 +13,9 @@ use proto::etcdserverpb::{
 };
 use tonic::transport::Channel;
 
-use crate::backup::{ETCDCTL, output_text, synod};
+use crate::backup::{ETCDCTL, synod};
 use crate::etcd_semantics::etcd::EtcdProcess;
+use crate::support::admin::output_text;
 use crate::support::{Cluster, put};
 
 /// The tool that restores backups since etcd 3.6.

@@ -1,16 +1,15 @@
 //! A node and its host: the open file limit, certificate expiry and the drain before a stop.
 
 use std::process::Command;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use cli::certs::{CertificateAuthority, CertificateFiles};
 use quorum::NodeId;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair, date_time_ymd};
 use transport::Identity;
 
-use crate::support::{Cluster, Member, TIMEOUT};
-
-const TLS: &str = "cert_file = \"certs/node-1.pem\"\nkey_file = \"certs/node-1.key\"\n";
+use crate::support::observe::eventually;
+use crate::support::{Cluster, TIMEOUT};
 
 /// Runs a command on the node's host without any TLS options, and returns its output.
 fn synod(arguments: &[&str]) -> String {
@@ -28,38 +27,16 @@ fn synod(arguments: &[&str]) -> String {
     String::from_utf8_lossy(&[&output.stdout[..], &output.stderr[..]].concat()).into_owned()
 }
 
-/// Returns the value of a metric, if the node serves it.
-async fn metric(member: &Member, name: &str) -> Option<f64> {
-    use tokio::io::{AsyncReadExt, AsyncWriteExt};
-    let mut stream = tokio::net::TcpStream::connect(("127.0.0.1", member.http)).await.ok()?;
-    let request = b"GET /metrics HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n";
-    stream.write_all(request).await.ok()?;
-    let mut page = String::new();
-    stream.read_to_string(&mut page).await.ok()?;
-    let line = page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-    line?.parse().ok()
-}
-
 async fn until_metric(cluster: &Cluster, name: &str, fits: impl Fn(f64) -> bool) {
-    let look = async {
-        while !metric(&cluster.members[0], name).await.is_some_and(&fits) {
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-    };
-    let found = tokio::time::timeout(TIMEOUT, look).await;
-    assert!(
-        found.is_ok(),
-        "{name} is not as it should be; logs:\n{}",
-        cluster.logs()
-    );
+    let holds = async || cluster.members[0].metric(name).await.is_some_and(&fits);
+    eventually(cluster, name, holds).await;
 }
 
 #[tokio::test]
 async fn a_node_may_open_as_many_files_as_its_system_allows() {
     let mut cluster = Cluster::prepare(1, "majority");
     cluster.members[0].ulimit = Some("-S -n 600".to_owned());
-    cluster.members[0].start(true);
-    cluster.leader().await;
+    cluster.bootstrap().await;
     let limits = std::fs::read_to_string(format!("/proc/{}/limits", cluster.members[0].pid())).expect("it runs");
     let files = limits.lines().find_map(|line| line.strip_prefix("Max open files"));
     let files: Vec<&str> = files.expect("Linux reports the limit").split_whitespace().collect();
@@ -68,8 +45,11 @@ async fn a_node_may_open_as_many_files_as_its_system_allows() {
 
 #[tokio::test]
 async fn local_drain_of_a_tls_node_needs_no_tls_options() {
-    let settings = format!("[http_tls]\n{TLS}trusted_ca_file = \"certs/ca.pem\"\nclient_cert_auth = false\n");
-    let mut cluster = Cluster::prepare_with(1, "majority", &[], &settings);
+    let mut cluster = Cluster::prepare(1, "majority");
+    cluster.members[0].enable_tls(
+        "http_tls",
+        "trusted_ca_file = \"certs/ca.pem\"\nclient_cert_auth = false",
+    );
     cluster.members[0].start(true);
     let endpoint = format!("127.0.0.1:{}", cluster.members[0].http);
     let drain = ["drain", "--linger", "0s", "--endpoints", &endpoint];
@@ -89,9 +69,7 @@ async fn local_drain_of_a_tls_node_needs_no_tls_options() {
 
     // If the port requires a certificate, the command uses the node's own, from its settings.
     cluster.members[0].stop();
-    let required = std::fs::read_to_string(cluster.members[0].settings()).expect("they were written");
-    let required = required.replace("client_cert_auth = false", "client_cert_auth = true");
-    std::fs::write(cluster.members[0].settings(), required).expect("written");
+    cluster.members[0].edit_settings(|text| text.replace("client_cert_auth = false", "client_cert_auth = true"));
     cluster.members[0].start(false);
     let file = cluster.members[0].settings().display().to_string();
     let drain = ["drain", "--linger", "0s", "--settings", &file];
@@ -130,7 +108,7 @@ async fn expired_ca_does_not_block_renewal_and_metrics_report_expiry_times() {
     let in_days = |days: u64| move |at: f64| (at - now.as_secs_f64() - (days * 86_400) as f64).abs() < 3600.0;
     let expiry_series =
         |certificate: &str| format!("synod_tls_certificate_expiry_timestamp_seconds{{cert=\"{certificate}\"}}");
-    for (certificate, days) in [("node", 30), ("ca", 30), ("client_tls", 60)] {
+    for (certificate, days) in [("node", 730), ("ca", 3650), ("client_tls", 60)] {
         until_metric(&cluster, &expiry_series(certificate), in_days(days)).await;
     }
     issue(1, 20);

@@ -139,8 +139,7 @@ async fn a_node_with_a_new_disk_rejects_calls_until_it_has_the_log() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_fetches_a_snapshot_renews_leases_only_while_its_users_are_current() {
     let mut cluster = Cluster::prepare_with(3, "majority", &[], SLOW_SNAPSHOTS);
-    cluster.members.iter_mut().for_each(|member| member.start(true));
-    cluster.leader().await;
+    cluster.bootstrap().await;
     move_leader(&cluster, 1).await;
     let grant = LeaseGrantRequest { id: LEASE, ttl: 600 };
     LeaseClient::new(channel(&cluster.members[2]))

@@ -1,15 +1,13 @@
 //! Only a member that has never run gets a join document for an empty disk, and only a member that has run gets a new
 //! incarnation.
 
-use std::time::{Duration, Instant};
-
 use proto::etcdserverpb::MemberAddRequest;
 use proto::etcdserverpb::cluster_client::ClusterClient;
 use tonic::Code;
 use tonic::transport::Channel;
 
+use crate::support::Cluster;
 use crate::support::admin::{issue_certificate, run_ok, synod};
-use crate::support::{Cluster, TIMEOUT};
 
 /// Asserts that a command fails with `advice` and writes no join document.
 async fn assert_rejected(cluster: &Cluster, arguments: &[&str], advice: &str) {
@@ -31,15 +29,8 @@ async fn incarnation(cluster: &Cluster) -> u64 {
 async fn start(cluster: &mut Cluster) {
     cluster.members[1].arguments.clear();
     cluster.members[1].join("n2.join.toml");
-    let begin = Instant::now();
-    while !cluster.members[1]
-        .status()
-        .await
-        .is_some_and(|status| status.is_current() && status.epoch > 1)
-    {
-        assert!(begin.elapsed() < TIMEOUT, "{}", cluster.logs());
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    let has_joined = |status: &status::NodeStatus| status.is_current() && status.epoch > 1;
+    cluster.await_status(1, "the node has joined", has_joined).await;
     cluster.leader().await;
 }
 

@@ -38,17 +38,15 @@ use crate::watches::script::Watcher;
 /// Prepares three nodes, each with a port for the keyspace `orders` and a domain for all keyspaces.
 fn prepare() -> (Cluster, Vec<u16>) {
     let mut cluster = Cluster::prepare(3, "majority");
-    let ports: Vec<u16> = cluster.members.iter().map(|_| crate::support::free_port()).collect();
-    for (member, port) in cluster.members.iter_mut().zip(&ports) {
-        add_keyspace_listeners(member, *port);
-    }
+    let ports: Vec<u16> = cluster.members.iter_mut().map(add_keyspace_listeners).collect();
     (cluster, ports)
 }
 
-fn add_keyspace_listeners(member: &mut Member, port: u16) {
-    let keyspaces = format!("listen.keyspaces=orders=127.0.0.1:{port}");
-    let settings = ["--set", &keyspaces, "--set", "listen.domain=synod.example"];
-    member.arguments.extend(settings.map(str::to_owned));
+/// Gives a node a domain for all keyspaces, and returns its port for `orders`.
+fn add_keyspace_listeners(member: &mut Member) -> u16 {
+    let [port] = member.serve_keyspaces(["orders"]);
+    member.set("listen.domain=synod.example");
+    port
 }
 
 /// The arguments that limit a node to the wire versions of the last release.
@@ -59,8 +57,7 @@ async fn start_mixed(cluster: &mut Cluster) {
     cluster.members[2]
         .arguments
         .extend(RELEASED_BUILD_ARGS.map(str::to_owned));
-    cluster.members.iter_mut().for_each(|member| member.start(true));
-    cluster.leader().await;
+    cluster.bootstrap().await;
     run_ok(cluster, &["keyspace", "create", "orders", "--home", "region-1"]).await;
 }
 
@@ -141,8 +138,7 @@ async fn get_with_retry(cluster: &Cluster, port: u16, key: &str) -> String {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_keyspace_has_its_own_keys_home_and_life_cycle() {
     let (mut cluster, ports) = prepare();
-    cluster.members.iter_mut().for_each(|member| member.start(true));
-    cluster.leader().await;
+    cluster.bootstrap().await;
     let told = run_ok(&cluster, &["keyspace", "create", "orders", "--home", "region-2"]).await;
     assert!(told.contains("orders is led from region-2"), "{told}");
     run_ok(&cluster, &["keyspace", "create", "orders", "--home", "region-2"]).await;
@@ -227,10 +223,8 @@ async fn a_keyspace_has_its_own_keys_home_and_life_cycle() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_of_a_named_keyspace_get_its_urls_and_are_drained() {
     let mut cluster = Cluster::prepare(3, "majority");
-    let port = crate::support::free_port();
-    add_keyspace_listeners(&mut cluster.members[0], port);
-    cluster.members.iter_mut().for_each(|member| member.start(true));
-    cluster.leader().await;
+    let port = add_keyspace_listeners(&mut cluster.members[0]);
+    cluster.bootstrap().await;
     let [named, other] = [0, 1].map(|index| format!("127.0.0.1:{}", cluster.members[index].http));
     // That node has no domain, so the members get no client URL with the keyspace's name.
     let create = ["keyspace", "create", "orders", "--home", "region-2"];
@@ -266,14 +260,12 @@ async fn clients_of_a_named_keyspace_get_its_urls_and_are_drained() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_of_a_keyspace_follow_those_of_the_cluster() {
     let (mut cluster, mut ports) = prepare();
-    cluster.members.iter_mut().for_each(|member| member.start(true));
-    cluster.leader().await;
+    cluster.bootstrap().await;
     run_ok(&cluster, &["keyspace", "create", "orders", "--home", "region-1"]).await;
     put_with_retry(&cluster, ports[0], put("k", "v")).await;
 
     let address = cluster.add_joining_node(4);
-    ports.push(crate::support::free_port());
-    add_keyspace_listeners(&mut cluster.members[3], ports[3]);
+    ports.push(add_keyspace_listeners(&mut cluster.members[3]));
     issue_certificate(&cluster, 4).await;
     let addition = ["member", "add", "n4", "--region", "region-4", "--address", &address];
     run_ok(&cluster, &[&addition[..], &["--out", "n4.join.toml"]].concat()).await;

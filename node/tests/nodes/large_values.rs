@@ -10,10 +10,9 @@ use storage::machine::{ApplyProgress, KeyVersion, Revision, StateRow, progress_r
 use storage::snapshot::{SnapshotBuilder, SnapshotHeader, SnapshotOrigin};
 use transport::frames::MAX_FRAME;
 
-use crate::backup::output_text;
 use crate::catch_up::await_convergence;
 use crate::support::Cluster;
-use crate::support::admin::{run_ok, synod};
+use crate::support::admin::{output_text, run_ok, synod};
 
 /// Writes a backup whose only key, `large`, has this value.
 fn write_backup(path: &Path, value: &[u8]) {

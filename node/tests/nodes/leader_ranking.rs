@@ -8,11 +8,8 @@ use crate::support::admin::{run_ok, run_until};
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_drained_node_in_the_home_region_ranks_behind_all_others() {
     let mut cluster = Cluster::prepare_in_regions(&["us", "eu", "ap"], "majority");
-    for member in &mut cluster.members {
-        member.arguments.push("--set=failback_delay=1s".to_owned());
-        member.start(true);
-    }
-    cluster.leader().await;
+    cluster.set("failback_delay=1s");
+    cluster.bootstrap().await;
     run_until(&cluster, &["keyspace", "create", "orders", "--home=us"], "is led from").await;
     let endpoint = format!("--endpoints=127.0.0.1:{}", cluster.members[0].http);
     run_ok(&cluster, &["drain", "--linger=0s", &endpoint]).await;

@@ -1,7 +1,6 @@
 //! Leadership transfers, on request and before a leader stops. Also checks that lease-based reads see the writes of a
 //! newer leader.
 
-use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -9,7 +8,8 @@ use std::time::{Duration, Instant};
 use proto::etcdserverpb::RangeRequest;
 use tokio::task::JoinHandle;
 
-use crate::support::{Cluster, Member, progress, put};
+use crate::support::admin::{output_text, run_until, words};
+use crate::support::{Cluster, Member, Signal, progress, put};
 
 /// The error for a write whose outcome is unknown.
 const UNKNOWN_OUTCOME: &str = "possibly due to previous leader failure";
@@ -79,27 +79,15 @@ impl Clients {
 }
 
 fn synod(arguments: &[&str]) -> (bool, String) {
-    let output = Command::new(env!("CARGO_BIN_EXE_synod"))
-        .args(arguments)
-        .output()
-        .expect("the binary runs");
-    let text = [output.stdout, output.stderr].concat();
-    (output.status.success(), String::from_utf8_lossy(&text).into_owned())
-}
-
-fn signal(member: &Member, name: &str) {
-    let sent = Command::new("kill")
-        .args(["-s", name, &member.pid().to_string()])
-        .status();
-    assert!(sent.expect("kill runs").success(), "{name} to node {}", member.node);
+    let output = crate::backup::synod(arguments);
+    (output.status.success(), output_text(&output))
 }
 
 /// Starts three nodes whose election timeout outlasts the pauses of a busy machine, so that the leader changes only by
 /// a transfer.
 async fn start_stable_cluster() -> Cluster {
     let mut cluster = Cluster::prepare_with(3, "majority", &[], "[timing]\nelection_timeout = \"3s\"");
-    cluster.members.iter_mut().for_each(|member| member.start(true));
-    cluster.leader().await;
+    cluster.bootstrap().await;
     cluster
 }
 
@@ -181,7 +169,7 @@ async fn leader_transfers_leadership_on_sigterm() {
     let [pre_votes, candidacies] = election_counts(&others).await;
     let clients = Clients::start(&others).await;
     clients.wait_for(20, &cluster).await;
-    signal(&cluster.members[leader], "TERM");
+    cluster.members[leader].signal(Signal::TERM);
     let followers: Vec<usize> = (0..3).filter(|index| *index != leader).collect();
     cluster.leader_among(&followers).await;
     clients.wait_for(100, &cluster).await;
@@ -218,7 +206,7 @@ async fn stopping_leader_leaves_no_write_with_unknown_outcome() {
         }));
     }
     progress::wait_for(&written, 1000, &cluster).await;
-    signal(&cluster.members[leader], "TERM");
+    cluster.members[leader].signal(Signal::TERM);
     for writer in writers {
         let status = writer.await.expect("a client does not panic");
         let said = format!("{status:?}");
@@ -241,13 +229,11 @@ async fn stopping_leader_leaves_no_write_with_unknown_outcome() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn paused_leader_serves_no_stale_read_when_resumed() {
     let mut cluster = Cluster::prepare_with(3, "majority", &[], "\n[reads]\nlease = \"900ms\"\n");
-    for member in &mut cluster.members {
-        member.start(true);
-    }
+    cluster.members.iter_mut().for_each(|member| member.start(true));
     for round in 0..3 {
         let old = lease_holder(&cluster).await;
         let mut reader = cluster.members[old].client().await.expect("the leader answers");
-        signal(&cluster.members[old], "STOP");
+        cluster.members[old].signal(Signal::STOP);
         // Meanwhile, a read waits in the frozen leader's socket. It must see the next write.
         let new = cluster.leader_among(&[(old + 1) % 3, (old + 2) % 3]).await;
         let mut writer = cluster.members[new].client().await.expect("the new leader answers");
@@ -262,7 +248,7 @@ async fn paused_leader_serves_no_stale_read_when_resumed() {
         });
         // Long enough for the request to reach the frozen node's socket; if it arrives later, the test is only easier.
         tokio::time::sleep(Duration::from_millis(50)).await;
-        signal(&cluster.members[old], "CONT");
+        cluster.members[old].signal(Signal::CONT);
         match read.await.expect("no panic") {
             Ok(found) => {
                 let kvs = found.into_inner().kvs;
@@ -281,4 +267,20 @@ async fn lease_holder(cluster: &Cluster) -> usize {
         cluster.members[leader].status().await?.lease_ms.map(|_| leader)
     };
     cluster.until("the leader holds a lease", holder).await
+}
+
+/// D4: the earlier lease outlasts the test, so the node never becomes able to lead.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_restarts_without_leases_waits_for_its_earlier_ones() {
+    let mut cluster = Cluster::prepare(3, "majority");
+    cluster.members[2].set("reads.lease=1h");
+    cluster.bootstrap().await;
+    cluster.members[2].stop();
+    cluster.members[2].arguments.clear();
+    cluster.members[2].start(false);
+    let leader = cluster.leader().await;
+    cluster.await_agreement().await;
+    let port = cluster.members[leader].clients;
+    let line = format!("move-leader --to 3 --endpoints 127.0.0.1:{port}");
+    run_until(&cluster, &words(&line), &paxos::TransferRejection::Unfit.to_string()).await;
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use base::random::Random;
 use quorum::NodeId;
 
 use crate::support::writer::assert_all_present;
@@ -24,10 +25,7 @@ async fn every_write_is_answered_and_kept_although_links_lose_packets() {
     for (from, to) in pairs() {
         relay.set_loss(from, to, LOSS);
     }
-    for member in &mut cluster.members {
-        member.start(true);
-    }
-    cluster.leader().await;
+    cluster.bootstrap().await;
     let mut writers = Vec::new();
     for number in 0..WRITERS {
         // Two thirds of the writers use a follower, which forwards their writes to the leader.
@@ -73,14 +71,10 @@ async fn reordered_packets_do_not_count_as_lost() {
     let leader = &cluster.members[cluster.leader().await];
     let client = leader.client().await.expect("it answers");
     let writer = async |number: u64| {
-        let mut state = number;
-        let mut noise = || {
-            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            (state >> 56) as u8
-        };
+        let mut random = Random::new(number);
         for _ in 0..3 * WRITES {
             let mut request = put(&number.to_string(), "");
-            request.value = (0..16 * VALUE_BYTES).map(|_| noise()).collect();
+            request.value = random.bytes(16 * VALUE_BYTES).into();
             // A very busy machine may refuse some.
             if let Err(status) = client.clone().put(request).await {
                 assert_eq!(status.code(), tonic::Code::ResourceExhausted, "{status}");

@@ -17,8 +17,7 @@ async fn nodes_stop_only_while_every_keyspace_keeps_its_quorums() {
         member.arguments = ["--set=reluctance=1", "--set=hand_back=0"].map(str::to_owned).into();
     }
     cluster.members[4].arguments.push("--wire-versions=5-9".to_owned());
-    cluster.members.iter_mut().for_each(|member| member.start(true));
-    cluster.leader().await;
+    cluster.bootstrap().await;
     let create = ["keyspace", "create", "orders", "--home=region-2", "--system=counts 4/2"];
     run_until(&cluster, &create, "is led from").await;
 
@@ -182,4 +181,23 @@ async fn check_failed_node_counts_as_unavailable(cluster: &mut Cluster) {
         stderr_text(&output).contains("continuing without a maintenance permit"),
         "{output:?}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_drain_with_an_unusable_token_waits_while_a_quorum_needs_the_node() {
+    let mut cluster = Cluster::prepare_with(3, "majority", &[], "[admin]\ntoken_file = \"token\"\n");
+    for name in ["token", "wrong"] {
+        std::fs::write(cluster.directory.path().join(name), name.repeat(8)).expect("written");
+    }
+    cluster.bootstrap().await;
+    cluster.members[2].stop();
+    let leader = cluster.leader_among(&[0, 1]).await;
+    cluster
+        .await_status(leader, "n3 is down", |status| !status.votes(3))
+        .await;
+    let endpoint = format!("--endpoints=127.0.0.1:{}", cluster.members[leader].http);
+    for token in ["--token-file=wrong", "--token-file=missing"] {
+        let said = stderr_text(&synod(&cluster, &["drain", "--wait=1s", token, &endpoint]).await);
+        assert!(said.contains("--wait has expired"), "{said}");
+    }
 }

@@ -8,7 +8,7 @@ use std::hash::{BuildHasher, RandomState};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::support::admin::{run_failing, run_ok, synod};
+use crate::support::admin::{run_failing, run_ok, synod, words};
 use crate::support::{Cluster, Member, put};
 
 /// The token in the file `token`, which is the nodes' `admin.token_file`.
@@ -23,10 +23,6 @@ async fn start_with_token_file(regions: &[&str]) -> Cluster {
     }
     cluster.leader().await;
     cluster
-}
-
-fn words(line: &str) -> Vec<&str> {
-    line.split(' ').collect()
 }
 
 /// Sends a request such as `GET /health`, without a token if `token` is empty. Returns the status code and the body.

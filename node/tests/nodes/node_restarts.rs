@@ -16,7 +16,7 @@ use tonic::{Code, Request, Status};
 
 use crate::etcd_semantics::auth_enabled::enable_auth;
 use crate::support::admin::{move_leader, run_ok};
-use crate::support::{Cluster, TIMEOUT, free_port, put};
+use crate::support::{Cluster, TIMEOUT, put};
 use crate::watches::script::Watcher;
 
 const NO_LEADER: &str = "etcdserver: no leader";
@@ -25,11 +25,9 @@ const NO_LEADER: &str = "etcdserver: no leader";
 /// keyspaces too.
 async fn start(count: u64) -> (Cluster, [u16; 2]) {
     let mut cluster = Cluster::prepare(count, "majority");
-    let ports = [cluster.members[0].clients, free_port()];
-    let orders = format!("listen.keyspaces=orders=127.0.0.1:{}", ports[1]);
-    cluster.members[0].arguments.extend(["--set".to_owned(), orders]);
-    cluster.members.iter_mut().for_each(|member| member.start(true));
-    if cluster.leader().await != 0 {
+    let [orders] = cluster.members[0].serve_keyspaces(["orders"]);
+    let ports = [cluster.members[0].clients, orders];
+    if cluster.bootstrap().await != 0 {
         move_leader(&cluster, 1).await;
     }
     run_ok(&cluster, &["keyspace", "create", "orders", "--home", "region-1"]).await;

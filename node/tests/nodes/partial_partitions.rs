@@ -29,8 +29,7 @@ impl Network {
     async fn start(count: u64, detours: &str) -> Network {
         let mut cluster = Cluster::prepare_with(count, "majority", &[], &format!("[peers]\ndetours = \"{detours}\""));
         let relay = cluster.add_latency(&[], |_, _| Duration::from_millis(10));
-        cluster.members.iter_mut().for_each(|member| member.start(true));
-        let leader = cluster.leader().await;
+        let leader = cluster.bootstrap().await;
         let hub = (leader + 1) % cluster.members.len();
         Network {
             cluster,

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use tonic::transport::Channel;
 
 use crate::support::admin::{run_failing, run_ok, synod};
-use crate::support::{Cluster, free_port, put};
+use crate::support::{Cluster, put};
 
 /// The risks of a keyspace on one node.
 const ACCEPT: &str = "--accept-risk one-disk --accept-risk one-zone --accept-risk one-region";
@@ -33,11 +33,9 @@ impl Node {
         if has_url {
             settings += &format!("url = \"file://{}/cluster\"\n", archives.path().display());
         }
-        let (mut cluster, port) = (Cluster::prepare_with(1, "majority", &[], &settings), free_port());
-        let ports = format!("listen.keyspaces=orders=127.0.0.1:{port}");
-        cluster.members[0].arguments.extend(["--set".to_owned(), ports]);
-        cluster.members[0].start(true);
-        cluster.leader().await;
+        let mut cluster = Cluster::prepare_with(1, "majority", &[], &settings);
+        let [port] = cluster.members[0].serve_keyspaces(["orders"]);
+        cluster.bootstrap().await;
         Node {
             cluster,
             archives,
@@ -231,9 +229,7 @@ async fn an_own_url_works_without_a_url_of_the_cluster() {
 
     // The leader of `orders` removes the archive of a purged keyspace at its URL.
     node.cluster.members[0].stop();
-    node.cluster.members[0]
-        .arguments
-        .extend(["--set".to_owned(), "backup.keep=1s".to_owned()]);
+    node.cluster.members[0].set("backup.keep=1s");
     node.cluster.members[0].start(false);
     node.cluster.leader().await;
     node.run("keyspace delete copy").await;

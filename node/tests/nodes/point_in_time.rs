@@ -8,8 +8,8 @@ use std::process::Command;
 use archive::Timestamp;
 use serde_json::{Value, json};
 
+use crate::support::Cluster;
 use crate::support::admin::{run_failing, run_ok, run_until, synod};
-use crate::support::{Cluster, free_port};
 
 /// A cluster of one node, and the client ports of the keyspaces `orders` and `before`.
 struct Node {
@@ -26,11 +26,8 @@ impl Node {
             archive.display()
         );
         let mut cluster = Cluster::prepare_with(1, "majority", &[], &settings);
-        let (orders, before) = (free_port(), free_port());
-        let ports = format!("listen.keyspaces=orders=127.0.0.1:{orders},before=127.0.0.1:{before}");
-        cluster.members[0].arguments.extend(["--set".to_owned(), ports]);
-        cluster.members[0].start(true);
-        cluster.leader().await;
+        let [orders, before] = cluster.members[0].serve_keyspaces(["orders", "before"]);
+        cluster.bootstrap().await;
         let node = Node {
             cluster,
             orders,

@@ -30,8 +30,7 @@ fn noise(seed: u64) -> String {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn store_over_quota_accepts_puts_after_cleanup_and_alarm_disarm() {
     let mut cluster = Cluster::prepare_with(1, "majority", &[], &format!("[storage]\nquota_bytes = {QUOTA}\n"));
-    cluster.members[0].start(true);
-    cluster.leader().await;
+    cluster.bootstrap().await;
     let mut kv = cluster.members[0].client().await.expect("it listens");
     let mut written = 0;
     let refusal = loop {

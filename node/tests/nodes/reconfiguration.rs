@@ -95,10 +95,7 @@ async fn quorums_and_members_change_under_load_and_nothing_acknowledged_is_lost(
     let address = cluster.add_joining_node(6);
     let newcomer = cluster.members.pop().expect("it was just added");
     let _distance = cluster.add_latency(&[&newcomer], round_trip);
-    for member in &mut cluster.members {
-        member.start(true);
-    }
-    cluster.leader().await;
+    cluster.bootstrap().await;
     let writers = Writers::start(&cluster, 5, 20);
     let witnesses = RecordingClients::start(&cluster, 10);
     writers.wait_for(&cluster, 100).await;

@@ -7,7 +7,8 @@ use std::process::Command;
 
 use proto::etcdserverpb::RangeRequest;
 
-use crate::backup::{output_text, synod};
+use crate::backup::synod;
+use crate::support::admin::output_text;
 use crate::support::{Cluster, Member, put};
 
 fn text(path: &Path) -> &str {

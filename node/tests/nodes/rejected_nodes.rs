@@ -26,9 +26,7 @@ async fn a_certificate_from_another_ca_is_named_until_it_is_corrected() {
         "certs node --dir other --cluster test --node 3 --region region-3",
     )
     .await;
-    let file = cluster.members[2].settings().to_owned();
-    let settings = std::fs::read_to_string(&file).expect("settings");
-    std::fs::write(&file, settings.replace("certs/node-3", "other/node-3")).expect("written");
+    cluster.members[2].edit_settings(|settings| settings.replace("certs/node-3", "other/node-3"));
     cluster.members.iter_mut().for_each(|member| member.start(true));
     cluster.leader_among(&[0, 1]).await;
 
@@ -39,7 +37,7 @@ async fn a_certificate_from_another_ca_is_named_until_it_is_corrected() {
         .await;
 
     cluster.members[2].stop();
-    std::fs::write(&file, settings).expect("written");
+    cluster.members[2].edit_settings(|settings| settings.replace("other/node-3", "certs/node-3"));
     cluster.members[2].start(false);
     let is_cleared = async || {
         let status = cluster.members[0].status().await?;

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use base::random::Random;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::{RangeRequest, RequestOp, TxnRequest, request_op};
 use tonic::transport::Channel;
@@ -31,11 +32,10 @@ fn key(number: u64) -> String {
 
 /// Returns about 100 poorly compressible bytes.
 fn value(number: u64) -> String {
-    let mut word = number;
+    let mut random = Random::new(number);
     let mut text = String::new();
     while text.len() < 100 {
-        word = word.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-        text += &format!("{word:016x}");
+        text += &format!("{:016x}", random.next_u64());
     }
     text
 }
@@ -146,10 +146,7 @@ async fn a_node_with_many_keys_reads_again_soon_after_kill_9() {
     let keys = env_number("RESTART_KEYS", 1_000_000);
     let allowed = Duration::from_secs(env_number("RESTART_SECONDS", 2));
     let mut cluster = Cluster::prepare(3, "majority");
-    for member in &mut cluster.members {
-        member.start(true);
-    }
-    let leader = cluster.leader().await;
+    let leader = cluster.bootstrap().await;
     let begin = Instant::now();
     fill(&cluster.members[leader], keys).await;
     println!("{keys} keys written in {:?}", begin.elapsed());

@@ -12,8 +12,9 @@ use ring::hmac;
 use tonic::transport::Channel;
 use tonic::{Code, Request};
 
-use crate::backup::{json_output, keys, output_text, synod};
+use crate::backup::{json_output, keys, synod};
 use crate::etcd_semantics::auth_enabled::enable_auth;
+use crate::support::admin::output_text;
 use crate::support::{Cluster, Member, put};
 use crate::watches::script::Watcher;
 

@@ -8,15 +8,11 @@ mod revocation;
 use status::NodeStatus;
 
 use crate::support::admin::{issue_certificate, run_ok, run_until};
+use crate::support::observe::eventually;
 use crate::support::writer::Writers;
 use crate::support::{Cluster, Member};
 
 const SELF_JOIN_SETTINGS: &str = "[self_join]\nrole = \"voter\"";
-
-/// Waits until `holds` is true.
-async fn eventually(cluster: &Cluster, what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    cluster.until(what, async || holds().await.then_some(())).await;
-}
 
 /// A node's status in the log whose pages begin with `prefix`; an empty one if it does not answer.
 async fn status_in(member: &Member, prefix: &str) -> NodeStatus {
@@ -27,8 +23,7 @@ async fn status_in(member: &Member, prefix: &str) -> NodeStatus {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_empty_disk_gets_a_new_identity_a_limited_number_of_times() {
     let mut cluster = Cluster::prepare_with(3, "majority", &[], SELF_JOIN_SETTINGS);
-    cluster.members.iter_mut().for_each(|member| member.start(true));
-    cluster.leader().await;
+    cluster.bootstrap().await;
     run_until(
         &cluster,
         &["keyspace", "create", "orders", "--home=region-1"],
@@ -87,13 +82,13 @@ async fn a_newcomer_becomes_a_voter_once(cluster: &mut Cluster) {
     let address = cluster.add_joining_node(4);
     let founders = std::fs::read_to_string(cluster.members[0].settings()).expect("they were written");
     let newcomer = &mut cluster.members[3];
-    newcomer.configure(&founders[founders.find("[self_join]").expect("it is set")..]);
+    newcomer.configure(&founders[founders.find("[[member]]").expect("they are listed")..]);
     newcomer.arguments = ["--node=n4", "--set=cluster=test"].map(str::to_owned).into();
     newcomer.start(false);
     let (code, said) = newcomer.await_exit().await;
     assert!(code == Some(1) && said.contains("set self_join.address"), "{said}");
 
-    newcomer.arguments.push(format!("--set=self_join.address={address}"));
+    newcomer.set(&format!("self_join.address={address}"));
     newcomer.start(false);
     await_voter(cluster, 4, 5).await;
     let marker = cluster.members[3].data().join("promotion");

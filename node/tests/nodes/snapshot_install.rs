@@ -78,8 +78,7 @@ async fn collect_events(watcher: &mut Watcher, last: i64) -> Vec<(Vec<u8>, Vec<u
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_keep_their_connection_and_their_watches_while_a_peers_state_is_installed() {
     let mut cluster = Cluster::prepare_with(3, "majority", &[], SETTINGS);
-    cluster.members.iter_mut().for_each(|member| member.start(true));
-    let leader = cluster.leader().await;
+    let leader = cluster.bootstrap().await;
     let (late, other) = ((leader + 1) % 3, (leader + 2) % 3);
     let (clients, pid) = (cluster.members[late].clients, cluster.members[late].pid());
     let channel = single_connection(&cluster.members[late]).await;

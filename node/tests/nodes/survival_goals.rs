@@ -10,19 +10,10 @@ use tonic::transport::Channel;
 use transport::wire::GOALS_SINCE;
 
 use crate::support::Cluster;
-use crate::support::admin::{run_failing, run_ok, run_until};
+use crate::support::admin::{run_failing, run_ok, run_until, words};
 use crate::support::writer::{Writers, assert_all_present};
 
 const REGIONS: [&str; 5] = ["us", "us", "eu", "eu", "ap"];
-
-fn words(line: &str) -> Vec<&str> {
-    line.split(' ').collect()
-}
-
-async fn start_all(cluster: &mut Cluster) {
-    cluster.members.iter_mut().for_each(|member| member.start(true));
-    cluster.leader().await;
-}
 
 /// Waits until the status of a keyspace at this member meets a condition, and no change is in progress.
 async fn await_keyspace(
@@ -57,7 +48,7 @@ fn voters(status: &NodeStatus) -> usize {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_weights_follow_the_goal_the_home_and_the_members_until_a_system_ends_the_goal() {
     let mut cluster = Cluster::prepare_in_regions(&REGIONS, "majority");
-    start_all(&mut cluster).await;
+    cluster.bootstrap().await;
     let goal = "keyspace goal default --survive zone --home us";
     let refusal = run_failing(&cluster, &words(goal)).await;
     assert!(refusal.contains("--accept-risk one-region"), "{refusal}");
@@ -120,7 +111,7 @@ async fn the_weights_follow_the_goal_the_home_and_the_members_until_a_system_end
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn with_adapting_writes_survive_the_loss_of_a_region_and_then_of_the_leader() {
     let mut cluster = Cluster::prepare_in_regions(&REGIONS, "majority");
-    start_all(&mut cluster).await;
+    cluster.bootstrap().await;
     let goal = "keyspace goal default --survive zone --home us --adapt --accept-risk one-region";
     run_ok(&cluster, &words(goal)).await;
     let writers = Writers::start(&cluster, 1, 0);
@@ -166,7 +157,7 @@ async fn with_adapting_writes_survive_the_loss_of_a_region_and_then_of_the_leade
 async fn a_goal_is_set_once_every_node_knows_goals_and_outlasts_restarts() {
     let mut cluster = Cluster::prepare(3, "majority");
     cluster.members[2].arguments = vec!["--wire-versions".to_owned(), format!("5-{}", GOALS_SINCE - 1)];
-    start_all(&mut cluster).await;
+    cluster.bootstrap().await;
     let goal = words("keyspace goal default --survive region --adapt");
     run_until(&cluster, &goal, "n3 speaks wire version 10").await;
     run_ok(&cluster, &words("keyspace goal default --none")).await;
@@ -196,7 +187,7 @@ async fn a_goal_is_set_once_every_node_knows_goals_and_outlasts_restarts() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn weights_that_name_nodes_follow_the_members_without_a_goal() {
     let mut cluster = Cluster::prepare_in_regions(&REGIONS, "weighted 4/4 of (1=2, 2=2, 3, 4, 5)");
-    start_all(&mut cluster).await;
+    cluster.bootstrap().await;
     // With both nodes of `us` in one zone, the weights meet no goal at all.
     run_ok(
         &cluster,

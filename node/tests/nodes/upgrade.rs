@@ -67,7 +67,7 @@ async fn nodes_of_two_builds_work_together_while_a_cluster_is_upgraded_under_loa
     let older_binary = std::env::var_os("UPGRADE_FROM");
     for member in &mut cluster.members {
         match &older_binary {
-            Some(binary) => member.binary = binary.into(),
+            Some(binary) => member.use_release(binary),
             None => member.arguments = version_arguments(VERSIONS.oldest, VERSIONS.newest),
         }
         member.start(true);

@@ -282,7 +282,8 @@ impl Administrator {
             return Ok(());
         }
         let node = *self.random.pick(&vacant);
-        let ports = self.context.cluster.process(node).ports;
+        let peers = self.context.cluster.process(node).member.peers;
+        let client_url = self.context.cluster.process(node).member.endpoint();
         let document = format!("n{node}.join.toml");
         let arguments = [
             "member",
@@ -295,9 +296,9 @@ impl Administrator {
             "--zone",
             &self.context.cluster.plan.zone(node),
             "--address",
-            &format!("127.0.0.1:{}", ports.peers),
+            &format!("127.0.0.1:{peers}"),
             "--client-url",
-            &format!("http://127.0.0.1:{}", ports.clients),
+            &client_url,
             "--out",
             &document,
         ]

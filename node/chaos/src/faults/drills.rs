@@ -199,7 +199,7 @@ impl Drills {
         let asking = self.random.duration_between(Duration::ZERO, Duration::from_millis(60));
         {
             let mut process = cluster.process(node);
-            process.start(cluster.spawner(), &cluster.synod, false, None)?;
+            process.start(false, None)?;
             // The node does not listen on its ports yet.
             process.state = NodeState::Reserved;
         }
@@ -374,7 +374,7 @@ impl Drills {
             let now = revision().await;
             first = first.or(now);
             if !has_written_default && let Some(leader) = leader(&cluster.statuses().await) {
-                let port = cluster.process(NodeId(leader.node)).ports.clients;
+                let port = cluster.process(NodeId(leader.node)).member.clients;
                 if let Some(mut link) = Connection::open(leader.node, port).await {
                     has_written_default = link.add_key("drill").await.is_some();
                 }

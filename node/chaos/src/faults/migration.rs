@@ -6,8 +6,8 @@
 //! acknowledged write, and must reject clients without a password.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
-use std::process::{Child, Stdio};
+use std::path::PathBuf;
+use std::process::Stdio;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -17,6 +17,7 @@ use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::{AuthenticateRequest, PutRequest, RangeRequest};
 use quorum::NodeId;
 use simulator::random::Random;
+use testkit::{Process, try_free_port};
 use tokio::time::{sleep, timeout};
 use tonic::Request;
 use tonic::metadata::AsciiMetadataValue;
@@ -24,9 +25,8 @@ use tonic::transport::Channel;
 
 use super::FaultContext;
 use crate::key_history::Violation;
-use crate::node_process::{NodePorts, NodeState, free_ports};
+use crate::node_process::NodeState;
 use crate::plan::MIGRATED_KEYSPACE;
-use crate::process::ProcessSpawner;
 use crate::sabotage::DeliberateBug;
 use crate::wire::REQUEST_TIMEOUT;
 
@@ -44,22 +44,10 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 pub(crate) struct MigrationScenario {
     context: FaultContext,
     sabotage: Option<DeliberateBug>,
-    /// The ports of etcd: `clients` for clients, and `http` for peers.
-    ports: NodePorts,
-    spawner: ProcessSpawner,
+    etcd_client_port: u16,
+    etcd_peer_port: u16,
     /// The acknowledged writes, each with its revision.
     acknowledged: Mutex<BTreeMap<String, i64>>,
-}
-
-/// A running etcd; dropping it kills the process.
-struct EtcdProcess(Child);
-
-impl Drop for EtcdProcess {
-    fn drop(&mut self) {
-        // Both calls fail only if the process has already exited.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
 }
 
 /// Which of the two stores a request goes to.
@@ -87,11 +75,9 @@ impl MigrationScenario {
             eprintln!("etcd or etcdctl is not installed, so this round has no migration");
             return Ok(());
         }
-        let nodes = context.cluster.plan.nodes();
-        let mut last_port = nodes.last().map_or(0, |node| context.cluster.process(node).ports.http);
         let migration = MigrationScenario {
-            ports: free_ports(&mut last_port)?,
-            spawner: ProcessSpawner::new().context("cannot start the spawner thread")?,
+            etcd_client_port: try_free_port()?,
+            etcd_peer_port: try_free_port()?,
             acknowledged: Mutex::default(),
             context,
             sabotage,
@@ -111,7 +97,7 @@ impl MigrationScenario {
         }
     }
 
-    async fn administer(&self, mut etcd: EtcdProcess, mut random: Random) -> anyhow::Result<()> {
+    async fn administer(&self, mut etcd: Process, mut random: Random) -> anyhow::Result<()> {
         for cycle in 1.. {
             self.migrate_in(&mut random).await;
             self.check(TargetStore::Keyspace, &mut random).await;
@@ -139,7 +125,7 @@ impl MigrationScenario {
     }
 
     fn migrate_command(&self, flags: &str) -> String {
-        let port = self.ports.clients;
+        let port = self.etcd_client_port;
         format!("migrate 127.0.0.1:{port} --user {USER}:{PASSWORD} --keyspace {MIGRATED_KEYSPACE} {flags}")
     }
 
@@ -210,7 +196,7 @@ impl MigrationScenario {
     async fn set_up(&self, line: &str) -> anyhow::Result<String> {
         let endpoint = format!(
             "--endpoints 127.0.0.1:{} --dial-timeout 30s --command-timeout 30s",
-            self.ports.clients
+            self.etcd_client_port
         );
         self.run_tool("etcdctl", &format!("{endpoint} {line}")).await
     }
@@ -232,34 +218,38 @@ impl MigrationScenario {
 
     /// Returns etcd's membership flags. Each cycle's etcd gets its own cluster ID.
     fn member_flags(&self, cycle: u64) -> String {
-        let peer = format!("http://127.0.0.1:{}", self.ports.http);
+        let peer = format!("http://127.0.0.1:{}", self.etcd_peer_port);
         format!(
             "--name etcd --data-dir etcd-{cycle} --initial-cluster etcd={peer} --initial-advertise-peer-urls {peer} --initial-cluster-token {cycle}"
         )
     }
 
-    fn start_etcd(&self, cycle: u64) -> anyhow::Result<EtcdProcess> {
+    fn start_etcd(&self, cycle: u64) -> anyhow::Result<Process> {
         let failed = "cannot start etcd";
-        let (directory, NodePorts { clients, http, .. }) = (&self.context.cluster.directory, self.ports);
+        let directory = &self.context.cluster.directory;
+        let (clients, peers) = (self.etcd_client_port, self.etcd_peer_port);
         let line = format!(
-            "{} --listen-peer-urls http://127.0.0.1:{http} --listen-client-urls http://127.0.0.1:{clients} \
+            "{} --listen-peer-urls http://127.0.0.1:{peers} --listen-client-urls http://127.0.0.1:{clients} \
              --advertise-client-urls http://127.0.0.1:{clients} --bcrypt-cost 4",
             self.member_flags(cycle)
         );
         let log = std::fs::File::create(directory.join(format!("etcd-{cycle}.log"))).context(failed)?;
-        let mut command = self.spawner.command(Path::new("etcd"));
-        command.args(words(&line)).current_dir(directory);
-        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
-        self.spawner.start(command).map(EtcdProcess).context(failed)
+        let etcd = Process::spawn("etcd", |command| {
+            command.args(words(&line)).current_dir(directory);
+            command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log)
+        });
+        etcd.context(failed)
     }
 
     /// Returns the port of etcd, or of the keyspace at a random node that is up.
     fn port(&self, store: TargetStore, random: &mut Random) -> Option<u16> {
         let up: Vec<NodeId> = self.context.cluster.nodes_in(&[NodeState::Up]);
         match store {
-            TargetStore::Etcd => Some(self.ports.clients),
+            TargetStore::Etcd => Some(self.etcd_client_port),
             TargetStore::Keyspace if up.is_empty() => None,
-            TargetStore::Keyspace => Some(self.context.cluster.process(*random.pick(&up)).ports.migrated),
+            TargetStore::Keyspace => {
+                Some(self.context.cluster.process(*random.pick(&up)).keyspace_ports[MIGRATED_KEYSPACE])
+            }
         }
     }
 

@@ -69,7 +69,7 @@ impl Tenant {
     }
 
     fn port(&self, node: NodeId) -> u16 {
-        self.context.cluster.process(node).ports.tenants[self.index]
+        self.context.cluster.process(node).keyspace_ports[self.name()]
     }
 
     /// Connects to a random node that is up.

@@ -36,10 +36,13 @@ impl Setting {
 }
 
 impl ClusterLayout {
-    /// Returns the text of a node's settings file.
+    /// Returns the text of a node's settings file. If the node is not an initial member, the file leaves out what a
+    /// join document provides.
     #[must_use]
     pub fn format_settings(&self, node: &NodeLayout) -> String {
         let mut settings = self.list_settings(node);
+        let is_initial = self.nodes.iter().any(|other| other.member.node == node.member.node);
+        settings.retain(|setting| is_initial || !matches!(setting.key, "cluster" | "node" | "system"));
         // TOML needs the top-level keys first, and the keys of a table together.
         settings.sort_by_key(|setting| setting.split_key().0);
         let (mut lines, mut current) = (vec![HEADER.to_owned()], "");
@@ -52,11 +55,13 @@ impl ClusterLayout {
             lines.extend(setting.comment.lines().map(|line| format!("# {line}")));
             lines.push(format!("{name} = {}", setting.value));
         }
-        lines.push(
-            "\n# The initial members, the same on all nodes. `synod member` changes those of a running cluster."
-                .to_owned(),
-        );
-        lines.push(self.format_members());
+        if is_initial {
+            lines.push(
+                "\n# The initial members, the same on all nodes. `synod member` changes those of a running cluster."
+                    .to_owned(),
+            );
+            lines.push(self.format_members());
+        }
         for (peer, address) in &node.dial {
             lines.push(format!("[[dial]]\nnode = {peer}\naddress = \"{address}\"\n"));
         }

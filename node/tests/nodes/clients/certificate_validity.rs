@@ -85,8 +85,7 @@ async fn watches_end_when_their_certificate_expires_or_is_revoked_and_others_con
     let certs = cluster.directory.path().join("certs");
     issue_for_seconds(&certs, &identity(1), 3600);
     fs::write(certs.join("crl"), make_crl(&certs, 99)).expect("written");
-    cluster.members[0].start(true);
-    cluster.leader().await;
+    cluster.bootstrap().await;
 
     let expiring = open(&cluster, 5, 18, PUT).await;
     let mut valid = open(&cluster, 6, 3600, WATCH).await;

@@ -154,8 +154,7 @@ async fn a_cross_origin_page_cannot_write() {
 async fn json_requests_have_the_same_size_limit_as_grpc_requests() {
     let settings = "[limits]\nmax_request_bytes = \"8MiB\"\nmax_batch_bytes = \"10MiB\"\n";
     let mut cluster = Cluster::prepare_with(1, "majority", &[], settings);
-    cluster.members[0].start(true);
-    cluster.leader().await;
+    cluster.bootstrap().await;
     let node = &cluster.members[0];
     // Four base64 characters encode three bytes.
     let value = |kibibytes: usize| "AAAA".repeat((kibibytes << 10) / 3);
@@ -179,8 +178,7 @@ async fn only_configured_origins_get_cors_headers() {
     let mut cluster = Cluster::prepare(1, "majority");
     let named = "listen.cors=https://app.example.org, http://localhost:3000";
     cluster.members[0].arguments = vec!["--set".to_owned(), named.to_owned()];
-    cluster.members[0].start(true);
-    cluster.leader().await;
+    cluster.bootstrap().await;
     let node = &cluster.members[0];
     let call = async |method: &str, origin: &str| {
         let json = r#"{"key":"Zm9v"}"#;

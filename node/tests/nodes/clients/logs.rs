@@ -31,8 +31,7 @@ async fn write_until_logged(cluster: &Cluster, member: &Member, wanted: impl Fn(
 async fn a_slow_request_is_logged_with_the_node_and_the_disk_that_it_waited_for() {
     let mut cluster = Cluster::prepare_with(2, "majority", &[], &format!("{JSON_LOG}slow_request = \"200ms\"\n"));
     cluster.members[1].arguments = ["--set", "sync_delay=250ms"].map(str::to_owned).into();
-    cluster.members.iter_mut().for_each(|member| member.start(true));
-    cluster.leader().await;
+    cluster.bootstrap().await;
     move_leader(&cluster, 1).await;
     let is_delayed = |event: &Value, field: &str| event[field].as_u64() >= Some(250);
 
@@ -60,8 +59,7 @@ async fn an_administrator_changes_the_log_level_of_a_running_node() {
     let mut cluster = Cluster::prepare_with(1, "majority", &[], &settings);
     std::fs::write(cluster.directory.path().join("token"), "the-administrators-token").expect("written");
     cluster.members[0].arguments = ["--set", "sync_delay=2ms"].map(str::to_owned).into();
-    cluster.members[0].start(true);
-    cluster.leader().await;
+    cluster.bootstrap().await;
     let member = &cluster.members[0];
 
     run_failing(&cluster, &["log-level", "debug"]).await;

@@ -15,6 +15,8 @@ mod without_quorum;
 use std::path::Path;
 use std::process::{Command, Output};
 
+use crate::support::admin::output_text;
+
 const ETCDCTL: &str = "/usr/bin/etcdctl";
 
 /// Runs a `synod` command. `files` are the CA certificate, the client certificate and its key; trailing ones may be
@@ -27,10 +29,6 @@ fn synod(arguments: &[&str], files: &[&str]) -> Output {
     }
     command.envs(variables.iter().zip(files)).args(arguments);
     command.output().expect("the binary runs")
-}
-
-fn output_text(output: &Output) -> String {
-    String::from_utf8_lossy(&[&output.stdout[..], &output.stderr[..]].concat()).into_owned()
 }
 
 /// Runs the real `etcdctl`. Returns `None` if it is not installed.

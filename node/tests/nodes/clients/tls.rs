@@ -15,14 +15,11 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use transport::Identity;
 
-use super::{assert_etcdctl_fails, assert_etcdctl_succeeds, etcdctl, output_text, synod};
+use super::{assert_etcdctl_fails, assert_etcdctl_succeeds, etcdctl, synod};
 use crate::keyspaces::raw_client::{HttpVersion, RawClient, tls_client_config};
+use crate::support::admin::output_text;
 use crate::support::observe::sum_of_series;
 use crate::support::{Cluster, TIMEOUT};
-
-const SETTINGS: &str = "\
-[client_tls]\ncert_file = \"certs/node-1.pem\"\nkey_file = \"certs/node-1.key\"\ntrusted_ca_file = \"certs/ca.pem\"\n\n\
-[http_tls]\ncert_file = \"certs/node-1.pem\"\nkey_file = \"certs/node-1.key\"\n";
 
 fn path(directory: &Path, name: &str) -> String {
     directory.join("certs").join(name).display().to_string()
@@ -44,7 +41,9 @@ async fn expiry(cluster: &Cluster) -> Option<f64> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn mutual_tls_works_and_certificate_errors_are_explained() {
-    let mut cluster = Cluster::prepare_with(1, "majority", &[], SETTINGS);
+    let mut cluster = Cluster::prepare(1, "majority");
+    cluster.members[0].enable_tls("client_tls", "trusted_ca_file = \"certs/ca.pem\"");
+    cluster.members[0].enable_tls("http_tls", "");
     let directory = cluster.directory.path().to_owned();
     let certs = directory.join("certs");
     let authority = CertificateAuthority::load(&certs, "test").expect("it was written");
@@ -211,18 +210,13 @@ async fn handshake(ca: &Path, port: u16, version: &'static SupportedProtocolVers
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_port_refuses_versions_of_tls_below_its_minimum() {
-    let files = "cert_file = \"certs/node-1.pem\"\nkey_file = \"certs/node-1.key\"\n";
-    let settings = format!("[client_tls]\n{files}min_version = \"TLS1.3\"\n\n[http_tls]\n{files}");
-    let mut cluster = Cluster::prepare_with(1, "majority", &[], &settings);
-    let certs = cluster.directory.path().join("certs");
-    let identity = Identity::new("test", NodeId(1), "region-1").expect("a name");
-    let issuer = CertificateAuthority::load(&certs, "test").expect("it was written");
-    let issued = issuer.issue(&identity, &["127.0.0.1".to_owned()], 30).expect("issued");
-    issued.write(&certs, &identity, true).expect("written");
+    let mut cluster = Cluster::prepare(1, "majority");
+    cluster.members[0].enable_tls("client_tls", "min_version = \"TLS1.3\"");
+    cluster.members[0].enable_tls("http_tls", "");
     cluster.members[0].start(true);
 
     let (ca, clients, http) = (
-        certs.join("ca.pem"),
+        cluster.directory.path().join("certs/ca.pem"),
         cluster.members[0].clients,
         cluster.members[0].http,
     );

@@ -10,8 +10,8 @@ use proto::etcdserverpb::*;
 use proto::etcdserverpb::{AuthenticateRequest, StatusRequest};
 use tonic::transport::Channel;
 
-use super::output_text;
 use crate::support::Cluster;
+use crate::support::admin::output_text;
 
 /// Adds a user with a role of the same name.
 async fn add(auth: &mut AuthClient<Channel>, name: &str) {

@@ -6,12 +6,8 @@ use tonic::Status;
 use tonic::transport::Channel;
 
 use super::{keyspace_status, prepare, put_with_retry, retry_until_ok};
-use crate::support::admin::{run_failing, run_ok};
+use crate::support::admin::{run_failing, run_ok, words};
 use crate::support::{Cluster, put};
-
-fn words(command: &str) -> Vec<&str> {
-    command.split(' ').collect()
-}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn commands_work_during_an_outage_and_each_refusal_names_the_next_step() {
@@ -89,8 +85,7 @@ async fn urls(cluster: &Cluster, port: u16) -> Vec<String> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn urls_and_home_of_a_keyspace_follow_the_cluster() {
     let (mut cluster, ports) = prepare();
-    cluster.members.iter_mut().for_each(|member| member.start(true));
-    cluster.leader().await;
+    cluster.bootstrap().await;
     let create = words("keyspace create orders --home region-3 --system");
     run_ok(&cluster, &[&create[..], &["2 of (1, 2, 3)"]].concat()).await;
     run_ok(&cluster, &words("keyspace move default --home region-3")).await;

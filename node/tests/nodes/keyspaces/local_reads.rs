@@ -18,7 +18,7 @@ use transport::wire::{LOCAL_READS_SINCE, VERSIONS};
 use super::{add_keyspace_listeners, get_with_retry, put_with_retry, retry_until_ok, value};
 use crate::catch_up::{SETTINGS, await_trimmed, fill};
 use crate::support::admin::{move_leader, run_failing, run_ok, synod};
-use crate::support::{Cluster, Member, free_port, put};
+use crate::support::{Cluster, Member, put};
 
 /// The index of the node that only reads, and fails.
 const READER: usize = 2;
@@ -178,11 +178,10 @@ async fn enable_local_reads(cluster: &Cluster) {
 async fn every_node_serves_fresh_reads_and_no_write_needs_a_reader() {
     let mut cluster = Cluster::prepare_with(3, "majority", &[], SETTINGS);
     let relay = cluster.add_latency(&[], |_, _| Duration::from_millis(20));
-    let ports: Vec<u16> = cluster.members.iter().map(|_| free_port()).collect();
-    for (member, port) in cluster.members.iter_mut().zip(&ports) {
-        add_keyspace_listeners(member, *port);
+    let ports: Vec<u16> = cluster.members.iter_mut().map(add_keyspace_listeners).collect();
+    for member in &mut cluster.members {
         match std::env::var_os("UPGRADE_FROM") {
-            Some(binary) => member.binary = binary.into(),
+            Some(binary) => member.use_release(binary),
             None => member
                 .arguments
                 .push(format!("--wire-versions={}-{}", VERSIONS.oldest, LOCAL_READS_SINCE - 1)),
@@ -249,8 +248,7 @@ async fn a_node_with_a_wrong_clock_asks_the_leader_after_a_restart_and_a_leader_
     let mut cluster = Cluster::prepare(3, "majority");
     let slow = ["--set", "clock_rate_ppm=-200000"];
     cluster.members[READER].arguments.extend(slow.map(str::to_owned));
-    cluster.members.iter_mut().for_each(|member| member.start(true));
-    cluster.leader().await;
+    cluster.bootstrap().await;
     move_leader(&cluster, 1).await;
     run_ok(&cluster, &["keyspace", "reads", "default", "--local"]).await;
     let finding = cluster.members[READER].data().join("CLOCK");

@@ -24,8 +24,7 @@ async fn await_missing_directory(cluster: &Cluster, index: usize) -> String {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_majority_without_its_directories_does_not_bootstrap_the_keyspace_again() {
     let (mut cluster, ports) = prepare();
-    cluster.members.iter_mut().for_each(|member| member.start(true));
-    cluster.leader().await;
+    cluster.bootstrap().await;
     run_ok(&cluster, &["keyspace", "create", "orders", "--home", "region-1"]).await;
     put_with_retry(&cluster, ports[0], put("k", "v")).await;
     for port in &ports {
@@ -69,8 +68,7 @@ async fn a_majority_without_its_directories_does_not_bootstrap_the_keyspace_agai
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_whose_keyspace_lost_its_directory_votes_there_only_as_another_member() {
     let (mut cluster, ports) = prepare();
-    cluster.members.iter_mut().for_each(|member| member.start(true));
-    cluster.leader().await;
+    cluster.bootstrap().await;
     run_ok(&cluster, &["keyspace", "create", "orders", "--home", "region-1"]).await;
     run_ok(&cluster, &["keyspace", "create", "billing", "--home", "region-1"]).await;
     put_with_retry(&cluster, ports[0], put("k", "v")).await;

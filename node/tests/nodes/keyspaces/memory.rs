@@ -6,10 +6,9 @@ use std::path::Path;
 use status::MemoryStatus;
 use tonic::Status;
 
-use super::restore::words;
 use super::{add_keyspace_listeners, put_with_retry, retry_until_ok};
-use crate::support::admin::run_ok;
-use crate::support::{Cluster, free_port, put};
+use crate::support::admin::{run_ok, words};
+use crate::support::{Cluster, put};
 
 /// Returns the disk space of a directory, including space that is preallocated beyond the end of a file.
 fn allocated_bytes(path: &Path) -> u64 {
@@ -30,14 +29,10 @@ async fn await_memory(cluster: &Cluster, is_done: impl Fn(&MemoryStatus) -> bool
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_keyspace_takes_little_disk_space_and_counts_against_the_budget_until_it_is_purged() {
-    let (mut cluster, port) = (Cluster::prepare(1, "majority"), free_port());
-    let member = &mut cluster.members[0];
-    add_keyspace_listeners(member, port);
-    member
-        .arguments
-        .extend(["--set", "limits.memory_budget=200MiB"].map(str::to_owned));
-    member.start(true);
-    cluster.leader().await;
+    let mut cluster = Cluster::prepare(1, "majority");
+    let port = add_keyspace_listeners(&mut cluster.members[0]);
+    cluster.set("limits.memory_budget=200MiB");
+    cluster.bootstrap().await;
     let create = words("keyspace create orders --home region-1 --accept-risk one-region");
     run_ok(&cluster, &create).await;
     put_with_retry(&cluster, port, put("k", "v")).await;

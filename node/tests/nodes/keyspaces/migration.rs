@@ -7,7 +7,7 @@ mod rollback;
 mod source;
 
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use proto::etcdserverpb::alarm_request::AlarmAction;
@@ -25,38 +25,26 @@ use storage::machine::Mirror;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use super::restore::{channel, keys_for_root, range_all, refused, start, words};
+use super::restore::{channel, keys_for_root, range_all, refused, start};
 use super::{prepare, retry_until_ok};
-use crate::backup::{ETCDCTL, output_text};
+use crate::backup::ETCDCTL;
 use crate::etcd_semantics::auth_enabled::enable_auth;
 use crate::etcd_semantics::etcd::EtcdProcess;
-use crate::support::admin::{run_ok, synod};
-use crate::support::{Cluster, Member, put};
+use crate::support::admin::{output_text, run_ok, synod, words};
+use crate::support::{Cluster, Member, Process, put};
 
 /// The cluster's request size limit, which is also the size of a migration step.
 const MAX_REQUEST_BYTES: usize = 64 << 10;
 /// The number of keys with one lease. Deleting them is one revision, but takes several steps.
 const KEYS_PER_LEASE: usize = 3000;
 
-/// A child process, such as a running migration, that is killed when dropped.
-struct BackgroundProcess(Child);
-
-impl BackgroundProcess {
-    fn start(member: &Member, line: &str) -> BackgroundProcess {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
-        let command = command
-            .args(words(line))
-            .arg(format!("--endpoints=127.0.0.1:{}", member.http));
-        BackgroundProcess(command.stdout(Stdio::null()).spawn().expect("the binary runs"))
-    }
-}
-
-impl Drop for BackgroundProcess {
-    fn drop(&mut self) {
-        // The process may already have exited.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
+/// Starts a command, such as a migration, in the background.
+fn spawn_synod(member: &Member, line: &str) -> Process {
+    let endpoint = format!("--endpoints=127.0.0.1:{}", member.http);
+    let process = Process::spawn(&member.binary, |command| {
+        command.args(words(line)).arg(endpoint).stdout(Stdio::null())
+    });
+    process.expect("the binary runs")
 }
 
 /// Starts the source etcd. Returns `None` if etcd is not installed.
@@ -171,12 +159,8 @@ async fn assert_following(cluster: &Cluster, etcd: &EtcdProcess, port: u16) {
 async fn a_migration_under_load_survives_killed_commands() {
     let Some((etcd, old)) = old_etcd().await else { return };
     let (mut cluster, ports) = prepare();
-    for member in &mut cluster.members {
-        member
-            .arguments
-            .push(format!("--set=limits.max_request_bytes={MAX_REQUEST_BYTES}"));
-        member.start(true);
-    }
+    cluster.set(&format!("limits.max_request_bytes={MAX_REQUEST_BYTES}"));
+    cluster.members.iter_mut().for_each(|member| member.start(true));
     fill(&old, "a", 7).await;
     fill(&old, "b", -8).await;
     cluster.leader().await;
@@ -185,7 +169,7 @@ async fn a_migration_under_load_survives_killed_commands() {
     refused(&cluster, &switch, "no client has called").await;
 
     // Compact etcd while no migration runs, and leave the fence of a crashed switch behind.
-    let first = BackgroundProcess::start(&cluster.members[1], &line);
+    let first = spawn_synod(&cluster.members[1], &line);
     let turn = await_mirror(&cluster, "orders", 0).await.turn;
     drop(first);
     delete(&old, "a\u{0}1", "a\u{0}2").await;
@@ -196,7 +180,7 @@ async fn a_migration_under_load_survives_killed_commands() {
     };
     KvClient::new(old.clone()).compact(compaction).await.expect("compacted");
     alarm(&old, AlarmAction::Activate, turn).await;
-    let mut second = BackgroundProcess::start(&cluster.members[2], &line);
+    let mut second = spawn_synod(&cluster.members[2], &line);
     let repaired = retry_until_ok(&cluster, async || write(&old, put("unfenced", "1")).await).await;
     await_mirror(&cluster, "orders", repaired).await;
     assert_following(&cluster, &etcd, ports[0]).await;
@@ -221,7 +205,7 @@ async fn a_migration_under_load_survives_killed_commands() {
         text.contains("stop the old etcd") && text.contains(&etcd.endpoint),
         "{text}"
     );
-    assert!(second.0.wait().expect("it ends with the switch").success());
+    assert!(second.wait().expect("it ends with the switch").success());
     assert_eq!(
         write(&old, put("late", "1")).await.map_err(|status| status.code()),
         Err(Code::DataLoss)
@@ -282,7 +266,7 @@ async fn a_large_value_that_is_only_in_the_history_does_not_block_a_migration() 
     let cluster = start(1, &format!("[limits]\nmax_request_bytes = {MAX_REQUEST_BYTES}\n")).await;
     let line = format!("migrate {} --keyspace orders --accept-risk one-disk", etcd.endpoint);
     let revision = write(&old, put("early", "1")).await.expect("written");
-    let following = BackgroundProcess::start(&cluster.members[0], &line);
+    let following = spawn_synod(&cluster.members[0], &line);
     await_mirror(&cluster, "orders", revision).await;
     drop(following);
 
@@ -361,7 +345,7 @@ async fn a_migration_can_be_tried_aborted_and_rejected_with_a_reason() {
     refused(&cluster, &line("orders", ""), "\"large\" is too large").await;
     let revision = delete(&old, "large", "").await;
 
-    let following = BackgroundProcess::start(member, &line("orders", ""));
+    let following = spawn_synod(member, &line("orders", ""));
     let turn = await_mirror(&cluster, "orders", revision).await.turn;
     drop(following);
     let stranger = format!("migrate {} --keyspace orders", other.endpoint);
@@ -388,10 +372,10 @@ async fn a_migration_can_be_tried_aborted_and_rejected_with_a_reason() {
     alarm(&old, AlarmAction::Deactivate, 5).await;
     let revision = write(&old, put("k", "v")).await.expect("the fence is gone");
 
-    let mut following = BackgroundProcess::start(member, &line("gone", ""));
+    let mut following = spawn_synod(member, &line("gone", ""));
     await_mirror(&cluster, "gone", revision).await;
     run_ok(&cluster, &words("keyspace delete gone")).await;
-    assert_eq!(following.0.wait().expect("it ends").code(), Some(1));
+    assert_eq!(following.wait().expect("it ends").code(), Some(1));
     refused(&cluster, &line("gone", ""), "undelete gone").await;
 
     enable_auth(old.clone()).await;

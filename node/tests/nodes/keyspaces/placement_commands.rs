@@ -3,19 +3,16 @@
 use proto::etcdserverpb::kv_client::KvClient;
 use serde_json::{Value, json};
 
-use super::restore::{channel, range_all, refused, words};
+use super::restore::{channel, range_all, refused};
 use super::{keyspace_status, retry_until_ok};
-use crate::support::admin::{run_ok, run_until, synod};
+use crate::support::admin::{run_ok, run_until, synod, words};
 use crate::support::{Cluster, put};
 
 /// Starts n1 and n2 in `eu`, and n3 in `us`.
 async fn start() -> Cluster {
     let mut cluster = Cluster::prepare_in_regions(&["eu", "eu", "us"], "majority");
-    for member in &mut cluster.members {
-        member.arguments = vec!["--set".to_owned(), "listen.domain=synod.example".to_owned()];
-        member.start(true);
-    }
-    cluster.leader().await;
+    cluster.set("listen.domain=synod.example");
+    cluster.bootstrap().await;
     cluster
 }
 
@@ -147,4 +144,61 @@ async fn commands_at_a_node_outside_the_regions_work_or_name_the_next_step() {
     run(&cluster, &format!("{restore} --regions eu {outside_first}")).await;
     assert_eq!(keyspace_status(&cluster, "copy").await.members, ["n1", "n2"]);
     assert_eq!(count_keys(&cluster, 1, "copy").await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn saving_all_keyspaces_fails_only_if_a_stopped_endpoint_may_have_a_skipped_one() {
+    let mut cluster = start().await;
+    let accept = "--accept-risk one-node-stops --accept-risk one-disk";
+    run(
+        &cluster,
+        &format!("keyspace create orders --home us --regions us {accept}"),
+    )
+    .await;
+    for (stopped, succeeds) in [(1, true), (2, false)] {
+        cluster.leader().await;
+        cluster.members[stopped].stop();
+        let has_noticed = |status: &status::NodeStatus| {
+            let mut members = status.members.iter().enumerate();
+            members.all(|(index, member)| member.connected == (index != stopped))
+        };
+        cluster.await_status(0, "only that node is down", has_noticed).await;
+        let dir = format!("saved-{stopped}");
+        std::fs::create_dir(cluster.directory.path().join(&dir)).expect("a directory");
+        let save = format!(
+            "snapshot save --all-keyspaces --into {dir} {}",
+            at(&cluster, &[0, stopped])
+        );
+        let output = synod(&cluster, &words(&save)).await;
+        let text = String::from_utf8_lossy(&output.stderr);
+        assert!(
+            text.contains("orders is NOT saved") && output.status.success() == succeeds,
+            "{output:?}"
+        );
+        cluster.members[stopped].start(false);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restore_names_the_saved_settings_that_the_keyspace_lacks() {
+    let cluster = start().await;
+    for line in [
+        "keyspace create orders --home eu --regions eu --local-reads --accept-risk one-node-stops",
+        "keyspace limit orders --writes 500",
+        // This waits until the keyspace's own log has the placement.
+        "keyspace place orders --regions eu --accept-risk one-node-stops",
+        "snapshot save --keyspace orders orders.snap",
+    ] {
+        run(&cluster, line).await;
+    }
+    let restore = words("snapshot restore orders.snap --keyspace copy --home eu --all-nodes");
+    let output = synod(&cluster, &restore).await;
+    let text = String::from_utf8_lossy(&output.stderr);
+    for command in [
+        "place copy --regions eu",
+        "limit copy --writes 500",
+        "reads copy --local",
+    ] {
+        assert!(output.status.success() && text.contains(command), "{text}");
+    }
 }

@@ -17,8 +17,7 @@ fn checksum(text: &str) -> u32 {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_grace_period_of_a_deleted_keyspace_continues_after_a_restart() {
     let mut cluster = Cluster::prepare(3, "majority");
-    cluster.members.iter_mut().for_each(|member| member.start(true));
-    cluster.leader().await;
+    cluster.bootstrap().await;
     for name in ["old", "recent"] {
         run_ok(&cluster, &["keyspace", "create", name, "--home", "region-1"]).await;
         run_ok(&cluster, &["keyspace", "delete", name]).await;

@@ -10,8 +10,7 @@ use crate::support::{Cluster, put};
 /// Starts three nodes with the keyspace `orders`, and waits until each has the key `k`.
 async fn with_orders(options: &[&str]) -> (Cluster, Vec<u16>) {
     let (mut cluster, ports) = prepare();
-    cluster.members.iter_mut().for_each(|member| member.start(true));
-    cluster.leader().await;
+    cluster.bootstrap().await;
     let create = ["keyspace", "create", "orders", "--home", "region-1"];
     run_ok(&cluster, &[&create[..], options].concat()).await;
     put_with_retry(&cluster, ports[0], put("k", "v")).await;

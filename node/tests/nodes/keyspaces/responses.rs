@@ -42,12 +42,8 @@ async fn await_in_flight(cluster: &Cluster, is_done: impl Fn(u64) -> bool) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lists_overtake_an_unread_response_and_wait_for_memory_instead_of_failing() {
     let mut cluster = Cluster::prepare(1, "majority");
-    let member = &mut cluster.members[0];
-    member
-        .arguments
-        .extend(["--set", "limits.memory_budget=128MiB"].map(str::to_owned));
-    member.start(true);
-    cluster.leader().await;
+    cluster.set("limits.memory_budget=128MiB");
+    cluster.bootstrap().await;
     let value = "v".repeat(VALUE_BYTES);
     for key in 0..KEYS {
         put_with_retry(&cluster, cluster.members[0].clients, put(&format!("k{key:02}"), &value)).await;

@@ -19,9 +19,9 @@ use tonic::transport::Channel;
 use tonic::{Request, Status};
 
 use super::{keyspace_status, retry_until_ok};
-use crate::backup::{self, json_output, output_text};
+use crate::backup::{self, json_output};
 use crate::etcd_semantics::auth_enabled::enable_auth;
-use crate::support::admin::{run_ok, synod};
+use crate::support::admin::{output_text, run_ok, synod, words};
 use crate::support::{Cluster, Member, put};
 
 const DOMAIN: &str = "listen.domain=synod.example";
@@ -29,11 +29,8 @@ const DOMAIN: &str = "listen.domain=synod.example";
 pub(super) async fn start(count: u64, settings: &str) -> Cluster {
     let mut cluster = Cluster::prepare_with(count, "majority", &[], settings);
     std::fs::write(cluster.directory.path().join("token"), "the-word-of-the-operators").expect("written");
-    for member in &mut cluster.members {
-        member.arguments = vec!["--set".to_owned(), DOMAIN.to_owned()];
-        member.start(true);
-    }
-    cluster.leader().await;
+    cluster.set(DOMAIN);
+    cluster.bootstrap().await;
     cluster
 }
 
@@ -55,10 +52,6 @@ pub(super) fn range_all(revision: i64) -> RangeRequest {
 async fn content(member: &Member, name: &str, revision: i64) -> Result<Vec<KeyValue>, Status> {
     let mut client = KvClient::new(channel(member, name)).max_decoding_message_size(usize::MAX);
     Ok(client.range(range_all(revision)).await?.into_inner().kvs)
-}
-
-pub(super) fn words(line: &str) -> Vec<&str> {
-    line.split(' ').collect()
 }
 
 pub(super) async fn refused(cluster: &Cluster, line: &str, reason: &str) -> Output {

@@ -85,8 +85,7 @@ impl RoutingFixture {
         cluster.members[0].arguments = ["--set", &own, "--set", "listen.domain=synod.example"]
             .map(str::to_owned)
             .into();
-        cluster.members[0].start(true);
-        cluster.leader().await;
+        cluster.bootstrap().await;
         for name in ["damaged", "opening", "deleted", "orders", "users"] {
             run_ok(&cluster, &["keyspace", "create", name, "--home", "region-1"]).await;
         }

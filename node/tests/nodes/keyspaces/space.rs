@@ -10,11 +10,11 @@ use storage::machine::{CopyChange, CopyStep};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use super::restore::{refused, words};
+use super::restore::refused;
 use super::{put_at, put_with_retry, retry_until_ok};
 use crate::catch_up::{SETTINGS, fill};
 use crate::faulty_disk::FaultyDisk;
-use crate::support::admin::{run_ok, run_until};
+use crate::support::admin::{run_ok, run_until, words};
 use crate::support::{Cluster, Member, put};
 
 /// The reserve of a node on a small disk. Bulk writes stop 8 MiB above it.
@@ -27,8 +27,7 @@ async fn start(count: u64, disk: &FaultyDisk, settings: &str) -> Cluster {
     let reserve = format!("storage.reserve_bytes={RESERVE_BYTES}");
     let last = cluster.members.last_mut().expect("there are members");
     last.arguments = ["--data-dir", &data, "--set", &reserve].map(str::to_owned).into();
-    cluster.members.iter_mut().for_each(|member| member.start(true));
-    cluster.leader().await;
+    cluster.bootstrap().await;
     cluster
 }
 

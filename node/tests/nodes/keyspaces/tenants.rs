@@ -211,8 +211,7 @@ fn prepare_first_without_cas() -> TenantFixture {
 async fn a_replaced_voter_without_the_ca_votes_but_accepts_no_client() {
     let mut fixture = prepare_first_without_cas();
     let cluster = &mut fixture.cluster;
-    cluster.members.iter_mut().for_each(|member| member.start(true));
-    cluster.leader().await;
+    cluster.bootstrap().await;
     run_ok(cluster, &["keyspace", "create", "orders", "--home", "region-2"]).await;
     fixture.await_served("orders", CLUSTER_CLIENT_ONLY).await;
 
@@ -237,11 +236,8 @@ async fn a_keyspace_moves_only_to_nodes_that_have_its_ca() {
     let mut fixture = prepare_first_without_cas();
     let cluster = &mut fixture.cluster;
     let [first, others] = ["tenants", "others"].map(|name| cluster.directory.path().join(name));
-    cluster.members[1]
-        .arguments
-        .push("--set=listen.domain=synod.example".to_owned());
-    cluster.members.iter_mut().for_each(|member| member.start(true));
-    cluster.leader().await;
+    cluster.members[1].set("listen.domain=synod.example");
+    cluster.bootstrap().await;
     let command = |verb, region, more: &[&'static str]| {
         let mut command = vec!["keyspace", verb, "orders", "--home", region, "--regions", region];
         for risk in [

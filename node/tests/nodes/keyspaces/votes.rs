@@ -41,16 +41,13 @@ async fn await_pages(cluster: &Cluster, nodes: &[usize], path: &str, parts: &[&s
 fn simulate_full_disk(cluster: &mut Cluster, index: usize) {
     let member = &mut cluster.members[index];
     member.stop();
-    member
-        .arguments
-        .extend(["--set", "storage.reserve_bytes=1024GiB"].map(str::to_owned));
+    member.set("storage.reserve_bytes=1024GiB");
     member.start(false);
 }
 
 async fn with_orders() -> (Cluster, Vec<u16>) {
     let (mut cluster, ports) = prepare();
-    cluster.members.iter_mut().for_each(|member| member.start(true));
-    cluster.leader().await;
+    cluster.bootstrap().await;
     run_ok(&cluster, &["keyspace", "create", "orders", "--home", "region-3"]).await;
     put_with_retry(&cluster, ports[0], put("k", "v")).await;
     for port in &ports {

@@ -24,12 +24,8 @@ fn with_timeout<T>(message: T) -> tonic::Request<T> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writes_and_their_reads_wait_for_memory_instead_of_failing() {
     let mut cluster = Cluster::prepare(1, "majority");
-    let member = &mut cluster.members[0];
-    member
-        .arguments
-        .extend(["--set", "limits.memory_budget=128MiB"].map(str::to_owned));
-    member.start(true);
-    cluster.leader().await;
+    cluster.set("limits.memory_budget=128MiB");
+    cluster.bootstrap().await;
     put_with_retry(&cluster, cluster.members[0].clients, put("a", "")).await;
     let client = cluster.members[0].client().await.expect("the node listens");
     let mut client = client.max_decoding_message_size(usize::MAX);

@@ -89,9 +89,7 @@ async fn a_rollback_that_would_exceed_the_quota_changes_nothing() {
     node.await_archived("default", 3).await;
     let member = &mut node.cluster.members[0];
     member.stop();
-    member
-        .arguments
-        .extend(["--set".to_owned(), "storage.quota_bytes=1".to_owned()]);
+    member.set("storage.quota_bytes=1");
     member.start(false);
     node.cluster.leader().await;
     node.assert_refused("backup rollback default --revision 2 --yes", "storage.quota_bytes")

@@ -113,7 +113,7 @@ fn open_as(release: &str, mut cluster: Cluster) -> (Cluster, PathBuf) {
             std::fs::write(&founded, text.replace("region = \"r", "region = \"region-")).expect("it can be written");
         }
         for (node, port) in ports.iter().filter(|(node, _)| *node != member.node) {
-            member.configure(&format!("\n[[dial]]\nnode = {node}\naddress = \"127.0.0.1:{port}\"\n"));
+            member.dial(*node, *port);
         }
         member.start(false);
     }

@@ -31,8 +31,7 @@ fn mount_volume_again(member: &mut Member) {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_empty_disk_is_not_admitted_if_the_log_would_wait_for_its_promise() {
     let mut cluster = Cluster::prepare_with(5, "counts 4/2", &[], SELF_JOIN_SETTINGS);
-    cluster.members.iter_mut().for_each(|member| member.start(true));
-    cluster.leader().await;
+    cluster.bootstrap().await;
     run_until(
         &cluster,
         &["keyspace", "create", "orders", "--home=region-1", "--system=majority"],
@@ -78,11 +77,8 @@ async fn an_empty_disk_is_not_admitted_if_the_log_would_wait_for_its_promise() {
 async fn nothing_counts_on_a_member_that_fetches_a_snapshot_or_has_just_died() {
     let mut cluster = Cluster::prepare_with(3, "majority", &[], &format!("{SMALL_JOURNALS}{SELF_JOIN_SETTINGS}"));
     let relay = cluster.add_latency(&[], |_, _| Duration::from_millis(1));
-    for member in &mut cluster.members {
-        member.arguments.push("--set=alpha=8".to_owned());
-        member.start(true);
-    }
-    cluster.leader().await;
+    cluster.set("alpha=8");
+    cluster.bootstrap().await;
     move_leader(&cluster, 1).await;
 
     // The killed node's connections are still open when the request arrives.
@@ -154,9 +150,7 @@ async fn a_node_without_a_keyspace_neither_fails_its_writes_nor_blocks_maintenan
     let mut cluster = Cluster::prepare(5, "majority");
     let ports: Vec<u16> = cluster.members.iter().map(|_| free_port()).collect();
     for (member, port) in cluster.members.iter_mut().zip(&ports) {
-        member
-            .arguments
-            .push(format!("--set=listen.keyspaces=orders=127.0.0.1:{port}"));
+        member.set(&format!("listen.keyspaces=orders=127.0.0.1:{port}"));
         member.start(true);
     }
     cluster.leader().await;

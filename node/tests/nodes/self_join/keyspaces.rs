@@ -36,11 +36,8 @@ async fn await_response(cluster: &Cluster, request: Value, field: &str, value: V
 #[tokio::test(flavor = "multi_thread")]
 async fn a_placed_keyspace_is_named_before_it_stops_and_blocks_no_other_node() {
     let mut cluster = Cluster::prepare_in_regions(&["a", "a", "b", "b", "c"], "majority");
-    for member in &mut cluster.members {
-        member.arguments.push("--set=self_join.role=voter".to_owned());
-        member.start(true);
-    }
-    cluster.leader().await;
+    cluster.set("self_join.role=voter");
+    cluster.bootstrap().await;
     let create = "keyspace create orders --home=a --regions=a --system=majority --accept-risk=one-region --accept-risk=one-node-stops";
     run_until(&cluster, &Vec::from_iter(create.split(' ')), "is led from").await;
 
@@ -86,11 +83,8 @@ async fn a_deleted_keyspace_survives_one_new_disk_and_keeps_out_the_second_until
         Cluster::prepare_with(3, "majority", &[], SELF_JOIN_SETTINGS),
         free_port(),
     );
-    cluster.members[1]
-        .arguments
-        .push(format!("--set=listen.keyspaces=orders=127.0.0.1:{port}"));
-    cluster.members.iter_mut().for_each(|member| member.start(true));
-    cluster.leader().await;
+    cluster.members[1].set(&format!("listen.keyspaces=orders=127.0.0.1:{port}"));
+    cluster.bootstrap().await;
     for name in ["orders", "users"] {
         run_until(
             &cluster,

@@ -11,8 +11,7 @@ use crate::support::certificates::issue_for_seconds;
 #[tokio::test(flavor = "multi_thread")]
 async fn a_revoked_node_joins_again_only_with_a_newer_certificate_that_was_allowed() {
     let mut cluster = Cluster::prepare_with(3, "majority", &[], SELF_JOIN_SETTINGS);
-    cluster.members.iter_mut().for_each(|member| member.start(true));
-    cluster.leader().await;
+    cluster.bootstrap().await;
     run_until(
         &cluster,
         &["keyspace", "create", "orders", "--home=region-1"],

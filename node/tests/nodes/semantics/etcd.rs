@@ -1,14 +1,14 @@
 //! Runs a single etcd process on loopback.
 
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use proto::etcdserverpb::RangeRequest;
 use proto::etcdserverpb::kv_client::KvClient;
 use tonic::transport::Channel;
 
-use crate::support::free_port;
+use crate::support::{Process, free_port};
 
 const BINARY: &str = "/usr/bin/etcd";
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(60);
@@ -16,7 +16,7 @@ const STARTUP_TIMEOUT: Duration = Duration::from_secs(60);
 /// An etcd process, which is killed when this is dropped.
 pub(crate) struct EtcdProcess {
     pub(crate) endpoint: String,
-    child: Child,
+    _process: Process,
     _directory: Option<tempfile::TempDir>,
 }
 
@@ -38,20 +38,20 @@ impl EtcdProcess {
             format!("http://127.0.0.1:{}", free_port()),
             format!("http://127.0.0.1:{}", free_port()),
         );
-        let child = Command::new(BINARY)
-            .args(["--name", "a", "--data-dir"])
-            .arg(directory)
-            .args(["--listen-client-urls", &client, "--advertise-client-urls", &client])
-            .args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer])
-            .args(["--initial-cluster", &format!("a={peer}")])
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn()
-            .expect("etcd starts");
+        let process = Process::spawn(BINARY, |command| {
+            command
+                .args(["--name", "a", "--data-dir"])
+                .arg(directory)
+                .args(["--listen-client-urls", &client, "--advertise-client-urls", &client])
+                .args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer])
+                .args(["--initial-cluster", &format!("a={peer}")])
+                .stdin(Stdio::null())
+                .stdout(Stdio::null())
+                .stderr(Stdio::null())
+        });
         let etcd = EtcdProcess {
             endpoint: client,
-            child,
+            _process: process.expect("etcd starts"),
             _directory: None,
         };
         let begin = Instant::now();
@@ -77,13 +77,5 @@ impl EtcdProcess {
             );
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
-    }
-}
-
-impl Drop for EtcdProcess {
-    fn drop(&mut self) {
-        // The process may already have exited.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }

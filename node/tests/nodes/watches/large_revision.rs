@@ -20,11 +20,8 @@ async fn next(responses: &mut Streaming<WatchResponse>) -> WatchResponse {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_that_pause_within_a_large_revision_receive_all_of_it() {
     let mut cluster = Cluster::prepare(1, "majority");
-    let member = &mut cluster.members[0];
-    member
-        .arguments
-        .extend(["--set", "limits.memory_budget=128MiB"].map(str::to_owned));
-    member.start(true);
+    cluster.set("limits.memory_budget=128MiB");
+    cluster.members.iter_mut().for_each(|member| member.start(true));
     let member = &cluster.members[cluster.leader().await];
     let mut kv = member.client().await.expect("a connection");
     let puts: Vec<_> = (0..36)

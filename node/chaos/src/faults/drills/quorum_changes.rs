@@ -172,7 +172,7 @@ impl Drills {
     }
 
     fn request_change(&self, leader: NodeId, new: &Configuration) -> JoinHandle<Option<Value>> {
-        let port = self.context.cluster.process(leader).ports.http;
+        let port = self.context.cluster.process(leader).member.http;
         let request = Request::post("/v1/reconfigure").header("content-type", "application/json");
         // The drill loses no disk.
         let body = json!({ "configuration": new.proposal(), "accept": ["one-disk", "one-zone"] });

@@ -1,5 +1,10 @@
 //! What the fence blocks, and what the command checks before it fences etcd.
 
+use proto::etcdserverpb::AuthUserChangePasswordRequest;
+use proto::etcdserverpb::auth_client::AuthClient;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+
 use super::source::{SourceEtcd, etcdctl, free_address, is_installed, run};
 use super::*;
 
@@ -75,10 +80,8 @@ async fn the_dry_run_and_the_switch_refuse_the_same_before_any_fence() {
         return;
     }
     let mut cluster = Cluster::prepare(1, "majority");
-    let port = format!("--set=listen.keyspaces=orders={}", free_address());
-    cluster.members[0].arguments.push(port);
-    cluster.members[0].start(true);
-    cluster.leader().await;
+    cluster.members[0].serve_keyspaces(["orders"]);
+    cluster.bootstrap().await;
     let etcd = SourceEtcd::start(&cluster, "old", "http", "").await;
     let (address, old) = (&etcd.address, etcd.channel());
     let save = async |name| etcdctl(&cluster, &format!("--endpoints {address} snapshot save {name}.db")).await;
@@ -157,4 +160,47 @@ async fn the_dry_run_and_the_switch_refuse_the_same_before_any_fence() {
     write(&orphan[0].channel(), put("k", "v"))
         .await
         .expect("nothing is fenced");
+}
+
+/// Forwards a connection, but changes a password before each request, and closes it at a request to the v2 API.
+async fn forward_with_password_changes(client: TcpStream, server: TcpStream, etcd: Channel) -> std::io::Result<()> {
+    let ((mut from_client, mut to_client), (mut from_server, mut to_server)) =
+        (client.into_split(), server.into_split());
+    tokio::spawn(async move { tokio::io::copy(&mut from_server, &mut to_client).await });
+    let mut request = Vec::with_capacity(1 << 16);
+    while from_client.read_buf(&mut request).await? > 0 && !request.starts_with(b"GET /v2") {
+        let change = AuthUserChangePasswordRequest {
+            name: "app".to_owned(),
+            password: "new".to_owned(),
+            ..AuthUserChangePasswordRequest::default()
+        };
+        let changed = AuthClient::new(etcd.clone()).user_change_password(change).await;
+        changed.map_err(std::io::Error::other)?;
+        to_server.write_all(&request).await?;
+        request.clear();
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_changed_password_cancels_the_switch_and_an_unchecked_v2_api_is_reported() {
+    if !is_installed() {
+        return;
+    }
+    let cluster = start(1, "").await;
+    let etcd = SourceEtcd::start(&cluster, "old", "http", "").await;
+    let (proxy, address, old) = (free_address(), etcd.address.clone(), etcd.channel());
+    etcdctl(&cluster, &format!("--endpoints {address} user add app:old")).await;
+    let listener = TcpListener::bind(&proxy).await.expect("a free port");
+    tokio::spawn(async move {
+        while let (Ok((client, _)), Ok(server)) = (listener.accept().await, TcpStream::connect(&address).await) {
+            tokio::spawn(forward_with_password_changes(client, server, old.clone()));
+        }
+    });
+    let switch = |source: &str| format!("migrate {source} --keyspace orders --switch --yes --timeout 30s");
+    let text = output_text(&synod(&cluster, &words(&switch(&proxy))).await);
+    for part in ["the old etcd's users or roles", "cannot check for keys in the v2 API"] {
+        assert!(text.contains(part), "{text}");
+    }
+    run_ok(&cluster, &words(&switch(&etcd.address))).await;
 }

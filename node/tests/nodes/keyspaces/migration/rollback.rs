@@ -33,8 +33,7 @@ async fn a_rolled_back_keyspace_is_frozen_at_every_node() {
     }
     let (mut cluster, ports) = prepare();
     let relay = cluster.add_latency(&[], |_, _| Duration::from_millis(1));
-    cluster.members.iter_mut().for_each(|member| member.start(true));
-    cluster.leader().await;
+    cluster.bootstrap().await;
     let etcd = SourceEtcd::start(&cluster, "old", "http", "").await;
     retry_until_ok(&cluster, async || write(&etcd.channel(), put("a", "1")).await).await;
     let line = format!("migrate {} --keyspace orders", etcd.address);
@@ -114,7 +113,7 @@ async fn the_mirror_of_a_lost_etcd_opens_when_the_risks_are_accepted() {
     let as_root = format!("--endpoints {} --user root:secret", etcd.address);
     etcdctl(&cluster, &format!("{as_root} snapshot save etcd.db")).await;
     let line = format!("migrate {} --keyspace orders --user root:secret", etcd.address);
-    let _following = BackgroundProcess::start(member, &line);
+    let _following = spawn_synod(member, &line);
     let seen = await_mirror(&cluster, "orders", 0).await.sighting.revision;
     let keys = keys_for_root(old).await;
 

@@ -2,15 +2,15 @@
 
 use std::net::TcpStream;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use tonic::Status;
 use tonic::transport::Channel;
 
 use super::super::retry_until_ok;
-use super::BackgroundProcess;
-use crate::backup::{ETCDCTL, output_text};
-use crate::support::{Cluster, free_port};
+use crate::backup::ETCDCTL;
+use crate::support::admin::output_text;
+use crate::support::{Cluster, Process, free_port};
 
 const ETCD: &str = "/usr/bin/etcd";
 
@@ -26,7 +26,7 @@ pub(super) fn is_installed() -> bool {
 pub(super) struct SourceEtcd {
     /// The client address, as `host:port`.
     pub(super) address: String,
-    _process: BackgroundProcess,
+    _process: Process,
 }
 
 pub(super) fn free_address() -> String {
@@ -56,12 +56,14 @@ impl SourceEtcd {
 
     /// Starts etcd with these arguments, and waits until it listens at `address`.
     pub(super) async fn run(cluster: &Cluster, address: String, member_flags: &str) -> SourceEtcd {
-        let mut command = Command::new(ETCD);
-        command
-            .args(member_flags.split_whitespace())
-            .current_dir(cluster.directory.path());
-        let process = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn();
-        let process = BackgroundProcess(process.expect("etcd starts"));
+        let process = Process::spawn(ETCD, |command| {
+            command
+                .args(member_flags.split_whitespace())
+                .current_dir(cluster.directory.path())
+                .stdout(Stdio::null())
+                .stderr(Stdio::null())
+        });
+        let process = process.expect("etcd starts");
         retry_until_ok(cluster, async || Ok(TcpStream::connect(&address)?)).await;
         SourceEtcd {
             address,

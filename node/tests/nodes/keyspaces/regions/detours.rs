@@ -7,7 +7,7 @@ use quorum::NodeId;
 use super::super::{add_keyspace_listeners, get_with_retry, put_with_retry};
 use super::Regions;
 use crate::support::admin::{run_ok, synod};
-use crate::support::{Cluster, free_port, put};
+use crate::support::{Cluster, put};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_placed_keyspace_takes_detours_only_within_its_regions() {
@@ -15,12 +15,8 @@ async fn a_placed_keyspace_takes_detours_only_within_its_regions() {
     let relay = cluster.add_latency(&[], |from, to| {
         Duration::from_millis(if from == 3 || to == 3 { 30 } else { 2 })
     });
-    let ports: Vec<u16> = cluster.members.iter().map(|_| free_port()).collect();
-    for (member, port) in cluster.members.iter_mut().zip(&ports) {
-        add_keyspace_listeners(member, *port);
-        member.start(true);
-    }
-    cluster.leader().await;
+    let ports: Vec<u16> = cluster.members.iter_mut().map(add_keyspace_listeners).collect();
+    cluster.bootstrap().await;
     run_ok(
         &cluster,
         &["keyspace", "create", "orders", "--home", "eu", "--system", "majority"],

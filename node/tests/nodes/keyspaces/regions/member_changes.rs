@@ -8,12 +8,8 @@ use tonic::transport::Channel;
 
 use super::super::put_with_retry;
 use super::Regions;
-use crate::support::admin::{run_failing, run_ok};
+use crate::support::admin::{run_failing, run_ok, words};
 use crate::support::{free_port, put};
-
-fn words(line: &str) -> Vec<&str> {
-    line.split(' ').collect()
-}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_change_that_stops_a_placed_keyspace_needs_its_risk_accepted() {

@@ -13,7 +13,7 @@ use status::KeyspaceStatus;
 
 use super::add_keyspace_listeners;
 use crate::support::admin::run_ok;
-use crate::support::{Cluster, Member, free_port};
+use crate::support::{Cluster, Member};
 
 /// A cluster with the keyspace `orders`, which starts on all nodes with the home region `us`.
 struct Regions {
@@ -26,12 +26,8 @@ impl Regions {
     /// Starts one node for each entry of `regions`.
     async fn start(regions: &[&str]) -> Regions {
         let mut cluster = Cluster::prepare_in_regions(regions, "majority");
-        let ports: Vec<u16> = regions.iter().map(|_| free_port()).collect();
-        for (member, port) in cluster.members.iter_mut().zip(&ports) {
-            add_keyspace_listeners(member, *port);
-            member.start(true);
-        }
-        cluster.leader().await;
+        let ports: Vec<u16> = cluster.members.iter_mut().map(add_keyspace_listeners).collect();
+        cluster.bootstrap().await;
         let create = ["keyspace", "create", "orders", "--home", "us", "--system", "majority"];
         run_ok(&cluster, &create).await;
         Regions { cluster, ports }
