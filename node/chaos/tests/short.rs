@@ -8,7 +8,10 @@ use std::time::{Duration, Instant};
 /// The timeout for every wait in these tests.
 const TEST_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Lets only one cluster run at a time, because concurrent ones would slow each other down.
+/// The number of sabotaged clusters that run at a time. They mostly wait for their first violation.
+const CONCURRENT_SABOTAGES: usize = 2;
+
+/// Lets only one test run at a time, because a run without sabotage must meet the timeouts of its liveness checks.
 fn serialize_tests() -> MutexGuard<'static, ()> {
     static ALONE: Mutex<()> = Mutex::new(());
     ALONE.lock().unwrap_or_else(PoisonError::into_inner)
@@ -81,7 +84,7 @@ fn keyspaces_survive_the_failures_that_the_cluster_allows() {
 #[test]
 fn every_sabotage_is_detected_and_reported() {
     let _alone = serialize_tests();
-    for (kind, properties) in [
+    let cases = [
         ("lost-write", &["linearizable", "revisions agree with one order"][..]),
         (
             "doubled-append",
@@ -130,38 +133,48 @@ fn every_sabotage_is_detected_and_reported() {
             "default-only-verdict",
             &["a keyspace survives what it was promised to survive"],
         ),
-    ] {
-        // Only rounds with an odd seed have keyspaces other than `default`.
-        let seed = if matches!(kind, "lost-tenant-key" | "early-backup") {
-            "1"
-        } else {
-            "2"
-        };
-        if kind == "early-backup" && Command::new("etcd").arg("--version").output().is_err() {
-            eprintln!("etcd is not installed (Debian: etcd-server, etcd-client)");
-            continue;
+    ];
+    let cases = Mutex::new(cases.into_iter());
+    let next_case = || cases.lock().expect("no panic under the lock").next();
+    std::thread::scope(|scope| {
+        for _ in 0..CONCURRENT_SABOTAGES {
+            scope.spawn(|| std::iter::from_fn(next_case).for_each(assert_detected));
         }
-        // Residency is checked only at the end of a round, so that round has hardly any faults.
-        let round: &[&str] = match kind {
-            "kept-replica" => &["--minutes", "0.005", "--placements"],
-            "isolated-region" => &["--quorum-changes", "1"],
-            "default-only-verdict" => &["--verdicts", "50"],
-            // A round ends at its first violation, and only the clients of one node can cause these.
-            "full-disk-write" | "hanging-disk-read" => &["--minutes", "2"],
-            "failed-link-read" => &["--minutes", "2", "--partial-partitions"],
-            _ => &["--minutes", "0.5"],
-        };
-        let (output, report) = run(&[round, &["--seed", seed, "--rounds", "1", "--sabotage", kind]].concat());
-        assert_eq!(output.status.code(), Some(1), "{kind}: {report:#}");
-        let found = report["violations"].as_array().expect("a list");
-        let first = found[0]["property"].as_str().expect("a text");
-        assert!(properties.contains(&first), "{kind}: {report:#}");
-        let history = report["failed"]["history"].as_str().expect("a path");
-        assert!(Path::new(history).is_file(), "{kind}: {history}");
-        let directory = Path::new(history).parent().expect("a directory");
-        println!("{kind}: {}", found[0]["text"]);
-        std::fs::remove_dir_all(directory).expect("a failed round's directory is kept");
+    });
+}
+
+/// Asserts that a kind of sabotage is reported as a violation of one of these properties.
+fn assert_detected((kind, properties): (&str, &[&str])) {
+    // Only rounds with an odd seed have keyspaces other than `default`.
+    let seed = if matches!(kind, "lost-tenant-key" | "early-backup") {
+        "1"
+    } else {
+        "2"
+    };
+    if kind == "early-backup" && Command::new("etcd").arg("--version").output().is_err() {
+        eprintln!("etcd is not installed (Debian: etcd-server, etcd-client)");
+        return;
     }
+    // Residency is checked only at the end of a round, so that round has hardly any faults.
+    let round: &[&str] = match kind {
+        "kept-replica" => &["--minutes", "0.005", "--placements"],
+        "isolated-region" => &["--quorum-changes", "1"],
+        "default-only-verdict" => &["--verdicts", "50"],
+        // A round ends at its first violation, and only the clients of one node can cause these.
+        "full-disk-write" | "hanging-disk-read" => &["--minutes", "2"],
+        "failed-link-read" => &["--minutes", "2", "--partial-partitions"],
+        _ => &["--minutes", "0.5"],
+    };
+    let (output, report) = run(&[round, &["--seed", seed, "--rounds", "1", "--sabotage", kind]].concat());
+    assert_eq!(output.status.code(), Some(1), "{kind}: {report:#}");
+    let found = report["violations"].as_array().expect("a list");
+    let first = found[0]["property"].as_str().expect("a text");
+    assert!(properties.contains(&first), "{kind}: {report:#}");
+    let history = report["failed"]["history"].as_str().expect("a path");
+    assert!(Path::new(history).is_file(), "{kind}: {history}");
+    let directory = Path::new(history).parent().expect("a directory");
+    println!("{kind}: {}", found[0]["text"]);
+    std::fs::remove_dir_all(directory).expect("a failed round's directory is kept");
 }
 
 #[test]
