@@ -1,22 +1,52 @@
 //! Generates docs/reference/commands.md from the command definitions, and tests that the page is up to date.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 
 use clap::{Arg, Command, CommandFactory};
 
 use crate::CommandLine;
 
-/// An option that at least this many commands share is described once, under "Common options".
-const MIN_SHARING_COMMANDS: usize = 8;
+/// The options that are described once, under "Common options": a group's title, a command that takes it, and its flags.
+const COMMON_OPTIONS: [(&str, &str, &str); 18] = [
+    ("Connection", "status", "endpoints timeout"),
+    (
+        "TLS",
+        "status",
+        "cacert cert key insecure-skip-tls-verify insecure-transport",
+    ),
+    ("Token", "token list", "token-file"),
+    ("Login", "move-leader", "user password"),
+    ("Keyspace", "status", "keyspace"),
+    ("Overrides", "start", "node data-dir set join"),
+    ("Placement", "keyspace place", "regions all-nodes backup-url backup"),
+    ("Goal", "keyspace goal", "survive adapt"),
+    ("Batching", "keyspace reads", "max-write-delay writes-per-second"),
+    ("Archive", "backup list", "url settings cluster id"),
+    ("Exclusion", "backup list", "skip"),
+    ("Bucket", "backup list", "bucket-endpoint bucket-region"),
+    ("Decryption", "backup list", "identity"),
+    ("Restore point", "backup restore", "at revision slot latest"),
+    ("Revision bump", "backup restore", "bump-revision mark-compacted"),
+    (
+        "Load",
+        "bench put",
+        "endpoints target-leader clients connections total duration warm-up key-space key-size value-size rate \
+         timeout threads seed prefill series",
+    ),
+    ("Change", "quorum apply", "dry-run wait"),
+    // The table of risks follows this group.
+    ("Risks", "quorum apply", "accept-risk"),
+];
 
 const INTRODUCTION: &str = "\
 # Command reference
 
 <!-- Generated from the help texts in node/cli. To update: UPDATE_DOCS=1 ./dev cargo test --workspace --lib the_command_reference -->
 
-`synod COMMAND --help` prints the same information. Results go to standard output, and errors to standard error. A flag
-overrides its environment variable. The old names are those of version 0.2.0, and still work.
+`synod COMMAND --help` prints the same information. Results go to standard output, and errors to standard
+error. Unless stated otherwise, the exit code is 0 for success and 2 for invalid usage. A flag
+overrides its environment variable. The names of version 0.2.0 still work as aliases. Arguments are listed in order: `<NAME>` is
+required, and `[NAME]` optional.
 
 A duration is one or more numbers with units: `1.5s`, `1h30m`, `2w`, `'10 minutes'`. The units are `ns`, `us`, `ms`, `s`,
 `m`, `h`, `d` and `w`.
@@ -31,7 +61,11 @@ Every command takes `-o json`. Standard output then has only JSON, and the exit 
 | a negative or partial result, as from `status --check` or `backup verify` | only that result |
 ";
 
-const TABLE_HEADER: &str = "\n| option | description | default | environment variable |\n|---|---|---|---|\n";
+/// A group of common options. They are compared by their text, because a flag's meaning may differ between commands.
+struct OptionGroup {
+    title: &'static str,
+    options: Vec<String>,
+}
 
 /// Returns `synod` and all of its subcommands, each with its full name.
 pub(crate) fn all_commands() -> Vec<(String, Command)> {
@@ -60,7 +94,7 @@ fn flag(arg: &Arg) -> String {
     }
 }
 
-fn table_row(arg: &Arg) -> String {
+fn format_option(arg: &Arg) -> String {
     let mut help = arg.get_help().map(ToString::to_string).unwrap_or_default();
     // Defaults and variables that clap does not apply itself are written in brackets in the help text.
     let mut extract = |label: &str| {
@@ -88,18 +122,55 @@ fn table_row(arg: &Arg) -> String {
     for alias in arg.get_all_aliases().unwrap_or_default() {
         description += &format!(" Alias: `--{alias}`.");
     }
-    let variable = variable.map(|name| format!("`{name}`"));
-    let cells = [
-        flag(arg),
-        description,
-        default.unwrap_or_default(),
-        variable.unwrap_or_default(),
-    ];
-    format!("| {} |\n", cells.map(|cell| cell.replace('|', "\\|")).join(" | "))
+    description.extend(default.map(|value| format!(" Default: {value}.")));
+    description.extend(variable.map(|name| format!(" Environment: `{name}`.")));
+    format!("- {}: {description}\n", flag(arg))
 }
 
-/// Converts the text after the options to Markdown, where indented lines become code blocks.
+fn find_option_groups(commands: &[(String, Command)]) -> Vec<OptionGroup> {
+    let groups = COMMON_OPTIONS.into_iter().map(|(title, source, flags)| {
+        let command = commands
+            .iter()
+            .find(|(name, _)| name.strip_prefix("synod ") == Some(source));
+        let (_, command) = command.unwrap_or_else(|| panic!("there is no command {source}"));
+        let options = flags.split_whitespace().map(|long| {
+            let arg = documented_arguments(command).find(|arg| arg.get_long() == Some(long));
+            format_option(arg.unwrap_or_else(|| panic!("{source} has no option --{long}")))
+        });
+        OptionGroup {
+            title,
+            options: options.collect(),
+        }
+    });
+    groups.collect()
+}
+
+/// Lists a command's own options, and links to each group of which it takes every option.
+fn format_options(command: &Command, groups: &[OptionGroup]) -> String {
+    let mut own: Vec<String> = documented_arguments(command).map(format_option).collect();
+    let mut links = Vec::new();
+    for OptionGroup { title, options } in groups {
+        if options.iter().all(|option| own.contains(option)) {
+            own.retain(|option| !options.contains(option));
+            links.push(format!("[{title}](#{})", title.to_lowercase().replace(' ', "-")));
+        }
+    }
+    let mut text = String::new();
+    if !own.is_empty() {
+        text += &format!("\n{}", own.concat());
+    }
+    if !links.is_empty() {
+        text += &format!("\nCommon options: {}.\n", links.join(", "));
+    }
+    text
+}
+
+/// Converts the text after the options to Markdown, where indented lines become code blocks. Omits the usual exit
+/// codes.
 fn format_notes(text: &str) -> String {
+    let text = text
+        .replace("codes: 0 success; ", "codes: ")
+        .replace("; 2 invalid usage.", ".");
     let lines: Vec<&str> = text.lines().collect();
     let mut markdown = String::new();
     for block in lines.chunk_by(|a, b| a.starts_with("  ") == b.starts_with("  ")) {
@@ -113,7 +184,7 @@ fn format_notes(text: &str) -> String {
     markdown
 }
 
-fn format_command(name: &str, command: &Command, is_common: impl Fn(&Arg) -> bool) -> String {
+fn format_command(name: &str, command: &Command, groups: &[OptionGroup]) -> String {
     let level = if name.matches(' ').count() > 1 { "###" } else { "##" };
     let about = command.get_long_about().or(command.get_about());
     let mut text = format!("\n{level} {name}\n");
@@ -124,21 +195,13 @@ fn format_command(name: &str, command: &Command, is_common: impl Fn(&Arg) -> boo
         text += &format!("\nAlias: `{alias}`.\n");
     }
     let usage = command.clone().render_usage().to_string();
-    let usage: Vec<&str> = usage.trim_start_matches("Usage:").lines().map(str::trim).collect();
-    text += &format!("\n```text\n{}\n```\n", usage.join("\n"));
-
-    let (common, own): (Vec<&Arg>, Vec<&Arg>) = documented_arguments(command).partition(|arg| is_common(arg));
-    if !own.is_empty() {
-        text += TABLE_HEADER;
-        text.extend(own.into_iter().map(table_row));
+    for line in usage.trim_start_matches("Usage:").lines().map(str::trim) {
+        // Without required options, a usage line would only repeat the heading and the list of arguments.
+        if line.contains("--") {
+            text += &format!("\nUsage: `{line}`\n");
+        }
     }
-    if !common.is_empty() {
-        let flags = common.iter().filter_map(|arg| Some(format!("`--{}`", arg.get_long()?)));
-        text += &format!(
-            "\n[Common options](#common-options): {}.\n",
-            Vec::from_iter(flags).join(", ")
-        );
-    }
+    text += &format_options(command, groups);
     text.extend(command.get_after_help().map(|notes| format_notes(&notes.to_string())));
     text
 }
@@ -146,28 +209,19 @@ fn format_command(name: &str, command: &Command, is_common: impl Fn(&Arg) -> boo
 fn render() -> String {
     let commands = all_commands();
     let arguments = || commands.iter().flat_map(|(_, command)| documented_arguments(command));
+    let groups = find_option_groups(&commands);
 
-    // A flag may mean different things in different commands. Only its most frequent meaning is a common option.
-    let mut counts: BTreeMap<(&str, String), usize> = BTreeMap::new();
-    for arg in arguments() {
-        if let Some(long) = arg.get_long() {
-            *counts.entry((long, table_row(arg))).or_default() += 1;
-        }
+    let names = commands[0].1.get_subcommands().map(Command::get_name);
+    let links = names
+        .filter(|name| *name != "help")
+        .map(|name| format!("[`{name}`](#synod-{name})"));
+    let mut page = format!("{INTRODUCTION}\nCommands: {}.\n", Vec::from_iter(links).join(", "));
+    page += "\n## Common options\n\nEach command lists which of these groups it takes.\n";
+    for OptionGroup { title, options } in &groups {
+        page += &format!("\n### {title}\n\n{}", options.concat());
     }
-    let mut frequent = Vec::from_iter(counts.into_iter().filter(|(_, count)| *count >= MIN_SHARING_COMMANDS));
-    frequent.sort_by_key(|(_, count)| *count);
-    let common: BTreeMap<&str, String> = frequent.into_iter().map(|(option, _)| option).collect();
 
-    let mut page = format!("{INTRODUCTION}\n| command | purpose |\n|---|---|\n");
-    for command in commands[0].1.get_subcommands().filter(|sub| sub.get_name() != "help") {
-        let (name, about) = (command.get_name(), command.get_about().expect("every command has help"));
-        page += &format!("| [`synod {name}`](#synod-{name}) | {about} |\n");
-    }
-    page += "\n## Common options\n\nEach command lists which of these options it takes.\n";
-    page += TABLE_HEADER;
-    page.extend(common.values().cloned());
-
-    page += "\n## Risks\n\nA command rejects a change that adds a risk, unless `--accept-risk` names that risk.\n";
+    page += "\nA command rejects a change that adds a risk, unless `--accept-risk` names that risk.\n";
     page += "\n| risk | meaning |\n|---|---|\n";
     let mut risks = Vec::new();
     let risk_flags = arguments().filter(|arg| arg.get_long() == Some("accept-risk"));
@@ -184,7 +238,7 @@ fn render() -> String {
     page.extend(risks);
 
     for (name, command) in &commands {
-        page += &format_command(name, command, |arg| common.values().any(|row| *row == table_row(arg)));
+        page += &format_command(name, command, &groups);
     }
     page
 }

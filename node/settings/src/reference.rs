@@ -1,7 +1,7 @@
 //! Generates `docs/reference/settings.md` from the comments in `deploy/synod.toml`.
 //!
 //! The comment directly above a key or a table header describes it. The lines `Default: …` and `Old name: …` in such a comment
-//! fill their own columns. Without `Default:`, a commented-out key shows its default, and an active key is required.
+//! are formatted separately. Without `Default:`, a commented-out key shows its default, and an active key is required.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -85,8 +85,9 @@ fn parse_sample() -> Vec<Section> {
             section.settings.push(Setting {
                 key: key.trim_start_matches('.').to_owned(),
                 default: match default {
-                    "none" | "required" => default.to_owned(),
-                    _ => format!("`{}`", default.replace(" or ", "` or `")),
+                    "required" => default.to_owned(),
+                    "none" => "optional".to_owned(),
+                    _ => format!("default `{}`", default.replace(" or ", "` or `")),
                 },
                 old_name: take_label(&mut comment, "Old name: "),
                 description: to_markdown(&std::mem::take(&mut comment), "<br><br>"),
@@ -98,37 +99,30 @@ fn parse_sample() -> Vec<Section> {
     sections
 }
 
+fn format_setting(setting: &Setting) -> String {
+    let mut item = format!("- **`{}`** ({}): {}", setting.key, setting.default, setting.description);
+    item.extend(
+        setting
+            .old_name
+            .map(|old| format!(" Old name: `{old}`, `{}`.", variable(old))),
+    );
+    item
+}
+
 fn render(sections: &[Section]) -> String {
     let mut blocks = vec![
         "<!-- Generated from deploy/synod.toml by a test of node/settings. Run that test with UPDATE_DOCS=1 to update it. -->".to_owned(),
         "# Settings".to_owned(),
         "`synod start --settings FILE` reads a TOML file. [`deploy/synod.toml`](../../deploy/synod.toml) is a complete example.".to_owned(),
     ];
+    let variables = "A key's environment variable is `SYNOD_` and the key in upper case, with `_` for the dot.";
     for section in sections {
         let description = section.description.clone();
         blocks.extend(match section.header {
-            "" => [description, "## Top-level keys".to_owned()],
+            "" => [format!("{description}\n\n{variables}"), "## Top-level keys".to_owned()],
             header => [format!("## `{header}`"), description],
         });
-        if section.settings.is_empty() {
-            continue;
-        }
-        let mut table =
-            "| key | default | environment variable | old name | description |\n|---|---|---|---|---|".to_owned();
-        for Setting {
-            key,
-            default,
-            old_name,
-            description,
-        } in &section.settings
-        {
-            let old_name = old_name.map_or_else(String::new, |old| format!("`{old}`, `{}`", variable(old)));
-            table += &format!(
-                "\n| `{key}` | {default} | `{}` | {old_name} | {description} |",
-                variable(key)
-            );
-        }
-        blocks.push(table);
+        blocks.push(Vec::from_iter(section.settings.iter().map(format_setting)).join("\n"));
     }
     blocks.retain(|block| !block.is_empty());
     blocks.join("\n\n") + "\n"
