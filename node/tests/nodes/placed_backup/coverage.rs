@@ -207,3 +207,15 @@ async fn a_damaged_or_missing_base_is_reported_although_another_is_usable() {
     fs::remove_file(&bases[0]).expect("removed");
     assert!(node.run(&verify).await.contains("without a base"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_truncated_base_is_not_listed_as_restorable() {
+    let mut node = Node::with_orders().await;
+    node.cluster.members[0].stop();
+    let orders = directories(&node.archives.path().join("cluster"), "orders").remove(0);
+    for base in fs::read_dir(orders.join("bases")).expect("a directory").flatten() {
+        fs::write(base.path(), "truncated").expect("written");
+    }
+    let list = format!("backup list --url {}", node.url("cluster"));
+    node.assert_fails(&list, "orders HAS NOTHING TO RESTORE").await;
+}
