@@ -16,6 +16,10 @@ use crate::tables::{Tables as _, TablesError};
 /// The start of the names of the temporary databases, which are in the directory of the tables.
 const DIRECTORY_PREFIX: &str = "batch.tmp.";
 
+/// Spilled rows are on the disk twice, and a deletion must work on a nearly full disk. With less free space than this,
+/// they stay in memory.
+const MIN_FREE_BYTES: u64 = 2 << 30;
+
 const MEMTABLE_BYTES: usize = 4 << 20;
 
 /// The rows are read only once, so compactions only need to limit the number of open files.
@@ -27,10 +31,26 @@ const PUT: u8 = 1;
 /// The earlier rows of a batch.
 pub(super) struct SpilledRows {
     db: AssertUnwindSafe<DB>,
+    /// Dropped after the database.
+    dir: TemporaryDirectory,
+}
+
+/// Removes a directory when it is dropped, so that a failed batch does not keep the disk full.
+struct TemporaryDirectory(PathBuf);
+
+impl Drop for TemporaryDirectory {
+    fn drop(&mut self) {
+        // If this fails, the next start tries again.
+        let _ = std::fs::remove_dir_all(&self.0);
+    }
+}
+
+fn has_space_to_spill(dir: &Path) -> bool {
+    rustix::fs::statvfs(dir).is_ok_and(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) >= MIN_FREE_BYTES)
 }
 
 impl SpilledRows {
-    fn create(dir: &Path) -> Result<SpilledRows, Error> {
+    fn create(dir: TemporaryDirectory) -> Result<SpilledRows, Error> {
         let mut blocks = BlockBasedOptions::default();
         blocks.disable_cache();
         blocks.set_block_size(32 << 10);
@@ -44,8 +64,8 @@ impl SpilledRows {
         options.set_write_buffer_size(MEMTABLE_BYTES);
         options.set_level_zero_file_num_compaction_trigger(FILES_PER_COMPACTION);
         options.set_compression_type(DBCompressionType::Lz4);
-        let db = AssertUnwindSafe(DB::open(&options, dir)?);
-        Ok(SpilledRows { db })
+        let db = AssertUnwindSafe(DB::open(&options, &dir.0)?);
+        Ok(SpilledRows { db, dir })
     }
 
     fn add(&self, rows: &WriteBatch) -> Result<(), Error> {
@@ -54,8 +74,8 @@ impl SpilledRows {
         self.db.write_without_wal(tagged.0)
     }
 
-    fn into_sst_file(self) -> Result<PathBuf, Error> {
-        let path = self.db.path().join("batch");
+    fn write_sst_file(&self) -> Result<PathBuf, Error> {
+        let path = self.dir.0.join("batch");
         let options = options(StateSettings::default(), None);
         let mut writer = SstFileWriter::create(&options);
         writer.open(&path)?;
@@ -87,7 +107,7 @@ impl WriteBatchIterator for TaggedRows {
 }
 
 impl RocksTables {
-    /// Moves `rows` to the end of `spilled`.
+    /// Moves `rows` to the end of `spilled`, unless the disk is nearly full.
     pub(super) fn spill_rows(
         &self,
         rows: &mut WriteBatch,
@@ -99,10 +119,11 @@ impl RocksTables {
         let failed = |error| self.rocks_error("written", &error);
         let spilled = match spilled {
             Some(spilled) => spilled,
+            None if !has_space_to_spill(&self.dir) => return Ok(()),
             None => {
                 let number = self.spilled_batches.fetch_add(1, Ordering::Relaxed);
                 let dir = self.dir.join(format!("{DIRECTORY_PREFIX}{number}"));
-                spilled.insert(SpilledRows::create(&dir).map_err(failed)?)
+                spilled.insert(SpilledRows::create(TemporaryDirectory(dir)).map_err(failed)?)
             }
         };
         spilled.add(rows).map_err(failed)?;
@@ -112,14 +133,11 @@ impl RocksTables {
 
     /// Writes `spilled`, followed by `rows`, as one batch.
     pub(super) fn write_spilled(&self, spilled: SpilledRows, rows: &WriteBatch) -> Result<(), TablesError> {
-        let dir = spilled.db.path().to_owned();
-        let file = spilled.add(rows).and_then(|()| spilled.into_sst_file());
+        let file = spilled.add(rows).and_then(|()| spilled.write_sst_file());
         let file = file.map_err(|error| self.rocks_error("written", &error))?;
         // An ingested file is durable at once, and batches must become durable in order.
         self.flush()?;
         self.ingest(&[file])?;
-        // The batch is written even if this fails, and the next start tries again.
-        let _ = std::fs::remove_dir_all(dir);
         Ok(())
     }
 
