@@ -446,8 +446,8 @@ mod tests {
         assert_eq!(plan.commit_cost(&plan.systems[0], leader), far);
         // The votes of the leader's region reach Ireland together with the proposal.
         let ireland = plan.nearest("eu-west-1", leader);
-        assert!(plan.write_cost(&plan.systems[0], leader, ireland) < far + near * 2);
-        assert_eq!(plan.write_cost(&plan.systems[0], leader, leader), far);
+        assert!(plan.request_cost(&plan.systems[0], leader, ireland) < far + near * 2);
+        assert_eq!(plan.request_cost(&plan.systems[0], leader, leader), far);
         let ports: BTreeSet<u16> = plan.nodes.iter().flat_map(|node| [node.clients, node.http]).collect();
         assert_eq!(ports.len(), 10, "all TCP ports differ");
     }
