@@ -34,6 +34,7 @@ mod messages;
 mod network;
 mod observations;
 mod port_hints;
+mod read_quorums;
 mod reports;
 mod requests;
 pub(crate) mod snapshots;
@@ -108,6 +109,7 @@ pub(crate) struct Cluster {
     /// The node whose outputs were performed last.
     last_active: Option<NodeIndex>,
     change_facts: ChangeFacts,
+    read_evidence: read_quorums::ReadEvidence,
     leadership: LeadershipState,
     nodes: Vec<Node>,
     clients: Vec<Client>,
@@ -206,6 +208,7 @@ impl Cluster {
             filters: MessageFilters::default(),
             last_active: None,
             change_facts: ChangeFacts::default(),
+            read_evidence: read_quorums::ReadEvidence::default(),
             leadership: LeadershipState::new(plan.seed),
             clients: Vec::new(),
             holders: Vec::new(),
