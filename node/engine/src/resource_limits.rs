@@ -29,6 +29,9 @@ const MIN_START_THREADS: usize = 24;
 const SPARE_THREADS: usize = 96;
 /// The threads that every running keyspace has: the journal's writer, the applier and the watch dispatcher.
 const PERMANENT_THREADS: usize = 3;
+/// A probe starts this many extra threads, so that the next keyspaces need none. Probing for each keyspace would cost
+/// it 0.2 MiB of memory.
+const PROBE_MARGIN: usize = 16 * PERMANENT_THREADS;
 /// What an administrator can do about a thread that does not start.
 pub const THREAD_LIMIT_ADVICE: &str = "Raise the limit (TasksMax of systemd, podPidsLimit of Kubernetes, ulimit -u)";
 /// The number of connections that each port may take from the reserve, so that administrators can reach a node whose
@@ -135,13 +138,19 @@ pub fn check_start_limits() -> Result<(), FatalError> {
     }
 }
 
-/// Starts `needed` threads and stops them again. If not all of them start, returns how many did. This finds the limits
+/// Starts threads and stops them again. If fewer than `needed` start, returns how many did. This finds the limits
 /// that the process cannot read: a container does not see the cgroup of its pod.
 fn probe_thread_limit(needed: usize) -> Option<usize> {
-    // Concurrent probes would count each other's threads.
-    static PROBING: Mutex<()> = Mutex::new(());
-    let _probing = PROBING.lock().unwrap_or_else(PoisonError::into_inner);
-    let threads: Vec<ReservedThread> = (0..needed).map_while(|_| ReservedThread::start("probe").ok()).collect();
+    // The most threads that the process has had during a probe. Concurrent probes would count each other's threads.
+    static REACHED: Mutex<usize> = Mutex::new(0);
+    let mut reached = REACHED.lock().unwrap_or_else(PoisonError::into_inner);
+    let count_threads = || count_entries(Path::new("/proc/self/task"));
+    if count_threads() + needed <= *reached {
+        return None;
+    }
+    let attempts = 0..needed + PROBE_MARGIN;
+    let threads: Vec<ReservedThread> = attempts.map_while(|_| ReservedThread::start("probe").ok()).collect();
+    *reached = count_threads();
     let stopping: Vec<_> = threads.into_iter().map(|thread| thread.run(|| ())).collect();
     let started = stopping.into_iter().filter_map(|thread| thread.join().ok()).count();
     (started < needed).then_some(started)
