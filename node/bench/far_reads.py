@@ -92,7 +92,7 @@ def run(arguments: argparse.Namespace) -> int:
             own = copy.copy(arguments)
             own.synod = getattr(arguments, "baseline" if system == "baseline" else "synod")
             try:
-                with network.Network(regions, CLEAN) as links, (FarEtcd if system == "etcd" else FarSynod)(own, links) as cluster:
+                with network.Network(tuple(regions), CLEAN) as links, (FarEtcd if system == "etcd" else FarSynod)(own, links) as cluster:
                     if not report(arguments, cluster, regions, f"{layout} | {system}") and system == "synod":
                         raise Failed("reads are slower than writes")
                     kill_all(cluster)
