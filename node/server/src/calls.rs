@@ -36,7 +36,8 @@ pub(crate) enum CallRequest {
     Admit(Member),
     /// Asks which members can vote in these keyspaces. Sent by a node that does not serve the keyspaces.
     Voters(Vec<String>),
-    /// Asks whether an incarnation of the caller that is newer than the given one has started. Sent by a running node.
+    /// Asks whether an incarnation of the caller that is newer than the given one has started. Sent by a running node,
+    /// and by one that is about to use a join document.
     IsSuperseded(u64),
     /// Asks for the statuses of these keyspaces. Sent by a node outside their placements.
     Keyspaces(Vec<String>),

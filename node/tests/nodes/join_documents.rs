@@ -69,6 +69,11 @@ async fn member_commands_are_safe_to_repeat_in_every_member_state() {
 
     cluster.members[1].kill();
     std::fs::remove_dir_all(cluster.members[1].data()).expect("it had data");
+    cluster.members[1].start(false);
+    let (code, log) = cluster.members[1].await_exit().await;
+    assert_eq!(code, Some(1), "{log}");
+    assert!(log.contains("is no longer valid: node 1 reports"), "{log}");
+    assert!(!cluster.members[1].data().join("journal").exists());
     let renamed = ["member", "add", "other", "--region", "region-2", "--address", &address];
     for command in [&add[..], &renamed, &join] {
         assert_rejected(&cluster, command, "synod member replace n2").await;

@@ -43,7 +43,7 @@ pub(crate) fn open(
     }
     let found = Store::directory_status(dir);
     if let (DirectoryStatus::Something, Some(document)) = (found, &settings.join_document) {
-        warn!(document = %document.display(), "join document is no longer needed, remove it: on another empty disk it would reuse this incarnation, and the node would vote after forgetting its promises");
+        warn!(document = %document.display(), "join document is no longer needed, remove it: on another empty disk it could reuse this incarnation while the peers that remember it are unreachable");
     }
     match (found, bootstrap || settings.introduced.is_some()) {
         (DirectoryStatus::Something, _) if bootstrap => {

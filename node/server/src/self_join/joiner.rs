@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 use transport::Transport;
 
-use super::{bootstrap, promotion};
+use super::{bootstrap, promotion, used_document};
 use crate::calls::{CallClient, CallRequest, CallResponse, JoinGrant};
 use crate::group::FrameRouter;
 use crate::group::options::identity;
@@ -63,38 +63,31 @@ enum DirectoryError {
 
 /// If the disk is empty and self-join is enabled, gets an identity from the cluster and creates the data directory.
 /// `may_bootstrap` tells whether the node may start as an initial member. Returns the new value of that flag, which is
-/// false after a self-join.
+/// false after a self-join. A join document takes precedence, and is checked with the peers.
 pub(crate) fn join_if_empty(settings: &mut Settings, may_bootstrap: bool) -> Result<bool, FatalError> {
     let is_empty = matches!(
         Store::directory_status(&settings.data_dir),
         DirectoryStatus::Nothing | DirectoryStatus::HalfMade
     );
+    if is_empty && let Some(document) = &settings.join_document {
+        with_transport(settings, async |transport| {
+            used_document::check(settings, transport, document).await
+        })?;
+        return Ok(may_bootstrap);
+    }
     let Some(self_join) = settings.self_join.clone().filter(|_| is_empty) else {
         return Ok(may_bootstrap);
     };
     if settings.introduced.is_some() {
-        if settings.join_document.is_none() {
-            // An earlier process was admitted but died before its data directory was complete. That process never took
-            // part in the log, so its identity can be reused.
-            create_data_directory(settings, false)?;
-        }
+        // An earlier process was admitted but died before its data directory was complete. That process never took
+        // part in the log, so its identity can be reused.
+        create_data_directory(settings, false)?;
         return Ok(may_bootstrap);
     }
     check_writable(&settings.data_dir).map_err(during("cannot create the data directory"))?;
-    // Use a separate runtime: shutting it down releases the peer port at once, even while calls to unresponsive peers
-    // are still closing.
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(during("cannot start the runtime"))?;
-    let admission = runtime.block_on(async {
-        let transport = peer_port::bind(settings, FrameRouter::new(0), &Registry::new(), |options| {
-            options.calls_only = true
-        })
-        .await?;
-        let admission = join_or_bootstrap(settings, &transport, self_join.newcomer, may_bootstrap).await;
-        let _ = timeout(CLOSE_TIMEOUT, transport.shutdown()).await;
-        admission
+    let admission = with_transport(settings, async |transport| {
+        join_or_bootstrap(settings, transport, self_join.newcomer, may_bootstrap).await
     });
-    runtime.shutdown_background();
     let Some(admission) = admission? else { return Ok(true) };
     let checked = |proposal| Configuration::new(proposal).map_err(during("invalid response from a peer"));
     settings.genesis = checked(admission.genesis)?;
@@ -102,6 +95,28 @@ pub(crate) fn join_if_empty(settings: &mut Settings, may_bootstrap: bool) -> Res
     info!(incarnation = %options::me(settings)?.incarnation, "self-join succeeded, this node has got a new identity");
     create_data_directory(settings, promotion::is_due(settings, admission.is_new))?;
     Ok(false)
+}
+
+/// Binds the peer port for the duration of `make_calls`.
+fn with_transport<T>(
+    settings: &Settings,
+    make_calls: impl AsyncFnOnce(&Transport) -> Result<T, FatalError>,
+) -> Result<T, FatalError> {
+    // Use a separate runtime: shutting it down releases the peer port at once, even while calls to unresponsive peers
+    // are still closing.
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(during("cannot start the runtime"))?;
+    let result = runtime.block_on(async {
+        let transport = peer_port::bind(settings, FrameRouter::new(0), &Registry::new(), |options| {
+            options.calls_only = true
+        })
+        .await?;
+        let result = make_calls(&transport).await;
+        let _ = timeout(CLOSE_TIMEOUT, transport.shutdown()).await;
+        result
+    });
+    runtime.shutdown_background();
+    result
 }
 
 /// Requests admission from the peers. Returns `None` if this node should bootstrap instead. `newcomer` describes the

@@ -20,12 +20,14 @@
 //! * [`bootstrap`]: whether an initial member with an empty disk has run before
 //! * [`join_handler`]: the node that handles the request
 //! * [`promotion`]: a new member becomes a voter
+//! * [`used_document`]: whether a join document has been used before, also without self-join
 
 mod audit;
 mod bootstrap;
 mod join_handler;
 pub(crate) mod joiner;
 mod promotion;
+mod used_document;
 
 use std::sync::Arc;
 
