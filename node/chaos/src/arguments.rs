@@ -64,6 +64,9 @@ pub(crate) struct Arguments {
     /// The binary to test [default: synod in the directory of this binary]
     #[arg(long, value_name = "FILE")]
     synod: Option<PathBuf>,
+    /// Run about half of the nodes with this binary of an earlier release
+    #[arg(long, value_name = "FILE", value_parser = |path: &str| std::fs::canonicalize(path))]
+    old: Option<PathBuf>,
     /// Enable local reads in all rounds, instead of half of them
     #[arg(long)]
     read_everywhere: bool,
@@ -175,6 +178,9 @@ impl Arguments {
         }
         if self.partial_partitions {
             plan.enable_partial_partitions();
+        }
+        if let Some(binary) = &self.old {
+            plan.enable_mixed_versions(binary.clone());
         }
         plan
     }

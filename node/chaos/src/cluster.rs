@@ -55,7 +55,13 @@ impl Cluster {
         let spare = nodes.split_off(plan.initial_members as usize);
         let mut layout = ClusterLayout::new(CLUSTER, nodes);
         layout.system.clone_from(&plan.system);
-        let members = write_cluster(&layout, &spare, directory, synod).context("cannot write the cluster's files")?;
+        let mut members =
+            write_cluster(&layout, &spare, directory, synod).context("cannot write the cluster's files")?;
+        for member in &mut members {
+            if let Some(binary) = plan.old_binary(NodeId(member.node)) {
+                member.use_release(binary);
+            }
+        }
         let relay = start_relay(&Vec::from_iter(&members), |from, to| plan.round_trip(from, to))
             .context("cannot start the relay")?;
         let mut random = Random::new(plan.seed, RandomStream::Clock);
@@ -380,7 +386,8 @@ fn describe(plan: &RoundPlan, node: NodeId, keyspace_ports: &BTreeMap<&str, u16>
     } else if plan.verdicts.is_some() {
         layout.set("listen.domain", DOMAIN, "");
     }
-    if !plan.detours {
+    // Releases up to 0.3.0 have no detours, and reject the setting.
+    if !plan.detours && plan.old_binary(node).is_none() {
         layout.set("peers.detours", "off", "");
     }
     Ok(layout)

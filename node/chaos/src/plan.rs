@@ -4,6 +4,7 @@
 //! 900 ms, and half of the rounds have local reads. Every third round has a survival goal that adapts.
 //! Two of five rounds have no detours, so that the core itself meets partial partitions.
 
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorum::NodeId;
@@ -58,6 +59,8 @@ pub(crate) struct RoundPlan {
     pub(crate) quorum_changes: Option<u64>,
     /// The number of failures, if the round consists only of the verdict drill.
     pub(crate) verdicts: Option<u64>,
+    /// The binary of an earlier release, in rounds with mixed versions.
+    old_binary: Option<PathBuf>,
     /// For each region, whether its nodes share one zone, in rounds with zone labels.
     shared_zones: [bool; REGIONS.len()],
     round_trips: [[Duration; REGIONS.len()]; REGIONS.len()],
@@ -96,6 +99,7 @@ impl RoundPlan {
             partial_partitions: false,
             quorum_changes: None,
             verdicts: None,
+            old_binary: None,
             round_trips,
             reluctance: [0, 1, 2].map(|region| if random.chance(500) { region } else { 0 }),
             shared_zones: REGIONS.map(|_| random.chance(400)),
@@ -136,6 +140,17 @@ impl RoundPlan {
         (self.initial_members, self.clients, self.system) = (9, 6, "majority".to_owned());
     }
 
+    /// Runs some nodes with the binary of an earlier release.
+    pub(crate) fn enable_mixed_versions(&mut self, old_binary: PathBuf) {
+        self.old_binary = Some(old_binary);
+    }
+
+    /// Returns the earlier release's binary if `node` runs it. Every other node does, and two rounds later the rest.
+    pub(crate) fn old_binary(&self, node: NodeId) -> Option<&Path> {
+        let is_old = node.0 % 2 == self.seed / 2 % 2;
+        self.old_binary.as_deref().filter(|_| is_old)
+    }
+
     /// Returns whether a key-value client may use a node. In the quorum change drill, each client stays in one region.
     pub(crate) fn may_connect(&self, client: u64, node: NodeId) -> bool {
         self.quorum_changes.is_none() || RoundPlan::region_index(node) == client as usize % REGIONS.len()
@@ -150,6 +165,9 @@ impl RoundPlan {
             self.quorum_changes
                 .map(|changes| format!(" --quorum-changes {changes}")),
             self.verdicts.map(|failures| format!(" --verdicts {failures}")),
+            self.old_binary
+                .as_ref()
+                .map(|binary| format!(" --old {}", binary.display())),
         ];
         flags.into_iter().flatten().collect()
     }
