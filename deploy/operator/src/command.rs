@@ -176,8 +176,13 @@ impl CliFailure {
             [] => String::new(),
             keyspaces => format!(" for {}", keyspaces.join(", ")),
         };
+        let deleted = if self.keyspaces.iter().any(|name| name != "default") {
+            " A deleted keyspace counts for a day, or until `synod keyspace purge`."
+        } else {
+            ""
+        };
         let message = format!(
-            "the change adds a risk{affected}. Choose another quorum system or goal, or add to acceptRisks: {risks}"
+            "the change adds a risk{affected}.{deleted} Choose another quorum system or goal, or add to acceptRisks: {risks}"
         );
         StatusNote::new(Reason::NeedsDecision, message)
     }
@@ -227,6 +232,7 @@ mod tests {
         let stdout = r#"{"step":"failed","text":"","risks":["no-quorum"],"keyspaces":["mail","orders"]}"#;
         let note = CliFailure::parse(stdout, "").into_note();
         assert!(note.message.contains("a risk for mail, orders."), "{note:?}");
+        assert!(note.message.contains("synod keyspace purge"), "{note:?}");
 
         for (stdout, stderr) in [
             (r#"{"step":"failed","text":"no node responds","risks":[]}"#, "ignored"),

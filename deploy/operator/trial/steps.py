@@ -208,6 +208,10 @@ def enlarge(world: World) -> str:
 
 def shrink(world: World) -> str:
     world.patch({"regions": [{"name": region, "nodes": 2 if region == "us-east-1" else 3} for region in ORDER], "quorums": {"system": "majority"}})
+    if len(world.members()) == 10 and "deleted" in world.shell(f"synod keyspace list --endpoint {world.node()}:7480"):
+        # The keyspace that an earlier step has deleted needs nine members for an election, so it could not be undeleted.
+        world.condition(ORDER[0], "Stalled", True, "synod keyspace purge")
+        world.shell("kubectl --context us-east-1 -n synod exec synod-0 -- /usr/bin/synod keyspace purge orders")
     world.settle()
     world.all_ready(8)
     assert len(world.members()) == 8 and world.regions["us-east-1"].find(f"{CLAIMS}/data-synod-2"), world.members()
