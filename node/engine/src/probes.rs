@@ -40,6 +40,9 @@ pub enum ProbeError {
     /// The node is fetching a snapshot, and has received this percentage.
     #[error("catching up: snapshot {0} %")]
     FetchingSnapshot(u8),
+    /// The node has not caught up since it started.
+    #[error("this node has just started, and has not caught up with a leader yet")]
+    InitialSync,
     /// The node is too far behind the leader.
     #[error("{lag} chosen slots are not applied yet; the limit is {limit}")]
     Lagging {
@@ -186,7 +189,7 @@ pub fn ready_checks(status: &NodeStatus, ready_lag: u64) -> Vec<CheckResult> {
         ("recovered", recovered(status)),
         (
             "caught_up",
-            caught_up(status, ready_lag).and_then(|()| complete(status)),
+            caught_up(status, ready_lag).and(complete(status)).and(synced(status)),
         ),
         ("space", space),
         ("staying", staying),
@@ -198,7 +201,7 @@ pub fn ready_checks(status: &NodeStatus, ready_lag: u64) -> Vec<CheckResult> {
 /// Returns whether a log has recovered from disk and is nearly up to date. These are the readiness checks that a
 /// starting node passes without intervention.
 pub fn has_started(status: &NodeStatus, ready_lag: u64) -> bool {
-    recovered(status).is_ok() && caught_up(status, ready_lag).is_ok()
+    recovered(status).is_ok() && caught_up(status, ready_lag).is_ok() && synced(status).is_ok()
 }
 
 fn recovered(status: &NodeStatus) -> Result<(), ProbeError> {
@@ -207,6 +210,10 @@ fn recovered(status: &NodeStatus) -> Result<(), ProbeError> {
     } else {
         Err(ProbeError::Recovering)
     }
+}
+
+fn synced(status: &NodeStatus) -> Result<(), ProbeError> {
+    status.initial_sync.map_or(Ok(()), |_| Err(ProbeError::InitialSync))
 }
 
 fn complete(status: &NodeStatus) -> Result<(), ProbeError> {
@@ -248,6 +255,12 @@ mod tests {
         assert!(ready_checks(&status, 95).iter().all(|(_, result)| result.is_ok()));
         let behind = ready_checks(&status, 94);
         assert_eq!(behind[1].1, Err(ProbeError::Lagging { lag: 95, limit: 94 }));
+        let starting = NodeStatus {
+            initial_sync: status::InitialSync::advance(&NodeStatus::default(), &status, Instant::now()),
+            ..status.clone()
+        };
+        assert_eq!(ready_checks(&starting, 95)[1].1, Err(ProbeError::InitialSync));
+        assert!(has_started(&status, 95) && !has_started(&starting, 95));
         let fetching = NodeStatus {
             catching_up: Some(SnapshotTransferStatus {
                 percent: 37,

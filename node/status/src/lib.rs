@@ -6,6 +6,7 @@
 mod abstention;
 mod backup;
 mod goal;
+mod initial_sync;
 mod keyspace;
 mod memory;
 mod migration;
@@ -26,6 +27,7 @@ pub use abstention::{members_where, short_of_votes};
 pub use backup::BackupStatus;
 pub use control::abstention::Abstention;
 pub use goal::{GoalChangeStatus, GoalStatus};
+pub use initial_sync::InitialSync;
 pub use keyspace::{KeyspaceStatus, PlacementStatus};
 pub use memory::MemoryStatus;
 pub use migration::MigrationStatus;
@@ -218,6 +220,9 @@ pub struct NodeStatus {
     /// has proposals in flight.
     #[serde(skip)]
     pub waiting_since: Option<Instant>,
+    /// Present until this node has caught up for the first time since it started.
+    #[serde(skip)]
+    pub initial_sync: Option<InitialSync>,
     /// When the driver published this status; `None` before the first publication.
     #[serde(skip)]
     pub published: Option<Instant>,

@@ -276,7 +276,7 @@ impl Driver {
             }
             if self.publisher.core_space != space_before
                 || self.publisher.has_state_become_complete()
-                || (has_applied && self.publisher.is_goal_status_stale())
+                || (has_applied && (self.publisher.is_goal_status_stale() || self.publisher.has_initial_sync_ended()))
                 || (!is_default && self.publisher.is_import_status_stale())
             {
                 self.publish();

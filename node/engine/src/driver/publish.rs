@@ -10,8 +10,8 @@ use paxos::{DiskSpace, MemberId, MemberProgress, Replica, ReplicaRole};
 use quorum::{Configuration, Member, NodeId, Phase, QuorumSystem as _};
 use settings::Settings;
 use status::{
-    Abstention, CORRUPT, ConfigurationStatus, DiskStatus, MemberStatus, MigrationStatus, NO_SPACE, NoReadLeaseReason,
-    NodeStatus, QueueLengths, ReadsStatus, RejectionStatus, Role, short_of_votes,
+    Abstention, CORRUPT, ConfigurationStatus, DiskStatus, InitialSync, MemberStatus, MigrationStatus, NO_SPACE,
+    NoReadLeaseReason, NodeStatus, QueueLengths, ReadsStatus, RejectionStatus, Role, short_of_votes,
 };
 use storage::machine::{Alarm, Alarms, CopyProgress, Reader};
 use storage::memory::MemoryBudget;
@@ -177,12 +177,19 @@ impl StatusPublisher {
         };
         self.state.update_required_slot(&published);
         published.state_incomplete = !self.state.is_complete();
+        published.initial_sync = InitialSync::advance(&previous, &published, Instant::now());
         self.status.send_replace(Arc::new(published));
     }
 
     /// Returns whether the state has become complete since the status was last published.
     pub(super) fn has_state_become_complete(&self) -> bool {
         self.status.borrow().state_incomplete && self.state.is_complete()
+    }
+
+    /// Returns whether the replica has caught up for the first time since the status was last published.
+    pub(super) fn has_initial_sync_ended(&self) -> bool {
+        let target = self.status.borrow().initial_sync.and_then(|sync| sync.target);
+        target.is_some_and(|target| self.reader.progress().applied.0 >= target)
     }
 
     /// Returns whether the survival goal or its report has changed since the status was last published. The next

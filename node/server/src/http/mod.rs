@@ -287,7 +287,11 @@ struct HealthQuery {
 async fn health(State(pages): State<Arc<AdminState>>, Query(query): Query<HealthQuery>) -> Response {
     let status = pages.requests.status();
     let serializable = query.serializable.is_some_and(|value| value == "true");
-    let mut errors = if serializable { Vec::new() } else { status.errors() };
+    let mut errors = Vec::new();
+    if !serializable {
+        errors.extend(status.errors());
+        errors.extend(status.alarms.iter().map(|alarm| format!("ALARM {alarm}")));
+    }
     errors.extend(status.state_incomplete.then(|| ProbeError::StateIncomplete.to_string()));
     match errors.first() {
         None => Json(json!({ "health": "true", "reason": "" })).into_response(),

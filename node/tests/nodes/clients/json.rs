@@ -101,6 +101,8 @@ async fn pages_and_json_are_served_as_etcd_serves_them() {
     post(node, "/v3/maintenance/alarm", &alarm("ACTIVATE")).await;
     let unhealthy = (503, r#"{"health":"false","reason":"ALARM NOSPACE"}"#.to_owned());
     assert_eq!(get(node, "/health").await, unhealthy);
+    let has_alarm = async || node.get("/health").await.filter(|page| page.contains("ALARM NOSPACE"));
+    cluster.until("the admin port reports the alarm", has_alarm).await;
     assert_eq!(get(node, "/health?exclude=CORRUPT&serializable=true").await, unhealthy);
     assert_eq!(get(node, "/health?exclude=CORRUPT&exclude=NOSPACE").await.0, 200);
     assert_eq!(get(node, "/readyz").await.0, 200);
