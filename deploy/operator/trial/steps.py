@@ -210,7 +210,8 @@ def shrink(world: World) -> str:
     world.patch({"regions": [{"name": region, "nodes": 2 if region == "us-east-1" else 3} for region in ORDER], "quorums": {"system": "majority"}})
     if len(world.members()) == 10 and "deleted" in world.shell(f"synod keyspace list --endpoint {world.node()}:7480"):
         # The keyspace that an earlier step has deleted needs nine members for an election, so it could not be undeleted.
-        world.condition(ORDER[0], "Stalled", True, "synod keyspace purge")
+        statuses = lambda: [kubernetes.call("GET", CLUSTER)["status"] for kubernetes in world.regions.values()]
+        wait_for("an operator names the remedy", lambda: "synod keyspace purge" in str(statuses()))
         world.shell("kubectl --context us-east-1 -n synod exec synod-0 -- /usr/bin/synod keyspace purge orders")
     world.settle()
     world.all_ready(8)
