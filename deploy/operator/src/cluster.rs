@@ -74,6 +74,11 @@ pub(crate) async fn reconcile(operator: &Operator) -> Result<PollRate> {
         PollRate::Busy
     };
     for step in plan.steps {
+        let own_entry = |state: &SharedState| state.regions.get(&snapshot.seen.region).cloned();
+        let new_entry = match &step {
+            Step::Record(state) => own_entry(state),
+            _ => None,
+        };
         if let Err(note) = execute(operator, &spec, &snapshot, view.as_mut().ok(), step).await {
             pace = if note.reason == Reason::WaitsForLeave {
                 pace
@@ -81,6 +86,13 @@ pub(crate) async fn reconcile(operator: &Operator) -> Result<PollRate> {
                 PollRate::Failed
             };
             plan.notes.insert(0, note);
+        } else if new_entry.is_some()
+            && let Ok(ClusterView { stored: Ok(stored), .. }) = &view
+            && own_entry(&stored.value) != new_entry
+        {
+            // Another operator wrote first. A generation must not be reported as observed before it is recorded, because
+            // the plan for the next one depends on that entry.
+            return Ok(PollRate::Busy);
         }
     }
     let (mut status, conditions) = cluster_status(operator, view.as_ref()).await?;
