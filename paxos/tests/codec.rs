@@ -40,8 +40,10 @@ fn commands() -> impl Strategy<Value = Vec<Command>> {
     prop::collection::vec(command(), 0..6)
 }
 
+const SYSTEMS: [&str; 4] = ["majority", "counts 4/2", "grid 2x2 columns/rows", "zones 2x1/3x1"];
+
 fn configuration() -> impl Strategy<Value = Configuration> {
-    let system = prop::sample::select(vec!["majority", "counts 4/2", "grid 2x2 columns/rows", "zones 2x1/3x1"]);
+    let system = prop::sample::select(SYSTEMS.to_vec());
     (1..100_u64, 1..=65536_u32, any::<u64>(), system).prop_filter_map("not valid", |(epoch, alpha, life, system)| {
         let members = (1..=4)
             .map(|node| Member {
@@ -464,6 +466,21 @@ proptest! {
         let at = at.index(bytes.len());
         bytes[at] ^= flip;
         prop_assert_ne!(Envelope::decode(bytes.freeze()), Ok(envelope));
+    }
+}
+
+/// A quorum system is encoded as text, where random flips rarely produce another spelling of the same system.
+#[test]
+fn no_flipped_byte_leaves_a_quorum_system_unchanged() {
+    for text in SYSTEMS {
+        let system: quorum::SystemSpec = text.parse().expect("a quorum system");
+        let encoded = postcard::to_allocvec(&system).expect("plain data");
+        for (at, flip) in (0..encoded.len()).flat_map(|at| (0..=255).map(move |flip| (at, flip))) {
+            let mut bytes = encoded.clone();
+            bytes[at] ^= flip;
+            let is_same = postcard::take_from_bytes(&bytes) == Ok((system.clone(), &[][..]));
+            assert_eq!(is_same, flip == 0, "{:?}", String::from_utf8_lossy(&bytes));
+        }
     }
 }
 

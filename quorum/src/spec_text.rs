@@ -347,10 +347,17 @@ impl<'de> Deserialize<'de> for SystemSpec {
 impl<'de> Deserialize<'de> for UnresolvedSpec {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<UnresolvedSpec, D::Error> {
         if deserializer.is_human_readable() {
-            deserializer.deserialize_any(SpecVisitor)
-        } else {
-            deserializer.deserialize_str(SpecVisitor)
+            return deserializer.deserialize_any(SpecVisitor);
         }
+        let text = String::deserialize(deserializer)?;
+        let spec = UnresolvedSpec::parse(&text).map_err(D::Error::custom)?;
+        // The parser accepts any whitespace, but `Display` writes only spaces outside the labels of clauses.
+        if !matches!(spec, UnresolvedSpec::Clauses(_)) && text.contains(char::is_control) {
+            return Err(D::Error::custom(
+                "an encoded quorum system contains a control character",
+            ));
+        }
+        Ok(spec)
     }
 }
 
