@@ -3,6 +3,7 @@
 
 Three nodes run on loopback. Nodes 1 and 2 are never restarted, and are measured after each cycle. A cycle
   - connects new clients, which write, compact, and abandon their watches and leases;
+  - appends enough to the journal that it is flushed every third cycle;
   - flushes node 1 by defragmenting it, while node 2 flushes and compacts on its own;
   - creates, uses and purges a keyspace with a new name;
   - adds, promotes and removes a node with a new number, which starts from a snapshot;
@@ -11,6 +12,7 @@ Three nodes run on loopback. Nodes 1 and 2 are never restarted, and are measured
 
 A warm-up first fills the buffers and rotated files, which have fixed limits. The mean of the last tenth of the cycles may then exceed
 that of the first tenth by at most 10 %. The store is tiny, so that its data hides no growth; endure.py covers heavy writes.
+Disk use leaves out the newest file of the value log up to its rotation size, which takes over a thousand cycles to reach.
 
 Example:
   node/bench/endure_cycles.py --synod target/release/synod --cycles 600
@@ -32,7 +34,7 @@ from pathlib import Path
 from statistics import mean
 
 from clusters import Failed, Synod, free_port, run_script
-from kube_client import Client, Watch, put_op
+from kube_client import Client, Watch, in_parallel, put_op
 
 MAX_GROWTH = 0.10
 TIMEOUT_SECONDS = 120
@@ -43,13 +45,19 @@ CLIENTS = 12
 KEYS_PER_CLIENT = 8
 VALUE_BYTES = 256
 FLUSHES_PER_CYCLE = 3
+# Together a third of the 3 MiB at which a small journal is flushed. A command of 400 bytes would go to the value log instead.
+JOURNAL_COMMANDS = 2600
+JOURNAL_KEY_BYTES = 180
+VALUE_FILE_BYTES = 32 << 20
+# The number of recent changes that the key count index keeps.
+WARM_UP_KEY_CHANGES = 16 << 10
 WARM_UP_CYCLES = 10
 WARM_UP_FLUSHES = 80
 DOMAIN = "endure.test"
 SETTINGS = [
     f"listen.domain={DOMAIN}", "canary.interval=1s", "storage.reserve_bytes=16MiB",
-    # The warm-up would not fill a cache of the default size.
-    "limits.cache_bytes=64KiB",
+    # The default sizes would hide growth.
+    "limits.cache_bytes=64KiB", "limits.keep_bytes=64KiB",
     # A busy machine must not undo the leadership transfers.
     "timing.slow_node_threshold=0",
 ]
@@ -93,9 +101,23 @@ class CyclingCluster(Synod):
         for index in indexes:
             self.call(index, "maintenance/defragment")
 
+    async def connect_client(self, index: int) -> Client:
+        return (await asyncio.get_running_loop().create_connection(Client, "127.0.0.1", self.clients[index]))[1]
+
+    async def fill_key_count_index(self) -> None:
+        client = await self.connect_client(0)
+        for _ in range(WARM_UP_KEY_CHANGES // 256):
+            await client.transact(put_op(b"/warm-up/%d" % key, b"") for key in range(128))
+            await client.delete_prefix(b"/warm-up/")
+        client.transport.abort()
+
     async def run_clients(self, cycle: int) -> None:
+        client = await self.connect_client(0)
+        # Deletions of absent keys add nothing to the store.
+        await in_parallel(32, range(JOURNAL_COMMANDS), lambda _: client.delete_prefix(b"x" * JOURNAL_KEY_BYTES))
+        client.transport.abort()
         for number in range(CLIENTS):
-            _, client = await asyncio.get_running_loop().create_connection(Client, "127.0.0.1", self.clients[number % self.members])
+            client = await self.connect_client(number % self.members)
             await client.delete_prefix(b"/%d/" % number)
             prefix = b"/%d/%d/" % (number, cycle)
             revision = await client.revision()
@@ -173,8 +195,9 @@ class CyclingCluster(Synod):
         status = dict(line.split(":", 1) for line in (process / "status").read_text().splitlines())
         # `du` fails if a file disappears while it counts, but still prints the sum.
         disk = subprocess.run(["du", "-sk", f"d{index + 1}"], cwd=self.folder, capture_output=True, check=False).stdout
+        value_file = max(Path(self.folder).glob(f"d{index + 1}/journal/*.values"))
         return {
-            "disk, MiB": int(disk.split()[0]) / 1024,
+            "disk, MiB": (int(disk.split()[0]) * 1024 - min(value_file.stat().st_blocks * 512, VALUE_FILE_BYTES)) / (1 << 20),
             "memory, MiB": int(status["VmRSS"].split()[0]) / 1024,
             "threads": int(status["Threads"]),
             "open files": len(os.listdir(process / "fd")),
@@ -208,6 +231,7 @@ def main() -> int:
     started = time.monotonic()
     with CyclingCluster(arguments) as cluster:
         print("warming up", flush=True)
+        asyncio.run(asyncio.wait_for(cluster.fill_key_count_index(), TIMEOUT_SECONDS))
         for _ in range(WARM_UP_FLUSHES):
             cluster.flush(*MEASURED)
         for cycle in range(WARM_UP_CYCLES):
