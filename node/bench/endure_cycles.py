@@ -48,6 +48,8 @@ FLUSHES_PER_CYCLE = 3
 # Together a third of the 3 MiB at which a small journal is flushed. A command of 400 bytes would go to the value log instead.
 JOURNAL_COMMANDS = 2600
 JOURNAL_KEY_BYTES = 180
+# The journal is compacted after four flushes. The means must cover this period, in which its size rises and falls.
+CYCLES_PER_COMPACTION = 12
 VALUE_FILE_BYTES = 32 << 20
 # The number of recent changes that the key count index keeps.
 WARM_UP_KEY_CHANGES = 16 << 10
@@ -219,7 +221,7 @@ def report_growth(node: int, samples: list[Usage]) -> bool:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--synod", required=True, type=os.path.abspath, help="the binary")
-    parser.add_argument("--cycles", type=int, default=60, help="the number of measured cycles (%(default)s)")
+    parser.add_argument("--cycles", type=int, default=10 * CYCLES_PER_COMPACTION, help="the number of measured cycles (%(default)s)")
     parser.add_argument("--dir", default=".", help="the parent of the data directories (%(default)s)")
     parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", help="a setting of all nodes; may be repeated")
     parser.add_argument("--keep", action="store_true", help="keeps the data directories and logs")
