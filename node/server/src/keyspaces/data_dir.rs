@@ -1,7 +1,7 @@
 //! The data directory of a keyspace on this node. It is created exactly once each time the node becomes a member (S1 to
 //! S3, [`Keyspace::participation`]).
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use base::failure::{FatalError, during};
 use base::space::DiskReserve;
@@ -145,6 +145,39 @@ fn create(settings: &Settings, record: &KeyspaceRecord, dir: &Path, member: Memb
     let space = DiskReserve::new(dir, settings.reserve_bytes).check(KEYSPACE_BYTES);
     space.map_err(|error| FatalError(format!("{error}. This node joins as soon as it has the space")))?;
     Store::create(dir, &identity(&own, member)).map_err(during("cannot create the directory of a keyspace"))
+}
+
+/// The reason why a replica does not count as erased.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum EraseError {
+    #[error(
+        "its directory {0} is missing, so its data may be on a volume that is not mounted. Mount the volume. If its data \
+         is destroyed, confirm that by creating the empty directory"
+    )]
+    Missing(PathBuf),
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
+}
+
+/// S8: erases the replica of a keyspace that `member` has left. Returns whether this node had a directory for it.
+pub(super) fn erase(
+    data_dir: &Path,
+    roster: &mut KeyspaceRoster,
+    number: u64,
+    member: MemberId,
+) -> Result<bool, EraseError> {
+    let dir = KeyspaceRecord::dir(data_dir, number);
+    let had_replica = dir.try_exists()?;
+    let joined_as = roster.member(number);
+    let is_expected = joined_as.is_some() && !roster.has_left(number, joined_as);
+    // The record is beside the directory, so it shows that the volume is mounted.
+    if is_expected && !had_replica && KeyspaceRecord::find(data_dir, number).is_none() {
+        return Err(EraseError::Missing(dir));
+    }
+    // The roster comes first, so that a half-erased directory is never opened.
+    roster.mark_left(number, member)?;
+    KeyspaceRecord::remove(data_dir, number)?;
+    Ok(had_replica)
 }
 
 #[cfg(test)]

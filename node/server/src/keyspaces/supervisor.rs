@@ -390,13 +390,7 @@ impl KeyspaceSupervisor {
     /// S8: erases the replica of a keyspace that is placed elsewhere.
     fn erase_replica(&mut self, row: &Keyspace, member: MemberId) {
         let (data_dir, keyspace, number) = (&self.shared.settings.data_dir, &row.name, row.number);
-        let erased = block_in_place(|| {
-            // The roster comes first, so that a half-erased directory is never opened.
-            self.roster.mark_left(number, member)?;
-            let had_replica = KeyspaceRecord::dir(data_dir, number).exists();
-            KeyspaceRecord::remove(data_dir, number).map(|()| had_replica)
-        });
-        match erased {
+        match block_in_place(|| data_dir::erase(data_dir, &mut self.roster, number, member)) {
             Ok(true) => {
                 info!(keyspace, number, "erased replica of keyspace that is placed elsewhere");
                 Event::automatic("replica.erase", "the keyspace is placed elsewhere")

@@ -113,3 +113,30 @@ async fn no_node_outside_the_regions_has_or_receives_the_data() {
     let data = regions.cluster.members[8].data();
     run_ok(&regions.cluster, &["disk", "check", data.to_str().expect("UTF-8")]).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_copy_on_an_unmounted_volume_does_not_count_as_erased() {
+    let mut regions = Regions::start(&["eu", "eu", "eu", "us", "us"]).await;
+    let volumes = [3, 4].map(|index| regions.cluster.members[index].data().join("keyspaces"));
+    for port in &regions.ports {
+        get_with_retry(&regions.cluster, *port, "any").await;
+    }
+    for (member, volume) in regions.cluster.members[3..].iter_mut().zip(&volumes) {
+        member.stop();
+        std::fs::rename(volume, volume.with_extension("unmounted")).expect("it has a replica");
+        member.start(false);
+    }
+    put_with_retry(&regions.cluster, regions.ports[0], put("k", "v")).await;
+    let version = regions.place(0, &["eu"]).await;
+    for member in &regions.cluster.members[3..] {
+        let has_warned = async || member.read_log().contains("Mount the volume").then_some(());
+        regions.cluster.until("the erasure fails", has_warned).await;
+    }
+    regions.await_met(0, version, &["n4", "n5"]).await;
+
+    // One volume returns, and the destruction of the other is confirmed.
+    std::fs::rename(volumes[0].with_extension("unmounted"), &volumes[0]).expect("it was put aside");
+    std::fs::create_dir_all(volumes[1].join("1")).expect("it is writable");
+    regions.await_met(0, version, &[]).await;
+    assert_eq!(regions.holders(), [1, 2, 3]);
+}
