@@ -147,7 +147,9 @@ impl Chain {
                 cluster_url: cluster_url(source),
             };
             let json = serde_json::to_vec(&link).expect("numbers always serialize");
-            if !with_timeout(0, history.bucket().create(&link_key(history, after), json.into())).await? {
+            let (bucket, key) = (history.bucket(), link_key(history, after));
+            // A store that ignores the condition of a put would overwrite the link of another history.
+            if exists(bucket, &key).await? || !with_timeout(0, bucket.create(&key, json.into())).await? {
                 link = read(history, after).await?;
                 if !verify(source, history, link).await? {
                     return Err(ArchiverError::Behind);

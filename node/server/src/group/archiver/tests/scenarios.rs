@@ -101,12 +101,15 @@ async fn an_own_url_is_continued_without_a_gap_after_backup_url_has_changed() {
 
 #[tokio::test(start_paused = true)]
 async fn of_two_equal_clusters_only_the_first_to_write_continues() {
-    let original = start().await;
-    let copy = original.start_copy(0, "production");
-    wait(2).await;
-    write_segments(&original, 1).await;
-    write_segments(&copy, 3).await;
-    assert_separated(&original, &copy).await;
+    for ignores_conditions in [false, true] {
+        let original = start().await;
+        original.store.state().ignores_conditions = ignores_conditions;
+        let copy = original.start_copy(0, "production");
+        wait(2).await;
+        write_segments(&original, 1).await;
+        write_segments(&copy, 3).await;
+        assert_separated(&original, &copy).await;
+    }
 }
 
 #[tokio::test(start_paused = true)]

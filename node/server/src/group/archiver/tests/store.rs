@@ -41,6 +41,8 @@ pub(super) struct StoreState {
     pub(super) fault_percent: u64,
     /// The time that a listing takes for each object.
     pub(super) listing_delay: Duration,
+    /// Whether a conditional put overwrites an existing object.
+    pub(super) ignores_conditions: bool,
     pub(super) requests: u64,
     pub(super) listings: u64,
     /// The bases and segments that archivers have deleted, and when.
@@ -157,7 +159,10 @@ impl std::fmt::Display for FaultyStore {
 
 #[async_trait]
 impl ObjectStore for FaultyStore {
-    async fn put_opts(&self, key: &Path, payload: PutPayload, options: PutOptions) -> Result<PutResult> {
+    async fn put_opts(&self, key: &Path, payload: PutPayload, mut options: PutOptions) -> Result<PutResult> {
+        if self.state().ignores_conditions {
+            options.mode = object_store::PutMode::Overwrite;
+        }
         let (store, key) = (self.clone(), key.clone());
         self.serve(async move {
             let result = store.objects.put_opts(&key, payload, options).await?;
