@@ -70,7 +70,8 @@ async fn member_commands_are_safe_to_repeat_in_every_member_state() {
     cluster.members[1].kill();
     std::fs::remove_dir_all(cluster.members[1].data()).expect("it had data");
     cluster.members[1].start(false);
-    let (code, log) = cluster.members[1].await_exit().await;
+    let (code, _) = cluster.members[1].await_exit().await;
+    let log = cluster.members[1].read_log();
     assert_eq!(code, Some(1), "{log}");
     assert!(log.contains("is no longer valid: node 1 reports"), "{log}");
     assert!(!cluster.members[1].data().join("journal").exists());
