@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Checks that a node's resource use levels off, by repeating within minutes the events of a long uptime.
+"""Checks that a node's resource use levels off, by repeating within an hour the events of a long uptime.
 
 Three nodes run on loopback. Nodes 1 and 2 are never restarted, and are measured after each cycle. A cycle
   - connects new clients, which write, compact, and abandon their watches and leases;
@@ -15,7 +15,7 @@ that of the first tenth by at most 10 %. The store is tiny, so that its data hid
 Disk use leaves out the newest file of the value log up to its rotation size, which takes over a thousand cycles to reach.
 
 Example:
-  node/bench/endure_cycles.py --synod target/release/synod --cycles 600
+  node/bench/endure_cycles.py --synod target/release/synod
 
 Exit codes: 0 everything levels off; 1 a resource grows, or the cluster failed; 2 wrong arguments.
 """
@@ -48,8 +48,9 @@ FLUSHES_PER_CYCLE = 3
 # Together a third of the 3 MiB at which a small journal is flushed. A command of 400 bytes would go to the value log instead.
 JOURNAL_COMMANDS = 2600
 JOURNAL_KEY_BYTES = 180
-# The journal is compacted after four flushes. The means must cover this period, in which its size rises and falls.
-CYCLES_PER_COMPACTION = 12
+# The journal is compacted every twelfth cycle, and keeps the files that are not yet trimmed then. Its size therefore varies by
+# half, and each mean must cover several compactions.
+CYCLES_PER_MEAN = 60
 VALUE_FILE_BYTES = 32 << 20
 # The number of recent changes that the key count index keeps.
 WARM_UP_KEY_CHANGES = 16 << 10
@@ -221,7 +222,7 @@ def report_growth(node: int, samples: list[Usage]) -> bool:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--synod", required=True, type=os.path.abspath, help="the binary")
-    parser.add_argument("--cycles", type=int, default=10 * CYCLES_PER_COMPACTION, help="the number of measured cycles (%(default)s)")
+    parser.add_argument("--cycles", type=int, default=10 * CYCLES_PER_MEAN, help="the number of measured cycles (%(default)s)")
     parser.add_argument("--dir", default=".", help="the parent of the data directories (%(default)s)")
     parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", help="a setting of all nodes; may be repeated")
     parser.add_argument("--keep", action="store_true", help="keeps the data directories and logs")
