@@ -8,6 +8,7 @@ import json
 import os
 import random
 import shutil
+import signal
 import socket
 import subprocess
 import sys
@@ -32,6 +33,8 @@ class Failed(Exception):
 
 def run_script(main: Callable[[], int]) -> NoReturn:
     """Ends the program with the code of `main`. A failure ends it with a message, an interrupt without any."""
+    # SIGTERM must stop the clusters too.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         sys.exit(main())
     except (Failed, subprocess.TimeoutExpired) as error:

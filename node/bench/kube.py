@@ -18,7 +18,6 @@ import json
 import math
 import resource
 import shutil
-import signal
 import sys
 from collections.abc import Awaitable, Callable, Collection
 from dataclasses import dataclass
@@ -140,8 +139,6 @@ def parse() -> argparse.Namespace:
 
 def main() -> int:
     arguments = parse()
-    # SIGTERM must stop the clusters too.
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
     _, max_files = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (max_files, max_files))
     report, all_succeeded = Report(arguments.stores), True
