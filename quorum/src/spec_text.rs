@@ -302,6 +302,7 @@ impl fmt::Display for GridLayout {
     }
 }
 
+/// This text is also the encoding on disk and on the wire, so it must not change.
 impl fmt::Display for SystemSpec {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -351,13 +352,15 @@ impl<'de> Deserialize<'de> for UnresolvedSpec {
         }
         let text = String::deserialize(deserializer)?;
         let spec = UnresolvedSpec::parse(&text).map_err(D::Error::custom)?;
-        // The parser accepts any whitespace, but `Display` writes only spaces outside the labels of clauses.
-        if !matches!(spec, UnresolvedSpec::Clauses(_)) && text.contains(char::is_control) {
-            return Err(D::Error::custom(
-                "an encoded quorum system contains a control character",
-            ));
+        if matches!(spec, UnresolvedSpec::Clauses(_)) {
+            return Ok(spec);
         }
-        Ok(spec)
+        // The parser accepts several spellings, but every release encodes these systems as `Display` writes them.
+        let spec = spec.resolve(&[]).map_err(D::Error::custom)?;
+        if spec.to_string() != text {
+            return Err(D::Error::custom("an encoded quorum system is not in canonical form"));
+        }
+        Ok(UnresolvedSpec::Ready(spec))
     }
 }
 
