@@ -331,7 +331,13 @@ async fn roll_back(context: FaultContext) -> anyhow::Result<()> {
         up
     };
     for back in [false, true] {
-        context.sleep(Duration::from_secs(4)).await;
+        // The rollback must lose acknowledged writes, however long the restart takes.
+        let since = context.history.now();
+        let has_written = |node: NodeId| context.history.has_written_since(node.0, since);
+        while !context.is_over() && !context.cluster.plan.nodes().any(has_written) {
+            context.sleep(Duration::from_millis(100)).await;
+        }
+        context.sleep(Duration::from_secs(2)).await;
         for node in stop_all() {
             context.cluster.process(node).copy_disk(back)?;
             context.cluster.restart(node, None)?;

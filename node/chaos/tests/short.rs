@@ -163,6 +163,8 @@ fn assert_detected((kind, properties): (&str, &[&str])) {
         // A round ends at its first violation, and only the clients of one node can cause these.
         "full-disk-write" | "hanging-disk-read" => &["--minutes", "2"],
         "failed-link-read" => &["--minutes", "2", "--partial-partitions"],
+        // All nodes restart twice before the violation.
+        "rollback" => &["--minutes", "2"],
         _ => &["--minutes", "0.5"],
     };
     let (output, report) = run(&[round, &["--seed", seed, "--rounds", "1", "--sabotage", kind]].concat());
