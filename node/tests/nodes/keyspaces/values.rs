@@ -61,6 +61,10 @@ async fn large_values_survive_an_upgrade_kills_snapshots_and_compactions() {
     let (mut cluster, ports) = prepare();
     let clients = cluster.members.iter().map(|member| member.clients).collect();
     let logs = [(clients, ""), (ports, "keyspaces/1")].map(|(ports, directory)| KeyspaceLog { ports, directory });
+    // Files are freed after a flush. With a large budget, these few values would be flushed only every 30 s.
+    for member in &mut cluster.members {
+        member.set("limits.memory_budget=512MiB");
+    }
     start_mixed(&mut cluster).await;
 
     // While one node runs the old version, no node writes value log files, so that every node can still be downgraded.
