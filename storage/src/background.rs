@@ -58,7 +58,7 @@ const MANIFEST_BLOCK_BYTES: usize = 64 << 10;
 
 /// The size at which a `MANIFEST` is rewritten without its history. For a database with many files, RocksDB raises this
 /// limit to six times the size of the rewritten file.
-const MAX_MANIFEST_BYTES: usize = 1 << 20;
+const MAX_MANIFEST_BYTES: usize = 256 << 10;
 
 /// The size of the blocks in which a memtable allocates memory. With RocksDB's default, the first few rows would take
 /// 1 MiB. RocksDB also reports a memtable's size in whole blocks, so small blocks keep that size accurate.
