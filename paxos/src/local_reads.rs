@@ -178,10 +178,10 @@ impl LeaderState {
     /// D12, D13: returns the longest read lease that the leader may grant now.
     fn max_read_lease(&self, cx: &Context, proposals: &ProposalTracker) -> Result<Duration, ReadLeaseDenial> {
         let early = !self.knows_horizon() && !mutated(Mutant::ReadsLentEarly);
-        let handing = self.transfer.is_in_progress() && !mutated(Mutant::HandedOverLending);
+        let is_transferring = self.transfer.is_in_progress() && !mutated(Mutant::HandedOverLending);
         // A change recovered by phase 1 is already covered by the check of the horizon.
         let changing = (self.is_changing() && self.knows_horizon()) || !proposals.changes.is_empty();
-        if early || handing || (changing && !mutated(Mutant::ChangedLending)) {
+        if early || is_transferring || (changing && !mutated(Mutant::ChangedLending)) {
             return Err(ReadLeaseDenial::Changing);
         }
         self.lease_left(cx)

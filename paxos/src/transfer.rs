@@ -113,11 +113,11 @@ impl LeadershipTransfer {
 
     /// E11: returns the successor and its votes, while its pre-vote is in progress.
     fn pending_votes(&mut self) -> Option<(MemberId, &mut SuccessorVotes)> {
-        let handing = self
+        let transfer = self
             .current
             .as_mut()
-            .filter(|handing| handing.stage == TransferStage::PreVote)?;
-        Some((handing.to, handing.votes.as_mut()?))
+            .filter(|transfer| transfer.stage == TransferStage::PreVote)?;
+        Some((transfer.to, transfer.votes.as_mut()?))
     }
 
     /// E4: returns the last heartbeat round whose lease must no longer be used.
@@ -192,22 +192,22 @@ impl LeaderState {
         self.transfer
             .current
             .as_ref()
-            .is_some_and(|handing| matches!(handing.stage, TransferStage::Draining | TransferStage::Released(_)))
+            .is_some_and(|transfer| matches!(transfer.stage, TransferStage::Draining | TransferStage::Released(_)))
     }
 
     /// E4: returns whether the leader has released its leases for a transfer that is still in progress.
     pub(crate) fn has_released(&self) -> bool {
-        let stage = self.transfer.current.as_ref().map(|handing| handing.stage);
+        let stage = self.transfer.current.as_ref().map(|transfer| transfer.stage);
         matches!(stage, Some(TransferStage::Released(_)))
     }
 
     /// Asks the successor to campaign, if the leases are released. The request may be repeated.
     fn ask_successor(&self, cx: &mut Context) {
         let chosen = cx.log.chosen();
-        if let Some(handing) = &self.transfer.current
-            && let TransferStage::Released(release) = handing.stage
+        if let Some(transfer) = &self.transfer.current
+            && let TransferStage::Released(release) = transfer.stage
         {
-            cx.send(handing.to, Message::HandOver(message::HandOver { release, chosen }));
+            cx.send(transfer.to, Message::HandOver(message::HandOver { release, chosen }));
         }
     }
 }
@@ -227,10 +227,10 @@ impl Context {
 impl FollowerTransferState {
     /// Remembers the transfer in progress when this leader steps down. Its result is known once another node leads.
     pub(crate) fn on_step_down(&mut self, leading: &LeaderState) {
-        self.outgoing = leading.transfer.current.as_ref().map(|handing| OutgoingTransfer {
-            to: handing.to.node,
-            requests: handing.requests.clone(),
-            began: handing.began,
+        self.outgoing = leading.transfer.current.as_ref().map(|transfer| OutgoingTransfer {
+            to: transfer.to.node,
+            requests: transfer.requests.clone(),
+            began: transfer.began,
         });
     }
 
@@ -261,11 +261,11 @@ impl FollowerTransferState {
 impl LeaderContext<'_> {
     /// Joins the transfer in progress, starts a new one, or rejects the request.
     fn request_transfer(&mut self, id: RequestId, to: Option<NodeId>) {
-        if let Some(handing) = &mut self.leading.transfer.current
-            && to.is_none_or(|to| to == handing.to.node || to == PREFERRED_SUCCESSOR)
+        if let Some(transfer) = &mut self.leading.transfer.current
+            && to.is_none_or(|to| to == transfer.to.node || to == PREFERRED_SUCCESSOR)
         {
             // The requested transfer is already in progress.
-            handing.requests.push(id);
+            transfer.requests.push(id);
             return;
         }
         let verdict = match to {
@@ -315,8 +315,8 @@ impl LeaderContext<'_> {
     /// E5: starts a transfer away from this leader, whose disk has stalled. Returns whether a successor has won its
     /// pre-vote, so that the leader may step down even if its disk keeps it from finishing the transfer.
     pub(crate) fn transfer_for_stall(&mut self) -> bool {
-        if let Some(handing) = &self.leading.transfer.current {
-            return handing.stage != TransferStage::PreVote && self.leading.could_elect_another(self.cx);
+        if let Some(transfer) = &self.leading.transfer.current {
+            return transfer.stage != TransferStage::PreVote && self.leading.could_elect_another(self.cx);
         }
         if let Some(successor) = self.due_successor(u32::MAX) {
             self.begin_transfer(successor, Vec::new());
@@ -326,10 +326,10 @@ impl LeaderContext<'_> {
 
     /// E4: moves the transfer to its next stage, if possible.
     pub(crate) fn advance_transfer(&mut self) {
-        let Some(handing) = &self.leading.transfer.current else {
+        let Some(transfer) = &self.leading.transfer.current else {
             return;
         };
-        let (to, stage) = (handing.to, handing.stage);
+        let (to, stage) = (transfer.to, transfer.stage);
         let Some(follower) = self.leading.followers.get(to) else {
             return self.abort_transfer(TransferRejection::NoSuchMember);
         };
@@ -339,7 +339,7 @@ impl LeaderContext<'_> {
         // D13: writes continue until the read leases have expired.
         let lends = self.read_leases.granted_for(self.cx).is_some() && !mutated(Mutant::HandedOverLending);
         match stage {
-            TransferStage::PreVote if !handing.lacks_votes(self.cx) => self.await_catch_up(),
+            TransferStage::PreVote if !transfer.lacks_votes(self.cx) => self.await_catch_up(),
             TransferStage::CatchingUp if follower.is_caught_up(self.cx) && !lends => self.stop_proposing(),
             TransferStage::Draining if self.leading.is_idle() => self.release(),
             _ => {}
@@ -348,9 +348,9 @@ impl LeaderContext<'_> {
 
     fn await_catch_up(&mut self) {
         let lent = self.read_leases.granted_for(self.cx).unwrap_or_default();
-        if let Some(handing) = &mut self.leading.transfer.current {
-            handing.until = self.cx.now + lent + self.cx.effective_timeout();
-            handing.stage = TransferStage::CatchingUp;
+        if let Some(transfer) = &mut self.leading.transfer.current {
+            transfer.until = self.cx.now + lent + self.cx.effective_timeout();
+            transfer.stage = TransferStage::CatchingUp;
         }
         self.advance_transfer();
     }
@@ -358,9 +358,9 @@ impl LeaderContext<'_> {
     fn stop_proposing(&mut self) {
         let until = self.cx.now + self.cx.effective_timeout();
         let idle = self.leading.is_idle();
-        if let Some(handing) = &mut self.leading.transfer.current {
-            handing.until = until;
-            handing.stage = TransferStage::Draining;
+        if let Some(transfer) = &mut self.leading.transfer.current {
+            transfer.until = until;
+            transfer.stage = TransferStage::Draining;
         }
         if idle {
             self.release();
@@ -372,28 +372,28 @@ impl LeaderContext<'_> {
     pub(crate) fn release(&mut self) {
         // E11: a configuration may have been chosen since the pre-vote.
         let current = self.leading.transfer.current.as_ref();
-        if current.is_some_and(|handing| handing.lacks_votes(self.cx)) || !self.leading.could_elect_another(self.cx) {
+        if current.is_some_and(|transfer| transfer.lacks_votes(self.cx)) || !self.leading.could_elect_another(self.cx) {
             return self.abort_transfer(TransferRejection::NoQuorum);
         }
         let until = self.cx.now + self.cx.effective_timeout();
         let (ballot, round) = (self.leading.ballot(), self.leading.heartbeat.round());
         self.leading.transfer.released_round = round;
-        let Some(handing) = &mut self.leading.transfer.current else {
+        let Some(transfer) = &mut self.leading.transfer.current else {
             return;
         };
-        handing.until = until;
-        handing.stage = TransferStage::Released(LeaseRelease { ballot, round });
+        transfer.until = until;
+        transfer.stage = TransferStage::Released(LeaseRelease { ballot, round });
         self.leading.ask_successor(self.cx);
     }
 
     /// Aborts the transfer. This node remains the leader.
     fn abort_transfer(&mut self, reason: TransferRejection) {
-        let Some(handing) = self.leading.transfer.current.take() else {
+        let Some(transfer) = self.leading.transfer.current.take() else {
             return;
         };
         self.leading.transfer.failback_since = None;
-        self.succession.backoff.record_failure(self.cx, handing.to.node);
-        self.cx.fail_transfer(Some(handing.to.node), handing.requests, reason);
+        self.succession.backoff.record_failure(self.cx, transfer.to.node);
+        self.cx.fail_transfer(Some(transfer.to.node), transfer.requests, reason);
         // Request leases again.
         self.send_heartbeats();
     }
@@ -402,9 +402,12 @@ impl LeaderContext<'_> {
     /// automatic transfer.
     pub(crate) fn tick_transfer(&mut self) {
         match &self.leading.transfer.current {
-            Some(handing) if handing.until <= self.cx.now && !handing.awaits_own_disk(self.cx) => {
-                let has_responded = handing.votes.as_ref().is_some_and(|votes| votes.has_voted(handing.to));
-                self.abort_transfer(match handing.stage {
+            Some(transfer) if transfer.until <= self.cx.now && !transfer.awaits_own_disk(self.cx) => {
+                let has_responded = transfer
+                    .votes
+                    .as_ref()
+                    .is_some_and(|votes| votes.has_voted(transfer.to));
+                self.abort_transfer(match transfer.stage {
                     TransferStage::PreVote if has_responded => TransferRejection::NoQuorum,
                     TransferStage::CatchingUp => TransferRejection::Behind,
                     _ => TransferRejection::TimedOut,
@@ -480,7 +483,7 @@ impl Replica {
     /// Returns the target of this node's leadership transfer, if one is in progress.
     pub(crate) fn transfer_target(&self) -> Option<NodeId> {
         match &self.role {
-            Role::Leader(leading) => leading.transfer.current.as_ref().map(|handing| handing.to.node),
+            Role::Leader(leading) => leading.transfer.current.as_ref().map(|transfer| transfer.to.node),
             _ => self.succession.outgoing.as_ref().map(|handed| handed.to),
         }
     }

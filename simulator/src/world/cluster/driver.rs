@@ -82,7 +82,7 @@ impl Cluster {
             NodeEvent::Measure => self.on_measure(host),
             NodeEvent::ConnectionLost { peer } => self.step(host, Input::Broken { node: peer.node() }),
             NodeEvent::PortClosed { peer } => self.on_port_closed(host, peer),
-            NodeEvent::Task(wish) => self.on_task(host, wish),
+            NodeEvent::Task(task) => self.on_task(host, task),
             NodeEvent::AnswerVoteChecks => self.answer_vote_checks(host),
             NodeEvent::CheckLeases => self.check_leases(host),
             NodeEvent::SetLocalReads { everywhere } => self.set_local_reads(host, everywhere),
