@@ -61,12 +61,12 @@ pub fn new_region_risk(before: &Configuration, after: &Configuration) -> Option<
 /// before it, and returns the corresponding risk.
 fn outage_risk(before: &Configuration, after: &Configuration, down: &[NodeId]) -> Option<AddedRisk> {
     // Removing a failed member does not reduce the present availability.
-    let leaves = |node: &NodeId| down.contains(node) && after.member(*node).is_none();
+    let is_leaving = |node: &NodeId| down.contains(node) && after.member(*node).is_none();
     let there = before
         .members()
         .iter()
         .zip(0_u8..)
-        .filter(|(member, _)| !leaves(&member.node));
+        .filter(|(member, _)| !is_leaving(&member.node));
     let there: NodeSet = there.map(|(_, index)| index).collect();
     let stops = |domain: FailureDomain| {
         let phases = [(Phase::One, "elections"), (Phase::Two, "writes")].into_iter();

@@ -92,12 +92,12 @@ impl Watcher {
                         sabotage.corrupt_events(events);
                     }
                     self.watches.on_response(self.number, stream.node, &heard);
-                    let leaves = if matches!(heard, WatchUpdate::Events(_)) {
+                    let disconnect_chance = if matches!(heard, WatchUpdate::Events(_)) {
                         5
                     } else {
                         300
                     };
-                    if matches!(heard, WatchUpdate::Compacted(_)) || random.chance(leaves) {
+                    if matches!(heard, WatchUpdate::Compacted(_)) || random.chance(disconnect_chance) {
                         return;
                     }
                     asked = false;
