@@ -1,5 +1,7 @@
 //! `[advertise]`: values that a node records in its own member entry.
 
+use std::net::Ipv6Addr;
+
 use quorum::Configuration;
 
 use super::keys::SettingsReader;
@@ -43,12 +45,52 @@ fn name(text: &str) -> Result<Option<String>, ValueError> {
 fn url(text: &str) -> Result<Option<String>, ValueError> {
     match text.split_once("://") {
         None if text.is_empty() => Ok(None),
-        Some(("http" | "https", rest)) if !rest.is_empty() && !rest.contains(char::is_whitespace) => {
+        Some(("http" | "https", rest)) if starts_with_host(rest) && !rest.contains(char::is_whitespace) => {
             Ok(Some(text.to_owned()))
         }
         _ => Err(ValueError::malformed(
             text,
             "a URL such as https://db1.example.com:2379",
         )),
+    }
+}
+
+/// Returns whether the part of a URL that follows the scheme has a host, and a valid port or none.
+fn starts_with_host(rest: &str) -> bool {
+    let authority = rest.split_once('/').map_or(rest, |(authority, _)| authority);
+    let with_port = authority
+        .rsplit_once(':')
+        .filter(|(_, port)| port.parse::<u16>().is_ok());
+    let host = with_port.map_or(authority, |(host, _)| host);
+    match host.strip_prefix('[').and_then(|host| host.strip_suffix(']')) {
+        Some(address) => address.parse::<Ipv6Addr>().is_ok(),
+        None => !host.is_empty() && !host.contains([':', '[', ']']),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_client_url_needs_a_valid_host_and_port() {
+        for text in [
+            "",
+            "https://a.example",
+            "http://a:2379/",
+            "http://[::1]",
+            "http://[::1]:2379",
+        ] {
+            assert!(url(text).is_ok(), "{text}");
+        }
+        for text in [
+            "http://",
+            "http://a:99999",
+            "http://a:abc",
+            "http://[::1",
+            "http://:2379",
+        ] {
+            assert!(url(text).is_err(), "{text}");
+        }
     }
 }

@@ -98,9 +98,9 @@ fn optional(text: &str, check: fn(&str) -> Result<(), LocationError>) -> Result<
 
 fn bucket_url(text: &str) -> Result<(), LocationError> {
     match text.split_once("://") {
-        Some(("file", path)) if path.starts_with('/') && !path.contains(['?', '#']) => Ok(()),
+        Some(("file", path)) if path.starts_with('/') && !path.contains(['?', '#']) => check_path(path),
         Some(("file", _)) => Err(LocationError::FilePath),
-        Some(("s3" | "gs" | "az", rest)) => check_location(rest),
+        Some(("s3" | "gs" | "az", rest)) => check_location(rest).and_then(|()| check_path(rest)),
         Some(("http" | "https", _)) => Err(LocationError::WebAddress),
         _ => Err(LocationError::Scheme),
     }
@@ -124,6 +124,14 @@ fn check_location(rest: &str) -> Result<(), LocationError> {
     } else {
         Ok(())
     }
+}
+
+/// Checks that an object store accepts the path in `rest`, the part of a URL that follows the scheme.
+fn check_path(rest: &str) -> Result<(), LocationError> {
+    let path = rest.split_once('/').map_or("", |(_, path)| path);
+    let mut parts = path.strip_prefix('/').unwrap_or(path).split_terminator('/');
+    let is_valid = |part: &str| !matches!(part, "" | "." | "..") && !part.contains(|c: char| c.is_ascii_control());
+    parts.all(is_valid).then_some(()).ok_or(LocationError::Path)
 }
 
 fn region(text: &str) -> Result<(), LocationError> {
@@ -219,6 +227,8 @@ mod tests {
             ("url = 'https://SECRET.example/b'", "set it as backup.endpoint"),
             ("url = 'SECRET'", "backup.url is none of"),
             ("url = 's3:///p'", "has no name"),
+            ("url = 'file:///a//b'", "must not contain //"),
+            ("url = 's3://b/a/../c'", "must not contain //"),
             ("url = 'file://backups'", "needs an absolute path"),
             ("endpoint = 'http://a:SECRET@h'", "backup.endpoint must not contain"),
             ("endpoint = 'h:9000'", "backup.endpoint is not a URL"),

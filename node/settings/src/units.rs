@@ -90,8 +90,11 @@ fn split(text: &str) -> (&str, &str) {
     (&text[..end], text[end..].trim_start())
 }
 
+/// A century. A longer setting also means "never", but would overflow when a deadline is computed.
+const MAX_DURATION: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
+
 pub(super) fn duration(text: &str) -> Result<Duration, ValueError> {
-    parse_duration(text).map_err(ValueError::from)
+    Ok(parse_duration(text)?.min(MAX_DURATION))
 }
 
 pub(super) fn positive_duration(text: &str) -> Result<Duration, ValueError> {
@@ -113,6 +116,12 @@ pub(super) fn bytes_or_zero(text: &str) -> Result<usize, ValueError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_huge_setting_does_not_overflow_a_deadline() {
+        let timeout = duration("9223372036854775807s").expect("a duration");
+        assert!(std::time::Instant::now().checked_add(1000 * timeout).is_some());
+    }
 
     #[test]
     fn durations_have_units() {

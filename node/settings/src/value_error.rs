@@ -80,6 +80,8 @@ impl ValueError {
 pub(super) enum LocationError {
     #[error("needs an absolute path without ? or #, as in file:///mnt/backups")]
     FilePath,
+    #[error("must not contain //, control characters, or the parts . and .. in its path")]
+    Path,
     #[error("is a web address: set it as backup.endpoint, and name the bucket here, as in s3://BUCKET/PREFIX")]
     WebAddress,
     #[error("is none of s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX, file:///DIRECTORY")]
