@@ -18,8 +18,8 @@ const LOCAL_FORMATS: [&str; 6] = [
     "%a, %d %b %Y %H:%M:%S",
 ];
 
-/// The output of `date -u`.
-const DATE_COMMAND_FORMAT: &str = "%a %b %e %H:%M:%S utc %Y";
+/// The output of `date -u` in the locales `C` and `en_US`.
+const DATE_COMMAND_FORMATS: [&str; 2] = ["%a %b %e %H:%M:%S utc %Y", "%a %b %e %I:%M:%S %p utc %Y"];
 
 const COMPACT_FORMAT: &str = "%Y%m%dT%H%M%S%.3fZ";
 
@@ -65,6 +65,10 @@ impl Timestamp {
         let (text, invalid) = (text.trim(), || TimeError::Invalid(text.to_owned()));
         let lower = text.to_ascii_lowercase();
         if let Some(amount) = lower.strip_suffix("ago") {
+            // Other tools read a leading `1M` as a month.
+            if text.split(|c: char| !c.is_alphabetic()).find(|unit| !unit.is_empty()) == Some("M") {
+                return Err(invalid());
+            }
             return parse_duration(amount).map(|ago| now.minus(ago)).map_err(|_| invalid());
         }
         if let Some(time) = parse_unix_time(&lower) {
@@ -127,9 +131,10 @@ fn parse_local_time(text: &str) -> Option<(i64, String)> {
         text = text.replace(',', ".");
     }
     let parse = |format| NaiveDateTime::parse_and_remainder(&text, format).ok();
-    let (time, zone) = match NaiveDateTime::parse_from_str(&text, DATE_COMMAND_FORMAT) {
-        Ok(time) => (time, "utc"),
-        Err(_) => LOCAL_FORMATS.into_iter().find_map(parse)?,
+    let parse_whole = |format| NaiveDateTime::parse_from_str(&text, format).ok();
+    let (time, zone) = match DATE_COMMAND_FORMATS.into_iter().find_map(parse_whole) {
+        Some(time) => (time, "utc"),
+        None => LOCAL_FORMATS.into_iter().find_map(parse)?,
     };
     // In `10-11-12`, any part could be the year.
     let has_full_year =
@@ -208,6 +213,7 @@ mod tests {
             "Sat, 26 Dec 2026 11:15:00 +0100",
             "Sat, 26 Dec 2026 10:15:00 GMT",
             "Sat Dec 26 10:15:00 UTC 2026",
+            "Sat Dec 26 10:15:00 AM UTC 2026",
             "2026-12-26T11:15:00,000999999+01:00",
             "2026-12-26 10:15:00 +0000 UTC",
             "2026-12-26 13:15:00 +0300 +03",
@@ -218,6 +224,7 @@ mod tests {
             "1798280100000999999",
             "90 minutes ago",
             "1h30m ago",
+            "1H30M ago",
             "1 hour 30 min ago",
             "5400s ago",
             "1.5 Hours ago",
@@ -247,6 +254,7 @@ mod tests {
             "ago",
             "10 ago",
             "10 months ago",
+            "1M ago",
             "2026-12-26",
             "4711",
             "20261226",
