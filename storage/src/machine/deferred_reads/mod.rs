@@ -10,6 +10,7 @@ mod pins;
 #[cfg(test)]
 mod tests;
 
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -74,7 +75,8 @@ struct WrittenSpan {
 /// Records the operations of the command that is being applied.
 #[derive(Default)]
 pub(super) struct ReadRecorder {
-    delegate: Option<Arc<dyn ReadDelegate>>,
+    /// The wrapper keeps the state machine unwind safe, which is part of the public API.
+    delegate: Option<AssertUnwindSafe<Arc<dyn ReadDelegate>>>,
     /// The command, if its reply is wanted, and the store's revision before it.
     command: Option<(CommandId, i64)>,
     operation: usize,
@@ -129,7 +131,7 @@ impl ReadRecorder {
 impl<T: Tables> StateMachine<T> {
     /// Lets `delegate` take over the reads of commands. This affects only replies, never the state.
     pub fn defer_reads(&mut self, delegate: Arc<dyn ReadDelegate>) {
-        self.recorder.delegate = Some(delegate);
+        self.recorder.delegate = Some(AssertUnwindSafe(delegate));
     }
 }
 

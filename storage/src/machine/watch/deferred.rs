@@ -4,6 +4,7 @@
 //! a reference, and the client's task reads the events from the tables in parts while it sends the message.
 
 use std::collections::VecDeque;
+use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
@@ -81,7 +82,7 @@ impl DeferredRevision {
     /// Returns a [`DeferredReadError`] if the events are no longer available.
     pub fn read(&self, at: &PartPosition) -> Result<RevisionPart, DeferredReadError> {
         let reader = self.reader.upgrade().ok_or(DeferredReadError::Closed)?;
-        (reader.read_part)(self, at)
+        (reader.read_part.0)(self, at)
     }
 
     /// Keeps an encoded part until the result is dropped, or newer parts need the memory.
@@ -142,7 +143,8 @@ type ReadPart = dyn Fn(&DeferredRevision, &PartPosition) -> Result<RevisionPart,
 
 /// Gives the deferred revisions of one hub access to its tables.
 pub(super) struct DeferredReader {
-    read_part: Box<ReadPart>,
+    /// The wrapper keeps the hub unwind safe, which is part of the public API.
+    read_part: AssertUnwindSafe<Box<ReadPart>>,
     memory: WatchMemory,
     /// The cached parts with their sizes, oldest first.
     parts: Mutex<VecDeque<(Weak<PartBuffer>, usize)>>,
@@ -153,7 +155,9 @@ impl DeferredReader {
     pub(super) fn new<T: Tables>(shared: Arc<SharedState<T>>, memory: WatchMemory) -> Arc<DeferredReader> {
         let part_bytes = memory.limits.portion_bytes.max(1);
         Arc::new(DeferredReader {
-            read_part: Box::new(move |deferred, at| read_part(&shared, deferred, at, part_bytes)),
+            read_part: AssertUnwindSafe(Box::new(move |deferred, at| {
+                read_part(&shared, deferred, at, part_bytes)
+            })),
             memory,
             parts: Mutex::default(),
             sent: AtomicU64::new(0),
