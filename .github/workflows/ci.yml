@@ -17,11 +17,12 @@ concurrency:
 jobs:
   gate:
     runs-on: ubuntu-24.04
-    # Cold, RocksDB included, it takes under an hour on two cores; warm, about 35 minutes.
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
         with:
+          # The public API is compared with the last release.
+          fetch-depth: 0
           persist-credentials: false
       - uses: actions/cache@v4
         with:
