@@ -9,7 +9,7 @@ use rocksdb::Options;
 const MAX_FILE_BYTES: usize = 256 << 10;
 
 /// The number of files that are kept, including the current one. Opening a database also starts a new file.
-const MAX_FILES: usize = 5;
+const MAX_FILES: usize = 3;
 
 /// Makes RocksDB rotate its log.
 pub(crate) fn set_limits(options: &mut Options) {

@@ -350,7 +350,7 @@ fn rocksdb_logs_and_option_files_do_not_accumulate() {
     }
     drop(tables);
     let logs = sizes("LOG");
-    assert!(logs.len() == 5 && logs.iter().all(|size| *size < 300 << 10), "{logs:?}");
+    assert!(logs.len() == 3 && logs.iter().all(|size| *size < 300 << 10), "{logs:?}");
     assert!(sizes("OPTIONS").len() <= 2 && sizes("MANIFEST").len() == 1);
 }
 
