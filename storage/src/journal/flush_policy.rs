@@ -3,7 +3,8 @@
 //! Entries are trimmed soon after they are written, and an entry that is trimmed before the flush never reaches an SST
 //! file. A large memtable is therefore flushed only when it is full, or right after a trim that leaves few of its
 //! entries live (not trimmed). While the whole journal is small, flushes and compactions are cheap, so the memtable is
-//! flushed early to save memory.
+//! flushed early to save memory. They are also worthwhile after a trim that leaves mostly trimmed entries in the files,
+//! because RocksDB would otherwise keep those until the fourth flush, which can take days in a quiet keyspace.
 
 use std::collections::VecDeque;
 
@@ -12,13 +13,15 @@ use paxos::Slot;
 /// The number of bytes between two checkpoints.
 const CHECKPOINT_BYTES: u64 = 1 << 20;
 
-/// A memtable is flushed if at most `1 / LIVE_DIVISOR` of it is live.
+/// A memtable is flushed, and a small journal is compacted, if at most `1 / LIVE_DIVISOR` of it is live.
 const LIVE_DIVISOR: u64 = 3;
 
 /// A journal with at most this many live bytes counts as small.
 const SMALL_JOURNAL_BYTES: u64 = 24 << 20;
 /// A small journal is flushed after this many bytes were written.
 const EARLY_FLUSH_BYTES: u64 = 3 << 20;
+/// Files with a smaller total size are not worth a compaction.
+const MIN_COMPACTION_BYTES: u64 = 1 << 20;
 
 /// Tracks the size of written entries by slot, to estimate how much of the memtable is live.
 #[derive(Debug, Default)]
@@ -61,9 +64,20 @@ impl FlushPolicy {
         while self.checkpoints.len() > 1 && self.checkpoints[1].0 <= slot {
             self.checkpoints.pop_front();
         }
-        let trimmed = self.checkpoints.front().filter(|(to, _)| *to <= slot);
-        let left = trimmed.map_or(memtable, |(_, written)| self.written - written);
-        left <= memtable / LIVE_DIVISOR
+        self.live_bytes_after(slot).unwrap_or(memtable) <= memtable / LIVE_DIVISOR
+    }
+
+    /// Returns whether to compact a journal with files and a memtable of these sizes, once it is trimmed up to `slot`.
+    pub(super) fn should_compact(&self, slot: Slot, files: u64, memtable: u64) -> bool {
+        let max_live = SMALL_JOURNAL_BYTES.min((files + memtable) / LIVE_DIVISOR);
+        files >= MIN_COMPACTION_BYTES && self.live_bytes_after(slot).is_some_and(|live| live <= max_live)
+    }
+
+    /// Estimates the size of the entries after `slot`. Returns `None` before the first checkpoint, because entries
+    /// from before the journal was opened may follow.
+    fn live_bytes_after(&self, slot: Slot) -> Option<u64> {
+        let (_, trimmed) = self.checkpoints.iter().take_while(|(to, _)| *to <= slot).last()?;
+        Some(self.written - trimmed)
     }
 }
 
@@ -101,6 +115,23 @@ mod tests {
             flushed.extend(needed.should_flush_early().then_some(slot));
         }
         assert_eq!(flushed, [3, 6, 9, 12, 15, 18, 21, 24, 55, 58]);
+    }
+
+    #[test]
+    fn only_a_small_and_mostly_trimmed_journal_is_compacted() {
+        let mut policy = FlushPolicy::default();
+        assert!(
+            !policy.should_compact(Slot(100), 100 << 20, 0),
+            "unknown after a restart"
+        );
+        for slot in 1..=100 {
+            policy.add(Slot(slot), 1 << 20);
+        }
+        assert!(policy.should_compact(Slot(76), 100 << 20, 0));
+        assert!(!policy.should_compact(Slot(75), 100 << 20, 0), "too much to rewrite");
+        assert!(policy.should_compact(Slot(90), 28 << 20, 2 << 20));
+        assert!(!policy.should_compact(Slot(90), 28 << 20, 0), "too little is trimmed");
+        assert!(!policy.should_compact(Slot(100), 1 << 10, 2 << 20), "nothing to free");
     }
 
     #[test]

@@ -42,5 +42,7 @@ pub(super) fn options(settings: JournalSettings, budget: Option<&MemoryBudget>) 
     options.set_enable_blob_files(true);
     options.set_min_blob_size(settings.large_entry_bytes as u64);
     options.set_blob_file_size(settings.memtable_bytes as u64);
+    // A file with a single point deletion is compacted at once; see `rows::request_compaction`.
+    options.add_compact_on_deletion_collector_factory(1, 1, 0.0);
     options
 }

@@ -33,7 +33,7 @@ use super::opening::{
 };
 use super::options::{BLOCK_CACHE_BYTES, MAX_LEVEL_0_FILES, options};
 use super::preallocation::WalPreallocator;
-use super::rows::{CHOSEN, IDENTITY, log_key, put_metadata, read_metadata, scan_entries};
+use super::rows::{CHOSEN, IDENTITY, log_key, put_metadata, read_metadata, request_compaction, scan_entries};
 use super::synced::{self, SyncedMark};
 use super::value_log::{AppendedCommit, RecoveredValueLog, UnindexedCommits, ValueLog, large_batch};
 use super::{JournalSettings, entry, tail};
@@ -279,6 +279,11 @@ impl RocksEngine {
             scratch.entry = BytesMut::new();
         }
         put_metadata(&mut batch, changes);
+        if let Some(trimmed) = changes.trimmed
+            && self.should_compact(&scratch.flush_policy, trimmed)
+        {
+            request_compaction(&mut batch, trimmed);
+        }
         if let Some(values) = &mut scratch.values {
             values.index_into(&mut batch, changes.trimmed);
         }
@@ -344,6 +349,16 @@ impl RocksEngine {
             return Ok(());
         }
         self.begin_flush()
+    }
+
+    fn should_compact(&self, policy: &FlushPolicy, trimmed: Slot) -> bool {
+        let memtable = self.property("rocksdb.cur-size-active-mem-table");
+        policy.should_compact(trimmed, self.flushed_bytes(), memtable)
+    }
+
+    /// Returns the total size of the SST and blob files.
+    fn flushed_bytes(&self) -> u64 {
+        self.property("rocksdb.total-sst-files-size") + self.property("rocksdb.total-blob-file-size")
     }
 
     fn property(&self, name: &str) -> u64 {
@@ -438,16 +453,16 @@ impl StorageEngine for RocksEngine {
         }
         self.db.delete_file_in_range(log_key(Slot::ZERO), log_key(to))?;
         let memtable = self.property("rocksdb.cur-size-active-mem-table");
-        let little = lock(&self.scratch).flush_policy.trim(to, memtable);
-        if little && memtable >= self.min_flush_bytes {
+        let policy = &mut lock(&self.scratch).flush_policy;
+        let is_mostly_trimmed = policy.trim(to, memtable);
+        if (is_mostly_trimmed && memtable >= self.min_flush_bytes) || self.should_compact(policy, to) {
             self.begin_flush()?;
         }
         Ok(())
     }
 
     fn size(&self) -> u64 {
-        self.property("rocksdb.total-sst-files-size")
-            + self.property("rocksdb.total-blob-file-size")
+        self.flushed_bytes()
             + self.property("rocksdb.cur-size-all-mem-tables")
             + self.value_log_bytes.load(Ordering::Relaxed)
     }

@@ -62,6 +62,14 @@ pub(super) fn put_metadata(batch: &mut WriteBatch, changes: &WriteSet) {
     }
 }
 
+/// Makes RocksDB compact the journal in the background, once it has flushed this batch, which trims up to `trimmed`.
+///
+/// A manual compaction would block the journal's thread. Instead, the journal's options mark each file with a point
+/// deletion for compaction. The deletion must follow the trim's range deletion, or the flush would drop it.
+pub(super) fn request_compaction(batch: &mut WriteBatch, trimmed: Slot) {
+    batch.delete(log_key(trimmed));
+}
+
 /// Reads the metadata. `unindexed` is the end of the chosen prefix according to the commits that are only in the value
 /// log. The returned chosen prefix is at least that long.
 pub(super) fn read_metadata(db: &DB, unindexed: Slot) -> Result<JournalMetadata, EngineError> {

@@ -5,32 +5,85 @@ use quorum::{Incarnation, NodeId};
 
 use super::*;
 
-#[test]
-fn log_files_and_engine_agree_on_the_last_sequence_number() {
-    let dir = tempfile::tempdir().expect("a directory");
+fn fresh_engine(dir: &Path) -> RocksEngine {
     let identity = Identity {
         cluster: "test".to_owned(),
         cluster_id: paxos::ClusterId(1),
         node: NodeId(1),
         incarnation: Incarnation(1),
     };
-    RocksEngine::create(dir.path(), &identity, Slot::ZERO).expect("an empty directory");
+    RocksEngine::create(dir, &identity, Slot::ZERO).expect("an empty directory");
+    RocksEngine::open(dir, &identity, JournalSettings::default(), None).expect("a fresh journal")
+}
+
+fn learned_entry(sequence: u64, bytes: usize) -> JournalEntry {
+    let command = Command {
+        id: CommandId {
+            origin: NodeId(1),
+            boot: 1,
+            sequence,
+        },
+        payload: vec![7; bytes].into(),
+    };
+    JournalEntry::Learned(Value::Commands(Batch::pack([&command])))
+}
+
+#[test]
+fn a_trim_frees_the_disk_without_further_writes() {
+    // Small entries are in SST files, and large ones in blob files.
+    for bytes in [1 << 10, 64 << 10] {
+        let dir = tempfile::tempdir().expect("a directory");
+        let engine = fresh_engine(dir.path());
+        let append = |slots: std::ops::RangeInclusive<u64>| {
+            let changes = WriteSet {
+                chosen: Some(Slot(*slots.end())),
+                entries: slots.map(|slot| (Slot(slot), learned_entry(slot, bytes))).collect(),
+                ..WriteSet::default()
+            };
+            engine.commit(&changes).expect("a healthy disk");
+        };
+        let last = (6 << 20) / bytes as u64;
+        append(1..=last);
+        engine.db.flush().expect("a healthy disk");
+        append(last + 1..=last + 2);
+        assert!(engine.flushed_bytes() > 6 << 20);
+
+        let trim = WriteSet {
+            trimmed: Some(Slot(last)),
+            ..WriteSet::default()
+        };
+        engine.commit(&trim).expect("a healthy disk");
+        engine.reclaim(Slot(last)).expect("a healthy disk");
+        let until_idle = rocksdb::WaitForCompactOptions::default();
+        engine.db.wait_for_compact(&until_idle).expect("a healthy disk");
+        assert!(
+            engine.flushed_bytes() < 1 << 20,
+            "{} bytes remain",
+            engine.flushed_bytes()
+        );
+
+        let mut live = Vec::new();
+        let mut collect = |slot: Slot, _: &[u8]| {
+            live.push(slot.0);
+            ControlFlow::Continue(())
+        };
+        engine
+            .scan(Slot(1), Slot(last + 9), &mut collect)
+            .expect("a healthy disk");
+        assert_eq!(live, [last + 1, last + 2]);
+    }
+}
+
+#[test]
+fn log_files_and_engine_agree_on_the_last_sequence_number() {
+    let dir = tempfile::tempdir().expect("a directory");
     // With the default settings there is only one log file, so no file is removed while the test reads it.
-    let settings = JournalSettings::default();
-    let engine = RocksEngine::open(dir.path(), &identity, settings, None).expect("a fresh journal");
+    let engine = fresh_engine(dir.path());
     let mut batches = 0;
     // The lengths vary so that records end at many offsets of a block or cross into the next, and some batch
     // headers span a block boundary.
     for slot in 1..3000 {
-        let command = Command {
-            id: CommandId {
-                origin: NodeId(1),
-                boot: 1,
-                sequence: slot as u64,
-            },
-            payload: vec![7; (slot * 37) % 5000].into(),
-        };
-        let logged = JournalEntry::Learned(Value::Commands(Batch::pack([&command])));
+        let logged = learned_entry(slot as u64, (slot * 37) % 5000);
         let entries = (0..1 + slot % 3).map(|entry| (Slot((slot * 4 + entry) as u64), logged.clone()));
         let changes = WriteSet {
             entries: entries.collect(),
