@@ -4,10 +4,16 @@
 //! them. This crate only prepares the process and calls [`cli`].
 
 /// Small writes spend most of their time allocating memory. mimalloc raises their measured throughput by about 12 %.
+/// Its build options are in `.cargo/config.toml`.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
+/// mimalloc returns free pages to the OS after four times this delay. With its default of a second, long-lived objects
+/// often move into pages that a burst has just made resident, and resident memory grows for hours.
+const PURGE_DELAY_MILLISECONDS: std::ffi::c_long = 25;
+
 fn main() -> std::process::ExitCode {
+    mimalloc::option_set(mimalloc::sys::mi_option_purge_delay, PURGE_DELAY_MILLISECONDS);
     disable_huge_pages();
     raise_open_file_limit();
     cli::run(|| mimalloc::collect(true))
