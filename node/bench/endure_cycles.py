@@ -48,8 +48,7 @@ FLUSHES_PER_CYCLE = 3
 # Together a third of the 3 MiB at which a small journal is flushed. A command of 400 bytes would go to the value log instead.
 JOURNAL_COMMANDS = 2600
 JOURNAL_KEY_BYTES = 180
-# The journal is compacted every twelfth cycle, and keeps the files that are not yet trimmed then. Its size therefore varies by
-# half, and each mean must cover several compactions.
+# The journal grows for several cycles until it is trimmed and compacted, so each mean must cover many trims.
 CYCLES_PER_MEAN = 60
 VALUE_FILE_BYTES = 32 << 20
 # The number of recent changes that the key count index keeps.

@@ -128,9 +128,4 @@ impl WriteSet {
             }
         )
     }
-
-    /// Returns the bytes of the values in all entries.
-    pub(super) fn entry_bytes(&self) -> usize {
-        self.entries.iter().map(|(_, logged)| logged.value().size()).sum()
-    }
 }

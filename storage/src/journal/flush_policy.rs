@@ -6,12 +6,9 @@
 //! flushed early to save memory. They are also worthwhile after a trim that leaves mostly trimmed entries in the files,
 //! because RocksDB would otherwise keep those until the fourth flush, which can take days in a quiet keyspace.
 
-use std::collections::VecDeque;
-
 use paxos::Slot;
 
-/// The number of bytes between two checkpoints.
-const CHECKPOINT_BYTES: u64 = 1 << 20;
+use super::entry_sizes::EntrySizes;
 
 /// A memtable is flushed, and a small journal is compacted, if at most `1 / LIVE_DIVISOR` of it is live.
 const LIVE_DIVISOR: u64 = 3;
@@ -23,61 +20,47 @@ const EARLY_FLUSH_BYTES: u64 = 3 << 20;
 /// Files with a smaller total size are not worth a compaction.
 const MIN_COMPACTION_BYTES: u64 = 1 << 20;
 
-/// Tracks the size of written entries by slot, to estimate how much of the memtable is live.
+/// Tracks the bytes that are written to RocksDB, and how many of them are live.
 #[derive(Debug, Default)]
 pub(super) struct FlushPolicy {
-    /// The total number of bytes written.
-    written: u64,
-    /// The value of `written` at the last early flush.
-    flushed: u64,
-    /// Pairs of a slot and the total number of bytes written up to that slot, oldest first.
-    checkpoints: VecDeque<(Slot, u64)>,
+    bytes_since_early_flush: u64,
+    live: EntrySizes,
 }
 
 impl FlushPolicy {
+    /// Creates the policy of a journal that already has the `live` entries.
+    pub(super) fn new(live: EntrySizes) -> FlushPolicy {
+        FlushPolicy {
+            bytes_since_early_flush: 0,
+            live,
+        }
+    }
+
     /// Records a written entry.
     pub(super) fn add(&mut self, slot: Slot, bytes: usize) {
-        let begun = self.written;
-        self.written += bytes as u64;
-        match self.checkpoints.back_mut() {
-            Some((last, written)) if begun % CHECKPOINT_BYTES + (bytes as u64) < CHECKPOINT_BYTES => {
-                *last = slot.max(*last);
-                *written = self.written;
-            }
-            _ => self.checkpoints.push_back((slot, self.written)),
-        }
+        self.bytes_since_early_flush += bytes as u64;
+        self.live.add(slot, bytes as u64);
     }
 
     /// Returns whether to flush now because the journal is small.
     pub(super) fn should_flush_early(&mut self) -> bool {
-        let trimmed = self.checkpoints.front().map_or(0, |(_, written)| *written);
-        let is_early =
-            self.written >= self.flushed + EARLY_FLUSH_BYTES && self.written - trimmed <= SMALL_JOURNAL_BYTES;
+        let is_early = self.bytes_since_early_flush >= EARLY_FLUSH_BYTES && self.live.total() <= SMALL_JOURNAL_BYTES;
         if is_early {
-            self.flushed = self.written;
+            self.bytes_since_early_flush = 0;
         }
         is_early
     }
 
     /// Records that the entries up to `slot` are trimmed. Returns whether to flush a memtable of the given size now.
     pub(super) fn trim(&mut self, slot: Slot, memtable: u64) -> bool {
-        while self.checkpoints.len() > 1 && self.checkpoints[1].0 <= slot {
-            self.checkpoints.pop_front();
-        }
-        self.live_bytes_after(slot).unwrap_or(memtable) <= memtable / LIVE_DIVISOR
+        self.live.trim(slot);
+        self.live.total() <= memtable / LIVE_DIVISOR
     }
 
     /// Returns whether to compact a journal with files and a memtable of these sizes, once it is trimmed up to `slot`.
     pub(super) fn should_compact(&self, slot: Slot, files: u64, memtable: u64) -> bool {
         let max_live = SMALL_JOURNAL_BYTES.min((files + memtable) / LIVE_DIVISOR);
-        files >= MIN_COMPACTION_BYTES && self.live_bytes_after(slot).is_some_and(|live| live <= max_live)
-    }
-
-    /// Estimates the size of the entries after `slot`. Returns `None` before the first checkpoint, because entries
-    /// from before the journal was opened may follow.
-    fn live_bytes_after(&self, slot: Slot) -> Option<u64> {
-        let (_, trimmed) = self.checkpoints.iter().take_while(|(to, _)| *to <= slot).last()?;
-        Some(self.written - trimmed)
+        files >= MIN_COMPACTION_BYTES && self.live.total() - self.live.up_to(slot) <= max_live
     }
 }
 
@@ -102,7 +85,6 @@ mod tests {
             !needed.trim(Slot(60), memtable / 2),
             "the same bytes are a larger share of a smaller memtable"
         );
-        assert_eq!(needed.checkpoints.len(), 31, "trimmed checkpoints are dropped");
     }
 
     #[test]
@@ -120,10 +102,6 @@ mod tests {
     #[test]
     fn only_a_small_and_mostly_trimmed_journal_is_compacted() {
         let mut policy = FlushPolicy::default();
-        assert!(
-            !policy.should_compact(Slot(100), 100 << 20, 0),
-            "unknown after a restart"
-        );
         for slot in 1..=100 {
             policy.add(Slot(slot), 1 << 20);
         }
@@ -135,12 +113,11 @@ mod tests {
     }
 
     #[test]
-    fn small_entries_share_a_mark() {
+    fn small_entries_count_too() {
         let mut needed = FlushPolicy::default();
         for slot in 1..=100_000 {
             needed.add(Slot(slot), 100);
         }
-        assert!(needed.checkpoints.len() <= 11, "{}", needed.checkpoints.len());
         assert!(needed.trim(Slot(90_000), 10_000_000));
         assert!(!needed.trim(Slot(90_000), 1_000_000));
     }

@@ -28,6 +28,7 @@
 mod applied;
 mod engine;
 mod entry;
+mod entry_sizes;
 mod error;
 mod failure;
 mod flush_policy;
@@ -417,7 +418,7 @@ impl Journal {
         self.queue.bytes()
     }
 
-    /// Requests that every slot up to `to` is trimmed. The journal may defer the trim to batch it with later ones.
+    /// Requests that every slot up to `to` is trimmed. The journal may defer a small trim to batch it with later ones.
     pub fn trim(&self, to: Slot) {
         self.queue.trim(to);
     }

@@ -25,6 +25,7 @@ use paxos::{JournalEntry, Slot};
 use rocksdb::{DB, FlushOptions, WriteBatch, WriteOptions};
 
 use super::engine::{EngineError, JournalMetadata, StorageEngine, WriteSet};
+use super::entry_sizes::EntrySizes;
 use super::error::OpenError;
 use super::flush_policy::FlushPolicy;
 use super::identity::{FORMAT, Identity, JournalFormat};
@@ -73,6 +74,8 @@ struct EngineWriterState {
     /// The reused buffer for entries.
     entry: BytesMut,
     flush_policy: FlushPolicy,
+    /// Whether the memtable has a compaction request, which takes effect only when it is flushed.
+    has_compaction_request: bool,
     preallocator: WalPreallocator,
     /// The value log, or `None` until the first large value is written.
     values: Option<ValueLog>,
@@ -176,6 +179,7 @@ impl RocksEngine {
             scratch: Mutex::new(EngineWriterState {
                 entry: BytesMut::new(),
                 flush_policy: FlushPolicy::default(),
+                has_compaction_request: false,
                 preallocator: WalPreallocator::new(dir),
                 values: None,
             }),
@@ -194,7 +198,7 @@ impl RocksEngine {
         Ok(engine)
     }
 
-    /// Upgrades a journal in an old format, and reopens the value log if the journal has one.
+    /// Upgrades a journal in an old format, estimates its entries' sizes, and reopens the value log if there is one.
     fn resume(&self, format: JournalFormat, found: Option<RecoveredValueLog>) -> Result<(), EngineError> {
         if format < JournalFormat::PLAIN {
             let mut batch = WriteBatch::default();
@@ -202,6 +206,11 @@ impl RocksEngine {
             self.write(batch)?;
             let (dir, from, to) = (self.files.dir.display(), format.0, JournalFormat::PLAIN.0);
             tracing::info!(%dir, from, to, "journal format upgraded");
+        }
+        // Unreadable metadata is reported by the recovery that follows.
+        if let Ok(metadata) = self.metadata() {
+            let live = EntrySizes::spread(metadata.trimmed, metadata.chosen, self.flushed_bytes());
+            lock(&self.scratch).flush_policy = FlushPolicy::new(live);
         }
         let Some(found) = found else { return Ok(()) };
         *lock(&self.unindexed) = found.unindexed.clone();
@@ -283,6 +292,7 @@ impl RocksEngine {
             && self.should_compact(&scratch.flush_policy, trimmed)
         {
             request_compaction(&mut batch, trimmed);
+            scratch.has_compaction_request = true;
         }
         if let Some(values) = &mut scratch.values {
             values.index_into(&mut batch, changes.trimmed);
@@ -324,11 +334,15 @@ impl RocksEngine {
         self.with_mark(|mark| mark.raise(self.db.latest_sequence_number()))
     }
 
-    /// Starts a background flush of the memtable, unless that would have to wait for another flush or a compaction.
+    /// Returns whether a flush would start without waiting for another flush or a compaction.
+    fn can_flush(&self) -> bool {
+        self.property("rocksdb.num-immutable-mem-table") == 0
+            && self.property("rocksdb.num-files-at-level0") < MAX_LEVEL_0_FILES
+    }
+
+    /// Starts a background flush of the memtable, unless it would have to wait.
     fn begin_flush(&self) -> Result<(), EngineError> {
-        if self.property("rocksdb.num-immutable-mem-table") > 0
-            || self.property("rocksdb.num-files-at-level0") >= MAX_LEVEL_0_FILES
-        {
+        if !self.can_flush() {
             return Ok(());
         }
         let mut options = FlushOptions::default();
@@ -438,6 +452,10 @@ impl StorageEngine for RocksEngine {
         if let Some(values) = &mut scratch.values {
             values.sync_mark_if_due(last).map_err(value_log_error)?;
         }
+        if scratch.has_compaction_request && self.can_flush() {
+            scratch.has_compaction_request = false;
+            self.begin_flush()?;
+        }
         if scratch.flush_policy.should_flush_early() {
             self.begin_flush()?;
         }
@@ -453,9 +471,8 @@ impl StorageEngine for RocksEngine {
         }
         self.db.delete_file_in_range(log_key(Slot::ZERO), log_key(to))?;
         let memtable = self.property("rocksdb.cur-size-active-mem-table");
-        let policy = &mut lock(&self.scratch).flush_policy;
-        let is_mostly_trimmed = policy.trim(to, memtable);
-        if (is_mostly_trimmed && memtable >= self.min_flush_bytes) || self.should_compact(policy, to) {
+        let is_mostly_trimmed = lock(&self.scratch).flush_policy.trim(to, memtable);
+        if is_mostly_trimmed && memtable >= self.min_flush_bytes {
             self.begin_flush()?;
         }
         Ok(())

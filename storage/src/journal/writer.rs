@@ -8,6 +8,7 @@ use paxos::{JournalEntry, Record, Slot, Write, WriteId};
 
 use super::JournalHooks;
 use super::engine::{EngineError, JournalMetadata, StorageEngine, WriteSet};
+use super::entry_sizes::EntrySizes;
 use super::error::JournalError;
 use super::failure::FailureReporter;
 use super::metrics::JournalMetrics;
@@ -17,8 +18,9 @@ use crate::step::{CrashPoint, reached};
 /// The number of trimmable slots that triggers a trim. Trims are batched, because deleting a range costs about the same
 /// for any length.
 const TRIM_SLOTS: u64 = 10_000;
-/// The number of written bytes that triggers a trim, even of fewer slots.
-const TRIM_BYTES: usize = 4 << 20;
+/// The number of trimmable bytes that triggers a trim, even of fewer slots. Such a trim must not wait for more writes,
+/// because a node with a full disk accepts none.
+const TRIM_BYTES: u64 = 3 << 20;
 /// The size metric is updated once in this many commits, because reading the engine's size takes a lock.
 const SIZE_UPDATE_COMMITS: u64 = 256;
 
@@ -30,7 +32,10 @@ struct JournalWriter {
     metadata: JournalMetadata,
     last_write: WriteId,
     last_slot: Slot,
-    bytes_since_trim: usize,
+    /// The entries that this process has written.
+    sizes: EntrySizes,
+    /// The chosen prefix at startup. The sizes of its entries are unknown, so no trim of them is deferred.
+    recovered: Slot,
     commits: u64,
 }
 
@@ -55,9 +60,10 @@ pub(super) fn spawn(
         metrics,
         sync_delay,
         last_slot: metadata.trimmed,
+        recovered: metadata.chosen,
         metadata,
         last_write: WriteId::default(),
-        bytes_since_trim: 0,
+        sizes: EntrySizes::default(),
         commits: 0,
     };
     std::thread::Builder::new()
@@ -167,9 +173,7 @@ impl JournalWriter {
             }
             messages.extend(write.then);
         }
-        self.bytes_since_trim += changes.entry_bytes();
-        let slots = trim.0.saturating_sub(self.metadata.trimmed.0);
-        if slots >= TRIM_SLOTS || (slots > 0 && (at_once || self.bytes_since_trim >= TRIM_BYTES)) {
+        if trim > self.metadata.trimmed && (at_once || self.is_worth_trimming(trim)) {
             // A7: only chosen slots are trimmed, so the recorded chosen prefix can be raised to the trimmed slot.
             if trim > self.metadata.chosen {
                 self.metadata.chosen = trim;
@@ -177,9 +181,14 @@ impl JournalWriter {
             }
             self.metadata.trimmed = trim;
             changes.trimmed = Some(trim);
-            self.bytes_since_trim = 0;
+            self.sizes.trim(trim);
         }
         (changes, messages, newest)
+    }
+
+    fn is_worth_trimming(&self, to: Slot) -> bool {
+        let trimmed = self.metadata.trimmed;
+        to.0 - trimmed.0 >= TRIM_SLOTS || trimmed < self.recovered || self.sizes.up_to(to) >= TRIM_BYTES
     }
 
     fn merge_record(&mut self, record: Record, changes: &mut WriteSet) {
@@ -224,6 +233,7 @@ impl JournalWriter {
             self.metadata.trimmed
         );
         self.last_slot = self.last_slot.max(slot);
+        self.sizes.add(slot, logged.value().size() as u64);
         changes.entries.push((slot, logged));
     }
 

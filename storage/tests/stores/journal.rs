@@ -266,6 +266,30 @@ fn trimmed_slots_are_gone_and_stay_gone() {
 }
 
 #[test]
+fn only_a_small_trim_is_deferred_when_writes_have_stopped() {
+    let trim = |journal: &Journal, slot| {
+        journal.trim(Slot(slot));
+        journal.wait_until_idle();
+        journal.trimmed().expect("an intact journal").0
+    };
+    let vote = |slot| Record::Voted {
+        slot: Slot(slot),
+        ballot: ballot(1),
+        value: value(slot, 1 << 20),
+    };
+    let dir = tempfile::tempdir().expect("a directory");
+    let (journal, events) = fresh(dir.path());
+    let records = (1..=16).map(vote).chain([Record::Chosen(Slot(16))]).collect();
+    journal.submit(vec![write(1, records)]).expect("an empty queue");
+    await_write(&events, 1);
+    assert_eq!([4, 5, 8].map(|slot| trim(&journal, slot)), [4, 4, 8]);
+
+    drop(journal);
+    let (journal, _events) = open(dir.path()).expect("an intact journal");
+    assert_eq!([12, 16].map(|slot| trim(&journal, slot)), [12, 16]);
+}
+
+#[test]
 fn trimmed_entries_of_any_size_leave_the_disk() {
     for bytes in [1 << 10, 64 << 10] {
         let dir = tempfile::tempdir().expect("a directory");

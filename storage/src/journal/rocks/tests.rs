@@ -31,9 +31,9 @@ fn learned_entry(sequence: u64, bytes: usize) -> JournalEntry {
 #[test]
 fn a_trim_frees_the_disk_without_further_writes() {
     // Small entries are in SST files, and large ones in blob files.
-    for bytes in [1 << 10, 64 << 10] {
+    for (bytes, restarts) in [(1 << 10, false), (64 << 10, false), (1 << 10, true)] {
         let dir = tempfile::tempdir().expect("a directory");
-        let engine = fresh_engine(dir.path());
+        let mut engine = fresh_engine(dir.path());
         let append = |slots: std::ops::RangeInclusive<u64>| {
             let changes = WriteSet {
                 chosen: Some(Slot(*slots.end())),
@@ -47,6 +47,11 @@ fn a_trim_frees_the_disk_without_further_writes() {
         engine.db.flush().expect("a healthy disk");
         append(last + 1..=last + 2);
         assert!(engine.flushed_bytes() > 6 << 20);
+        if restarts {
+            let identity = engine.identity.clone();
+            drop(engine);
+            engine = RocksEngine::open(dir.path(), &identity, JournalSettings::default(), None).expect("a journal");
+        }
 
         let trim = WriteSet {
             trimmed: Some(Slot(last)),
@@ -54,6 +59,7 @@ fn a_trim_frees_the_disk_without_further_writes() {
         };
         engine.commit(&trim).expect("a healthy disk");
         engine.reclaim(Slot(last)).expect("a healthy disk");
+        engine.run_maintenance(false).expect("a healthy disk");
         let until_idle = rocksdb::WaitForCompactOptions::default();
         engine.db.wait_for_compact(&until_idle).expect("a healthy disk");
         assert!(
