@@ -439,16 +439,21 @@ mod on_disk {
     use super::*;
     use storage::tables::{RocksTables, StateSettings};
 
+    /// Returns the total size of the SST and blob files.
     fn files(dir: &std::path::Path) -> u64 {
-        std::fs::read_dir(dir)
-            .expect("the directory")
-            .map(|file| file.expect("a file"))
-            .filter(|file| {
-                let path = file.path();
-                path.extension().is_some_and(|kind| kind == "sst" || kind == "blob")
-            })
-            .map(|file| file.metadata().expect("a file").len())
-            .sum()
+        loop {
+            let total: std::io::Result<u64> = std::fs::read_dir(dir)
+                .expect("the directory")
+                .map(|file| file.expect("a file").path())
+                .filter(|path| path.extension().is_some_and(|kind| kind == "sst" || kind == "blob"))
+                .map(|path| Ok(path.metadata()?.len()))
+                .sum();
+            match total {
+                // A background compaction has replaced a file. List again, because its output may not be in this list.
+                Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+                total => return total.expect("readable files"),
+            }
+        }
     }
 
     /// Returns 1,000 pseudo-random bytes, which do not compress.
