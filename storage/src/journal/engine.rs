@@ -2,6 +2,7 @@
 
 use std::io;
 use std::ops::ControlFlow;
+use std::time::Duration;
 
 use paxos::{Ballot, Configurations, DiskWatermark, JournalEntry, MemberId, Slot};
 use thiserror::Error;
@@ -67,8 +68,8 @@ pub(super) trait StorageEngine: Send + Sync + 'static {
     fn reclaim(&self, to: Slot) -> Result<(), EngineError>;
 
     /// Does background work that must not delay the sending of messages. Called after every commit. `last` is set for
-    /// the final call, at shutdown.
-    fn run_maintenance(&self, last: bool) -> Result<(), EngineError>;
+    /// the final call, at shutdown. If work remains, returns the time after which to call again even without a commit.
+    fn run_maintenance(&self, last: bool) -> Result<Option<Duration>, EngineError>;
 
     /// Returns the approximate size on disk.
     fn size(&self) -> u64;

@@ -2,6 +2,7 @@
 
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Condvar, Mutex, MutexGuard};
+use std::time::Duration;
 
 use paxos::{Slot, Write};
 
@@ -10,6 +11,8 @@ use super::error::{JournalError, SubmitError};
 /// The maximum size of a commit, not counting its last write. The limit exists because the engine copies the bytes
 /// several times.
 const MAX_COMMIT_BYTES: usize = 32 << 20;
+
+const NOT_POISONED: &str = "no thread panics while it holds the lock";
 
 /// A bounded queue between the core's thread and the journal thread.
 pub(super) struct WriteQueue {
@@ -102,18 +105,25 @@ impl WriteQueue {
         self.arrived.notify_one();
     }
 
-    /// Blocks until there are writes, a trim beyond slot `trim` or maintenance is requested, or the queue is closed.
-    /// Takes as many writes as fit into one commit.
-    pub(super) fn take(&self, trim: Slot) -> JournalWorkBatch {
-        let mut waiting = self.lock();
-        let idle =
-            |waiting: &QueueState| waiting.writes.is_empty() && waiting.trim <= trim && waiting.idle_waiter.is_none();
-        while idle(&waiting) && !waiting.needs_maintenance && waiting.closed.is_none() {
-            waiting = self
-                .arrived
-                .wait(waiting)
-                .expect("no thread panics while it holds the lock");
-        }
+    /// Blocks until there are writes, a trim beyond slot `trim` or maintenance is requested, the queue is closed, or
+    /// the timeout expires. Takes as many writes as fit into one commit.
+    pub(super) fn take(&self, trim: Slot, timeout: Option<Duration>) -> JournalWorkBatch {
+        let is_idle = |waiting: &mut QueueState| {
+            waiting.writes.is_empty()
+                && waiting.trim <= trim
+                && waiting.idle_waiter.is_none()
+                && !waiting.needs_maintenance
+                && waiting.closed.is_none()
+        };
+        let mut waiting = match timeout {
+            Some(timeout) => {
+                self.arrived
+                    .wait_timeout_while(self.lock(), timeout, is_idle)
+                    .expect(NOT_POISONED)
+                    .0
+            }
+            None => self.arrived.wait_while(self.lock(), is_idle).expect(NOT_POISONED),
+        };
         waiting.needs_maintenance = false;
         let mut bytes = 0;
         let count = waiting.writes.iter().take_while(|write| {
@@ -172,6 +182,6 @@ impl WriteQueue {
     }
 
     fn lock(&self) -> MutexGuard<'_, QueueState> {
-        self.waiting.lock().expect("no thread panics while it holds the lock")
+        self.waiting.lock().expect(NOT_POISONED)
     }
 }

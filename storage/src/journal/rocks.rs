@@ -19,6 +19,7 @@ use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 use bytes::BytesMut;
 use paxos::{JournalEntry, Slot};
@@ -47,6 +48,8 @@ use crate::{background, manifest};
 const MAX_ENTRY_OVERHEAD: usize = 96;
 /// The encoding buffer is freed instead of reused if it has grown beyond this size.
 const MAX_SCRATCH_BYTES: usize = 4 << 20;
+/// How often a flush that could not start is retried. It cannot wait for a write, because a full disk accepts none.
+const FLUSH_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) struct RocksEngine {
     db: DB,
@@ -74,8 +77,8 @@ struct EngineWriterState {
     /// The reused buffer for entries.
     entry: BytesMut,
     flush_policy: FlushPolicy,
-    /// Whether the memtable has a compaction request, which takes effect only when it is flushed.
-    has_compaction_request: bool,
+    /// Whether a flush would free disk space: the memtable is mostly trimmed, or has a compaction request.
+    needs_flush: bool,
     preallocator: WalPreallocator,
     /// The value log, or `None` until the first large value is written.
     values: Option<ValueLog>,
@@ -179,7 +182,7 @@ impl RocksEngine {
             scratch: Mutex::new(EngineWriterState {
                 entry: BytesMut::new(),
                 flush_policy: FlushPolicy::default(),
-                has_compaction_request: false,
+                needs_flush: false,
                 preallocator: WalPreallocator::new(dir),
                 values: None,
             }),
@@ -292,7 +295,7 @@ impl RocksEngine {
             && self.should_compact(&scratch.flush_policy, trimmed)
         {
             request_compaction(&mut batch, trimmed);
-            scratch.has_compaction_request = true;
+            scratch.needs_flush = true;
         }
         if let Some(values) = &mut scratch.values {
             values.index_into(&mut batch, changes.trimmed);
@@ -367,7 +370,11 @@ impl RocksEngine {
 
     fn should_compact(&self, policy: &FlushPolicy, trimmed: Slot) -> bool {
         let memtable = self.property("rocksdb.cur-size-active-mem-table");
-        policy.should_compact(trimmed, self.flushed_bytes(), memtable)
+        // A memtable that is being flushed becomes a file with all its entries, including those that are trimmed now.
+        let flushing = self
+            .property("rocksdb.cur-size-all-mem-tables")
+            .saturating_sub(memtable);
+        policy.should_compact(trimmed, flushing + self.flushed_bytes(), memtable)
     }
 
     /// Returns the total size of the SST and blob files.
@@ -447,20 +454,21 @@ impl StorageEngine for RocksEngine {
         Ok(())
     }
 
-    fn run_maintenance(&self, last: bool) -> Result<(), EngineError> {
+    fn run_maintenance(&self, last: bool) -> Result<Option<Duration>, EngineError> {
         let scratch = &mut *lock(&self.scratch);
         if let Some(values) = &mut scratch.values {
             values.sync_mark_if_due(last).map_err(value_log_error)?;
         }
-        if scratch.has_compaction_request && self.can_flush() {
-            scratch.has_compaction_request = false;
+        if scratch.needs_flush && self.can_flush() {
+            scratch.needs_flush = false;
             self.begin_flush()?;
         }
         if scratch.flush_policy.should_flush_early() {
             self.begin_flush()?;
         }
         self.enforce_memory_limit(&mut scratch.entry)?;
-        self.with_mark(|mark| mark.sync_if_due(last))
+        self.with_mark(|mark| mark.sync_if_due(last))?;
+        Ok(scratch.needs_flush.then_some(FLUSH_RETRY_INTERVAL))
     }
 
     /// Deletes the files that contain only trimmed slots. This may make older entries of trimmed slots visible again.
@@ -473,7 +481,7 @@ impl StorageEngine for RocksEngine {
         let memtable = self.property("rocksdb.cur-size-active-mem-table");
         let is_mostly_trimmed = lock(&self.scratch).flush_policy.trim(to, memtable);
         if is_mostly_trimmed && memtable >= self.min_flush_bytes {
-            self.begin_flush()?;
+            lock(&self.scratch).needs_flush = true;
         }
         Ok(())
     }

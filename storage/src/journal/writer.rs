@@ -92,6 +92,7 @@ impl JournalWriter {
     ) {
         let _guard = PanicGuard(Arc::clone(&alarm));
         let mut requested_trim = Slot::ZERO;
+        let mut maintenance_delay = None;
         loop {
             let JournalWorkBatch {
                 writes,
@@ -100,7 +101,7 @@ impl JournalWriter {
                 trim_now: at_once,
                 idle_waiter: rested,
                 last,
-            } = self.queue.take(requested_trim);
+            } = self.queue.take(requested_trim, maintenance_delay);
             requested_trim = trim;
             let (changes, messages, newest) = self.merge_writes(writes, trim, at_once);
             if let Err(error) = self.commit(&changes, bytes) {
@@ -121,9 +122,10 @@ impl JournalWriter {
             if !said {
                 return;
             }
-            if let Err(error) = self.run_maintenance(&changes, last) {
-                return alarm.report(JournalError::Write(error.to_string()));
-            }
+            maintenance_delay = match self.run_maintenance(&changes, last) {
+                Ok(delay) => delay,
+                Err(error) => return alarm.report(JournalError::Write(error.to_string())),
+            };
             self.metrics.queue_bytes.set(self.queue.bytes() as i64);
             if let Some(rested) = rested {
                 self.last_write = WriteId::default();
@@ -137,7 +139,7 @@ impl JournalWriter {
     }
 
     /// Does the background work that follows a commit. It runs after the messages are sent, so it does not delay them.
-    fn run_maintenance(&self, changes: &WriteSet, last: bool) -> Result<(), EngineError> {
+    fn run_maintenance(&self, changes: &WriteSet, last: bool) -> Result<Option<Duration>, EngineError> {
         if changes.trimmed.is_some() {
             reached(CrashPoint::Reclaim);
             self.engine.reclaim(self.metadata.trimmed)?;
@@ -312,8 +314,8 @@ mod tests {
             Ok(())
         }
 
-        fn run_maintenance(&self, _: bool) -> Result<(), EngineError> {
-            Ok(())
+        fn run_maintenance(&self, _: bool) -> Result<Option<Duration>, EngineError> {
+            Ok(None)
         }
 
         fn size(&self) -> u64 {
@@ -428,8 +430,8 @@ mod tests {
             Ok(())
         }
 
-        fn run_maintenance(&self, _: bool) -> Result<(), EngineError> {
-            Ok(())
+        fn run_maintenance(&self, _: bool) -> Result<Option<Duration>, EngineError> {
+            Ok(None)
         }
 
         fn size(&self) -> u64 {

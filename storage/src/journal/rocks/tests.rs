@@ -4,6 +4,7 @@ use paxos::{Batch, Command, CommandId, Value};
 use quorum::{Incarnation, NodeId};
 
 use super::*;
+use crate::journal::{JournalHooks, JournalMetrics, WriteQueue, writer};
 
 fn fresh_engine(dir: &Path) -> RocksEngine {
     let identity = Identity {
@@ -28,29 +29,81 @@ fn learned_entry(sequence: u64, bytes: usize) -> JournalEntry {
     JournalEntry::Learned(Value::Commands(Batch::pack([&command])))
 }
 
+fn reopen(engine: RocksEngine, dir: &Path) -> RocksEngine {
+    let identity = engine.identity.clone();
+    drop(engine);
+    RocksEngine::open(dir, &identity, JournalSettings::default(), None).expect("a journal")
+}
+
+fn append(engine: &RocksEngine, slots: std::ops::RangeInclusive<u64>, bytes: usize) {
+    let changes = WriteSet {
+        chosen: Some(Slot(*slots.end())),
+        entries: slots.map(|slot| (Slot(slot), learned_entry(slot, bytes))).collect(),
+        ..WriteSet::default()
+    };
+    engine.commit(&changes).expect("a healthy disk");
+}
+
+fn await_compaction(engine: &RocksEngine) {
+    let is_compacted = |_| {
+        std::thread::sleep(Duration::from_millis(10));
+        engine.can_flush() && engine.size() < 1 << 20
+    };
+    assert!((0..6000).any(is_compacted), "{} bytes remain", engine.size());
+}
+
+#[test]
+fn a_trim_during_a_flush_frees_the_disk_without_further_writes() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let engine = Arc::new(fresh_engine(dir.path()));
+    append(&engine, 1..=40_000, 1 << 10);
+    let queue = Arc::new(WriteQueue::new(1, 1));
+    let hooks = JournalHooks {
+        release: Box::new(|_| {}),
+        persisted: Box::new(|_| {}),
+        failed: Box::new(|error| panic!("{error}")),
+    };
+    let metadata = engine.metadata().expect("a healthy disk");
+    let metrics = JournalMetrics::register(&prometheus::Registry::new()).expect("an empty registry");
+    let (thread, _) =
+        writer::spawn(engine.clone(), queue.clone(), metadata, Duration::ZERO, hooks, metrics).expect("a thread");
+
+    // The rate limit makes this flush last longer than the trim's commit.
+    engine.begin_flush().expect("a healthy disk");
+    queue.trim(Slot(39_990));
+    await_compaction(&engine);
+    queue.close();
+    thread.join().expect("the thread exits");
+}
+
+#[test]
+fn an_unflushed_compaction_request_survives_a_restart() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let engine = fresh_engine(dir.path());
+    append(&engine, 1..=6000, 1 << 10);
+    engine.db.flush().expect("a healthy disk");
+    let trim = WriteSet {
+        trimmed: Some(Slot(5990)),
+        ..WriteSet::default()
+    };
+    engine.commit(&trim).expect("a healthy disk");
+    assert!(engine.size() > 5 << 20);
+    await_compaction(&reopen(engine, dir.path()));
+}
+
 #[test]
 fn a_trim_frees_the_disk_without_further_writes() {
     // Small entries are in SST files, and large ones in blob files.
     for (bytes, restarts) in [(1 << 10, false), (64 << 10, false), (1 << 10, true)] {
         let dir = tempfile::tempdir().expect("a directory");
         let mut engine = fresh_engine(dir.path());
-        let append = |slots: std::ops::RangeInclusive<u64>| {
-            let changes = WriteSet {
-                chosen: Some(Slot(*slots.end())),
-                entries: slots.map(|slot| (Slot(slot), learned_entry(slot, bytes))).collect(),
-                ..WriteSet::default()
-            };
-            engine.commit(&changes).expect("a healthy disk");
-        };
         let last = (6 << 20) / bytes as u64;
-        append(1..=last);
+        append(&engine, 1..=last, bytes);
         engine.db.flush().expect("a healthy disk");
-        append(last + 1..=last + 2);
+        append(&engine, last + 1..=last + 2, bytes);
         assert!(engine.flushed_bytes() > 6 << 20);
         if restarts {
-            let identity = engine.identity.clone();
-            drop(engine);
-            engine = RocksEngine::open(dir.path(), &identity, JournalSettings::default(), None).expect("a journal");
+            engine = reopen(engine, dir.path());
         }
 
         let trim = WriteSet {
