@@ -115,7 +115,7 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--synod", default="target/release/synod", help="[default: %(default)s]")
     parser.add_argument("--etcd", help="the binary to compare with [default: version 3.5 or newer, installed or fetched]")
     parser.add_argument("--systems", type=among(*SYSTEMS), default=list(SYSTEMS), help=f"[default: {','.join(SYSTEMS)}]")
-    parser.add_argument("--jobs", type=int, default=2, help="clusters that run at the same time [default: %(default)s]")
+    parser.add_argument("--jobs", type=int, default=1, help="clusters that run at the same time [default: %(default)s]")
     parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", help="a setting of Synod's nodes")
     parser.add_argument("--dir", default=".", help="where data directories are created")
     parser.add_argument("--keep", action="store_true", help="keep data and logs")
