@@ -3,7 +3,7 @@
 //! All code that uses sockets, clocks, signals or a terminal is in the crates under `node/`; docs/internals/architecture.md lists
 //! them. This crate only prepares the process and calls [`cli`].
 
-/// Small writes spend most of their time allocating memory. mimalloc raises their measured throughput by about 12 %.
+/// Small writes spend most of their time allocating memory, which mimalloc does faster than the system allocator.
 /// Its build options are in `.cargo/config.toml`.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
