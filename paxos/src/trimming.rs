@@ -100,6 +100,28 @@ impl LogTrimmer {
         trimming
     }
 
+    /// Splits runs of slots off the start of the first segment; see [`Replica::restore_log_sizes`].
+    fn split_first_segment(&mut self, runs: impl IntoIterator<Item = (Slot, u64)>) {
+        let Some(mut rest) = self.segments.pop_front() else {
+            return;
+        };
+        let mut later = core::mem::take(&mut self.segments);
+        for (to, bytes) in runs {
+            let slots = to.0.saturating_sub(rest.to.0 - rest.slots);
+            if (1..rest.slots).contains(&slots) {
+                let bytes = bytes.min(rest.bytes);
+                rest.slots -= slots;
+                rest.bytes -= bytes;
+                self.segments.push_back(LogSegment { to, slots, bytes });
+            }
+        }
+        self.segments.push_back(rest);
+        self.segments.append(&mut later);
+        if self.segments.len() > MAX_SEGMENTS {
+            self.merge();
+        }
+    }
+
     /// Returns the approximate size of the journal's values for dispatched slots.
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes
@@ -125,11 +147,14 @@ impl LogTrimmer {
         }
     }
 
+    /// Merges small neighbours, which leaves at most about half of `MAX_SEGMENTS`. The size of a merged segment is
+    /// limited, because a segment is trimmed as a whole.
     fn merge(&mut self) {
+        let max_bytes = self.bytes / (MAX_SEGMENTS as u64 / 4);
         let mut merged: VecDeque<LogSegment> = VecDeque::with_capacity(MAX_SEGMENTS);
-        for (number, stretch) in self.segments.drain(..).enumerate() {
+        for stretch in self.segments.drain(..) {
             match merged.back_mut() {
-                Some(last) if number % 2 == 1 => {
+                Some(last) if last.bytes + stretch.bytes <= max_bytes => {
                     last.to = stretch.to;
                     last.slots += stretch.slots;
                     last.bytes += stretch.bytes;
@@ -304,6 +329,14 @@ impl LogTrimmer {
 }
 
 impl Replica {
+    /// Tells a new replica how [`RecoveredState::log_bytes`](crate::RecoveredState::log_bytes) is distributed. `runs`
+    /// has the last slot and the size of consecutive runs of slots, oldest first; any slots after them get the remainder.
+    ///
+    /// Without this call, all recovered slots are trimmed together as soon as the log exceeds a limit in bytes.
+    pub fn restore_log_sizes(&mut self, runs: impl IntoIterator<Item = (Slot, u64)>) {
+        self.trimming.split_first_segment(runs);
+    }
+
     /// Keeps the slots after `slot` in the journal even if no member needs them, as long as the log is within
     /// `max_log_slots` and `max_log_bytes`. `None` ends that. It takes effect at the next trim.
     pub fn retain_log_after(&mut self, slot: Option<Slot>) {
@@ -388,6 +421,21 @@ mod tests {
     }
 
     #[test]
+    fn a_recovered_log_is_trimmed_by_its_real_sizes() {
+        let mut trimming = log(10);
+        // The first and the last run are outside the recovered slots.
+        trimming.split_first_segment([(10, 5), (12, 700), (90, 50), (105, 5)].map(|(to, bytes)| (Slot(to), bytes)));
+        let trims = [1000, 999, 300, 299, 249].map(|limit| trimming.beyond(u64::MAX, limit).0);
+        assert_eq!(trims, [0, 12, 12, 90, 100]);
+        trimming.forget(Slot(100));
+        assert_eq!(trimming.bytes(), 100);
+
+        let mut long = LogTrimmer::new(Slot(8000), 8000, 8000);
+        long.split_first_segment((1..=8000).map(|slot| (Slot(slot), 1)));
+        assert_eq!((long.segments.len(), long.beyond(u64::MAX, 7999)), (259, Slot(31)));
+    }
+
+    #[test]
     fn what_is_gone_is_not_counted() {
         let mut trimming = log(100);
         assert_eq!((trimming.bytes_to(Slot(10)), trimming.bytes_to(Slot(55))), (0, 450));
@@ -412,6 +460,8 @@ mod tests {
             trimming.bytes()
         );
         assert_eq!(trimming.bytes(), 10_000 * 10_001 / 2);
+        let freed = trimming.bytes_to(trimming.beyond(u64::MAX, trimming.bytes() - 1));
+        assert!(freed <= trimming.bytes() / 256, "one excess byte trims {freed}");
         trimming.forget(Slot(10_000));
         assert_eq!(trimming.bytes(), 0);
     }

@@ -108,6 +108,26 @@ async fn local_key_count(cluster: &Cluster, member: usize) -> i64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restarted_node_trims_only_what_exceeds_the_limit() {
+    // The learner never starts, so only the limit trims the journal.
+    let mut cluster = Cluster::prepare_with(2, "majority", &[2], "[limits]\nmax_log_bytes = \"32MiB\"");
+    cluster.members[0].start(true);
+    fill(&cluster, cluster.leader().await, 30).await;
+    let before = cluster.members[0].status().await.expect("the node answers");
+    assert_eq!(before.trimmed, 0);
+    cluster.members[0].stop();
+    cluster.members[0].start(false);
+    fill(&cluster, cluster.leader().await, 8).await;
+    await_trimmed(&cluster, &[0]).await;
+    let trimmed = cluster.members[0].status().await.expect("the node answers").trimmed;
+    assert!(
+        trimmed < before.applied,
+        "all {} recovered slots are trimmed",
+        before.applied
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn snapshot_transfer_survives_kills_of_receiver_and_sender() {
     let mut cluster = Cluster::prepare_with(4, "majority", &[4], SETTINGS);
     let (voters, learner) = ([0, 1, 2], 3);

@@ -255,6 +255,15 @@ impl Disk {
         })
     }
 
+    /// Returns the sizes of the entries that make up `recovered.log_bytes`.
+    pub(crate) fn log_sizes(&self, recovered: &RecoveredState) -> Vec<(Slot, u64)> {
+        let size = |slot| Some((slot, self.store.read(slot).ok()??.value().size() as u64));
+        (recovered.trimmed.0 + 1..=recovered.applied.0)
+            .map(Slot)
+            .filter_map(size)
+            .collect()
+    }
+
     /// Reads consecutive values. Fails with the first slot that is missing or corrupt.
     pub(crate) fn load(&self, from: Slot, to: Slot, max_bytes: usize) -> Result<Vec<Value>, Slot> {
         let mut values = Vec::new();

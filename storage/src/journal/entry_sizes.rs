@@ -37,6 +37,10 @@ impl EntrySizes {
         }
     }
 
+    pub(super) fn into_samples(self) -> Vec<(Slot, u64)> {
+        self.samples.into_iter().collect()
+    }
+
     pub(super) fn total(&self) -> u64 {
         self.total
     }

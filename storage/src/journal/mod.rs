@@ -58,7 +58,7 @@ pub(crate) use inspect::JournalView;
 
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -66,6 +66,7 @@ use paxos::{Configurations, Envelope, JournalEntry, RecoveredState, Slot, Value,
 use prometheus::Registry;
 
 use engine::{EngineError, StorageEngine, WriteSet};
+use entry_sizes::EntrySizes;
 use failure::Watchdog;
 use metrics::JournalMetrics;
 pub(crate) use opening::lock_holder;
@@ -133,6 +134,8 @@ pub struct Journal {
     queue: Arc<WriteQueue>,
     sync_stats: SyncStats,
     budget: Option<MemoryBudget>,
+    /// The sizes of the applied entries at the last recovery. A new field in `RecoveredState` would break its users.
+    recovered_sizes: Mutex<EntrySizes>,
     writer: Option<JoinHandle<()>>,
     health_check: JournalHealthCheck,
     /// The handle of whatever runs the health check. It is dropped after the writer thread, because the check must still
@@ -221,6 +224,7 @@ impl Journal {
             queue,
             sync_stats,
             budget: budget.cloned(),
+            recovered_sizes: Mutex::default(),
             writer: Some(writer),
             health_check,
             watchdog,
@@ -290,7 +294,9 @@ impl Journal {
         let marks = self.engine.metadata().map_err(|error| self.engine_error(&error))?;
         let trimmed = marks.trimmed.max(installed);
         let chosen = marks.chosen.max(applied);
-        let (log, log_bytes) = self.scan_log(trimmed, applied, chosen)?;
+        let (log, sizes) = self.scan_log(trimmed, applied, chosen)?;
+        let log_bytes = sizes.total();
+        *self.recovered_sizes() = sizes;
         if trimmed > marks.trimmed {
             self.queue.trim_immediately(trimmed);
         }
@@ -307,17 +313,27 @@ impl Journal {
         })
     }
 
-    /// Returns the entries above both `trimmed` and `applied`, and the total size of the entries after `trimmed` and up
+    /// Takes the sizes that the last recovery found, for [`paxos::Replica::restore_log_sizes`].
+    #[must_use]
+    pub fn take_recovered_sizes(&self) -> Vec<(Slot, u64)> {
+        std::mem::take(&mut *self.recovered_sizes()).into_samples()
+    }
+
+    fn recovered_sizes(&self) -> MutexGuard<'_, EntrySizes> {
+        self.recovered_sizes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the entries above both `trimmed` and `applied`, and the sizes of the entries after `trimmed` and up
     /// to `applied`. Fails if an entry between `trimmed` and `chosen` is missing.
     fn scan_log(
         &self,
         trimmed: Slot,
         applied: Slot,
         chosen: Slot,
-    ) -> Result<(Vec<(Slot, JournalEntry)>, u64), OpenError> {
+    ) -> Result<(Vec<(Slot, JournalEntry)>, EntrySizes), OpenError> {
         let mut next = trimmed.next();
         let mut log = Vec::new();
-        let mut log_bytes = 0;
+        let mut sizes = EntrySizes::default();
         let mut fault = None;
         self.engine
             .scan(next, Slot(u64::MAX), &mut |slot, bytes| {
@@ -326,7 +342,7 @@ impl Journal {
                 }
                 next = slot.next();
                 if slot <= applied {
-                    log_bytes += bytes.len() as u64;
+                    sizes.add(slot, bytes.len() as u64);
                 } else {
                     match entry::decode(slot, bytes) {
                         Ok(logged) => log.push((slot, logged)),
@@ -348,7 +364,7 @@ impl Journal {
                 trimmed.next()
             )));
         }
-        Ok((log, log_bytes))
+        Ok((log, sizes))
     }
 
     /// X1: assigns this process a number that is higher than all earlier ones in this journal, and at least `least`.

@@ -275,6 +275,7 @@ fn create_core(
     let mut options = options::options(settings, log.me, boot, settings.home(&keyspaces.home), budget);
     options.lease = lease_record.lease;
     let mut replica = Replica::new(options, recovered, options::random_u64(), log.node.clock.now());
+    replica.restore_log_sizes(log.journal.take_recovered_sizes());
     replica.assume_earlier_lease(lease_record.longest);
     if let Some(parts) = clock_difference::load(settings) {
         replica.assume_clock_difference(parts);

@@ -116,8 +116,10 @@ impl Cluster {
             introduced,
             ..self.options(host, number)
         };
-        let replica = Replica::new(options, recovered, self.random.process.next_u64(), origin);
         let node = &mut self.nodes[host.index()];
+        let log_sizes = node.disk.log_sizes(&recovered);
+        let mut replica = Replica::new(options, recovered, self.random.process.next_u64(), origin);
+        replica.restore_log_sizes(log_sizes);
         let doom = (node.crash_loop > 0).then(|| {
             node.crash_loop -= 1;
             (
