@@ -99,6 +99,21 @@ pub struct JournalSettings {
     pub sync_delay: Duration,
 }
 
+impl JournalSettings {
+    /// Shrinks the memtable so that flushing it takes less than half of a disk reserve of this size. Opening the
+    /// journal flushes it too, so a larger one would keep a node with a full disk from restarting. 0 means no reserve.
+    #[must_use]
+    pub fn within_reserve(mut self, reserve_bytes: u64) -> JournalSettings {
+        const MIN_MEMTABLE_BYTES: usize = 2 << 20;
+        if reserve_bytes > 0 {
+            let fitting =
+                usize::try_from(reserve_bytes).unwrap_or(usize::MAX) / (2 * (options::MAX_MEMTABLE_FACTOR + 1));
+            self.memtable_bytes = self.memtable_bytes.min(fitting.max(MIN_MEMTABLE_BYTES));
+        }
+        self
+    }
+}
+
 impl Default for JournalSettings {
     fn default() -> JournalSettings {
         JournalSettings {

@@ -10,7 +10,7 @@ use crate::memory::MemoryBudget;
 pub(super) const BLOCK_CACHE_BYTES: usize = 8 << 20;
 
 /// A memtable with many live entries grows to this multiple of its nominal size before it is flushed.
-const MAX_MEMTABLE_FACTOR: usize = 3;
+pub(super) const MAX_MEMTABLE_FACTOR: usize = 3;
 
 /// The journal starts no flush of its own with this many level 0 files. At 20 files RocksDB delays writes and flushes
 /// until a compaction ends, and that compaction may have to wait for those of other databases.

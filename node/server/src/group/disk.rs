@@ -70,6 +70,7 @@ pub(crate) fn open(
         (DirectoryStatus::Something, _) | (DirectoryStatus::HalfMade, false) => {}
     }
     let mut store_settings = StoreSettings::default();
+    store_settings.journal = store_settings.journal.within_reserve(settings.reserve_bytes);
     store_settings.journal.sync_delay = settings.sync_delay;
     store_settings.alone = settings.introduced.is_none() && settings.genesis.members().len() == 1;
     if settings.keyspace.is_some() {

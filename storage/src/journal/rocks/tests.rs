@@ -77,6 +77,21 @@ fn a_trim_during_a_flush_frees_the_disk_without_further_writes() {
 }
 
 #[test]
+fn the_memtable_fits_into_half_of_the_disk_reserve() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let identity = fresh_engine(dir.path()).identity;
+    let default = JournalSettings::default();
+    let engine = RocksEngine::open(dir.path(), &identity, default.within_reserve(32 << 20), None).expect("a journal");
+    for commit in 0..30 {
+        append(&engine, commit * 1000 + 1..=(commit + 1) * 1000, 1 << 10);
+        assert!(engine.property("rocksdb.cur-size-active-mem-table") < 16 << 20);
+    }
+    for reserve in [0, 512 << 20, u64::MAX] {
+        assert_eq!(default.within_reserve(reserve).memtable_bytes, default.memtable_bytes);
+    }
+}
+
+#[test]
 fn an_unflushed_compaction_request_survives_a_restart() {
     let dir = tempfile::tempdir().expect("a directory");
     let engine = fresh_engine(dir.path());
