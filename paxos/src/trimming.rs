@@ -11,7 +11,7 @@
 //! less space than the snapshot.
 //!
 //! The driver may ask to retain slots for a reader of its own, such as a backup. That reader is treated like a slow
-//! member: it is served within the limits.
+//! member: it is served within the limits. When the disk is nearly full, the driver may set a lower limit for members.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -60,6 +60,8 @@ pub(crate) struct LogTrimmer {
     readers: Vec<SnapshotReader>,
     /// The driver still needs the slots after this one.
     retained_after: Option<Slot>,
+    /// The most bytes to keep for members that are behind, if the driver has set a limit.
+    peer_retention_bytes: Option<u64>,
 }
 
 /// A run of consecutive slots, which starts where the previous segment ends.
@@ -311,7 +313,10 @@ impl LogTrimmer {
         let mut shared = trimmable.min(self.flushed_by_all);
         wrong!(TrimmedAlone => shared = cx.log.flushed());
         let (slots, bytes) = (cx.options.keep_slots, cx.options.keep_bytes);
-        let shared = self.before(shared, slots, bytes);
+        let mut shared = self.before(shared, slots, bytes);
+        if let Some(max_bytes) = self.peer_retention_bytes {
+            shared = shared.max(self.beyond(u64::MAX, max_bytes).min(trimmable));
+        }
         let shared = self.retained_after.map_or(shared, |needed| shared.min(needed));
         let to = shared.max(self.surplus(cx).min(trimmable));
         let to = to.min(reconfiguration.trim_limit());
@@ -335,6 +340,17 @@ impl Replica {
     /// Without this call, all recovered slots are trimmed together as soon as the log exceeds a limit in bytes.
     pub fn restore_log_sizes(&mut self, runs: impl IntoIterator<Item = (Slot, u64)>) {
         self.trimming.split_first_segment(runs);
+    }
+
+    /// Keeps at most `max_bytes` of the log for members that are behind; they need a snapshot for anything older.
+    /// `None` restores the limits of the options. [`Replica::retain_log_after`] takes precedence.
+    ///
+    /// This may output a trim at once, because a cluster with full disks may have no leader whose heartbeat causes one.
+    pub fn limit_peer_retention(&mut self, max_bytes: Option<u64>) {
+        self.trimming.peer_retention_bytes = max_bytes;
+        if max_bytes.is_some() {
+            self.trimming.trim(&mut self.cx, &self.reconfiguration);
+        }
     }
 
     /// Keeps the slots after `slot` in the journal even if no member needs them, as long as the log is within

@@ -34,7 +34,7 @@ fn options() -> Options {
         heartbeat_interval: Duration::from_millis(20),
         election_timeout: Duration::from_millis(100),
         keep_slots: 100,
-        trim_step: 64,
+        trim_step: 1,
         ..Options::new(ClusterId(7), ME, 1, genesis.expect("a valid configuration"))
     }
 }
@@ -64,8 +64,7 @@ impl SingleNode {
     }
 }
 
-#[test]
-fn a_flush_report_implies_applied() {
+fn node_with_three_commands() -> SingleNode {
     let mut node = SingleNode {
         replica: Replica::new(options(), RecoveredState::default(), 1, Time(0)),
         now: Time(0),
@@ -80,6 +79,27 @@ fn a_flush_report_implies_applied() {
         let (id, payload) = (RequestId(request), vec![1].into());
         node.step(Input::Propose { id, payload, deadline });
     }
+    node
+}
+
+#[test]
+fn a_nearly_full_disk_keeps_unflushed_and_retained_slots() {
+    let mut node = node_with_three_commands();
+    assert!(node.handed >= Slot(3));
+    node.step(Input::Flushed(Slot(2)));
+    let mut trimmed = |retained_after, max_bytes| {
+        node.replica.retain_log_after(retained_after);
+        node.replica.limit_peer_retention(max_bytes);
+        node.replica.status().trimmed
+    };
+    assert_eq!(trimmed(None, Some(1000)), Slot::ZERO);
+    assert_eq!(trimmed(Some(Slot(1)), Some(0)), Slot(1));
+    assert_eq!(trimmed(None, Some(0)), Slot(2));
+}
+
+#[test]
+fn a_flush_report_implies_applied() {
+    let mut node = node_with_three_commands();
     let handed = node.handed;
     assert!(handed > Slot::ZERO && node.replica.status().applied < handed);
     // The flush report overtakes the applier's report.

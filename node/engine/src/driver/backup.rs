@@ -1,8 +1,6 @@
-//! The driver's part in continuous backup: dating applied slots, and keeping unarchived slots in the journal.
+//! The driver's part in continuous backup: dating applied slots.
 
 use std::time::Duration;
-
-use status::DiskStatus;
 
 use super::Driver;
 use crate::backup::ProgressSample;
@@ -10,9 +8,6 @@ use crate::steady_clock::ClockReading;
 
 /// A state that is staler than this, beyond the delay of heartbeats, cannot date the entries that it applies.
 const MAX_STALENESS: Duration = Duration::from_secs(2);
-
-/// With a lag above this many seconds, the journal is no longer kept for the archive if the disk is nearly full.
-const MAX_LAG_WHEN_SHORT_OF_SPACE: f64 = 30.0;
 
 impl Driver {
     /// Records what is applied at this time. The core must not have been told yet, so that its staleness bounds the age
@@ -37,38 +32,5 @@ impl Driver {
             late,
             is_importing,
         });
-    }
-
-    /// Tells the core which slots the archiver still needs.
-    pub(super) fn retain_unarchived_slots(&mut self) {
-        let backup = &self.publisher.backup;
-        let disk = *self.publisher.space.borrow();
-        let is_affordable = || can_retain(disk, backup.status().map_or(0.0, |status| status.lag_seconds));
-        let after = backup.retained_after().filter(|_| is_affordable());
-        self.replica.retain_log_after(after);
-    }
-}
-
-/// Returns whether the journal may grow for the archive. An unreachable bucket must not fill the disk, which would stop
-/// all writes.
-fn can_retain(disk: DiskStatus, lag_seconds: f64) -> bool {
-    disk.free_bytes >= disk.reserve_bytes.saturating_mul(2) || lag_seconds <= MAX_LAG_WHEN_SHORT_OF_SPACE
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_nearly_full_disk_keeps_slots_only_for_a_working_archiver() {
-        let disk = |free_bytes| DiskStatus {
-            free_bytes,
-            total_bytes: 1000,
-            reserve_bytes: 100,
-            enough: true,
-        };
-        assert!(can_retain(disk(200), 3600.0));
-        assert!(can_retain(disk(199), 3.0));
-        assert!(!can_retain(disk(199), 31.0));
     }
 }

@@ -27,6 +27,7 @@ mod link_losses;
 mod old_slots;
 mod outbound;
 mod publish;
+mod retention;
 mod vote_status;
 
 use std::sync::Arc;
@@ -201,7 +202,7 @@ impl Driver {
         let mut frames = Vec::with_capacity(MAX_STEPS);
         let mut requests = Vec::with_capacity(MAX_STEPS);
         self.sample_backup_progress();
-        self.retain_unarchived_slots();
+        self.update_log_retention();
         if let Some(slot) = self.drain_outputs()? {
             return Ok(ExitReason::Install(slot));
         }
@@ -444,7 +445,7 @@ impl Driver {
         self.report_losses();
         self.peers.sync_with_core(&self.replica, &self.transport);
         self.replica.on_logged_term(now, self.leases.term());
-        self.retain_unarchived_slots();
+        self.update_log_retention();
         self.memory.record_log(self.replica.status().log_bytes);
         self.publish();
     }

@@ -12,7 +12,7 @@ use tonic::{Code, Status};
 
 use super::restore::refused;
 use super::{put_at, put_with_retry, retry_until_ok};
-use crate::catch_up::{SETTINGS, fill};
+use crate::catch_up::{SETTINGS, await_convergence, await_trimmed, fill};
 use crate::faulty_disk::FaultyDisk;
 use crate::support::admin::{run_ok, run_until, words};
 use crate::support::{Cluster, Member, put};
@@ -217,4 +217,29 @@ async fn a_keyspace_is_deleted_and_purged_on_a_full_disk_that_the_quorum_needs()
         put_with_retry(&cluster, port, put("k", "v")).await;
     }
     assert!(has_enough(full).await);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_a_nearly_full_disk_stops_keeping_the_log_for_a_member_that_is_down() {
+    let Some(mut disk) = FaultyDisk::mount(env!("CARGO"), None) else {
+        return;
+    };
+    let mut cluster = start(3, &disk, "").await;
+    cluster.await_agreement().await;
+    cluster.members[0].stop();
+    put_with_retry(&cluster, cluster.members[1].clients, put("k", "v")).await;
+    fill(&cluster, 1, 16).await;
+    // The restart flushes the state, so that only the stopped member needs the log.
+    cluster.members[2].stop();
+    cluster.members[2].start(false);
+    put_with_retry(&cluster, cluster.members[2].clients, put("k", "v")).await;
+    assert_eq!(cluster.members[2].status().await.expect("it runs").trimmed, 0);
+
+    leave_free(&mut disk, RESERVE_BYTES - (8 << 20));
+    await_trimmed(&cluster, &[2]).await;
+    assert_eq!(cluster.members[1].status().await.expect("it runs").trimmed, 0);
+
+    leave_free(&mut disk, 1 << 30);
+    cluster.members[0].start(false);
+    await_convergence(&cluster).await;
 }

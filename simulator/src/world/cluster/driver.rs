@@ -70,8 +70,10 @@ impl Cluster {
                 count,
             } => self.on_read_snapshot(host, peer, snapshot, (from, count))?,
             NodeEvent::DiskSpace { enough } => {
+                let retention = (!enough).then_some(self.plan.tuning.max_log_bytes / 16);
                 if let Some(process) = self.process(host) {
                     process.may_write = enough;
+                    process.replica.limit_peer_retention(retention);
                 }
                 let room = if enough { DiskSpace::Ample } else { DiskSpace::Exhausted };
                 self.step(host, Input::Space(room));
