@@ -1,35 +1,45 @@
 //! Adapts to the free disk space what the journal retains for the archive and for other members.
 
+use std::time::Duration;
+
 use status::DiskStatus;
 
 use super::Driver;
 
-/// With a lag above this many seconds, the journal is no longer kept for the archive if the disk is nearly full.
-const MAX_LAG_WHEN_SHORT_OF_SPACE: f64 = 30.0;
+/// If the archive's next upload is overdue by more than this many seconds, a nearly full disk keeps no log for it.
+const MAX_OVERDUE_SECONDS: f64 = 30.0;
+
+/// Even a full disk keeps this much log for other members. It is small enough for the journal to compact its files.
+const MIN_PEER_RETENTION_BYTES: u64 = 16 << 20;
 
 impl Driver {
     /// Tells the core which slots the archiver still needs, and how much it may keep for other members.
     pub(super) fn update_log_retention(&mut self) {
         let backup = &self.publisher.backup;
         let disk = *self.publisher.space.borrow();
-        let is_affordable = || can_retain(disk, backup.status().map_or(0.0, |status| status.lag_seconds));
+        let interval = self.publisher.settings.backup.interval;
+        let is_affordable = || can_retain(disk, backup.status().map_or(0.0, |status| status.lag_seconds), interval);
         let after = backup.retained_after().filter(|_| is_affordable());
         self.replica.retain_log_after(after);
-        self.replica.limit_peer_retention(peer_retention_limit(disk));
+        let limit = peer_retention_limit(disk, || self.publisher.reader.live_size());
+        self.replica.limit_peer_retention(limit);
     }
 }
 
 /// Returns whether the journal may grow for the archive. An unreachable bucket must not fill the disk, which would stop
 /// all writes.
-fn can_retain(disk: DiskStatus, lag_seconds: f64) -> bool {
-    disk.free_bytes >= disk.reserve_bytes.saturating_mul(2) || lag_seconds <= MAX_LAG_WHEN_SHORT_OF_SPACE
+fn can_retain(disk: DiskStatus, lag_seconds: f64, interval: Duration) -> bool {
+    disk.free_bytes >= disk.reserve_bytes.saturating_mul(2)
+        || lag_seconds <= interval.as_secs_f64() + MAX_OVERDUE_SECONDS
 }
 
 /// Returns how many bytes a nearly full disk keeps for members that are behind. A member that is down must not stop all
 /// writes, so the limit applies shortly before the `NOSPACE` alarm is raised, and until it clears.
-fn peer_retention_limit(disk: DiskStatus) -> Option<u64> {
-    let reserve = disk.reserve_bytes;
-    (disk.free_bytes < reserve.saturating_add(reserve / 8)).then_some(reserve / 16)
+///
+/// A log that is smaller than the store is kept, because the member may have space for it but not for a snapshot.
+fn peer_retention_limit(disk: DiskStatus, store_bytes: impl FnOnce() -> u64) -> Option<u64> {
+    let is_nearly_full = disk.free_bytes < disk.reserve_bytes.saturating_add(disk.reserve_bytes / 8);
+    is_nearly_full.then(|| store_bytes().max(MIN_PEER_RETENTION_BYTES))
 }
 
 #[cfg(test)]
@@ -46,18 +56,23 @@ mod tests {
     }
 
     #[test]
-    fn only_a_nearly_full_disk_limits_the_log_for_other_members() {
+    fn a_nearly_full_disk_keeps_only_a_log_that_is_smaller_than_a_snapshot() {
+        assert_eq!(peer_retention_limit(disk(112), || 0), None);
+        assert_eq!(peer_retention_limit(disk(111), || 0), Some(16 << 20));
+        assert_eq!(peer_retention_limit(disk(0), || 5 << 30), Some(5 << 30));
         assert_eq!(
-            [112, 111, 0].map(disk).map(peer_retention_limit),
-            [None, Some(6), Some(6)]
+            peer_retention_limit(DiskStatus::default(), || 0),
+            None,
+            "not measured yet"
         );
-        assert_eq!(peer_retention_limit(DiskStatus::default()), None, "not measured yet");
     }
 
     #[test]
     fn a_nearly_full_disk_keeps_slots_only_for_a_working_archiver() {
-        assert!(can_retain(disk(200), 3600.0));
-        assert!(can_retain(disk(199), 3.0));
-        assert!(!can_retain(disk(199), 31.0));
+        let second = Duration::from_secs(1);
+        assert!(can_retain(disk(200), 3600.0, second));
+        assert!(can_retain(disk(199), 3.0, second));
+        assert!(!can_retain(disk(199), 32.0, second));
+        assert!(can_retain(disk(199), 600.0, 600 * second));
     }
 }

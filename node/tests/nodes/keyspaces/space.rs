@@ -3,8 +3,9 @@
 use std::path::Path;
 use std::process::Command;
 
-use proto::etcdserverpb::DefragmentRequest;
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
+use proto::etcdserverpb::request_op::Request;
+use proto::etcdserverpb::{DefragmentRequest, RequestOp, TxnRequest};
 use server::http::import::{PATH, StepRequest};
 use storage::machine::{CopyChange, CopyStep};
 use tonic::transport::Channel;
@@ -228,7 +229,16 @@ async fn only_a_nearly_full_disk_stops_keeping_the_log_for_a_member_that_is_down
     cluster.await_agreement().await;
     cluster.members[0].stop();
     put_with_retry(&cluster, cluster.members[1].clients, put("k", "v")).await;
-    fill(&cluster, 1, 16).await;
+    // A branch that is not taken grows the log, but not the store.
+    let request = Some(Request::RequestPut(put("k", &"v".repeat(256 << 10))));
+    let txn = TxnRequest {
+        failure: vec![RequestOp { request }],
+        ..TxnRequest::default()
+    };
+    let mut client = cluster.members[2].client().await.expect("it runs");
+    for _ in 0..112 {
+        retry_until_ok(&cluster, async || client.txn(txn.clone()).await).await;
+    }
     // The restart flushes the state, so that only the stopped member needs the log.
     cluster.members[2].stop();
     cluster.members[2].start(false);
