@@ -1,9 +1,12 @@
-//! Limits the size of RocksDB's text log: the files `LOG` and `LOG.old.*`, which grow with every flush and compaction.
+//! Limits the size of RocksDB's text log: the files `LOG` and `LOG.old.*`.
+//!
+//! The log has only the options, warnings and errors. At RocksDB's default level, every flush and compaction would add
+//! several kilobytes, which soon displace the last error.
 
 use std::fs;
 use std::path::Path;
 
-use rocksdb::Options;
+use rocksdb::{LogLevel, Options};
 
 /// The size at which the log is rotated. Each file starts with about 30 KiB of options.
 const MAX_FILE_BYTES: usize = 256 << 10;
@@ -11,8 +14,9 @@ const MAX_FILE_BYTES: usize = 256 << 10;
 /// The number of files that are kept, including the current one. Opening a database also starts a new file.
 const MAX_FILES: usize = 3;
 
-/// Makes RocksDB rotate its log.
+/// Makes RocksDB omit routine events from its log, and rotate it.
 pub(crate) fn set_limits(options: &mut Options) {
+    options.set_log_level(LogLevel::Warn);
     options.set_max_log_file_size(MAX_FILE_BYTES);
     options.set_keep_log_file_num(MAX_FILES);
 }

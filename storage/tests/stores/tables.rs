@@ -342,15 +342,20 @@ fn rocksdb_logs_and_option_files_do_not_accumulate() {
     drop(rocks(dir.path()));
     assert_eq!(sizes("LOG").len(), 1, "the oversized log is removed");
 
-    let tables = rocks(dir.path());
-    for round in 0..80 {
-        tables.apply(&[(vec![b'k'; 32], Some(vec![round]))]);
-        tables.durable();
-        tables.rewritten();
+    let idle = sizes("LOG")[0];
+    for _restart in 0..4 {
+        let tables = rocks(dir.path());
+        for round in 0..20 {
+            tables.apply(&[(vec![b'k'; 32], Some(vec![round]))]);
+            tables.durable();
+            tables.rewritten();
+        }
     }
-    drop(tables);
     let logs = sizes("LOG");
-    assert!(logs.len() == 3 && logs.iter().all(|size| *size < 300 << 10), "{logs:?}");
+    assert!(
+        logs.len() == 3 && logs.iter().all(|size| *size < idle + (4 << 10)),
+        "{logs:?} bytes, against {idle} without flushes"
+    );
     assert!(sizes("OPTIONS").len() <= 2 && sizes("MANIFEST").len() == 1);
 }
 
