@@ -92,9 +92,11 @@ impl BackupProgress {
         if self.placement().is_some_and(|known| known.version >= adopted.version) {
             return;
         }
-        if matches!(adopted.rule.backup, PlacementBackup::Url(_)) {
+        // The lock also covers the new placement, so that `disable` sees either both changes or none.
+        let mut state = self.lock();
+        if has_own_url(&adopted) {
             // After a restart, the journal must not be trimmed before the archiver has learned of the URL.
-            self.lock().retained_after.get_or_insert(Slot::ZERO);
+            state.retained_after.get_or_insert(Slot::ZERO);
         }
         self.placement.send_replace(Some(adopted));
     }
@@ -170,9 +172,13 @@ impl BackupProgress {
         self.lock().drop_samples_up_to(slot);
     }
 
-    /// Notes that the log is not archived: it has no status, and the journal keeps nothing for it.
+    /// Notes that the log is not archived: it has no status, and the journal keeps nothing for it. Does nothing if the
+    /// placement has a URL, which the caller has not seen yet.
     pub fn disable(&self) {
         let mut state = self.lock();
+        if self.placement().is_some_and(|adopted| has_own_url(&adopted)) {
+            return;
+        }
         (state.status, state.lagging_since, state.retained_after) = (None, None, None);
         state.drop_samples_up_to(Slot(u64::MAX));
     }
@@ -237,6 +243,10 @@ impl BackupProgress {
     }
 }
 
+fn has_own_url(adopted: &AdoptedPlacement) -> bool {
+    matches!(adopted.rule.backup, PlacementBackup::Url(_))
+}
+
 impl ProgressState {
     fn drop_samples_up_to(&mut self, slot: Slot) {
         let archived = self.samples.partition_point(|sample| sample.progress.applied <= slot);
@@ -253,7 +263,8 @@ impl ProgressState {
 
 #[cfg(test)]
 mod tests {
-    use storage::machine::Revision;
+    use quorum::Epoch;
+    use storage::machine::{PlacementRule, Revision};
 
     use super::*;
 
@@ -303,6 +314,23 @@ mod tests {
             }]
         );
         assert_eq!((backup.retained_after(), backup.answer(&REPORT_QUERY)), (None, None));
+    }
+
+    #[test]
+    fn a_url_that_is_recorded_while_the_archiver_starts_keeps_the_slots() {
+        let backup = BackupProgress::new(None);
+        let adopt = |version, choice| {
+            let rule = PlacementRule {
+                backup: choice,
+                ..PlacementRule::default()
+            };
+            let epoch = Epoch(1);
+            backup.record_placement(Arc::new(AdoptedPlacement { version, rule, epoch }));
+            backup.disable();
+            backup.retained_after()
+        };
+        assert_eq!(adopt(1, PlacementBackup::Url("s3://own".to_owned())), Some(Slot::ZERO));
+        assert_eq!(adopt(2, PlacementBackup::None), None);
     }
 
     #[test]
