@@ -72,6 +72,7 @@ use metrics::JournalMetrics;
 pub(crate) use opening::lock_holder;
 use queue::WriteQueue;
 use rocks::RocksEngine;
+pub(crate) use tail::write_ahead_log_bytes;
 
 use crate::memory::MemoryBudget;
 use crate::values::SharedValueLog;

@@ -89,6 +89,12 @@ pub(super) fn log_files(dir: &Path) -> std::io::Result<Vec<PathBuf>> {
     Ok(files.into_iter().map(|(_, path)| path).collect())
 }
 
+/// Returns the total size of the log files of a directory. Unreadable files count as empty; [`check`] reports them.
+pub(crate) fn write_ahead_log_bytes(dir: &Path) -> u64 {
+    let files = log_files(dir).unwrap_or_default();
+    files.iter().flat_map(fs::metadata).map(|file| file.len()).sum()
+}
+
 /// A summary of one log file.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 struct LogFileSummary {

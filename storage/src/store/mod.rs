@@ -16,7 +16,7 @@ use prometheus::Registry;
 use quorum::NodeId;
 use thiserror::Error;
 
-use crate::journal::{Identity, Journal, JournalHooks, JournalSettings, JournalView, OpenError};
+use crate::journal::{Identity, Journal, JournalHooks, JournalSettings, JournalView, OpenError, write_ahead_log_bytes};
 use crate::machine::{HEAD_CACHE_BYTES, StateMachine};
 use crate::memory::MemoryBudget;
 use crate::snapshot::installed;
@@ -142,6 +142,14 @@ impl Store {
     #[must_use]
     pub fn directory_status(dir: &Path) -> DirectoryStatus {
         create::status(dir)
+    }
+
+    /// Returns an upper bound of the disk space that opening the store in `dir` needs temporarily. Opening flushes the
+    /// journal's write-ahead log, and creates a few small files.
+    #[must_use]
+    pub fn bytes_to_open(dir: &Path) -> u64 {
+        const NEW_FILES_BYTES: u64 = 1 << 20;
+        write_ahead_log_bytes(&journal_dir(dir)) + NEW_FILES_BYTES
     }
 
     /// Creates an empty store for a new node in `dir`, which must be empty, missing or [partly

@@ -1,10 +1,13 @@
 //! Runs one keyspace on this node.
 
+use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use api::listen::stopped;
 use base::failure::FatalError;
+use base::space::DiskReserve;
 use engine::drain::give_up_leadership;
 use engine::requests::RequestHandle;
 use engine::resource_limits::{MAX_CONCURRENT_OPENS, check_keyspace_limits, count_entries};
@@ -43,6 +46,8 @@ pub(super) struct KeyspaceContext {
     pub(super) build_services: Box<ServiceFactory>,
     /// Limits how many keyspaces are opened concurrently.
     pub(super) openings: Semaphore,
+    /// The disk space that the keyspaces which are being opened may need.
+    pub(super) opening_bytes: AtomicU64,
     /// Whether this node was removed from the cluster. The supervisor checks that once for all keyspaces.
     pub(super) is_removed: watch::Sender<bool>,
 }
@@ -130,6 +135,22 @@ async fn wait_until_retired(log: &RequestHandle, mut left_out: watch::Receiver<b
 }
 
 impl KeyspaceContext {
+    /// Calls `open` only if the disk has the space to open the store in `dir`, beside the other stores that are being
+    /// opened. Each failed attempt would fill the disk, and a failed write of `default` stops the whole node (A5).
+    fn open_if_space(&self, dir: &Path, open: impl FnOnce() -> Result<Store, FatalError>) -> Result<Store, FatalError> {
+        let bytes = Store::bytes_to_open(dir);
+        let others = self.opening_bytes.fetch_add(bytes, Ordering::Relaxed);
+        // The reserve may be used, because an open keyspace can free space.
+        let opened = match DiskReserve::new(dir, 0).check(others + bytes) {
+            Ok(()) => open(),
+            Err(error) => Err(FatalError(format!(
+                "{error}. The keyspace opens as soon as the disk has the space"
+            ))),
+        };
+        self.opening_bytes.fetch_sub(bytes, Ordering::Relaxed);
+        opened
+    }
+
     /// Disconnects the current clients once this node is removed from the cluster. New clients are rejected by
     /// [`HostResolver`](super::HostResolver). Never resolves.
     async fn disconnect_clients_once_removed(&self, shut: watch::Sender<bool>) {
@@ -183,7 +204,10 @@ fn open(shared: &KeyspaceContext, record: &KeyspaceRecord) -> Result<RunningKeys
         ..shared.node.clone()
     };
     let registry = Registry::new();
-    let found = |hooks| disk::open(&settings, me, false, hooks, &registry, &shared.node.memory);
+    let found = |hooks| {
+        let open_store = || disk::open(&settings, me, false, hooks, &registry, &shared.node.memory);
+        shared.open_if_space(&settings.data_dir, open_store)
+    };
     let group = Group::start(node, settings.clone(), me, &registry, found)?;
     let open = (shared.build_services)(&settings, group.handles.clone(), registry, &stopping);
     info!(number = record.number(), "keyspace opened");

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use base::audit::{Event, Outcome};
@@ -90,6 +91,7 @@ impl KeyspaceSupervisor {
             directory: serving.directory,
             build_services: serving.build_services,
             openings: Semaphore::new(MAX_CONCURRENT_OPENS),
+            opening_bytes: AtomicU64::new(0),
             is_removed: watch::Sender::new(false),
         };
         let shared = Arc::new(shared);

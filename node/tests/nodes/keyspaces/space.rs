@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
+use futures_util::future::join_all;
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{DefragmentRequest, RequestOp, TxnRequest};
@@ -12,7 +13,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use super::restore::refused;
-use super::{put_at, put_with_retry, retry_until_ok};
+use super::{client, get_with_retry, put_at, put_with_retry, retry_until_ok, value};
 use crate::catch_up::{SETTINGS, await_convergence, await_trimmed, fill};
 use crate::faulty_disk::FaultyDisk;
 use crate::support::admin::{run_ok, run_until, words};
@@ -21,13 +22,18 @@ use crate::support::{Cluster, Member, put};
 /// The reserve of a node on a small disk. Bulk writes stop 8 MiB above it.
 const RESERVE_BYTES: u64 = 64 << 20;
 
-/// Starts `count` nodes, of which the last has its data on `disk`.
-async fn start(count: u64, disk: &FaultyDisk, settings: &str) -> Cluster {
+/// Prepares `count` nodes, of which the last has its data on `disk`.
+fn prepare(count: u64, disk: &FaultyDisk, settings: &str) -> Cluster {
     let mut cluster = Cluster::prepare_with(count, "majority", &[], settings);
     let data = disk.directory().join("data").display().to_string();
     let reserve = format!("storage.reserve_bytes={RESERVE_BYTES}");
     let last = cluster.members.last_mut().expect("there are members");
     last.arguments = ["--data-dir", &data, "--set", &reserve].map(str::to_owned).into();
+    cluster
+}
+
+async fn start(count: u64, disk: &FaultyDisk, settings: &str) -> Cluster {
+    let mut cluster = prepare(count, disk, settings);
     cluster.bootstrap().await;
     cluster
 }
@@ -248,8 +254,47 @@ async fn only_a_nearly_full_disk_stops_keeping_the_log_for_a_member_that_is_down
     leave_free(&mut disk, RESERVE_BYTES - (8 << 20));
     await_trimmed(&cluster, &[2]).await;
     assert_eq!(cluster.members[1].status().await.expect("it runs").trimmed, 0);
+    assert!(cluster.members[2].read_log().contains("disk is nearly full"));
 
     leave_free(&mut disk, 1 << 30);
     cluster.members[0].start(false);
     await_convergence(&cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_keyspace_without_the_space_to_open_does_not_fill_the_disk() {
+    let Some(mut disk) = FaultyDisk::mount(env!("CARGO"), None) else {
+        return;
+    };
+    let mut cluster = prepare(1, &disk, "");
+    let [port] = cluster.members[0].serve_keyspaces(["orders"]);
+    cluster.bootstrap().await;
+    let create = words("keyspace create orders --home region-1 --accept-risk one-region");
+    run_ok(&cluster, &create).await;
+    put_with_retry(&cluster, port, put("k", "v")).await;
+    // Only small commands go to the write-ahead log, which the next start must flush.
+    let (kv, small) = (client(port).await.expect("it runs"), "v".repeat(250));
+    let writers = (0..32).map(async |_| {
+        for _ in 0..150 {
+            retry_until_ok(&cluster, async || kv.clone().put(put("small", &small)).await).await;
+        }
+    });
+    join_all(writers).await;
+    cluster.members[0].kill();
+
+    leave_free(&mut disk, 768 << 10);
+    disk.order("fail write keyspaces/1/journal 0 * 28");
+    cluster.members[0].start(false);
+    retry_until_ok(&cluster, async || match value(port, "k").await {
+        Err(refusal) if refusal.message().contains("opens as soon as the disk has the space") => Ok(()),
+        other => Err(Status::unavailable(format!("{other:?}"))),
+    })
+    .await;
+    let attempted_writes = FaultyDisk::count(&disk.order("count"), "struck");
+    assert_eq!(attempted_writes, 0);
+
+    disk.order("heal");
+    leave_free(&mut disk, 1 << 30);
+    assert_eq!(get_with_retry(&cluster, port, "small").await, small);
+    put_with_retry(&cluster, cluster.members[0].clients, put("k", "v")).await;
 }
