@@ -468,4 +468,6 @@ mutants! {
     EndorsementOutlivesProcess = "endorsement-outlives-process", "D18";
     /// An endorsement counts as an acknowledgement of heartbeat rounds.
     EndorsementConfirmsRound = "endorsement-confirms-round", "D18";
+    /// A nearly full disk keeps as much log for lagging members as any other.
+    RetentionLimitIgnored = "retention-limit-ignored", "C4";
 }

@@ -22,7 +22,7 @@ use crate::context::Context;
 use crate::effect::Output;
 use crate::event::{Event, RetentionEndReason};
 use crate::message::{MemberId, SnapshotId};
-use crate::mutant::wrong;
+use crate::mutant::{Mutant, mutated, wrong};
 use crate::reconfiguration::Reconfiguration;
 use crate::replica::Replica;
 use crate::time::Time;
@@ -314,7 +314,9 @@ impl LogTrimmer {
         wrong!(TrimmedAlone => shared = cx.log.flushed());
         let (slots, bytes) = (cx.options.keep_slots, cx.options.keep_bytes);
         let mut shared = self.before(shared, slots, bytes);
-        if let Some(max_bytes) = self.peer_retention_bytes {
+        if let Some(max_bytes) = self.peer_retention_bytes
+            && !mutated(Mutant::RetentionLimitIgnored)
+        {
             shared = shared.max(self.beyond(u64::MAX, max_bytes).min(trimmable));
         }
         let shared = self.retained_after.map_or(shared, |needed| shared.min(needed));

@@ -280,6 +280,17 @@ fn a_peer_that_repeats_one_fetch_does_not_retain_the_log() {
     });
 }
 
+#[test]
+fn a_nearly_full_disk_trims_the_slots_that_a_stopped_member_needs() {
+    check("3 majority log 64", Mutant::RetentionLimitIgnored, |cluster| {
+        play(cluster, "crash 3; load 1 100; flush 1 2");
+        let within_limits = status(cluster, 2).trimmed;
+        let replica = cluster.node(2).replica.as_mut().expect("the node runs");
+        replica.limit_peer_retention(Some(0));
+        status(cluster, 2).trimmed > within_limits
+    });
+}
+
 /// After a change, the new voters may elect a leader below a ballot that they never promised.
 #[test]
 fn a_follower_uses_a_leader_whose_ballot_is_below_a_deposed_one() {

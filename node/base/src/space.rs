@@ -44,6 +44,13 @@ pub fn headroom(free: u64, reserve: u64) -> u64 {
     free.saturating_sub(reserve).saturating_sub(margin)
 }
 
+/// Returns whether at least `least` bytes are free. `before` is the previous result: if it was false, `least` is raised
+/// by an eighth, so that the result does not flap.
+#[must_use]
+pub fn has_enough_space(free: u64, least: u64, before: bool) -> bool {
+    free >= if before { least } else { least.saturating_add(least / 8) }
+}
+
 /// A number of bytes, displayed in binary units as in the settings.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub struct ByteSize(pub u64);

@@ -124,6 +124,8 @@ pub struct Driver {
     pub slow_requests: Arc<SlowRequestLog>,
     /// Measures the duration of fsyncs and applies.
     pub step_timer: StepTimer,
+    /// Whether the log has exceeded the retention limit since the disk became nearly full.
+    pub has_exceeded_retention: bool,
     /// The node's clock.
     pub clock: Clock,
     /// Publishes [`Replica::clock_difference`].

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use base::space::has_enough_space;
 use status::DiskStatus;
+use tracing::warn;
 
 use super::Driver;
 
@@ -22,7 +24,23 @@ impl Driver {
         let after = backup.retained_after().filter(|_| is_affordable());
         self.replica.retain_log_after(after);
         let limit = peer_retention_limit(disk, || self.publisher.reader.live_size());
+        self.warn_of_retention_limit(limit);
         self.replica.limit_peer_retention(limit);
+    }
+
+    /// Logs the first time that the log exceeds the limit, in each period with a nearly full disk.
+    fn warn_of_retention_limit(&mut self, limit: Option<u64>) {
+        let Some(limit_bytes) = limit else {
+            self.has_exceeded_retention = false;
+            return;
+        };
+        let log_bytes = self.replica.status().journal_bytes;
+        if log_bytes > limit_bytes && !std::mem::replace(&mut self.has_exceeded_retention, true) {
+            warn!(
+                log_bytes,
+                limit_bytes, "disk is nearly full, trimming the log: lagging members may need a snapshot"
+            );
+        }
     }
 }
 
@@ -38,7 +56,7 @@ fn can_retain(disk: DiskStatus, lag_seconds: f64, interval: Duration) -> bool {
 ///
 /// A log that is smaller than the store is kept, because the member may have space for it but not for a snapshot.
 fn peer_retention_limit(disk: DiskStatus, store_bytes: impl FnOnce() -> u64) -> Option<u64> {
-    let is_nearly_full = disk.free_bytes < disk.reserve_bytes.saturating_add(disk.reserve_bytes / 8);
+    let is_nearly_full = !has_enough_space(disk.free_bytes, disk.reserve_bytes, false);
     is_nearly_full.then(|| store_bytes().max(MIN_PEER_RETENTION_BYTES))
 }
 

@@ -7,6 +7,7 @@
 
 use std::time::Duration;
 
+use base::space::has_enough_space;
 use engine::capacity::needs_full_disks;
 use engine::requests::RequestHandle;
 use paxos::{DiskSpace, Input};
@@ -15,8 +16,6 @@ use status::{DiskStatus, NodeStatus};
 use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
 use tracing::{info, warn};
-
-use super::space::has_enough_space;
 
 /// How often a node with a full disk checks whether it is needed for a quorum.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);

@@ -186,6 +186,7 @@ impl GroupRun {
             metrics: handles.consensus.clone(),
             slow_requests: handles.slow_requests.clone(),
             step_timer: StepTimer::default(),
+            has_exceeded_retention: false,
             clock,
             clock_difference,
             snapshots,

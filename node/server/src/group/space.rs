@@ -12,7 +12,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use base::space::free_and_total;
+use base::space::{free_and_total, has_enough_space};
 use base::task_pool::{TaskHandle, TaskPool};
 use paxos::DiskSpace;
 use status::DiskStatus;
@@ -119,12 +119,6 @@ fn classify(free: u64, reserve: u64, before: DiskSpace) -> DiskSpace {
     } else {
         DiskSpace::Ample
     }
-}
-
-/// Returns whether at least `least` bytes are free. `before` is the previous result: if it was false, `least` is raised
-/// by an eighth, so that the result does not flap.
-pub(super) fn has_enough_space(free: u64, least: u64, before: bool) -> bool {
-    free >= if before { least } else { least.saturating_add(least / 8) }
 }
 
 #[cfg(test)]

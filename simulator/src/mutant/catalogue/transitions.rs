@@ -124,6 +124,13 @@ pub(super) const TRANSITIONS: Chapter = Chapter {
             expected: Elsewhere(Liveness),
         },
         CatalogueEntry {
+            name: "retention-limit-ignored",
+            title: "A stopped member fills the other disks",
+            change: "A nearly full disk keeps as much log for lagging members as any other.",
+            outcome: "While a member is down, the journals of the others grow until they accept no writes.",
+            expected: Elsewhere(Liveness),
+        },
+        CatalogueEntry {
             name: "staleness-capped",
             title: "No older than the process",
             change: "A state's age is measured from the start of the process at most.",
