@@ -23,7 +23,7 @@ use crate::Api;
 use crate::reads::budget::ResponseBudget;
 use crate::reads::range_encoder;
 use crate::services::admission::DelayedMarker;
-use crate::services::auth::AuthGuard;
+use crate::services::auth::{AuthGuard, has_token};
 use crate::services::client_url::RequestHost;
 use crate::services::open_stream::{headers_need_leader, needs_leader};
 
@@ -164,7 +164,7 @@ impl ServiceRouter {
             self.cluster.clone().call(RequestHost::attach(request))
         } else if path.starts_with("/etcdserverpb.Maintenance/") {
             self.maintenance.clone().call(request)
-        } else if self.api.is_auth_enabled() {
+        } else if self.api.is_auth_enabled() || has_token(|name| request.headers().contains_key(name)) {
             self.guarded.call(request)
         } else {
             self.unguarded.call(request)
@@ -189,7 +189,7 @@ impl ServiceRouter {
     }
 
     fn call_kv_now(&self, request: Request<Message>) -> KvReplyFuture {
-        if self.api.is_auth_enabled() {
+        if self.api.is_auth_enabled() || has_token(|name| request.metadata().contains_key(name)) {
             Box::pin(call::handle(self.guarded.handler.clone(), request))
         } else {
             Box::pin(call::handle(self.unguarded.handler.clone(), request))

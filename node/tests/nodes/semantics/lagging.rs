@@ -582,3 +582,20 @@ async fn lease_queries_need_a_user_once_authentication_was_enabled_through_anoth
     drop(leases);
     fixture.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_read_is_authorized_again_after_another_node_has_disabled_or_enabled_authentication() {
+    let fixture = AuthFixture::start().await;
+    let mut kv = KvClient::new(fixture.channel.clone());
+    fixture.node.choose_remotely(Command::Auth(AuthChange::Disable));
+    kv.range(key("a")).await.expect("no user is needed");
+
+    let secret = Bytes::from_static(&[7; 32]);
+    fixture
+        .node
+        .choose_remotely(Command::Auth(AuthChange::Enable { secret }));
+    let refused = kv.range(with_token("forged", key("a"))).await;
+    assert_eq!(refused.expect_err("no valid token").code(), Code::Unauthenticated);
+    drop(kv);
+    fixture.stop().await;
+}

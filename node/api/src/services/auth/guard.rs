@@ -32,6 +32,9 @@ pub(crate) struct AuthRevision(u64);
 /// The maximum number of attempts for a request. A request is retried if users or roles change while it is executed.
 const MAX_ATTEMPTS: usize = 16;
 
+/// The headers that may carry a token, in order of precedence.
+const TOKEN_HEADERS: [&str; 2] = ["token", "authorization"];
+
 /// Wraps the API with permission checks.
 #[derive(Clone)]
 pub(crate) struct AuthGuard {
@@ -81,7 +84,13 @@ pub(super) fn require(allowed: bool) -> Result<(), Status> {
 
 /// Returns whether `refused` is an authentication or permission error, which stale local state could have caused.
 fn is_auth_error(refused: &Status) -> bool {
-    matches!(refused.code(), Code::PermissionDenied | Code::Unauthenticated)
+    matches!(refused.code(), Code::PermissionDenied | Code::Unauthenticated) || is_kv_error(refused, KvError::EmptyUser)
+}
+
+/// Returns whether a request carries a token. Its client may have logged in through a node that is ahead of this one,
+/// so the request needs the guard even while authentication is disabled here.
+pub(crate) fn has_token(has_header: impl Fn(&str) -> bool) -> bool {
+    TOKEN_HEADERS.into_iter().any(has_header)
 }
 
 /// Returns the current Unix time in seconds.
@@ -99,7 +108,7 @@ pub(super) struct ClientCredentials {
 
 impl ClientCredentials {
     pub(super) fn from_request(metadata: &MetadataMap, extensions: &Extensions) -> ClientCredentials {
-        let token = metadata.get("token").or_else(|| metadata.get("authorization"));
+        let token = TOKEN_HEADERS.into_iter().find_map(|name| metadata.get(name));
         ClientCredentials {
             token: token.cloned(),
             certificate: extensions.get::<CertificateName>().cloned(),
@@ -289,8 +298,10 @@ impl AuthGuard {
             let result = self.check_permissions(&metadata, &extensions, &leases, |asker| check(asker, &message));
             let rights = result.await?;
             match call(self.api.with_auth_revision(rights), request).await {
-                // The write had no effect, because users or roles have changed. Authorize it again.
-                Err(status) if rights.is_some() && is_kv_error(&status, KvError::AuthMoved) => {}
+                // The call had no effect, because users or roles have changed. Authorize it again.
+                Err(status)
+                    if is_kv_error(&status, KvError::AuthMoved)
+                        && (rights.is_some() || has_token(|name| metadata.contains_key(name))) => {}
                 done => return done,
             }
         }
@@ -313,8 +324,8 @@ impl AuthGuard {
             check(asker)
         });
         let result = match result {
-            // The user, password or permission may just have been changed through another node. Catch up and check
-            // again.
+            // Another node may just have changed the user, password or permission, or disabled authentication. Catch
+            // up and check again.
             Err(refused) if is_auth_error(&refused) && self.api.status().healthy => {
                 if self.api.read_barrier(deadline).await.is_err() {
                     return Err(refused);

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! dispatch ─▶ guard (permission check) ─▶ kv │ lease │ cluster │ maintenance │ …     while authentication is enabled
-//!        └──────────────────────────────▶ kv │ lease │ …                             otherwise
+//!        └──────────────────────────────▶ kv │ lease │ …                             otherwise, for calls without a token
 //! ```
 //!
 //! The `services` module lists the permissions that each call needs, and `guard` handles permissions that change during
@@ -28,7 +28,7 @@ use storage::machine::auth::{Access, AuthChange, AuthState as Users, KeyRange};
 use tonic::{Request, Response, Status};
 
 use audit::AuditedRequest;
-pub(crate) use guard::{AuthGuard, AuthRevision};
+pub(crate) use guard::{AuthGuard, AuthRevision, has_token};
 use guard::{ClientCredentials, Principal};
 pub(crate) use password::PasswordHasher;
 pub(crate) use stream_auth::StreamAuth;
