@@ -13,11 +13,11 @@ use proto::etcdserverpb::{ResponseHeader, SnapshotResponse};
 use status::NodeStatus;
 use storage::machine::Revision;
 use storage::snapshot::SnapshotVerifier;
-use tokio::sync::mpsc;
 use tonic::Status;
 use tonic::metadata::MetadataMap;
 
 use super::maintenance::{MAX_BLOB_BYTES, origin};
+use super::snapshot_sender::SnapshotSender;
 use crate::error::from_state_error;
 use crate::{Api, ETCD_VERSION};
 
@@ -32,24 +32,20 @@ pub(crate) fn wants_native_format(metadata: &MetadataMap) -> bool {
 }
 
 impl Api {
-    /// Sorts the state and sends the backup. Blocks while the client is slow, and stops if the client disconnects.
-    pub(crate) fn stream_backup(&self, sender: &mpsc::Sender<Result<SnapshotResponse, Status>>) {
+    /// Sorts the state and sends the backup. Blocks while the client is slow, and stops if it disconnects or stalls.
+    pub(crate) fn stream_backup(&self, sender: &mut SnapshotSender) {
         let sent = self.sort_backup(sender).and_then(|sorted| match sorted {
             Some((layout, revision)) => self.send_backup(&layout, revision, sender),
             None => Ok(()),
         });
         if let Err(status) = sent {
-            // Sending fails only if the client has disconnected.
-            let _ = sender.blocking_send(Err(status));
+            sender.fail(status);
         }
     }
 
     /// Prepares a backup of the current state, and returns it with its revision. Returns `None` if the client has
     /// disconnected.
-    fn sort_backup(
-        &self,
-        sender: &mpsc::Sender<Result<SnapshotResponse, Status>>,
-    ) -> Result<Option<(PreparedBackup, Revision)>, Status> {
+    fn sort_backup(&self, sender: &SnapshotSender) -> Result<Option<(PreparedBackup, Revision)>, Status> {
         let status = Api::status(self);
         if !has_disk_space(&status) {
             return Err(Status::resource_exhausted(
@@ -83,7 +79,7 @@ impl Api {
         &self,
         layout: &PreparedBackup,
         revision: Revision,
-        sender: &mpsc::Sender<Result<SnapshotResponse, Status>>,
+        sender: &mut SnapshotSender,
     ) -> Result<(), Status> {
         let mut blobs = BlobWriter {
             sender,
@@ -114,7 +110,7 @@ fn backup_error(error: &dyn std::fmt::Display) -> Status {
 
 /// A writer that sends its bytes as `SnapshotResponse` messages of equal size.
 struct BlobWriter<'s> {
-    sender: &'s mpsc::Sender<Result<SnapshotResponse, Status>>,
+    sender: &'s mut SnapshotSender,
     header: ResponseHeader,
     /// The number of bytes that have not been sent yet.
     remaining: u64,
@@ -130,8 +126,8 @@ impl BlobWriter<'_> {
             blob,
             version: ETCD_VERSION.to_owned(),
         };
-        let sent = self.sender.blocking_send(Ok(response));
-        sent.map_err(|_| io::Error::from(ErrorKind::BrokenPipe))
+        let is_sent = self.sender.send(response);
+        is_sent.then_some(()).ok_or_else(|| ErrorKind::BrokenPipe.into())
     }
 }
 

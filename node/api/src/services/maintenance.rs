@@ -25,15 +25,13 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use super::backup::wants_native_format;
+use super::snapshot_sender::{SnapshotMessage, SnapshotSender};
 use crate::error::{from_state_error, from_transfer_error};
 use crate::reads::scheduling::{read_deadline, run_blocking};
 use crate::{Api, ETCD_VERSION};
 
 /// The maximum size of a snapshot message, which is below the default limits of clients.
 pub(crate) const MAX_BLOB_BYTES: usize = 512 << 10;
-
-/// The number of snapshot messages that are read ahead of the client.
-const READ_AHEAD_MESSAGES: usize = 4;
 
 type SnapshotStream = Pin<Box<dyn Stream<Item = Result<SnapshotResponse, Status>> + Send>>;
 
@@ -247,10 +245,7 @@ impl Api {
 
     /// Starts a thread that streams the current state: in Synod's format if `native` is set, otherwise as an etcd
     /// backup.
-    pub(crate) fn stream_state(
-        &self,
-        native: bool,
-    ) -> Result<mpsc::Receiver<Result<SnapshotResponse, Status>>, Status> {
+    pub(crate) fn stream_state(&self, native: bool) -> Result<mpsc::Receiver<SnapshotMessage>, Status> {
         let permits = if native {
             &self.inner.snapshots
         } else {
@@ -258,14 +253,14 @@ impl Api {
         };
         let permit = permits.clone().try_acquire_owned();
         let permit = permit.map_err(|_| Status::resource_exhausted("etcdserver: too many requests"))?;
-        let (sender, receiver) = mpsc::channel(READ_AHEAD_MESSAGES);
+        let (mut sender, receiver) = SnapshotSender::channel(self);
         let api = self.clone();
         let work = move || {
             if native {
-                api.stream_snapshot(&sender);
+                api.stream_snapshot(&mut sender);
             } else {
                 lower_thread_priority();
-                api.stream_backup(&sender);
+                api.stream_backup(&mut sender);
             }
             drop(permit);
         };
@@ -274,8 +269,8 @@ impl Api {
         Ok(receiver)
     }
 
-    /// Encodes and sends a Synod snapshot. Blocks while the client is slow, and stops if the client disconnects.
-    fn stream_snapshot(&self, sender: &mpsc::Sender<Result<SnapshotResponse, Status>>) {
+    /// Encodes and sends a Synod snapshot. Blocks while the client is slow, and stops if it disconnects or stalls.
+    fn stream_snapshot(&self, sender: &mut SnapshotSender) {
         let status = Api::status(self);
         let (mut encoder, mut sent, mut at) = (Encoder::default(), 0, Revision::FIRST);
         let mut send = |revision, blob: Bytes, last: bool| {
@@ -287,7 +282,7 @@ impl Api {
                 blob,
                 version: ETCD_VERSION.to_owned(),
             };
-            sender.blocking_send(Ok(response)).is_ok()
+            sender.send(response)
         };
         let mut wanted = true;
         let read = self.inner.store.snapshot(origin(&status), &mut |revision, chunk| {
@@ -301,8 +296,7 @@ impl Api {
         match read {
             Ok(()) if wanted => _ = send(at, encoder.finish(), true),
             Ok(()) => {}
-            // Sending fails only if the client has disconnected.
-            Err(unread) => _ = sender.blocking_send(Err(from_state_error(unread, &status))),
+            Err(unread) => sender.fail(from_state_error(unread, &status)),
         }
     }
 

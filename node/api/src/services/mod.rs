@@ -6,7 +6,7 @@
 //! | [`lock`], [`election`] | locks and elections, both built on [`lock_queue`] |
 //! | [`auth`] | users, roles, logins and permission checks |
 //! | [`cluster`], [`client_url`], [`maintenance`] | members and their URLs; status, alarms and hashes |
-//! | [`backup`], [`mod@backup_page`] | backups in etcd's format and in Synod's |
+//! | [`backup`], [`mod@backup_page`], [`snapshot_sender`] | backups in etcd's format and in Synod's; their transfer |
 //! | [`health`], [`health_page`] | health checks over gRPC and HTTP |
 //! | [`convert`], [`quota`], [`proposal`] | the steps of a write: conversion, quota check and proposal |
 //! | [`admission`], [`open_stream`] | delays new calls; closes open streams |
@@ -33,4 +33,5 @@ pub(crate) mod quota;
 pub(crate) mod range_stream;
 pub(crate) mod recent_clients;
 pub(crate) mod rollback;
+pub(crate) mod snapshot_sender;
 pub mod watch;

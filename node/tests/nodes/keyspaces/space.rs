@@ -6,7 +6,7 @@ use std::process::Command;
 use futures_util::future::join_all;
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::{DefragmentRequest, RequestOp, TxnRequest};
+use proto::etcdserverpb::{DefragmentRequest, RequestOp, SnapshotRequest, TxnRequest};
 use server::http::import::{PATH, StepRequest};
 use storage::machine::{CopyChange, CopyStep};
 use tonic::transport::Channel;
@@ -297,4 +297,31 @@ async fn a_keyspace_without_the_space_to_open_does_not_fill_the_disk() {
     leave_free(&mut disk, 1 << 30);
     assert_eq!(get_with_retry(&cluster, port, "small").await, small);
     put_with_retry(&cluster, cluster.members[0].clients, put("k", "v")).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_full_disk_cancels_a_snapshot_download_whose_client_has_stopped_reading() {
+    let Some(mut disk) = FaultyDisk::mount(env!("CARGO"), None) else {
+        return;
+    };
+    let cluster = start(1, &disk, "").await;
+    fill(&cluster, 0, 16).await;
+    let endpoint = Channel::from_shared(cluster.members[0].endpoint()).expect("a URL");
+    let download = MaintenanceClient::new(endpoint.connect_lazy())
+        .snapshot(SnapshotRequest {})
+        .await;
+    let mut download = download.expect("a snapshot").into_inner();
+    leave_free(&mut disk, RESERVE_BYTES - (1 << 20));
+    retry_until_ok(&cluster, async || {
+        let is_cancelled = cluster.members[0].read_log().contains("cancelled a snapshot download");
+        is_cancelled.then_some(()).ok_or(Status::unavailable("not cancelled"))
+    })
+    .await;
+    let error = loop {
+        match download.message().await {
+            Ok(message) => assert!(message.is_some(), "a truncated stream ends without an error"),
+            Err(error) => break error,
+        }
+    };
+    assert_eq!(error.code(), Code::DeadlineExceeded, "{error}");
 }
