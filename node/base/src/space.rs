@@ -18,16 +18,27 @@ const MAX_MARGIN_BYTES: u64 = 16 << 20;
 const STRIDE_BYTES: u64 = 1 << 20;
 const SAMPLE_BYTES: u64 = 64 << 10;
 
-/// Returns the bytes available to this process and the total size of the file system that contains `dir`.
+/// A file system with fewer free inodes counts as full, because flushes and compactions create files.
+const MIN_FREE_INODES: u64 = 64;
+
+/// Returns the bytes available to this process and the total size of the file system that contains `dir`. No bytes are
+/// available if the file system has run out of inodes.
 ///
 /// # Errors
 /// Fails if `statvfs` fails.
 pub fn free_and_total(dir: &Path) -> io::Result<(u64, u64)> {
     let disk = rustix::fs::statvfs(dir)?;
+    let is_out_of_inodes = lacks_inodes(disk.f_favail, disk.f_files);
+    let free_blocks = if is_out_of_inodes { 0 } else { disk.f_bavail };
     Ok((
-        disk.f_bavail.saturating_mul(disk.f_frsize),
+        free_blocks.saturating_mul(disk.f_frsize),
         disk.f_blocks.saturating_mul(disk.f_frsize),
     ))
+}
+
+/// File systems without a limit on inodes, such as Btrfs, report a total of 0.
+fn lacks_inodes(free: u64, total: u64) -> bool {
+    total > 0 && free < MIN_FREE_INODES
 }
 
 /// Returns `path` or its nearest existing ancestor, which is on the file system where `path` would be created.
@@ -187,6 +198,13 @@ mod tests {
         let missing = std::env::temp_dir().join("not/created/yet");
         assert_eq!(DiskReserve::new(&missing, 0).check(1), Ok(()));
         assert!(DiskReserve::new(&missing, 1 << 60).check(1).is_err());
+    }
+
+    #[test]
+    fn only_a_file_system_with_a_limit_runs_out_of_inodes() {
+        assert!(lacks_inodes(63, 1000));
+        assert!(!lacks_inodes(64, 1000));
+        assert!(!lacks_inodes(0, 0));
     }
 
     #[test]
