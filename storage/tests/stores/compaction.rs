@@ -436,6 +436,8 @@ fn a_command_of_a_newer_build_stops_the_state_machine() {
 
 #[cfg(feature = "rocks")]
 mod on_disk {
+    use std::time::{Duration, Instant};
+
     use super::*;
     use storage::tables::{RocksTables, StateSettings};
 
@@ -503,11 +505,15 @@ mod on_disk {
         let collector = store.machine.garbage_collector().expect("a healthy disk");
         collector.flush().expect("a healthy disk");
         store.machine.reader().reclaim().expect("a healthy disk");
-        let after = files(dir.path());
-        assert!(
-            after < 1_000_000,
-            "0.2 MB are left to keep, but the size is {after} bytes"
-        );
+        // RocksDB deletes the replaced files in the background.
+        let deadline = Instant::now() + Duration::from_secs(120);
+        while let after @ 1_000_000.. = files(dir.path()) {
+            assert!(
+                Instant::now() < deadline,
+                "0.2 MB are left to keep, but the size is {after} bytes"
+            );
+            std::thread::sleep(Duration::from_millis(10));
+        }
         assert_eq!(values(&store.machine.reader(), 0).expect("now").len(), 200);
     }
 }
