@@ -36,6 +36,12 @@ pub fn free_and_total(dir: &Path) -> io::Result<(u64, u64)> {
     ))
 }
 
+/// Returns whether the file system that contains `dir` has run out of inodes.
+#[must_use]
+pub fn is_out_of_inodes(dir: &Path) -> bool {
+    rustix::fs::statvfs(dir).is_ok_and(|disk| lacks_inodes(disk.f_favail, disk.f_files))
+}
+
 /// File systems without a limit on inodes, such as Btrfs, report a total of 0.
 fn lacks_inodes(free: u64, total: u64) -> bool {
     total > 0 && free < MIN_FREE_INODES

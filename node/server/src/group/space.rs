@@ -12,7 +12,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use base::space::{free_and_total, has_enough_space};
+use base::space::{free_and_total, has_enough_space, is_out_of_inodes};
 use base::task_pool::{TaskHandle, TaskPool};
 use paxos::DiskSpace;
 use status::DiskStatus;
@@ -99,6 +99,9 @@ impl SpaceChecker {
         });
         let (dir, reserve) = (self.dir.display(), self.reserve);
         match (enough_before, enough) {
+            (true, false) if is_out_of_inodes(&self.dir) => {
+                error!(%dir, "file system is out of inodes (df -i), rejecting writes until files are removed");
+            }
             (true, false) => error!(
                 %dir, free, reserve,
                 "free disk space below storage.reserve_bytes, rejecting writes until space is freed"
