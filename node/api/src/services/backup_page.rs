@@ -6,12 +6,12 @@ use axum::extract::{Query, State};
 use axum::routing::{MethodRouter, get};
 use futures_util::stream::{StreamExt as _, TryStreamExt as _, iter};
 use http::StatusCode;
-use proto::etcdserverpb::SnapshotResponse;
 use serde::Deserialize;
 use tokio::sync::mpsc::Receiver;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
+use super::snapshot_sender::SnapshotMessage;
 use crate::Api;
 
 const TOKEN_REQUIRED_MESSAGE: &str = "the keyspace has authentication enabled, and this node has no admin token. Set admin.token_file and pass --token-file, \
@@ -47,7 +47,7 @@ pub fn backup_page(api: Api, has_token: bool) -> MethodRouter {
 }
 
 impl Api {
-    async fn backup(&self, query: &BackupQuery) -> Result<Receiver<Result<SnapshotResponse, Status>>, Status> {
+    async fn backup(&self, query: &BackupQuery) -> Result<Receiver<SnapshotMessage>, Status> {
         if !query.serializable {
             self.read_barrier(self.inner.default_deadline).await?;
         }
