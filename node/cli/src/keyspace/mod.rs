@@ -76,7 +76,7 @@ enum Command {
     Reads(ReadsArgs),
     /// Sets or removes a keyspace's write rate limit
     Limit(LimitArgs),
-    /// Deletes a keyspace; clients lose access immediately, and the data is erased after a day
+    /// Deletes a keyspace; reachable nodes stop serving it immediately, and the data is erased after a day
     Delete(DeleteArgs),
     /// Restores a deleted keyspace
     Undelete(NameArgs),
