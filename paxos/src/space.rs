@@ -2,9 +2,10 @@
 //!
 //! Promises and votes need journal records. So with a full disk, a node does not promise, vote or campaign, and a
 //! leader steps down. Work that needs no new records continues: the node follows the leader, serves its log to peers,
-//! and serves reads from its applied state. A leader whose disk stalls also steps down, if the other nodes can elect a
-//! new leader. It could still lead, but everything that depends on its own journal, above all its state machine, would
-//! wait for the disk.
+//! and serves reads from its applied state. A read that needs a slot which the node lacks is rejected at once.
+//!
+//! A leader whose disk stalls also steps down, if the other nodes can elect a new leader. It could still lead, but
+//! everything that depends on its own journal, above all its state machine, would wait for the disk.
 //!
 //! A leader with a full disk notifies its followers, so that they stop waiting for it, and rejects its clients'
 //! requests.

@@ -105,6 +105,10 @@ pub fn from_failure(failure: RequestError, status: &NodeStatus) -> Status {
 #[must_use]
 pub fn from_read_failure(failure: RequestError, status: &NodeStatus) -> Status {
     match failure {
+        // Unlike the error for a write, this code makes clients retry at another endpoint.
+        RequestError::Refused(RejectionReason::NoSpace) => Status::unavailable(
+            "synod: this member cannot apply recent writes, because its disk is full (alarm NOSPACE): use another member",
+        ),
         RequestError::Unknown(UnknownOutcome::LeaderChanged) => Status::unavailable("etcdserver: leader changed"),
         RequestError::Unknown(UnknownOutcome::TimedOut) if status.leader.is_none() => {
             Status::unavailable("etcdserver: no leader")

@@ -7,6 +7,7 @@ use base::audit::Actor;
 use base::clock::unix_time;
 use engine::peer_versions::{self, VersionError};
 use engine::requests::RequestError;
+use paxos::RejectionReason;
 use ring::digest::{SHA256, digest};
 use ring::rand::SystemRandom;
 use serde::{Deserialize, Serialize};
@@ -148,7 +149,11 @@ pub(crate) async fn verify(default: &AdminState, secret: &str) -> Result<(String
     let check = || find_valid(&*local_records(default)?, secret, unix_time().as_secs());
     match check() {
         // Another node may have created the token a moment ago.
-        Err(VerifyError::Unknown) if catch_up(default).await => check(),
+        Err(VerifyError::Unknown) => match catch_up(default).await {
+            Ok(()) => check(),
+            Err(RequestError::Refused(RejectionReason::NoSpace)) => Err(VerifyError::StateIncomplete),
+            Err(_) => Err(VerifyError::Unknown),
+        },
         result => result,
     }
 }
@@ -192,14 +197,16 @@ fn local_records(default: &AdminState) -> Result<Arc<AccessRecords>, VerifyError
     default.state.access().ok_or(VerifyError::StateIncomplete)
 }
 
-/// Waits until the state has every acknowledged change, and returns whether it has. In an outage it does not wait.
-async fn catch_up(default: &AdminState) -> bool {
-    let requests = &default.requests;
-    requests.status().has_healthy_leader() && requests.read_barrier(default.request_timeout).await.is_ok()
+/// Waits until the state has every acknowledged change. In an outage it fails without waiting.
+async fn catch_up(default: &AdminState) -> Result<(), RequestError> {
+    if !default.requests.status().has_healthy_leader() {
+        return Err(RequestError::Refused(RejectionReason::NoLeader));
+    }
+    default.requests.read_barrier(default.request_timeout).await.map(drop)
 }
 
 pub(crate) async fn list(default: &AdminState) -> Result<TokenList, VerifyError> {
-    let stale = !catch_up(default).await;
+    let stale = catch_up(default).await.is_err();
     let records = local_records(default)?;
     let tokens = records.tokens.iter().map(|(name, token)| status(name, token)).collect();
     Ok(TokenList { tokens, stale })

@@ -14,7 +14,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use control::auth_version::AuthVersion;
 use engine::auth_query::{self, GuardedQueryError};
+use engine::requests::RequestError;
 use http::Extensions;
+use paxos::RejectionReason;
 use storage::machine::auth::{Access, AuthState};
 use storage::machine::{Command, GuardedCommand, KvError};
 use tonic::metadata::{AsciiMetadataValue, MetadataMap};
@@ -193,6 +195,15 @@ impl Api {
         self.check_auth_unchanged()
     }
 
+    /// Tries to apply all changes of users and roles before a request is denied, and returns whether it has. Fails if
+    /// a full disk prevents that: the client must then ask another node, because this one may lag for a long time.
+    pub(crate) async fn catch_up_before_denial(&self, deadline: Duration) -> Result<bool, Status> {
+        match self.inner.requests.read_barrier(deadline).await {
+            Err(full @ RequestError::Refused(RejectionReason::NoSpace)) => Err(from_read_failure(full, &self.status())),
+            result => Ok(result.is_ok()),
+        }
+    }
+
     /// For calls that need no quorum. A node that needs a snapshot may miss changes of users and roles for minutes, so
     /// it confirms with the leader that there were none.
     pub(crate) async fn confirm_users_if_behind(&self) -> Result<(), Status> {
@@ -327,7 +338,7 @@ impl AuthGuard {
             // Another node may just have changed the user, password or permission, or disabled authentication. Catch
             // up and check again.
             Err(refused) if is_auth_error(&refused) && self.api.status().healthy => {
-                if self.api.read_barrier(deadline).await.is_err() {
+                if !self.api.catch_up_before_denial(deadline).await? {
                     return Err(refused);
                 }
                 self.check_locally(metadata, extensions, &check)?

@@ -23,7 +23,7 @@ use crate::services::auth::WatchAuth;
 
 /// A watch request that was denied by possibly stale local permissions, together with a read barrier. The request is
 /// authorized again when the barrier completes.
-type PendingRecheck = (WatchRequest, Pin<Box<dyn Future<Output = ()> + Send>>);
+type PendingRecheck = (WatchRequest, Pin<Box<dyn Future<Output = Result<bool, Status>> + Send>>);
 
 /// Events of which only a part is encoded so far.
 enum UnsentEvents {
@@ -79,7 +79,7 @@ impl WatchResponseStream {
     /// Handles the client's next request; an error ends the stream.
     fn poll_request(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Status>> {
         if let Some((_, barrier)) = &mut self.recheck {
-            ready!(barrier.as_mut().poll(context));
+            ready!(barrier.as_mut().poll(context))?;
         }
         if let Some((request, _)) = self.recheck.take() {
             return Poll::Ready(self.handle_request(request, true));
@@ -111,9 +111,7 @@ impl WatchResponseStream {
                         // The user, password or permission may just have been changed through another node. Catch up
                         // and check again.
                         let api = self.api.clone();
-                        let barrier = async move {
-                            let _ = api.read_barrier(api.inner.default_deadline).await;
-                        };
+                        let barrier = async move { api.catch_up_before_denial(api.inner.default_deadline).await };
                         let request_union = Some(RequestUnion::CreateRequest(create));
                         self.recheck = Some((WatchRequest { request_union }, Box::pin(barrier)));
                         return Ok(());
