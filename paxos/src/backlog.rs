@@ -3,7 +3,7 @@
 //! A disk may hang for a long time and then recover. Meanwhile its node cannot vote, but the other nodes choose values
 //! without it. So a node whose backlog is too large stops voting, learning and proposing. To the leader this looks like
 //! message loss: the leader retransmits until a quorum has voted, and never waits for more than a quorum. When the disk
-//! recovers, the node fetches the missing values.
+//! recovers, the node fetches the missing values. The driver can impose the same state, if the disk lacks the space.
 
 use alloc::collections::VecDeque;
 
@@ -12,6 +12,7 @@ use crate::context::Context;
 use crate::effect::{Record, Write, WriteId};
 use crate::message::Envelope;
 use crate::mutant::{Mutant, mutated};
+use crate::replica::Replica;
 
 /// Writes that are not durable yet.
 #[derive(Clone, Hash, Debug, Default)]
@@ -19,6 +20,8 @@ pub(crate) struct Backlog {
     /// The ID and size of each write, oldest first.
     writes: VecDeque<(WriteId, usize)>,
     bytes: usize,
+    /// Whether the driver has paused the writing of values.
+    pub(crate) is_paused: bool,
 }
 
 impl Backlog {
@@ -52,10 +55,19 @@ impl Write {
     }
 }
 
+impl Replica {
+    /// Pauses or resumes voting, learning and proposing, as if the write backlog were at its limit. A paused node still
+    /// promises, relays messages and applies the values that it has.
+    pub fn pause_values(&mut self, is_paused: bool) {
+        self.cx.backlog.is_paused = is_paused;
+    }
+}
+
 impl Context {
     /// E6: returns whether the write backlog has reached its limit, so that this node takes no more values.
     pub(crate) fn is_backlogged(&self) -> bool {
-        self.backlog.bytes >= self.options.max_backlog_bytes && !mutated(Mutant::BacklogIgnored)
+        let is_at_limit = self.backlog.bytes >= self.options.max_backlog_bytes;
+        (is_at_limit || self.backlog.is_paused) && !mutated(Mutant::BacklogIgnored)
     }
 
     /// E6: returns whether the values in memory have reached their limit.

@@ -301,6 +301,10 @@ impl Replica {
             chosen,
         } = served;
         self.cx.log.raise_known(chosen);
+        if self.cx.backlog.is_paused {
+            // The peer has the slots, so it must not count as unresponsive, which would lead to a snapshot (C3).
+            self.catch_up.asked.take_if(|asked| *asked == from);
+        }
         if !self.cx.has_space() || self.cx.is_backlogged() {
             // E5, E6: learned values must be written to the journal, which is not possible now.
             return;

@@ -17,7 +17,7 @@ use status::{Abstention, NodeStatus, members_where, short_of_votes};
 pub const KEYSPACE_BYTES: u64 = 13 << 20;
 
 /// The number of times that each byte of a bulk write is stored: once in the journal and once in the state.
-const WRITE_AMPLIFICATION: u64 = 2;
+pub(crate) const WRITE_AMPLIFICATION: u64 = 2;
 
 /// The upper bound on the temporary space that is set aside for flushes and compactions. Below this bound, half the
 /// size of the store is set aside.

@@ -41,7 +41,7 @@ use std::time::Duration;
 use base::clock::Clock;
 use base::failure::during;
 use engine::drain::{DrainHandle, DrainTimeouts, TRANSFER_TIMEOUT};
-use engine::driver::NodePeers;
+use engine::driver::{NodePeers, UnmeasuredBytes};
 use engine::metrics::{MaintenanceMetrics, RenewalMetrics};
 use engine::peer_versions::PeerVersions;
 use engine::requests::RequestHandle;
@@ -147,6 +147,7 @@ async fn serve(settings: Arc<Settings>, start: StartOptions, stop_signal: stop::
     let node = NodeParts {
         clock,
         memory,
+        unmeasured_bytes: UnmeasuredBytes::default(),
         transport: transport.clone(),
         peers: NodePeers::default(),
         peer_versions: PeerVersions::load(&settings.data_dir),

@@ -27,6 +27,7 @@ mod link_losses;
 mod old_slots;
 mod outbound;
 mod publish;
+mod reserve_usage;
 mod retention;
 mod vote_status;
 
@@ -34,9 +35,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use control::vote_check::{LeaderView, VoteChecks};
-use paxos::{Event, Input, LeaderQuery, Outcome, Output, PeerPath, RejectionReason, Replica, Slot, Time, Write};
+use paxos::{
+    DiskSpace, Event, Input, LeaderQuery, Outcome, Output, PeerPath, RejectionReason, Replica, Slot, Time, Write,
+};
 use quorum::NodeId;
-use status::Abstention;
+use status::{Abstention, DiskStatus};
 use storage::journal::{Journal, SubmitError};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
@@ -48,6 +51,7 @@ pub use core_sender::CoreSender;
 pub use link_losses::LossCounts;
 pub use outbound::MessageSender;
 pub use publish::StatusPublisher;
+pub use reserve_usage::{ReserveUsage, UnmeasuredBytes};
 pub use vote_status::VOTE_REPORTS_SINCE;
 
 use base::clock::Clock;
@@ -126,6 +130,8 @@ pub struct Driver {
     pub step_timer: StepTimer,
     /// Whether the log has exceeded the retention limit since the disk became nearly full.
     pub has_exceeded_retention: bool,
+    /// Limits the writes while the node votes on its disk reserve.
+    pub reserve_usage: ReserveUsage,
     /// The node's clock.
     pub clock: Clock,
     /// Publishes [`Replica::clock_difference`].
@@ -258,6 +264,7 @@ impl Driver {
                 }
                 self.replica.step(now, input);
             }
+            self.update_pause(self.disk_on_reserve());
             for inbound in frames.drain(..) {
                 self.receive(now, inbound);
             }
@@ -296,13 +303,35 @@ impl Driver {
             .map_or_else(|| Instant::now() + Duration::from_secs(3600), Instant::from_std)
     }
 
+    /// Returns the status of the disk if it is full, and the core writes nevertheless because a quorum needs this node.
+    fn disk_on_reserve(&self) -> Option<DiskStatus> {
+        // The core is told that space is scarce in that case, so a healthy node does not read the status.
+        let is_scarce = self.publisher.core_space == DiskSpace::Scarce;
+        is_scarce
+            .then(|| *self.publisher.space.borrow())
+            .filter(|disk| !disk.enough)
+    }
+
+    /// Pauses the core while it could exceed its half of the reserve on `full_disk`. Returns whether it is paused.
+    fn update_pause(&mut self, full_disk: Option<DiskStatus>) -> bool {
+        let is_paused = full_disk.is_some_and(|disk| self.reserve_usage.must_pause(disk));
+        self.replica.pause_values(is_paused);
+        is_paused
+    }
+
     fn receive(&mut self, now: Time, inbound: InboundFrames) {
+        let full_disk = self.disk_on_reserve();
         for frame in inbound.frames {
             if self.peers.receive_report(inbound.from, &frame) {
                 continue;
             }
             match frames::decode(inbound.from, frame) {
-                Ok(envelope) => self.replica.step(now, Input::Receive(envelope)),
+                Ok(envelope) => {
+                    if full_disk.is_some() && !self.update_pause(full_disk) {
+                        self.reserve_usage.record_message(&envelope.message);
+                    }
+                    self.replica.step(now, Input::Receive(envelope));
+                }
                 Err(garbage) => {
                     self.metrics.count_invalid_frame();
                     warn!(peer = %inbound.from, reason = %garbage, "dropped invalid frame from peer");
@@ -355,6 +384,8 @@ impl Driver {
                 Output::Event(event) => self.report_event(event),
             }
         }
+        let on_reserve = self.disk_on_reserve().map_or(&[][..], |_| &writes);
+        self.reserve_usage.record_writes(on_reserve);
         if let Some(first) = writes.first() {
             self.step_timer.begin_write(first.id);
             self.journal.submit(writes)?;
@@ -419,6 +450,8 @@ impl Driver {
     /// Passes the transport's measurements to the core and publishes the status. Called periodically.
     fn run_periodic_tasks(&mut self) {
         let now = self.clock.now();
+        let (core, disk) = (self.replica.status(), *self.publisher.space.borrow());
+        self.reserve_usage.recount(core.chosen, core.flushed, disk);
         let nodes: Vec<_> = self
             .replica
             .configuration()

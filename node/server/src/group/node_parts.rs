@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use base::clock::Clock;
-use engine::driver::NodePeers;
+use engine::driver::{NodePeers, UnmeasuredBytes};
 use engine::peer_versions::PeerVersions;
 use quorum::NodeId;
 use storage::memory::MemoryBudget;
@@ -21,6 +21,8 @@ pub struct NodeParts {
     pub clock: Clock,
     /// The memory that the caches and write buffers of all logs share.
     pub memory: MemoryBudget,
+    /// The disk space that the logs are about to take from the reserve.
+    pub unmeasured_bytes: UnmeasuredBytes,
     /// The connections to peers.
     pub transport: Transport,
     /// The peers of all logs.

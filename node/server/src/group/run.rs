@@ -8,7 +8,9 @@ use api::watch::{WatchDispatcher, WatchIntervals};
 use base::failure::{FatalError, during};
 use base::task_pool::TaskHandle;
 use control::vote_check::VoteChecks;
-use engine::driver::{Applier, ApplierError, Driver, DriverExit, LogPeers, LossCounts, MessageSender, StatusPublisher};
+use engine::driver::{
+    Applier, ApplierError, Driver, DriverExit, LogPeers, LossCounts, MessageSender, ReserveUsage, StatusPublisher,
+};
 use engine::leases;
 use engine::memory::LogMemory;
 use engine::requests::{PendingRequests, RequestInbox};
@@ -187,6 +189,7 @@ impl GroupRun {
             slow_requests: handles.slow_requests.clone(),
             step_timer: StepTimer::default(),
             has_exceeded_retention: false,
+            reserve_usage: ReserveUsage::new(node.unmeasured_bytes.clone()),
             clock,
             clock_difference,
             snapshots,
