@@ -21,6 +21,10 @@ paxos::mutants! {
     AdaptationAwaitsCatalogue = "adaptation-awaits-catalogue", "M6";
     /// The grace period of a keyspace's second deletion counts from its first one.
     DeletionAgeInherited = "deletion-age-inherited", "S9";
+    /// A node reports a keyspace as purged although its catalogue has not reached the keyspace's creation.
+    UnknownKeyspacePurged = "unknown-keyspace-purged", "S10";
+    /// A node reports the purges of its own cluster to a node of another one.
+    ForeignPurgeReported = "foreign-purge-reported", "S10";
     /// The leader renews a lease for a node that has authorized the renewal with outdated users.
     StaleUsersAccepted = "stale-users-accepted", "U3";
     /// A node creates a replica although it lacks the keyspace's client CA.

@@ -14,10 +14,11 @@
 //!    [`replica_may_stop`](storage::machine::replica_may_stop) holds.
 
 mod deletions;
+mod purges;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,11 +29,12 @@ use storage::machine::{Command, DeletionCommand, Erasure, Keyspace, KeyspaceChan
 
 pub use deletions::DeletionAge;
 use deletions::DeletionTimers;
+pub use purges::PurgeQuery;
 
 /// The delays of a [`ReplicaController`].
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub struct ReplicaTimings {
-    /// The pause after a replica could not be started or erased.
+    /// The pause after a replica could not be started or erased, and between queries for purges.
     pub retry_interval: Duration,
     /// How long a deleted keyspace can be undeleted.
     pub grace_period: Duration,
@@ -75,6 +77,8 @@ pub struct ReplicaView<'a> {
     pub keyspaces: &'a Arc<Keyspaces>,
     /// A10: whether this node's disk is trusted in the log of `default`.
     pub is_trusted: bool,
+    /// Whether this node's disk is full, so that the catalogue may not advance.
+    pub is_disk_full: bool,
     /// The keyspaces that run here, or have a directory or a line in the roster, by number.
     pub replicas: BTreeMap<u64, LocalReplica<'a>>,
 }
@@ -98,6 +102,17 @@ pub enum ReplicaAction {
     },
     /// Remove the purged keyspace with this number from the roster, and erase its directory.
     Remove(u64),
+    /// S10: send a [`PurgeQuery`] for these numbers to the peers, and pass each response to
+    /// [`ReplicaController::on_purged`].
+    QueryPurges(BTreeSet<u64>),
+    /// S10: like [`ReplicaAction::Erase`], for a keyspace that a peer has reported as purged. The line in the roster
+    /// stays until [`ReplicaAction::Remove`], so that this node's outdated catalogue cannot start an empty replica (S2).
+    ErasePurged {
+        /// The keyspace, whose replica has stopped.
+        row: Keyspace,
+        /// This node's last identity in it.
+        member: MemberId,
+    },
     /// Store these ages for [`ReplicaController::new`] in the next process. Losing them only delays a purge.
     SaveDeletionAges(Vec<DeletionAge>),
     /// Wait until this node has applied everything that `default` has committed.
@@ -137,6 +152,9 @@ pub struct ReplicaController {
     keyspaces: Arc<Keyspaces>,
     targets: BTreeMap<u64, ReplicaTarget>,
     deletions: DeletionTimers,
+    /// S10: the keyspaces in `targets` that a peer has reported as purged.
+    purged: BTreeSet<u64>,
+    query_purges_at: Duration,
     request: RequestState,
     has_named_purges: bool,
 }
@@ -166,6 +184,8 @@ impl ReplicaController {
             keyspaces: Arc::default(),
             targets: BTreeMap::new(),
             deletions: DeletionTimers::new(ages),
+            purged: BTreeSet::new(),
+            query_purges_at: Duration::ZERO,
             request: RequestState::Idle,
             has_named_purges: false,
         }
@@ -187,6 +207,7 @@ impl ReplicaController {
         for row in view.keyspaces.catalogue.values() {
             actions.extend(self.step_replica(now, view, row));
         }
+        actions.extend(self.next_purge_query(now, view));
         self.deletions.advance(now, view.keyspaces);
         let unsaved = self.deletions.take_unsaved(now, self.timings.save_interval);
         actions.extend(unsaved.map(ReplicaAction::SaveDeletionAges));
@@ -199,7 +220,19 @@ impl ReplicaController {
         self.has_named_purges = is_supported;
     }
 
-    /// Records that a [`ReplicaAction::Erase`] of the last step has succeeded.
+    /// S10: records a peer's response to a [`ReplicaAction::QueryPurges`].
+    pub fn on_purged(&mut self, numbers: &BTreeSet<u64>) {
+        let known = numbers.iter().filter(|number| self.targets.contains_key(number));
+        self.purged.extend(known);
+    }
+
+    /// Returns whether a peer has reported as purged a keyspace that is still in this node's catalogue.
+    #[must_use]
+    pub fn is_purged(&self, number: u64) -> bool {
+        self.purged.contains(&number)
+    }
+
+    /// Records that a [`ReplicaAction::Erase`] or [`ReplicaAction::ErasePurged`] of the last step has succeeded.
     pub fn on_erased(&mut self, number: u64) {
         if let Some(target) = self.targets.get_mut(&number) {
             target.is_erased = true;
@@ -249,10 +282,38 @@ impl ReplicaController {
             };
             self.targets.insert(row.number, target);
         }
+        self.purged.retain(|number| self.targets.contains_key(number));
         self.keyspaces = view.keyspaces.clone();
     }
 
+    fn next_purge_query(&mut self, now: Duration, view: &ReplicaView) -> Option<ReplicaAction> {
+        if !view.is_disk_full || now < self.query_purges_at {
+            return None;
+        }
+        self.query_purges_at = now + self.timings.retry_interval;
+        let mut numbers: BTreeSet<u64> = view.replicas.keys().copied().collect();
+        numbers.retain(|number| self.targets.contains_key(number) && !self.purged.contains(number));
+        (!numbers.is_empty()).then_some(ReplicaAction::QueryPurges(numbers))
+    }
+
+    /// S10: stops and erases the replica of a keyspace that a peer has reported as purged.
+    fn step_purged_replica(&mut self, now: Duration, view: &ReplicaView, row: &Keyspace) -> Option<ReplicaAction> {
+        let (target, replica) = (self.targets.get_mut(&row.number)?, view.replicas.get(&row.number)?);
+        if replica.running.is_some() {
+            return Some(ReplicaAction::Stop(row.number));
+        }
+        if target.is_erased || now < target.erase_at {
+            return None;
+        }
+        target.erase_at = now + self.timings.retry_interval;
+        let (row, member) = (row.clone(), replica.joined_as.max(target.member)?);
+        Some(ReplicaAction::ErasePurged { row, member })
+    }
+
     fn step_replica(&mut self, now: Duration, view: &ReplicaView, row: &Keyspace) -> Option<ReplicaAction> {
+        if self.is_purged(row.number) {
+            return self.step_purged_replica(now, view, row);
+        }
         let target = self.targets.get_mut(&row.number)?;
         if let Some(running) = view.replicas.get(&row.number).and_then(|replica| replica.running) {
             target.start_at = Duration::ZERO;

@@ -15,6 +15,7 @@ struct TestNode {
     cluster: TestCluster,
     controller: ReplicaController,
     is_running: bool,
+    is_disk_full: bool,
     saved: Vec<DeletionAge>,
 }
 
@@ -24,6 +25,7 @@ impl TestNode {
             cluster: TestCluster::new("majority", 4),
             controller: ReplicaController::new(MEMBER.node, ReplicaTimings::default(), Vec::new()),
             is_running,
+            is_disk_full: false,
             saved: Vec::new(),
         }
     }
@@ -47,6 +49,7 @@ impl TestNode {
         let view = ReplicaView {
             keyspaces: &self.cluster.default.machine.reader().keyspaces(),
             is_trusted: true,
+            is_disk_full: self.is_disk_full,
             // The catalogue does not have number 9 yet, so no step may touch it.
             replicas: [(1, replica), (9, LocalReplica::default())].into(),
         };
@@ -183,4 +186,54 @@ fn an_undelete_reopens_a_replica_that_was_about_to_leave() {
     node.cluster.default.change(KeyspaceChange::Undelete { number: 1 });
     assert_eq!(node.step(1), [ReplicaAction::Reopen(1)]);
     assert!(!node.step(2).contains(&ReplicaAction::Reopen(1)));
+}
+
+#[test]
+fn a_node_with_a_full_disk_erases_a_keyspace_that_a_peer_reports_as_purged() {
+    let mut node = TestNode::new(true);
+    assert_eq!(node.step(0), []);
+    node.is_disk_full = true;
+    let query = || vec![ReplicaAction::QueryPurges([1].into())];
+    assert_eq!([node.step(1), node.step(2), node.step(6)], [query(), vec![], query()]);
+    node.controller.on_purged(&[1, 9].into());
+    assert_eq!(node.step(7), [ReplicaAction::Stop(1)]);
+    node.is_running = false;
+    let (row, member) = (node.cluster.row(), MEMBER);
+    assert!(node.controller.is_purged(1));
+    let erase = [ReplicaAction::ErasePurged { row, member }];
+    assert_eq!(node.step(8), erase);
+    assert_eq!(node.step(9), [], "a failed erasure is not repeated at once");
+    assert_eq!(node.step(13), erase);
+    node.controller.on_erased(1);
+    node.is_disk_full = false;
+    assert_eq!(node.step(60), [], "the outdated catalogue does not start the replica");
+
+    node.delete(1);
+    node.cluster.default.change(KeyspaceChange::Purge { number: 1 });
+    assert_eq!(node.step(61), [ReplicaAction::Remove(1)]);
+}
+
+/// Returns which of the numbers 1 and 2 the node reports as purged to a node of `cluster_id`. It is in cluster 7.
+fn reported_purges(node: &TestNode, cluster_id: u64) -> Vec<u64> {
+    let numbers = [1, 2].into();
+    let keyspaces = node.cluster.default.machine.reader().keyspaces();
+    let purged = PurgeQuery { cluster_id, numbers }.answer(paxos::ClusterId(7), &keyspaces);
+    purged.into_iter().collect()
+}
+
+#[test]
+fn only_a_keyspace_that_has_left_the_catalogue_is_reported_as_purged() {
+    let mut node = TestNode::new(false);
+    node.delete(1);
+    assert_eq!(reported_purges(&node, 7), [0_u64; 0], "it can still be undeleted");
+    node.cluster.default.change(KeyspaceChange::Purge { number: 1 });
+    for (enabled, cluster_id, expected) in [
+        (None, 7, vec![1]),
+        (Some(ControlMutant::UnknownKeyspacePurged), 7, vec![1, 2]),
+        (Some(ControlMutant::ForeignPurgeReported), 8, vec![1]),
+        (None, 8, vec![]),
+    ] {
+        mutant::set(enabled);
+        assert_eq!(reported_purges(&node, cluster_id), expected, "{enabled:?}");
+    }
 }

@@ -99,6 +99,10 @@ impl CallServer {
                 logs.zone_reports.insert(node, report);
                 CallResponse::ZoneReported
             }
+            CallRequest::Purges(query) => {
+                let keyspaces = logs.state.keyspaces().unwrap_or_default();
+                CallResponse::Purges(query.answer(logs.cluster_id, &keyspaces))
+            }
             CallRequest::Clock => CallResponse::Clock(archive::Timestamp::now().0),
         }
     }

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use control::change_lock::Announcement;
 use control::node_access::CallKind;
+use control::replicas::PurgeQuery;
 use control::serving::ServingReport;
 use control::verdict::{ReplicaReport, ZoneReport};
 use quorum::{Incarnation, Member, NodeId, Proposal};
@@ -58,6 +59,8 @@ pub(crate) enum CallRequest {
     MoveLeader(ForwardedTransfer),
     /// Reports the caller's zone. Sent repeatedly by a member whose entry has another one.
     ReportZone(ZoneReport),
+    /// Asks which keyspaces are purged. Sent repeatedly by a node with a full disk.
+    Purges(PurgeQuery),
 }
 
 /// The content of [`CallRequest::MoveLeader`].
@@ -84,6 +87,7 @@ impl CallRequest {
             | Self::Serving(_)
             | Self::Announcements
             | Self::ReportZone(_)
+            | Self::Purges(_)
             | Self::Clock => CallKind::Status,
             Self::ChangeKeyspace(_) => CallKind::Change(None),
             Self::ForwardChange(change) => CallKind::Change(change.incarnation),
@@ -142,6 +146,8 @@ pub(crate) enum CallResponse {
     LeaderMoved(NodeId),
     /// The responder's verdict uses the reported zone.
     ZoneReported,
+    /// The numbers of those requested keyspaces that the responder knows to be purged.
+    Purges(BTreeSet<u64>),
     /// The request cannot be served now, for the given reason. A retry at the same node or at another node may succeed.
     Later(String),
     /// The request is rejected, for this reason. An administrator must act.

@@ -10,6 +10,7 @@ use control::links::find_unusable;
 use control::view::{ClusterView, LogView};
 use engine::current_state::StateHandle;
 use engine::requests::RequestHandle;
+use paxos::ClusterId;
 use quorum::{Configuration, Member, NodeId};
 use status::{GoalStatus, KeyspaceStatus, NodeStatus};
 use storage::machine::{GoalRecord, Keyspace};
@@ -43,6 +44,7 @@ const KEYSPACES_PER_CALL: usize = 100;
 pub(crate) struct ClusterLogs {
     /// This node.
     pub(crate) me: NodeId,
+    pub(crate) cluster_id: ClusterId,
     pub(crate) default: RequestHandle,
     /// The state of `default`, which contains the keyspace catalogue.
     pub(crate) state: Arc<StateHandle>,

@@ -189,6 +189,7 @@ async fn serve(settings: Arc<Settings>, start: StartOptions, stop_signal: stop::
     ));
     let logs = ClusterLogs {
         me: me.node,
+        cluster_id: settings.cluster_id(),
         default: group.handles.requests.clone(),
         state: group.handles.current_state.clone(),
         directory: KeyspaceDirectory::default(),
@@ -285,14 +286,14 @@ fn keyspace_supervisor(
     default: &Group,
     edges: ServiceBuilder,
 ) -> KeyspaceSupervisor {
-    let directory = edges.logs.directory.clone();
+    let logs = edges.logs.clone();
     let join_gate = JoinGate::new(edges.serving_check.clone());
     let offer = move |settings: &Settings, handles, registry, stop: &watch::Receiver<bool>| {
         edges.open_keyspace(settings, handles, registry, stop)
     };
     let (settings, handles) = (settings.clone(), default.handles.clone());
     let serving = ServingParts {
-        directory,
+        logs,
         build_services: Box::new(offer),
         join_gate,
     };

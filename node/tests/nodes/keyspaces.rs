@@ -1,6 +1,7 @@
 //! Several keyspaces on the same nodes, each an independent store with a home region.
 
 mod commands;
+mod full_follower;
 mod limits;
 mod listeners;
 mod local_reads;

@@ -47,6 +47,9 @@ pub enum UnservedReason {
     /// The keyspace is deleted, so no node serves it.
     #[error("it is deleted")]
     Deleted,
+    /// S10: a peer has reported the purge. This node's catalogue is outdated, so the name may be in use again.
+    #[error("it was purged while this node's disk was full, and this node has not caught up yet")]
+    PurgedByPeers,
     /// This node is not a member; other nodes serve the keyspace.
     #[error("this node is not among its members")]
     NotMember,

@@ -17,6 +17,7 @@
 //! * `supervisor`: starts, stops and erases keyspaces; `serving` runs one of them
 //! * `change_filter`: rejects manual changes that conflict with the cluster's members or with a placement
 //! * `deletion_ages`: stores how long each keyspace has been deleted
+//! * `purge_poller`: learns of purges from peers while the disk is full
 //! * [`KeyspaceDirectory`](crate::directory::KeyspaceDirectory): filled by this module; both ports look keyspaces up in it
 //! * `names`: resolves host names and ports to keyspaces
 
@@ -24,6 +25,7 @@ mod change_filter;
 mod data_dir;
 mod deletion_ages;
 mod names;
+mod purge_poller;
 mod roster;
 mod serving;
 mod supervisor;

@@ -26,9 +26,11 @@ use tokio::task::{JoinHandle, JoinSet, block_in_place};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 use tracing::{Instrument, debug, error, info, info_span, warn};
 
+use super::purge_poller::PurgePoller;
 use super::serving::{KeyspaceContext, ServiceFactory, serve};
 use super::{KeyspaceRoster, data_dir, deletion_ages};
-use crate::directory::{KeyspaceDirectory, UnservedReason};
+use crate::cluster_logs::ClusterLogs;
+use crate::directory::UnservedReason;
 use crate::group::{GroupHandles, NodeParts};
 use crate::serving_check::JoinGate;
 
@@ -38,9 +40,9 @@ const RECONCILE_INTERVAL: Duration = Duration::from_millis(200);
 /// How often the supervisor checks whether `default` has replayed its journal.
 const REPLAY_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// The parts through which the keyspaces of a node reach their clients.
+/// The parts through which the keyspaces of a node reach their clients and peers.
 pub(crate) struct ServingParts {
-    pub(crate) directory: KeyspaceDirectory,
+    pub(crate) logs: ClusterLogs,
     pub(crate) build_services: Box<ServiceFactory>,
     pub(crate) join_gate: JoinGate,
 }
@@ -55,6 +57,7 @@ pub struct KeyspaceSupervisor {
     closed: BTreeSet<u64>,
     controller: ReplicaController,
     join_gate: JoinGate,
+    purge_poller: PurgePoller,
     /// The origin of the controller's time.
     started: Instant,
     /// The controller's request to `default`, if one is outstanding.
@@ -88,7 +91,7 @@ impl KeyspaceSupervisor {
             node,
             default,
             disk,
-            directory: serving.directory,
+            directory: serving.logs.directory.clone(),
             build_services: serving.build_services,
             openings: Semaphore::new(MAX_CONCURRENT_OPENS),
             opening_bytes: AtomicU64::new(0),
@@ -99,6 +102,7 @@ impl KeyspaceSupervisor {
         let mut supervisor = KeyspaceSupervisor {
             controller: ReplicaController::new(disk.node, ReplicaTimings::default(), ages),
             join_gate: serving.join_gate,
+            purge_poller: PurgePoller::new(serving.logs),
             shared,
             roster,
             tasks: BTreeMap::new(),
@@ -170,6 +174,7 @@ impl KeyspaceSupervisor {
         loop {
             rounds.tick().await;
             self.collect_finished();
+            self.controller.on_purged(&self.purge_poller.take_purged().await);
             // While the state of `default` is incomplete or being replaced there is no catalogue, so nothing changes.
             if let Some(known) = self.shared.default.current_state.keyspaces() {
                 self.reconcile(&known);
@@ -237,7 +242,8 @@ impl KeyspaceSupervisor {
         for number in self.join_gate.advance(keyspaces) {
             self.controller.retry_start(number);
         }
-        let is_trusted = self.shared.default.requests.status().trusted;
+        let status = self.shared.default.requests.status();
+        let is_trusted = status.trusted;
         self.controller.set_named_purges(self.has_tombstones(keyspaces));
         let numbers = self
             .tasks
@@ -256,6 +262,7 @@ impl KeyspaceSupervisor {
         let view = ReplicaView {
             keyspaces,
             is_trusted,
+            is_disk_full: !status.disk.enough,
             replicas: replicas.collect(),
         };
         for action in self.controller.step(self.started.elapsed(), &view) {
@@ -267,7 +274,12 @@ impl KeyspaceSupervisor {
         }
         let directory = &self.shared.directory;
         for row in keyspaces.catalogue.values() {
-            if row.deleted.is_some() && !self.tasks.contains_key(&row.number) {
+            if self.tasks.contains_key(&row.number) {
+                continue;
+            }
+            if self.controller.is_purged(row.number) {
+                directory.set_unserved(&row.name, UnservedReason::PurgedByPeers);
+            } else if row.deleted.is_some() {
                 directory.set_unserved(&row.name, UnservedReason::Deleted);
             }
         }
@@ -296,7 +308,9 @@ impl KeyspaceSupervisor {
                     task.halt.send_replace(true);
                 }
             }
-            ReplicaAction::Erase { row, member } => self.erase_replica(&row, member),
+            ReplicaAction::Erase { row, member } => self.erase_replica(&row, member, "placed elsewhere"),
+            ReplicaAction::ErasePurged { row, member } => self.erase_replica(&row, member, "purged"),
+            ReplicaAction::QueryPurges(numbers) => self.purge_poller.query(numbers),
             ReplicaAction::Remove(number) => self.remove_purged(number),
             ReplicaAction::SaveDeletionAges(ages) => {
                 if let Err(error) = block_in_place(|| deletion_ages::save(&self.shared.settings.data_dir, &ages)) {
@@ -389,13 +403,13 @@ impl KeyspaceSupervisor {
         self.tasks.insert(number, task);
     }
 
-    /// S8: erases the replica of a keyspace that is placed elsewhere.
-    fn erase_replica(&mut self, row: &Keyspace, member: MemberId) {
+    /// S8, S10: erases the replica of a keyspace that is still in the catalogue. `state` completes "the keyspace is".
+    fn erase_replica(&mut self, row: &Keyspace, member: MemberId, state: &str) {
         let (data_dir, keyspace, number) = (&self.shared.settings.data_dir, &row.name, row.number);
         match block_in_place(|| data_dir::erase(data_dir, &mut self.roster, number, member)) {
             Ok(true) => {
-                info!(keyspace, number, "erased replica of keyspace that is placed elsewhere");
-                Event::automatic("replica.erase", "the keyspace is placed elsewhere")
+                info!(keyspace, number, "erased replica of keyspace that is {state}");
+                Event::automatic("replica.erase", format!("the keyspace is {state}"))
                     .keyspace(keyspace)
                     .record(Outcome::Succeeded);
             }

@@ -20,7 +20,7 @@ use crate::support::admin::{run_ok, run_until, words};
 use crate::support::{Cluster, Member, put};
 
 /// The reserve of a node on a small disk. Bulk writes stop 8 MiB above it.
-const RESERVE_BYTES: u64 = 64 << 20;
+pub(super) const RESERVE_BYTES: u64 = 64 << 20;
 
 /// Prepares `count` nodes, of which the last has its data on `disk`.
 fn prepare(count: u64, disk: &FaultyDisk, settings: &str) -> Cluster {
@@ -32,13 +32,13 @@ fn prepare(count: u64, disk: &FaultyDisk, settings: &str) -> Cluster {
     cluster
 }
 
-async fn start(count: u64, disk: &FaultyDisk, settings: &str) -> Cluster {
+pub(super) async fn start(count: u64, disk: &FaultyDisk, settings: &str) -> Cluster {
     let mut cluster = prepare(count, disk, settings);
     cluster.bootstrap().await;
     cluster
 }
 
-fn leave_free(disk: &mut FaultyDisk, bytes: u64) {
+pub(super) fn leave_free(disk: &mut FaultyDisk, bytes: u64) {
     let used = FaultyDisk::count(&disk.order("count"), "used");
     disk.order(&format!("space {}", used + bytes));
 }
@@ -55,7 +55,7 @@ async fn await_headroom_below(cluster: &Cluster, bytes: u64) {
     .await;
 }
 
-async fn save(cluster: &Cluster, mebibytes: u64) {
+pub(super) async fn save(cluster: &Cluster, mebibytes: u64) {
     fill(cluster, 0, mebibytes).await;
     let port = cluster.members[0].clients;
     run_ok(
@@ -65,7 +65,7 @@ async fn save(cluster: &Cluster, mebibytes: u64) {
     .await;
 }
 
-async fn has_enough(member: &Member) -> bool {
+pub(super) async fn has_enough(member: &Member) -> bool {
     member.status().await.expect("it runs").disk.enough
 }
 

@@ -95,6 +95,20 @@ pub(super) const CONTROL_PLANE: Chapter = Chapter {
             expected: Elsewhere(ErasedRetired),
         },
         CatalogueEntry {
+            name: "unknown-keyspace-purged",
+            title: "An unknown keyspace counts as purged",
+            change: "A node reports every keyspace that its catalogue lacks as purged.",
+            outcome: "A lagging node makes a node with a full disk erase a new keyspace.",
+            expected: Elsewhere(ErasedRetired),
+        },
+        CatalogueEntry {
+            name: "foreign-purge-reported",
+            title: "A purge in another cluster",
+            change: "A node reports its purges without comparing the cluster IDs.",
+            outcome: "A restored cluster has the same certificates, but other keyspaces under the same numbers. A node of the original cluster erases its data.",
+            expected: Elsewhere(ErasedRetired),
+        },
+        CatalogueEntry {
             name: "verdict-default-only",
             title: "A verdict about `default`",
             change: "The verdict ignores the other keyspaces.",

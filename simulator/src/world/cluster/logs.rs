@@ -29,6 +29,7 @@ pub(crate) struct ProcessView {
     pub(crate) status: Status,
     /// Whether the state has applied every slot that the process knows to be chosen.
     pub(crate) has_applied_all: bool,
+    pub(crate) is_disk_full: bool,
     pub(crate) keyspaces: Arc<Keyspaces>,
     pub(crate) placement: Option<Arc<AdoptedPlacement>>,
     pub(crate) goal: Option<Arc<GoalRecord>>,
@@ -91,6 +92,7 @@ impl Cluster {
             leads: process.leads.is_some() && status.healthy,
             now: process.clock.read(self.now).since(Time::ZERO),
             has_applied_all: process.machine.applied() >= status.chosen,
+            is_disk_full: !process.may_write,
             keyspaces: process.machine.keyspaces(),
             placement: process.machine.placement(),
             goal: process.machine.goal(),

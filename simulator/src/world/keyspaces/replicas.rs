@@ -1,7 +1,11 @@
-//! Executes the decisions of each node's [`ReplicaController`]: starts, stops and erases replicas (S1 to S3, S7 to S9).
+//! Executes the decisions of each node's [`ReplicaController`]: starts, stops and erases replicas (S1 to S3, S7 to S10).
 
-use control::replicas::{LocalReplica, ReplicaAction, ReplicaController, ReplicaView, RunningReplica, opens_at_start};
-use paxos::MemberId;
+use std::collections::BTreeSet;
+
+use control::replicas::{
+    LocalReplica, PurgeQuery, ReplicaAction, ReplicaController, ReplicaView, RunningReplica, opens_at_start,
+};
+use paxos::{ClusterId, MemberId};
 use storage::machine::{Keyspace, KeyspaceDiskState, Participation, replica_may_stop};
 
 use super::{DEFAULT_LOG, MultiLogCluster, keyspace_name};
@@ -29,6 +33,7 @@ impl MultiLogCluster {
         let view = ReplicaView {
             keyspaces: &default.keyspaces,
             is_trusted: default.status.trusted,
+            is_disk_full: default.is_disk_full,
             replicas: self
                 .keyspace_logs()
                 .filter_map(|log| self.local_replica(log, host))
@@ -101,15 +106,14 @@ impl MultiLogCluster {
                 executor.controller.on_erased(row.number);
             }
             ReplicaAction::Remove(number) => {
-                let log = number as usize;
-                ensure!(
-                    self.is_purged(log),
-                    ErasedRetired,
-                    "{host} erases keyspace {log}, which is not purged"
-                );
-                self.tally.coverage.hit(CoveragePoint::PurgedReplicaErased);
-                self.machines[host.index()].roster[log] = None;
-                self.in_log(log, |cluster| cluster.erase_replica(host))?;
+                self.machines[host.index()].roster[number as usize] = None;
+                self.erase_purged_replica(number as usize, host)?;
+            }
+            ReplicaAction::QueryPurges(numbers) => executor.controller.on_purged(&self.query_purges(numbers)),
+            ReplicaAction::ErasePurged { row, member } => {
+                self.machines[host.index()].roster[row.number as usize] = Some(member);
+                self.erase_purged_replica(row.number as usize, host)?;
+                executor.controller.on_erased(row.number);
             }
             ReplicaAction::SaveDeletionAges(ages) => self.machines[host.index()].deletion_ages = ages,
             ReplicaAction::ReadBarrier => {
@@ -121,6 +125,25 @@ impl MultiLogCluster {
             }
         }
         Ok(())
+    }
+
+    /// S10: returns the numbers that any running node reports as purged, as if every call succeeded.
+    fn query_purges(&self, numbers: BTreeSet<u64>) -> BTreeSet<u64> {
+        let query = PurgeQuery { cluster_id: 1, numbers };
+        let views = NodeIndex::all(self.machines.len()).filter_map(|peer| self.logs[DEFAULT_LOG].view(peer));
+        views
+            .flat_map(|view| query.answer(ClusterId(query.cluster_id), &view.keyspaces))
+            .collect()
+    }
+
+    fn erase_purged_replica(&mut self, log: usize, host: NodeIndex) -> CheckResult {
+        ensure!(
+            self.is_purged(log),
+            ErasedRetired,
+            "{host} erases keyspace {log}, which is not purged"
+        );
+        self.tally.coverage.hit(CoveragePoint::PurgedReplicaErased);
+        self.in_log(log, |cluster| cluster.erase_replica(host))
     }
 
     fn start_replica(&mut self, host: NodeIndex, default: &ProcessView, row: &Keyspace) -> CheckResult {

@@ -1,0 +1,160 @@
+//! One of three nodes has a full disk, and the others commit without it.
+
+use proto::etcdserverpb::auth_client::AuthClient;
+use proto::etcdserverpb::{AuthDisableRequest, DeleteRangeRequest, RangeRequest};
+use status::{Abstention, NodeStatus};
+use tonic::transport::Channel;
+use tonic::{Code, Request};
+
+use super::space::{RESERVE_BYTES, has_enough, leave_free, save, start};
+use super::{get_with_retry, put_with_retry, retry_until_ok, value};
+use crate::catch_up::{await_convergence, fill};
+use crate::etcd_semantics::auth_enabled::enable_auth;
+use crate::faulty_disk::FaultyDisk;
+use crate::support::admin::{run_ok, run_until, words};
+use crate::support::{Cluster, put};
+
+/// The free space on the full disk.
+const FREE_BYTES: u64 = RESERVE_BYTES - (1 << 20);
+
+/// Fills the disk of the third node, and commits a write that it misses.
+async fn fill_disk(cluster: &Cluster, disk: &mut FaultyDisk) {
+    cluster.await_agreement().await;
+    leave_free(disk, FREE_BYTES);
+    let is_full = async || (!has_enough(&cluster.members[2]).await).then_some(());
+    cluster.until("the disk is full", is_full).await;
+    cluster.leader_among(&[0, 1]).await;
+    let is_behind = async || {
+        put_with_retry(cluster, cluster.members[0].clients, put("missed", "v")).await;
+        let status = cluster.members[2].status().await?;
+        (status.known_chosen > status.chosen).then_some(())
+    };
+    cluster.until("the full node is behind", is_behind).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_read_that_needs_a_missed_write_fails_with_the_cause_and_can_be_retried() {
+    let Some(mut disk) = FaultyDisk::mount(env!("CARGO"), None) else {
+        return;
+    };
+    let cluster = start(3, &disk, "").await;
+    put_with_retry(&cluster, cluster.members[0].clients, put("k", "v")).await;
+    fill_disk(&cluster, &mut disk).await;
+    let full = &cluster.members[2];
+    let names_cause = async || {
+        let error = value(full.clients, "missed").await.expect_err("the node is behind");
+        error.message().contains("its disk is full").then_some(error)
+    };
+    let error = cluster.until("the error names the disk", names_cause).await;
+    assert_eq!(error.code(), Code::Unavailable);
+    let serializable = RangeRequest {
+        key: "k".into(),
+        serializable: true,
+        ..RangeRequest::default()
+    };
+    let response = full.client().await.expect("it runs").range(serializable).await;
+    assert_eq!(response.expect("a local read").into_inner().count, 1);
+
+    leave_free(&mut disk, 1 << 30);
+    assert_eq!(get_with_retry(&cluster, full.clients, "missed").await, "v");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_request_is_not_denied_because_of_an_auth_change_that_the_node_has_missed() {
+    let Some(mut disk) = FaultyDisk::mount(env!("CARGO"), None) else {
+        return;
+    };
+    let cluster = start(3, &disk, "").await;
+    let (healthy, full) = (&cluster.members[0], &cluster.members[2]);
+    let channel = |endpoint| Channel::from_shared(endpoint).expect("a URL").connect_lazy();
+    let token = enable_auth(channel(full.endpoint())).await;
+    leave_free(&mut disk, FREE_BYTES);
+    let has_stopped_voting =
+        async || (healthy.status().await?.abstention(3) == Some(Abstention::DiskFull)).then_some(());
+    cluster.until("the disk is full", has_stopped_voting).await;
+    retry_until_ok(&cluster, async || {
+        let mut disable = Request::new(AuthDisableRequest {});
+        disable.metadata_mut().insert("token", token.parse().expect("ASCII"));
+        AuthClient::new(channel(healthy.endpoint())).auth_disable(disable).await
+    })
+    .await;
+    let is_retriable = async || {
+        let error = value(full.clients, "k").await.expect_err("the node is behind");
+        (error.code() == Code::Unavailable && error.message().contains("its disk is full")).then_some(())
+    };
+    cluster.until("the error names the disk", is_retriable).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_purge_frees_the_disk_of_a_node_that_cannot_apply_it() {
+    let Some(mut disk) = FaultyDisk::mount(env!("CARGO"), None) else {
+        return;
+    };
+    let cluster = start(3, &disk, "").await;
+    save(&cluster, 16).await;
+    run_ok(&cluster, &words("snapshot restore full.snap --keyspace orders")).await;
+    run_ok(&cluster, &words("keyspace create kept --home region-1")).await;
+    let keyspaces = disk.directory().join("data/keyspaces");
+    let has_joined = async || keyspaces.join("2.toml").exists().then_some(());
+    cluster.until("the node has joined both keyspaces", has_joined).await;
+    let has_data = async || {
+        let page = cluster.members[2].get("/keyspaces/orders/v1/status").await?;
+        let status: NodeStatus = serde_json::from_str(&page).ok()?;
+        (status.store_bytes >= 15 << 20).then_some(())
+    };
+    cluster.until("the node has the restored data", has_data).await;
+    fill_disk(&cluster, &mut disk).await;
+
+    run_until(&cluster, &["keyspace", "delete", "orders"], "is deleted;").await;
+    run_until(&cluster, &["keyspace", "purge", "orders"], "is purged").await;
+    put_with_retry(&cluster, cluster.members[2].clients, put("k", "v")).await;
+    let is_erased = async || (!keyspaces.join("1").exists()).then_some(());
+    cluster.until("the directory is erased", is_erased).await;
+    assert!(keyspaces.join("2").exists());
+    assert!(cluster.members[2].read_log().contains("keyspace that is purged"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_long_backlog_takes_at_most_half_of_the_reserve() {
+    let Some(mut disk) = FaultyDisk::mount(env!("CARGO"), None) else {
+        return;
+    };
+    let mut cluster = start(3, &disk, "").await;
+    fill_disk(&cluster, &mut disk).await;
+    let used = |disk: &mut FaultyDisk| FaultyDisk::count(&disk.order("count"), "used");
+    let before = used(&mut disk);
+    fill(&cluster, 0, 80).await;
+    cluster.members[1].stop();
+    let is_limited = async || {
+        let log = cluster.members[2].read_log();
+        log.contains("catch-up is limited by disk space").then_some(())
+    };
+    cluster.until("the catch-up is limited", is_limited).await;
+    // A clean stop finishes all writes, and flushes the state.
+    cluster.members[2].stop();
+    let taken = used(&mut disk) - before;
+    assert!((4 << 20..=RESERVE_BYTES / 2).contains(&taken), "{taken} bytes");
+
+    leave_free(&mut disk, 1 << 30);
+    cluster.members[1].start(false);
+    cluster.members[2].start(false);
+    await_convergence(&cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backlog_that_fits_in_half_of_the_reserve_is_fetched_and_keys_can_be_deleted() {
+    let Some(mut disk) = FaultyDisk::mount(env!("CARGO"), None) else {
+        return;
+    };
+    let mut cluster = start(3, &disk, "").await;
+    fill_disk(&cluster, &mut disk).await;
+    fill(&cluster, 0, 18).await;
+    cluster.members[1].stop();
+    let mut client = cluster.members[2].client().await.expect("it runs");
+    let delete = DeleteRangeRequest {
+        key: "missed".into(),
+        ..DeleteRangeRequest::default()
+    };
+    retry_until_ok(&cluster, async || client.delete_range(delete.clone()).await).await;
+    assert!(!has_enough(&cluster.members[2]).await);
+}
