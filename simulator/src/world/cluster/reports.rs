@@ -12,6 +12,9 @@ use crate::node_index::NodeIndex;
 use crate::verification::checker::{CheckResult, ensure};
 use crate::world::clock::TrueTime;
 
+/// The round trip from which a node derives its timeouts if it has measured none.
+const ASSUMED_ROUND_TRIP: Duration = Duration::from_millis(50);
+
 /// The facts that these checks need.
 #[derive(Default)]
 pub(super) struct ChangeFacts {
@@ -48,7 +51,12 @@ impl Cluster {
         }
         // This is the effective election timeout (E1), with a margin for a slow clock.
         let round_trips = NodeIndex::all(self.nodes.len()).map(|peer| self.network.round_trip(host, peer) * 4);
-        let silence = round_trips.fold(self.plan.tuning.election_timeout, Ord::max) * 3 / 2;
+        let assumed = (!self.plan.tuning.measures).then_some(ASSUMED_ROUND_TRIP * 4);
+        let silence = round_trips
+            .chain(assumed)
+            .fold(self.plan.tuning.election_timeout, Ord::max)
+            * 3
+            / 2;
         let is_reachable = |peer: NodeIndex| {
             let heard = self.change_facts.last_heard.get(&(host, peer));
             peer == host || heard.is_some_and(|at| self.now.since(*at) <= silence)
