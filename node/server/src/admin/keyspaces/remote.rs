@@ -7,7 +7,7 @@ use std::time::Duration;
 use base::audit::{Actor, Event};
 use quorum::NodeId;
 use serde_json::Value;
-use status::KeyspaceStatus;
+use status::{Abstention, KeyspaceStatus};
 use storage::machine::Keyspace;
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
@@ -53,7 +53,8 @@ impl KeyspaceAdmin {
         row.placement.is_some() && !is_member()
     }
 
-    /// Returns the connected voters of a keyspace, nearest first.
+    /// Returns the connected voters of a keyspace, nearest first. Those with a full disk come last, because they reject
+    /// changes.
     fn replicas(&self, row: &Keyspace) -> Vec<PeerAddress> {
         let (Some(newest), Some(caller)) = (row.newest(), &self.catalogue.caller) else {
             return Vec::new();
@@ -62,11 +63,12 @@ impl KeyspaceAdmin {
         let voters = newest.members().iter().filter(|member| member.role.votes());
         let connected = voters.filter_map(|member| {
             let known = status.member(member.node.0).filter(|known| known.connected)?;
-            Some((known.round_trip_ms.unwrap_or(f64::MAX), member))
+            let is_full = status.abstention(member.node.0) == Some(Abstention::DiskFull);
+            Some((is_full, known.round_trip_ms.unwrap_or(f64::MAX), member))
         });
         let mut connected: Vec<_> = connected.collect();
-        connected.sort_by(|(one, _), (other, _)| one.total_cmp(other));
-        caller.peers(connected.into_iter().map(|(_, member)| member))
+        connected.sort_by(|one, other| one.0.cmp(&other.0).then(one.1.total_cmp(&other.1)));
+        caller.peers(connected.into_iter().map(|(_, _, member)| member))
     }
 
     /// Sends a request to the replicas of a keyspace, and returns the last response, if there is any.
