@@ -57,7 +57,8 @@ impl Write {
 
 impl Replica {
     /// Pauses or resumes voting, learning and proposing, as if the write backlog were at its limit. A paused node still
-    /// promises, relays messages and applies the values that it has.
+    /// promises, relays messages and applies the values that it has. It rejects reads that need other values, as with a
+    /// full disk.
     pub fn pause_values(&mut self, is_paused: bool) {
         self.cx.backlog.is_paused = is_paused;
     }
