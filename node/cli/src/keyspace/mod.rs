@@ -76,7 +76,7 @@ enum Command {
     Reads(ReadsArgs),
     /// Sets or removes a keyspace's write rate limit
     Limit(LimitArgs),
-    /// Deletes a keyspace; reachable nodes stop serving it immediately, and the data is erased after a day
+    /// Deletes a keyspace; each node closes it as soon as it has applied the deletion, and the data is erased after a day
     Delete(DeleteArgs),
     /// Restores a deleted keyspace
     Undelete(NameArgs),

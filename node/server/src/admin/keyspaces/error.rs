@@ -18,8 +18,8 @@ pub(crate) struct KeyspaceError {
 #[must_use]
 pub fn no_quorum_advice(name: &str) -> String {
     format!(
-        "`synod status --keyspace {name}` shows the members that are missing: bring them back. If its quorum is permanently lost, \
-         `synod keyspace delete {name} --accept-risk lost-writes` gives it up, and `synod recover --keyspace {name}` then saves what is left"
+        "`synod status --keyspace {name}` shows the members that are missing or have a full disk: bring them back, or free space. \
+         If its quorum is permanently lost, `synod keyspace delete {name} --accept-risk lost-writes` gives it up, and `synod recover --keyspace {name}` then saves what is left"
     )
 }
 

@@ -113,7 +113,7 @@ pub enum KeyspaceRequest {
         #[serde(default)]
         writes: Option<NonZeroU32>,
     },
-    /// Deletes a keyspace. Reachable nodes stop serving it at once, and the data is erased a day later.
+    /// Deletes a keyspace. Each node closes it when it applies the deletion, and the data is erased a day later.
     Delete {
         /// The name of the keyspace.
         name: String,
