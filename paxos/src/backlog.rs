@@ -21,7 +21,7 @@ pub(crate) struct Backlog {
     writes: VecDeque<(WriteId, usize)>,
     bytes: usize,
     /// Whether the driver has paused the writing of values.
-    pub(crate) is_paused: bool,
+    is_paused: bool,
 }
 
 impl Backlog {
@@ -65,6 +65,11 @@ impl Replica {
 }
 
 impl Context {
+    /// Returns whether the driver has paused this node with [`Replica::pause_values`].
+    pub(crate) fn is_paused(&self) -> bool {
+        self.backlog.is_paused
+    }
+
     /// E6: returns whether the write backlog has reached its limit, so that this node takes no more values.
     pub(crate) fn is_backlogged(&self) -> bool {
         let is_at_limit = self.backlog.bytes >= self.options.max_backlog_bytes;

@@ -301,7 +301,7 @@ impl Replica {
             chosen,
         } = served;
         self.cx.log.raise_known(chosen);
-        if self.cx.backlog.is_paused {
+        if self.cx.is_paused() {
             // The peer has the slots, so it must not count as unresponsive, which would lead to a snapshot (C3).
             self.catch_up.asked.take_if(|asked| *asked == from);
         }

@@ -120,7 +120,7 @@ impl ReadTracker {
 
     /// Queues reads to be served once `prefix` is applied.
     pub(crate) fn ready(&mut self, cx: &mut Context, prefix: Slot, reads: Vec<PendingRead>) {
-        if (!cx.has_space() || cx.backlog.is_paused) && prefix > cx.log.chosen() {
+        if (!cx.has_space() || cx.is_paused()) && prefix > cx.log.chosen() {
             // E5: this node cannot store the missing slots, so the clients must use another node.
             return self.reject_reads(cx, reads, RejectionReason::NoSpace);
         }
