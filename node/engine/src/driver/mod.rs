@@ -450,8 +450,6 @@ impl Driver {
     /// Passes the transport's measurements to the core and publishes the status. Called periodically.
     fn run_periodic_tasks(&mut self) {
         let now = self.clock.now();
-        let (core, disk) = (self.replica.status(), *self.publisher.space.borrow());
-        self.reserve_usage.recount(core.chosen, core.flushed, disk);
         let nodes: Vec<_> = self
             .replica
             .configuration()
@@ -481,7 +479,9 @@ impl Driver {
         self.peers.sync_with_core(&self.replica, &self.transport);
         self.replica.on_logged_term(now, self.leases.term());
         self.update_log_retention();
-        self.memory.record_log(self.replica.status().log_bytes);
+        let (core, disk) = (self.replica.status(), *self.publisher.space.borrow());
+        self.memory.record_log(core.log_bytes);
+        self.reserve_usage.recount(core.chosen, core.flushed, disk);
         self.publish();
     }
 
