@@ -1,7 +1,7 @@
 ------------------------------ MODULE Properties ------------------------------
 (***************************************************************************)
 (* What must hold.  The names are those of the simulator's checkers        *)
-(* (simulator/src/checker), which judge the real code by the same words.   *)
+(* (testing/simulator), which judge the real code by the same words.       *)
 (* Chosen is what disks once held, never what a node says.                 *)
 (***************************************************************************)
 EXTENDS Synod

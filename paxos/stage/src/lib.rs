@@ -4,7 +4,7 @@
 //! language:
 //!
 //! - A *script* in `paxos/tests/scripts/` demonstrates a rule. Each command is followed by the transcript of its steps.
-//! - A *scenario* in `simulator/scenes/` shows the consequence of a broken rule. The simulator finds and shrinks
+//! - A *scenario* in `testing/simulator/scenes/` shows the consequence of a broken rule. The simulator finds and shrinks
 //!   scenarios, and draws their steps.
 //!
 //! | module | content |

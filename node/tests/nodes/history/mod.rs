@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use proto::etcdserverpb::RangeRequest;
 use proto::etcdserverpb::kv_client::KvClient;
-use simulator::linearizable::register::{Op, Register, RegisterState, Reply, VersionedValue};
-use simulator::linearizable::{History, Linearizability, check};
+use test_common::linearizable::register::{Op, Register, RegisterState, Reply, VersionedValue};
+use test_common::linearizable::{History, Linearizability, check};
 use tokio::task::JoinHandle;
 use tonic::transport::Channel;
 
