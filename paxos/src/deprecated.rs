@@ -1,6 +1,6 @@
 //! Deprecated aliases for the public items that were renamed after a release.
 //!
-//! Do not use these names in new code. `tests/deprecated.rs` checks that they keep compiling.
+//! Do not use these names in new code. `tests/protocol/deprecated.rs` checks that they keep compiling.
 //!
 //! Enums, unit structs and tuple structs with public fields are re-exported, because a type alias provides neither importable
 //! variants nor a constructor. Other types are aliases, because Rust does not warn about a deprecated re-export.

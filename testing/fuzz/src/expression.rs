@@ -79,7 +79,7 @@ fn members() -> Vec<Member> {
 #[must_use]
 pub fn seeds() -> Vec<Vec<u8>> {
     let words = ["majority", "counts ", "zones ", "grid ", " of (", "@", " region"];
-    let files = super::test_files("quorum/tests");
+    let files = super::test_files("quorum/tests/systems");
     let lines = files.iter().flat_map(|file| file.lines());
     let literals = lines.flat_map(|line| line.split('"').skip(1).step_by(2));
     let expressions = literals.filter(|text| words.iter().any(|word| text.contains(word)));

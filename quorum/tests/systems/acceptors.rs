@@ -1,11 +1,10 @@
 //! Members that vote and never lead, and their effect on elections and commits.
 
-mod common;
-
-use common::proposal;
 use quorum::latency::{RoundTrips, predict};
 use quorum::resilience::FailureDomain;
 use quorum::{Configuration, ConfigurationError, NodeSet, Phase, Proposal, QuorumSystem as _, Role};
+
+use crate::common::proposal;
 
 const REGIONS: [&str; 5] = ["us", "us", "eu", "eu", "ap"];
 

@@ -1,8 +1,5 @@
 //! Systems of clauses: their meaning, their text, and the errors of invalid ones.
 
-mod common;
-
-use common::{configuration, members, try_spec};
 use proptest::prelude::*;
 use quorum::minimal::minimal_quorums;
 use quorum::resilience::FailureDomain;
@@ -10,6 +7,8 @@ use quorum::validity::{Intersection, intersection};
 use quorum::{
     Area, Clause, Configuration, ConfigurationError, Count, NodeId, NodeSet, Phase, Proposal, QuorumSystem, SystemSpec,
 };
+
+use crate::common::{self, configuration, members, try_spec};
 
 const REGIONS: [&str; 4] = ["x", "y", "the far \"east\"", "of"];
 

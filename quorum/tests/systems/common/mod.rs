@@ -1,5 +1,4 @@
 //! Common parts of the tests: members, a parser of quorum expressions, and an oracle that enumerates subsets.
-#![allow(dead_code, reason = "each test file uses its own part")]
 
 pub(crate) mod goal;
 

@@ -1,10 +1,9 @@
 //! Checks slack against an enumeration of every set of live members and every set of failed units.
 
-mod common;
-
-use common::configuration;
 use quorum::resilience::FailureDomain;
 use quorum::{Configuration, NodeSet, Phase, QuorumSystem as _};
+
+use crate::common::configuration;
 
 const FIVE: [&str; 5] = ["us", "us", "eu", "eu", "ap"];
 const NINE: [&str; 9] = ["us", "us", "us", "eu", "eu", "eu", "ap", "ap", "ap"];

@@ -1,12 +1,12 @@
 //! Systems that are derived from survival goals, checked by enumeration and against systems worked out by hand.
 
-mod common;
-
-use common::goal::{cluster, goal, nodes, round_trips, with_system};
 use quorum::goal::{GoalError, SurvivalGoal, Survive};
 use quorum::latency::{RoundTrips, commit_cost};
 use quorum::resilience::FailureDomain;
 use quorum::{Configuration, Member, NodeSet, Phase, QuorumSystem, Role};
+
+use crate::common;
+use crate::common::goal::{cluster, goal, nodes, round_trips, with_system};
 
 const GOALS: [Survive; 2] = [Survive::Zone, Survive::Region];
 

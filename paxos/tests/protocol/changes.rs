@@ -3,13 +3,12 @@
 //! Each test plays commands of the `stage` crate. With the feature `mutants`, it plays them again without the rule under
 //! test, and they must then fail.
 
-mod scenario;
-
 use paxos::mutant::Mutant;
 use paxos::{Ballot, Envelope, Message, ReplicaRole, Slot, Time, message};
 use quorum::{Epoch, Incarnation, NodeId};
-use scenario::{check, play, recovers, split, status};
 use stage::Cluster;
+
+use crate::scenario::{check, play, recovers, split, status};
 
 #[test]
 fn a_configuration_ahead_of_the_recorded_prefix_needs_its_own_promises() {

@@ -1,9 +1,6 @@
 //! Checks the planner's load and capacity against reference values, and its recommendations against every simple quorum
 //! system.
 
-mod common;
-
-use common::{configuration, expression, members};
 use quorum::latency::commit_cost;
 use quorum::planner::{
     ChoiceReason, ClientShare, FailureCounts, NodeCapacity, OutageReport, Plan, PlanRequest, capacity, evaluate,
@@ -16,9 +13,11 @@ use quorum::{
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::common::{self, configuration, expression, members};
+
 #[test]
 fn load_is_the_published_one_for_every_mix_of_phases() {
-    let file: Value = serde_json::from_str(include_str!("data/quorum_systems.json")).expect("the file is JSON");
+    let file: Value = serde_json::from_str(include_str!("../data/quorum_systems.json")).expect("the file is JSON");
     let mut seen = 0;
     for system in file["systems"].as_array().expect("systems") {
         let rule = |key: &str| expression(system[key].as_str().expect("a text"));
@@ -113,9 +112,9 @@ fn request_among(
     committing: FailureCounts,
 ) -> PlanRequest {
     let table = if regions == GCP {
-        table(include_str!("data/rtt_gcp.csv"))
+        table(include_str!("../data/rtt_gcp.csv"))
     } else {
-        table(include_str!("data/rtt_aws.csv"))
+        table(include_str!("../data/rtt_aws.csv"))
     };
     let places: Vec<&str> = regions
         .iter()
@@ -424,9 +423,9 @@ fn no_plain_system_beats_what_is_recommended() {
 
 #[test]
 fn client_latency_matches_the_reference_values() {
-    let file: Value = serde_json::from_str(include_str!("data/planner.json")).expect("the file is JSON");
-    let aws = table(include_str!("data/rtt_aws.csv"));
-    let gcp = table(include_str!("data/rtt_gcp.csv"));
+    let file: Value = serde_json::from_str(include_str!("../data/planner.json")).expect("the file is JSON");
+    let aws = table(include_str!("../data/rtt_aws.csv"));
+    let gcp = table(include_str!("../data/rtt_gcp.csv"));
     let micros = |value: &Value| (value.as_f64().expect("milliseconds") * 1000.0).round() as u64;
     for scenario in file["scenarios"].as_array().expect("scenarios") {
         let table = if scenario["provider"] == "aws" { &aws } else { &gcp };
@@ -726,7 +725,7 @@ fn failure_counts_round_trip_through_text() {
 }
 
 /// Prints the timings for a large grid. Run it with
-/// `cargo test --release -p quorum --test planner -- --ignored --nocapture`.
+/// `cargo test --release -p quorum --test systems planner:: -- --ignored --nocapture`.
 #[test]
 #[ignore = "only prints timings"]
 fn how_long_a_wide_grid_takes() {

@@ -1,8 +1,5 @@
 //! Checks random rules and random systems against an oracle that enumerates every subset.
 
-mod common;
-
-use common::{Oracle, members, satisfied, try_spec};
 use proptest::prelude::*;
 use quorum::minimal::{count_minimal_quorums, minimal_quorums, smallest_quorum};
 use quorum::resilience::tolerance;
@@ -12,6 +9,8 @@ use quorum::{
     SystemSpec, VoteResult, ZoneCount,
 };
 use std::collections::BTreeMap;
+
+use crate::common::{Oracle, members, satisfied, try_spec};
 
 /// A well-formed tree over the first `n` members, with weights and repeated members.
 fn rule(n: u8) -> impl Strategy<Value = Rule> {

@@ -1,12 +1,11 @@
 //! Invalid configurations, and the errors that an administrator gets.
 
-mod common;
-
-use common::{configuration, proposal};
 use quorum::{
     Configuration, ConfigurationError, Epoch, ErrorLocation, Incarnation, NodeId, NodeSet, Proposal, QuorumSystem,
     Role, Rule, RuleError, RuleSystem, SystemSpec,
 };
+
+use crate::common::{configuration, proposal};
 
 fn error_message(proposal: Proposal) -> String {
     Configuration::new(proposal)

@@ -1,14 +1,13 @@
 //! The planner's choice for a keyspace is stable under measurement noise, and is the cluster's own system unless
 //! another is noticeably faster.
 
-mod common;
-
-use common::{configuration, try_spec};
 use quorum::goal::find_improvement;
 use quorum::latency::{RoundTrips, commit_cost};
 use quorum::planner::plan_for_home;
 use quorum::resilience::FailureDomain;
 use quorum::{Configuration, Phase};
+
+use crate::common::{configuration, try_spec};
 
 /// Returns simulated measurements. The regions lie on a line in alphabetical order, with a round trip of `apart`
 /// microseconds between neighbours. Each measurement has up to 3 ms of noise added.

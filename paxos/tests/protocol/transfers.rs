@@ -1,12 +1,11 @@
 //! Voluntary leadership transfers under faults that heartbeats do not reveal (E11 to E13).
 
-mod scenario;
-
 use paxos::message::{CanvassReply, TransferStep};
 use paxos::mutant::Mutant;
 use paxos::{Ballot, DiskWatermark, Envelope, Message, PREFERRED_SUCCESSOR, ReplicaRole};
-use scenario::{check, play, recovers, split, status};
 use stage::Cluster;
+
+use crate::scenario::{check, play, recovers, split, status};
 
 fn leads(cluster: &mut Cluster, node: u64) -> bool {
     status(cluster, node).standing == ReplicaRole::Leading

@@ -2,14 +2,13 @@
 //!
 //! With the feature `mutants`, each test of a safety rule runs again without that rule, and must then fail.
 
-mod scenario;
-
 use paxos::extension::{Endorse, Extension};
 use paxos::mutant::Mutant;
 use paxos::{MemberId, Message, message};
 use quorum::{Incarnation, NodeId};
-use scenario::{check, play, recovers, split, status};
 use stage::Cluster;
+
+use crate::scenario::{check, play, recovers, split, status};
 
 fn led_by_node_1(setup: &str) -> Cluster {
     let mut cluster = Cluster::new(setup.parse().expect("a valid setup"));

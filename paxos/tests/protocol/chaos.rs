@@ -302,7 +302,7 @@ fn whatever_happens_no_rule_is_broken() {
     for seed in only.map_or(1..=runs, |seed| seed..=seed) {
         let outcome = catch_unwind(AssertUnwindSafe(|| run(seed, &mut seen)));
         if let Err(fault) = outcome {
-            eprintln!("reproduce with CHAOS_SEED={seed} cargo test --release -p paxos --test chaos");
+            eprintln!("reproduce with CHAOS_SEED={seed} cargo test --release -p paxos --test protocol chaos::");
             resume_unwind(fault);
         }
     }

@@ -1,13 +1,12 @@
 //! When leaders change the weights, on five nodes: `a` and `b` at home, `c` and `d` in a second region, `e` in a third.
 
-mod common;
-
 use std::time::Duration;
 
-use common::goal::{cluster, goal, nodes, round_trips, with_system};
-use common::set;
 use quorum::goal::{AdaptTimings, ChangeReason, GoalController, Presence, SurvivalGoal, Survive};
 use quorum::{Configuration, NodeId, NodeSet, QuorumSystem};
+
+use crate::common::goal::{cluster, goal, nodes, round_trips, with_system};
+use crate::common::set;
 
 /// A log whose changes take effect at once. The first running node leads, and a node that stops loses its memory.
 struct Log {

@@ -2,7 +2,7 @@
 //!
 //! Each file in `tests/scripts/` is named after the behaviour that it shows. Lines that begin with `> ` are commands,
 //! the lines below a command are the replicas' actions, and `#` and blank lines are comments. The test runs the
-//! commands and compares the output. `UPDATE_SCRIPTS=1 cargo test --release -p paxos --test scripts` rewrites the files
+//! commands and compares the output. `UPDATE_SCRIPTS=1 cargo test --release -p paxos --test protocol scripts::` rewrites the files
 //! instead; review the diff before committing it. `paxos/stage/src/commands.rs` lists the commands.
 
 use std::error::Error;

@@ -1,11 +1,10 @@
 //! Configuration changes, and their description for administrators.
 
-mod common;
-
-use common::{configuration, proposal};
 use quorum::latency::{LatencyPrediction, RoundTrips, predict};
 use quorum::resilience::FailureDomain;
 use quorum::{ChangeObstacle, Configuration, Epoch, Incarnation, MemberChange, NodeId, Proposal, Role};
+
+use crate::common::{configuration, proposal};
 
 const REGIONS: [&str; 5] = ["us", "us", "eu", "eu", "ap"];
 

@@ -1,8 +1,5 @@
-//! Reference values that were computed outside this project; see `data/README.md`.
+//! Reference values that were computed outside this project; see `../data/README.md`.
 
-mod common;
-
-use common::{configuration, expression, set, words};
 use quorum::latency::commit_cost;
 use quorum::minimal::{count_minimal_quorums, minimal_quorums};
 use quorum::resilience::{FailureDomain, tolerance};
@@ -11,8 +8,10 @@ use quorum::{Configuration, NodeSet, Phase, QuorumSystem, Rule, RuleSystem};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
+use crate::common::{self, configuration, expression, set, words};
+
 fn systems() -> Value {
-    serde_json::from_str(include_str!("data/quorum_systems.json")).expect("the file is JSON")
+    serde_json::from_str(include_str!("../data/quorum_systems.json")).expect("the file is JSON")
 }
 
 fn text<'a>(value: &'a Value, key: &str) -> &'a str {
@@ -336,9 +335,9 @@ const SCENARIOS: [(&str, &str); 10] = [
 
 #[test]
 fn latency_and_resilience_of_every_scenario_are_the_published_ones() {
-    let file: Value = serde_json::from_str(include_str!("data/planner.json")).expect("the file is JSON");
-    let aws = round_trips(include_str!("data/rtt_aws.csv"));
-    let gcp = round_trips(include_str!("data/rtt_gcp.csv"));
+    let file: Value = serde_json::from_str(include_str!("../data/planner.json")).expect("the file is JSON");
+    let aws = round_trips(include_str!("../data/rtt_aws.csv"));
+    let gcp = round_trips(include_str!("../data/rtt_gcp.csv"));
     let scenarios = list(&file, "scenarios");
     assert_eq!(scenarios.len(), SCENARIOS.len());
     for scenario in scenarios {

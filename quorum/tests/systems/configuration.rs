@@ -1,14 +1,13 @@
 //! Configurations in files and texts, and their properties.
 
-mod common;
-
-use common::{configuration, members, proposal, set};
 use quorum::resilience::FailureDomain;
 use quorum::validity::{Intersection, ProofMethod, intersection};
 use quorum::{
     Configuration, ConfigurationError, Epoch, GridLayout, GridQuorum, Incarnation, NodeId, NodeSet, Phase, Proposal,
     QuorumSystem, Role, SystemSpec, ZoneCount,
 };
+
+use crate::common::{configuration, members, proposal, set};
 
 const FILE: &str = r#"
 system = "counts 4/2"

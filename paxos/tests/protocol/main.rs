@@ -1,0 +1,14 @@
+//! Tests of the protocol and its codec, through the public API.
+
+mod scenario;
+
+mod changes;
+mod chaos;
+mod codec;
+mod deprecated;
+mod endorsements;
+mod learned;
+mod parts;
+mod reports;
+mod scripts;
+mod transfers;
