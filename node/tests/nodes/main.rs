@@ -57,6 +57,7 @@ mod restored_cluster;
 mod self_join;
 mod shutdown;
 mod snapshot_install;
+mod source_tree;
 mod survival_goals;
 mod transport;
 mod upgrade;
