@@ -11,7 +11,6 @@ use proto::etcdserverpb::{AuthEnableRequest, AuthUserAddRequest, AuthUserGrantRo
 use status::{BackupStatus, NodeStatus};
 use storage::machine::Command;
 use storage::machine::auth::AuthChange;
-use tonic::transport::Channel;
 
 use crate::support::admin::{move_leader, run_failing, run_ok, run_until};
 use crate::support::writer::Writers;
@@ -434,8 +433,7 @@ async fn the_token_signing_secret_is_in_no_base_and_no_segment() {
     let mut cluster = prepare(1, &url);
     start(&mut cluster, true).await;
     await_archived(&cluster, 0, 1).await;
-    let channel = Channel::from_shared(cluster.members[0].endpoint()).expect("a URL");
-    let mut auth = AuthClient::new(channel.connect_lazy());
+    let mut auth = AuthClient::new(cluster.members[0].channel());
     let (name, role) = ("root".to_owned(), "root".to_owned());
     let options = Some(UserAddOptions { no_password: true });
     let user = AuthUserAddRequest {

@@ -2,23 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::Output;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use proto::etcdserverpb::RangeRequest;
 
 use crate::support::admin::output_text;
-use crate::support::{Cluster, Member, put};
-
-pub(crate) const ETCDCTL: &str = "/usr/bin/etcdctl";
-
-pub(crate) fn synod(arguments: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_synod"))
-        .args(arguments)
-        .output()
-        .expect("the binary runs")
-}
+use crate::support::{Cluster, Member, etcdctl, grpc, put, run_synod};
 
 pub(crate) fn json_output(output: &Output) -> serde_json::Value {
     assert!(output.status.success(), "{}", output_text(output));
@@ -46,8 +37,7 @@ pub(crate) async fn keys(member: &Member, revision: i64) -> BTreeMap<Vec<u8>, (V
 fn load(member: &Member, stop: &Arc<AtomicBool>) -> tokio::task::JoinHandle<u64> {
     let (endpoint, stop) = (member.endpoint(), Arc::clone(stop));
     tokio::spawn(async move {
-        let channel = tonic::transport::Channel::from_shared(endpoint).expect("a URL");
-        let channel = channel.connect().await.expect("it listens");
+        let channel = grpc::connect(&endpoint).await;
         let mut client = proto::etcdserverpb::kv_client::KvClient::new(channel);
         let mut number = 0;
         while !stop.load(Ordering::SeqCst) {
@@ -70,16 +60,16 @@ async fn save_under_load(cluster: &Cluster, file: &Path) -> (i64, u64) {
     let endpoints = format!("127.0.0.1:1,127.0.0.1:{}", cluster.members[follower].clients);
     let path = file.to_str().expect("a plain path");
     let save = ["snapshot", "save", path, "--endpoints", &endpoints, "-o", "json"];
-    let saved = tokio::task::block_in_place(|| synod(&save));
+    let saved = tokio::task::block_in_place(|| run_synod(&save));
     stop.store(true, Ordering::SeqCst);
     for writer in writers {
         assert!(writer.await.expect("no panic") > 0);
     }
     let saved = json_output(&saved);
-    let again = json_output(&synod(&["snapshot", "status", path, "-o", "json"]));
+    let again = json_output(&run_synod(&["snapshot", "status", path, "-o", "json"]));
     assert_eq!(saved, again);
     assert_eq!((&saved["cluster"], &saved["keys"]), (&"test".into(), &500.into()));
-    let refused = synod(&save);
+    let refused = run_synod(&save);
     assert!(
         !refused.status.success() && output_text(&refused).contains("exists already"),
         "{}",
@@ -109,7 +99,7 @@ fn check_restore_rejections(cluster: &Cluster, file: &Path, restored: &Member, d
             &["snapshot", "status", path][..],
             &["snapshot", "restore", path, "--settings", settings],
         ] {
-            let refused = synod(arguments);
+            let refused = run_synod(arguments);
             assert!(
                 !refused.status.success() && output_text(&refused).contains(reason),
                 "{}",
@@ -122,7 +112,7 @@ fn check_restore_rejections(cluster: &Cluster, file: &Path, restored: &Member, d
     let own = cluster.members[0].settings().to_str().expect("a plain path");
     let free = cluster.directory.path().join("free");
     let free = free.to_str().expect("a plain path");
-    let refused = synod(&["snapshot", "restore", path, "--settings", own, "--data-dir", free]);
+    let refused = run_synod(&["snapshot", "restore", path, "--settings", own, "--data-dir", free]);
     assert!(
         output_text(&refused).contains("Give it another name"),
         "{}",
@@ -155,9 +145,9 @@ async fn backup_saved_under_load_restores_into_another_cluster() {
         let settings = member.settings().to_str().expect("a plain path").to_owned();
         let path = file.to_str().expect("a plain path");
         let restore = ["snapshot", "restore", path, "--settings", &settings];
-        let restored = synod(&restore);
+        let restored = run_synod(&restore);
         assert!(restored.status.success(), "{}", output_text(&restored));
-        let refused = synod(&restore);
+        let refused = run_synod(&restore);
         assert!(
             output_text(&refused).contains("is not empty"),
             "{}",
@@ -187,22 +177,13 @@ async fn backup_saved_under_load_restores_into_another_cluster() {
 /// `etcdctl` can save a backup too, because it only verifies the trailing checksum.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn etcdctl_saves_a_snapshot() {
-    if !Path::new(ETCDCTL).exists() {
-        eprintln!("etcdctl is not installed (Debian: etcd-client)");
-        return;
-    }
     let cluster = Cluster::start(1, "majority").await;
     let mut client = cluster.members[0].client().await.expect("it listens");
     client.put(put("a", "1")).await.expect("a leader");
     let file = cluster.directory.path().join("by-etcdctl.snap");
     let path = file.to_str().expect("a plain path");
-    let saved = Command::new(ETCDCTL)
-        .env("ETCDCTL_API", "3")
-        .args(["--endpoints", &format!("127.0.0.1:{}", cluster.members[0].clients)])
-        .args(["snapshot", "save", path])
-        .output()
-        .expect("etcdctl runs");
-    assert!(saved.status.success(), "{}", output_text(&saved));
-    let status = json_output(&synod(&["snapshot", "status", path, "-o", "json"]));
+    let endpoint = format!("127.0.0.1:{}", cluster.members[0].clients);
+    etcdctl(&endpoint, &["snapshot", "save", path]);
+    let status = json_output(&run_synod(&["snapshot", "status", path, "-o", "json"]));
     assert_eq!((&status["keys"], &status["revision"]), (&1.into(), &2.into()));
 }

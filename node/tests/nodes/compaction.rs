@@ -1,44 +1,15 @@
 //! Compaction in a cluster of real processes, both requested through `etcdctl` and started automatically by the leader.
 
-use std::path::Path;
-use std::process::Command;
-
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::{CompactionRequest, HashKvRequest, HashKvResponse, RangeRequest};
-use tonic::transport::Channel;
 
-use crate::support::{Cluster, Member, put, read_prefix};
-
-const ETCDCTL: &str = "/usr/bin/etcdctl";
-
-/// Runs `etcdctl` and returns its output, or `None` if it is not installed.
-fn etcdctl(cluster: &Cluster, arguments: &[&str]) -> Option<String> {
-    if !Path::new(ETCDCTL).exists() {
-        eprintln!("etcdctl is not installed (Debian: etcd-client); its part of the test is left out");
-        return None;
-    }
-    // Omit the scheme, because some versions of `etcdctl` send the whole endpoint as the request's host.
-    let endpoint = |member: &Member| format!("127.0.0.1:{}", member.clients);
-    let endpoints: Vec<String> = cluster.members.iter().map(endpoint).collect();
-    let output = Command::new(ETCDCTL)
-        .env("ETCDCTL_API", "3")
-        .args(["--endpoints", &endpoints.join(","), "--command-timeout", "30s"])
-        .args(arguments)
-        .output()
-        .expect("etcdctl runs");
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    Some(text(&output.stdout) + &text(&output.stderr))
-}
+use crate::support::{Cluster, Member, etcdctl, grpc, put, read_prefix, try_etcdctl};
 
 /// Returns the hash of a member's keys, once it has applied the given revision and compaction.
 async fn hash(cluster: &Cluster, member: &Member, revision: i64, compacted: i64) -> HashKvResponse {
     cluster
         .until("the hash of a node that has caught up", async || {
-            let channel = Channel::from_shared(member.endpoint())
-                .expect("a URL")
-                .connect()
-                .await
-                .ok()?;
+            let channel = grpc::endpoint(&member.endpoint()).connect().await.ok()?;
             let mut client = MaintenanceClient::new(channel);
             let hash = client.hash_kv(HashKvRequest { revision }).await.ok()?.into_inner();
             (hash.compact_revision == compacted).then_some(hash)
@@ -74,35 +45,34 @@ async fn a_compaction_reaches_every_node_and_survives_a_kill() {
         physical: false,
     };
     client.compact(compact).await.expect("the revision exists");
-    if let Some(told) = etcdctl(&cluster, &["compaction", "200"]) {
-        assert!(told.contains("required revision has been compacted"), "{told}");
-        let told = etcdctl(&cluster, &["compaction", "999"]).expect("it is installed");
-        assert!(told.contains("required revision is a future revision"), "{told}");
-        let told = etcdctl(&cluster, &["compaction", "--physical", "250"]).expect("it is installed");
-        assert!(told.contains("compacted revision 250"), "{told}");
-        let told = etcdctl(&cluster, &["get", "key 00", "--rev", "249"]).expect("it is installed");
-        assert!(told.contains("required revision has been compacted"), "{told}");
-        let told = etcdctl(&cluster, &["get", "key 00", "--rev", "250"]).expect("it is installed");
-        assert!(told.starts_with("key 00\n2"), "{told}");
-        let told = etcdctl(&cluster, &["defrag"]).expect("it is installed");
-        assert_eq!(told.matches("Finished defragmenting etcd member").count(), 3, "{told}");
-        // Each node responds from its local state, so all must have applied the compaction.
-        for member in &cluster.members {
-            hash(&cluster, member, last, 250).await;
-        }
-        let told = etcdctl(&cluster, &["endpoint", "hashkv", "--rev", "300"]).expect("it is installed");
-        let hashes: Vec<&str> = told.lines().filter_map(|line| line.split(", ").nth(1)).collect();
-        assert!(
-            hashes.len() == 3 && hashes.iter().all(|hash| *hash == hashes[0]),
-            "{told}"
-        );
-    } else {
-        let compact = CompactionRequest {
-            revision: 250,
-            physical: true,
-        };
-        client.compact(compact).await.expect("the revision exists");
+    // Omit the scheme, because some versions of `etcdctl` send the whole endpoint as the request's host.
+    let addresses = cluster
+        .members
+        .iter()
+        .map(|member| format!("127.0.0.1:{}", member.clients));
+    let endpoints = Vec::from_iter(addresses).join(",");
+    let told = try_etcdctl(&endpoints, &["compaction", "200"]).expect_err("no such revision");
+    assert!(told.contains("required revision has been compacted"), "{told}");
+    let told = try_etcdctl(&endpoints, &["compaction", "999"]).expect_err("no such revision");
+    assert!(told.contains("required revision is a future revision"), "{told}");
+    let told = etcdctl(&endpoints, &["compaction", "--physical", "250"]);
+    assert!(told.contains("compacted revision 250"), "{told}");
+    let told = try_etcdctl(&endpoints, &["get", "key 00", "--rev", "249"]).expect_err("no such revision");
+    assert!(told.contains("required revision has been compacted"), "{told}");
+    let told = etcdctl(&endpoints, &["get", "key 00", "--rev", "250"]);
+    assert!(told.starts_with("key 00\n2"), "{told}");
+    let told = etcdctl(&endpoints, &["defrag"]);
+    assert_eq!(told.matches("Finished defragmenting etcd member").count(), 3, "{told}");
+    // Each node responds from its local state, so all must have applied the compaction.
+    for member in &cluster.members {
+        hash(&cluster, member, last, 250).await;
     }
+    let told = etcdctl(&endpoints, &["endpoint", "hashkv", "--rev", "300"]);
+    let hashes: Vec<&str> = told.lines().filter_map(|line| line.split(", ").nth(1)).collect();
+    assert!(
+        hashes.len() == 3 && hashes.iter().all(|hash| *hash == hashes[0]),
+        "{told}"
+    );
     let mut hashes = Vec::new();
     for member in &cluster.members {
         hashes.push(hash(&cluster, member, last, 250).await.hash);

@@ -9,7 +9,7 @@ use crate::faulty_disk::FaultyDisk;
 use crate::keyspaces::put_with_retry;
 use crate::support::admin::move_leader;
 use crate::support::writer::{Writers, assert_all_present};
-use crate::support::{Cluster, put};
+use crate::support::{Cluster, etcdctl, grpc, put};
 
 /// Default number of kills.
 const KILLS: u64 = 20;
@@ -178,9 +178,7 @@ async fn full_disk_raises_an_alarm_that_clears_automatically() {
     );
     assert_eq!(put_through(&cluster, 0, "full").await, Err(refused));
     let endpoint = cluster.members[0].endpoint();
-    let channel = tonic::transport::Channel::from_shared(endpoint.clone())
-        .expect("a URL")
-        .connect_lazy();
+    let channel = grpc::channel(&endpoint);
     let mut maintenance = MaintenanceClient::new(channel);
     let alarms = maintenance
         .alarm(AlarmRequest::default())
@@ -190,15 +188,10 @@ async fn full_disk_raises_an_alarm_that_clears_automatically() {
         .alarms;
     let listed: Vec<_> = alarms.iter().map(|alarm| (alarm.member_id, alarm.alarm())).collect();
     assert_eq!(listed, [(1, AlarmType::Nospace)]);
-    if let Ok(listed) = std::process::Command::new("etcdctl")
-        .args(["--endpoints", &endpoint, "alarm", "list"])
-        .output()
-    {
-        assert_eq!(
-            String::from_utf8_lossy(&listed.stdout).trim(),
-            "memberID:1 alarm:NOSPACE"
-        );
-    }
+    assert_eq!(
+        etcdctl(&endpoint, &["alarm", "list"]).trim(),
+        "memberID:1 alarm:NOSPACE"
+    );
     // The other nodes have free space, so one of them becomes the leader and their clients continue.
     cluster.leader_among(&[1, 2]).await;
     assert_eq!(put_through(&cluster, 1, "others").await, Ok(()));

@@ -1,12 +1,12 @@
 //! The first steps of a new user: `synod demo`, `etcdctl`, a killed leader and Ctrl-C.
 
 use std::io::{BufRead, BufReader};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// Timeout for everything in this test.
-const TIMEOUT: Duration = Duration::from_secs(60);
+use crate::support::{HttpResponse, TIMEOUT, etcdctl_with_retry, http_request, run_synod, synod_command};
 
 /// A running `synod demo`. Dropping it kills the process, and its nodes exit with it.
 struct Demo {
@@ -16,7 +16,7 @@ struct Demo {
 
 impl Demo {
     fn start(directory: &Path) -> Demo {
-        let mut process = Command::new(env!("CARGO_BIN_EXE_synod"))
+        let mut process = synod_command()
             .args(["demo", "--no-compare", "--samples", "2", "--dir"])
             .arg(directory)
             .stdout(Stdio::piped())
@@ -87,44 +87,15 @@ fn node_process(demo: &Demo, node: u64) -> u32 {
         .unwrap_or_else(|| panic!("none of the demo's processes {children} is node {node}'s"))
 }
 
-/// Runs `etcdctl` until it succeeds, and returns its output.
-fn etcdctl(endpoint: &str, arguments: &[&str]) -> String {
-    let begin = Instant::now();
-    loop {
-        let output = Command::new("etcdctl")
-            .env("ETCDCTL_API", "3")
-            .args(["--endpoints", endpoint, "--command-timeout", "2s"])
-            .args(arguments)
-            .output()
-            .expect("etcdctl is installed; ./dev setup installs it");
-        if output.status.success() {
-            return String::from_utf8(output.stdout).expect("it prints text");
-        }
-        assert!(
-            begin.elapsed() < TIMEOUT,
-            "etcdctl {arguments:?} at {endpoint}: {}",
-            String::from_utf8_lossy(&output.stderr)
-        );
-    }
-}
-
-/// Returns the status line and the body of an HTTP page.
-fn page(address: &str, path: &str) -> (String, String) {
-    use std::io::{Read, Write};
-    let mut stream = std::net::TcpStream::connect(address).expect("the node listens");
-    write!(
-        stream,
-        "GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"
-    )
-    .expect("it reads");
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).expect("it answers with text");
-    let (head, body) = answer.split_once("\r\n\r\n").expect("a head and a body");
-    (head.lines().next().unwrap_or_default().to_owned(), body.to_owned())
+fn page(address: &str, path: &str) -> HttpResponse {
+    let port = address.parse::<SocketAddr>().expect("an address").port();
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let response = runtime.block_on(http_request(port, &format!("GET {path}"), &[], ""));
+    response.expect("the node responds")
 }
 
 fn status(address: &str) -> serde_json::Value {
-    serde_json::from_str(&page(address, "/v1/status").1).expect("the status is JSON")
+    serde_json::from_str(&page(address, "/v1/status").body).expect("the status is JSON")
 }
 
 fn leader(address: &str) -> Option<u64> {
@@ -133,10 +104,8 @@ fn leader(address: &str) -> Option<u64> {
 
 /// Returns the output of `synod status` for one endpoint.
 fn overview(address: &str) -> Vec<String> {
-    let asked = Command::new(env!("CARGO_BIN_EXE_synod"))
-        .args(["status", "--endpoints", address])
-        .output();
-    let said = String::from_utf8(asked.expect("the binary runs").stdout).expect("text");
+    let asked = run_synod(&["status", "--endpoints", address]);
+    let said = String::from_utf8(asked.stdout).expect("text");
     said.lines().map(str::to_owned).collect()
 }
 
@@ -156,7 +125,7 @@ fn load(client: &str) -> Child {
         "-o",
         "json",
     ];
-    let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
+    let mut command = synod_command();
     let command = command.args(arguments).args(["--endpoints", client]);
     command.stdout(Stdio::piped()).spawn().expect("the binary starts")
 }
@@ -199,13 +168,17 @@ fn demo_cluster_serves_etcdctl_and_survives_the_loss_of_its_leader() {
 
     for address in &pages {
         for probe in ["/livez", "/readyz"] {
-            let (status, body) = page(address, probe);
-            assert_eq!(status, "HTTP/1.1 200 OK", "{probe} of {address}: {body}");
+            let HttpResponse { status, body, .. } = page(address, probe);
+            assert_eq!(status, 200, "{probe} of {address}: {body}");
         }
     }
-    assert_eq!(etcdctl(&clients[0], &["put", "greeting", "hello"]), "OK\n");
+    assert_eq!(etcdctl_with_retry(&clients[0], &["put", "greeting", "hello"]), "OK\n");
     for client in &clients {
-        assert_eq!(etcdctl(client, &["get", "greeting"]), "greeting\nhello\n", "{client}");
+        assert_eq!(
+            etcdctl_with_retry(client, &["get", "greeting"]),
+            "greeting\nhello\n",
+            "{client}"
+        );
     }
 
     // The demo waits for a common leader, but not until every pair of nodes is connected.
@@ -236,8 +209,14 @@ fn demo_cluster_serves_etcdctl_and_survives_the_loss_of_its_leader() {
     let ended = demo.read_to(&format!("node {first} "));
     assert!(ended.last().expect("it was read").contains("has exited"), "{ended:?}");
     // The nodes of the first region come first, and the demo's leader is one of them.
-    assert_eq!(etcdctl(&clients[2], &["put", "greeting", "still here"]), "OK\n");
-    assert_eq!(etcdctl(&clients[1], &["get", "greeting"]), "greeting\nstill here\n");
+    assert_eq!(
+        etcdctl_with_retry(&clients[2], &["put", "greeting", "still here"]),
+        "OK\n"
+    );
+    assert_eq!(
+        etcdctl_with_retry(&clients[1], &["get", "greeting"]),
+        "greeting\nstill here\n"
+    );
     let second = leader(pages[pages.len() - 1]).expect("there is a leader again");
     assert_ne!(second, first);
     // The other nodes must first detect the leader's failure.

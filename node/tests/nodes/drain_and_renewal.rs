@@ -9,11 +9,11 @@ use transport::Identity;
 
 use crate::support::admin::{output_text, words};
 use crate::support::observe::eventually;
-use crate::support::{Cluster, Member, Signal, TIMEOUT, put};
+use crate::support::{Cluster, Member, Signal, TIMEOUT, put, run_synod};
 
 fn drain(member: &Member) -> (bool, String) {
     let line = format!("drain --linger 0 --timeout 30s --endpoints 127.0.0.1:{}", member.http);
-    let output = crate::backup::synod(&words(&line));
+    let output = run_synod(&words(&line));
     (output.status.success(), output_text(&output))
 }
 

@@ -6,7 +6,7 @@ use std::process::Command;
 use status::BackupStatus;
 
 use crate::support::admin::{run_failing, run_ok};
-use crate::support::{Cluster, put};
+use crate::support::{Cluster, put, synod_command};
 
 const MARKER: &str = "confidential-4711";
 
@@ -218,7 +218,7 @@ async fn sigterm_removes_the_temporary_files_of_a_command() {
     let work = tempfile::tempdir().expect("a directory");
     let leftover = || std::fs::read_dir(work.path()).expect("a directory").next();
     for line in ["backup restore default --to plain.snap", "backup verify --work-dir ."] {
-        let mut command = tokio::process::Command::new(env!("CARGO_BIN_EXE_synod"))
+        let mut command = tokio::process::Command::from(synod_command())
             .args(line.split(' '))
             .arg(format!("--url=file://{}", node.path("archive").display()))
             .env("SYNOD_BACKUP_IDENTITY_FILE", node.path("old.key"))

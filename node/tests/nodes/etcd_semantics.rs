@@ -52,10 +52,9 @@ use proto::etcdserverpb::RangeRequest;
 use proto::etcdserverpb::kv_client::KvClient;
 use tokio::task::JoinSet;
 use tonic::Code;
-use tonic::transport::{Channel, Uri};
 
 use crate::support::admin::run_ok;
-use crate::support::{Cluster, TIMEOUT, put};
+use crate::support::{Cluster, TIMEOUT, grpc, put};
 
 const RECORDED_RESPONSES_PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/nodes/semantics/answers.txt");
 
@@ -123,11 +122,7 @@ async fn a_keyspace_answers_as_etcd_does_beside_a_busy_one() {
     for (name, home) in [("orders", "region-1"), ("busy", "region-2")] {
         run_ok(&cluster, &["keyspace", "create", name, "--home", home]).await;
     }
-    let at = |name: &str| {
-        let origin: Uri = format!("http://{name}.synod.example").parse().expect("a URL");
-        let endpoint = Channel::from_shared(cluster.members[2].endpoint());
-        endpoint.expect("a URL").origin(origin)
-    };
+    let at = |name: &str| grpc::keyspace_endpoint(&cluster.members[2].endpoint(), name);
     let busy = KvClient::new(at("busy").connect().await.expect("it listens"));
     let mut load = JoinSet::new();
     for number in 0..16 {

@@ -3,12 +3,12 @@
 use std::fs::{self, File};
 use std::net::TcpListener;
 use std::path::Path;
-use std::process::{Child, Command};
+use std::process::Child;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::support::{TIMEOUT, free_port};
+use crate::support::{TIMEOUT, etcdctl_with_retry, free_port, synod_command};
 
 /// A `synod` process, which is killed when this is dropped.
 struct Process {
@@ -20,7 +20,7 @@ impl Process {
     fn start(dir: &Path, line: &str) -> Process {
         let output = tempfile::tempdir().expect("a directory");
         let file = |name| File::create(output.path().join(name)).expect("a file");
-        let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
+        let mut command = synod_command();
         command.args(line.split(' ').skip(1)).current_dir(dir);
         let child = command.stdout(file("stdout")).stderr(file("stderr")).spawn();
         Process {
@@ -72,21 +72,6 @@ fn assert_fails(dir: &Path, line: &str, code: i32, part: &str) {
     assert!(error.contains(part), "{line}: {error}");
 }
 
-/// Runs `etcdctl` until it succeeds, and returns its output.
-fn etcdctl(endpoint: &str, line: &str) -> String {
-    until(line, || {
-        let output = Command::new("etcdctl")
-            .args(["--endpoints", endpoint])
-            .args(line.split(' '))
-            .output();
-        let output = output.expect("etcdctl is installed");
-        output
-            .status
-            .success()
-            .then(|| String::from_utf8_lossy(&output.stdout).into_owned())
-    })
-}
-
 fn dev_command() -> String {
     format!("synod dev --port {} --admin-port {}", free_port(), free_port())
 }
@@ -110,7 +95,7 @@ fn dev_keeps_its_keys_after_a_kill_and_a_move() {
         fs::write(dir.join(part), "").expect("written");
     }
     let (node, url) = start_dev(dir, &dev_command());
-    etcdctl(&url, "put hello world");
+    etcdctl_with_retry(&url, &["put", "hello", "world"]);
     assert_fails(dir, &dev_command(), 1, "another `synod dev` is using synod-data");
     drop(node);
     run(dir, "synod disk check synod-data", 0);
@@ -123,9 +108,11 @@ fn dev_keeps_its_keys_after_a_kill_and_a_move() {
 
     fs::rename(dir.join("synod-data"), dir.join("moved")).expect("moved");
     let (_node, url) = start_dev(dir, &format!("{} --data-dir moved", dev_command()));
-    assert_eq!(etcdctl(&url, "get hello"), "hello\nworld\n");
+    assert_eq!(etcdctl_with_retry(&url, &["get", "hello"]), "hello\nworld\n");
     until("the new port is advertised", || {
-        etcdctl(&url, "member list").contains(&url).then_some(())
+        etcdctl_with_retry(&url, &["member", "list"])
+            .contains(&url)
+            .then_some(())
     });
 }
 
@@ -175,9 +162,14 @@ fn the_printed_commands_bootstrap_restart_and_replace_a_lost_disk() {
     assert_fails(dir, &init, 1, "nothing is overwritten");
     let field = |index: usize, name: &str| report["nodes"][index][name].as_str().expect(name);
     let start = |index| Process::start(dir, field(index, "command"));
-    let assert_has_key = |index| assert_eq!(etcdctl(field(index, "client_endpoint"), "get k"), "k\nv\n");
+    let assert_has_key = |index| {
+        assert_eq!(
+            etcdctl_with_retry(field(index, "client_endpoint"), &["get", "k"]),
+            "k\nv\n"
+        )
+    };
     let [_first, _second, third] = [0, 1, 2].map(start);
-    etcdctl(field(2, "client_endpoint"), "put k v");
+    etcdctl_with_retry(field(2, "client_endpoint"), &["put", "k", "v"]);
 
     let log_level = format!("synod log-level info --endpoints {}", field(2, "admin_endpoint"));
     assert_fails(dir, &log_level, 1, "admin token");

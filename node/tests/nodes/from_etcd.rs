@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::process::Command;
 
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::lease_client::LeaseClient;
@@ -13,10 +12,9 @@ use proto::etcdserverpb::{
 };
 use tonic::transport::Channel;
 
-use crate::backup::{ETCDCTL, synod};
 use crate::etcd_semantics::etcd::EtcdProcess;
 use crate::support::admin::output_text;
-use crate::support::{Cluster, put};
+use crate::support::{Cluster, clean_command, etcdctl, grpc, put, run_synod};
 
 /// The tool that restores backups since etcd 3.6.
 const ETCDUTL: &str = "/usr/bin/etcdutl";
@@ -35,22 +33,22 @@ type Content = BTreeMap<Vec<u8>, (Vec<u8>, [i64; 4])>;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_store_goes_from_etcd_to_synod_and_back_with_all_its_revisions() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let Some(etcd) = EtcdProcess::start().await.filter(|_| Path::new(ETCDCTL).exists()) else {
+    let Some(etcd) = EtcdProcess::start().await else {
         eprintln!("etcd is not installed (Debian: etcd-server, etcd-client)");
         return;
     };
-    let old = channel(&etcd.endpoint).await;
+    let old = grpc::connect(&etcd.endpoint).await;
     let mut revisions = fill(&old).await;
     let file = directory.path().join("etcd.db");
-    etcdctl(&["--endpoints", &etcd.endpoint, "snapshot", "save", text(&file)]);
+    etcdctl(&etcd.endpoint, &["snapshot", "save", text(&file)]);
 
     let mut cluster = Cluster::prepare_as("moved", 1, "majority");
     let settings = text(cluster.members[0].settings()).to_owned();
-    let restored = synod(&["snapshot", "restore", text(&file), "--settings", &settings]);
+    let restored = run_synod(&["snapshot", "restore", text(&file), "--settings", &settings]);
     assert!(restored.status.success(), "{}", output_text(&restored));
     cluster.members[0].start(false);
     cluster.leader().await;
-    let new = channel(&cluster.members[0].endpoint()).await;
+    let new = cluster.members[0].connect().await;
     assert_same(&old, &new, &revisions).await;
 
     let written = KvClient::new(new.clone()).put(put("written here", "1")).await;
@@ -63,12 +61,18 @@ async fn a_store_goes_from_etcd_to_synod_and_back_with_all_its_revisions() {
     revisions.push(header.revision);
     let file = directory.path().join("back.db");
     let endpoint = cluster.members[0].endpoint();
-    etcdctl(&["--endpoints", &endpoint, "snapshot", "save", text(&file)]);
+    etcdctl(&endpoint, &["snapshot", "save", text(&file)]);
     let data = directory.path().join("back");
-    let tool = if Path::new(ETCDUTL).exists() { ETCDUTL } else { ETCDCTL };
-    run(tool, &["snapshot", "restore", text(&file), "--data-dir", text(&data)]);
+    let tool = if Path::new(ETCDUTL).exists() {
+        ETCDUTL
+    } else {
+        "etcdctl"
+    };
+    let restore = ["snapshot", "restore", text(&file), "--data-dir", text(&data)];
+    let restored = clean_command(tool).args(restore).output().expect("it runs");
+    assert!(restored.status.success(), "{}", output_text(&restored));
     let etcd = EtcdProcess::start_in(&data).await;
-    assert_same(&new, &channel(&etcd.endpoint).await, &revisions).await;
+    assert_same(&new, &grpc::connect(&etcd.endpoint).await, &revisions).await;
 }
 
 /// Writes keys in several rounds, with deletions and leases. Returns the compacted revision, an intermediate one and
@@ -182,22 +186,6 @@ async fn leases(store: &Channel) -> BTreeMap<i64, i64> {
         leases.insert(lease.id, answer.into_inner().granted_ttl);
     }
     leases
-}
-
-async fn channel(endpoint: &str) -> Channel {
-    let endpoint = Channel::from_shared(endpoint.to_owned()).expect("a URL");
-    endpoint.connect().await.expect("it listens")
-}
-
-fn etcdctl(arguments: &[&str]) {
-    run(ETCDCTL, arguments);
-}
-
-fn run(program: &str, arguments: &[&str]) {
-    let mut command = Command::new(program);
-    let done = command.env("ETCDCTL_API", "3").args(arguments).output();
-    let done = done.expect("it runs");
-    assert!(done.status.success(), "{arguments:?}: {}", output_text(&done));
 }
 
 fn text(path: &Path) -> &str {

@@ -1,6 +1,5 @@
 //! A node and its host: the open file limit, certificate expiry and the drain before a stop.
 
-use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use cli::certs::{CertificateAuthority, CertificateFiles};
@@ -8,24 +7,9 @@ use quorum::NodeId;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair, date_time_ymd};
 use transport::Identity;
 
+use crate::support::admin::output_text;
 use crate::support::observe::eventually;
-use crate::support::{Cluster, TIMEOUT};
-
-/// Runs a command on the node's host without any TLS options, and returns its output.
-fn synod(arguments: &[&str]) -> String {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
-    for variable in [
-        "ETCDCTL_CACERT",
-        "ETCDCTL_CERT",
-        "ETCDCTL_KEY",
-        "SYNOD_ENDPOINT",
-        "SYNOD_SETTINGS",
-    ] {
-        command.env_remove(variable);
-    }
-    let output = command.args(arguments).output().expect("the binary runs");
-    String::from_utf8_lossy(&[&output.stdout[..], &output.stderr[..]].concat()).into_owned()
-}
+use crate::support::{Cluster, TIMEOUT, run_synod};
 
 async fn until_metric(cluster: &Cluster, name: &str, fits: impl Fn(f64) -> bool) {
     let holds = async || cluster.members[0].metric(name).await.is_some_and(&fits);
@@ -56,12 +40,18 @@ async fn local_drain_of_a_tls_node_needs_no_tls_options() {
     // The only node remains the leader, which the command reports after the drain.
     let drained = "no other node could take over";
     let begin = SystemTime::now();
-    let mut said = synod(&drain);
+    let mut said = output_text(&run_synod(&drain));
     while !said.contains(drained) && begin.elapsed().unwrap_or_default() < TIMEOUT {
-        said = synod(&drain);
+        said = output_text(&run_synod(&drain));
     }
     assert!(said.contains(drained), "{said}\n{}", cluster.logs());
-    let strict = synod(&["drain", "--linger", "0s", "--endpoints", &format!("https://{endpoint}")]);
+    let strict = output_text(&run_synod(&[
+        "drain",
+        "--linger",
+        "0s",
+        "--endpoints",
+        &format!("https://{endpoint}"),
+    ]));
     assert!(
         !strict.contains(drained),
         "an explicit https:// endpoint is verified: {strict}"
@@ -74,9 +64,9 @@ async fn local_drain_of_a_tls_node_needs_no_tls_options() {
     let file = cluster.members[0].settings().display().to_string();
     let drain = ["drain", "--linger", "0s", "--settings", &file];
     let begin = SystemTime::now();
-    let mut said = synod(&drain);
+    let mut said = output_text(&run_synod(&drain));
     while !said.contains(drained) && begin.elapsed().unwrap_or_default() < TIMEOUT {
-        said = synod(&drain);
+        said = output_text(&run_synod(&drain));
     }
     assert!(said.contains(drained), "{said}\n{}", cluster.logs());
 }

@@ -7,7 +7,6 @@ use proto::etcdserverpb::{
     DefragmentRequest, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseTimeToLiveRequest, MemberListRequest,
     StatusRequest,
 };
-use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use crate::catch_up::fill;
@@ -21,14 +20,10 @@ const LEASE: i64 = 7;
 const SLOW_SNAPSHOTS: &str =
     "[limits]\nmax_log_bytes = \"1MiB\"\nkeep_slots = 0\n\n[catch_up]\nmax_bytes_per_second = \"1MiB\"\n";
 
-fn channel(member: &Member) -> Channel {
-    Channel::from_shared(member.endpoint()).expect("a URL").connect_lazy()
-}
-
 /// Renews the lease without credentials, and returns its time to live.
 async fn renew(member: &Member) -> Result<i64, Status> {
     let requests = tokio_stream::iter([LeaseKeepAliveRequest { id: LEASE }]);
-    let mut responses = LeaseClient::new(channel(member))
+    let mut responses = LeaseClient::new(member.channel())
         .lease_keep_alive(requests)
         .await?
         .into_inner();
@@ -47,8 +42,8 @@ fn assert_no_state<T: std::fmt::Debug>(result: Result<T, Status>) {
 /// Asserts that the calls that act without the log are rejected.
 async fn assert_rejects_unlogged_calls(member: &Member) {
     let (mut leases, mut maintenance) = (
-        LeaseClient::new(channel(member)),
-        MaintenanceClient::new(channel(member)),
+        LeaseClient::new(member.channel()),
+        MaintenanceClient::new(member.channel()),
     );
     let (renewed, left, defragmented) = tokio::join!(
         renew(member),
@@ -67,8 +62,8 @@ async fn assert_reports_nothing(cluster: &Cluster, index: usize) {
         .await;
     let member = &cluster.members[index];
     let (mut members, mut maintenance) = (
-        ClusterClient::new(channel(member)),
-        MaintenanceClient::new(channel(member)),
+        ClusterClient::new(member.channel()),
+        MaintenanceClient::new(member.channel()),
     );
     let (listed, status, ()) = tokio::join!(
         members.member_list(MemberListRequest::default()),
@@ -93,7 +88,7 @@ async fn assert_reports_nothing(cluster: &Cluster, index: usize) {
 async fn a_node_that_lost_its_state_rejects_calls_until_it_knows_its_users() {
     // The journals of a restored cluster begin after the backup, so they cannot rebuild a state.
     let old = Cluster::start(1, "majority").await;
-    enable_auth(channel(&old.members[0])).await;
+    enable_auth(old.members[0].channel()).await;
     let file = old.directory.path().join("backup.snap").display().to_string();
     let endpoints = format!("--endpoints=127.0.0.1:{}", old.members[0].clients);
     run_ok(&old, &["snapshot", "save", &file, &endpoints, "--user=root:secret"]).await;
@@ -142,7 +137,7 @@ async fn a_node_that_fetches_a_snapshot_renews_leases_only_while_its_users_are_c
     cluster.bootstrap().await;
     move_leader(&cluster, 1).await;
     let grant = LeaseGrantRequest { id: LEASE, ttl: 600 };
-    LeaseClient::new(channel(&cluster.members[2]))
+    LeaseClient::new(cluster.members[2].channel())
         .lease_grant(grant)
         .await
         .expect("a lease");
@@ -168,6 +163,6 @@ async fn a_node_that_fetches_a_snapshot_renews_leases_only_while_its_users_are_c
         600
     );
 
-    enable_auth(channel(&cluster.members[0])).await;
+    enable_auth(cluster.members[0].channel()).await;
     assert_rejects_unlogged_calls(&cluster.members[2]).await;
 }

@@ -4,7 +4,6 @@
 use proto::etcdserverpb::MemberAddRequest;
 use proto::etcdserverpb::cluster_client::ClusterClient;
 use tonic::Code;
-use tonic::transport::Channel;
 
 use crate::support::Cluster;
 use crate::support::admin::{issue_certificate, run_ok, synod};
@@ -40,8 +39,7 @@ async fn member_commands_are_safe_to_repeat_in_every_member_state() {
     issue_certificate(&cluster, 2).await;
     let address = cluster.add_joining_node(2);
 
-    let channel = Channel::from_shared(cluster.members[0].endpoint()).expect("a URL");
-    let mut etcd = ClusterClient::new(channel.connect_lazy());
+    let mut etcd = ClusterClient::new(cluster.members[0].channel());
     let voter = MemberAddRequest {
         peer_ur_ls: vec![format!("http://{address}")],
         is_learner: false,

@@ -29,11 +29,11 @@ use proto::etcdserverpb::cluster_client::ClusterClient;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::{MemberListRequest, PutRequest, RangeRequest};
 use status::{KeyspaceStatus, NodeStatus};
-use tonic::transport::{Channel, Uri};
+use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use crate::support::admin::{issue_certificate, run_ok};
-use crate::support::{Cluster, Member, TIMEOUT, put};
+use crate::support::{Cluster, Member, TIMEOUT, grpc, put};
 use crate::watches::script::Watcher;
 
 /// Prepares three nodes, each with a port for the keyspace `orders` and a domain for all keyspaces.
@@ -81,8 +81,7 @@ async fn keyspace_status(cluster: &Cluster, name: &str) -> KeyspaceStatus {
 }
 
 async fn client(port: u16) -> Result<KvClient<Channel>, Status> {
-    let endpoint = Channel::from_shared(format!("http://127.0.0.1:{port}")).expect("a URL");
-    let channel = endpoint.connect().await;
+    let channel = grpc::endpoint(&grpc::local_url(port)).connect().await;
     channel
         .map(KvClient::new)
         .map_err(|error| Status::unavailable(error.to_string()))
@@ -176,9 +175,7 @@ async fn a_keyspace_has_its_own_keys_home_and_life_cycle() {
 
     // Select the keyspace by host name at the shared port, as in TLS SNI and `:authority`.
     let named = async |name: &str| {
-        let common = format!("http://127.0.0.1:{}", cluster.members[1].clients);
-        let origin: Uri = format!("http://{name}.synod.example").parse().expect("a URL");
-        let endpoint = Channel::from_shared(common).expect("a URL").origin(origin);
+        let endpoint = grpc::keyspace_endpoint(&cluster.members[1].endpoint(), name);
         let mut client = KvClient::new(endpoint.connect().await.expect("the node listens"));
         client.put(put("n", name)).await
     };
@@ -233,9 +230,8 @@ async fn clients_of_a_named_keyspace_get_its_urls_and_are_drained() {
     put_with_retry(&cluster, port, put("k", "v")).await;
 
     let clients = cluster.members[0].clients;
-    let origin: Uri = "http://orders.synod.example".parse().expect("a URL");
-    let endpoint = Channel::from_shared(format!("http://127.0.0.1:{clients}")).expect("a URL");
-    let channel = endpoint.origin(origin).connect().await.expect("the node listens");
+    let endpoint = grpc::keyspace_endpoint(&grpc::local_url(clients), "orders");
+    let channel = endpoint.connect().await.expect("the node listens");
     let listed = ClusterClient::new(channel.clone())
         .member_list(MemberListRequest::default())
         .await;

@@ -9,7 +9,7 @@ use proto::etcdserverpb::RangeRequest;
 use tokio::task::JoinHandle;
 
 use crate::support::admin::{output_text, run_until, words};
-use crate::support::{Cluster, Member, Signal, progress, put};
+use crate::support::{Cluster, Member, Signal, progress, put, run_synod};
 
 /// The error for a write whose outcome is unknown.
 const UNKNOWN_OUTCOME: &str = "possibly due to previous leader failure";
@@ -78,8 +78,8 @@ impl Clients {
     }
 }
 
-fn synod(arguments: &[&str]) -> (bool, String) {
-    let output = crate::backup::synod(arguments);
+fn try_move_leader(to: &str, endpoint: &str) -> (bool, String) {
+    let output = run_synod(&["move-leader", "--to", to, "--endpoints", strip_scheme(endpoint)]);
     (output.status.success(), output_text(&output))
 }
 
@@ -130,7 +130,7 @@ async fn no_write_is_refused_while_leadership_moves() {
         } else {
             number.to_string()
         };
-        let (done, said) = synod(&["move-leader", "--to", &node, "--endpoints", strip_scheme(&endpoint)]);
+        let (done, said) = try_move_leader(&node, &endpoint);
         assert!(done, "round {round}: {said}\n{}", cluster.logs());
         assert_eq!(cluster.leader().await, to, "{said}");
         leader = to;
@@ -148,9 +148,9 @@ async fn no_write_is_refused_while_leadership_moves() {
     );
 
     let endpoint = cluster.members[leader].endpoint();
-    let (done, said) = synod(&["move-leader", "--to", "9", "--endpoints", strip_scheme(&endpoint)]);
+    let (done, said) = try_move_leader("9", &endpoint);
     assert!(!done && said.contains("bad leader transferee"), "{said}");
-    let (done, said) = synod(&["move-leader", "--to", "n9", "--endpoints", strip_scheme(&endpoint)]);
+    let (done, said) = try_move_leader("n9", &endpoint);
     assert!(
         !done && said.contains("n9 is not a member; the members are n1 (1), n2 (2), n3 (3)"),
         "{said}"

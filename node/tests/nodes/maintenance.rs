@@ -1,14 +1,14 @@
 //! Maintenance permits on five real nodes. The `default` keyspace tolerates the loss of two of them, and `orders` of
 //! one.
 
-use std::process::{Command, Output};
+use std::process::Output;
 use std::time::{Duration, Instant};
 
 use tokio::task::JoinSet;
 
 use crate::support::admin::{move_leader, run_failing, run_ok, run_until, synod};
 use crate::support::writer::Writers;
-use crate::support::{Cluster, Member, TIMEOUT};
+use crate::support::{Cluster, Member, TIMEOUT, synod_command};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_stop_only_while_every_keyspace_keeps_its_quorums() {
@@ -29,7 +29,7 @@ async fn nodes_stop_only_while_every_keyspace_keeps_its_quorums() {
 
 /// Returns a closure that runs `synod drain --wait`, as a service manager does before it stops a node.
 fn drain(member: &Member, longest: &str) -> impl FnOnce() -> Output + use<> {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
+    let mut command = synod_command();
     command.args(["drain", "--linger=0s", "--wait", longest, "--settings"]);
     command.arg(member.settings());
     move || command.output().expect("the binary runs")

@@ -11,11 +11,11 @@ use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::{
     AuthUserAddRequest, AuthenticateRequest, LeaseKeepAliveRequest, RangeRequest, StatusRequest,
 };
-use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
 use crate::etcd_semantics::auth_enabled::enable_auth;
 use crate::support::admin::{move_leader, run_ok};
+use crate::support::grpc::local_channel;
 use crate::support::{Cluster, TIMEOUT, put};
 use crate::watches::script::Watcher;
 
@@ -32,11 +32,6 @@ async fn start(count: u64) -> (Cluster, [u16; 2]) {
     }
     run_ok(&cluster, &["keyspace", "create", "orders", "--home", "region-1"]).await;
     (cluster, ports)
-}
-
-fn channel(port: u16) -> Channel {
-    let endpoint = Channel::from_shared(format!("http://127.0.0.1:{port}"));
-    endpoint.expect("a URL").connect_lazy()
 }
 
 /// Retries like an etcd client, and returns the first final result: a response or one of etcd's errors.
@@ -70,17 +65,21 @@ fn stale_read() -> RangeRequest {
 
 /// Writes until the key has this value; returns the revision.
 async fn write(port: u16, value: &str) -> i64 {
-    let written = first_final_result(async || KvClient::new(channel(port)).put(put("k", value)).await).await;
+    let written = first_final_result(async || KvClient::new(local_channel(port)).put(put("k", value)).await).await;
     let header = written.expect("there is a quorum").into_inner().header;
     header.expect("a header").revision
 }
 
 /// Asserts that the first responses of a starting node have this value and revision.
 async fn assert_restarts_with(port: u16, value: &str, revision: i64) {
-    let read = first_final_result(async || KvClient::new(channel(port)).range(stale_read()).await);
-    let status = first_final_result(async || MaintenanceClient::new(channel(port)).status(StatusRequest {}).await);
+    let read = first_final_result(async || KvClient::new(local_channel(port)).range(stale_read()).await);
+    let status = first_final_result(async || {
+        MaintenanceClient::new(local_channel(port))
+            .status(StatusRequest {})
+            .await
+    });
     let watch = first_final_result(async || {
-        let watcher = Watcher::open_on(channel(port), false).await;
+        let watcher = Watcher::open_on(local_channel(port), false).await;
         let mut watcher = watcher.ok_or_else(|| Status::unavailable("not yet"))?;
         watcher.watch("k", "").await;
         watcher.next().await
@@ -98,9 +97,11 @@ async fn isolated_leader_rejects_require_leader_requests_and_loses_nothing_when_
     let mut open = Vec::new();
     for port in ports {
         write(port, "first").await;
-        let watcher = Watcher::open_on(channel(port), true).await.expect("there is a leader");
+        let watcher = Watcher::open_on(local_channel(port), true)
+            .await
+            .expect("there is a leader");
         let silent = futures_util::stream::pending::<LeaseKeepAliveRequest>();
-        let alive = LeaseClient::new(channel(port))
+        let alive = LeaseClient::new(local_channel(port))
             .lease_keep_alive(require_leader(silent))
             .await;
         open.push((watcher, alive.expect("there is a leader").into_inner()));
@@ -111,8 +112,8 @@ async fn isolated_leader_rejects_require_leader_requests_and_loses_nothing_when_
         assert_eq!(watcher.next().await.expect_err("it ends").message(), NO_LEADER);
         let ended = tokio::time::timeout(TIMEOUT, alive.message()).await;
         assert_eq!(ended.expect("it ends").expect_err("with a reason").message(), NO_LEADER);
-        assert!(Watcher::open_on(channel(port), true).await.is_none());
-        let mut kv = KvClient::new(channel(port));
+        assert!(Watcher::open_on(local_channel(port), true).await.is_none());
+        let mut kv = KvClient::new(local_channel(port));
         let refused = kv
             .range(require_leader(stale_read()))
             .await
@@ -155,8 +156,11 @@ async fn reads_and_logins_wait_for_recovery_after_a_power_failure() {
             hashed_password: BASE64_STANDARD.encode(&cheap),
             ..AuthUserAddRequest::default()
         };
-        AuthClient::new(channel(port)).user_add(ann).await.expect("a user");
-        enable_auth(channel(port)).await;
+        AuthClient::new(local_channel(port))
+            .user_add(ann)
+            .await
+            .expect("a user");
+        enable_auth(local_channel(port)).await;
     }
     node.kill();
     node.start(false);
@@ -167,10 +171,10 @@ async fn reads_and_logins_wait_for_recovery_after_a_power_failure() {
     let comes_back = async |port| {
         // Send more logins than the login queue can hold.
         let logins = first_final_result(async || {
-            let auth = AuthClient::new(channel(port));
+            let auth = AuthClient::new(local_channel(port));
             try_join_all((0..100).map(async |_| auth.clone().authenticate(require_leader(login())).await)).await
         });
-        let anonymous = first_final_result(async || KvClient::new(channel(port)).range(stale_read()).await);
+        let anonymous = first_final_result(async || KvClient::new(local_channel(port)).range(stale_read()).await);
         let (logins, anonymous) = tokio::join!(logins, anonymous);
         logins.expect("they wait for the leader");
         assert_eq!(

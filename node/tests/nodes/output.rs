@@ -1,10 +1,10 @@
 //! Output that cannot be written: to a full disk, or to a pipe without a reader.
 
 use std::fs::File;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use crate::support::{Cluster, TIMEOUT, put};
+use crate::support::{Cluster, TIMEOUT, put, synod_command};
 
 fn full_device() -> Stdio {
     File::create("/dev/full").expect("Linux has it").into()
@@ -14,16 +14,12 @@ fn closed_pipe() -> Stdio {
     std::io::pipe().expect("a pipe").1.into()
 }
 
-fn synod() -> Command {
-    Command::new(env!("CARGO_BIN_EXE_synod"))
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unwritable_output_fails_a_command_but_not_a_node() {
     let cluster = Cluster::prepare(1, "majority");
     let member = &cluster.members[0];
     let command = |line: &str| {
-        let mut command = synod();
+        let mut command = synod_command();
         command.args(line.split(' ')).current_dir(cluster.directory.path());
         command.env("SYNOD_ENDPOINTS", format!("127.0.0.1:{}", member.http));
         command

@@ -9,10 +9,9 @@ use proto::etcdserverpb::kv_client::KvClient;
 use serde_json::{Value, json};
 use status::NodeStatus;
 use tempfile::TempDir;
-use tonic::transport::Channel;
 
 use crate::support::admin::{run_failing, run_ok, synod};
-use crate::support::{Cluster, put};
+use crate::support::{Cluster, grpc, put};
 
 /// The risks of a keyspace on one node.
 const ACCEPT: &str = "--accept-risk one-disk --accept-risk one-zone --accept-risk one-region";
@@ -63,7 +62,7 @@ impl Node {
     async fn write(&self, value: &str) -> i64 {
         let attempt = async || {
             let address = format!("http://127.0.0.1:{}", self.port);
-            let channel = Channel::from_shared(address).expect("a URL").connect().await.ok()?;
+            let channel = grpc::endpoint(&address).connect().await.ok()?;
             KvClient::new(channel)
                 .put(put("key", value))
                 .await

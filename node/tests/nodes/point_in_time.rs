@@ -3,13 +3,12 @@
 mod rollback;
 
 use std::path::Path;
-use std::process::Command;
 
 use archive::Timestamp;
 use serde_json::{Value, json};
 
 use crate::support::Cluster;
-use crate::support::admin::{run_failing, run_ok, run_until, synod};
+use crate::support::admin::{run_failing, run_ok, run_until, synod, words};
 
 /// A cluster of one node, and the client ports of the keyspaces `orders` and `before`.
 struct Node {
@@ -75,23 +74,8 @@ impl Node {
 
 /// Runs `etcdctl` with the words of `line`, and returns its output or its error.
 fn try_etcdctl(port: u16, line: &str) -> Result<String, String> {
-    let mut command = Command::new("etcdctl");
-    command.args([
-        "--endpoints",
-        &format!("127.0.0.1:{port}"),
-        "--command-timeout=60s",
-        "--dial-timeout=60s",
-    ]);
-    let output = command
-        .args(line.split(' '))
-        .output()
-        .expect("`./dev test` installs etcdctl");
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
-    output
-        .status
-        .success()
-        .then(|| text(&output.stdout))
-        .ok_or_else(|| text(&output.stderr))
+    let output = testkit::try_etcdctl(&format!("127.0.0.1:{port}"), &words(line))?;
+    Ok(output.trim().to_owned())
 }
 
 fn etcdctl(port: u16, line: &str) -> String {

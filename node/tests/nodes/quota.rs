@@ -12,8 +12,7 @@ use crate::support::{Cluster, Member, TIMEOUT, put};
 const QUOTA: u64 = 16 << 20;
 
 async fn maintenance(member: &Member) -> MaintenanceClient<Channel> {
-    let endpoint = Channel::from_shared(member.endpoint()).expect("a URL");
-    MaintenanceClient::new(endpoint.connect().await.expect("it listens"))
+    MaintenanceClient::new(member.connect().await)
 }
 
 /// Returns 512 KiB of poorly compressible text.

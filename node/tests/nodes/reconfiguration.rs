@@ -15,7 +15,6 @@ use relay::rtt::RttTable;
 use status::NodeStatus;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::transport::Channel;
 use tonic::{Code, Streaming};
 
 use crate::history::RecordingClients;
@@ -214,8 +213,7 @@ impl Streams {
         assert!(watcher.next().await.expect("a watch").created);
         let (leases, wanted) = mpsc::channel(1);
         leases.send(NO_LEASE).await.expect("there is room");
-        let endpoint = Channel::from_shared(member.endpoint()).expect("a URL");
-        let channel = endpoint.connect().await.expect("it answers");
+        let channel = member.connect().await;
         let kept = LeaseClient::new(channel)
             .lease_keep_alive(ReceiverStream::new(wanted))
             .await;
@@ -316,8 +314,7 @@ async fn a_learner_gets_no_vote_before_it_has_run_and_caught_up() {
     let mut newcomer = cluster.members.pop().expect("it was just added");
     let mut nodes = Vec::new();
     for member in &cluster.members {
-        let channel = Channel::from_shared(member.endpoint()).expect("a URL");
-        nodes.push(ClusterClient::new(channel.connect().await.expect("it listens")));
+        nodes.push(ClusterClient::new(member.connect().await));
     }
     let add = MemberAddRequest {
         peer_ur_ls: vec![format!("http://{address}?region=region-4&name=n4")],

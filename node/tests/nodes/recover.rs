@@ -3,13 +3,11 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use proto::etcdserverpb::RangeRequest;
 
-use crate::backup::synod;
 use crate::support::admin::output_text;
-use crate::support::{Cluster, Member, put};
+use crate::support::{Cluster, Member, put, run_synod, synod_command};
 
 fn text(path: &Path) -> &str {
     path.to_str().expect("a plain path")
@@ -47,7 +45,7 @@ async fn restore_cluster(file: &Path) -> (Cluster, BTreeMap<String, String>) {
     let mut other = Cluster::prepare_as("other", 3, "majority");
     for member in &mut other.members {
         let settings = member.settings().to_owned();
-        let done = synod(&["snapshot", "restore", text(file), "--settings", text(&settings)]);
+        let done = run_synod(&["snapshot", "restore", text(file), "--settings", text(&settings)]);
         assert!(done.status.success(), "{}", output_text(&done));
         member.start(false);
     }
@@ -101,7 +99,7 @@ async fn recovery_from_one_disk_of_three_reports_possible_losses() {
         "--to",
         text(&file),
     ];
-    let refused = synod(&[&["recover"], &from[..]].concat());
+    let refused = run_synod(&[&["recover"], &from[..]].concat());
     assert_eq!(refused.status.code(), Some(2));
     assert!(
         output_text(&refused).contains("--unsafe") && !file.exists(),
@@ -109,7 +107,7 @@ async fn recovery_from_one_disk_of_three_reports_possible_losses() {
         output_text(&refused)
     );
 
-    let done = synod(&[&["recover", "--unsafe"], &from[..]].concat());
+    let done = run_synod(&[&["recover", "--unsafe"], &from[..]].concat());
     println!("{}", output_text(&done));
     assert!(done.status.success(), "{}", output_text(&done));
     assert_eq!(content(&data), before, "no disk is changed");
@@ -118,7 +116,7 @@ async fn recovery_from_one_disk_of_three_reports_possible_losses() {
         assert!(report.contains(part), "{part}: {report}");
     }
     assert!(output_text(&done).contains("UNSAFE") && output_text(&done).contains(&report));
-    let again = synod(&[&["recover", "--unsafe"], &from[..]].concat());
+    let again = run_synod(&[&["recover", "--unsafe"], &from[..]].concat());
     assert!(
         output_text(&again).contains("exists already"),
         "{}",
@@ -162,7 +160,7 @@ async fn phase_1_quorum_of_disks_loses_nothing_and_a_viable_cluster_is_rejected(
         for member in from {
             arguments.extend(["--from", text(&directories[*member])]);
         }
-        synod(&arguments)
+        run_synod(&arguments)
     };
     let file = cluster.directory.path().join("rescued.snap");
     let refused = recover(&[0, 1, 2], &file);
@@ -198,7 +196,7 @@ async fn recovery_uses_the_quorums_recorded_on_disk() {
     let mut cluster = Cluster::start(3, "majority").await;
     let endpoint = format!("127.0.0.1:{}", cluster.members[0].http);
     // Phase 1 needs one of three nodes, and phase 2 all three.
-    let changed = Command::new(env!("CARGO_BIN_EXE_synod"))
+    let changed = synod_command()
         .args(["quorum", "apply", "--system", "counts 1/3", "--wait", "60s"])
         .args(["--accept-risk", "one-node-stops"])
         .current_dir(cluster.directory.path())
@@ -228,7 +226,7 @@ async fn recovery_uses_the_quorums_recorded_on_disk() {
         for member in from {
             arguments.extend(["--from", text(&directories[*member])]);
         }
-        let done = synod(&arguments);
+        let done = run_synod(&arguments);
         assert!(done.status.success(), "{}", output_text(&done));
         for part in [
             "Configurations found on the disks",

@@ -9,13 +9,12 @@ use proto::etcdserverpb::auth_client::AuthClient;
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::{AuthenticateRequest, SnapshotRequest};
 use ring::hmac;
-use tonic::transport::Channel;
 use tonic::{Code, Request};
 
-use crate::backup::{json_output, keys, synod};
+use crate::backup::{json_output, keys};
 use crate::etcd_semantics::auth_enabled::enable_auth;
 use crate::support::admin::output_text;
-use crate::support::{Cluster, Member, put};
+use crate::support::{Cluster, Member, put, run_synod};
 use crate::watches::script::Watcher;
 
 const BUMP: &[&str] = &["--bump-revision", "1000", "--mark-compacted"];
@@ -31,14 +30,14 @@ async fn write(member: &Member, value: &str) -> i64 {
 fn save(cluster: &Cluster) -> PathBuf {
     let file = cluster.directory.path().join("backup.snap");
     let endpoint = format!("127.0.0.1:{}", cluster.members[0].clients);
-    let saved = synod(&["snapshot", "save", text(&file), "--endpoints", &endpoint]);
+    let saved = run_synod(&["snapshot", "save", text(&file), "--endpoints", &endpoint]);
     assert!(saved.status.success(), "{}", output_text(&saved));
     file
 }
 
 fn try_restore(member: &Member, file: &Path, flags: &[&str]) -> Output {
     let command = ["snapshot", "restore", text(file), "--settings", text(member.settings())];
-    synod(&[&command, flags].concat())
+    run_synod(&[&command, flags].concat())
 }
 
 fn restore(member: &Member, file: &Path, flags: &[&str]) {
@@ -121,17 +120,12 @@ async fn nodes_that_were_restored_differently_never_serve_together() {
     assert_eq!(new.await_agreement().await[0].1, b"2");
 }
 
-async fn channel(member: &Member) -> Channel {
-    let endpoint = Channel::from_shared(member.endpoint()).expect("a URL");
-    endpoint.connect().await.expect("it listens")
-}
-
 async fn log_in(member: &Member) -> String {
     let login = AuthenticateRequest {
         name: "root".to_owned(),
         password: "secret".to_owned(),
     };
-    let mut auth = AuthClient::new(channel(member).await);
+    let mut auth = AuthClient::new(member.connect().await);
     auth.authenticate(login).await.expect("logged in").into_inner().token
 }
 
@@ -171,11 +165,11 @@ fn forged(token: &str, secret: &[u8]) -> String {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_token_can_be_signed_with_what_a_backup_holds() {
     let old = Cluster::start(1, "majority").await;
-    let token = enable_auth(channel(&old.members[0]).await).await;
+    let token = enable_auth(old.members[0].connect().await).await;
     assert_eq!(put_as(&old.members[0], &token).await, Ok(()));
     let file = old.directory.path().join("backup.snap");
     // While authentication is enabled, only root may save a backup.
-    let mut client = MaintenanceClient::new(channel(&old.members[0]).await);
+    let mut client = MaintenanceClient::new(old.members[0].connect().await);
     let mut request = Request::new(SnapshotRequest {});
     request
         .metadata_mut()
@@ -211,9 +205,9 @@ async fn no_token_can_be_signed_with_what_a_backup_holds() {
 async fn the_revision_of_an_empty_backup_is_raised_on_every_member() {
     let old = Cluster::start(1, "majority").await;
     let (file, raised) = (save(&old), old.directory.path().join("raised.snap"));
-    let status = |file: &Path| json_output(&synod(&["snapshot", "status", text(file), "-o", "json"]));
+    let status = |file: &Path| json_output(&run_synod(&["snapshot", "status", text(file), "-o", "json"]));
     assert_eq!(status(&file)["slot"], 0);
-    let converted = synod(&[
+    let converted = run_synod(&[
         "snapshot",
         "convert",
         text(&file),

@@ -2,17 +2,16 @@
 //! `systemctl list-jobs`.
 
 use std::os::unix::fs::PermissionsExt;
-use std::process::Command;
 
 use tokio::task::{JoinHandle, spawn_blocking};
 
-use crate::support::Cluster;
 use crate::support::admin::{run_ok, run_until};
+use crate::support::{Cluster, synod_command};
 
 /// Drains a node while systemd has a job of type `job` for its unit. Resolves to whether the command timed out waiting
 /// for a maintenance permit.
 fn exec_stop(cluster: &Cluster, index: usize, job: &str, wait: &str) -> JoinHandle<bool> {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
+    let mut command = synod_command();
     command.args(["drain", "--linger=0s", "--cluster-stop-after=1s", "--wait", wait]);
     command.arg("--settings").arg(cluster.members[index].settings());
     command.env("PATH", cluster.directory.path());

@@ -15,7 +15,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Request};
 
 use crate::catch_up::{SETTINGS, await_convergence, fill};
-use crate::support::{Cluster, Member, TIMEOUT, put, read_prefix};
+use crate::support::{Cluster, Member, TIMEOUT, grpc, put, read_prefix};
 use crate::watches::script::Watcher;
 
 /// Returns a channel that cannot reconnect, so that a test notices if the node closes the connection.
@@ -29,8 +29,7 @@ async fn single_connection(member: &Member) -> Channel {
         let node = TcpStream::connect(("127.0.0.1", clients)).await;
         let _ = copy_bidirectional(&mut client, &mut node.expect("the node listens")).await;
     });
-    let endpoint = Channel::from_shared(format!("http://{address}")).expect("a URL");
-    endpoint.connect().await.expect("the node answers")
+    grpc::connect(&format!("http://{address}")).await
 }
 
 /// Writes until `stop` is set, and asserts that the client port stays open. Returns the numbers of successful and

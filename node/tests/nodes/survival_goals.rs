@@ -6,7 +6,6 @@ use quorum::resilience::FailureDomain;
 use quorum::{Configuration, QuorumSystem as _};
 use serde_json::{Value, json};
 use status::NodeStatus;
-use tonic::transport::Channel;
 use transport::wire::GOALS_SINCE;
 
 use crate::support::Cluster;
@@ -79,8 +78,7 @@ async fn the_weights_follow_the_goal_the_home_and_the_members_until_a_system_end
         voters(status) == 5 && in_eu(status)
     })
     .await;
-    let channel = Channel::from_shared(cluster.members[0].endpoint()).expect("a URL");
-    let mut etcd = ClusterClient::new(channel.connect_lazy());
+    let mut etcd = ClusterClient::new(cluster.members[0].channel());
     let removed = etcd.member_remove(MemberRemoveRequest { id: 4 }).await;
     removed.expect("the other members meet the goal");
     await_keyspace(&cluster, 0, "orders", "n4 has left", |status| voters(status) == 4).await;

@@ -10,7 +10,7 @@ use transport::wire::VERSIONS;
 use crate::support::admin::{run_ok, synod};
 use crate::support::lease_holder::LeaseHolder;
 use crate::support::writer::Writers;
-use crate::support::{Cluster, Member, TIMEOUT};
+use crate::support::{Cluster, Member, TIMEOUT, synod_binary};
 
 const NODES: usize = 3;
 
@@ -85,7 +85,7 @@ async fn nodes_of_two_builds_work_together_while_a_cluster_is_upgraded_under_loa
     for index in 0..NODES {
         cluster.members[index].stop();
         writers.wait_for(&cluster, 30).await;
-        cluster.members[index].binary = env!("CARGO_BIN_EXE_synod").into();
+        cluster.members[index].binary = synod_binary();
         cluster.members[index].arguments = version_arguments(VERSIONS.oldest, new);
         cluster.members[index].start(false);
         await_versions(&cluster, index, &|other| if other < index { new } else { old }).await;

@@ -12,10 +12,9 @@ use std::time::Duration;
 use proto::etcdserverpb::lease_client::LeaseClient;
 use proto::etcdserverpb::{CompactionRequest, LeaseKeepAliveRequest};
 use tonic::Request;
-use tonic::transport::Channel;
 
 use crate::support::writer::Writers;
-use crate::support::{Cluster, TIMEOUT};
+use crate::support::{Cluster, TIMEOUT, grpc};
 use resuming::ResumingWatcher;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -81,8 +80,8 @@ async fn streams_that_require_a_leader_are_closed_when_there_is_none() {
         watcher.watch("k", "").await;
         assert!(watcher.next().await.expect("it begins").created);
     }
-    let channel = Channel::from_shared(endpoint).expect("a URL").connect().await;
-    let mut leases = LeaseClient::new(channel.expect("the node answers"));
+    let channel = grpc::connect(&endpoint).await;
+    let mut leases = LeaseClient::new(channel);
     let mut silent = Request::new(tokio_stream::pending::<LeaseKeepAliveRequest>());
     let metadata = silent.metadata_mut();
     metadata.insert("hasleader", "true".parse().expect("ASCII"));

@@ -1,9 +1,9 @@
 //! Runs the `synod` CLI against a test cluster.
 
-use std::process::{Command, Output};
+use std::process::Output;
 use std::time::{Duration, Instant};
 
-use crate::{Cluster, TIMEOUT, synod_binary};
+use crate::{Cluster, TIMEOUT, synod_command};
 
 /// Splits a command line at its spaces.
 pub fn words(line: &str) -> Vec<&str> {
@@ -22,7 +22,7 @@ pub async fn synod(cluster: &Cluster, arguments: &[&str]) -> Output {
         .iter()
         .map(|member| format!("127.0.0.1:{}", member.http))
         .collect();
-    let mut command = Command::new(synod_binary());
+    let mut command = synod_command();
     command
         .args(arguments)
         .current_dir(cluster.directory.path())

@@ -8,7 +8,7 @@ use std::{fs, io};
 use cli::layout::{ClusterLayout, NodeLayout};
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::{Process, TIMEOUT, free_port, isolate_environment};
+use crate::{Process, TIMEOUT, free_port, grpc, isolate_environment};
 
 const LOG_TAIL_LINES: usize = 15;
 
@@ -84,7 +84,7 @@ impl Member {
 
     /// Returns the URL of the client port.
     pub fn endpoint(&self) -> String {
-        format!("http://127.0.0.1:{}", self.clients)
+        grpc::local_url(self.clients)
     }
 
     /// Returns the path of the node's settings file.

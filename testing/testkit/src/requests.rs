@@ -7,7 +7,7 @@ use proto::etcdserverpb::{PutRequest, RangeRequest, RangeResponse};
 use status::NodeStatus;
 use tonic::transport::Channel;
 
-use crate::Member;
+use crate::{Member, grpc, http_request};
 
 impl Member {
     /// Returns all keys in the node's local state, each with its value and mod revision.
@@ -35,36 +35,29 @@ impl Member {
 
     /// Returns the body of the response to a GET request.
     pub async fn get(&self, path: &str) -> Option<String> {
-        self.http_request(&format!(
-            "GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"
-        ))
-        .await
+        Some(http_request(self.http, &format!("GET {path}"), &[], "").await?.body)
     }
 
     /// Returns the body of the response to a POST request with a JSON body.
     pub async fn post(&self, path: &str, json: &str) -> Option<String> {
-        let length = json.len();
-        self.http_request(&format!(
-            "POST {path} HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: {length}\r\n\
-             Connection: close\r\n\r\n{json}"
-        ))
-        .await
+        let headers = ["Content-Type: application/json"];
+        let response = http_request(self.http, &format!("POST {path}"), &headers, json).await?;
+        Some(response.body)
     }
 
-    async fn http_request(&self, request: &str) -> Option<String> {
-        use tokio::io::{AsyncReadExt, AsyncWriteExt};
-        let mut stream = tokio::net::TcpStream::connect(("127.0.0.1", self.http)).await.ok()?;
-        stream.write_all(request.as_bytes()).await.ok()?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await.ok()?;
-        answer.split_once("\r\n\r\n").map(|(_, body)| body.to_owned())
+    /// Returns a channel to the client port, which connects at its first request.
+    pub fn channel(&self) -> Channel {
+        grpc::channel(&self.endpoint())
     }
 
-    /// Connects to the client port.
+    /// Connects to the client port, which must be open.
+    pub async fn connect(&self) -> Channel {
+        grpc::connect(&self.endpoint()).await
+    }
+
+    /// Connects to the client port, if it is open.
     pub async fn client(&self) -> Option<KvClient<Channel>> {
-        let endpoint = Channel::from_shared(self.endpoint())
-            .expect("a URL")
-            .connect_timeout(Duration::from_millis(500));
+        let endpoint = grpc::endpoint(&self.endpoint()).connect_timeout(Duration::from_millis(500));
         endpoint.connect().await.ok().map(KvClient::new)
     }
 }

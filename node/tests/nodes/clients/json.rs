@@ -1,42 +1,21 @@
 //! Tests HTTP/1.1 on the client port: etcd's HTTP endpoints and its JSON gateway.
 
-use crate::support::{Cluster, Member};
+use crate::support::{Cluster, Member, http_request};
 
-/// Sends a raw request and returns the raw response.
-async fn exchange(member: &Member, request: &str) -> String {
-    use tokio::io::{AsyncReadExt, AsyncWriteExt};
-    let mut stream = tokio::net::TcpStream::connect(("127.0.0.1", member.clients))
+/// Returns the status code and the body of the response.
+async fn send_request(member: &Member, request: &str, headers: &[&str], body: &str) -> (u16, String) {
+    let response = http_request(member.clients, request, headers, body)
         .await
-        .expect("it listens");
-    stream.write_all(request.as_bytes()).await.expect("written");
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.expect("text");
-    answer
-}
-
-/// Sends a raw request and returns the status code and the body.
-async fn send_request(member: &Member, request: &str) -> (u16, String) {
-    let answer = exchange(member, request).await;
-    let code = answer.split(' ').nth(1).and_then(|code| code.parse().ok());
-    let (_, body) = answer.split_once("\r\n\r\n").expect("HTTP");
-    (code.expect("HTTP"), body.to_owned())
+        .expect("a response");
+    (response.status, response.body)
 }
 
 pub(super) async fn get(member: &Member, path: &str) -> (u16, String) {
-    send_request(
-        member,
-        &format!("GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"),
-    )
-    .await
+    send_request(member, &format!("GET {path}"), &["Host: x"], "").await
 }
 
 pub(super) async fn post(member: &Member, path: &str, json: &str) -> (u16, String) {
-    let length = json.len();
-    send_request(
-        member,
-        &format!("POST {path} HTTP/1.1\r\nHost: x\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n{json}"),
-    )
-    .await
+    send_request(member, &format!("POST {path}"), &["Host: x"], json).await
 }
 
 #[tokio::test]
@@ -128,24 +107,23 @@ async fn a_cross_origin_page_cannot_write() {
     // A browser sends this kind of request for any page, without a preflight request.
     let put = async |host: &str, origin: &str| {
         let json = r#"{"key":"Zm9v","value":"YmFy"}"#;
-        let request = format!(
-            "POST /v3/kv/put HTTP/1.1\r\nHost: {host}\r\n{origin}Content-Type: text/plain\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{json}",
-            json.len()
-        );
-        send_request(node, &request).await
+        let host = format!("Host: {host}");
+        let mut headers = vec![host.as_str(), "Content-Type: text/plain"];
+        headers.extend((!origin.is_empty()).then_some(origin));
+        send_request(node, "POST /v3/kv/put", &headers, json).await
     };
     for (host, origin) in [
-        (own.as_str(), "Origin: https://example.org\r\n"),
-        (&own, "Origin: null\r\n"),
+        (own.as_str(), "Origin: https://example.org"),
+        (&own, "Origin: null"),
         // DNS rebinding: the page's host name now resolves to this node.
-        ("example.org:2379", "Origin: http://example.org:2379\r\n"),
+        ("example.org:2379", "Origin: http://example.org:2379"),
     ] {
         let (code, body) = put(host, origin).await;
         assert!(code == 403 && body.contains(r#""code":7"#), "{origin}: {code} {body}");
     }
     let (_, body) = post(node, "/v3/kv/range", r#"{"key":"Zm9v"}"#).await;
     assert!(!body.contains("kvs"), "{body}");
-    let page = format!("Origin: http://{own}\r\n");
+    let page = format!("Origin: http://{own}");
     for (host, origin) in [(own.as_str(), page.as_str()), ("db-1.example.org", "")] {
         let (code, body) = put(host, origin).await;
         assert_eq!(code, 200, "{origin}: {body}");
@@ -184,11 +162,9 @@ async fn only_configured_origins_get_cors_headers() {
     let node = &cluster.members[0];
     let call = async |method: &str, origin: &str| {
         let json = r#"{"key":"Zm9v"}"#;
-        let length = json.len();
-        let request = format!(
-            "{method} /v3/kv/range HTTP/1.1\r\nHost: db.example.org\r\nOrigin: {origin}\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n{json}"
-        );
-        exchange(node, &request).await.to_lowercase()
+        let headers = ["Host: db.example.org", &format!("Origin: {origin}")];
+        let response = http_request(node.clients, &format!("{method} /v3/kv/range"), &headers, json).await;
+        response.expect("a response").head.to_lowercase()
     };
     for method in ["OPTIONS", "POST"] {
         for origin in ["https://app.example.org", "http://localhost:3000"] {

@@ -15,11 +15,11 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use transport::Identity;
 
-use super::{assert_etcdctl_fails, assert_etcdctl_succeeds, etcdctl, synod};
+use super::{assert_etcdctl_fails, assert_etcdctl_succeeds, synod_with_tls};
 use crate::keyspaces::raw_client::{HttpVersion, RawClient, tls_client_config};
 use crate::support::admin::output_text;
 use crate::support::observe::sum_of_series;
-use crate::support::{Cluster, TIMEOUT};
+use crate::support::{Cluster, TIMEOUT, grpc};
 
 fn path(directory: &Path, name: &str) -> String {
     directory.join("certs").join(name).display().to_string()
@@ -116,13 +116,13 @@ async fn mutual_tls_works_and_certificate_errors_are_explained() {
 
     // Synod's commands accept etcdctl's environment variables.
     let admin = format!("https://127.0.0.1:{http}/");
-    let status = synod(&["status", "--endpoints", &admin], &[&ca]);
+    let status = synod_with_tls(&["status", "--endpoints", &admin], &[&ca]);
     assert!(status.status.success(), "{}", output_text(&status));
     let file = directory.join("x.snap").display().to_string();
     let save = ["snapshot", "save", &file, "--endpoints", &endpoint];
-    let saved = synod(&save, &[&ca, &cert, &key]);
+    let saved = synod_with_tls(&save, &[&ca, &cert, &key]);
     assert!(saved.status.success(), "{}", output_text(&saved));
-    let moved = synod(
+    let moved = synod_with_tls(
         &["move-leader", "--to", "1", "--endpoints", &endpoint][..],
         &[&ca, &cert, &key],
     );
@@ -142,10 +142,10 @@ async fn mutual_tls_works_and_certificate_errors_are_explained() {
         &endpoint,
     ];
     for arguments in [&status[..], &moved, &[&put[..], &flags].concat()] {
-        let done = synod(arguments, &["/no/such/file"]);
+        let done = synod_with_tls(arguments, &["/no/such/file"]);
         assert!(done.status.success(), "{arguments:?}: {}", output_text(&done));
     }
-    let half = synod(
+    let half = synod_with_tls(
         &["status", "--endpoints", &admin, "--cacert", &ca, "--cert", &cert],
         &[],
     );
@@ -154,7 +154,7 @@ async fn mutual_tls_works_and_certificate_errors_are_explained() {
         "{}",
         output_text(&half)
     );
-    let plain = synod(&["status", "--endpoints", &format!("http://127.0.0.1:{http}")], &[]);
+    let plain = synod_with_tls(&["status", "--endpoints", &format!("http://127.0.0.1:{http}")], &[]);
     assert!(
         !plain.status.success() && output_text(&plain).contains("speaks TLS only"),
         "{}",
@@ -171,17 +171,14 @@ async fn mutual_tls_works_and_certificate_errors_are_explained() {
         (&[ca.as_str()][..], "the client sent no certificate"),
         (&[&ca, &cert, &key], "was issued by a CA that this port does not trust"),
     ] {
-        let refused = synod(&save, files);
+        let refused = synod_with_tls(&save, files);
         assert!(!refused.status.success(), "{}", output_text(&refused));
         cluster.await_message(0, reason).await;
     }
-    if let Some(plain) = etcdctl(&["--endpoints", &format!("http://127.0.0.1:{clients}"), "get", "a"]) {
-        assert!(
-            !plain.status.success() && output_text(&plain).contains("speaks TLS only"),
-            "{}",
-            output_text(&plain)
-        );
-    }
+    assert_etcdctl_fails(
+        &["--endpoints", &grpc::local_url(clients), "get", "a"],
+        "speaks TLS only",
+    );
 
     // A renewed certificate takes effect without a restart.
     let before = cluster

@@ -11,7 +11,7 @@ use test_common::linearizable::{History, Linearizability, check};
 use tokio::task::JoinHandle;
 use tonic::transport::Channel;
 
-use crate::support::{Cluster, Member, progress, put};
+use crate::support::{Cluster, Member, grpc, progress, put};
 
 /// The number of operations per key before the clients move to a new key, which keeps the checker's search short.
 const OPERATIONS_PER_KEY: u64 = 300;
@@ -101,8 +101,7 @@ impl RecordingClients {
 }
 
 async fn run_client(shared: Arc<RecorderState>, client: u64, endpoints: Vec<String>) {
-    let connect = |endpoint: &String| Channel::from_shared(endpoint.clone()).expect("a URL").connect_lazy();
-    let mut clients: Vec<_> = endpoints.iter().map(|one| KvClient::new(connect(one))).collect();
+    let mut clients: Vec<_> = endpoints.iter().map(|one| KvClient::new(grpc::channel(one))).collect();
     let mut at = client as usize % clients.len();
     while !shared.stop.load(Ordering::Relaxed) {
         let number = shared.next.fetch_add(1, Ordering::Relaxed);

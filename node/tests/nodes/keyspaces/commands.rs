@@ -3,11 +3,10 @@
 use proto::etcdserverpb::MemberListRequest;
 use proto::etcdserverpb::cluster_client::ClusterClient;
 use tonic::Status;
-use tonic::transport::Channel;
 
 use super::{keyspace_status, prepare, put_with_retry, retry_until_ok};
 use crate::support::admin::{run_failing, run_ok, words};
-use crate::support::{Cluster, put};
+use crate::support::{Cluster, grpc, put};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn commands_work_during_an_outage_and_each_refusal_names_the_next_step() {
@@ -74,8 +73,7 @@ async fn commands_work_during_an_outage_and_each_refusal_names_the_next_step() {
 /// Returns the client URLs of the members of the keyspace at this port.
 async fn urls(cluster: &Cluster, port: u16) -> Vec<String> {
     let listed = retry_until_ok(cluster, async || {
-        let endpoint = Channel::from_shared(format!("http://127.0.0.1:{port}")).expect("a URL");
-        let mut client = ClusterClient::new(endpoint.connect_lazy());
+        let mut client = ClusterClient::new(grpc::local_channel(port));
         client.member_list(MemberListRequest { linearizable: true }).await
     });
     let members = listed.await.into_inner().members;

@@ -3,7 +3,6 @@
 use proto::etcdserverpb::auth_client::AuthClient;
 use proto::etcdserverpb::{AuthDisableRequest, DeleteRangeRequest, RangeRequest};
 use status::{Abstention, NodeStatus};
-use tonic::transport::Channel;
 use tonic::{Code, Request};
 
 use super::space::{RESERVE_BYTES, has_enough, leave_free, save, start};
@@ -66,8 +65,7 @@ async fn a_request_is_not_denied_because_of_an_auth_change_that_the_node_has_mis
     };
     let cluster = start(3, &disk, "").await;
     let (healthy, full) = (&cluster.members[0], &cluster.members[2]);
-    let channel = |endpoint| Channel::from_shared(endpoint).expect("a URL").connect_lazy();
-    let token = enable_auth(channel(full.endpoint())).await;
+    let token = enable_auth(full.channel()).await;
     leave_free(&mut disk, FREE_BYTES);
     let has_stopped_voting =
         async || (healthy.status().await?.abstention(3) == Some(Abstention::DiskFull)).then_some(());
@@ -75,7 +73,7 @@ async fn a_request_is_not_denied_because_of_an_auth_change_that_the_node_has_mis
     retry_until_ok(&cluster, async || {
         let mut disable = Request::new(AuthDisableRequest {});
         disable.metadata_mut().insert("token", token.parse().expect("ASCII"));
-        AuthClient::new(channel(healthy.endpoint())).auth_disable(disable).await
+        AuthClient::new(healthy.channel()).auth_disable(disable).await
     })
     .await;
     let is_retriable = async || {

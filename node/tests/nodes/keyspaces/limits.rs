@@ -5,7 +5,6 @@ use proto::etcdserverpb::LeaseGrantRequest;
 use proto::etcdserverpb::lease_client::LeaseClient;
 use proto::v3lockpb::LockRequest;
 use proto::v3lockpb::lock_client::LockClient;
-use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use super::{
@@ -80,8 +79,7 @@ async fn no_node_counts_leases_and_every_node_counts_locks() {
     for port in [first, second] {
         await_limit(&cluster, port, true).await;
     }
-    let endpoint = Channel::from_shared(cluster.members[0].endpoint()).expect("a URL");
-    let channel = endpoint.connect().await.expect("it listens");
+    let channel = cluster.members[0].connect().await;
     for _ in 0..3 {
         // After an accepted write, the next one has to wait for half a second at most.
         put_with_retry(&cluster, second, put("k", "v")).await;

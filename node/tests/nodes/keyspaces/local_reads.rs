@@ -18,7 +18,7 @@ use transport::wire::{LOCAL_READS_SINCE, VERSIONS};
 use super::{add_keyspace_listeners, get_with_retry, put_with_retry, retry_until_ok, value};
 use crate::catch_up::{SETTINGS, await_trimmed, fill};
 use crate::support::admin::{move_leader, run_failing, run_ok, synod};
-use crate::support::{Cluster, Member, put};
+use crate::support::{Cluster, Member, put, synod_binary};
 
 /// The index of the node that only reads, and fails.
 const READER: usize = 2;
@@ -133,7 +133,7 @@ async fn upgrade(cluster: &mut Cluster, counters: &mut [CheckedCounter]) {
         }
         let member = &mut cluster.members[index];
         member.stop();
-        member.binary = env!("CARGO_BIN_EXE_synod").into();
+        member.binary = synod_binary();
         member
             .arguments
             .retain(|argument| !argument.starts_with("--wire-versions"));

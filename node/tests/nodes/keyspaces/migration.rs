@@ -6,8 +6,7 @@ mod connectivity;
 mod rollback;
 mod source;
 
-use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use proto::etcdserverpb::alarm_request::AlarmAction;
@@ -27,11 +26,10 @@ use tonic::{Code, Status};
 
 use super::restore::{channel, keys_for_root, range_all, refused, start};
 use super::{prepare, retry_until_ok};
-use crate::backup::ETCDCTL;
 use crate::etcd_semantics::auth_enabled::enable_auth;
 use crate::etcd_semantics::etcd::EtcdProcess;
-use crate::support::admin::{output_text, run_ok, synod, words};
-use crate::support::{Cluster, Member, Process, put};
+use crate::support::admin::{run_ok, synod, words};
+use crate::support::{Cluster, Member, Process, etcdctl, grpc, put};
 
 /// The cluster's request size limit, which is also the size of a migration step.
 const MAX_REQUEST_BYTES: usize = 64 << 10;
@@ -49,12 +47,12 @@ fn spawn_synod(member: &Member, line: &str) -> Process {
 
 /// Starts the source etcd. Returns `None` if etcd is not installed.
 async fn old_etcd() -> Option<(EtcdProcess, Channel)> {
-    let Some(etcd) = EtcdProcess::start().await.filter(|_| Path::new(ETCDCTL).exists()) else {
+    let Some(etcd) = EtcdProcess::start().await else {
         eprintln!("etcd is not installed (Debian: etcd-server, etcd-client)");
         return None;
     };
-    let channel = Channel::from_shared(etcd.endpoint.clone()).expect("a URL");
-    Some((etcd, channel.connect_lazy()))
+    let channel = grpc::channel(&etcd.endpoint);
+    Some((etcd, channel))
 }
 
 async fn write(store: &Channel, request: PutRequest) -> Result<i64, Status> {
@@ -149,9 +147,7 @@ async fn assert_following(cluster: &Cluster, etcd: &EtcdProcess, port: u16) {
     let refusal = content(&channel(member, "orders"), 0).await.expect_err("it is closed");
     assert_eq!(refusal.code(), Code::Unavailable);
     for _ in 0..6 {
-        let line = format!("--endpoints 127.0.0.1:{port},{source} put both 1");
-        let output = Command::new(ETCDCTL).args(words(&line)).output().expect("it runs");
-        assert!(output.status.success(), "{}", output_text(&output));
+        etcdctl(&format!("127.0.0.1:{port},{source}"), &["put", "both", "1"]);
     }
 }
 

@@ -19,10 +19,10 @@ use tonic::transport::Channel;
 use tonic::{Request, Status};
 
 use super::{keyspace_status, retry_until_ok};
-use crate::backup::{self, json_output};
+use crate::backup::json_output;
 use crate::etcd_semantics::auth_enabled::enable_auth;
 use crate::support::admin::{output_text, run_ok, synod, words};
-use crate::support::{Cluster, Member, put};
+use crate::support::{Cluster, Member, grpc, put, run_synod};
 
 const DOMAIN: &str = "listen.domain=synod.example";
 
@@ -35,9 +35,7 @@ pub(super) async fn start(count: u64, settings: &str) -> Cluster {
 }
 
 pub(super) fn channel(member: &Member, name: &str) -> Channel {
-    let origin = format!("http://{name}.synod.example").parse().expect("a URL");
-    let endpoint = Channel::from_shared(member.endpoint()).expect("a URL");
-    endpoint.origin(origin).connect_lazy()
+    grpc::keyspace_endpoint(&member.endpoint(), name).connect_lazy()
 }
 
 pub(super) fn range_all(revision: i64) -> RangeRequest {
@@ -212,7 +210,7 @@ async fn clients_see_nothing_of_a_restore_until_all_is_there() {
     restore_partly(&cluster, &file, "orders").await;
     assert_digests_equal(&cluster).await;
     cluster.members[1].stop();
-    let checked = backup::synod(&["disk", "check", &cluster.members[1].data().display().to_string()]);
+    let checked = run_synod(&["disk", "check", &cluster.members[1].data().display().to_string()]);
     assert!(checked.status.success(), "{}", output_text(&checked));
     cluster.members[1].start(false);
     assert_closed(&cluster).await;

@@ -1,7 +1,6 @@
 //! Bulk writes stop before they reach any disk's reserve, and a cluster with full disks can still free space.
 
 use std::path::Path;
-use std::process::Command;
 
 use futures_util::future::join_all;
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
@@ -9,7 +8,6 @@ use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{DefragmentRequest, RequestOp, SnapshotRequest, TxnRequest};
 use server::http::import::{PATH, StepRequest};
 use storage::machine::{CopyChange, CopyStep};
-use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use super::restore::refused;
@@ -17,7 +15,7 @@ use super::{client, get_with_retry, put_at, put_with_retry, retry_until_ok, valu
 use crate::catch_up::{SETTINGS, await_convergence, await_trimmed, fill};
 use crate::faulty_disk::FaultyDisk;
 use crate::support::admin::{run_ok, run_until, words};
-use crate::support::{Cluster, Member, put};
+use crate::support::{Cluster, Member, put, synod_command};
 
 /// The reserve of a node on a small disk. Bulk writes stop 8 MiB above it.
 pub(super) const RESERVE_BYTES: u64 = 64 << 20;
@@ -96,11 +94,7 @@ async fn a_restore_that_does_not_fit_on_another_members_disk_is_refused_and_so_a
     let page = serde_json::to_string(&StepRequest::of(CopyChange { source: 1, step })).expect("JSON");
     let answer = cluster.members[0].post(PATH, &page).await.expect("an answer");
     assert!(answer.contains("n2 has") && answer.contains("purge"), "{answer}");
-    let mut maintenance = MaintenanceClient::new(
-        Channel::from_shared(cluster.members[1].endpoint())
-            .expect("a URL")
-            .connect_lazy(),
-    );
+    let mut maintenance = MaintenanceClient::new(cluster.members[1].channel());
     let refusal = maintenance
         .defragment(DefragmentRequest {})
         .await
@@ -117,7 +111,7 @@ async fn a_restore_that_does_not_fit_on_another_members_disk_is_refused_and_so_a
 /// creating `target`.
 fn assert_fails_for_space(cluster: &Cluster, reserve: &str, line: &str, target: &str) {
     let dir: &Path = cluster.directory.path();
-    let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
+    let mut command = synod_command();
     command.env("SYNOD_STORAGE_RESERVE_BYTES", reserve).current_dir(dir);
     let output = command.args(words(line)).output().expect("it runs");
     let said = String::from_utf8_lossy(&output.stderr);
@@ -306,8 +300,7 @@ async fn a_full_disk_cancels_a_snapshot_download_whose_client_has_stopped_readin
     };
     let cluster = start(1, &disk, "").await;
     fill(&cluster, 0, 16).await;
-    let endpoint = Channel::from_shared(cluster.members[0].endpoint()).expect("a URL");
-    let download = MaintenanceClient::new(endpoint.connect_lazy())
+    let download = MaintenanceClient::new(cluster.members[0].channel())
         .snapshot(SnapshotRequest {})
         .await;
     let mut download = download.expect("a snapshot").into_inner();

@@ -2,10 +2,10 @@
 
 use std::fs;
 use std::os::unix::fs::FileExt;
-use std::process::Command;
 
 use super::{ACCEPT, Node, directories};
 use crate::support::admin::{run_failing, synod};
+use crate::support::synod_command;
 
 const DRILL_GAUGE: &str = "synod_backup_drill_success_timestamp_seconds";
 
@@ -100,7 +100,7 @@ async fn an_earlier_archive_does_not_count_for_a_keyspace_with_a_new_url() {
     node.run(&format!("{place} --backup-url {own}")).await;
     node.await_gauge(DRILL_GAUGE, 0).await;
     for line in ["list", "verify", "verify orders", "drill", "restore orders --to file"] {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
+        let mut command = synod_command();
         command.arg("backup").args(line.split(' '));
         command.current_dir(node.cluster.directory.path());
         command.env("SYNOD_ENDPOINTS", format!("127.0.0.1:{}", node.cluster.members[0].http));

@@ -24,11 +24,10 @@ use proto::etcdserverpb::{AuthUserListRequest, LeaseLeasesRequest, RangeRequest}
 use quorum::goal::Survive;
 use serde_json::Value;
 use status::KeyspaceStatus;
-use tonic::transport::Endpoint;
 
-use crate::backup::{json_output, keys, synod};
+use crate::backup::{json_output, keys};
 use crate::support::admin::run_ok;
-use crate::support::{Cluster, Member, free_port, put};
+use crate::support::{Cluster, Member, free_port, grpc, put, run_synod};
 
 type Keys = BTreeMap<Vec<u8>, (Vec<u8>, i64, i64, i64)>;
 
@@ -251,8 +250,7 @@ async fn assert_leases_and_users(release: &str, granted: [i64; 2]) {
         assert_eq!(hash_long_values(keys(member, 0).await), all, "node {}", member.node);
     }
     let endpoint = format!("http://127.0.0.1:{}", cluster.members[leader].clients);
-    let channel = Endpoint::from_shared(endpoint).expect("an address");
-    let channel = channel.connect().await.expect("it listens");
+    let channel = grpc::connect(&endpoint).await;
     let leases = LeaseClient::new(channel.clone())
         .lease_leases(LeaseLeasesRequest {})
         .await;
@@ -308,7 +306,7 @@ async fn a_backup_of_a_release_is_restored() {
     let released = cluster.directory.path().join("b2ec926");
     let file = released.join("s.snap").display().to_string();
     let settings = cluster.members[0].settings().display().to_string();
-    let restored = json_output(&synod(&[
+    let restored = json_output(&run_synod(&[
         "snapshot",
         "restore",
         &file,

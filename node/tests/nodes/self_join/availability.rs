@@ -11,7 +11,7 @@ use super::{SELF_JOIN_SETTINGS, await_voter, eventually, status_in};
 use crate::catch_up::{SETTINGS as SMALL_JOURNALS, fill};
 use crate::keyspaces::put_with_retry;
 use crate::support::admin::{move_leader, run_failing, run_ok, run_until};
-use crate::support::{Cluster, Member, free_port, put};
+use crate::support::{Cluster, Member, etcdctl, free_port, grpc, put};
 
 /// Starts a node without its data directory, and waits until it reports this reason why it is not admitted.
 async fn assert_empty_disk_rejected(cluster: &mut Cluster, index: usize, reason: &str) {
@@ -173,8 +173,7 @@ async fn a_node_without_a_keyspace_neither_fails_its_writes_nor_blocks_maintenan
     cluster.members[4].start(false);
     run_until(&cluster, &["status", "--keyspace=orders"], "NOT SERVED by n5").await;
 
-    let endpoint = tonic::transport::Channel::from_shared(format!("http://127.0.0.1:{}", ports[4])).expect("a URL");
-    let mut client = proto::etcdserverpb::kv_client::KvClient::new(endpoint.connect_lazy());
+    let mut client = proto::etcdserverpb::kv_client::KvClient::new(grpc::local_channel(ports[4]));
     eventually(
         &cluster,
         "the error after which etcd's client tries another node",
@@ -187,10 +186,9 @@ async fn a_node_without_a_keyspace_neither_fails_its_writes_nor_blocks_maintenan
     .await;
     let endpoints = [ports[0], ports[4]].map(|port| format!("127.0.0.1:{port}")).join(",");
     for _ in 0..8 {
-        let mut etcdctl = tokio::process::Command::new("etcdctl");
-        etcdctl.args(["--endpoints", &endpoints, "--command-timeout=60s", "put", "k", "x"]);
-        let output = etcdctl.output().await.expect("etcdctl is installed");
-        assert!(output.status.success(), "{output:?}");
+        let endpoints = endpoints.clone();
+        let written = tokio::task::spawn_blocking(move || etcdctl(&endpoints, &["put", "k", "x"]));
+        written.await.expect("etcdctl succeeds");
     }
 
     let at_fifth = format!("--endpoints=127.0.0.1:{}", cluster.members[4].http);

@@ -6,9 +6,8 @@ use std::time::{Duration, Instant};
 
 use proto::etcdserverpb::RangeRequest;
 use proto::etcdserverpb::kv_client::KvClient;
-use tonic::transport::Channel;
 
-use crate::support::{Process, free_port};
+use crate::support::{Process, free_port, grpc};
 
 const BINARY: &str = "/usr/bin/etcd";
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(60);
@@ -56,10 +55,7 @@ impl EtcdProcess {
         };
         let begin = Instant::now();
         loop {
-            let channel = Channel::from_shared(etcd.endpoint.clone())
-                .expect("a URL")
-                .connect()
-                .await;
+            let channel = grpc::endpoint(&etcd.endpoint).connect().await;
             if let Ok(channel) = channel
                 && KvClient::new(channel)
                     .range(RangeRequest {

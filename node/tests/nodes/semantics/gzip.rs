@@ -3,16 +3,15 @@
 use proto::etcdserverpb::kv_client::KvClient;
 use tonic::Code;
 use tonic::codec::CompressionEncoding::Gzip;
-use tonic::transport::Endpoint;
 
 use super::requests::{key, put};
 use super::standalone::StandaloneNode;
+use crate::support::grpc;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_compressed_request_is_served_and_has_the_usual_size_limit() {
     let node = StandaloneNode::start().await;
-    let endpoint = Endpoint::from_shared(node.endpoint.clone()).expect("an address");
-    let channel = endpoint.connect().await.expect("the server listens");
+    let channel = grpc::connect(&node.endpoint).await;
     let mut kv = KvClient::new(channel).send_compressed(Gzip).accept_compressed(Gzip);
     kv.put(put("k", &"v".repeat(10_000))).await.expect("served");
     let found = kv.range(key("k")).await.expect("served").into_inner();

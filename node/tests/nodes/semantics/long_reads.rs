@@ -2,10 +2,10 @@
 
 use proto::etcdserverpb::RangeRequest;
 use proto::etcdserverpb::kv_client::KvClient;
-use tonic::transport::Endpoint;
 
 use super::requests::{key, put};
 use super::standalone::{BLOCKING_PREFIX, StandaloneNode};
+use crate::support::grpc;
 
 /// Twice the number of reader threads, and more than the number of runtime threads.
 const READS: usize = 16;
@@ -13,8 +13,7 @@ const READS: usize = 16;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn puts_and_gets_overtake_long_reads() {
     let node = StandaloneNode::start().await;
-    let endpoint = Endpoint::from_shared(node.endpoint.clone()).expect("an address");
-    let channel = endpoint.connect().await.expect("the server listens");
+    let channel = grpc::connect(&node.endpoint).await;
     let mut client = KvClient::new(channel.clone());
     let reads: Vec<_> = (0..READS)
         .map(|limit| {

@@ -2,11 +2,12 @@
 
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::{RangeRequest, RangeResponse};
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use super::requests::{key, put, span};
 use super::standalone::StandaloneNode;
+use crate::support::grpc;
 
 /// Reads a whole stream, and returns the number of chunks and their combined content.
 async fn read_all(kv: &mut KvClient<Channel>, range: RangeRequest) -> Result<(usize, RangeResponse), Status> {
@@ -27,8 +28,7 @@ async fn read_all(kv: &mut KvClient<Channel>, range: RangeRequest) -> Result<(us
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_last_chunk_has_the_revision_at_which_the_keys_were_read() {
     let node = StandaloneNode::start().await;
-    let endpoint = Endpoint::from_shared(node.endpoint.clone()).expect("an address");
-    let mut kv = KvClient::new(endpoint.connect().await.expect("the server listens"));
+    let mut kv = KvClient::new(grpc::connect(&node.endpoint).await);
     let mut newest = 0;
     for number in 0..9 {
         let written = kv.put(put(&format!("k{number}"), &"v".repeat(900_000))).await;
@@ -62,8 +62,7 @@ async fn the_last_chunk_has_the_revision_at_which_the_keys_were_read() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_chunks_add_up_to_the_range_response() {
     let node = StandaloneNode::start().await;
-    let endpoint = Endpoint::from_shared(node.endpoint.clone()).expect("an address");
-    let mut kv = KvClient::new(endpoint.connect().await.expect("the server listens"));
+    let mut kv = KvClient::new(grpc::connect(&node.endpoint).await);
     for number in (0..9).rev() {
         let value = "v".repeat(400_000);
         kv.put(put(&format!("k{number}"), &value)).await.expect("written");

@@ -13,10 +13,11 @@ use tonic::transport::{Channel, Endpoint};
 
 use super::answers::{show_delete, show_header, show_put, show_range, show_txn};
 use super::requests::{always, delete, key, op, put, span, txn};
+use crate::support::grpc;
 
 /// Runs all steps against an empty store, and returns the formatted responses.
 pub(crate) async fn run(endpoint: &str) -> String {
-    run_at(Channel::from_shared(endpoint.to_owned()).expect("a URL")).await
+    run_at(grpc::endpoint(endpoint)).await
 }
 
 /// Like [`run`], for an endpoint whose origin may select a keyspace.

@@ -23,7 +23,7 @@ pub(crate) struct LeaseHolder {
 impl LeaseHolder {
     /// Requests a lease with a TTL of `seconds` and attaches `key` to it.
     pub(crate) async fn start(member: &Member, seconds: i64, key: &str) -> Result<LeaseHolder, Status> {
-        let channel = Channel::from_shared(member.endpoint()).expect("a URL").connect_lazy();
+        let channel = member.channel();
         let mut client = LeaseClient::new(channel.clone());
         let kept = Instant::now();
         let granted = client

@@ -9,6 +9,7 @@ use proto::etcdserverpb::kv_client::KvClient;
 use tokio::task::JoinHandle;
 
 use super::{Cluster, progress, put};
+use crate::support::grpc;
 
 /// A set of running write clients.
 pub(crate) struct Writers {
@@ -61,9 +62,7 @@ async fn write(
 ) -> BTreeMap<String, String> {
     let mut clients = Vec::new();
     for endpoint in &endpoints {
-        let channel = tonic::transport::Channel::from_shared(endpoint.clone())
-            .expect("a URL")
-            .connect_lazy();
+        let channel = grpc::channel(endpoint);
         clients.push(KvClient::new(channel));
     }
     let mut acknowledged = BTreeMap::new();

@@ -6,7 +6,6 @@ use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{DeleteRangeRequest, WatchCreateRequest, WatchRequest, WatchResponse};
 use proto::mvccpb::Event;
 use tonic::Streaming;
-use tonic::transport::Channel;
 
 use crate::support::{Cluster, TIMEOUT, put};
 
@@ -45,8 +44,7 @@ async fn clients_that_pause_within_a_large_revision_receive_all_of_it() {
             ..WatchCreateRequest::default()
         };
         let request_union = Some(RequestUnion::CreateRequest(create));
-        let endpoint = Channel::from_shared(member.endpoint()).expect("a URL");
-        let client = WatchClient::new(endpoint.connect().await.expect("a connection"));
+        let client = WatchClient::new(member.connect().await);
         let mut client = client.max_decoding_message_size(usize::MAX);
         let opened = client.watch(tokio_stream::once(WatchRequest { request_union })).await;
         let mut responses = opened.expect("a stream").into_inner();

@@ -11,7 +11,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Request, Status, Streaming};
 
-use crate::support::{TIMEOUT, put};
+use crate::support::{TIMEOUT, grpc, put};
 
 /// A client's watch stream.
 pub(crate) struct Watcher {
@@ -26,11 +26,7 @@ impl Watcher {
     }
 
     pub(crate) async fn try_open(endpoint: &str, needs_leader: bool) -> Option<Watcher> {
-        let channel = Channel::from_shared(endpoint.to_owned())
-            .expect("a URL")
-            .connect()
-            .await
-            .ok()?;
+        let channel = grpc::endpoint(endpoint).connect().await.ok()?;
         Watcher::open_on(channel, needs_leader).await
     }
 
@@ -79,10 +75,7 @@ impl Watcher {
 
 /// Checks a watch from a negative revision, a watch from a compacted deletion, and a progress request.
 pub(crate) async fn run(endpoint: &str) {
-    let channel = Channel::from_shared(endpoint.to_owned())
-        .expect("a URL")
-        .connect()
-        .await;
+    let channel = grpc::endpoint(endpoint).connect().await;
     let mut kv = KvClient::new(channel.expect("the node answers"));
     for value in ["1", "2"] {
         kv.put(put("n", value)).await.expect("it is put");

@@ -5,8 +5,9 @@ use proto::etcdserverpb::auth_client::AuthClient;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::source::{SourceEtcd, etcdctl, free_address, is_installed, run};
+use super::source::{SourceEtcd, etcdctl_in, free_address, is_installed, run};
 use super::*;
+use crate::support::admin::output_text;
 
 /// Checks that both the dry run and the real migration fail with this reason.
 async fn assert_refused(cluster: &Cluster, rest: &str, reason: &str) {
@@ -25,7 +26,7 @@ async fn the_fence_outlasts_a_full_quota_and_its_gaps_are_named() {
     let etcd = SourceEtcd::start(&cluster, "old", "http", flags).await;
     let (address, old) = (&etcd.address, etcd.channel());
     retry_until_ok(&cluster, async || write(&old, put("job", "1")).await).await;
-    let v2 = format!("ETCDCTL_API=2 {ETCDCTL} --endpoints http://{address} set /config 1");
+    let v2 = format!("ETCDCTL_API=2 etcdctl --endpoints http://{address} set /config 1");
     run(&cluster, "env", &v2).await.expect("written");
     let token = enable_auth(old.clone()).await;
     let rest = format!("{address} --keyspace orders --user root:secret");
@@ -59,7 +60,7 @@ async fn restore(cluster: &Cluster, backups: &[&str]) -> Vec<SourceEtcd> {
     let mut sources = Vec::new();
     for (name, peer) in &members {
         let own = format!("--name {name} --data-dir {name} --initial-advertise-peer-urls http://{peer}");
-        etcdctl(
+        etcdctl_in(
             cluster,
             &format!("snapshot restore {name}.db --skip-hash-check {own} {all}"),
         )
@@ -84,7 +85,7 @@ async fn the_dry_run_and_the_switch_refuse_the_same_before_any_fence() {
     cluster.bootstrap().await;
     let etcd = SourceEtcd::start(&cluster, "old", "http", "").await;
     let (address, old) = (&etcd.address, etcd.channel());
-    let save = async |name| etcdctl(&cluster, &format!("--endpoints {address} snapshot save {name}.db")).await;
+    let save = async |name| etcdctl_in(&cluster, &format!("--endpoints {address} snapshot save {name}.db")).await;
     retry_until_ok(&cluster, async || write(&old, put("shop/a", "1")).await).await;
     save("behind").await;
     let (id, ttl) = (0x0123_4567_89ab, 3600);
@@ -190,7 +191,7 @@ async fn a_changed_password_cancels_the_switch_and_an_unchecked_v2_api_is_report
     let cluster = start(1, "").await;
     let etcd = SourceEtcd::start(&cluster, "old", "http", "").await;
     let (proxy, address, old) = (free_address(), etcd.address.clone(), etcd.channel());
-    etcdctl(&cluster, &format!("--endpoints {address} user add app:old")).await;
+    etcdctl_in(&cluster, &format!("--endpoints {address} user add app:old")).await;
     let listener = TcpListener::bind(&proxy).await.expect("a free port");
     tokio::spawn(async move {
         while let (Ok((client, _)), Ok(server)) = (listener.accept().await, TcpStream::connect(&address).await) {

@@ -1,5 +1,6 @@
 //! The migration can connect to every etcd that etcdctl can, with the same flags.
 
+use std::process::Command;
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -7,7 +8,7 @@ use tokio::net::{TcpStream, UnixListener};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
-use super::source::{SourceEtcd, etcdctl, is_installed, run};
+use super::source::{SourceEtcd, etcdctl_in, is_installed, run};
 use super::*;
 
 /// The network delay to a distant etcd, in each direction.
@@ -49,7 +50,7 @@ async fn certificates_that_etcdctl_accepts_are_accepted_and_no_others() {
         (&auto, "--cacert auto/fixtures/client/cert.pem"),
         (&auto, "--insecure-transport=false --insecure-skip-tls-verify"),
     ] {
-        etcdctl(&cluster, &format!("--endpoints {} {flags} put a 1", etcd.address)).await;
+        etcdctl_in(&cluster, &format!("--endpoints {} {flags} put a 1", etcd.address)).await;
         run_ok(&cluster, &words(&dry_run(&etcd.address, flags))).await;
     }
     let by_name = own.address.replace("127.0.0.1", "localhost");

@@ -5,7 +5,7 @@ use std::time::Duration;
 use proto::etcdserverpb::{SnapshotRequest, StatusRequest};
 use quorum::NodeId;
 
-use super::source::{SourceEtcd, etcdctl, is_installed, run};
+use super::source::{SourceEtcd, etcdctl_in, is_installed, run};
 use super::*;
 
 async fn revision_at(store: &Channel) -> Result<i64, Status> {
@@ -76,25 +76,25 @@ async fn a_rolled_back_keyspace_is_frozen_at_every_node() {
         links.iter().for_each(|(from, to)| relay.heal(*from, *to));
     });
     read.expect_err("etcd may have newer data");
-    etcdctl(
+    etcdctl_in(
         &cluster,
         &format!("--endpoints 127.0.0.1:{} snapshot save back.db", ports[2]),
     )
     .await;
-    let saved = etcdctl(&cluster, "snapshot status back.db -w json").await;
+    let saved = etcdctl_in(&cluster, "snapshot status back.db -w json").await;
     assert!(saved.contains(&format!("\"revision\":{ended},")), "{saved}");
 
     let at_first = format!("--endpoints 127.0.0.1:{}", ports[0]);
-    etcdctl(&cluster, &format!("{at_first} alarm disarm")).await;
+    etcdctl_in(&cluster, &format!("{at_first} alarm disarm")).await;
     retry_until_ok(&cluster, async || write(&near, put("b", "1")).await).await;
     enable_auth(near).await;
     run_ok(&cluster, &words(&format!("{line} --rollback"))).await;
     let as_root = format!("{at_first} --user root:secret");
     let put = format!("{as_root} --command-timeout 1s put c 1");
-    run(&cluster, ETCDCTL, &put)
+    run(&cluster, "etcdctl", &put)
         .await
         .expect_err("the migration is rolled back");
-    etcdctl(&cluster, &format!("{as_root} snapshot save again.db")).await;
+    etcdctl_in(&cluster, &format!("{as_root} snapshot save again.db")).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -111,7 +111,7 @@ async fn the_mirror_of_a_lost_etcd_opens_when_the_risks_are_accepted() {
     fill(&old, "b", 8).await;
     enable_auth(old.clone()).await;
     let as_root = format!("--endpoints {} --user root:secret", etcd.address);
-    etcdctl(&cluster, &format!("{as_root} snapshot save etcd.db")).await;
+    etcdctl_in(&cluster, &format!("{as_root} snapshot save etcd.db")).await;
     let line = format!("migrate {} --keyspace orders --user root:secret", etcd.address);
     let _following = spawn_synod(member, &line);
     let seen = await_mirror(&cluster, "orders", 0).await.sighting.revision;

@@ -8,14 +8,13 @@ use tonic::Status;
 use tonic::transport::Channel;
 
 use super::super::retry_until_ok;
-use crate::backup::ETCDCTL;
 use crate::support::admin::output_text;
-use crate::support::{Cluster, Process, free_port};
+use crate::support::{Cluster, Process, clean_command, free_port, grpc};
 
 const ETCD: &str = "/usr/bin/etcd";
 
 pub(super) fn is_installed() -> bool {
-    let is_installed = [ETCD, ETCDCTL].iter().all(|binary| Path::new(binary).exists());
+    let is_installed = Path::new(ETCD).exists();
     if !is_installed {
         eprintln!("etcd is not installed (Debian: etcd-server, etcd-client)");
     }
@@ -72,14 +71,13 @@ impl SourceEtcd {
     }
 
     pub(super) fn channel(&self) -> Channel {
-        let endpoint = Channel::from_shared(format!("http://{}", self.address));
-        endpoint.expect("a URL").connect_lazy()
+        grpc::channel(&format!("http://{}", self.address))
     }
 }
 
 /// Runs a binary in the cluster's directory. An error contains all of its output.
 pub(super) async fn run(cluster: &Cluster, program: &str, line: &str) -> Result<String, Status> {
-    let mut command = tokio::process::Command::new(program);
+    let mut command = tokio::process::Command::from(clean_command(program));
     command
         .args(line.split_whitespace())
         .current_dir(cluster.directory.path());
@@ -91,7 +89,7 @@ pub(super) async fn run(cluster: &Cluster, program: &str, line: &str) -> Result<
     }
 }
 
-/// Repeats a command of etcdctl until it succeeds.
-pub(super) async fn etcdctl(cluster: &Cluster, line: &str) -> String {
-    retry_until_ok(cluster, async || run(cluster, ETCDCTL, line).await).await
+/// Repeats a command of etcdctl in the cluster's directory until it succeeds.
+pub(super) async fn etcdctl_in(cluster: &Cluster, line: &str) -> String {
+    retry_until_ok(cluster, async || run(cluster, "etcdctl", line).await).await
 }

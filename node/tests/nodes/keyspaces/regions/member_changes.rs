@@ -4,7 +4,6 @@ use proto::etcdserverpb::cluster_client::ClusterClient;
 use proto::etcdserverpb::{MemberRemoveRequest, MemberUpdateRequest};
 use serde_json::{Value, json};
 use tonic::Code;
-use tonic::transport::Channel;
 
 use super::super::put_with_retry;
 use super::Regions;
@@ -38,8 +37,7 @@ async fn a_change_that_stops_a_placed_keyspace_needs_its_risk_accepted() {
         assert_eq!(risks(&shown), risks(&refused));
     }
 
-    let channel = Channel::from_shared(outside.endpoint()).expect("a URL");
-    let mut etcd = ClusterClient::new(channel.connect().await.expect("it listens"));
+    let mut etcd = ClusterClient::new(outside.connect().await);
     let update = MemberUpdateRequest {
         id: 2,
         peer_ur_ls: vec![format!("http://{unused}")],

@@ -15,8 +15,8 @@ use tonic::transport::Channel;
 
 use super::super::{client, get_with_retry, put_with_retry, retry_until_ok};
 use super::Regions;
-use crate::support::put;
 use crate::support::writer::{Writers, assert_all_present};
+use crate::support::{grpc, put};
 use crate::watches::script::Watcher;
 
 const LEASE: i64 = 7;
@@ -124,7 +124,7 @@ async fn watch(endpoints: Vec<String>, mut next: i64, events: Events) {
 }
 
 fn lease_client(endpoint: &str) -> LeaseClient<Channel> {
-    LeaseClient::new(Channel::from_shared(endpoint.to_owned()).expect("a URL").connect_lazy())
+    LeaseClient::new(grpc::channel(endpoint))
 }
 
 async fn keep_alive(endpoints: Vec<String>) {
