@@ -8,7 +8,7 @@ use config::{Config, ConfigError, Map, Source, Value};
 
 use super::aliases::ALIASES;
 use super::validation::SettingError;
-use super::{FileError, document, keys, text};
+use super::{FileError, document, keys, text, token};
 
 /// Prefix of environment variables for settings.
 const PREFIX: &str = "SYNOD_";
@@ -120,6 +120,7 @@ impl SettingsLayers {
                     .push(SettingError::new(name, &key, "is not text in UTF-8")),
             }
         }
+        ignore_personal_token(&file, &mut environment);
         let flags = self.flags.iter().map(|(key, value)| {
             (
                 key.clone(),
@@ -138,6 +139,19 @@ impl SettingsLayers {
                 .push(SettingError::new("", "", format!("cannot merge the settings: {error}"))),
         }
         merged
+    }
+}
+
+/// Commands also read `SYNOD_ADMIN_TOKEN_FILE`, so people export it for their own named tokens. Such a token must not
+/// replace the token file in the settings, where it would have the role `admin`.
+fn ignore_personal_token(file: &BTreeMap<String, Value>, environment: &mut BTreeMap<String, Value>) {
+    const KEY: &str = "admin.token_file";
+    let is_in_file = file.contains_key(KEY) || ALIASES.iter().any(|(old, new)| *new == KEY && file.contains_key(*old));
+    // A file that cannot be read stays in effect, and its error is reported with the setting.
+    let is_personal =
+        |path: &Value| token::read(Path::new(&path.to_string())).is_ok_and(|first| token::is_named(&first));
+    if is_in_file && environment.get(KEY).is_some_and(is_personal) {
+        environment.remove(KEY);
     }
 }
 

@@ -12,6 +12,9 @@ const MIN_TOKEN_LEN: usize = 16;
 /// The maximum length of a token. A longer token would not fit into an HTTP header.
 const MAX_TOKEN_LEN: usize = 4096;
 
+/// The start of every named token, by which nodes and secret scanners recognize it. 64 hexadecimal digits follow.
+pub const NAMED_TOKEN_PREFIX: &str = "synod_";
+
 /// The admin token file cannot be used.
 #[derive(Debug, Error)]
 pub enum TokenError {
@@ -72,6 +75,13 @@ pub fn check_name(name: &str) -> Result<(), TokenNameError> {
         .all(|byte| byte.is_ascii_alphanumeric() || b"-_.@".contains(&byte));
     let is_valid = is_plain && name.len() <= 63 && name.starts_with(|first: char| first.is_ascii_alphanumeric());
     is_valid.then_some(()).ok_or(TokenNameError)
+}
+
+/// Returns whether a token has the form of those from `synod token create`.
+#[must_use]
+pub fn is_named(token: &str) -> bool {
+    let digits = token.strip_prefix(NAMED_TOKEN_PREFIX);
+    digits.is_some_and(|digits| digits.len() == 64 && digits.bytes().all(|digit| digit.is_ascii_hexdigit()))
 }
 
 /// Reads the first token of a file, which is the one that a command sends.

@@ -4,9 +4,9 @@ use std::net::{IpAddr, SocketAddr};
 
 use quorum::Configuration;
 
-use super::Settings;
 use super::bootstrap::has_same_quorums;
 use super::normalize::host_and_port;
+use super::{Settings, token};
 
 impl Settings {
     /// Returns warnings about settings that are valid but cannot have their intended effect.
@@ -46,7 +46,20 @@ impl Settings {
             ));
         }
         warnings.extend(self.check_audit_file());
+        warnings.extend(self.check_token_file());
         warnings
+    }
+
+    fn check_token_file(&self) -> Option<String> {
+        let file = self.admin_token_file.as_ref()?;
+        let has_named_token = token::read_all(file).is_ok_and(|all| all.iter().any(|one| token::is_named(&one.secret)));
+        has_named_token.then(|| {
+            format!(
+                "admin.token_file {} holds a token from `synod token create`, so this node ignores its role, expiry and \
+                 revocation. To give a token only to commands, set SYNOD_CLI_TOKEN_FILE",
+                file.display()
+            )
+        })
     }
 
     fn check_audit_file(&self) -> Option<String> {

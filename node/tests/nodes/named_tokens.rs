@@ -223,3 +223,54 @@ async fn the_audit_log_names_only_tokens_and_keyspaces_that_a_request_concerns()
     let log = node.read_log();
     assert!(log.contains("token.revoke") && !log.contains(FILE_TOKEN), "{log}");
 }
+
+#[tokio::test]
+async fn an_exported_token_is_used_by_commands_and_does_not_replace_the_token_file_of_a_node() {
+    const VARIABLES: [&str; 3] = [
+        "SYNOD_CLI_TOKEN_FILE",
+        "SYNOD_ADMIN_TOKEN_FILE",
+        "SYNOD_OPERATORS_TOKEN_FILE",
+    ];
+    let mut cluster = start_with_token_file(&["a"]).await;
+    let viewer = create(&cluster, "viewer", "--role viewer --token-file token").await;
+    let directory = cluster.directory.path().to_owned();
+    let other = "another-emergency-token";
+    std::fs::write(directory.join("other"), other).expect("written");
+
+    let endpoint = format!("127.0.0.1:{}", cluster.members[0].http);
+    for (files, is_admin) in [
+        (["token", "viewer", "other"], true),
+        (["viewer", "token", ""], false),
+        (["", "token", ""], true),
+        (["", "", "token"], true),
+        (["", "token", "other"], false),
+    ] {
+        let mut command = std::process::Command::new(&cluster.members[0].binary);
+        command
+            .args(["token", "list", "--endpoints", &endpoint])
+            .current_dir(&directory);
+        let variables = VARIABLES.into_iter().zip(files).filter(|(_, file)| !file.is_empty());
+        let output = testkit::isolate_environment(&mut command)
+            .envs(variables)
+            .output()
+            .expect("it runs");
+        assert_eq!(output.status.success(), is_admin, "{files:?}: {output:?}");
+    }
+
+    for (variable, file, in_effect) in [
+        (VARIABLES[0], "viewer", FILE_TOKEN),
+        (VARIABLES[0], "other", FILE_TOKEN),
+        (VARIABLES[1], "viewer", FILE_TOKEN),
+        (VARIABLES[1], "other", other),
+        (VARIABLES[2], "other", other),
+    ] {
+        let node = &mut cluster.members[0];
+        node.stop();
+        node.environment = vec![(variable.to_owned(), directory.join(file).display().to_string())];
+        node.start(false);
+        await_code(&cluster, 0, in_effect, 200).await;
+        await_code(&cluster, 0, &viewer, 200).await;
+        let response = send(&cluster.members[0], &viewer, "GET /v1/tokens", "").await;
+        assert_eq!(response.expect("a response").0, 403, "{variable}={file}");
+    }
+}

@@ -150,7 +150,7 @@ impl fmt::Display for InitReport {
         )?;
         writeln!(
             f,
-            "  export SYNOD_ENDPOINTS={} SYNOD_ADMIN_TOKEN_FILE={}",
+            "  export SYNOD_ENDPOINTS={} SYNOD_CLI_TOKEN_FILE={}",
             quote(&admin.join(",")),
             quote(&token)
         )?;

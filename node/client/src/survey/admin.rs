@@ -26,7 +26,10 @@ const KEYSPACE_PREFIX: &str = "/keyspaces/";
 /// The HTTP status with which a node outside a keyspace's regions responds to requests for that keyspace.
 pub const PLACED_ELSEWHERE: u16 = 421;
 
-const TOKEN_VARIABLE: &str = "SYNOD_ADMIN_TOKEN_FILE";
+/// The variable for `--token-file`. No node reads it.
+const TOKEN_VARIABLE: &str = "SYNOD_CLI_TOKEN_FILE";
+/// The variables of a node's `admin.token_file`. Commands fall back to them, so that they work in a node's environment.
+const NODE_TOKEN_VARIABLE: &str = "SYNOD_ADMIN_TOKEN_FILE";
 const OLD_TOKEN_VARIABLE: &str = "SYNOD_OPERATORS_TOKEN_FILE";
 
 /// A request to a node's admin port failed.
@@ -103,16 +106,15 @@ pub struct AdminCredentials {
 }
 
 /// Returns the name of the environment variable for `--token-file`. clap reads only one variable per flag, so this
-/// returns the deprecated name if only that variable is set, and the current name otherwise.
+/// returns the first one that is set.
 fn token_variable() -> &'static str {
-    match [TOKEN_VARIABLE, OLD_TOKEN_VARIABLE].map(std::env::var_os) {
-        [None, Some(_)] => OLD_TOKEN_VARIABLE,
-        _ => TOKEN_VARIABLE,
-    }
+    let mut names = [TOKEN_VARIABLE, NODE_TOKEN_VARIABLE, OLD_TOKEN_VARIABLE].into_iter();
+    names
+        .find(|name| std::env::var_os(name).is_some())
+        .unwrap_or(TOKEN_VARIABLE)
 }
 
-/// Parses `--token-file`. A value from the environment is rejected if the current and the deprecated variable are set
-/// to different values.
+/// Parses `--token-file`. The value of the node's variable is rejected if its deprecated name has another value.
 #[derive(Clone)]
 struct TokenFileParser;
 
@@ -135,9 +137,10 @@ impl TypedValueParser for TokenFileParser {
         value: &OsStr,
         source: ValueSource,
     ) -> Result<PathBuf, clap::Error> {
-        if source == ValueSource::EnvVariable && std::env::var_os(OLD_TOKEN_VARIABLE).is_some_and(|old| old != value) {
+        let is_from_node = source == ValueSource::EnvVariable && token_variable() == NODE_TOKEN_VARIABLE;
+        if is_from_node && std::env::var_os(OLD_TOKEN_VARIABLE).is_some_and(|old| old != value) {
             let message = format!(
-                "{TOKEN_VARIABLE} and its old name {OLD_TOKEN_VARIABLE} have different values: unset one of them\n"
+                "{NODE_TOKEN_VARIABLE} and its old name {OLD_TOKEN_VARIABLE} have different values: unset one of them\n"
             );
             return Err(clap::Error::raw(ErrorKind::ArgumentConflict, message));
         }

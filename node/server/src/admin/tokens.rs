@@ -11,15 +11,12 @@ use paxos::RejectionReason;
 use ring::digest::{SHA256, digest};
 use ring::rand::SystemRandom;
 use serde::{Deserialize, Serialize};
-use settings::token::{TokenNameError, check_name};
+use settings::token::{NAMED_TOKEN_PREFIX, TokenNameError, check_name};
 use storage::machine::{AccessCommand, AccessRecords, AdminRole, KvError, TokenRecord};
 use thiserror::Error;
 use transport::wire::ACCESS_RECORDS_SINCE;
 
 use crate::directory::AdminState;
-
-/// The start of every secret, by which nodes and secret scanners recognize it. 64 hexadecimal digits follow.
-const SECRET_PREFIX: &str = "synod_";
 
 /// The longest lifetime of a token that expires, in days.
 const MAX_LIFETIME_DAYS: u64 = 3650;
@@ -130,12 +127,6 @@ pub(crate) enum TokenChangeError {
     Request(#[from] RequestError),
     #[error(transparent)]
     Rejected(#[from] KvError),
-}
-
-/// Returns whether a text has the form of a named token's secret.
-pub(crate) fn is_secret(text: &str) -> bool {
-    let digits = text.strip_prefix(SECRET_PREFIX);
-    digits.is_some_and(|digits| digits.len() == 64 && digits.bytes().all(|digit| digit.is_ascii_hexdigit()))
 }
 
 /// Hashes a secret. It has 256 random bits, so it needs neither a salt nor a slow hash function.
@@ -254,7 +245,7 @@ pub(crate) async fn create(
 
 fn generate_secret() -> Result<String, TokenChangeError> {
     let random = ring::rand::generate::<[u8; 32]>(&SystemRandom::new()).map_err(|_| TokenChangeError::NoRandomness)?;
-    Ok(SECRET_PREFIX.to_owned() + &random.expose().map(|byte| format!("{byte:02x}")).concat())
+    Ok(NAMED_TOKEN_PREFIX.to_owned() + &random.expose().map(|byte| format!("{byte:02x}")).concat())
 }
 
 /// Revokes a token. If it exists, the log already has entries of this format, so no member's version can prevent that.
@@ -286,7 +277,7 @@ mod tests {
     #[test]
     fn a_token_is_valid_only_around_its_lifetime_and_one_without_expiry_needs_no_clock() {
         let secret = generate_secret().unwrap();
-        assert!(is_secret(&secret));
+        assert!(settings::token::is_named(&secret));
         let check = |presented: &str, expires_at, now| {
             let token = TokenRecord {
                 hash: hash(&secret),

@@ -55,7 +55,7 @@ pub(super) enum AdminAuthError {
     HostNameUsed,
     #[error(
         "this node accepts admin requests only with its admin token or a named token: name the file that holds it with \
-         --token-file or in SYNOD_ADMIN_TOKEN_FILE"
+         --token-file or in SYNOD_CLI_TOKEN_FILE"
     )]
     InvalidToken,
     #[error("this node cannot read its admin token: admin.token_file {0}")]
@@ -86,7 +86,7 @@ pub(super) async fn authenticate(
 ) -> Result<Caller, AdminAuthError> {
     let file = default.admin_token_file.as_deref();
     let in_file = file.map(|file| check_file(file, credentials.token));
-    match (in_file, credentials.token.filter(|token| tokens::is_secret(token))) {
+    match (in_file, credentials.token.filter(|token| token::is_named(token))) {
         (Some(Ok(caller)), _) => Ok(caller),
         (_, Some(secret)) => {
             let (name, role) = tokens::verify(default, secret).await?;
