@@ -32,7 +32,7 @@ use crate::{Api, deadline};
 pub(crate) struct AuthRevision(u64);
 
 /// The maximum number of attempts for a request. A request is retried if users or roles change while it is executed.
-const MAX_ATTEMPTS: usize = 16;
+pub(super) const MAX_ATTEMPTS: usize = 16;
 
 /// The headers that may carry a token, in order of precedence.
 const TOKEN_HEADERS: [&str; 2] = ["token", "authorization"];

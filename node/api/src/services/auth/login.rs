@@ -1,9 +1,11 @@
 //! Handles `Authenticate`: exchanges a user name and password for a token.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use base::audit::Outcome;
 use proto::etcdserverpb::{AuthenticateRequest, AuthenticateResponse};
+use storage::machine::auth::AuthState;
 use tokio::time::sleep;
 use tonic::{Code, Request, Response, Status};
 
@@ -78,25 +80,46 @@ impl Api {
         let reached = request.extensions().get::<ConnectionInfo>();
         let address = reached.map(|reached| reached.remote.ip());
         let (deadline, AuthenticateRequest { name, password }) = self.admit(request)?;
+        for _ in 0..guard::MAX_ATTEMPTS {
+            if let Some(token) = self.try_issue_token(address, &name, &password, deadline).await? {
+                let header = Some(self.header(self.inner.store.revision()));
+                return Ok(Response::new(AuthenticateResponse { header, token }));
+            }
+        }
+        Err(Status::unavailable("the password keeps changing"))
+    }
+
+    /// Verifies the password, and returns a token. Returns `None` if the stored password has changed meanwhile, because
+    /// the token would then belong to a password that was not verified.
+    async fn try_issue_token(
+        &self,
+        address: Option<IpAddr>,
+        name: &str,
+        password: &str,
+        deadline: Duration,
+    ) -> Result<Option<String>, Status> {
         // Enter the bounded queue before waiting for the read barrier. This limits the memory of waiting logins, whose
         // names and passwords can be as large as any message.
-        let mut place = self.inner.passwords.enqueue(address, &name)?;
+        let mut place = self.inner.passwords.enqueue(address, name)?;
         place.run_unless_evicted(self.read_barrier(deadline)).await?;
         let auth = self.inner.store.auth();
         if !auth.enabled {
             return Err(Status::failed_precondition("etcdserver: authentication is not enabled"));
         }
-        let hash = auth.users.get(&name).map(|user| user.password.clone());
-        let hash = hash.filter(|hash| !hash.is_empty());
-        if !place.verify(password, hash).await? {
+        let hash = password_hash(&auth, name);
+        if !place.verify(password.to_owned(), hash.cloned()).await? {
             self.inner.metrics.login_refused(false);
             let refused = "etcdserver: authentication failed, invalid user ID or password";
             return Err(Status::invalid_argument(refused));
         }
-        let auth = self.ensure_signing_secret(deadline).await?;
-        Ok(Response::new(AuthenticateResponse {
-            header: Some(self.header(self.inner.store.revision())),
-            token: token::issue(&auth, &name, guard::now().saturating_add(self.token_life.as_secs())),
-        }))
+        let current = self.ensure_signing_secret(deadline).await?;
+        let expires = guard::now().saturating_add(self.token_life.as_secs());
+        let is_unchanged = current.enabled && password_hash(&current, name) == hash;
+        Ok(is_unchanged.then(|| token::issue(&current, name, expires)))
     }
+}
+
+/// Returns `None` if the user does not exist or has no password.
+fn password_hash<'a>(auth: &'a AuthState, user: &str) -> Option<&'a String> {
+    Some(&auth.users.get(user)?.password).filter(|hash| !hash.is_empty())
 }

@@ -53,7 +53,7 @@ impl PasswordHasher {
     }
 
     /// Returns the hash to store for a new password. Instead of a password, the client may send a base64-encoded bcrypt
-    /// hash in `hashed`.
+    /// hash in `hashed`. Without either, the result is empty, and no password is valid.
     pub(super) async fn hash_or_decode(&self, password: String, hashed: &str) -> Result<String, Status> {
         if hashed.is_empty() {
             return self.hash(password).await;
@@ -67,6 +67,9 @@ impl PasswordHasher {
     }
 
     async fn hash(&self, password: String) -> Result<String, Status> {
+        if password.is_empty() {
+            return Ok(String::new());
+        }
         if password.len() > MAX_PASSWORD_BYTES {
             // bcrypt would ignore the remaining bytes. etcd also reports this with the code UNKNOWN.
             return Err(Status::unknown("bcrypt: password length exceeds 72 bytes"));
@@ -113,6 +116,11 @@ impl PasswordHasher {
     }
 }
 
+/// bcrypt appends a zero byte to a password and repeats the result, so zero bytes have the hash of the empty password.
+fn is_empty_for_bcrypt(password: &str) -> bool {
+    password.bytes().take(MAX_PASSWORD_BYTES).all(|byte| byte == 0)
+}
+
 fn queue_full_error() -> Status {
     Status::resource_exhausted("etcdserver: too many requests")
 }
@@ -141,12 +149,13 @@ impl QueuedLogin {
         }
     }
 
-    /// Returns whether the password matches the hash. Returns false if there is no hash.
+    /// Returns whether the password matches the hash. Returns false if there is no hash. An empty password never
+    /// matches, because earlier releases and etcd may have stored its hash.
     pub(super) async fn verify(self, password: String, hash: Option<String>) -> Result<bool, Status> {
         self.run_with_permit(move || {
-            let known = hash.is_some();
+            let may_match = hash.is_some() && !is_empty_for_bcrypt(&password);
             let hash = hash.as_deref().unwrap_or(DUMMY_HASH);
-            bcrypt::verify(password, hash).unwrap_or(false) && known
+            bcrypt::verify(password, hash).unwrap_or(false) && may_match
         })
         .await
     }
@@ -254,6 +263,18 @@ mod tests {
         assert!(!matches("Geheim", Some(&hash)).await);
         assert!(!matches("", None).await);
         assert!(bcrypt::verify("", DUMMY_HASH).is_ok(), "it takes as long as any other");
+    }
+
+    #[tokio::test]
+    async fn an_empty_password_is_not_stored_and_does_not_match_its_stored_hash() {
+        let passwords = PasswordHasher::default();
+        assert_eq!(passwords.hash_or_decode(String::new(), "").await.expect("accepted"), "");
+        let stored = bcrypt::hash("", 4).expect("a hash");
+        for password in [String::new(), "\0".to_owned(), "\0".repeat(MAX_PASSWORD_BYTES) + "x"] {
+            assert!(bcrypt::verify(&password, &stored).expect("a hash"), "{password:?}");
+            let place = passwords.enqueue(None, "ann").expect("the queue is not full");
+            assert!(!place.verify(password, Some(stored.clone())).await.expect("a result"));
+        }
     }
 
     #[tokio::test]
