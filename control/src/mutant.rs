@@ -35,6 +35,10 @@ paxos::mutants! {
     RemovedNodeForwards = "removed-node-forwards", "U7";
     /// The certificate of a node is revoked although a log needs that node.
     NeededNodeRevoked = "needed-node-revoked", "U8";
+    /// A token is accepted if any node's state has it, although a newer state does not.
+    OutdatedTokenAccepted = "outdated-token-accepted", "U9";
+    /// A node keeps serving clients although its peers reject its certificate as revoked.
+    RevokedNodeServes = "revoked-node-serves", "U10";
     /// A node with an empty disk is admitted whatever the assessment finds.
     JoinUnassessed = "join-unassessed", "V7";
     /// A maintenance permit names no keyspace that it stops, except `default`.

@@ -1,4 +1,4 @@
-//! Decides whether a node's certificates may be revoked (U8).
+//! Decides whether a node's certificates may be revoked (U8), and whether its own one is (U10).
 
 use quorum::{NodeId, Voters};
 
@@ -84,4 +84,25 @@ pub fn check_revocation(view: &ClusterView, revocation: &Revocation) -> Result<(
 
 fn lists(log: &LogView, node: NodeId) -> bool {
     log.configurations.iter().any(|known| known.member(node).is_some())
+}
+
+/// How the other members of a log respond to this node. A revoked node receives no log entries, so it has no other
+/// way to learn of its revocation.
+#[derive(Copy, Clone, Debug)]
+pub struct PeerResponses {
+    /// The number of members that are connected.
+    pub accepting: usize,
+    /// The number of members whose last response was that this node's certificate is revoked.
+    pub rejecting: usize,
+    /// Whether this node knows a leader with a quorum.
+    pub has_leader: bool,
+}
+
+impl PeerResponses {
+    /// U10: returns whether this node must stop serving clients. A member may have missed that a revocation was
+    /// lifted, so rejections do not count against a working leader, or against as many members that accept the node.
+    #[must_use]
+    pub fn indicate_revocation(self) -> bool {
+        !self.has_leader && self.rejecting > self.accepting && !mutated(ControlMutant::RevokedNodeServes)
+    }
 }

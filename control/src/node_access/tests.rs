@@ -126,3 +126,51 @@ fn each_mutant_allows_what_its_rule_forbids() {
         );
     }
 }
+
+/// Decides about a token while slot 9 is known to be chosen: with a quorum, and without one.
+fn token_decisions(reports: &[(u64, bool)]) -> [TokenDecision; 2] {
+    let reports = Vec::from_iter(reports.iter().map(|&(applied, exists)| TokenReport { applied, exists }));
+    [true, false].map(|has_quorum| decide_token(&reports, 9, has_quorum))
+}
+
+#[test]
+fn the_newest_state_decides_about_a_token_and_may_be_outdated_only_without_a_quorum() {
+    use TokenDecision::{Revoked, Unconfirmed, Valid};
+
+    assert_eq!(token_decisions(&[(5, true), (9, false)]), [Revoked; 2]);
+    assert_eq!(token_decisions(&[(5, true), (2, false), (9, true)]), [Valid; 2]);
+    assert_eq!(token_decisions(&[(9, true), (9, false)]), [Valid; 2]);
+    assert_eq!(token_decisions(&[(5, true)]), [Unconfirmed, Valid]);
+    assert_eq!(token_decisions(&[(5, true), (7, false)]), [Unconfirmed, Revoked]);
+    assert_eq!(token_decisions(&[]), [Unconfirmed; 2]);
+}
+
+fn is_revoked(accepting: usize, rejecting: usize, has_leader: bool) -> bool {
+    PeerResponses {
+        accepting,
+        rejecting,
+        has_leader,
+    }
+    .indicate_revocation()
+}
+
+#[test]
+fn a_node_is_revoked_only_if_it_has_no_leader_and_most_responding_peers_say_so() {
+    assert!(is_revoked(0, 1, false));
+    assert!(is_revoked(1, 3, false), "two nodes were revoked together");
+    assert!(!is_revoked(0, 0, false), "a partition");
+    assert!(!is_revoked(1, 1, false), "one outdated peer during an election");
+    assert!(!is_revoked(1, 2, true));
+}
+
+#[cfg(feature = "mutants")]
+#[test]
+fn the_mutants_keep_access_that_was_revoked() {
+    use crate::mutant::{ControlMutant, set};
+
+    set(Some(ControlMutant::OutdatedTokenAccepted));
+    assert_eq!(token_decisions(&[(5, true), (9, false)]), [TokenDecision::Valid; 2]);
+    set(Some(ControlMutant::RevokedNodeServes));
+    assert!(!is_revoked(0, 1, false));
+    set(None);
+}

@@ -75,7 +75,7 @@ use proto::etcdserverpb::ResponseHeader;
 use settings::{AllowedOrigins, DEFAULT_AUTH_TOKEN_TTL};
 use status::NodeStatus;
 
-use services::auth::{AuthRevision, PasswordHasher};
+use services::auth::{AuthRevision, OutdatedUsers, PasswordHasher};
 
 /// The version of etcd whose behaviour this API follows; clients parse it to detect features.
 pub const ETCD_VERSION: &str = "3.5.30";
@@ -133,8 +133,9 @@ struct ApiState {
     leader_seen_at: tokio::sync::watch::Sender<Option<Instant>>,
     /// Notified while there has been no leader for too long. Closes the streams that require a leader.
     leaderless: Notify,
-    /// Notified when the keyspace's migration is rolled back to etcd. Closes all streams.
-    rolled_back: Notify,
+    /// Notified when the keyspace's migration is rolled back to etcd, and while this node is revoked. Closes all streams.
+    out_of_service: Notify,
+    outdated_users: OutdatedUsers,
     /// Becomes true when this node is removed from the cluster. Closes all streams, because the state becomes stale.
     removed: tokio::sync::watch::Sender<bool>,
     passwords: PasswordHasher,
@@ -196,7 +197,8 @@ impl Api {
                 metrics,
                 leases,
                 leaderless: Notify::new(),
-                rolled_back: Notify::new(),
+                out_of_service: Notify::new(),
+                outdated_users: OutdatedUsers::default(),
                 removed: tokio::sync::watch::Sender::new(false),
                 passwords: PasswordHasher::default(),
                 recent_clients: RecentClients::default(),

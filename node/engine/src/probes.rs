@@ -64,6 +64,9 @@ pub enum ProbeError {
     /// The configuration with this epoch has removed the node.
     #[error("this node was removed: it is not a member in epoch {0}")]
     Removed(u64),
+    /// The peers reject the node's certificate.
+    #[error("the certificate of this node is revoked: see `synod member revoked` on another node")]
+    Revoked,
     /// The keyspace rejects clients during a restore or a migration; the text is [`NodeStatus::closed_reason`].
     #[error("{0}")]
     KeyspaceClosed(String),
@@ -179,6 +182,7 @@ pub fn ready_checks(status: &NodeStatus, ready_lag: u64) -> Vec<CheckResult> {
     };
     let member = match status.may_stop {
         Some(epoch) => Err(ProbeError::Removed(epoch)),
+        None if status.revoked => Err(ProbeError::Revoked),
         None => Ok(()),
     };
     let open = status

@@ -5,14 +5,17 @@ use std::sync::Arc;
 use base::audit::{Actor, Event, Outcome};
 use quorum::NodeId;
 use status::NodeStatus;
+use storage::machine::AdminRole;
 use tokio::sync::{Semaphore, mpsc};
 use transport::{IncomingCall, NodeCertificate};
 
-use crate::admin::keyspaces::KeyspaceAdmin;
+use crate::admin::keyspaces::{KeyspaceAdmin, KeyspaceRequest};
 use crate::admin::leadership;
+use crate::admin::token_check::{self, TokenCheckError};
 use crate::call_access;
 use crate::calls::{CallRequest, CallResponse};
 use crate::cluster_logs::ClusterLogs;
+use crate::directory::AdminState;
 use crate::self_join::JoinHandler;
 use crate::serving_check::ServingCheck;
 
@@ -22,6 +25,7 @@ const MAX_CONCURRENT_CALLS: usize = 32;
 /// Serves calls until the transport shuts down. Without a join handler, this node admits no nodes with empty disks.
 pub(crate) async fn run(
     mut calls: mpsc::Receiver<IncomingCall>,
+    default: Arc<AdminState>,
     logs: ClusterLogs,
     keyspaces: Arc<KeyspaceAdmin>,
     join_handler: Option<Arc<JoinHandler>>,
@@ -29,6 +33,7 @@ pub(crate) async fn run(
 ) {
     let permits = Arc::new(Semaphore::new(MAX_CONCURRENT_CALLS));
     let server = Arc::new(CallServer {
+        default,
         logs,
         keyspaces,
         join_handler,
@@ -56,6 +61,7 @@ pub(crate) async fn run(
 
 /// The parts of the node that respond to calls.
 struct CallServer {
+    default: Arc<AdminState>,
     logs: ClusterLogs,
     keyspaces: Arc<KeyspaceAdmin>,
     join_handler: Option<Arc<JoinHandler>>,
@@ -74,6 +80,11 @@ impl CallServer {
             Event::new("peer.call", peer).reason(&error).record(Outcome::Denied);
             // This node may lag, and a command should go on to its next endpoint.
             return CallResponse::Later(error.to_string());
+        }
+        match self.check_administrator(&request, peer).await {
+            Ok(()) => {}
+            Err(error @ TokenCheckError::Revoked) => return CallResponse::Never(error.to_string()),
+            Err(error @ TokenCheckError::Unconfirmed) => return CallResponse::Later(error.to_string()),
         }
         match request {
             CallRequest::HasRun => has_run(&logs.default.status(), node),
@@ -104,7 +115,39 @@ impl CallServer {
                 CallResponse::Purges(query.answer(logs.cluster_id, &keyspaces))
             }
             CallRequest::Clock => CallResponse::Clock(archive::Timestamp::now().0),
+            CallRequest::Token(query) => CallResponse::Token(token_check::report(&self.default, &query)),
         }
+    }
+
+    /// U9: checks the caller of a forwarded change again, because the node `via` may have missed a revocation.
+    async fn check_administrator(&self, request: &CallRequest, via: &Actor) -> Result<(), TokenCheckError> {
+        let (event, token, role) = match request {
+            CallRequest::ForwardChange(change) => {
+                let decoded = serde_json::from_value::<KeyspaceRequest>(change.request.clone());
+                // A request that cannot be decoded is not executed.
+                let Ok((action, keyspace, is_dry_run)) = decoded.as_ref().map(KeyspaceRequest::describe) else {
+                    return Ok(());
+                };
+                let event = Event::new(action, &Actor::new(&change.caller, change.address));
+                let role = if is_dry_run {
+                    AdminRole::Viewer
+                } else {
+                    AdminRole::Admin
+                };
+                (event.keyspace(keyspace), change.token, role)
+            }
+            CallRequest::MoveLeader(transfer) => {
+                let event = Event::new("leader.move", &Actor::new(&transfer.caller, transfer.address));
+                (
+                    event.keyspace(&transfer.keyspace),
+                    transfer.token,
+                    AdminRole::Maintainer,
+                )
+            }
+            _ => return Ok(()),
+        };
+        let checked = token_check::check_forwarded(&self.default, &event.actor, token, role).await;
+        checked.inspect_err(|error| event.detail("via", &via.name).reason(error).record(Outcome::Denied))
     }
 }
 

@@ -11,7 +11,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use control::change_lock::Announcement;
-use control::node_access::CallKind;
+use control::node_access::{CallKind, TokenReport};
 use control::replicas::PurgeQuery;
 use control::serving::ServingReport;
 use control::verdict::{ReplicaReport, ZoneReport};
@@ -19,6 +19,7 @@ use quorum::{Incarnation, Member, NodeId, Proposal};
 use serde::{Deserialize, Serialize};
 use settings::{PeerCertificateFiles, Settings};
 use status::KeyspaceStatus;
+use storage::machine::AdminRole;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use transport::{Credentials, PeerAddress, Transport, TransportError, call};
@@ -61,6 +62,27 @@ pub(crate) enum CallRequest {
     ReportZone(ZoneReport),
     /// Asks which keyspaces are purged. Sent repeatedly by a node with a full disk.
     Purges(PurgeQuery),
+    /// Asks whether a named token exists. Sent by a node that cannot catch up in `default`.
+    Token(TokenQuery),
+}
+
+/// The content of [`CallRequest::Token`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct TokenQuery {
+    pub(crate) cluster_id: u64,
+    pub(crate) name: String,
+    /// Tells the token from a later one with the same name; `None` if an older build has forwarded the request.
+    pub(crate) hash: Option<[u8; 32]>,
+    /// A role that the token must include.
+    pub(crate) role: AdminRole,
+}
+
+/// The named token with which a node has authorized a request that it forwards.
+#[derive(Copy, Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct ForwardedToken {
+    pub(crate) hash: [u8; 32],
+    /// The slot of `default` that the forwarding node has applied.
+    pub(crate) applied: u64,
 }
 
 /// The content of [`CallRequest::MoveLeader`].
@@ -72,6 +94,9 @@ pub(crate) struct ForwardedTransfer {
     /// The administrator's name and address, for the audit log.
     pub(crate) caller: String,
     pub(crate) address: Option<std::net::SocketAddr>,
+    /// The administrator's named token, if there is one. Older builds omit this field.
+    #[serde(default)]
+    pub(crate) token: Option<ForwardedToken>,
     /// The incarnation of the node that forwards the request.
     pub(crate) incarnation: Option<Incarnation>,
 }
@@ -88,6 +113,7 @@ impl CallRequest {
             | Self::Announcements
             | Self::ReportZone(_)
             | Self::Purges(_)
+            | Self::Token(_)
             | Self::Clock => CallKind::Status,
             Self::ChangeKeyspace(_) => CallKind::Change(None),
             Self::ForwardChange(change) => CallKind::Change(change.incarnation),
@@ -104,6 +130,9 @@ pub(crate) struct ForwardedChange {
     /// The administrator's name and address, as in the audit log.
     pub(crate) caller: String,
     pub(crate) address: Option<SocketAddr>,
+    /// The administrator's named token, if there is one. Older builds omit this field.
+    #[serde(default)]
+    pub(crate) token: Option<ForwardedToken>,
     /// The incarnation of the forwarding node.
     pub(crate) incarnation: Option<Incarnation>,
 }
@@ -148,6 +177,8 @@ pub(crate) enum CallResponse {
     ZoneReported,
     /// The numbers of those requested keyspaces that the responder knows to be purged.
     Purges(BTreeSet<u64>),
+    /// What the responder's state says about a token; `None` if it is incomplete or belongs to another cluster.
+    Token(Option<TokenReport>),
     /// The request cannot be served now, for the given reason. A retry at the same node or at another node may succeed.
     Later(String),
     /// The request is rejected, for this reason. An administrator must act.

@@ -145,6 +145,7 @@ impl ServiceBuilder {
         );
         tokio::spawn(call_server::run(
             calls,
+            pages.clone(),
             self.logs.clone(),
             keyspaces,
             sponsor,
@@ -327,6 +328,7 @@ impl ServiceBuilder {
             request_timeout: settings.timing.request_timeout,
             listen: settings.listen,
             admin_token_file: settings.admin_token_file.clone(),
+            caller: Some(self.logs.caller.clone()),
             commits: handles.consensus.commits(),
             backup: api::backup_page(api.clone(), settings.admin_token_file.is_some()),
             drill: DrillRecord::load(settings.data_dir.clone()),

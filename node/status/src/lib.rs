@@ -140,6 +140,9 @@ pub struct NodeStatus {
     /// If this log no longer needs this node, an epoch without the node: that of its removal, or a later one.
     #[serde(default)]
     pub may_stop: Option<u64>,
+    /// Whether this node's peers reject its certificate as revoked (U10).
+    #[serde(default)]
+    pub revoked: bool,
     /// If this node was removed from the cluster, the keyspaces that still need it. It can be shut down once there are
     /// none. Only `/v1/status` of `default` reports this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -474,8 +477,29 @@ impl NodeStatus {
     /// window of `alpha` slots.
     #[must_use]
     pub fn is_current(&self) -> bool {
-        let window = self.newest().map_or(0, |newest| newest.configuration.alpha.into());
-        self.leader.is_some() && self.may_stop.is_none() && self.lag() <= window
+        self.leader.is_some() && self.may_stop.is_none() && self.lag() <= self.window()
+    }
+
+    fn window(&self) -> u64 {
+        self.newest().map_or(0, |newest| newest.configuration.alpha.into())
+    }
+
+    /// Returns whether this node may lack more than the slots that are in flight.
+    #[must_use]
+    pub fn may_be_behind(&self) -> bool {
+        self.initial_sync.is_some() || !self.disk.enough || self.needs_snapshot() || self.lag() > self.window()
+    }
+
+    /// Returns whether this node has just started, and cannot tell yet what it has missed.
+    #[must_use]
+    pub fn awaits_first_leader(&self) -> bool {
+        self.initial_sync.is_some() && self.leader.is_none() && !self.is_excluded()
+    }
+
+    /// Returns whether this node was removed or revoked. It then receives no changes, and serves no clients.
+    #[must_use]
+    pub fn is_excluded(&self) -> bool {
+        self.may_stop.is_some() || self.revoked
     }
 
     /// Whether this alarm is raised for the whole log.

@@ -62,3 +62,4 @@ mod survival_goals;
 mod transport;
 mod upgrade;
 mod watches;
+mod withdrawn_access;

@@ -12,7 +12,7 @@ use crate::support::admin::{run_failing, run_ok, synod, words};
 use crate::support::{Cluster, Member, put};
 
 /// The token in the file `token`, which is the nodes' `admin.token_file`.
-const FILE_TOKEN: &str = "the-emergency-token";
+pub(crate) const FILE_TOKEN: &str = "the-emergency-token";
 
 async fn start_with_token_file(regions: &[&str]) -> Cluster {
     let mut cluster = Cluster::prepare_in_regions(regions, "majority");
@@ -26,7 +26,7 @@ async fn start_with_token_file(regions: &[&str]) -> Cluster {
 }
 
 /// Sends a request such as `GET /health`, without a token if `token` is empty. Returns the status code and the body.
-async fn send(member: &Member, token: &str, request: &str, body: &str) -> Option<(u16, String)> {
+pub(crate) async fn send(member: &Member, token: &str, request: &str, body: &str) -> Option<(u16, String)> {
     let authorization = match token {
         "" => String::new(),
         token => format!("Authorization: Bearer {token}\r\n"),
@@ -46,11 +46,11 @@ async fn send(member: &Member, token: &str, request: &str, body: &str) -> Option
 }
 
 /// Returns the status code of a request that any role may make.
-async fn try_token(member: &Member, token: &str) -> Option<u16> {
+pub(crate) async fn try_token(member: &Member, token: &str) -> Option<u16> {
     Some(send(member, token, "GET /v1/log-level", "").await?.0)
 }
 
-async fn await_code(cluster: &Cluster, index: usize, token: &str, code: u16) {
+pub(crate) async fn await_code(cluster: &Cluster, index: usize, token: &str, code: u16) {
     let has_code = async || (try_token(&cluster.members[index], token).await? == code).then_some(());
     cluster
         .until(&format!("status {code} at index {index}"), has_code)
@@ -58,7 +58,7 @@ async fn await_code(cluster: &Cluster, index: usize, token: &str, code: u16) {
 }
 
 /// Creates a token, writes it to a file with its name, and returns it.
-async fn create(cluster: &Cluster, name: &str, flags: &str) -> String {
+pub(crate) async fn create(cluster: &Cluster, name: &str, flags: &str) -> String {
     let output = run_ok(cluster, &words(&format!("token create {name} {flags}"))).await;
     std::fs::write(cluster.directory.path().join(name), &output).expect("written");
     output.trim().to_owned()
@@ -174,13 +174,9 @@ async fn a_restore_revives_no_token_and_locks_no_administrator_out() {
     create(&new, "revoked-later", "--role admin").await;
 }
 
-#[tokio::test]
-async fn a_download_ends_when_its_token_is_revoked() {
-    let cluster = start_with_token_file(&["a"]).await;
-    let (node, token) = (
-        &cluster.members[0],
-        create(&cluster, "job", "--role backup --token-file token").await,
-    );
+/// Writes data, and starts a download from the first node that cannot finish until the returned stream is read.
+pub(crate) async fn start_download(cluster: &Cluster, token: &str) -> tokio::net::TcpStream {
+    let node = &cluster.members[0];
     // The values are incompressible, and together larger than the buffers of a connection.
     let (mut client, random) = (node.client().await.expect("it listens"), RandomState::new());
     for key in 0..24 {
@@ -202,9 +198,23 @@ async fn a_download_ends_when_its_token_is_revoked() {
     let mut response = vec![0; 12];
     stream.read_exact(&mut response).await.expect("a response");
     assert_eq!(response, b"HTTP/1.1 200");
+    stream
+}
+
+/// Reads the rest of a download, and returns whether the node has aborted it.
+pub(crate) async fn is_aborted(mut download: tokio::net::TcpStream) -> bool {
+    let mut rest = Vec::new();
+    let _ = download.read_to_end(&mut rest).await;
+    rest.len() < 24 << 20 && !rest.ends_with(b"\r\n0\r\n\r\n")
+}
+
+#[tokio::test]
+async fn a_download_ends_when_its_token_is_revoked() {
+    let cluster = start_with_token_file(&["a"]).await;
+    let token = create(&cluster, "job", "--role backup --token-file token").await;
+    let download = start_download(&cluster, &token).await;
     run_ok(&cluster, &words("token revoke job --token-file token")).await;
-    let _ = stream.read_to_end(&mut response).await;
-    assert!(response.len() < 24 << 20 && !response.ends_with(b"\r\n0\r\n\r\n"));
+    assert!(is_aborted(download).await);
 }
 
 #[tokio::test]

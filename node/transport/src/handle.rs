@@ -218,6 +218,11 @@ impl Transport {
         self.shared.link(to)?.rejection().clone()
     }
 
+    /// Returns whether a peer has rejected this node's certificate as revoked, and has not accepted a connection since.
+    pub fn is_revoked_at(&self, peer: NodeId) -> bool {
+        self.shared.link(peer).is_some_and(|link| link.reports_revocation())
+    }
+
     /// Returns whether there is a connection to this peer.
     pub fn is_connected(&self, to: NodeId) -> bool {
         self.shared.link(to).is_some_and(|link| link.is_connected())

@@ -74,6 +74,8 @@ pub(super) struct PeerLink {
     last_version: AtomicU16,
     /// Why the last dial was rejected, if it was.
     rejection: Mutex<Option<PeerRejection>>,
+    /// Whether the peer has rejected this node's certificate as revoked since it last accepted a connection.
+    reports_revocation: AtomicBool,
     /// Counts possible message losses between the two nodes.
     loss_count: AtomicU64,
     /// Interrupts the backoff before the next dial.
@@ -132,6 +134,7 @@ impl PeerLink {
             outbound: Mutex::new(None),
             last_version: AtomicU16::new(0),
             rejection: Mutex::new(None),
+            reports_revocation: AtomicBool::new(false),
             loss_count: AtomicU64::new(0),
             retry: Notify::new(),
             removed: Notify::new(),
@@ -254,6 +257,10 @@ impl PeerLink {
 
     pub(super) fn rejection(&self) -> MutexGuard<'_, Option<PeerRejection>> {
         self.rejection.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn reports_revocation(&self) -> bool {
+        self.reports_revocation.load(Ordering::Relaxed)
     }
 
     /// Changes the configured address. `None` turns the peer into a guest.

@@ -29,7 +29,7 @@ pub enum PeerRejection {
     #[error("its certificate is not valid at this time ({0})")]
     Expired(String),
     /// An administrator has revoked the certificate of this node.
-    #[error("the certificate of node {0} is revoked: see `synod member revoked`")]
+    #[error("{}", revoked_close_reason(*.0))]
     Revoked(NodeId),
     /// The peer's certificate is missing or invalid.
     #[error("its certificate cannot be accepted ({0})")]
@@ -54,6 +54,12 @@ pub enum PeerRejection {
     /// The handshake failed for another reason.
     #[error("the handshake failed: {0}")]
     Handshake(String),
+}
+
+/// Returns the reason with which a connection of a revoked node is closed. It is part of the wire protocol and must not
+/// change, because all rejections share one close code.
+fn revoked_close_reason(node: NodeId) -> String {
+    format!("the certificate of node {node} is revoked: see `synod member revoked`")
 }
 
 impl PeerRejection {
@@ -91,6 +97,11 @@ impl PeerRejection {
             PeerRejection::UntrustedByPeer => "unknown_ca",
             _ => self.reason(),
         }
+    }
+
+    /// Returns whether the peer has rejected this node, whose number is `me`, because its certificate is revoked.
+    pub(super) fn is_own_revocation(&self, me: NodeId) -> bool {
+        matches!(self, PeerRejection::RefusedByPeer(reason) if *reason == revoked_close_reason(me))
     }
 
     /// Converts a connection error to a rejection. Returns `None` if the network or the peer is merely down.
@@ -177,6 +188,14 @@ impl LogRateLimiter {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_close_reason_of_released_builds_tells_a_node_of_its_revocation() {
+        let released = "the certificate of node 4 is revoked: see `synod member revoked`";
+        assert_eq!(PeerRejection::Revoked(NodeId(4)).to_string(), released);
+        let received = PeerRejection::RefusedByPeer(released.to_owned());
+        assert!(received.is_own_revocation(NodeId(4)) && !received.is_own_revocation(NodeId(3)));
+    }
 
     #[test]
     fn repeats_are_logged_ever_more_rarely() {

@@ -195,12 +195,12 @@ impl Api {
         }))
     }
 
-    /// Admits a request, and returns its timeout and its message. Fails immediately if this node was removed, or if the
-    /// client requires a leader and there is no leader with a quorum.
+    /// Admits a request, and returns its timeout and its message. Fails immediately if this node was removed or
+    /// revoked, or if the client requires a leader and there is no leader with a quorum.
     pub(crate) fn admit<T>(&self, request: Request<T>) -> Result<(Duration, T), Status> {
         let metadata: &MetadataMap = request.metadata();
         let deadline = deadline::request_timeout(metadata, self.inner.default_deadline);
-        if self.status().may_stop.is_some() {
+        if self.status().is_excluded() {
             // A removed etcd member returns the same error, which makes clients use other nodes.
             return Err(Status::unavailable("etcdserver: server stopped"));
         }
@@ -227,7 +227,12 @@ impl Api {
             // revision still does not exist afterwards, the read fails with the usual error.
             let _ = self.read_barrier(deadline).await;
         }
-        self.check_state_readable()
+        self.check_state_readable()?;
+        if self.must_compare_users() {
+            // The box keeps the futures of all other reads small.
+            Box::pin(self.compare_users()).await;
+        }
+        self.check_users_usable()
     }
 
     /// Fails if this node has no usable state yet. Serializable reads are then rejected, whereas linearizable reads

@@ -38,7 +38,7 @@ impl Api {
             tokio::select! {
                 _ = removed.wait_for(|removed| *removed) => CloseReason::Stopping,
                 () = stopped(inner.leases.stopping.clone()) => CloseReason::Stopping,
-                () = inner.rolled_back.notified() => CloseReason::Stopping,
+                () = inner.out_of_service.notified() => CloseReason::Stopping,
                 () = inner.leaderless.notified(), if needs_leader => CloseReason::NoLeader,
             }
         };

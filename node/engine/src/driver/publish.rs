@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use base::clock::Clock;
 use control::controller::Blocker;
+use control::node_access::PeerResponses;
 use paxos::{DiskSpace, MemberId, MemberProgress, Replica, ReplicaRole};
 use quorum::{Configuration, Member, NodeId, Phase, QuorumSystem as _};
 use settings::Settings;
@@ -175,6 +176,10 @@ impl StatusPublisher {
             alarms: alarm_names(&self.reader.alarms()),
             ..self.fixed.clone()
         };
+        published.revoked = is_revoked(&published, transport);
+        if published.revoked && !previous.revoked {
+            tracing::warn!("peers reject this node's certificate as revoked, so it serves no clients");
+        }
         self.state.update_required_slot(&published);
         published.state_incomplete = !self.state.is_complete();
         published.initial_sync = InitialSync::advance(&previous, &published, Instant::now());
@@ -366,6 +371,17 @@ impl StatusPublisher {
         !abstaining.is_empty()
             && (is_short(configurations.of(status.chosen.next())) || is_short(configurations.newest()))
     }
+}
+
+/// U10: returns whether the other members reject this node's certificate as revoked.
+fn is_revoked(status: &NodeStatus, transport: &Transport) -> bool {
+    let peers = status.members.iter().filter(|member| member.node != status.node);
+    let responses = PeerResponses {
+        accepting: peers.clone().filter(|peer| peer.connected).count(),
+        rejecting: peers.filter(|peer| transport.is_revoked_at(NodeId(peer.node))).count(),
+        has_leader: status.has_healthy_leader(),
+    };
+    responses.indicate_revocation()
 }
 
 /// Returns the disk status to publish. The core learns of free space after the measurement, and rejects writes until

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use settings::keyspace::DEFAULT;
 use thiserror::Error;
 
+use super::token_check;
 use crate::calls::{CallRequest, CallResponse, ForwardedTransfer};
 use crate::cluster_logs::ClusterLogs;
 use crate::directory::LookupError;
@@ -77,6 +78,7 @@ pub(crate) async fn move_leader(
         to,
         caller: actor.name.clone(),
         address: actor.address,
+        token: token_check::describe(&logs.state, actor),
         incarnation: logs.caller.incarnation,
     });
     match logs.caller.call(&leader, &call).await {

@@ -11,4 +11,5 @@ pub(crate) mod reconfigure;
 pub(crate) mod removal;
 pub(crate) mod revocations;
 pub(crate) mod rollback;
+pub(crate) mod token_check;
 pub(crate) mod tokens;

@@ -16,6 +16,7 @@ use storage::machine::{AccessCommand, AccessRecords, AdminRole, KvError, TokenRe
 use thiserror::Error;
 use transport::wire::ACCESS_RECORDS_SINCE;
 
+use super::token_check::{self, TokenCheckError};
 use crate::directory::AdminState;
 
 /// The longest lifetime of a token that expires, in days.
@@ -96,9 +97,11 @@ pub(crate) enum VerifyError {
     )]
     StateIncomplete,
     #[error(
-        "this node was removed, and no longer learns which tokens are revoked: use another node, or the token in admin.token_file"
+        "this node was removed or revoked, and no longer learns which tokens are revoked: use another node, or the token in admin.token_file"
     )]
     Removed,
+    #[error(transparent)]
+    Outdated(#[from] TokenCheckError),
 }
 
 /// The reason why a token was not created or revoked.
@@ -135,7 +138,7 @@ pub(crate) fn hash(secret: &str) -> [u8; 32] {
     hash.as_ref().try_into().expect("a SHA-256 has 32 bytes")
 }
 
-/// Returns the name and the role of the token with this secret. A token that this node knows needs no other node.
+/// Returns the name and the role of the token with this secret. It needs no quorum.
 pub(crate) async fn verify(default: &AdminState, secret: &str) -> Result<(String, AdminRole), VerifyError> {
     let check = || find_valid(&*local_records(default)?, secret, unix_time().as_secs());
     match check() {
@@ -145,7 +148,14 @@ pub(crate) async fn verify(default: &AdminState, secret: &str) -> Result<(String
             Err(RequestError::Refused(RejectionReason::NoSpace)) => Err(VerifyError::StateIncomplete),
             Err(_) => Err(VerifyError::Unknown),
         },
-        result => result,
+        Ok((name, _)) => {
+            let confirmed = token_check::check_received(default, &name, hash(secret)).await;
+            // This node may have caught up meanwhile.
+            let token = check()?;
+            confirmed?;
+            Ok(token)
+        }
+        Err(error) => Err(error),
     }
 }
 
@@ -182,7 +192,7 @@ pub fn timestamp(seconds: u64) -> Timestamp {
 }
 
 fn local_records(default: &AdminState) -> Result<Arc<AccessRecords>, VerifyError> {
-    if default.requests.status().may_stop.is_some() {
+    if default.requests.status().is_excluded() {
         return Err(VerifyError::Removed);
     }
     default.state.access().ok_or(VerifyError::StateIncomplete)
@@ -225,6 +235,8 @@ pub(crate) async fn create(
         return Err(TokenChangeError::InvalidLifetime);
     }
     peer_versions::check(&default.requests.status(), ACCESS_RECORDS_SINCE, "named tokens")?;
+    // The request is cancelled here if this node has missed the revocation of the creator's token.
+    default.requests.read_barrier(default.request_timeout).await?;
     let (secret, now) = (generate_secret()?, unix_time().as_secs());
     let token = TokenRecord {
         hash: hash(&secret),

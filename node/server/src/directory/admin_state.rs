@@ -14,6 +14,7 @@ use prometheus::Registry;
 use settings::ListenAddresses;
 
 use super::{DrillRecord, OtherKeyspaces};
+use crate::calls::CallClient;
 
 /// The shared state of the admin routes of one log.
 pub struct AdminState {
@@ -41,6 +42,8 @@ pub struct AdminState {
     pub listen: ListenAddresses,
     /// The file with the admin token. With `None`, every client on this machine is an administrator.
     pub admin_token_file: Option<PathBuf>,
+    /// Calls other nodes; `None` in tests without a transport.
+    pub(crate) caller: Option<CallClient>,
     /// The voters of the last commit.
     pub commits: CommitTracker,
     /// The route that sends a backup.

@@ -1,7 +1,7 @@
 //! Authentication of administrators on the admin port.
 //!
 //! A caller presents a token from `admin.token_file`, or a named token. The file needs no state, so it also works on a
-//! node that has lost its disk. Named tokens are checked against this node's state, which needs no quorum.
+//! node that has lost its disk. Named tokens are checked against the newest reachable state, which needs no quorum.
 //!
 //! Without a token file, a caller on the node's own machine needs no token: over loopback, through `ssh`, or through
 //! `kubectl exec` or `port-forward`, where Kubernetes checks the administrator's permissions. With the file, every
@@ -22,6 +22,7 @@ use storage::machine::AdminRole;
 use thiserror::Error;
 
 use super::{AdminState, refusal};
+use crate::admin::token_check::ACTOR_PREFIX;
 use crate::admin::tokens::{self, VerifyError};
 
 /// An authenticated caller.
@@ -29,8 +30,14 @@ pub(super) struct Caller {
     /// The name in the audit log.
     pub(super) name: String,
     pub(super) role: AdminRole,
-    /// The secret, if the caller has used a named token.
-    pub(super) named_token: Option<String>,
+    /// `None` for a local caller who needs no token.
+    pub(super) token: Option<AcceptedToken>,
+}
+
+/// The secret with which a caller has authenticated.
+pub(super) enum AcceptedToken {
+    Named(String),
+    InFile(String),
 }
 
 /// What a request tells about its caller.
@@ -90,11 +97,11 @@ pub(super) async fn authenticate(
         (Some(Ok(caller)), _) => Ok(caller),
         (_, Some(secret)) => {
             let (name, role) = tokens::verify(default, secret).await?;
-            let name = format!("token:{name}");
+            let name = format!("{ACTOR_PREFIX}{name}");
             Ok(Caller {
                 name,
                 role,
-                named_token: Some(secret.to_owned()),
+                token: Some(AcceptedToken::Named(secret.to_owned())),
             })
         }
         (Some(Err(error)), None) => Err(error),
@@ -112,14 +119,14 @@ fn check_local(credentials: &Credentials<'_>) -> Result<Caller, AdminAuthError> 
         own if own.is_loopback() && is_address(credentials.host) => Ok(Caller {
             name: "local".to_owned(),
             role: AdminRole::Admin,
-            named_token: None,
+            token: None,
         }),
         own if own.is_loopback() => Err(AdminAuthError::HostNameUsed),
         other => Err(AdminAuthError::RemoteClient(other)),
     }
 }
 
-fn check_file(file: &Path, presented: Option<&str>) -> Result<Caller, AdminAuthError> {
+pub(super) fn check_file(file: &Path, presented: Option<&str>) -> Result<Caller, AdminAuthError> {
     // Read the file for each request: admin requests are rare, and the file may be replaced.
     let all = token::read_all(file).map_err(|error| AdminAuthError::TokenUnreadable(error.to_string()))?;
     // Compare hashes, so that the timing reveals nothing about the token.
@@ -130,7 +137,7 @@ fn check_file(file: &Path, presented: Option<&str>) -> Result<Caller, AdminAuthE
     Ok(Caller {
         name: format!("token-file{suffix}"),
         role: found.role,
-        named_token: None,
+        token: Some(AcceptedToken::InFile(found.secret)),
     })
 }
 
@@ -139,7 +146,7 @@ impl IntoResponse for AdminAuthError {
         use AdminAuthError::{HostNameUsed, InsufficientRole, InvalidToken, NamedToken, RemoteClient, TokenUnreadable};
         let code = match self {
             // Commands try their next endpoint after this response.
-            NamedToken(VerifyError::StateIncomplete | VerifyError::Removed) => {
+            NamedToken(VerifyError::StateIncomplete | VerifyError::Removed | VerifyError::Outdated(_)) => {
                 return refusal(StatusCode::SERVICE_UNAVAILABLE, &self);
             }
             TokenUnreadable(_) => StatusCode::SERVICE_UNAVAILABLE,

@@ -6,20 +6,22 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::extract::Request;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use axum::{Json, Router};
 use base::audit::{Actor, Event, Outcome};
+use serde_json::json;
 use storage::machine::AdminRole;
 use tonic::codegen::Service as _;
-use tonic::codegen::tokio_stream::StreamExt as _;
 
 use super::admin_auth::{self, AdminAuthError, Credentials};
 use super::audit::AuditEntry;
 use super::routes::{self, Kind, Policy};
-use crate::admin::tokens;
+use super::token_guard::TokenGuard;
+use crate::admin::token_check::ACTOR_PREFIX;
+use crate::admin::tokens::VerifyError;
 use crate::directory::AdminState;
 
 /// The maximum size of a body that may ask for a dry run. The handlers have the same limit.
@@ -54,6 +56,13 @@ pub(super) async fn serve(
     };
     let actor = Actor::new(caller.name, Some(peer));
     let audit = begin_audit(&actor);
+    let revokes_itself = is_path_of_own_token(path, &actor);
+    let guard = Arc::new(TokenGuard {
+        default: default.clone(),
+        token: caller.token,
+        role: caller.role,
+    });
+    request = request.map(|body| guard.clone().guard_upload(body));
     let Some(needed) = find_needed_role(policy, &mut request, &audit).await else {
         audit.record(Outcome::Failed);
         let reason = "the request body is too large or incomplete\n";
@@ -65,25 +74,37 @@ pub(super) async fn serve(
     request.extensions_mut().insert(actor);
     request.extensions_mut().insert(caller.role);
     request.extensions_mut().insert(audit.clone());
-    let response = call(handlers, request).await;
+    let handler = call(handlers, request);
+    let response = if revokes_itself {
+        handler.await
+    } else {
+        guard
+            .run(handler)
+            .await
+            .unwrap_or_else(|error| report_cancellation(&audit, &error))
+    };
     if !response.status().is_success() {
         audit.detail("status", response.status().as_u16());
     }
     audit.record(outcome(policy.kind, response.status()));
-    match (policy.kind, caller.named_token) {
-        (Kind::Download, Some(secret)) if response.status().is_success() => {
-            response.map(|body| stream_while_valid(body, default.clone(), secret))
-        }
+    match policy.kind {
+        Kind::Download if response.status().is_success() => response.map(|body| guard.guard_download(body)),
         _ => response,
     }
 }
 
-/// Makes a download fail when its named token is revoked or expires.
-fn stream_while_valid(body: Body, default: Arc<AdminState>, secret: String) -> Body {
-    Body::from_stream(body.into_data_stream().map(move |chunk| {
-        tokens::check_still_valid(&default, &secret).map_err(axum::Error::new)?;
-        chunk
-    }))
+/// Returns whether `path` is the one at which the caller's own token is revoked.
+fn is_path_of_own_token(path: &str, actor: &Actor) -> bool {
+    let name = actor.name.strip_prefix(ACTOR_PREFIX);
+    name.is_some_and(|name| path.rsplit_once('/') == Some((super::tokens::PATH, name)))
+}
+
+/// Returns the response to a request whose token became invalid while it ran. An earlier step may have taken effect.
+fn report_cancellation(audit: &AuditEntry, error: &VerifyError) -> Response {
+    let reason = format!("the request was cancelled: {error}");
+    audit.reason(&reason);
+    let body = json!({ "outcome": "unknown", "reason": reason, "again": false });
+    (StatusCode::SERVICE_UNAVAILABLE, Json(body)).into_response()
 }
 
 /// Records a denied request, and returns its response.

@@ -44,6 +44,7 @@ mod reference_tests;
 pub mod revocations;
 pub mod rollback;
 pub mod routes;
+mod token_guard;
 pub mod tokens;
 
 pub use keyspaces::KeyspaceRouteSources;
@@ -361,6 +362,7 @@ mod tests {
                 http: nowhere,
             },
             admin_token_file: None,
+            caller: None,
             commits: CommitTracker::default(),
             backup: get(async || "keys"),
             drill: DrillRecord::default(),

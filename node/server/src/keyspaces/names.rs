@@ -83,7 +83,7 @@ impl KeyspaceResolver for HostResolver {
 
     fn services(&self, name: &str) -> Option<Arc<KeyspaceServices>> {
         let open = self.directory.find(name)?.ok()?;
-        (!self.is_removed()).then_some(open.clients)
+        (!self.requests.status().is_excluded()).then_some(open.clients)
     }
 
     fn is_starting(&self, name: &str) -> bool {
@@ -106,6 +106,9 @@ impl KeyspaceResolver for HostResolver {
             )),
             _ if self.is_removed() => RequestRejection::unavailable(&format!(
                 "this node does not serve the keyspace {name}, try another node: it was removed from the cluster"
+            )),
+            _ if self.requests.status().revoked => RequestRejection::unavailable(&format!(
+                "this node does not serve the keyspace {name}, try another node: its certificate is revoked"
             )),
             None | Some(Ok(_)) => {
                 RequestRejection::unavailable(&format!("this node does not serve the keyspace {name} yet"))

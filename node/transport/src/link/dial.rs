@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use quinn::{Connection, ConnectionError, Endpoint};
@@ -117,6 +118,7 @@ impl PeerLink {
                 connection.close(CLOSE_REFUSED, rejection.to_string().as_bytes());
             }
             let (hello, version, peer_certificate) = result?;
+            self.reports_revocation.store(false, Ordering::Relaxed);
             Ok(OutboundConnection {
                 recent_round_trips: recent_round_trips(&connection),
                 forwarder: forwarder_of(&connection),
@@ -174,6 +176,9 @@ impl PeerLink {
     pub(super) fn report_dial_error(&self, shared: &SharedState, error: &DialError) {
         let reason = match error {
             DialError::Rejected(rejection) => {
+                if rejection.is_own_revocation(shared.settings.identity.node) {
+                    self.reports_revocation.store(true, Ordering::Relaxed);
+                }
                 shared.metrics.rejected(rejection);
                 rejection.reason()
             }

@@ -192,6 +192,7 @@ impl Api {
         if self.is_auth_enabled() {
             self.read_barrier(deadline).await?;
         }
+        self.check_users_usable()?;
         self.check_auth_unchanged()
     }
 

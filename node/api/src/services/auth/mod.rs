@@ -13,6 +13,7 @@ mod audit;
 mod guard;
 mod leases;
 mod login;
+mod outdated_users;
 mod password;
 mod queue;
 mod services;
@@ -30,6 +31,7 @@ use tonic::{Request, Response, Status};
 use audit::AuditedRequest;
 pub(crate) use guard::{AuthGuard, AuthRevision, has_token};
 use guard::{ClientCredentials, Principal};
+pub(crate) use outdated_users::OutdatedUsers;
 pub(crate) use password::PasswordHasher;
 pub(crate) use stream_auth::StreamAuth;
 
@@ -88,7 +90,11 @@ impl Api {
         guard::require(permitted)?;
         if is_root || viewer.ranges.len() == MAX_TRACKED_RANGES {
             viewer.has_untracked_ranges = true;
-        } else {
+        } else if viewer
+            .ranges
+            .last()
+            .is_none_or(|last| (&last.0, &last.1) != (key, range_end))
+        {
             viewer.ranges.push((key.clone(), range_end.clone()));
         }
         Ok(())

@@ -29,6 +29,7 @@ pub(crate) struct StreamAuth {
 impl StreamAuth {
     /// Checks that the stream is still authorized.
     pub(crate) fn check(&mut self) -> Result<(), Status> {
+        self.api.check_users_usable()?;
         let auth = self.api.inner.store.auth();
         let now = (auth.enabled, auth.revision);
         if self.last_checked == Some(now) {

@@ -79,7 +79,7 @@ impl Api {
     /// Closes streams when necessary:
     ///
     /// - all watches when `stop` becomes true;
-    /// - all streams when this node is removed or its migration is rolled back, because its state becomes stale;
+    /// - all streams when this node is removed or revoked, or its migration is rolled back, because its state becomes stale;
     /// - streams that require a leader when there has been no leader with a quorum for too long.
     pub(crate) async fn supervise_streams(self, mut stop: watch::Receiver<bool>) {
         let Some(watches) = &self.watches else { return };
@@ -95,6 +95,7 @@ impl Api {
         };
         tokio::select! {
             () = first => {}
+            () = self.monitor_users() => {}
             () = self.poll_stream_conditions(watches, &mut stop) => watches.close_all(CloseReason::Stopping),
         }
     }
@@ -111,9 +112,9 @@ impl Api {
                 self.inner.removed.send_replace(true);
                 break;
             }
-            if status.handed_back {
+            if status.handed_back || status.revoked {
                 watches.close_all(CloseReason::Stopping);
-                self.inner.rolled_back.notify_waiters();
+                self.inner.out_of_service.notify_waiters();
             }
             if status.has_healthy_leader() {
                 self.record_leader();

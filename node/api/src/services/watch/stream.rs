@@ -9,7 +9,7 @@ use bytes::Bytes;
 use engine::metrics::StreamGuard;
 use futures_util::stream::BoxStream;
 use proto::etcdserverpb::watch_request::RequestUnion;
-use proto::etcdserverpb::{WatchRequest, WatchResponse};
+use proto::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
 use storage::machine::Revision;
 use storage::machine::watch::{MailboxItem, WatchError, WatchPayload};
 use tokio::time::{Sleep, sleep};
@@ -23,7 +23,7 @@ use crate::services::auth::WatchAuth;
 
 /// A watch request that was denied by possibly stale local permissions, together with a read barrier. The request is
 /// authorized again when the barrier completes.
-type PendingRecheck = (WatchRequest, Pin<Box<dyn Future<Output = Result<bool, Status>> + Send>>);
+type PendingRecheck = (WatchRequest, Pin<Box<dyn Future<Output = Result<(), Status>> + Send>>);
 
 /// Events of which only a part is encoded so far.
 enum UnsentEvents {
@@ -111,9 +111,9 @@ impl WatchResponseStream {
                         // The user, password or permission may just have been changed through another node. Catch up
                         // and check again.
                         let api = self.api.clone();
-                        let barrier = async move { api.catch_up_before_denial(api.inner.default_deadline).await };
-                        let request_union = Some(RequestUnion::CreateRequest(create));
-                        self.recheck = Some((WatchRequest { request_union }, Box::pin(barrier)));
+                        let barrier =
+                            async move { api.catch_up_before_denial(api.inner.default_deadline).await.map(drop) };
+                        self.defer(create, barrier);
                         return Ok(());
                     }
                     // Send the denial through the dispatcher, so that it arrives after the responses to earlier
@@ -121,6 +121,16 @@ impl WatchResponseStream {
                     self.denied.push_back(reason);
                     return self.watches.try_send(WatchCommand::Deny(self.registration.stream_id));
                 }
+                if !certain && self.api.must_compare_users() {
+                    let api = self.api.clone();
+                    let comparison = async move {
+                        api.compare_users().await;
+                        Ok(())
+                    };
+                    self.defer(create, comparison);
+                    return Ok(());
+                }
+                self.api.check_users_usable()?;
                 if wanted.progress && self.progress_timer.is_none() {
                     self.progress_timer = Some(Box::pin(sleep(self.interval())));
                 }
@@ -133,6 +143,12 @@ impl WatchResponseStream {
             None => return Ok(()),
         };
         self.watches.try_send(command)
+    }
+
+    /// Authorizes the request again after `wait`. Later requests wait too.
+    fn defer(&mut self, create: WatchCreateRequest, wait: impl Future<Output = Result<(), Status>> + Send + 'static) {
+        let request_union = Some(RequestUnion::CreateRequest(create));
+        self.recheck = Some((WatchRequest { request_union }, Box::pin(wait)));
     }
 
     /// Returns the progress interval plus up to a tenth of jitter, so that clients that connected together are notified

@@ -15,6 +15,7 @@ use tokio::time::{Instant, timeout};
 use transport::PeerAddress;
 
 use super::{KeyspaceAdmin, KeyspaceError, KeyspaceRequest};
+use crate::admin::token_check;
 use crate::calls::{CallRequest, CallResponse, ForwardedChange};
 
 /// The first wire version that answers [`CallRequest::ForwardChange`].
@@ -89,6 +90,7 @@ impl KeyspaceAdmin {
                     request: request.clone(),
                     caller: actor.name.clone(),
                     address: actor.address,
+                    token: token_check::describe(&self.pages.state, actor),
                     incarnation: caller.incarnation,
                 })
             };

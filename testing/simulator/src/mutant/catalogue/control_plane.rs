@@ -185,5 +185,19 @@ pub(super) const CONTROL_PLANE: Chapter = Chapter {
             outcome: "A keyspace that has not followed the removal loses its quorum.",
             expected: Elsewhere(Liveness),
         },
+        CatalogueEntry {
+            name: "outdated-token-accepted",
+            title: "A token from an outdated state",
+            change: "A token is accepted if any node's state has it, although a newer state does not.",
+            outcome: "Through a node with a full disk, a revoked token deletes a keyspace.",
+            expected: Elsewhere(Replies),
+        },
+        CatalogueEntry {
+            name: "revoked-node-serves",
+            title: "A revoked node that keeps serving",
+            change: "A node keeps serving clients although its peers reject its certificate as revoked.",
+            outcome: "It stays ready, and gives its data to a token that was revoked while it was down.",
+            expected: Elsewhere(Replies),
+        },
     ],
 };

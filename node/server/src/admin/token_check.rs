@@ -1,0 +1,144 @@
+//! U9: checks a named token against the newest state of `default` that this node can reach.
+//! [`control::node_access`] decides.
+
+use std::time::Duration;
+
+use base::audit::Actor;
+use control::node_access::{TokenDecision, TokenReport, decide_token};
+use engine::current_state::StateHandle;
+use engine::requests::RequestError;
+use paxos::RejectionReason;
+use storage::machine::{AdminRole, TokenRecord};
+use tokio::time::{Instant, timeout, timeout_at};
+
+use crate::calls::{CallRequest, CallResponse, ForwardedToken, TokenQuery};
+use crate::directory::AdminState;
+
+/// Precedes a token's name in the name of its [`Actor`]. Nodes of different builds exchange such names.
+pub(crate) const ACTOR_PREFIX: &str = "token:";
+
+/// How long a node tries to catch up before it asks its peers.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The timeout for the peers' reports, and for finding the first leader. A call takes about three round trips.
+const PEER_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The reason why a token is rejected although the node that has received it knows it.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum TokenCheckError {
+    #[error("the token was revoked, which the node that received the request has not applied yet")]
+    Revoked,
+    #[error(
+        "a node that is behind cannot confirm that the token is still valid: use another node, or the token in admin.token_file"
+    )]
+    Unconfirmed,
+}
+
+/// Returns what this node's state says about a token, unless it is incomplete or belongs to another cluster.
+pub(crate) fn report(default: &AdminState, query: &TokenQuery) -> Option<TokenReport> {
+    // Read the slot first, so that it is not newer than the records.
+    let (applied, records) = (default.state.applied().0, default.state.access()?);
+    let matches =
+        |token: &TokenRecord| query.hash.is_none_or(|hash| hash == token.hash) && token.role.includes(query.role);
+    let exists = records.tokens.get(&query.name).is_some_and(matches);
+    (query.cluster_id == default.requests.status().cluster_id).then_some(TokenReport { applied, exists })
+}
+
+/// Returns the named token of `actor`, for a request that this node forwards.
+pub(crate) fn describe(state: &StateHandle, actor: &Actor) -> Option<ForwardedToken> {
+    let (name, applied) = (actor.name.strip_prefix(ACTOR_PREFIX)?, state.applied().0);
+    let hash = state.access()?.tokens.get(name)?.hash;
+    Some(ForwardedToken { hash, applied })
+}
+
+/// Checks that the named token of a forwarded request is valid and includes `role`. Other callers pass, because each
+/// node has its own token file, which cannot be outdated.
+pub(crate) async fn check_forwarded(
+    default: &AdminState,
+    actor: &Actor,
+    token: Option<ForwardedToken>,
+    role: AdminRole,
+) -> Result<(), TokenCheckError> {
+    let Some(name) = actor.name.strip_prefix(ACTOR_PREFIX) else {
+        return Ok(());
+    };
+    let forwarder = TokenReport {
+        applied: token.map_or(0, |token| token.applied),
+        exists: true,
+    };
+    check(default, name, token.map(|token| token.hash), role, Some(forwarder)).await
+}
+
+/// Checks a token that this node's state has. A node that is up to date needs no other node.
+pub(crate) async fn check_received(default: &AdminState, name: &str, hash: [u8; 32]) -> Result<(), TokenCheckError> {
+    check(default, name, Some(hash), AdminRole::Viewer, None).await
+}
+
+async fn check(
+    default: &AdminState,
+    name: &str,
+    hash: Option<[u8; 32]>,
+    role: AdminRole,
+    forwarder: Option<TokenReport>,
+) -> Result<(), TokenCheckError> {
+    let chosen = catch_up(default).await;
+    let (cluster_id, name) = (default.requests.status().cluster_id, name.to_owned());
+    let query = TokenQuery {
+        cluster_id,
+        name,
+        hash,
+        role,
+    };
+    let mut reports = Vec::from_iter(report(default, &query).into_iter().chain(forwarder));
+    if reports.iter().all(|report| report.applied < chosen) {
+        reports.extend(ask_peers(default, query, chosen).await);
+    }
+    match decide_token(&reports, chosen, default.requests.status().can_commit()) {
+        TokenDecision::Valid => Ok(()),
+        TokenDecision::Revoked => Err(TokenCheckError::Revoked),
+        TokenDecision::Unconfirmed => Err(TokenCheckError::Unconfirmed),
+    }
+}
+
+/// Tries to catch up if this node may be behind. Returns the last slot that is known to be chosen.
+async fn catch_up(default: &AdminState) -> u64 {
+    let requests = &default.requests;
+    // After a timeout, there is no leader to ask.
+    let _ = timeout(
+        PEER_TIMEOUT,
+        requests.wait_for_status(|status| !status.awaits_first_leader()),
+    )
+    .await;
+    let (status, applied) = (requests.status(), default.state.applied().0);
+    let chosen = status.applied + status.lag();
+    if !status.has_healthy_leader() || (applied >= chosen && !status.may_be_behind()) {
+        return chosen;
+    }
+    match requests.read_barrier(CATCH_UP_TIMEOUT).await {
+        // The leader has slots that this node cannot store, even if the status does not show them yet.
+        Err(RequestError::Refused(RejectionReason::NoSpace)) => chosen.max(applied + 1),
+        Ok(_) | Err(_) => chosen,
+    }
+}
+
+/// Collects the reports of the connected members, until the leader's or, without a leader, any one covers the slot
+/// `chosen`. Older builds send none.
+async fn ask_peers(default: &AdminState, query: TokenQuery, chosen: u64) -> Vec<TokenReport> {
+    let (status, mut reports) = (default.requests.status(), Vec::new());
+    let (Some(caller), Some(newest)) = (&default.caller, status.newest()) else {
+        return reports;
+    };
+    let mut peers = caller.peers(&newest.configuration.members);
+    peers.retain(|peer| status.member(peer.node.0).is_some_and(|member| member.connected));
+    let mut calls = caller.call_all(&peers, &CallRequest::Token(query));
+    let deadline = Instant::now() + PEER_TIMEOUT;
+    while let Ok(Some(joined)) = timeout_at(deadline, calls.join_next()).await {
+        if let Ok((peer, Ok(CallResponse::Token(Some(report))))) = joined {
+            reports.push(report);
+            if report.applied >= chosen && status.leader.is_none_or(|leader| leader == peer.node.0) {
+                break;
+            }
+        }
+    }
+    reports
+}
