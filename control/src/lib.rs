@@ -9,7 +9,7 @@
 //! | [`advertise`] | whether a node may record its own zone or client URL |
 //! | [`assessment`] | which logs a change affects, and what each would lose |
 //! | [`change_lock`] | which of two concurrent changes waits for the other |
-//! | [`controller`], [`members`] | how a leader moves its log to the right members and quorum system |
+//! | [`controller`] | how a leader moves its log to the right members and quorum system |
 //! | [`leadership`] | how reluctant a node is to lead, and when a leader gives way |
 //! | [`permits`] | when a node may stop, and which keyspaces stop with it |
 //! | [`join`] | whether an empty disk is admitted, and whether a new member becomes a voter |
@@ -29,11 +29,9 @@ pub mod assessment;
 pub mod auth_version;
 pub mod change_lock;
 pub mod controller;
-mod goal;
 pub mod join;
 pub mod leadership;
 pub mod links;
-pub mod members;
 pub mod mutant;
 pub mod node_access;
 pub mod permits;

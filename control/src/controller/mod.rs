@@ -29,7 +29,9 @@
 
 mod blocker;
 mod check;
+mod goal;
 mod interface;
+pub mod members;
 #[cfg(test)]
 pub(crate) mod testing;
 #[cfg(test)]
@@ -47,8 +49,8 @@ pub use interface::{
     Action, Actions, CatalogueView, ControllerTimings, LeaderView, MemberSource, Outcome, Purpose, Reconfiguration,
 };
 
-use crate::goal::{GoalPlan, GoalPlanner};
-use crate::members::{MemberPlan, MemberPlanner, awaited, introduction};
+use self::goal::{GoalPlan, GoalPlanner};
+use self::members::{MemberPlan, MemberPlanner, awaited, introduction};
 use crate::mutant::{ControlMutant, mutated};
 
 /// The tasks, in order of priority.

@@ -8,8 +8,8 @@ use std::error::Error;
 use std::sync::Arc;
 
 use engine::requests::{RequestError, TransferError};
-use engine::resource_limits::THREAD_LIMIT_ADVICE;
 use paxos::{RejectionReason, TransferRejection, UnknownOutcome};
+use resources::limits::THREAD_LIMIT_ADVICE;
 use status::NodeStatus;
 use storage::machine::KvError;
 use tonic::{Code, Status};

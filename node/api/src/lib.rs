@@ -13,6 +13,7 @@
 //! | [`listen`] | accepts connections, with or without TLS |
 //! | [`edge`] | turns the bytes of a connection into service calls |
 //! | [`services`] | implements the calls |
+//! | [`probes`] | checks liveness and readiness, also for the admin port |
 //! | [`reads`] | schedules reads of the state |
 //! | [`request_memory`] | limits the memory of requests |
 //! | [`error`] | converts errors to those of etcd |
@@ -33,6 +34,7 @@ mod descriptors;
 mod edge;
 pub mod error;
 pub mod listen;
+pub mod probes;
 mod reads;
 mod request_memory;
 mod serve;
@@ -66,7 +68,6 @@ pub use store::{AppliedState, StateReadError};
 
 use engine::leases::LeaseHandle;
 use engine::metrics::ApiMetrics;
-use engine::probes::StartingKeyspaces;
 use engine::requests::RequestHandle;
 use engine::slow_requests::{RequestTimer, SlowRequestLog};
 use engine::throttle::KeyspaceThrottle;
@@ -76,6 +77,8 @@ use settings::{AllowedOrigins, DEFAULT_AUTH_TOKEN_TTL};
 use status::NodeStatus;
 
 use services::auth::{AuthRevision, OutdatedUsers, PasswordHasher};
+
+use crate::probes::StartingKeyspaces;
 
 /// The version of etcd whose behaviour this API follows; clients parse it to detect features.
 pub const ETCD_VERSION: &str = "3.5.30";

@@ -41,6 +41,12 @@ pub enum TimeError {
 }
 
 impl Timestamp {
+    /// Converts a time in seconds since 1970.
+    #[must_use]
+    pub fn from_unix_seconds(seconds: u64) -> Timestamp {
+        Timestamp(seconds.cast_signed().saturating_mul(1000))
+    }
+
     /// Returns the current time.
     #[must_use]
     pub fn now() -> Timestamp {

@@ -4,7 +4,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use base::space::{ByteSize, NoSpaceError};
-use client::connection::ChannelError;
 use paxos::Slot;
 use quorum::{Incarnation, NodeId};
 use storage::machine::ApplyError;
@@ -73,25 +72,6 @@ pub enum BackupFileError {
     /// This file changed between two passes over it.
     #[error("{} changed while it was read", .0.display())]
     ChangedWhileReading(PathBuf),
-    /// The connection to a node, or the login, failed.
-    #[error(transparent)]
-    Channel(#[from] ChannelError),
-    /// The `Snapshot` call failed.
-    #[error("{endpoint}: {}", status.message())]
-    Call {
-        /// The node's client port.
-        endpoint: String,
-        /// The gRPC status.
-        status: Box<tonic::Status>,
-    },
-    /// A node sent an invalid snapshot.
-    #[error("{endpoint} sent an invalid snapshot: {cause}")]
-    InvalidStream {
-        /// The node's client port.
-        endpoint: String,
-        /// The defect.
-        cause: DecodeError,
-    },
     /// The input file has the name of the temporary output file.
     #[error("{} would be overwritten while {} is written: rename it first", from.display(), into.display())]
     WouldOverwriteInput {

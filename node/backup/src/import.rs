@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use base::space::DiskReserve;
-use engine::leases::min_ttl;
 use etcd_backup::{Backup, Change, EtcdBackupError, ExternalSorter, SortedRuns, messages};
 use paxos::{ClusterId, Slot};
 use quorum::Epoch;
+use settings::min_lease_ttl;
 use storage::machine::{ApplyProgress, CompactionFilter, KeyVersion, Revision, StateRow, progress_row};
 use storage::snapshot::{CHUNK_BYTES, MAX_CHUNK_BYTES, SnapshotBuilder, SnapshotChunk, SnapshotHeader, SnapshotOrigin};
 use storage::tables::TablesError;
@@ -208,7 +208,7 @@ impl RowSorter {
         let mut leases = BTreeSet::new();
         backup.leases(&mut |messages::Lease { id, ttl, .. }| {
             leases.insert(id);
-            let ttl = ttl.max(min_ttl(DEFAULT_ELECTION_TIMEOUT));
+            let ttl = ttl.max(min_lease_ttl(DEFAULT_ELECTION_TIMEOUT));
             self.put(&StateRow::Lease { id, ttl })
         })?;
         Ok(leases)

@@ -42,7 +42,7 @@ pub use error::{BackupFileError, RecoverError};
 pub use export::{EtcdBackupSummary, Exporter};
 pub use file::{BackupSummary, read};
 pub use restore::restore;
-pub use save::{save, save_encrypted_from, save_from};
+pub use save::{BackupWriter, save_encrypted_from, save_from};
 pub use steps::{OmittedSettings, RestoreSteps};
 
 use std::path::Path;

@@ -3,46 +3,17 @@
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
 use std::path::Path;
-use std::time::Duration;
 
 use bytes::Bytes;
-use client::connection;
 use crc32c::Crc32cWriter;
-use proto::etcdserverpb::SnapshotRequest;
-use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use settings::recipients::Recipients;
 use storage::machine::LiveKeyCount;
-use tonic::Request;
-use tonic::metadata::MetadataValue;
 
 use super::BackupFileError;
-use super::FORMAT_HEADER;
 use super::decoder::{DecodeError, Decoder};
 use super::encryption::Encryptor;
 use super::file::{BackupSummary, facts};
 use super::partial_file::{PartialFile, PartialFileWriter};
-
-/// The timeout for connecting to a member.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Saves the state of the member at `endpoint` (`host:port`). The file at `path` appears only once it is verified and
-/// durable. `progress` receives the number of bytes received and the approximate total.
-pub async fn save(
-    endpoint: &str,
-    path: &Path,
-    recipients: &Recipients,
-    progress: &mut dyn FnMut(u64, u64),
-) -> Result<BackupSummary, BackupFileError> {
-    let mut writer = BackupWriter::create(path, recipients)?;
-    let received = receive(endpoint, &mut writer, progress).await;
-    received.and_then(|()| writer.commit()).map_err(|error| match error {
-        BackupFileError::InvalidSnapshot { cause, .. } => BackupFileError::InvalidStream {
-            endpoint: endpoint.to_owned(),
-            cause,
-        },
-        error => error,
-    })
-}
 
 /// Saves a snapshot from any source. `fetch` downloads the snapshot, and passes its bytes to the callback that it
 /// receives.
@@ -65,7 +36,7 @@ pub fn save_encrypted_from<E: From<BackupFileError>>(
 }
 
 /// Verifies a snapshot on its way to a file, because an encrypted file cannot be decoded afterwards.
-struct BackupWriter {
+pub struct BackupWriter {
     part: PartialFile,
     file: Crc32cWriter<BufWriter<PartialFileWriter>>,
     decoder: Decoder,
@@ -75,7 +46,8 @@ struct BackupWriter {
 }
 
 impl BackupWriter {
-    fn create(path: &Path, recipients: &Recipients) -> Result<BackupWriter, BackupFileError> {
+    /// Starts a backup file, which is encrypted if there are recipients.
+    pub fn create(path: &Path, recipients: &Recipients) -> Result<BackupWriter, BackupFileError> {
         let (part, file) = PartialFile::create(path)?;
         Ok(BackupWriter {
             part,
@@ -87,7 +59,13 @@ impl BackupWriter {
         })
     }
 
-    fn write(&mut self, bytes: &[u8]) -> Result<(), BackupFileError> {
+    /// Fails unless the disk has space for this many more bytes.
+    pub fn require_space(&self, bytes: u64) -> Result<(), BackupFileError> {
+        self.part.require_space(bytes)
+    }
+
+    /// Verifies and appends the next bytes of the snapshot.
+    pub fn write(&mut self, bytes: &[u8]) -> Result<(), BackupFileError> {
         let mut count = |key: &[u8], value: &[u8]| {
             self.keys.row(key, value);
             Ok(())
@@ -102,7 +80,8 @@ impl BackupWriter {
             .map_err(|error| self.part.write_error(error))
     }
 
-    fn commit(self) -> Result<BackupSummary, BackupFileError> {
+    /// Verifies the whole file, and makes it durable under its final name.
+    pub fn commit(self) -> Result<BackupSummary, BackupFileError> {
         let BackupWriter { part, mut file, .. } = self;
         let summary = self.decoder.finish().map_err(invalid(part.path()))?;
         file.write_all(&self.encryptor.finish())
@@ -131,34 +110,4 @@ fn invalid(path: &Path) -> impl Fn(DecodeError) -> BackupFileError {
         path: path.to_owned(),
         cause,
     }
-}
-
-async fn receive(
-    endpoint: &str,
-    writer: &mut BackupWriter,
-    progress: &mut dyn FnMut(u64, u64),
-) -> Result<(), BackupFileError> {
-    let call_failed = |status| BackupFileError::Call {
-        endpoint: endpoint.to_owned(),
-        status: Box::new(status),
-    };
-    let channel = connection::channel(endpoint, CONNECT_TIMEOUT).await?;
-    let mut client = MaintenanceClient::new(channel);
-    let mut request = Request::new(SnapshotRequest {});
-    request
-        .metadata_mut()
-        .insert(FORMAT_HEADER, MetadataValue::from_static("1"));
-    let answer = client.snapshot(request).await;
-    let mut stream = answer.map_err(call_failed)?.into_inner();
-    let mut bytes = 0;
-    while let Some(response) = stream.message().await.map_err(call_failed)? {
-        if bytes == 0 {
-            // The member's size estimate includes obsolete data, so require free space for only half of it.
-            writer.part.require_space(response.remaining_bytes / 2)?;
-        }
-        writer.write(&response.blob)?;
-        bytes += response.blob.len() as u64;
-        progress(bytes, bytes + response.remaining_bytes);
-    }
-    Ok(())
 }

@@ -1,4 +1,4 @@
-//! The fatal error of a node.
+//! The fatal error of a node, and the formatting of errors.
 
 use std::fmt;
 
@@ -65,6 +65,12 @@ impl std::error::Error for FatalError {}
 /// Returns a function that converts an error to a [`FatalError`], prefixed with the operation `what`.
 pub fn during<E: fmt::Display>(what: impl fmt::Display) -> impl FnOnce(E) -> FatalError {
     move |error| FatalError(format!("{what}: {error}"))
+}
+
+/// Formats an error, followed by each of its causes.
+pub fn with_causes(error: &dyn std::error::Error) -> String {
+    let chain = std::iter::successors(Some(error), |&error| error.source());
+    chain.map(ToString::to_string).collect::<Vec<_>>().join(": ")
 }
 
 #[cfg(test)]

@@ -9,16 +9,15 @@ extern crate base;
 #[macro_use]
 mod output;
 
-mod admin_request;
 mod backup;
+mod backup_summary;
 mod benchmark;
 mod bootstrap;
-pub mod certs;
+mod bucket_flags;
+mod certs;
 #[cfg(test)]
 mod compatibility;
 mod completions;
-mod convert;
-mod copy;
 pub mod demo;
 mod dev;
 mod disk;
@@ -27,7 +26,7 @@ mod encryption;
 mod environment;
 mod init;
 mod keyspace;
-pub mod layout;
+mod keyspace_client;
 mod log_level;
 mod maintenance;
 mod man_pages;
@@ -39,11 +38,14 @@ mod quorum;
 mod recover;
 #[cfg(test)]
 mod reference;
+mod restore;
+mod risk;
 mod settings_check;
 mod snapshot;
 mod start;
 mod status;
 mod token;
+mod work_directory;
 
 use std::process::ExitCode;
 

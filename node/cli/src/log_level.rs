@@ -2,12 +2,12 @@
 
 use std::process::ExitCode;
 
+use admin_api::log_level::{LogLevel, LogLevelRequest, PATH};
 use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
 use client::survey::admin::{AdminCredentials, request, split_keyspace};
 use client::survey::cluster_status::Endpoints;
 use serde_json::json;
-use server::http::log_level::{LogLevel, LogLevelRequest, PATH};
 use settings::parse_log_level;
 
 use crate::output::{is_json, print_json};

@@ -3,18 +3,18 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
+use admin_api::maintenance::{PermitRequest, PermitStatus};
 use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand};
+use client::admin::{AdminClient, calls};
 use client::survey::admin::AdminCredentials;
 use client::survey::cluster_status::Endpoints;
-use serde_json::{Value, json};
-use server::http::maintenance::{PATH, PermitRequest, PermitStatus, RESPONSE_TIMEOUT};
+use serde_json::json;
 use settings::parse_duration;
 use tabled::builder::Builder;
 use tabled::settings::Style;
 
 use crate::PrintFormat;
-use crate::admin_request::AdminRequest;
 use crate::output::{exit_code, is_json, print_json, print_result, print_step_with, set_format};
 
 /// Lists the nodes in maintenance, or requests or ends a maintenance permit
@@ -97,7 +97,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
 }
 
 fn list(arguments: &Arguments) -> Result<()> {
-    let page = send_request(&arguments.admin, &AdminCredentials::default(), "GET", PATH, "")?;
+    let page = AdminClient::anonymous(&arguments.admin).send(&calls::list_permits())?;
     let permits: Vec<PermitStatus> = serde_json::from_value(page["leaves"].clone()).context("invalid response")?;
     print_result(format_permits(permits), page);
     Ok(())
@@ -126,8 +126,7 @@ fn request_permit(about: &NodeArgs, time: Duration, force: bool) -> Result<()> {
         anyway: force,
         taken: false,
     };
-    let json = serde_json::to_string(&asked)?;
-    let response = send_request(&about.admin, &about.operator, "POST", PATH, &json)?;
+    let response = AdminClient::new(&about.admin, &about.operator).send(&calls::request_permit(&asked))?;
     if is_json() {
         print_json(response);
         return Ok(());
@@ -157,33 +156,10 @@ pub(super) fn outage_warning(node: &str, keyspaces: &[String]) -> Option<String>
 }
 
 fn end_permit(about: &NodeArgs) -> Result<()> {
-    send_request(
-        &about.admin,
-        &about.operator,
-        "DELETE",
-        &format!("{PATH}/{}", about.node),
-        "",
-    )?;
+    AdminClient::new(&about.admin, &about.operator).send(&calls::end_permit(&about.node))?;
     let text = format!("{} is not in maintenance", about.node);
     print_step_with("done", &text, json!({ "node": about.node }));
     Ok(())
-}
-
-/// Sends the request to each endpoint in turn, until one accepts it or rejects it permanently. After a temporary
-/// rejection the next endpoint is tried, because that node may be in contact with more keyspace leaders.
-fn send_request(admin: &Endpoints, operator: &AdminCredentials, method: &str, path: &str, json: &str) -> Result<Value> {
-    let request = AdminRequest {
-        method,
-        path,
-        json,
-        processing_time: if method == "GET" {
-            Duration::ZERO
-        } else {
-            RESPONSE_TIMEOUT
-        },
-        feature: "maintenance permits",
-    };
-    request.send(admin, operator)
 }
 
 fn format_seconds(seconds: u64) -> String {

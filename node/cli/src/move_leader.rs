@@ -3,24 +3,21 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
+use admin_api::leadership::{self, LeaderMoved};
 use anyhow::{Context, Result, anyhow};
 use clap::Args;
+use client::admin::{AdminClient, calls};
 use client::connection;
 use client::survey::admin::{AdminCredentials, get, split_keyspace};
 use client::survey::cluster_status::Endpoints;
 use proto::etcdserverpb::cluster_client::ClusterClient;
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::{MemberListRequest, MoveLeaderRequest, StatusRequest};
-use server::http::leadership::{self, LeaderMoved};
 use settings::parse_duration;
 use status::NodeStatus;
 use tonic::{Code, Request};
 
-use crate::admin_request::AdminRequest;
 use crate::output::{exit_code, print_result};
-
-/// The time that a node may spend on a request at its admin port.
-const PROCESSING_TIME: Duration = Duration::from_secs(6);
 
 /// Transfers leadership to another node
 ///
@@ -98,19 +95,13 @@ async fn move_leader(arguments: &Arguments) -> Result<(u64, u64)> {
 
 fn move_at_admin_port(arguments: &Arguments, endpoints: Vec<String>) -> Result<(u64, u64)> {
     let (keyspace, to) = (arguments.keyspace.clone(), arguments.to.clone());
-    let request = AdminRequest {
-        method: "POST",
-        path: leadership::PATH,
-        json: &serde_json::to_string(&leadership::MoveLeaderRequest { keyspace, to })?,
-        processing_time: PROCESSING_TIME,
-        feature: "leadership transfers on its admin port",
-    };
+    let call = calls::move_leader(&leadership::MoveLeaderRequest { keyspace, to });
     let nodes = Endpoints {
         endpoints,
         timeout: arguments.timeout,
         trust: arguments.trust.clone(),
     };
-    let LeaderMoved { from, to } = request.send(&nodes, &arguments.credentials)?;
+    let LeaderMoved { from, to } = AdminClient::new(&nodes, &arguments.credentials).send(&call)?;
     Ok((from, to))
 }
 

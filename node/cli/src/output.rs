@@ -4,15 +4,17 @@
 //! step `failed`, unless the result has been printed, because programs parse that as a single document.
 
 use std::fmt::Display;
+use std::io::IsTerminal;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Error, Result};
 use base::format::PrintFormat;
+use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::quorum::risk::UnacceptedRisksError;
+use crate::risk::UnacceptedRisksError;
 
 /// Prints text. With `-o json` it becomes the step `info`, so that no command can mix text into its JSON.
 macro_rules! print {
@@ -115,6 +117,16 @@ pub(crate) fn failure_json(error: &Error) -> Value {
         line["keyspaces"] = json!(keyspaces);
     }
     line
+}
+
+/// Creates a progress bar, which is hidden unless standard error is a terminal.
+pub(crate) fn progress_bar(template: &str) -> ProgressBar {
+    let progress_bar = ProgressBar::new(0);
+    if !std::io::stderr().is_terminal() {
+        progress_bar.set_draw_target(ProgressDrawTarget::hidden());
+    }
+    let style = ProgressStyle::with_template(template);
+    progress_bar.with_style(style.expect("the template is a constant that is valid"))
 }
 
 #[cfg(test)]

@@ -15,8 +15,8 @@ use settings::{Settings, SettingsLayers, permissions};
 use storage::{DirectoryStatus, Store};
 
 use super::environment::environment;
+use crate::backup_summary::summary_json;
 use crate::output::{fail, invalid_usage, print_result};
-use crate::snapshot::summary_json;
 
 /// Disaster recovery: builds a snapshot from the remaining disks after a quorum of disks is lost. MAY LOSE ACKNOWLEDGED
 /// WRITES

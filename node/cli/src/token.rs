@@ -3,25 +3,23 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
+use admin_api::tokens::{MAX_CLOCK_SKEW_SECONDS, TokenList, TokenRequest};
 use anyhow::Result;
+use archive::Timestamp;
 use base::clock::unix_time;
 use clap::{Args, Subcommand};
+use client::admin::{AdminClient, Call, calls};
 use client::survey::admin::AdminCredentials;
 use client::survey::cluster_status::Endpoints;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::json;
-use server::http::tokens::{CreatedToken, MAX_CLOCK_SKEW_SECONDS, PATH, TokenList, TokenRequest, timestamp};
 use settings::parse_duration;
 use settings::token::{TokenNameError, check_name};
 use storage::machine::AdminRole;
 use tabled::builder::Builder;
 use tabled::settings::Style;
 
-use crate::admin_request::AdminRequest;
 use crate::output::{exit_code, print_result};
-
-/// The time that a node may spend on a read and a write of the log.
-const PROCESSING_TIME: Duration = Duration::from_secs(15);
 
 /// Creates, lists and revokes named tokens for the admin port
 ///
@@ -80,15 +78,8 @@ struct ClusterArgs {
 }
 
 impl ClusterArgs {
-    fn send<T: DeserializeOwned>(&self, method: &str, path: &str, json: &str) -> Result<T> {
-        let request = AdminRequest {
-            method,
-            path,
-            json,
-            processing_time: PROCESSING_TIME,
-            feature: "named tokens",
-        };
-        request.send(&self.nodes, &self.credentials)
+    fn send<T: DeserializeOwned>(&self, call: &Call<T>) -> Result<T> {
+        Ok(AdminClient::new(&self.nodes, &self.credentials).send(call)?)
     }
 }
 
@@ -105,7 +96,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
             cluster,
         } => create(cluster, name, *role, *expires),
         Command::List { cluster } => list(cluster),
-        Command::Revoke { name, cluster } => cluster.send("DELETE", &format!("{PATH}/{name}"), "").map(|IgnoredAny| {
+        Command::Revoke { name, cluster } => cluster.send(&calls::revoke_token(name)).map(|IgnoredAny| {
             print_result(
                 format!("the token {name} is revoked"),
                 json!({ "name": name, "revoked": true }),
@@ -121,9 +112,11 @@ fn create(cluster: &ClusterArgs, name: &str, role: AdminRole, lifetime: Option<D
         role,
         expires_in_seconds: lifetime.map(|lifetime| lifetime.as_secs()),
     };
-    let created: CreatedToken = cluster.send("POST", PATH, &serde_json::to_string(&request)?)?;
+    let created = cluster.send(&calls::create_token(&request))?;
     let status = &created.status;
-    let expiry = status.expires_at.map(|at| format!("expires at {}", timestamp(at)));
+    let expiry = status
+        .expires_at
+        .map(|at| format!("expires at {}", Timestamp::from_unix_seconds(at)));
     let expiry = expiry.as_deref().unwrap_or("does not expire");
     eprintln!("the token {name} has the role {role}, and {expiry}. Its secret cannot be shown again");
     let skew = status.created_at.abs_diff(unix_time().as_secs());
@@ -135,7 +128,7 @@ fn create(cluster: &ClusterArgs, name: &str, role: AdminRole, lifetime: Option<D
 }
 
 fn list(cluster: &ClusterArgs) -> Result<()> {
-    let list: TokenList = cluster.send("GET", PATH, "")?;
+    let list = cluster.send(&calls::list_tokens())?;
     if list.stale {
         eprintln!("warning: the node has no quorum, so this list may be outdated");
     }
@@ -150,12 +143,12 @@ fn format_tokens(list: &TokenList) -> String {
     let mut table = Builder::default();
     table.push_record(["name", "role", "expires", "created", "created by"]);
     for token in &list.tokens {
-        let expires = match token.expires_at.map(timestamp) {
+        let expires = match token.expires_at.map(Timestamp::from_unix_seconds) {
             None => "never".to_owned(),
             Some(at) if token.expired => format!("{at} (expired)"),
             Some(at) => at.to_string(),
         };
-        let created = timestamp(token.created_at).to_string();
+        let created = Timestamp::from_unix_seconds(token.created_at).to_string();
         table.push_record([
             &token.name,
             &token.role.to_string(),

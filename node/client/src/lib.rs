@@ -1,5 +1,6 @@
 //! # `client`: the client side of Synod's own tools
 //!
+//! * [`admin`]: typed calls to the admin API, with failover and retries
 //! * [`connection`]: connections to one node, with TLS and login
 //! * [`survey`]: queries all nodes and combines their responses
 //!
@@ -9,5 +10,6 @@
 #[macro_use]
 extern crate base;
 
+pub mod admin;
 pub mod connection;
 pub mod survey;

@@ -9,12 +9,8 @@ use std::time::{Duration, Instant};
 
 use base::space::ByteSize;
 use quorum::{Configuration, Member, Phase, QuorumSystem};
-use serde::{Deserialize, Serialize};
-use status::{Abstention, NodeStatus, members_where, short_of_votes};
-
-/// The disk space that each member must have for a new keyspace. An empty keyspace takes much less, but its journal
-/// grows by several mebibytes before it is first trimmed.
-pub const KEYSPACE_BYTES: u64 = 13 << 20;
+use status::capacity::{CapacityError, KEYSPACE_BYTES, LogCapacity};
+use status::{NodeStatus, members_where};
 
 /// The number of times that each byte of a bulk write is stored: once in the journal and once in the state.
 pub(crate) const WRITE_AMPLIFICATION: u64 = 2;
@@ -29,78 +25,6 @@ const ANNOUNCEMENT_DELAY: Duration = Duration::from_secs(4);
 
 /// The recent bulk writes of this process, in all keyspaces.
 static RECENT_WRITES: Mutex<RecentWrites> = Mutex::new(RecentWrites::NONE);
-
-/// The remaining disk space and the quota of a log.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LogCapacity {
-    /// The name of the member with the least headroom, and that headroom.
-    pub tightest: Option<(String, u64)>,
-    /// `storage.quota_bytes`; 0 if there is none.
-    pub quota_bytes: u64,
-}
-
-/// The reason why a bulk write is rejected.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum CapacityError {
-    /// A member would reach its reserve.
-    #[error(
-        "{member} has {available} of disk space above its reserve (storage.reserve_bytes), and {needed} are needed: enlarge that disk, or free space"
-    )]
-    Space {
-        /// The name of the member.
-        member: String,
-        /// The member's free space above its reserve.
-        available: ByteSize,
-        /// The space that the write needs.
-        needed: ByteSize,
-    },
-    /// The store would exceed its quota.
-    #[error("the store would have {needed}, and storage.quota_bytes is {quota}: raise it on every node")]
-    Quota {
-        /// The size of the store after the write.
-        needed: ByteSize,
-        /// The quota of the store.
-        quota: ByteSize,
-    },
-    /// Space is low, and the announced headroom may not reflect recent writes yet.
-    #[error("disk space is low: waiting until the members have measured it again")]
-    Unmeasured,
-}
-
-impl LogCapacity {
-    /// Computes the capacity from a log's status. A member with a full disk writes nothing, so it is ignored, unless no
-    /// commit quorum can be formed without it.
-    #[must_use]
-    pub fn of(status: &NodeStatus) -> LogCapacity {
-        let uses_full_disks = needs_full_disks(status, Phase::Two);
-        let writes = |node| uses_full_disks || status.abstention(node) != Some(Abstention::DiskFull);
-        let members = status.members.iter().filter(|member| writes(member.node));
-        let known = members.filter_map(|member| Some((member.name.clone(), member.headroom_bytes?)));
-        LogCapacity {
-            tightest: known.min_by_key(|(_, headroom)| *headroom),
-            quota_bytes: status.store_quota_bytes,
-        }
-    }
-
-    /// Checks that a write fits. It takes `disk_bytes` on every disk, and grows the store to `store_bytes`.
-    ///
-    /// # Errors
-    /// Returns [`CapacityError::Space`] or [`CapacityError::Quota`] if it does not fit.
-    pub fn check(&self, disk_bytes: u64, store_bytes: u64) -> Result<(), CapacityError> {
-        if let Some((member, available)) = self.tightest.as_ref().filter(|(_, headroom)| *headroom < disk_bytes) {
-            return Err(CapacityError::Space {
-                member: member.clone(),
-                available: ByteSize(*available),
-                needed: ByteSize(disk_bytes),
-            });
-        }
-        if (1..store_bytes).contains(&self.quota_bytes) {
-            let (needed, quota) = (ByteSize(store_bytes), ByteSize(self.quota_bytes));
-            return Err(CapacityError::Quota { needed, quota });
-        }
-        Ok(())
-    }
-}
 
 /// The bytes admitted in the current period of [`ANNOUNCEMENT_DELAY`] and in the previous one.
 struct RecentWrites {
@@ -162,23 +86,6 @@ pub fn admit_keyspace(status: &NodeStatus, configuration: &Configuration) -> Res
         return Ok(());
     }
     configuration.members().iter().find_map(lack).map_or(Ok(()), Err)
-}
-
-/// Returns whether the log can form a quorum of `phase` only by including members whose disks are full.
-#[must_use]
-pub fn needs_full_disks(status: &NodeStatus, phase: Phase) -> bool {
-    if status.disk.enough && !status.abstaining.values().any(|reason| *reason == Abstention::DiskFull) {
-        return false;
-    }
-    let reason = |member: &Member| status.abstention(member.node.0);
-    let is_full = |member: &Member| reason(member) == Some(Abstention::DiskFull);
-    // Count a node that has just started as available: it votes as soon as a peer has confirmed that its disk is not
-    // outdated.
-    let answers = |member: &Member| {
-        status.votes(member.node.0) || is_full(member) || reason(member) == Some(Abstention::Untrusted)
-    };
-    let mut configurations = status.active_configurations().into_iter();
-    configurations.any(|configuration| short_of_votes(&configuration, phase, answers, is_full))
 }
 
 #[cfg(test)]

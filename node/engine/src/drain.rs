@@ -7,8 +7,7 @@
 
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
-use status::Role;
+use status::{DrainResult, Role};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 use tracing::{info, warn};
@@ -25,17 +24,6 @@ pub struct DrainTimeouts {
     pub linger: Duration,
     /// Maximum time for the whole drain, including `linger`.
     pub timeout: Duration,
-}
-
-/// The progress of a drain.
-#[derive(Copy, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DrainResult {
-    /// Whether all clients have disconnected.
-    pub done: bool,
-    /// Whether this node is still the leader, because the leadership transfer failed.
-    pub leads: bool,
-    /// The number of requests that are still in flight.
-    pub waiting: usize,
 }
 
 /// The handle that drains this node. Cheap to clone.

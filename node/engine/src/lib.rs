@@ -16,8 +16,6 @@
 //! | [`backup`] | shares the progress of continuous backup with the archiver |
 //! | [`drain`] | moves leadership and clients away before a shutdown |
 //! | [`peer_versions`] | checks that all members support a feature |
-//! | [`probes`] | liveness and readiness checks |
-//! | [`resource_limits`] | shares open files and threads between keyspaces and clients |
 //! | [`memory`] | sizes and enforces the memory budget that all keyspaces share |
 //! | [`capacity`] | checks the disk space of all members before bulk writes |
 //! | [`slow_node`] | detects that this node is much slower than its peers |
@@ -27,7 +25,6 @@
 pub mod auth_query;
 pub mod backup;
 pub mod capacity;
-mod cgroup;
 pub mod current_state;
 pub mod drain;
 pub mod driver;
@@ -36,10 +33,7 @@ pub mod leases;
 pub mod memory;
 pub mod metrics;
 pub mod peer_versions;
-pub mod probes;
 pub mod requests;
-pub mod reserved_thread;
-pub mod resource_limits;
 pub mod scrub;
 pub mod slow_node;
 pub mod slow_requests;

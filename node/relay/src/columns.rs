@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use settings::parse_duration;
+use base::units::parse_duration;
 
 use super::sheet::Row;
 

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use settings::text::{self, TextError};
+use base::text::{self, TextError};
 
 use super::columns::{ColumnLayout, round_trip};
 use super::sheet::rows;

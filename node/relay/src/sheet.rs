@@ -3,7 +3,7 @@
 //! The separator is a tab, a semicolon or a comma, whichever occurs in most lines; cells may be quoted. Empty lines are ignored, and so is
 //! Excel's line `sep=;`.
 
-use settings::normalize::trimmed;
+use base::text::trimmed;
 
 /// The column separators, in order of preference. The comma is last, because it may also be a decimal separator.
 const SEPARATORS: [char; 3] = ['\t', ';', ','];

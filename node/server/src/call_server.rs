@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use admin_api::keyspaces::KeyspaceRequest;
 use base::audit::{Actor, Event, Outcome};
 use quorum::NodeId;
 use status::NodeStatus;
@@ -9,7 +10,7 @@ use storage::machine::AdminRole;
 use tokio::sync::{Semaphore, mpsc};
 use transport::{IncomingCall, NodeCertificate};
 
-use crate::admin::keyspaces::{KeyspaceAdmin, KeyspaceRequest};
+use crate::admin::keyspaces::KeyspaceAdmin;
 use crate::admin::leadership;
 use crate::admin::token_check::{self, TokenCheckError};
 use crate::call_access;

@@ -3,11 +3,11 @@
 use std::io;
 use std::path::PathBuf;
 
+use base::text::TextError;
 use thiserror::Error;
 
 use super::bootstrap::unreadable_message;
 use super::join::JoinDocumentError;
-use super::text::TextError;
 
 /// The settings file, or a file that a node keeps in its data directory, cannot be used.
 #[derive(Debug, Error)]

@@ -12,6 +12,7 @@ use std::fs::{self, File};
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
+use base::text::{self, TextError};
 use quorum::{Configuration, Epoch, Incarnation, NodeId, Proposal};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -19,7 +20,6 @@ use thiserror::Error;
 use super::FileError;
 use super::credentials::{self, CredentialDirectory};
 use super::keys::SettingsReader;
-use super::text::{self, TextError};
 use super::value_error::ValueError;
 
 /// The name of the copy in the data directory.

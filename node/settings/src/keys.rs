@@ -5,12 +5,13 @@ use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
+use base::text::trimmed;
 use config::{Map, Value, ValueKind};
 use transport::identity::check_label;
 
 use super::aliases::{ALIASES, current_name, old_name};
 use super::credentials::{self, CredentialDirectory};
-use super::normalize::{host_and_port, trimmed};
+use super::normalize::host_and_port;
 use super::validation::SettingError;
 use super::value_error::ValueError;
 

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
+use base::text;
 use config::{Config, ConfigError, Map, Source, Value};
 
 use super::aliases::ALIASES;
 use super::validation::SettingError;
-use super::{FileError, document, keys, text, token};
+use super::{FileError, document, keys, token};
 
 /// Prefix of environment variables for settings.
 const PREFIX: &str = "SYNOD_";

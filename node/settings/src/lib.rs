@@ -24,7 +24,7 @@
 //! * `warnings`: warnings about valid settings with unexpected effects
 //! * [`tls`]: TLS for the client port and the admin port
 //! * [`token`]: the admin token
-//! * [`text`], [`normalize`]: file encodings, whitespace and URL schemes
+//! * [`normalize`]: whitespace and URL schemes
 //! * [`units`]: `100ms`, `64MiB`
 
 mod advertise;
@@ -50,7 +50,6 @@ pub mod recipients;
 pub mod reserve;
 pub mod restored;
 mod self_join;
-pub mod text;
 mod timing;
 mod tls;
 pub mod token;
@@ -71,6 +70,7 @@ use quorum::{Configuration, NodeId};
 
 pub use advertise::AdvertiseSettings;
 pub use backup::{BackupSettings, shares_provider};
+pub use base::units::{ParseUnitError, parse_bytes, parse_duration};
 pub use bootstrap::FILE_NAME as FOUNDED;
 pub use compaction::{CompactionSettings, Retention};
 pub use credentials::CredentialDirectory;
@@ -81,9 +81,8 @@ pub use limits::Limits;
 pub use log_level::{LogLevelError, parse as parse_log_level};
 pub use origins::AllowedOrigins;
 pub use self_join::SelfJoinSettings;
-pub use timing::{DEFAULT_AUTH_TOKEN_TTL, TimingSettings};
+pub use timing::{DEFAULT_AUTH_TOKEN_TTL, TimingSettings, min_lease_ttl};
 pub use tls::{ClientCa, PortTlsSettings, TlsVersion};
-pub use units::{ParseUnitError, parse_bytes, parse_duration};
 pub use validation::{SettingError, SettingsErrors};
 
 use base::rate_limit::RateLimit;

@@ -1,6 +1,7 @@
 //! The setting `limits.memory_budget`.
 
-use super::units;
+use base::units::parse_bytes;
+
 use super::value_error::ValueError;
 
 /// The smallest budget. It leaves a node with one keyspace about as much for caches as the node itself needs.
@@ -36,7 +37,7 @@ impl MemoryBudgetSetting {
             Some(number) => (number.trim().parse().ok())
                 .filter(|percent| (1..=MAX_PERCENT).contains(percent))
                 .map(MemoryBudgetSetting::Percent),
-            None => (units::parse_bytes(text).ok().map(|bytes| bytes as u64))
+            None => (parse_bytes(text).ok().map(|bytes| bytes as u64))
                 .filter(|bytes| *bytes >= MIN_BYTES)
                 .map(MemoryBudgetSetting::Bytes),
         };

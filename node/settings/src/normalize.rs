@@ -3,13 +3,8 @@
 //! With a trailing space, a region name would denote a different region, so three nodes in one region could appear to
 //! be spread over several. Surrounding whitespace is therefore removed. An address may be written as a URL, as in etcd.
 
+use base::text::trimmed;
 use quorum::Member;
-
-/// Returns `text` without surrounding whitespace, including zero-width characters.
-#[must_use]
-pub fn trimmed(text: &str) -> &str {
-    text.trim_matches(|c: char| c.is_whitespace() || matches!(c, '\u{200b}'..='\u{200d}' | '\u{2060}' | '\u{feff}'))
-}
 
 /// Returns the `host:port` part of an address that may have a scheme and a trailing slash.
 #[must_use]

@@ -67,3 +67,11 @@ impl TimingSettings {
         Some(timing)
     }
 }
+
+/// Returns the minimum TTL of a lease in seconds. This is etcd's rule, which leaves time for a keep-alive after a
+/// leader change.
+#[must_use]
+pub fn min_lease_ttl(election_timeout: Duration) -> i64 {
+    let millis = (election_timeout * 3 / 2).as_millis();
+    i64::try_from(millis.div_ceil(1000)).unwrap_or(i64::MAX)
+}

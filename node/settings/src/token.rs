@@ -2,10 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
+use base::text::{self, TextError};
 use storage::machine::AdminRole;
 use thiserror::Error;
-
-use super::text::{self, TextError};
 
 /// The minimum length of a token. A shorter token could be guessed.
 const MIN_TOKEN_LEN: usize = 16;

@@ -2,13 +2,13 @@
 
 use std::net::SocketAddr;
 
+use base::units::ParseUnitError;
 use thiserror::Error;
 use transport::identity::IdentityError;
 
 use super::keyspace::KeyspaceNameError;
 use super::log_level::LogLevelError;
 use super::recipients::RecipientsError;
-use super::units::ParseUnitError;
 
 /// The value of a setting is invalid. The message continues a sentence that begins with the name of the setting.
 #[derive(Debug, Error)]

@@ -5,6 +5,8 @@
 
 mod abstention;
 mod backup;
+pub mod capacity;
+mod drain;
 mod goal;
 mod initial_sync;
 mod keyspace;
@@ -26,6 +28,7 @@ use serde::{Deserialize, Serialize};
 pub use abstention::{members_where, short_of_votes};
 pub use backup::BackupStatus;
 pub use control::abstention::Abstention;
+pub use drain::DrainResult;
 pub use goal::{GoalChangeStatus, GoalStatus};
 pub use initial_sync::InitialSync;
 pub use keyspace::{KeyspaceStatus, PlacementStatus};

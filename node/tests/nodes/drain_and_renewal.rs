@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use cli::certs::CertificateAuthority;
+use layout::certs::CertificateAuthority;
 use quorum::NodeId;
 use status::Role;
 use transport::Identity;

@@ -2,7 +2,7 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use cli::certs::{CertificateAuthority, CertificateFiles};
+use layout::certs::{CertificateAuthority, CertificateFiles};
 use quorum::NodeId;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair, date_time_ymd};
 use transport::Identity;

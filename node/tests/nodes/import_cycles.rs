@@ -9,10 +9,17 @@ type Imports = BTreeMap<String, BTreeSet<String>>;
 #[test]
 fn top_level_modules_have_no_import_cycles() {
     // These crates consist of several components. Each other crate is a single component, whose files may import each other.
-    for name in ["api", "base", "client", "engine", "server"] {
+    for name in ["api", "base", "cli", "client", "engine", "server"] {
         let imports = imports(&Path::new(env!("CARGO_MANIFEST_DIR")).join(name).join("src"));
         assert_eq!(cycles(imports), Imports::new(), "in node/{name}");
     }
+}
+
+#[test]
+fn the_modules_of_the_control_plane_have_no_import_cycles() {
+    // The tests of `links` check it through the assessments that are built on it.
+    let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("../control/src");
+    assert_eq!(cycles(imports_without(&src, &["links/tests.rs"])), Imports::new());
 }
 
 #[test]

@@ -8,7 +8,7 @@ mod validity;
 use std::{collections::BTreeMap, path::Path, time::Duration};
 
 use bytes::Bytes;
-use cli::certs::{CertificateAuthority, CertificateFiles};
+use layout::certs::{CertificateAuthority, CertificateFiles};
 use prometheus::Registry;
 use quorum::NodeId;
 use relay::Relay;

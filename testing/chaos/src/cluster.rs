@@ -7,8 +7,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
-use cli::layout::{ClusterLayout, NodeLayout};
 use client::connection::http1;
+use layout::{ClusterLayout, NodeLayout};
 use quorum::NodeId;
 use relay::Relay;
 use serde::de::DeserializeOwned;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cli::layout::ClusterLayout;
+use layout::ClusterLayout;
 use quorum::{NodeId, Role};
 use relay::Relay;
 

@@ -8,7 +8,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
 
-use cli::layout::{ClusterLayout, NodeLayout, Ports};
+use layout::{ClusterLayout, NodeLayout, Ports};
 use quorum::NodeId;
 use relay::Relay;
 

@@ -5,7 +5,7 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
-use cli::layout::{ClusterLayout, NodeLayout};
+use layout::{ClusterLayout, NodeLayout};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::{Process, TIMEOUT, free_port, grpc, isolate_environment};

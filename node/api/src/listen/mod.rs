@@ -7,7 +7,7 @@
 //!
 //! One port accepts all protocols of etcd's clients. The first bytes identify the protocol: a TLS handshake, the HTTP/2
 //! preface, or an HTTP/1.1 request. These bytes must arrive within a timeout, and the number of connections is limited
-//! ([`resource_limits`]).
+//! ([`limits`]).
 //!
 //! * [`http`]: serves HTTP/1.1, and rejects connections
 //! * [`tls`]: a port's certificates; `client_verifier` verifies client certificates, and `tenants` loads the CAs of
@@ -34,9 +34,9 @@ use std::time::Duration;
 
 use axum::Router;
 use base::audit::{Actor, Event, Outcome};
+use base::tls::TLS_REQUIRED_MESSAGE;
 use bytes::BytesMut;
-use client::connection::TLS_REQUIRED_MESSAGE;
-use engine::resource_limits;
+use resources::limits;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::watch;
@@ -165,7 +165,7 @@ pub async fn accept<F>(
     let mut full = None;
     let mut stopping = pin!(stopped(stop.clone()));
     loop {
-        let has_room = resource_limits::can_accept_connection(connections.len());
+        let has_room = limits::can_accept_connection(connections.len());
         if !has_room && full.is_none() {
             let connections = *full.insert(connections.len());
             warn!(
@@ -185,7 +185,7 @@ pub async fn accept<F>(
                     let (tls, rejections, serve) = (tls.clone(), rejections.clone(), serve.clone());
                     let traffic = traffic.clone();
                     let stop = stopped(stop.clone());
-                    let counted = resource_limits::ConnectionGuard::register();
+                    let counted = limits::ConnectionGuard::register();
                     connections.spawn(async move {
                         let _counted = counted;
                         // The future is boxed, so that the memory for the handshake is freed afterwards.

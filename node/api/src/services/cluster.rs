@@ -14,6 +14,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use base::text::trimmed;
 use control::assessment::{Refusal, Risk};
 use engine::requests::{AssessedChange, RequestError};
 use paxos::{ChangeRejection, RejectionReason, RiskWaivers};
@@ -23,7 +24,6 @@ use proto::etcdserverpb::{
     MemberPromoteResponse, MemberRemoveRequest, MemberRemoveResponse, MemberUpdateRequest, MemberUpdateResponse,
 };
 use quorum::{Configuration, Epoch, Incarnation, NodeId, Proposal, Role};
-use settings::normalize::trimmed;
 use status::{Abstention, MemberFitError, MemberStatus, NodeStatus};
 use storage::machine::Revision;
 use tonic::{Request, Response, Status};

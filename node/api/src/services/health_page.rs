@@ -2,7 +2,7 @@
 //!
 //! * `/health`: whether requests succeed and no alarm is raised. `?serializable=true` checks local reads only, `?exclude=NOSPACE` ignores
 //!   an alarm.
-//! * `/livez`, `/readyz`: see [`probes`](engine::probes). `/readyz?exclude=linearizable_read` also succeeds in a partition, where the node
+//! * `/livez`, `/readyz`: see [`probes`](crate::probes). `/readyz?exclude=linearizable_read` also succeeds in a partition, where the node
 //!   serves serializable reads.
 
 use std::time::{Duration, Instant};
@@ -12,15 +12,13 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
 use bytes::Bytes;
-use engine::probes::{
-    CheckNameParam, ProbeError, ProbeRequest, StartingKeyspaces, UrlQuery, live_checks, ready_checks,
-};
 use http::StatusCode;
 use proto::etcdserverpb::AlarmType;
 use serde_json::json;
 use storage::machine::Range;
 
 use crate::Api;
+use crate::probes::{CheckNameParam, ProbeError, ProbeRequest, StartingKeyspaces, UrlQuery, live_checks, ready_checks};
 
 /// How long a probe waits for a read. Clients of these endpoints rarely wait longer.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use base::audit::{Event, Outcome};
 use base::space::DiskReserve;
-use engine::capacity::needs_full_disks;
 use quorum::Phase;
+use status::capacity::needs_full_disks;
 use storage::machine::{Alarm, AlarmChange, Command, KvError};
 use tonic::Status;
 

@@ -9,7 +9,7 @@ use storage::machine::Keyspaces;
 
 use super::expected::ExpectedHistory;
 use super::live::{LiveCluster, describe_successor, is_same_archive};
-use super::work_directory;
+use crate::work_directory::work_directory;
 
 /// The catalogue is a part of the state of `default`, whose size must not delay a listing or another keyspace's restore.
 const MAX_REPLAY_BYTES: u64 = 64 << 20;

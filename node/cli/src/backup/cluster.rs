@@ -10,13 +10,14 @@ use super::command_line::PrintedCommand;
 use super::live::LiveCluster;
 use super::node_backup::{NodeBackup, hex};
 use super::omissions::Omissions;
-use super::placement::{DestinationState, placement_of, resolve_unplaced};
+use super::origin;
+use super::placement::{DestinationState, resolve_unplaced};
 use super::restore::{RestoreArgs, rebuild, restored_json};
 use super::source::choices;
-use super::{origin, work_directory};
 use crate::keyspace::PlacementChoice;
 use crate::output::{print_step, print_step_with};
-use crate::snapshot::{check_restore, send_restore};
+use crate::restore::{check_restore, placement_of, send_restore};
+use crate::work_directory::work_directory;
 
 /// A keyspace whose state is in a file.
 struct RebuiltKeyspace {

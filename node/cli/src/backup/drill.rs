@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use admin_api::drill::{DrillSuccess, HASH_PATH, PATH};
 use anyhow::{Context, Result, anyhow, bail};
 use archive::{ArchiveReader, Comparison, History, Progress, StateHash};
 use clap::Args;
@@ -10,7 +11,6 @@ use client::survey::admin::{RequestError, request};
 use client::survey::cluster_status::ClusterStatus;
 use client::survey::placement::{allows, regions_of};
 use serde_json::json;
-use server::http::drill::{DrillSuccess, HASH_PATH, PATH};
 use settings::parse_duration;
 use status::{KeyspaceStatus, Role};
 
@@ -18,10 +18,10 @@ use super::expected::{CoverageError, ExpectedHistory};
 use super::inventory::KeyspaceSelection;
 use super::live::LiveCluster;
 use super::progress::ProgressDisplay;
-use super::source::BucketFlags;
-use super::work_directory;
-use crate::keyspace::AdminTarget;
+use crate::bucket_flags::BucketFlags;
+use crate::keyspace_client::AdminTarget;
 use crate::output::{is_json, print_json};
+use crate::work_directory::work_directory;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 

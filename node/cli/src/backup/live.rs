@@ -5,7 +5,8 @@ use std::time::Instant;
 
 use anyhow::{Result, anyhow};
 use archive::{BucketUrl, HistoryId};
-use client::survey::admin::{get, in_keyspace, split_keyspace};
+use client::admin::{AdminClient, calls};
+use client::survey::admin::{in_keyspace, split_keyspace};
 use client::survey::cluster_status::{ClusterStatus, Endpoints};
 use client::survey::placement::{CLUSTER_BACKUP, NO_BACKUP};
 use settings::keyspace::DEFAULT;
@@ -129,14 +130,7 @@ pub(super) fn describe_successor(url: Option<String>) -> String {
 }
 
 fn fetch_keyspaces(nodes: &Endpoints) -> Result<Vec<KeyspaceStatus>> {
-    let mut reasons = Vec::new();
-    for endpoint in &nodes.endpoints {
-        match get(split_keyspace(endpoint).0, "/v1/keyspaces", nodes.timeout) {
-            Ok(text) => return Ok(serde_json::from_str(&text)?),
-            Err(error) => reasons.push(error.to_string()),
-        }
-    }
-    Err(anyhow!(reasons.join("; ")))
+    Ok(AdminClient::anonymous(nodes).send(&calls::list_keyspaces())?)
 }
 
 /// Returns where a placement says that its keyspace is archived.

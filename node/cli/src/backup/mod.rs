@@ -13,25 +13,18 @@ mod omissions;
 mod origin;
 mod placement;
 mod point;
-mod predecessor;
 mod progress;
 mod restore;
 mod rollback;
-mod signals;
 mod source;
 mod verify;
 
-use std::path::Path;
 use std::process::ExitCode;
 
-use anyhow::{Context, Result};
 use clap::{Args, Subcommand};
-use tempfile::TempDir;
 
-pub(crate) use self::placement::{inherit_placement, placement_of};
-pub(crate) use self::predecessor::{fetch_tombstone, protect_revisions};
-pub(crate) use self::source::BucketFlags;
 use crate::output::exit_code;
+use crate::work_directory::clean_up_on_signal;
 
 /// Lists and verifies the continuous backup, and restores keyspaces to any point in it
 #[derive(Debug, Args)]
@@ -78,16 +71,8 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
         Command::Verify(verify) => verify.run(),
         Command::Drill(drill) => drill.run(),
         Command::Keygen(keygen) => keygen.run(),
-        Command::Restore(restore) => signals::clean_up_on_signal().and_then(|()| restore.run()),
+        Command::Restore(restore) => clean_up_on_signal().and_then(|()| restore.run()),
         Command::Rollback(rollback) => rollback.run(),
     };
     exit_code("backup", done)
-}
-
-/// Creates a private temporary directory in `parent`, or else in `TMPDIR`.
-pub(crate) fn work_directory(parent: Option<&Path>) -> Result<TempDir> {
-    signals::clean_up_on_signal()?;
-    let parent = parent.map_or_else(std::env::temp_dir, Path::to_owned);
-    let created = archive::private_directory(&parent);
-    created.with_context(|| format!("cannot create a temporary directory in {}", parent.display()))
 }

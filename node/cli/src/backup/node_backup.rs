@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow};
 use archive::HistoryId;
-use client::survey::admin::{get, in_keyspace, split_keyspace};
+use client::admin::{AdminClient, calls};
+use client::survey::admin::{in_keyspace, split_keyspace};
 use client::survey::cluster_status::Endpoints;
 use serde::Deserialize;
 use settings::keyspace::DEFAULT;
@@ -37,19 +38,13 @@ struct NodeDocument {
 impl NodeBackup {
     /// Returns the backup status and the log ID of a keyspace, from the first node that responds.
     pub(super) fn fetch(nodes: &Endpoints, keyspace: &str) -> Result<(NodeBackup, u64)> {
-        nodes.trust.install();
-        let mut reasons = Vec::new();
-        for endpoint in &nodes.endpoints {
-            let endpoint = in_keyspace(split_keyspace(endpoint).0, keyspace)?;
-            match get(&endpoint, "/v1/status", nodes.timeout) {
-                Ok(text) => {
-                    let status: NodeDocument = serde_json::from_str(&text).context(endpoint)?;
-                    return Ok((status.backup.unwrap_or_default(), status.cluster_id));
-                }
-                Err(error) => reasons.push(error.to_string()),
-            }
-        }
-        Err(anyhow!(reasons.join("; ")))
+        let endpoints = nodes
+            .endpoints
+            .iter()
+            .map(|endpoint| in_keyspace(split_keyspace(endpoint).0, keyspace));
+        let mut client = AdminClient::anonymous(nodes).at(endpoints.collect::<Result<Vec<_>, _>>()?);
+        let status: NodeDocument = client.send(&calls::read_status())?;
+        Ok((status.backup.unwrap_or_default(), status.cluster_id))
     }
 
     /// Returns the backup status of `default`. If the cluster archives, waits until the status has the cluster's ID,

@@ -6,25 +6,26 @@
 
 use std::time::Duration;
 
+use admin_api::keyspaces::KeyspaceRequest;
 use anyhow::{Context, Result, anyhow, bail};
 use archive::ArchivedSettings;
 use backup::RestoreSteps;
 use clap::{Args, ValueEnum};
+use client::admin::import::ImportStepSender;
 use client::survey::availability::Availability;
 use client::survey::cluster_status::ClusterStatus;
 use client::survey::placement::{allows, describe_regions};
 use quorum::{Configuration, Proposal};
-use server::http::keyspaces::KeyspaceRequest;
 use settings::keyspace::{DEFAULT, check_name};
-use storage::machine::{CopyProgress, PlacementBackup, PlacementRule};
+use storage::machine::CopyProgress;
 
-use crate::copy::{ImportStepSender, fetch_terms};
-use crate::keyspace::{AdminTarget, KeyspaceSpec, PlacementChoice, PlacementOptions, reads};
+use crate::keyspace::{KeyspaceSpec, PlacementChoice, PlacementOptions, reads};
+use crate::keyspace_client::AdminTarget;
 use crate::quorum::apply::check_risks;
 use crate::quorum::comparison::ConfigComparison;
-use crate::quorum::risk::RiskKind;
 use crate::quorum::steps::Reconfiguration;
-use crate::snapshot::is_unwritten_restore;
+use crate::restore::{inherit_placement, is_unwritten_restore};
+use crate::risk::RiskKind;
 
 /// How long the quorum system of `default` may take to change.
 const RECONFIGURE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -89,8 +90,7 @@ impl RestorePlacement {
             bail!("{name} is deleted, but not purged: choose another name, or run `synod keyspace purge {name}`");
         }
         // A keyspace with imported data may be the result of an earlier run, which only its log can tell.
-        let endpoints = ImportStepSender::new(name, admin)?.endpoints;
-        let info = fetch_terms(&endpoints, admin.nodes.timeout)?;
+        let info = ImportStepSender::new(name, &admin.client())?.read_info()?;
         let is_other =
             |import: &CopyProgress| import.mirror.is_some() || steps.is_some_and(|steps| steps.source != import.source);
         match &info.copied {
@@ -295,21 +295,6 @@ impl RestorePlacement {
     }
 }
 
-/// Returns the `archived` placement, as far as the `given` options do not override it.
-pub(crate) fn inherit_placement(given: &PlacementChoice, archived: &PlacementChoice) -> PlacementChoice {
-    // As with `synod keyspace place`, a keyspace on all nodes is archived like all others, and one that is restricted
-    // for the first time needs an explicit choice.
-    let is_kept = |backup: &PlacementBackup| match (backup, given.regions.as_deref()) {
-        (PlacementBackup::None, Some([])) => false,
-        (PlacementBackup::Cluster, Some(_)) => !archived.regions().is_empty(),
-        _ => true,
-    };
-    PlacementChoice {
-        backup: given.backup.clone().or_else(|| archived.backup.clone().filter(is_kept)),
-        regions: given.regions.clone().or_else(|| archived.regions.clone()),
-    }
-}
-
 /// Returns the placement of a keyspace that had none. An existing keyspace keeps its own, unless `given` states one.
 pub(super) fn resolve_unplaced(admin: &AdminTarget, name: &str, mut given: PlacementChoice) -> Result<PlacementChoice> {
     let nodes = admin.nodes();
@@ -318,15 +303,6 @@ pub(super) fn resolve_unplaced(admin: &AdminTarget, name: &str, mut given: Place
     }
     given.check_restore_target(name, &nodes)?;
     Ok(given)
-}
-
-/// Returns the regions and the backup choice of a rule, unless they are those of a keyspace without a placement.
-pub(crate) fn placement_of(rule: &PlacementRule) -> Option<PlacementChoice> {
-    let choice = PlacementChoice {
-        regions: Some(rule.regions.iter().cloned().collect()),
-        backup: Some(rule.backup.clone()),
-    };
-    choice.to_request().map(|_| choice)
 }
 
 fn can_lead(configuration: &Configuration, region: &str) -> bool {

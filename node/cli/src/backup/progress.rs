@@ -6,7 +6,7 @@ use archive::Progress;
 use base::space::ByteSize;
 use indicatif::ProgressBar;
 
-use crate::snapshot::progress_bar;
+use crate::output::progress_bar;
 
 /// Without a terminal, a line is printed this often.
 const LINE_INTERVAL: Duration = Duration::from_secs(10);

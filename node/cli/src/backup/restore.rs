@@ -12,14 +12,17 @@ use status::PlacementStatus;
 use super::command_line::PrintedCommand;
 use super::live::LiveCluster;
 use super::node_backup::{NodeBackup, hex};
-use super::placement::{DestinationState, RestorePlacement, not_empty, placement_of};
+use super::origin;
+use super::placement::{DestinationState, RestorePlacement, not_empty};
 use super::point::PointArgs;
 use super::progress::ProgressDisplay;
 use super::source::{SourceArgs, choices};
-use super::{fetch_tombstone, origin, protect_revisions, work_directory};
-use crate::keyspace::{AdminTarget, backup_text};
+use crate::backup_summary::{format_summary, summary_json};
+use crate::keyspace::backup_text;
+use crate::keyspace_client::AdminTarget;
 use crate::output::print_result;
-use crate::snapshot::{RevisionBump, check_restore, format_summary, send_restore, summary_json};
+use crate::restore::{RevisionBump, check_restore, fetch_tombstone, placement_of, protect_revisions, send_restore};
+use crate::work_directory::work_directory;
 
 #[derive(Debug, Args)]
 #[command(

@@ -4,7 +4,7 @@ use std::ffi::OsStr;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail};
-use archive::{ArchiveReader, Bucket, BucketOptions, BucketUrl, History, HistoryId, OutagePolicy};
+use archive::{ArchiveReader, BucketUrl, History, HistoryId};
 use clap::builder::{StringValueParser, TypedValueParser};
 use clap::parser::ValueSource;
 use clap::{Arg, Args, Command};
@@ -13,53 +13,9 @@ use settings::shares_provider;
 
 use super::live::{LiveCluster, is_same_archive};
 use super::node_backup::{NodeBackup, hex};
-use crate::encryption::IdentityFlags;
+use crate::bucket_flags::{BucketFlags, non_empty};
 
 const NO_URL: &str = "the cluster has no backup.url in its settings: pass the archive's URL with --url";
-
-/// How a command waits for a store that has become unavailable.
-const OUTAGE_POLICY: OutagePolicy = OutagePolicy {
-    timeout: std::time::Duration::from_secs(120),
-    report: |error, timeout| eprintln!("warning: {error}. Retrying for up to {} s", timeout.as_secs()),
-};
-
-/// How to reach a bucket, and to decrypt its objects.
-#[derive(Clone, Debug, Args)]
-pub(crate) struct BucketFlags {
-    /// The URL of the object storage, if it is not the provider's own, such as that of a MinIO server
-    #[arg(long, value_name = "URL", env = "SYNOD_BACKUP_ENDPOINT", hide_env_values = true)]
-    bucket_endpoint: Option<String>,
-    /// The region of an S3 bucket [default: AWS_REGION]
-    #[arg(long, value_name = "REGION", env = "SYNOD_BACKUP_REGION")]
-    bucket_region: Option<String>,
-    #[command(flatten)]
-    pub(crate) identities: IdentityFlags,
-}
-
-impl BucketFlags {
-    /// Fills in the options that were not given.
-    pub(super) fn with_defaults(&self, endpoint: Option<String>, region: Option<String>) -> BucketFlags {
-        let mut flags = self.clone();
-        flags.bucket_endpoint = flags.bucket_endpoint.or(endpoint);
-        flags.bucket_region = flags.bucket_region.or(region);
-        flags
-    }
-
-    pub(crate) fn open(&self, url: &BucketUrl) -> Result<ArchiveReader> {
-        let options = BucketOptions {
-            endpoint: non_empty(self.bucket_endpoint.as_ref()),
-            region: non_empty(self.bucket_region.as_ref()),
-            outage: Some(OUTAGE_POLICY),
-            ..BucketOptions::default()
-        };
-        let bucket = Bucket::open(url, &options)?.with_identities(self.identities.load()?.clone());
-        Ok(ArchiveReader::new(bucket)?)
-    }
-}
-
-fn non_empty(text: Option<&String>) -> Option<String> {
-    text.filter(|text| !text.is_empty()).cloned()
-}
 
 /// The options that select an archive, and histories in it.
 #[derive(Debug, Args)]

@@ -17,8 +17,8 @@ use super::list::identity_json;
 use super::live::LiveCluster;
 use super::progress::ProgressDisplay;
 use super::source::SourceArgs;
-use super::work_directory;
 use crate::output::{is_json, print_json};
+use crate::work_directory::work_directory;
 
 #[derive(Debug, Args)]
 pub(super) struct VerifyArgs {

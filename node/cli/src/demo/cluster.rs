@@ -14,13 +14,13 @@ use std::{
 use anyhow::{Context, Result, bail};
 use archive::BucketUrl;
 use client::survey::admin::get;
+use layout::NodeLayout;
 use quorum::NodeId;
 use relay::Relay;
 use status::NodeStatus;
 
 use super::homes::keyspace_name;
 use super::plan::{DemoPlan, PlannedNode, PlannedSystem};
-use crate::layout::NodeLayout;
 
 /// Timeout for the first leader election.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(60);

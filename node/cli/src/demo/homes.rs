@@ -2,10 +2,10 @@
 
 use std::time::{Duration, Instant};
 
+use admin_api::keyspaces::KeyspaceRequest;
 use anyhow::{Result, anyhow, bail};
 use client::survey::admin::{AdminCredentials, get, post};
 use serde_json::{Value, json};
-use server::http::keyspaces::KeyspaceRequest;
 use status::KeyspaceStatus;
 use tabled::builder::Builder;
 use tabled::settings::object::Columns;

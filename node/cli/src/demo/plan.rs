@@ -8,6 +8,8 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, bail};
+use layout::certs::CertificateFiles;
+use layout::{ClusterLayout, NodeLayout, PORTS_PER_NODE, Ports};
 use quorum::{
     Configuration, NodeId, Phase, SystemSpec,
     goal::find_improvement,
@@ -18,8 +20,6 @@ use relay::rtt::RttTable;
 use settings::PeerCertificateFiles;
 
 use super::Args;
-use crate::certs::CertificateFiles;
-use crate::layout::{ClusterLayout, NodeLayout, PORTS_PER_NODE, Ports};
 
 /// The demo cluster's name, in settings and certificates.
 const CLUSTER_NAME: &str = "demo";

@@ -13,12 +13,12 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
+use layout::{ClusterLayout, NodeLayout, Ports};
 use quorum::NodeId;
 use serde_json::json;
 use settings::{ListenAddresses, Settings, SettingsLayers};
 use storage::{DirectoryStatus, Store};
 
-use crate::layout::{ClusterLayout, NodeLayout, Ports};
 use crate::output::{exit_code, invalid_usage, print_step_with};
 use crate::start::{run_node, split_override, start_logging};
 pub(crate) use directory::find_data_dir;

@@ -16,13 +16,13 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use admin_api::drain::{DrainRequest, StopIntent};
 use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
 use client::connection::{ClientCertificate, TlsOptions};
 use client::survey::admin::{AdminCredentials, post};
-use engine::drain::DrainResult;
-use server::http::drain::{DrainRequest, StopIntent};
 use settings::{Settings, SettingsLayers, parse_duration};
+use status::DrainResult;
 use storage::machine::PermitKind;
 
 use super::environment::environment;

@@ -4,10 +4,10 @@
 use std::cell::{Cell, RefCell};
 use std::time::{Duration, Instant};
 
+use admin_api::maintenance::{PATH, PermitRequest, PermitStatus, RESPONSE_TIMEOUT, StopPreview};
 use anyhow::{Context, Result, anyhow};
 use client::survey::admin::{AdminCredentials, request};
 use serde_json::Value;
-use server::http::maintenance::{PATH, PermitRequest, PermitStatus, RESPONSE_TIMEOUT, StopPreview};
 use status::NodeStatus;
 use storage::machine::PermitKind;
 

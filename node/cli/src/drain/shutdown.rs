@@ -9,9 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::{Duration, Instant};
 
+use admin_api::drain::{INTENT_LIFETIME, INTENT_PATH, StopIntent};
 use client::survey::admin::{RequestError, get, post};
 use client::survey::cluster_status::ClusterStatus;
-use server::http::drain::{INTENT_LIFETIME, INTENT_PATH, StopIntent};
 use status::{MemberStatus, NodeStatus};
 
 use super::RESPONSE_GRACE_PERIOD;

@@ -15,12 +15,12 @@ use std::process::ExitCode;
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser, TypedValueParser};
+use layout::{ClusterLayout, NodeLayout, Ports};
 use quorum::NodeId;
 use quorum::goal::{SurvivalGoal, Survive};
 use quorum::latency::RoundTrips;
 use time::OffsetDateTime;
 
-use crate::layout::{ClusterLayout, NodeLayout, Ports};
 use crate::output::{exit_code, invalid_usage, print_result};
 use node_spec::NodeSpec;
 use report::InitReport;

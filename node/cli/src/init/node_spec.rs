@@ -3,8 +3,8 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 use anyhow::{Result, bail, ensure};
+use base::text::trimmed;
 use rustls_pki_types::DnsName;
-use settings::normalize::trimmed;
 use transport::identity::check_label;
 
 /// Where a node runs.

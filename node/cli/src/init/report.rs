@@ -5,6 +5,8 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
+use layout::certs::CertificateFiles;
+use layout::{CA_DIR, ClusterLayout, SETTINGS_FILE, TOKEN_FILE};
 use quorum::goal::Survive;
 use quorum::resilience::FailureDomain;
 use quorum::{Configuration, Phase};
@@ -13,8 +15,6 @@ use time::{Duration, OffsetDateTime};
 
 use super::Arguments;
 use crate::bootstrap::format_timestamp;
-use crate::certs::CertificateFiles;
-use crate::layout::{CA_DIR, ClusterLayout, SETTINGS_FILE, TOKEN_FILE};
 
 /// How long the printed commands may bootstrap the cluster. They stay valid for restarts and lost disks.
 const BOOTSTRAP_WINDOW: Duration = Duration::hours(4);

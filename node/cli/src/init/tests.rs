@@ -4,12 +4,12 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
 use clap::Parser;
+use layout::LayoutError;
+use layout::certs::CertificateAuthority;
 use serde_json::json;
 use settings::{Settings, SettingsLayers};
 
 use super::*;
-use crate::certs::CertificateAuthority;
-use crate::layout::LayoutError;
 
 const FIVE: &str = "shop --node a,us,1 --node b,us,2 --node c,eu,1 --node d,eu,2 --node e,ap";
 

@@ -1,5 +1,6 @@
 //! `synod keyspace create`. Restores and migrations also use this code to create their keyspace.
 
+use admin_api::keyspaces::KeyspaceRequest;
 use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
 use client::survey::availability::Availability;
@@ -11,19 +12,19 @@ use quorum::goal::{SurvivalGoal, Survive};
 use quorum::latency::RoundTrips;
 use quorum::planner::plan_for_home;
 use quorum::{Configuration, Proposal};
-use server::http::keyspaces::KeyspaceRequest;
 use settings::keyspace::DEFAULT;
 use status::KeyspaceStatus;
 
-use super::AdminTarget;
 use super::goal::{GoalOptions, GoalRequest};
 use super::placement::{PlacementChoice, PlacementOptions, backup_warning};
-use super::reads::{self, DEFAULT_WRITE_RATE, WriteOptions};
+use super::reads;
+use crate::keyspace_client::AdminTarget;
 use crate::output::print_step;
 use crate::quorum::apply::check_risks;
 use crate::quorum::comparison::ConfigComparison;
-use crate::quorum::risk::RiskKind;
+use crate::quorum::read_modes::{self, DEFAULT_WRITE_RATE, WriteOptions};
 use crate::quorum::target::target;
+use crate::risk::RiskKind;
 
 #[derive(Debug, Args)]
 pub(super) struct CreateArgs {
@@ -317,7 +318,7 @@ impl<'a> KeyspaceSpec<'a> {
             );
             let planned = known.planned(rate, Some(writes.write_within.unwrap_or_default()));
             let trades = planned.compare_read_modes(wanted, leader, &round_trips, known.leases);
-            self.print("info", &reads::table(&trades, &planned));
+            self.print("info", &read_modes::table(&trades, &planned));
         }
         if self.system.is_none() && !self.for_restore && would_commit_at_home(wanted, home, &round_trips) {
             let text = format!(

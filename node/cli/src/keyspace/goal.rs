@@ -2,12 +2,12 @@
 
 use std::time::{Duration, Instant};
 
+use admin_api::keyspaces::KeyspaceRequest;
 use anyhow::{Result, bail};
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use client::survey::admin::{AdminCredentials, keyspace_of};
 use client::survey::availability::Availability;
-use client::survey::cluster_status::{ClusterStatus, Endpoints};
+use client::survey::cluster_status::ClusterStatus;
 use client::survey::verdict;
 use control::assessment::{AddedRisk, Risk};
 use control::verdict::Compliance;
@@ -15,16 +15,13 @@ use quorum::goal::{SurvivalGoal, Survive};
 use quorum::resilience::FailureDomain;
 use quorum::{Configuration, NodeId, Proposal};
 use serde_json::json;
-use server::http::keyspaces::KeyspaceRequest;
-use settings::keyspace::DEFAULT;
 use status::{GoalStatus, NodeStatus};
 
-use super::AdminTarget;
-use super::admin_client::KeyspaceClient;
+use crate::keyspace_client::{AdminTarget, KeyspaceClient, end_goal_request};
 use crate::output::{print_step, print_step_with};
 use crate::quorum::apply::check_risks;
 use crate::quorum::comparison::ConfigComparison;
-use crate::quorum::risk::{RiskKind, UnacceptedRisksError};
+use crate::risk::{RiskKind, UnacceptedRisksError};
 
 /// How long a command waits for the leader to put the goal in force.
 const IN_FORCE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -104,7 +101,7 @@ impl GoalArgs {
             return request.run(&nodes);
         }
         if self.none {
-            nodes.send(&end_request(name, true))?;
+            nodes.send(&end_goal_request(name, true))?;
         }
         let live = nodes.live(name)?;
         let status = live.most_current();
@@ -122,7 +119,7 @@ impl GoalArgs {
             print_goal(name, status);
             return Ok(());
         };
-        nodes.send(&end_request(name, self.dry_run))?;
+        nodes.send(&end_goal_request(name, self.dry_run))?;
         let verb = if self.dry_run { "would end" } else { "has ended" };
         let system = live.newest().spec();
         let text = format!("the goal of {name} ({goal}) {verb}; its quorum system stays {system}");
@@ -238,24 +235,6 @@ impl GoalRequest<'_> {
             keyspaces: vec![self.name.to_owned()],
         }
         .into())
-    }
-}
-
-/// Ends the goal of the keyspace that the endpoints name.
-pub(crate) fn end_goal(endpoints: &Endpoints, operator: &AdminCredentials) -> Result<()> {
-    let name = endpoints.endpoints.first().and_then(|endpoint| keyspace_of(endpoint));
-    let request = end_request(name.unwrap_or(DEFAULT), false);
-    KeyspaceClient::new(endpoints, operator).send(&request).map(drop)
-}
-
-/// Returns the request that ends the goal of the keyspace `name`.
-fn end_request(name: &str, dry_run: bool) -> KeyspaceRequest {
-    KeyspaceRequest::Goal {
-        name: name.to_owned(),
-        survive: None,
-        home: None,
-        adapt: false,
-        dry_run,
     }
 }
 

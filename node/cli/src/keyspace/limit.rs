@@ -2,11 +2,11 @@
 
 use std::num::NonZeroU32;
 
+use admin_api::keyspaces::KeyspaceRequest;
 use anyhow::Result;
 use clap::{ArgGroup, Args};
-use server::http::keyspaces::KeyspaceRequest;
 
-use super::AdminTarget;
+use crate::keyspace_client::AdminTarget;
 use crate::output::print_step;
 
 #[derive(Debug, Args)]

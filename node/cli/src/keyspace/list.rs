@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use clap::Args;
+use client::admin::{AdminClient, calls};
 use client::survey::cluster_status::Endpoints;
 use client::survey::{placement, verdict};
 use control::verdict::Compliance;
@@ -10,7 +11,6 @@ use status::KeyspaceStatus;
 use tabled::builder::Builder;
 use tabled::settings::Style;
 
-use super::admin_client::list_first;
 use crate::output::{is_json, print_json};
 
 #[derive(Debug, Args)]
@@ -21,7 +21,7 @@ pub(super) struct ListArgs {
 
 impl ListArgs {
     pub(super) fn run(&self) -> Result<()> {
-        let all = list_first(&self.admin)?;
+        let all = AdminClient::anonymous(&self.admin).send(&calls::list_keyspaces())?;
         if is_json() {
             print_json(json!(all));
             return Ok(());

@@ -1,33 +1,26 @@
 //! `synod keyspace`: manages keyspaces, which are independent etcd stores in one cluster, each with a home region.
 
-mod admin_client;
 mod create;
 mod goal;
 mod limit;
 mod list;
-mod membership;
 mod place;
 mod placement;
 pub(crate) mod reads;
 
 use std::process::ExitCode;
 
+use admin_api::keyspaces::{DeletionRisk, KeyspaceRequest};
 use anyhow::Result;
 use clap::{Args, Subcommand};
 
-pub(super) use admin_client::list_keyspaces;
 pub(super) use create::KeyspaceSpec;
-pub(super) use goal::end_goal;
-pub(super) use membership::{MembershipTracker, StuckKeyspace};
 pub(super) use placement::{PlacementChoice, PlacementOptions, backup_text};
 
-use client::survey::admin::AdminCredentials;
-use server::http::keyspaces::{DeletionRisk, KeyspaceRequest};
 use settings::keyspace::check_name;
 
-use super::quorum::cluster_status::Endpoints;
+use crate::keyspace_client::AdminTarget;
 use crate::output::{exit_code, invalid_usage, print_step};
-use admin_client::KeyspaceClient;
 use create::CreateArgs;
 use goal::GoalArgs;
 use limit::LimitArgs;
@@ -120,15 +113,6 @@ struct NameArgs {
     admin: AdminTarget,
 }
 
-/// The nodes to send a change to, and the admin credentials.
-#[derive(Debug, Args)]
-pub(super) struct AdminTarget {
-    #[command(flatten)]
-    pub(super) operator: AdminCredentials,
-    #[command(flatten)]
-    pub(super) nodes: Endpoints,
-}
-
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
     let done = match &arguments.command {
         Command::Create(create) => {
@@ -148,22 +132,6 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
         Command::Purge(named) => named.purge(),
     };
     exit_code("keyspace", done)
-}
-
-impl AdminTarget {
-    /// Deletes and purges a keyspace.
-    pub(super) fn delete_and_purge(&self, name: &str) -> Result<()> {
-        let (name, accept) = (name.to_owned(), Vec::new());
-        self.nodes().send(&KeyspaceRequest::Delete {
-            name: name.clone(),
-            accept,
-        })?;
-        self.nodes().send(&KeyspaceRequest::Purge { name }).map(drop)
-    }
-
-    pub(super) fn nodes(&self) -> KeyspaceClient<'_> {
-        KeyspaceClient::new(&self.nodes, &self.operator)
-    }
 }
 
 impl MoveArgs {

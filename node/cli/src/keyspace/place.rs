@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use admin_api::keyspaces::KeyspaceRequest;
 use anyhow::{Context, Result, bail};
 use clap::{ArgGroup, Args};
 use client::survey::availability::Availability;
@@ -15,17 +16,16 @@ use quorum::goal::Survive;
 use quorum::{Configuration, Proposal};
 use serde::Deserialize;
 use serde_json::json;
-use server::http::keyspaces::KeyspaceRequest;
 use settings::parse_duration;
 use status::{KeyspaceStatus, PlacementStatus};
 
-use super::admin_client::KeyspaceClient;
 use super::placement::{PlacementOptions, backup_warning};
-use super::{AdminTarget, MembershipTracker};
+use crate::keyspace_client::{AdminTarget, KeyspaceClient};
 use crate::output::{is_json, print_step, print_step_with};
 use crate::quorum::apply::check_risks;
 use crate::quorum::comparison::ConfigComparison;
-use crate::quorum::risk::RiskKind;
+use crate::quorum::membership::MembershipTracker;
+use crate::risk::RiskKind;
 
 /// How often the command checks the progress of the move.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
@@ -214,7 +214,7 @@ impl MoveWatcher<'_> {
 
     /// Says what an unfinished move waits for.
     fn describe_pending(&mut self, shown: &KeyspaceStatus) -> String {
-        let stuck = self.tracker.poll(&self.live, self.nodes.admin.timeout);
+        let stuck = self.tracker.poll(&self.live, &self.nodes.client());
         match (stuck.unwrap_or_default().pop(), &shown.following) {
             (Some(stuck), _) => format!("the move is stuck: {}", stuck.reason),
             (None, Some(changes)) => format!("remaining: {changes}"),

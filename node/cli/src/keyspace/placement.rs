@@ -2,18 +2,19 @@
 
 use std::collections::BTreeSet;
 
+use admin_api::keyspaces::InitialPlacement;
 use anyhow::{Context, Result, bail};
 use clap::{Args, ValueEnum};
+use client::admin::calls;
 use client::survey::admin::split_keyspace;
 use client::survey::cluster_status::{ClusterStatus, Endpoints};
 use client::survey::placement::{CLUSTER_BACKUP, NO_BACKUP, allows, backup_of, describe_regions, regions_of};
 use quorum::{Configuration, Proposal, SystemSpec};
-use server::http::keyspaces::InitialPlacement;
 use settings::keyspace::DEFAULT;
 use status::KeyspaceStatus;
 use storage::machine::PlacementBackup;
 
-use super::admin_client::{KeyspaceClient, list_first};
+use crate::keyspace_client::KeyspaceClient;
 
 /// The options that state a keyspace's regions and its continuous backup.
 #[derive(Debug, Args)]
@@ -135,7 +136,7 @@ impl PlacementChoice {
             }
             return Ok(());
         }
-        let all = list_first(&nodes.admin)?;
+        let all = nodes.client().send(&calls::list_keyspaces())?;
         let regions = match all.iter().find(|keyspace| keyspace.name == name) {
             // The nodes explain what to do with a deleted keyspace.
             Some(present) if present.deleted.is_some() => return Ok(()),

@@ -2,24 +2,15 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use admin_api::keyspaces::KeyspaceRequest;
+use anyhow::Result;
 use clap::Args;
 use client::survey::reads::{trade_offs, writes_per_second};
-use quorum::local_reads::{LocalReadModel, MeanLatency, ReadModeComparison};
-use server::http::keyspaces::KeyspaceRequest;
-use settings::parse_duration;
 use status::{NoReadLeaseReason, NodeStatus};
-use tabled::builder::Builder;
-use tabled::settings::object::Columns;
-use tabled::settings::{Alignment, Style};
 
-use super::AdminTarget;
-use super::admin_client::KeyspaceClient;
+use crate::keyspace_client::{AdminTarget, KeyspaceClient};
 use crate::output::print_step;
-use crate::quorum::comparison::format_millis;
-
-/// The number of writes per second to assume if no rate was measured.
-pub(crate) const DEFAULT_WRITE_RATE: f64 = 1.0;
+use crate::quorum::read_modes::{DEFAULT_WRITE_RATE, WriteOptions, table};
 
 /// How long the command waits for the leader to apply a change of the read mode.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -53,22 +44,6 @@ pub(super) struct ReadsArgs {
     dry_run: bool,
     #[command(flatten)]
     admin: AdminTarget,
-}
-
-/// The write options of a keyspace with local reads.
-#[derive(Debug, Args)]
-pub(crate) struct WriteOptions {
-    /// Lets a write wait up to this long, so that writes become visible in batches and reads wait less often
-    #[arg(long = "max-write-delay", alias = "write-within", value_name = "TIME", value_parser = parse_duration, requires = "everywhere")]
-    pub(crate) write_within: Option<Duration>,
-    /// The total write rate to assume in the prediction [default: the rate of the last minute; 1 for a new keyspace]
-    #[arg(long, value_name = "N", value_parser = rate, requires = "everywhere")]
-    pub(crate) writes_per_second: Option<f64>,
-}
-
-fn rate(text: &str) -> Result<f64> {
-    let rate = text.parse().ok().filter(|rate| (0.0..=1e6).contains(rate));
-    rate.context("expected a number from 0 to a million, such as 0.5")
 }
 
 impl ReadsArgs {
@@ -134,30 +109,4 @@ pub(super) fn set_read_mode(nodes: &KeyspaceClient<'_>, name: &str, write_within
 fn describe_read_mode(name: &str, status: &NodeStatus) -> String {
     let mode = status.reads_everywhere();
     format!("{name} is read {}", mode.as_deref().unwrap_or("at its leader"))
-}
-
-/// Formats the latencies of both read modes side by side.
-pub(crate) fn table(trades: &[ReadModeComparison], planned: &LocalReadModel) -> String {
-    let mut table = Builder::default();
-    table.push_record([
-        "clients in",
-        "read\nat the leader",
-        "read\nlocally",
-        "write, if read\nat the leader",
-        "write, if read\nlocally",
-    ]);
-    for trade in trades {
-        let both = |wait: fn(MeanLatency) -> u64| {
-            [trade.at_leader, trade.everywhere]
-                .map(|waits| waits.map_or("not known".to_owned(), |waits| format_millis(wait(waits))))
-        };
-        let cells = [both(|waits| waits.read), both(|waits| waits.write)];
-        table.push_record([trade.region.clone()].into_iter().chain(cells.concat()));
-    }
-    let mut table = table.build();
-    table.with(Style::sharp()).modify(Columns::new(1..), Alignment::right());
-    let rate = planned
-        .write_every
-        .map_or(0.0, |every| (1e8 / every as f64).round() / 100.0);
-    format!("{table}\nMean network latency, with writes at {rate}/s (--writes-per-second).")
 }

@@ -1,9 +1,10 @@
 //! Computes the configuration that results from changing one member.
 
 use anyhow::{Context, Result, anyhow};
+use base::text::trimmed;
 use client::survey::cluster_status::ClusterStatus;
 use quorum::{Configuration, ConfigurationError, ErrorLocation, Incarnation, Member, NodeId, Proposal, Role};
-use settings::normalize::{host_and_port, normalize_member, trimmed};
+use settings::normalize::{host_and_port, normalize_member};
 use status::{MemberFitError, SystemChooser};
 
 /// Derives new configurations from the current one, changing one member at a time.

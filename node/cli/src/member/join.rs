@@ -3,12 +3,13 @@
 use std::path::Path;
 
 use anyhow::{Context, Result, anyhow, bail};
+use base::text::trimmed;
 use client::survey::admin::keyspace_of;
 use client::survey::cluster_status::{ClusterStatus, Endpoints};
 use quorum::{Configuration, Member, NodeId, Role};
 use serde_json::json;
 use settings::join::JoinDocument;
-use settings::normalize::{host_and_port, trimmed};
+use settings::normalize::host_and_port;
 
 use super::activity::{self, MemberActivity};
 use super::editor::{MemberEditor, NewMember};

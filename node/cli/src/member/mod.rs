@@ -12,11 +12,12 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::Result;
+use base::text::trimmed;
 use clap::{Args, Subcommand, ValueEnum};
 use client::survey::admin::keyspace_of;
 use client::survey::keyspace_endpoints::KeyspaceEndpoints;
 use quorum::{Configuration, Role};
-use settings::normalize::{host_and_port, trimmed};
+use settings::normalize::host_and_port;
 
 use super::quorum::apply::{ReconfigureOptions, reconfigure};
 use super::quorum::cluster_status::ClusterStatus;

@@ -1,35 +1,22 @@
 //! `synod member revoke`, `allow` and `revoked`.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
+use admin_api::revocations::{RevocationRequest, RevokedNode};
 use anyhow::{Context, Result, ensure};
 use archive::Timestamp;
 use clap::Args;
+use client::admin::{AdminClient, calls};
 use client::survey::admin::AdminCredentials;
 use client::survey::cluster_status::{ClusterStatus, Endpoints};
 use quorum::NodeId;
 use serde_json::json;
-use server::http::revocations::{PATH, RevocationRequest, RevokedNode};
 use tabled::builder::Builder;
 use tabled::settings::Style;
 use transport::{NodeCertificate, pem};
 
 use super::editor::MemberEditor;
-use crate::admin_request::AdminRequest;
 use crate::output::{is_json, print_json, print_result};
-
-/// The request for the list.
-const LIST: AdminRequest<'static> = AdminRequest {
-    method: "GET",
-    path: PATH,
-    json: "",
-    processing_time: Duration::ZERO,
-    feature: "revoked certificates",
-};
-
-/// The timeout for the response to a change. It is longer than the node's own timeouts together.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(40);
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -129,18 +116,12 @@ pub(super) fn list(args: &RevokedArgs) -> Result<()> {
 
 /// Returns the revocations, as the first node that responds knows them.
 pub(super) fn fetch_revoked(admin: &Endpoints) -> Result<Vec<RevokedNode>> {
-    LIST.send(admin, &AdminCredentials::default())
+    Ok(AdminClient::anonymous(admin).send(&calls::list_revocations())?)
 }
 
 fn change(options: &ChangeOptions, node: NodeId, request: RevocationRequest) -> Result<()> {
-    let body = serde_json::to_string(&request)?;
-    let request = AdminRequest {
-        method: "POST",
-        json: &body,
-        processing_time: REQUEST_TIMEOUT,
-        ..LIST
-    };
-    let revoked: Vec<RevokedNode> = request.send(&options.common.admin, &options.operator)?;
+    let revoked =
+        AdminClient::new(&options.common.admin, &options.operator).send(&calls::change_revocation(&request))?;
     let text = match revoked.iter().find(|entry| entry.node == node) {
         Some(entry) => format!("node {node}: {} are revoked", describe(entry)),
         None => format!("node {node}: no certificate is revoked"),

@@ -10,12 +10,13 @@ use clap::{Args, ValueEnum};
 use client::connection::{ConnectError, LoginOptions, ServerAddress, TlsOptions};
 use client::survey::admin::AdminCredentials;
 use client::survey::cluster_status::Endpoints;
+use migration::{AcceptedRisks, MigrationMode, MigrationOptions};
 use settings::keyspace::{DEFAULT, check_name};
 use settings::{parse_bytes, parse_duration};
 
-use super::MigrationMode;
-use crate::keyspace::{AdminTarget, PlacementOptions};
-use crate::quorum::risk::RiskKind;
+use crate::keyspace::PlacementOptions;
+use crate::keyspace_client::AdminTarget;
+use crate::risk::RiskKind;
 
 /// The default timeouts for a request to a Synod node and to the old etcd. The latter is etcdctl's default.
 const NODE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -23,7 +24,7 @@ const ETCD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A value of `--accept-risk` for a migration.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
-pub(super) enum MigrationRisk {
+enum MigrationRisk {
     /// A risk of the keyspace's quorum system.
     Quorum(RiskKind),
     V2Data,
@@ -84,7 +85,7 @@ pub(crate) struct Arguments {
     /// The client addresses of the old etcd, comma-separated. One is enough if the other members are reachable at their
     /// advertised URLs
     #[arg(value_name = "URL", required = true, value_delimiter = ',', value_parser = parse_url)]
-    pub(super) urls: Vec<String>,
+    urls: Vec<String>,
     /// The keyspace that replaces the old etcd; must be missing or empty
     #[arg(long, value_name = "NAME", value_parser = name)]
     pub(super) keyspace: String,
@@ -101,7 +102,7 @@ pub(crate) struct Arguments {
     accept: Vec<MigrationRisk>,
     /// Reads all keys and reports what would block the migration, without changing anything
     #[arg(long, conflicts_with = "abort")]
-    pub(super) dry_run: bool,
+    dry_run: bool,
     /// Opens the copy to test clients, and leaves the old etcd unchanged. A trial keyspace cannot be used for the real
     /// switch
     #[arg(long, conflicts_with = "switch")]
@@ -119,16 +120,16 @@ pub(crate) struct Arguments {
     /// Switches even if no client has contacted the keyspace; with --abort, deletes the keyspace even if clients still
     /// contact it
     #[arg(long)]
-    pub(super) yes: bool,
+    yes: bool,
     /// Limits how many bytes per second are read from the old etcd, such as 20MiB [default: no limit]
     #[arg(long, value_name = "BYTES", value_parser = rate)]
-    pub(super) rate: Option<usize>,
+    rate: Option<usize>,
     /// If the old etcd is lost: a backup of it (`etcdctl snapshot save`) from which to take the users and roles
     #[arg(long, value_name = "FILE", requires = "switch")]
-    pub(super) users_from: Option<PathBuf>,
+    users_from: Option<PathBuf>,
     /// If the old etcd is lost: the TTL to give the leases that have keys attached
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "60s")]
-    pub(super) lease_ttl: Duration,
+    lease_ttl: Duration,
     /// Timeout for each request to a node or to the old etcd. It is also the minimum time that a switch may keep the
     /// old etcd fenced [default: 3s for nodes, 5s for the old etcd]
     #[arg(long, value_parser = parse_duration)]
@@ -140,9 +141,9 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     dial_timeout: Option<Duration>,
     #[command(flatten)]
-    pub(super) trust: TlsOptions,
+    trust: TlsOptions,
     #[command(flatten)]
-    pub(super) login: LoginOptions,
+    login: LoginOptions,
     #[command(flatten)]
     synod: SynodOptions,
 }
@@ -176,7 +177,7 @@ struct SynodOptions {
 }
 
 impl Arguments {
-    pub(super) fn mode(&self) -> MigrationMode {
+    fn mode(&self) -> MigrationMode {
         match (self.abort, self.switch, self.trial) {
             (true, ..) => MigrationMode::Abort,
             (_, true, _) => MigrationMode::Switch,
@@ -185,8 +186,31 @@ impl Arguments {
         }
     }
 
-    pub(super) fn accepts(&self, risk: MigrationRisk) -> bool {
-        self.accept.contains(&risk)
+    /// Returns the options of the migration. It may prompt for the old etcd's password.
+    pub(super) fn to_options(&self) -> Result<MigrationOptions> {
+        let AdminTarget { operator, nodes } = self.admin_target();
+        Ok(MigrationOptions {
+            mode: self.mode(),
+            dry_run: self.dry_run,
+            ignore_clients: self.yes,
+            accepted: AcceptedRisks {
+                v2_data: self.accept.contains(&MigrationRisk::V2Data),
+                lost_writes: self.accept.contains(&MigrationRisk::LostWrites),
+                no_authentication: self.accept.contains(&MigrationRisk::NoAuthentication),
+            },
+            keyspace: self.keyspace.clone(),
+            regions: self.placement.choice().regions().to_vec(),
+            nodes,
+            credentials: operator,
+            urls: self.urls.clone(),
+            etcd_tls: self.trust.clone().or_environment(),
+            // `--rollback` does not contact the old etcd, so it must not prompt for a password.
+            etcd_user: if self.rollback { None } else { self.login.credentials()? },
+            etcd_timeout: self.etcd_timeout(),
+            rate: self.rate,
+            users_from: self.users_from.clone(),
+            lease_ttl: self.lease_ttl,
+        })
     }
 
     pub(super) fn quorum_risks(&self) -> Vec<RiskKind> {
@@ -197,12 +221,7 @@ impl Arguments {
         risks.collect()
     }
 
-    /// Returns the timeout for a request to a Synod node.
-    pub(super) fn timeout(&self) -> Duration {
-        self.timeout.unwrap_or(NODE_TIMEOUT)
-    }
-
-    pub(super) fn etcd_timeout(&self) -> Duration {
+    fn etcd_timeout(&self) -> Duration {
         let of_calls = self.command_timeout.or(self.timeout).unwrap_or(ETCD_TIMEOUT);
         of_calls.max(self.dial_timeout.unwrap_or_default())
     }
@@ -215,7 +234,7 @@ impl Arguments {
             key: synod.synod_key.clone(),
             ..TlsOptions::default()
         };
-        let (endpoints, timeout) = (synod.endpoints.clone(), self.timeout());
+        let (endpoints, timeout) = (synod.endpoints.clone(), self.timeout.unwrap_or(NODE_TIMEOUT));
         AdminTarget {
             operator: synod.operator.clone(),
             nodes: Endpoints {

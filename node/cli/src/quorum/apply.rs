@@ -6,25 +6,26 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail};
+use base::text;
 use clap::Args;
 use client::survey::admin::AdminCredentials;
 use client::survey::keyspace_endpoints::KeyspaceEndpoints;
 use control::assessment::Risk;
 use quorum::{ChangeObstacle, Configuration};
 
-use settings::{document, parse_duration, text};
+use settings::{document, parse_duration};
 use status::GoalStatus;
 
 use super::availability::Availability;
 use super::change_client::fetch_assessment;
 use super::cluster_status::ClusterStatus;
 use super::comparison::ConfigComparison;
-use super::risk::{RiskKind, UnacceptedRisksError};
 use super::show::activation_status;
 use super::steps::Reconfiguration;
 use super::target::target_with_chooser;
-use crate::keyspace::end_goal;
+use crate::keyspace_client::end_goal;
 use crate::output::{exit_code, invalid_usage, is_json, print_step};
+use crate::risk::{RiskKind, UnacceptedRisksError};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\

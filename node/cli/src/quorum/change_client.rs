@@ -1,51 +1,32 @@
 //! Sends configuration changes to nodes, which may be older than this build.
 
-use std::time::Duration;
-
-use anyhow::{Result, anyhow, bail};
-use client::survey::admin::{AdminCredentials, post};
+use admin_api::reconfigure::{ChangeRequest, ChangeResponse};
+use anyhow::{Result, bail, ensure};
+use client::admin::{AdminClient, AdminError, FailureKind, calls};
+use client::survey::admin::AdminCredentials;
 use control::assessment::AssessmentReport;
 use quorum::Configuration;
-use server::http::reconfigure::{ChangeRequest, ChangeResponse};
 
 use super::cluster_status::{ClusterStatus, Endpoints};
 
-const PATH: &str = "/v1/reconfigure";
-
-/// The timeout for a response. It is longer than a node takes to assess a change and to propose it.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
-
-/// The status with which a node rejects fields that it does not know.
-const UNPROCESSABLE: u16 = 422;
-
-/// The status with which a node rejects a change that cannot succeed later.
-const CONFLICT: u16 = 409;
-
 /// Requests a change. A node that does not assess changes gets only the fields and risks that it knows.
-pub(super) fn send(
-    endpoint: &str,
-    mut request: ChangeRequest,
-    credentials: &AdminCredentials,
-) -> Result<ChangeResponse> {
-    match post(
-        endpoint,
-        PATH,
-        &serde_json::to_string(&request)?,
-        credentials,
-        REQUEST_TIMEOUT,
-    ) {
-        Ok((UNPROCESSABLE, _)) if request.strict => {
-            request.strict = false;
-            request.accept.retain(|risk| risk.has_waiver());
-            send(endpoint, request, credentials)
-        }
-        Ok((401 | 403, body)) => bail!("{endpoint}: {}", body.trim()),
-        Ok((_, body)) => {
-            serde_json::from_str(&body).map_err(|_| anyhow!("unexpected response from {endpoint}: {}", body.trim()))
-        }
-        Err(error) => Ok(ChangeResponse::Unknown {
-            reason: error.to_string(),
-        }),
+pub(super) fn send(node: &mut AdminClient, mut request: ChangeRequest) -> Result<ChangeResponse> {
+    let error = match node.send(&calls::reconfigure(&request)) {
+        Ok(response) => return Ok(response),
+        Err(error) => error,
+    };
+    let (reason, again) = (error.reason(), error.is_transient());
+    if error.has(FailureKind::Unsupported) {
+        ensure!(request.strict, error);
+        request.strict = false;
+        request.accept.retain(|risk| risk.has_waiver());
+        send(node, request)
+    } else if error.has(FailureKind::Unknown) {
+        Ok(ChangeResponse::Unknown { reason })
+    } else if again || error.has(FailureKind::Rejected) {
+        Ok(ChangeResponse::Refused { reason, again })
+    } else {
+        Err(error.into())
     }
 }
 
@@ -58,13 +39,14 @@ pub(super) fn fetch_assessment(
     next: &Configuration,
     end_goal: bool,
 ) -> Result<Option<AssessmentReport>> {
-    let request = serde_json::to_string(&ChangeRequest {
+    let client = AdminClient::new(targets, credentials);
+    let call = calls::reconfigure(&ChangeRequest {
         configuration: next.proposal().clone(),
         accept: Vec::new(),
         end_goal,
         strict: true,
         dry_run: true,
-    })?;
+    });
     let mut cause = "none of the endpoints responds with a replica".to_owned();
     for (endpoint, status) in live
         .nodes
@@ -75,17 +57,11 @@ pub(super) fn fetch_assessment(
             cause = format!("{endpoint} knows no leader");
             continue;
         }
-        cause = match post(endpoint, PATH, &request, credentials, REQUEST_TIMEOUT) {
-            Ok((UNPROCESSABLE, _)) => format!("{endpoint} runs an older version"),
-            Ok((code, body)) => match serde_json::from_str(&body) {
-                Ok(ChangeResponse::Assessed(report)) => return Ok(Some(report)),
-                Ok(ChangeResponse::Refused { reason, .. }) if code == CONFLICT => {
-                    bail!("epoch {} is rejected: {reason}", next.epoch())
-                }
-                Ok(ChangeResponse::Refused { reason, .. }) => reason,
-                _ => format!("unexpected response from {endpoint}: {}", body.trim()),
-            },
-            Err(error) => error.to_string(),
+        cause = match client.at([endpoint]).send(&call) {
+            Ok(ChangeResponse::Assessed(report)) => return Ok(Some(report)),
+            Ok(other) => format!("unexpected response from {endpoint}: {other:?}"),
+            Err(AdminError::Rejected(reason)) => bail!("epoch {} is rejected: {reason}", next.epoch()),
+            Err(error) => error.reason(),
         };
     }
     eprintln!("warning: the effect on other keyspaces is not shown, because no node has assessed the change: {cause}");

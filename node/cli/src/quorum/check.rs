@@ -4,10 +4,11 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::anyhow;
+use base::text;
 use clap::Args;
 use quorum::Configuration;
 use serde_json::{Value, json};
-use settings::{SettingError, document, genesis, text};
+use settings::{SettingError, document, genesis};
 
 use super::describe::{describe, to_json};
 use crate::output::{invalid_usage, is_json, print_json};

@@ -12,8 +12,8 @@ use tabled::settings::Style;
 
 use super::describe;
 use super::estimate::predict;
-use super::risk::{RiskKind, describe_keyspaces};
 use crate::output::{is_json, write_json};
+use crate::risk::{RiskKind, describe_keyspaces};
 
 /// The configurations before and after a change.
 pub(crate) struct ConfigComparison<'a> {

@@ -2,10 +2,10 @@
 
 use std::fmt::Write;
 
+use base::text::trimmed;
 use quorum::resilience::{FailureDomain, FailureUnit};
 use quorum::{Configuration, Phase, QuorumSystem, TooManySetsError};
 use serde_json::{Value, json};
-use settings::normalize::trimmed;
 
 /// The maximum number of fatal failure sets in the text output. JSON lists all of them.
 const MAX_SHOWN_SETS: usize = 8;

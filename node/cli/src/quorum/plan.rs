@@ -19,7 +19,7 @@ use status::ReadsStatus;
 
 use super::cluster_status::ClusterStatus;
 use super::plan_table::{commands, table};
-use crate::keyspace::reads::{DEFAULT_WRITE_RATE, WriteOptions};
+use super::read_modes::{DEFAULT_WRITE_RATE, WriteOptions};
 use crate::output::{fail, failure_json, is_json, print_json};
 
 #[derive(Debug, Args)]

@@ -12,7 +12,7 @@ use tabled::settings::Style;
 
 use super::comparison::format_millis;
 use super::plan::PlanInput;
-use crate::keyspace::reads;
+use super::read_modes;
 
 /// The failure domains, in the order in which they are printed.
 const DOMAIN_ORDER: [FailureDomain; 3] = [FailureDomain::Region, FailureDomain::Zone, FailureDomain::Node];
@@ -63,7 +63,7 @@ fn write(input: &PlanInput, request: &PlanRequest, plan: &Plan, out: &mut String
         writeln!(
             out,
             "\nchoice 1 in both read modes:\n{}",
-            reads::table(&trades, &planned)
+            read_modes::table(&trades, &planned)
         )?;
     }
     for hazard in &best.hazards {

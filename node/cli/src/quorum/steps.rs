@@ -7,19 +7,20 @@ use std::collections::BTreeSet;
 use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
 
+use admin_api::reconfigure::{ChangeRequest, ChangeResponse};
 use anyhow::{Result, anyhow, bail};
+use client::admin::AdminClient;
 use client::survey::admin::{AdminCredentials, split_keyspace};
 use indicatif::ProgressBar;
 use quorum::{Configuration, Member};
 use serde_json::{Value, json};
-use server::http::reconfigure::{ChangeRequest, ChangeResponse};
 use status::NodeStatus;
 
 use super::change_client;
 use super::cluster_status::{ClusterStatus, Endpoints};
-use super::risk::RiskKind;
-use crate::keyspace::{MembershipTracker, StuckKeyspace};
+use super::membership::{MembershipTracker, StuckKeyspace};
 use crate::output::{is_json, print_step_with};
+use crate::risk::RiskKind;
 
 /// How often the nodes are polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(150);
@@ -199,7 +200,7 @@ impl Reconfiguration<'_> {
         if self.targets_keyspace() {
             return Some(Vec::new());
         }
-        let looked = following.poll(live, self.polled.timeout);
+        let looked = following.poll(live, &AdminClient::anonymous(self.polled));
         looked
             .inspect_err(|left| reporter.waiting(&format!("keyspaces are updating their members: {left:#}")))
             .ok()
@@ -244,7 +245,8 @@ impl Reconfiguration<'_> {
             strict: true,
             dry_run: false,
         };
-        let response = change_client::send(endpoint, request, self.operator)?;
+        let mut node = AdminClient::new(self.targets, self.operator).at([endpoint]);
+        let response = change_client::send(&mut node, request)?;
         let epoch = configuration.epoch();
         match response {
             ChangeResponse::Chosen { epoch, slot, from_slot } => {

@@ -1,9 +1,9 @@
 //! Builds the target configuration from a file or a quorum system, filling in omitted values from the current
 //! configuration.
 
+use base::text::trimmed;
 use config::{Map, Value, ValueKind};
 use quorum::{Configuration, NodeId, Proposal, SystemSpec};
-use settings::normalize::trimmed;
 use settings::{SettingError, document, genesis};
 use status::SystemChooser;
 

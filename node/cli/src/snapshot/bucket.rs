@@ -11,9 +11,10 @@ use futures_util::StreamExt;
 use tempfile::TempDir;
 use time::OffsetDateTime;
 
-use super::progress_bar;
 use super::save::FetchBackup;
-use crate::backup::{BucketFlags, work_directory};
+use crate::bucket_flags::BucketFlags;
+use crate::output::progress_bar;
+use crate::work_directory::work_directory;
 
 const READ_BYTES: u64 = 4 << 20;
 const PROGRESS: &str = "{bar:24} {bytes} of {total_bytes}, {bytes_per_sec}";

@@ -7,11 +7,11 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use backup::encryption::{DecryptError, PREFIX_BYTES, decrypt, is_encrypted};
 
-use crate::backup::work_directory;
 use crate::encryption::IdentityFlags;
+use crate::work_directory::work_directory;
 
 /// Calls `read` with `path`, or with a decrypted copy if the file is encrypted.
-pub(crate) fn with_plaintext<T>(
+pub(super) fn with_plaintext<T>(
     path: &Path,
     flags: &IdentityFlags,
     read: impl FnOnce(&Path) -> Result<T>,

@@ -1,32 +1,32 @@
 //! `synod snapshot`: backup and restore.
 
 mod bucket;
+mod client_port;
+mod convert;
 mod decrypted;
 mod keyspace;
 mod save;
 
-use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context, Result, anyhow, bail};
 use backup::{BackupDirectory, BackupSummary};
 use clap::{Args, Subcommand};
-use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use serde_json::json;
 use settings::{Settings, SettingsLayers, permissions, restored};
 use storage::journal::Identity;
 
 use self::bucket::LocalCopy;
-pub(crate) use self::decrypted::with_plaintext;
+use self::convert::ConvertArgs;
+use self::decrypted::with_plaintext;
 use self::keyspace::RestoreTarget;
-pub(crate) use self::keyspace::{MAX_JOURNAL_BYTES, check_restore, is_unwritten_restore, send_restore};
 use self::save::SaveArgs;
-use super::backup::BucketFlags;
-use super::convert::ConvertArgs;
 use super::environment::environment;
 use super::start::path_as_str;
-use crate::output::{exit_code, print_result};
+use crate::backup_summary::print_summary;
+use crate::bucket_flags::BucketFlags;
+use crate::output::exit_code;
+use crate::restore::RevisionBump;
 
 /// Backs up and restores keyspaces, verifies backup files, and converts etcd backups
 #[derive(Debug, Args)]
@@ -109,31 +109,6 @@ struct RestoreArgs {
     target: RestoreTarget,
 }
 
-/// The options that raise the revision of a restored store.
-#[derive(Debug, Args)]
-pub(crate) struct RevisionBump {
-    /// Raises the revision by this number. Use more than the old cluster can have written since the backup, so that
-    /// clients do not wait for revisions that they have already seen
-    #[arg(long, value_name = "NUMBER", default_value_t = 0)]
-    bump_revision: u64,
-    /// Marks the new revision as compacted, so that clients that resume from an earlier one get an error and read
-    /// again; must be used with --bump-revision
-    #[arg(long)]
-    mark_compacted: bool,
-}
-
-impl RevisionBump {
-    /// Returns the number by which the revision is raised.
-    pub(crate) fn amount(&self) -> Result<u64> {
-        // etcd has the same rule. Without a compaction, a client that resumes from an earlier revision would silently
-        // miss changes.
-        if self.mark_compacted != (self.bump_revision > 0) {
-            bail!("--mark-compacted and a --bump-revision above 0 must be used together");
-        }
-        Ok(self.bump_revision)
-    }
-}
-
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
     let done = match &arguments.command {
         Command::Save(args) => args.run(),
@@ -165,16 +140,6 @@ fn resolve_backup(path: &Path) -> Result<PathBuf> {
     let file = BackupDirectory::open(path)?.newest()?;
     eprintln!("{}", file.display());
     Ok(file)
-}
-
-/// Creates a progress bar, which is hidden unless standard error is a terminal.
-pub(super) fn progress_bar(template: &str) -> ProgressBar {
-    let progress_bar = ProgressBar::new(0);
-    if !std::io::stderr().is_terminal() {
-        progress_bar.set_draw_target(ProgressDrawTarget::hidden());
-    }
-    let style = ProgressStyle::with_template(template);
-    progress_bar.with_style(style.expect("the template is a constant that is valid"))
 }
 
 fn restore(args: &RestoreArgs) -> Result<BackupSummary> {
@@ -224,31 +189,4 @@ fn restore_node(args: &RestoreArgs, settings: &Path, bump: u64) -> Result<Backup
          or without that setting the node's own machine. If a key of the old cluster was stolen, use a new CA"
     );
     Ok(summary)
-}
-
-pub(super) fn print_summary(facts: &BackupSummary) {
-    print_result(format_summary(facts), summary_json(facts));
-}
-
-/// Returns the summary as JSON. The cluster's ID is also a string, because jq and JavaScript round 64-bit numbers.
-pub(super) fn summary_json(facts: &BackupSummary) -> serde_json::Value {
-    let mut fields = json!(facts);
-    fields["cluster_id_hex"] = json!(format!("{:016x}", facts.cluster_id));
-    fields
-}
-
-pub(super) fn format_summary(facts: &BackupSummary) -> String {
-    format!(
-        "cluster     {} ({:016x})\nslot        {}\nrevision    {}\ncompacted   {}\nkeys        {}\nrows        {}\nbytes       \
-             {}\nchecksum    {}, ok\n",
-        facts.cluster,
-        facts.cluster_id,
-        facts.slot,
-        facts.revision,
-        facts.compacted,
-        facts.keys,
-        facts.rows,
-        facts.bytes,
-        facts.checksum
-    )
 }

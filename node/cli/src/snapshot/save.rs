@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use admin_api::BACKUP_PATH;
 use anyhow::{Context, Result, anyhow, bail};
 use backup::{BackupDirectory, BackupSummary};
 use clap::{ArgGroup, Args};
@@ -12,16 +13,16 @@ use client::connection::{LoginOptions, TlsOptions};
 use client::survey::admin::{AdminCredentials, download, get, in_keyspace, split_keyspace};
 use client::survey::placement::{describe_regions, regions_of};
 use serde_json::json;
-use server::http::BACKUP_PATH;
 use settings::keyspace::{DEFAULT, check_name};
 use settings::recipients::Recipients;
 use status::{KeyspaceStatus, NodeStatus};
 use time::OffsetDateTime;
 
-use super::{bucket, print_summary, progress_bar, summary_json};
-use crate::backup::BucketFlags;
+use super::{bucket, client_port};
+use crate::backup_summary::{print_summary, summary_json};
+use crate::bucket_flags::BucketFlags;
 use crate::encryption::RecipientFlags;
-use crate::output::{is_json, print_json};
+use crate::output::{is_json, print_json, progress_bar};
 
 /// Timeout for the next bytes from an admin port. It is longer than the node's own timeout.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
@@ -118,9 +119,9 @@ impl SaveArgs {
                 bar.set_length(expected);
                 bar.set_position(there);
             };
-            let saved = runtime.block_on(backup::save(endpoint, file, recipients, &mut progress));
+            let saved = runtime.block_on(client_port::save(endpoint, file, recipients, &mut progress));
             bar.finish_and_clear();
-            Ok(saved?)
+            saved
         })
     }
 

@@ -28,11 +28,6 @@ pub use error::{ChannelError, ConnectError, EndpointError, TlsConfigError};
 pub use login::LoginOptions;
 pub use tls_options::{ClientCertificate, TlsOptions};
 
-/// The response of a TLS port to a plaintext request. Released versions of the CLI match this text in order to retry
-/// with TLS, so it must not change.
-pub const TLS_REQUIRED_MESSAGE: &str =
-    "this port speaks TLS only: name the endpoint https://HOST:PORT and the authority of its certificate (--cacert)";
-
 /// The ALPN protocols that a TLS handshake offers for gRPC.
 const ALPN_HTTP2: &[&[u8]] = &[b"h2"];
 

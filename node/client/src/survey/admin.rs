@@ -1,10 +1,11 @@
-//! Blocking requests to a node's admin port.
+//! Blocking requests to one node's admin port. [`crate::admin`] adds types, failover and retries.
 
 use std::ffi::OsStr;
 use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use base::tls::TLS_REQUIRED_MESSAGE;
 use clap::Args;
 use clap::builder::{PathBufValueParser, TypedValueParser};
 use clap::error::ErrorKind;
@@ -15,7 +16,7 @@ use settings::token::{self, TokenError};
 use thiserror::Error;
 
 use crate::connection::http1::{self, HttpError, HttpResponse};
-use crate::connection::{ClientCertificate, Connector, Endpoint, EndpointError, TLS_REQUIRED_MESSAGE, TlsOptions};
+use crate::connection::{ClientCertificate, ConnectError, Connector, Endpoint, EndpointError, TlsOptions};
 
 /// The maximum size of a response that is read into memory.
 const MAX_RESPONSE_BYTES: usize = 16 << 20;
@@ -47,6 +48,14 @@ pub enum RequestError {
     /// The operating system denied the resources for the request.
     #[error("cannot start the HTTP client: {0}")]
     Runtime(io::Error),
+    /// No connection was established, so the node has not received the request.
+    #[error("{endpoint}: {cause}")]
+    Connect {
+        /// The node's admin port.
+        endpoint: String,
+        /// The reason for the failure.
+        cause: ConnectError,
+    },
     /// No complete response arrived. The node may have received the request.
     #[error("{endpoint}: {cause}")]
     Transport {
@@ -191,7 +200,7 @@ pub fn get(endpoint: &str, path: &str, timeout: Duration) -> Result<String, Requ
 
 /// Sends a `GET` request without credentials, and returns the status code and the body of any response.
 pub fn fetch(endpoint: &str, path: &str, timeout: Duration) -> Result<(u16, String), RequestError> {
-    AdminRequest::new("GET", endpoint, path, None, None, timeout)?.run()
+    exchange("GET", endpoint, path, None, None, timeout).map(|response| (response.code, response.body))
 }
 
 /// Sends JSON in a `POST` request, and returns the status code and the body of any response.
@@ -214,7 +223,37 @@ pub fn request(
     operator: &AdminCredentials,
     timeout: Duration,
 ) -> Result<(u16, String), RequestError> {
-    AdminRequest::new(method, endpoint, path, Some(json), Some(operator), timeout)?.run()
+    exchange(method, endpoint, path, Some(json), Some(operator), timeout).map(|response| (response.code, response.body))
+}
+
+/// A complete response.
+pub(crate) struct TextResponse {
+    pub(crate) code: u16,
+    pub(crate) body: String,
+    /// Whether the response has a `WWW-Authenticate` header, so that the request has not passed authentication.
+    pub(crate) is_challenge: bool,
+}
+
+impl TextResponse {
+    async fn read(response: HttpResponse) -> Result<TextResponse, HttpError> {
+        Ok(TextResponse {
+            code: response.status(),
+            is_challenge: response.headers().contains_key(header::WWW_AUTHENTICATE),
+            body: response.text(MAX_RESPONSE_BYTES).await?,
+        })
+    }
+}
+
+/// Sends one request, and returns any response.
+pub(crate) fn exchange(
+    method: &str,
+    endpoint: &str,
+    path: &str,
+    json: Option<&str>,
+    credentials: Option<&AdminCredentials>,
+    timeout: Duration,
+) -> Result<TextResponse, RequestError> {
+    AdminRequest::new(method, endpoint, path, json, credentials, timeout)?.run()
 }
 
 /// Streams a response body of any size to `write`. `timeout` applies to each read. The caller must verify that the
@@ -233,15 +272,19 @@ pub fn download<E: From<RequestError>>(
     let failed = |cause| RequestError::transport(&request.node, cause);
     let endpoint = request.node.to_string();
     block_on(async {
-        match request.send().await.map_err(failed)? {
+        match request.send().await? {
             AdminResponse::Success(mut response) => {
                 while let Some(chunk) = response.chunk().await.map_err(failed)? {
                     write(&chunk)?;
                 }
                 Ok(())
             }
-            AdminResponse::Failure(404, body) if body.is_empty() => Err(RequestError::Unsupported { endpoint }.into()),
-            AdminResponse::Failure(code, body) => Err(RequestError::Status { endpoint, code, body }.into()),
+            AdminResponse::Failure(TextResponse { code: 404, body, .. }) if body.is_empty() => {
+                Err(RequestError::Unsupported { endpoint }.into())
+            }
+            AdminResponse::Failure(TextResponse { code, body, .. }) => {
+                Err(RequestError::Status { endpoint, code, body }.into())
+            }
         }
     })?
 }
@@ -257,8 +300,8 @@ struct AdminRequest<'a> {
 enum AdminResponse {
     /// A response with status 200, whose body may be too large for memory.
     Success(Box<HttpResponse>),
-    /// The status code and the body of any other response.
-    Failure(u16, String),
+    /// Any other response.
+    Failure(TextResponse),
 }
 
 impl<'a> AdminRequest<'a> {
@@ -295,11 +338,12 @@ impl<'a> AdminRequest<'a> {
     }
 
     /// Sends the request, and waits for the status code and the whole body.
-    fn run(&self) -> Result<(u16, String), RequestError> {
+    fn run(&self) -> Result<TextResponse, RequestError> {
+        let failed = |cause| RequestError::transport(&self.node, cause);
         let exchange = async {
             match self.send().await? {
-                AdminResponse::Success(response) => Ok((200, response.text(MAX_RESPONSE_BYTES).await?)),
-                AdminResponse::Failure(code, body) => Ok((code, body)),
+                AdminResponse::Success(response) => TextResponse::read(*response).await.map_err(failed),
+                AdminResponse::Failure(response) => Ok(response),
             }
         };
         let result = if tokio::runtime::Handle::try_current().is_ok() {
@@ -312,15 +356,17 @@ impl<'a> AdminRequest<'a> {
         } else {
             block_on(exchange)
         };
-        result?.map_err(|cause| RequestError::transport(&self.node, cause))
+        result?
     }
 
     /// Sends the request, and retries with TLS if a node on this machine requires it.
-    async fn send(&self) -> Result<AdminResponse, HttpError> {
+    async fn send(&self) -> Result<AdminResponse, RequestError> {
         let connector = Connector::for_node(&self.node, self.timeout);
         match self.send_with(&connector).await? {
             // The node has not processed the request, so the retry is safe.
-            AdminResponse::Failure(400, body) if self.node.is_local() && body.contains(TLS_REQUIRED_MESSAGE) => {
+            AdminResponse::Failure(TextResponse { code: 400, body, .. })
+                if self.node.is_local() && body.contains(TLS_REQUIRED_MESSAGE) =>
+            {
                 self.send_with(&connector.with_tls(TlsOptions::for_loopback(self.certificate)))
                     .await
             }
@@ -328,11 +374,18 @@ impl<'a> AdminRequest<'a> {
         }
     }
 
-    async fn send_with(&self, connector: &Connector) -> Result<AdminResponse, HttpError> {
-        let response = http1::send(connector.dial(&[]).await?, self.request.clone(), self.timeout).await?;
+    async fn send_with(&self, connector: &Connector) -> Result<AdminResponse, RequestError> {
+        let stream = connector.dial(&[]).await.map_err(|cause| RequestError::Connect {
+            endpoint: self.node.to_string(),
+            cause,
+        })?;
+        let failed = |cause| RequestError::transport(&self.node, cause);
+        let response = http1::send(stream, self.request.clone(), self.timeout)
+            .await
+            .map_err(failed)?;
         Ok(match response.status() {
             200 => AdminResponse::Success(Box::new(response)),
-            code => AdminResponse::Failure(code, response.text(MAX_RESPONSE_BYTES).await?),
+            _ => AdminResponse::Failure(TextResponse::read(response).await.map_err(failed)?),
         })
     }
 }
@@ -354,7 +407,6 @@ mod tests {
     use std::thread::JoinHandle;
 
     use super::*;
-    use crate::connection::ConnectError;
 
     const TIMEOUT: Duration = Duration::from_secs(30);
     const CHUNKED: &str = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n";

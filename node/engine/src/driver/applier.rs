@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::JoinHandle;
 
+use base::reserved_thread::ReservedThread;
 use paxos::{Entry, Input, MemberId, RequestId};
 use storage::journal::AppliedMark;
 use storage::machine::{ApplyError, KvError, StateMachine};
@@ -16,7 +17,6 @@ use tracing::Span;
 use super::DriverError;
 use crate::leases::LeaseTable;
 use crate::requests::PendingRequests;
-use crate::reserved_thread::ReservedThread;
 
 /// The maximum number of entries in one write. It bounds how long the first entry waits for the last.
 const MAX_ENTRIES: usize = 64;

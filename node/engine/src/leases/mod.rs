@@ -21,7 +21,6 @@ pub use expiry::run as expire;
 pub use lease_table::LeaseTable;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use status::{MemberStatus, NodeStatus};
 use tokio::sync::watch;
@@ -41,14 +40,6 @@ pub struct LeaseHandle {
 
 /// The first wire version that supports leases.
 const LEASES_SINCE: u16 = 6;
-
-/// Returns the minimum TTL of a lease in seconds. This is etcd's rule, which leaves time for a keep-alive after a
-/// leader change.
-#[must_use]
-pub fn min_ttl(election_timeout: Duration) -> i64 {
-    let millis = (election_timeout * 3 / 2).as_millis();
-    i64::try_from(millis.div_ceil(1000)).unwrap_or(i64::MAX)
-}
 
 /// Returns a member whose build does not support leases and would exit when it applies the first one. No lease is
 /// granted until that member is upgraded.

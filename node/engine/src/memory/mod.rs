@@ -1,6 +1,5 @@
 //! Sizes the node's [memory budget](storage::memory), and runs the thread that enforces it.
 
-mod limit;
 mod queues;
 mod resident;
 
@@ -12,6 +11,7 @@ use std::time::{Duration, Instant};
 use base::space::ByteSize;
 use base::worker::Worker;
 use prometheus::Registry;
+use resources::memory::{read_limit, read_resident};
 use settings::memory::{MAX_PERCENT, MemoryBudgetSetting};
 use status::MemoryStatus;
 use storage::memory::{MemoryAccount, MemoryBudget, MemoryKind, MemoryUsage};
@@ -56,7 +56,7 @@ pub fn start(
     release_memory: Option<fn()>,
     registry: &Registry,
 ) -> io::Result<(MemoryBudget, Worker)> {
-    let limit = limit::read().unwrap_or_else(|| {
+    let limit = read_limit().unwrap_or_else(|| {
         warn!(assumed = %ByteSize(ASSUMED_LIMIT_BYTES), "cannot read the memory limit, set limits.memory_budget to a size");
         ASSUMED_LIMIT_BYTES
     });
@@ -82,7 +82,7 @@ pub fn start(
 /// Returns the size of the largest response that fits into the memory limit beside a full `budget`.
 #[must_use]
 pub fn max_response_bytes(budget: u64) -> usize {
-    let spare = limit::read().unwrap_or(ASSUMED_LIMIT_BYTES).saturating_sub(budget);
+    let spare = read_limit().unwrap_or(ASSUMED_LIMIT_BYTES).saturating_sub(budget);
     u32::try_from((spare - spare / 4).max(budget / 4)).unwrap_or(u32::MAX) as usize
 }
 
@@ -139,7 +139,7 @@ impl BudgetThread {
     }
 
     fn follow_limit(&mut self) {
-        if let Some(limit) = limit::read().filter(|limit| *limit != self.limit) {
+        if let Some(limit) = read_limit().filter(|limit| *limit != self.limit) {
             self.limit = limit;
             self.budget.resize(size_budget(self.setting, limit));
         }
@@ -151,7 +151,7 @@ impl BudgetThread {
         let mut tracked = usage;
         tracked.overhead = usage.overhead.saturating_sub(self.untracked.bytes);
         self.warn_if_too_small(&tracked);
-        self.resident = (self.untracked).update(usage.budget, tracked.total(), resident::read, self.release_memory);
+        self.resident = (self.untracked).update(usage.budget, tracked.total(), read_resident, self.release_memory);
         self.overhead.set_used(NODE_OVERHEAD_BYTES + self.untracked.bytes);
         usage
     }

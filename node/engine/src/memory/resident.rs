@@ -4,19 +4,9 @@
 //! flight are in no account either, nor are the partly used pages that the allocator keeps for each thread, which add up
 //! to several mebibytes for a keyspace that has been busy. None of this matters until the process exceeds its budget.
 
-use std::fs::read_to_string;
-
-use super::limit::field;
-
 /// At most the budget divided by this is taken from the caches for memory that is in no account. Without a bound, many
 /// connections would empty the caches.
 const MAX_UNTRACKED_DIVISOR: u64 = 2;
-
-/// Returns the resident memory of this process, or 0 if it is unknown.
-pub(super) fn read() -> u64 {
-    let status = read_to_string("/proc/self/status").unwrap_or_default();
-    field(&status, "VmRSS:").map_or(0, |kib| kib.saturating_mul(1024))
-}
 
 /// The resident memory that is in no account, as far as it counts against the budget.
 #[derive(Default)]
@@ -63,11 +53,5 @@ mod tests {
             let now = untracked.update(800, tracked, || resident.get(), || resident.set(after));
             assert_eq!((now, untracked.bytes), expected, "{before} bytes were resident");
         }
-    }
-
-    #[test]
-    #[cfg(target_os = "linux")]
-    fn the_resident_memory_of_this_process_is_known() {
-        assert!(read() > 1 << 20, "{} bytes", read());
     }
 }

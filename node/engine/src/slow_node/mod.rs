@@ -8,7 +8,6 @@
 //! The measurements are taken outside the tokio runtime, so they show a slow disk or a lack of CPU time, but not the
 //! node's own queues. A leader that is merely busy is not slow, because its successor would be just as busy.
 
-mod cpu_limit;
 mod delays;
 mod policy;
 mod report;
@@ -24,12 +23,12 @@ use std::time::{Duration, Instant};
 use paxos::ClusterId;
 use prometheus::Registry;
 use quorum::NodeId;
+use resources::cpu::CpuLimits;
 use storage::journal::{SyncStats, SyncTotals};
 use tracing::{info, warn};
 use transport::{TrafficClass, Transport};
 
 use crate::metrics::SlowNodeMetrics;
-use cpu_limit::CpuLimits;
 use delays::{DelayWindow, Sample};
 use policy::Recovery;
 use report::REPORTS_SINCE;

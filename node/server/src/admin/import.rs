@@ -1,17 +1,15 @@
 //! Imports a backup or a live etcd into a log, in idempotent steps.
 
-use std::net::IpAddr;
-
+use admin_api::import::{ImportInfo, StepResponse};
+use api::probes::ProbeError;
 use bytes::Bytes;
-use engine::capacity::{CapacityError, LogCapacity, admit_bulk_write};
+use engine::capacity::admit_bulk_write;
 use engine::peer_versions::{self, VersionError};
-use engine::probes::ProbeError;
 use engine::requests::RequestError;
 use engine::throttle::RequestCost;
-use serde::{Deserialize, Serialize};
+use status::capacity::{CapacityError, LogCapacity};
 use storage::machine::{
-    Alarm, Command, CommandResult, CopyChange, CopyProgress, CopyStep, GuardedCommand, KvError, MirrorPage,
-    MirrorRejection, MirrorStep, Reader, Reply,
+    Alarm, Command, CommandResult, CopyChange, CopyStep, GuardedCommand, KvError, MirrorPage, MirrorStep, Reader, Reply,
 };
 use storage::tables::{RocksTables, TablesError};
 use tokio::task::{JoinError, spawn_blocking};
@@ -19,30 +17,6 @@ use tracing::info;
 use transport::wire::LOG_RESTORE_SINCE;
 
 use crate::directory::AdminState;
-
-/// The information that an importing client needs before its first step.
-#[derive(Debug, Serialize, Deserialize)]
-pub struct ImportInfo {
-    /// The maximum size of a key together with its value.
-    pub max_request_bytes: usize,
-    /// The progress of the import on this node, if one has begun.
-    pub copied: Option<CopyProgress>,
-    /// The addresses of the clients that have sent requests to this node in the last minute. Recorded only during a
-    /// migration.
-    pub callers: Vec<IpAddr>,
-    /// The disk space of the members, and the quota. Older builds omit this field.
-    #[serde(default)]
-    pub capacity: LogCapacity,
-    /// The store's revision on this node. Older builds omit this field.
-    #[serde(default)]
-    pub revision: Option<i64>,
-    /// The number of leases, if a restore is complete. Older builds omit this field.
-    #[serde(default)]
-    pub leases: Option<u64>,
-}
-
-/// The progress of the import after a step, or the reason why a migration step had no effect.
-pub type StepResponse = Result<CopyProgress, MirrorRejection>;
 
 /// Why an operation of an import has failed.
 #[derive(Debug, thiserror::Error)]

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use admin_api::leadership::LeaderMoved;
 use base::audit::{Actor, Event, Outcome};
 use engine::requests::{RequestHandle, TransferError};
 use paxos::TransferRejection;
 use quorum::NodeId;
-use serde::{Deserialize, Serialize};
 use settings::keyspace::DEFAULT;
 use thiserror::Error;
 
@@ -17,27 +17,6 @@ use crate::directory::LookupError;
 
 /// The timeout for a transfer.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// A request to transfer leadership.
-#[derive(Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct MoveLeaderRequest {
-    /// The keyspace; `None` for `default`.
-    #[serde(default)]
-    pub keyspace: Option<String>,
-    /// The name or number of the new leader; `None` lets the leader choose.
-    #[serde(default)]
-    pub to: Option<String>,
-}
-
-/// A completed transfer.
-#[derive(Debug, Serialize, Deserialize)]
-pub struct LeaderMoved {
-    /// The number of the old leader.
-    pub from: u64,
-    /// The number of the new leader.
-    pub to: u64,
-}
 
 /// The reason why a transfer did not complete.
 #[derive(Debug, Error)]

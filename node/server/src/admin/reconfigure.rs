@@ -1,107 +1,44 @@
 //! Executes an administrator's change of a log's configuration.
 
-use control::assessment::{AssessmentReport, Risk};
+use admin_api::reconfigure::{ChangeRequest, ChangeResponse};
+use control::assessment::Risk;
 use engine::peer_versions;
 use engine::requests::{ConfigChange, RequestError};
 use paxos::{ChangeRejection, RejectionReason};
 use quorum::{Configuration, Proposal};
-use serde::{Deserialize, Deserializer, Serialize};
-use settings::normalize::normalize_member;
 use status::{ConfigurationStatus, NodeStatus};
 use storage::machine::GoalCommand;
 use tracing::info;
 
 use crate::directory::AdminState;
 
-/// The requested configuration.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct ChangeRequest {
-    /// The new members and quorum system. The epoch must be the successor of the newest epoch. White space around names
-    /// and regions is ignored.
-    #[serde(deserialize_with = "deserialize_trimmed")]
-    pub configuration: Proposal,
-    /// The risks that the administrator accepts. A change with any other risk is rejected.
-    #[serde(default)]
-    pub accept: Vec<Risk>,
-    /// Whether the change ends the log's survival goal. Otherwise it must keep the goal.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub end_goal: bool,
-    /// Whether `accept` lists every accepted risk. Otherwise the client has judged the fault tolerance of this log
-    /// itself, and is taken to accept what the change adds to it, except for `one-disk` and `one-zone`.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub strict: bool,
-    /// Whether to only assess the change.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub dry_run: bool,
-}
-
-fn deserialize_trimmed<'de, D: Deserializer<'de>>(text: D) -> Result<Proposal, D::Error> {
-    let mut proposal = Proposal::deserialize(text)?;
-    proposal.members.iter_mut().for_each(normalize_member);
-    Ok(proposal)
-}
-
-/// The result of a request.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(tag = "outcome", rename_all = "snake_case")]
-pub enum ChangeResponse {
-    /// The change was chosen and takes effect.
-    Chosen {
-        /// The epoch of the new configuration.
-        epoch: u64,
-        /// The slot in which the change was chosen.
-        slot: u64,
-        /// The first slot that the new configuration governs.
-        from_slot: u64,
-    },
-    /// The result of a dry run.
-    Assessed(AssessmentReport),
-    /// The change was rejected, and certainly not made.
-    Refused {
-        /// The reason, followed by a suggested fix.
-        reason: String,
-        /// Whether the same request may succeed a little later.
-        again: bool,
-    },
-    /// The outcome is unknown. The status shows whether the change was made.
-    Unknown {
-        /// The reason why the outcome is unknown.
-        reason: String,
-    },
-}
-
-impl ChangeResponse {
-    /// Converts the result of the core into a response.
-    #[must_use]
-    pub fn of(answer: Result<ConfigChange, RequestError>, status: &NodeStatus) -> ChangeResponse {
-        match answer {
-            Ok(done) => ChangeResponse::Chosen {
-                epoch: done.epoch.0,
-                slot: done.slot.0,
-                from_slot: done.from.0,
-            },
-            Err(failure @ RequestError::Refused(refusal)) => ChangeResponse::Refused {
-                reason: failure.with_advice(status),
-                // Under a goal, the change that came first may be the leader's own, which changes only the weights.
-                again: is_temporary(refusal) || (status.goal.is_some() && failure.is_concurrent_change()),
-            },
-            Err(
-                failure @ (RequestError::MemberNotReady(_)
-                | RequestError::StateIncomplete
-                | RequestError::ChangeInProgress),
-            ) => ChangeResponse::Refused {
-                reason: failure.with_advice(status),
-                again: true,
-            },
-            Err(failure @ RequestError::OutsidePlacement(_)) => ChangeResponse::Refused {
-                reason: failure.with_advice(status),
-                again: false,
-            },
-            Err(failure) => ChangeResponse::Unknown {
-                reason: failure.with_advice(status),
-            },
-        }
+/// Converts the result of the core into a response.
+fn to_response(answer: Result<ConfigChange, RequestError>, status: &NodeStatus) -> ChangeResponse {
+    match answer {
+        Ok(done) => ChangeResponse::Chosen {
+            epoch: done.epoch.0,
+            slot: done.slot.0,
+            from_slot: done.from.0,
+        },
+        Err(failure @ RequestError::Refused(refusal)) => ChangeResponse::Refused {
+            reason: failure.with_advice(status),
+            // Under a goal, the change that came first may be the leader's own, which changes only the weights.
+            again: is_temporary(refusal) || (status.goal.is_some() && failure.is_concurrent_change()),
+        },
+        Err(
+            failure
+            @ (RequestError::MemberNotReady(_) | RequestError::StateIncomplete | RequestError::ChangeInProgress),
+        ) => ChangeResponse::Refused {
+            reason: failure.with_advice(status),
+            again: true,
+        },
+        Err(failure @ RequestError::OutsidePlacement(_)) => ChangeResponse::Refused {
+            reason: failure.with_advice(status),
+            again: false,
+        },
+        Err(failure) => ChangeResponse::Unknown {
+            reason: failure.with_advice(status),
+        },
     }
 }
 
@@ -208,7 +145,7 @@ async fn assess_and_change(state: &AdminState, request: ChangeRequest) -> Change
     {
         Ok(assessed) if request.dry_run => return ChangeResponse::Assessed(assessed.report()),
         Ok(assessed) => assessed,
-        Err(error) => return ChangeResponse::of(Err(error), &requests.status()),
+        Err(error) => return to_response(Err(error), &requests.status()),
     };
     let mut accepted = request.accept;
     let command = if request.strict {
@@ -228,7 +165,7 @@ async fn assess_and_change(state: &AdminState, request: ChangeRequest) -> Change
         };
     }
     let outcome = make_change(state, next, &accepted, request.end_goal).await;
-    ChangeResponse::of(outcome, &requests.status())
+    to_response(outcome, &requests.status())
 }
 
 #[cfg(test)]
@@ -241,7 +178,7 @@ mod tests {
 
     #[test]
     fn only_temporary_rejections_are_retryable() {
-        let response = |answer| ChangeResponse::of(answer, &NodeStatus::default());
+        let response = |answer| to_response(answer, &NodeStatus::default());
         let refused = |refusal| response(Err(RequestError::Refused(refusal)));
         let unsettled = refused(RejectionReason::Change(ChangeRejection::Unsettled { newest: Epoch(3) }));
         assert!(

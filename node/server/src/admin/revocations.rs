@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
+use admin_api::revocations::{RevocationRequest, RevokedNode};
 use base::clock::unix_time;
 use control::node_access::{ALL_CERTIFICATES, Revocation, RevocationError, check_revocation};
 use control::view::DEFAULT_KEYSPACE;
 use engine::peer_versions::{self, VersionError};
 use engine::requests::RequestError;
-use quorum::NodeId;
-use serde::{Deserialize, Serialize};
 use storage::machine::{AccessCommand, AccessRecords, NodeRevocation};
 use transport::Transport;
 
@@ -20,41 +19,6 @@ const REVOCATIONS_SINCE: u16 = 12;
 
 /// The timeout for committing a change.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// An administrator's request, which is safe to repeat. Times are the starts of certificates' validity periods, as Unix
-/// timestamps.
-#[derive(Copy, Clone, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case", deny_unknown_fields)]
-pub enum RevocationRequest {
-    /// Revokes certificates. Those that are already revoked stay so.
-    Revoke {
-        /// The node.
-        node: NodeId,
-        /// Revokes only the certificates from before this time.
-        issued_before: Option<i64>,
-        /// Whether to disconnect a node that a log needs.
-        #[serde(default)]
-        force: bool,
-    },
-    /// Accepts certificates again. It revokes none.
-    Allow {
-        /// The node.
-        node: NodeId,
-        /// Accepts only the certificates from this time on.
-        issued_since: Option<i64>,
-    },
-}
-
-/// A node with revoked certificates. Times are Unix timestamps.
-#[derive(Copy, Clone, Debug, Serialize, Deserialize)]
-pub struct RevokedNode {
-    /// The node.
-    pub node: NodeId,
-    /// The time of the revocation.
-    pub revoked_at: i64,
-    /// If set, only the certificates whose validity begins before this time are revoked.
-    pub issued_before: Option<i64>,
-}
 
 /// The reason why a request has failed.
 #[derive(Debug, thiserror::Error)]
@@ -158,6 +122,8 @@ fn plan(request: RevocationRequest, records: &AccessRecords, now: i64) -> Option
 
 #[cfg(test)]
 mod tests {
+    use quorum::NodeId;
+
     use super::*;
 
     #[test]

@@ -1,12 +1,12 @@
 //! Returns a log's keys and leases to an earlier state, in idempotent steps.
 
+use admin_api::rollback::RollbackStatus;
 use bytes::Bytes;
 use engine::capacity::admit_bulk_write;
 use engine::peer_versions::{self, VersionError};
 use engine::throttle::RequestCost;
-use serde::{Deserialize, Serialize};
 use status::NodeStatus;
-use storage::machine::{KeyspaceTombstone, RollbackCommand, RollbackProgress, RollbackStep};
+use storage::machine::{KeyspaceTombstone, RollbackCommand, RollbackStep};
 use tokio::task::spawn_blocking;
 use tracing::info;
 use transport::wire::ROLLBACK_SINCE;
@@ -14,17 +14,8 @@ use transport::wire::ROLLBACK_SINCE;
 use super::import::{ImportError, read_current};
 use crate::directory::AdminState;
 
-/// The state of a log's last rollback.
-#[derive(Debug, Serialize, Deserialize)]
-pub struct RollbackStatus {
-    /// The progress of the rollback.
-    pub progress: RollbackProgress,
-    /// The store's revision.
-    pub revision: i64,
-}
-
 /// Checks that every member of a log can apply rollbacks and tombstones.
-pub fn check_versions(status: &NodeStatus) -> Result<(), VersionError> {
+pub(crate) fn check_versions(status: &NodeStatus) -> Result<(), VersionError> {
     peer_versions::check(status, ROLLBACK_SINCE, "rollbacks")
 }
 

@@ -2,26 +2,9 @@
 //! without a quorum.
 
 use std::sync::{Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use serde::{Deserialize, Serialize};
-
-/// [`StopIntent::Stop`] expires unless it is renewed within this time, because the waiting command may have been
-/// interrupted.
-pub const INTENT_LIFETIME: Duration = Duration::from_secs(30);
-
-/// What is about to happen to a node.
-#[derive(Copy, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum StopIntent {
-    /// The node keeps running, or restarts.
-    #[default]
-    Run,
-    /// The node waits for a maintenance permit in order to stop, and may not come back.
-    Stop,
-    /// An administrator has told the node to stop without a permit. Like a drain, this lasts until the node restarts.
-    Force,
-}
+use admin_api::drain::{INTENT_LIFETIME, StopIntent};
 
 /// The last intent, and when it was announced.
 #[derive(Default)]

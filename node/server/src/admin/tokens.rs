@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use admin_api::tokens::{CreatedToken, MAX_CLOCK_SKEW_SECONDS, TokenList, TokenRequest, TokenStatus};
 use archive::Timestamp;
 use base::audit::Actor;
 use base::clock::unix_time;
@@ -10,7 +11,6 @@ use engine::requests::RequestError;
 use paxos::RejectionReason;
 use ring::digest::{SHA256, digest};
 use ring::rand::SystemRandom;
-use serde::{Deserialize, Serialize};
 use settings::token::{NAMED_TOKEN_PREFIX, TokenNameError, check_name};
 use storage::machine::{AccessCommand, AccessRecords, AdminRole, KvError, TokenRecord};
 use thiserror::Error;
@@ -21,59 +21,6 @@ use crate::directory::AdminState;
 
 /// The longest lifetime of a token that expires, in days.
 const MAX_LIFETIME_DAYS: u64 = 3650;
-
-/// How long before its creation a token that expires is accepted, in seconds. Without this bound, a node whose clock is
-/// far ahead would create tokens that outlast their lifetime, and one whose clock was reset would accept expired ones.
-pub const MAX_CLOCK_SKEW_SECONDS: u64 = 300;
-
-/// A request for a new token.
-#[derive(Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct TokenRequest {
-    /// The name, which the audit log shows.
-    pub name: String,
-    /// The role.
-    pub role: AdminRole,
-    /// The lifetime; `None` for a token that does not expire.
-    #[serde(default)]
-    pub expires_in_seconds: Option<u64>,
-}
-
-/// A token without its hash. Times are in seconds since 1970.
-#[derive(Debug, Serialize, Deserialize)]
-pub struct TokenStatus {
-    /// The name.
-    pub name: String,
-    /// The role.
-    pub role: AdminRole,
-    /// The caller who created the token.
-    pub created_by: String,
-    /// The time of the creation.
-    pub created_at: u64,
-    /// The time from which the token is rejected, if there is one.
-    pub expires_at: Option<u64>,
-    /// Whether that time has passed on this node.
-    pub expired: bool,
-}
-
-/// A new token. No node keeps its secret.
-#[derive(Serialize, Deserialize)]
-pub struct CreatedToken {
-    /// The secret.
-    pub secret: String,
-    /// The token's other properties.
-    #[serde(flatten)]
-    pub status: TokenStatus,
-}
-
-/// All tokens.
-#[derive(Debug, Serialize, Deserialize)]
-pub struct TokenList {
-    /// The tokens, by name.
-    pub tokens: Vec<TokenStatus>,
-    /// Whether the list may be outdated, because the node has no quorum.
-    pub stale: bool,
-}
 
 /// The reason why a named token is not accepted.
 #[derive(Debug, PartialEq, Eq, Error)]
@@ -174,21 +121,18 @@ fn find_valid(records: &AccessRecords, secret: &str, now: u64) -> Result<(String
     let name = name.clone();
     match token.expires_at {
         Some(at) if now >= at => {
-            let (at, now) = (timestamp(at), timestamp(now));
+            let (at, now) = (Timestamp::from_unix_seconds(at), Timestamp::from_unix_seconds(now));
             Err(VerifyError::Expired { name, at, now })
         }
         Some(_) if now + MAX_CLOCK_SKEW_SECONDS < token.created_at => {
-            let (at, now) = (timestamp(token.created_at), timestamp(now));
+            let (at, now) = (
+                Timestamp::from_unix_seconds(token.created_at),
+                Timestamp::from_unix_seconds(now),
+            );
             Err(VerifyError::NotYetValid { name, at, now })
         }
         _ => Ok((name, token.role)),
     }
-}
-
-/// Converts a time in seconds since 1970.
-#[must_use]
-pub fn timestamp(seconds: u64) -> Timestamp {
-    Timestamp(seconds.cast_signed().saturating_mul(1000))
 }
 
 fn local_records(default: &AdminState) -> Result<Arc<AccessRecords>, VerifyError> {

@@ -10,9 +10,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use api::KeyspaceServices;
+use api::probes::StartingKeyspaces;
 use axum::Router;
 use base::failure::FatalError;
-use engine::probes::StartingKeyspaces;
 use engine::requests::RequestHandle;
 use tracing::error;
 

@@ -9,8 +9,8 @@
 
 use std::time::{Duration, Instant};
 
+use api::probes::ready_checks;
 use engine::metrics::CanaryMetrics;
-use engine::probes::ready_checks;
 use engine::requests::RequestHandle;
 use status::Role;
 use storage::machine::{Command, Txn};

@@ -8,7 +8,7 @@ use base::clock::Clock;
 use engine::backup::BackupProgress;
 use engine::current_state::StateHandle;
 use engine::guard::StateErrorHandler;
-use engine::leases::{self, LeaseClient, LeaseHandle, LeaseTable};
+use engine::leases::{LeaseClient, LeaseHandle, LeaseTable};
 use engine::metrics::{ConsensusMetrics, LeaseMetrics};
 use engine::requests::{self, RequestHandle};
 use engine::slow_requests::SlowRequestLog;
@@ -88,7 +88,7 @@ impl GroupHandles {
         let leases = LeaseHandle {
             table: Arc::new(LeaseTable::new(clock, drift, none, metrics.clone())),
             client: LeaseClient::open(requests.clone(), settings.timing.request_timeout, metrics),
-            min_ttl: leases::min_ttl(settings.timing.election_timeout),
+            min_ttl: settings::min_lease_ttl(settings.timing.election_timeout),
             stopping: shut,
         };
         leases.table.set_status_source(requests.clone());

@@ -8,10 +8,10 @@
 use std::time::Duration;
 
 use base::space::has_enough_space;
-use engine::capacity::needs_full_disks;
 use engine::requests::RequestHandle;
 use paxos::{DiskSpace, Input};
 use quorum::Phase;
+use status::capacity::needs_full_disks;
 use status::{DiskStatus, NodeStatus};
 use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use api::watch::{WatchDispatcher, WatchIntervals};
 use base::failure::{FatalError, during};
+use base::reserved_thread::ReservedThread;
 use base::task_pool::TaskHandle;
 use control::vote_check::VoteChecks;
 use engine::driver::{
@@ -14,7 +15,6 @@ use engine::driver::{
 use engine::leases;
 use engine::memory::LogMemory;
 use engine::requests::{PendingRequests, RequestInbox};
-use engine::reserved_thread::ReservedThread;
 use engine::slow_requests::StepTimer;
 use engine::snapshots::{SnapshotContext, SnapshotManager, SnapshotProgress};
 use paxos::{DiskSpace, Input, RecoveredState, Replica};

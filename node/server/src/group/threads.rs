@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use base::failure::FatalError;
-use engine::reserved_thread::ReservedThread;
-use engine::resource_limits::THREAD_LIMIT_ADVICE;
+use base::reserved_thread::ReservedThread;
+use resources::limits::THREAD_LIMIT_ADVICE;
 use storage::machine::watch::OpenWatches;
 use tracing::error;
 

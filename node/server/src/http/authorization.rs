@@ -96,7 +96,7 @@ pub(super) async fn serve(
 /// Returns whether `path` is the one at which the caller's own token is revoked.
 fn is_path_of_own_token(path: &str, actor: &Actor) -> bool {
     let name = actor.name.strip_prefix(ACTOR_PREFIX);
-    name.is_some_and(|name| path.rsplit_once('/') == Some((super::tokens::PATH, name)))
+    name.is_some_and(|name| path.rsplit_once('/') == Some((admin_api::tokens::PATH, name)))
 }
 
 /// Returns the response to a request whose token became invalid while it ran. An earlier step may have taken effect.

@@ -8,30 +8,19 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use admin_api::drain::{DrainRequest, INTENT_PATH, StopIntent};
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
 use engine::drain::DrainTimeouts;
-use serde::{Deserialize, Serialize};
 
 use crate::admin::stop_intent::IntentCell;
-pub use crate::admin::stop_intent::{INTENT_LIFETIME, StopIntent};
 use crate::directory::AdminState;
 
 /// The maximum timeout of a drain. Proxies would close a connection that stays idle for longer.
 const MAX_TIMEOUT: Duration = Duration::from_secs(600);
-
-/// The request of `/v1/drain`. Both times are in milliseconds.
-#[derive(Copy, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct DrainRequest {
-    /// How long to keep serving while load balancers notice that this node is not ready.
-    pub linger_ms: u64,
-    /// Maximum time for the whole drain, including `linger`.
-    pub timeout_ms: u64,
-}
 
 pub(super) async fn drain(State(pages): State<Arc<AdminState>>, Json(request): Json<DrainRequest>) -> Response {
     let (linger, timeout) = (
@@ -52,9 +41,6 @@ pub(super) async fn drain(State(pages): State<Arc<AdminState>>, Json(request): J
         Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, format!("drain failed: {error}\n")).into_response(),
     }
 }
-
-/// The path of a node's [`StopIntent`]. Any client may `GET` it; `POST` is for administrators.
-pub const INTENT_PATH: &str = "/v1/drain/intent";
 
 pub(crate) fn intent_router() -> Router {
     let routes = Router::new().route(INTENT_PATH, get(show_intent).post(announce_intent));

@@ -3,30 +3,16 @@
 use std::fmt::Display;
 use std::sync::Arc;
 
+use admin_api::drill::{DrillSuccess, HASH_PATH, PATH};
 use archive::StateHash;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 
 use crate::directory::AdminState;
-
-/// A `GET` returns the [`StateHash`] of a state that has every acknowledged write.
-pub const HASH_PATH: &str = "/v1/hash";
-
-/// A `POST` of a [`DrillSuccess`] records it on this node.
-pub const PATH: &str = "/v1/drill";
-
-/// The report that a keyspace was rebuilt from its archive, and had the live hash.
-#[derive(Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct DrillSuccess {
-    /// The archive, as in the keyspace's status.
-    pub url: String,
-}
 
 type ErrorResponse = (StatusCode, String);
 

@@ -7,6 +7,9 @@
 
 use std::sync::Arc;
 
+use admin_api::import::{
+    ADDRESS_PATH, CHECK_PATH, ImportInfo, PAGE_PATH, PATH, ROLLBACK_PATH, StepRequest, StepResponse,
+};
 use axum::extract::{DefaultBodyLimit, Path, State};
 use axum::http::StatusCode;
 use axum::routing::{get, post};
@@ -15,54 +18,18 @@ use base::audit::Outcome;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use engine::capacity::CapacityError;
 use engine::requests::RequestError;
 use paxos::RejectionReason;
-use serde::{Deserialize, Serialize};
-use storage::machine::{Command, CopyChange, CopyStep, KvError, MirrorPage, MirrorStep};
+use status::capacity::CapacityError;
+use storage::machine::{Command, CopyStep, KvError, MirrorPage, MirrorStep};
 use transport::frames::MAX_FRAME;
 
 use super::audit::AuditEntry;
 use crate::admin::import::{self, ImportError};
-pub use crate::admin::import::{ImportInfo, StepResponse};
 use crate::directory::AdminState;
-
-/// The path for the steps of an import, in each keyspace.
-pub const PATH: &str = "/v1/copy";
-
-/// A `POST` here rolls a migration back. It fences the keyspace, so that clients fail over to their other endpoints.
-pub const ROLLBACK_PATH: &str = "/v1/copy/back";
-
-/// A `POST` here is a dry run: it returns an error if import steps would fail. Otherwise it returns whether an import
-/// has begun or could begin.
-pub const CHECK_PATH: &str = "/v1/copy/check";
-
-/// A `POST` of a key returns the [`MirrorPage`] that starts at that key, while the keyspace is being migrated.
-pub const PAGE_PATH: &str = "/v1/copy/page";
-
-/// A `GET` of this path followed by `/NAME`, in `default`, returns whether this node has a host name or port at which
-/// clients could reach a keyspace named `NAME`.
-pub const ADDRESS_PATH: &str = "/v1/copy/address";
 
 /// The maximum size of a request body. A larger step would not fit into a frame to a peer.
 pub(super) const MAX_BODY_BYTES: usize = MAX_FRAME / 3 * 4;
-
-/// The request for one step of an import.
-#[derive(Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct StepRequest {
-    /// The command for the log, in base64.
-    command: String,
-}
-
-impl StepRequest {
-    /// Creates the request for this step.
-    #[must_use]
-    pub fn of(change: CopyChange) -> StepRequest {
-        let command = STANDARD.encode(Command::Copy(change).encode());
-        StepRequest { command }
-    }
-}
 
 pub(super) type ErrorResponse = (StatusCode, String);
 
@@ -198,7 +165,7 @@ fn kv_error_response(error: KvError) -> ErrorResponse {
 #[cfg(test)]
 mod tests {
     use status::{MemberStatus, NodeStatus};
-    use storage::machine::{CopyStep, MirrorChange, MirrorRange, MirrorStep, SourceObservation};
+    use storage::machine::{CopyChange, CopyStep, MirrorChange, MirrorRange, MirrorStep, SourceObservation};
 
     use super::*;
     use crate::http::tests::test_state;

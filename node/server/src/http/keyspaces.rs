@@ -5,6 +5,8 @@
 
 use std::sync::Arc;
 
+use admin_api::FailureBody;
+use admin_api::keyspaces::{KeyspaceRequest, PATH};
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -16,15 +18,12 @@ use status::KeyspaceStatus;
 use tracing::info;
 
 use super::audit::AuditEntry;
-pub use crate::admin::keyspaces::{
-    DeletionRisk, InitialPlacement, KeyspaceRequest, KeyspaceRouteSources, no_quorum_advice,
-};
-use crate::admin::keyspaces::{KeyspaceAdmin, KeyspaceError};
+use crate::admin::keyspaces::{KeyspaceAdmin, KeyspaceError, KeyspaceRouteSources};
 use crate::directory::AdminState;
 
 pub(super) fn router(pages: Arc<AdminState>, catalogue: KeyspaceRouteSources) -> Router {
     Router::new()
-        .route("/v1/keyspaces", get(list).post(change))
+        .route(PATH, get(list).post(change))
         .with_state(KeyspaceAdmin::new(pages, catalogue))
 }
 
@@ -75,7 +74,7 @@ impl IntoResponse for KeyspaceError {
         } else {
             StatusCode::CONFLICT
         };
-        let answer = json!({ "outcome": "refused", "reason": reason, "again": retryable });
+        let answer = FailureBody::refused(&reason, retryable);
         (code, Json(answer)).into_response()
     }
 }

@@ -1,22 +1,19 @@
 //! `POST /v1/move-leader`: transfers the leadership of a keyspace. Any of its replicas accepts the request.
 
+use admin_api::FailureBody;
+use admin_api::leadership::{MoveLeaderRequest, PATH};
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use axum::{Extension, Json, Router};
 use base::audit::{Actor, Outcome};
-use serde_json::json;
 use settings::keyspace::DEFAULT;
 
 use super::audit::AuditEntry;
 use super::refusal;
 use crate::admin::leadership::{self, MoveLeaderError};
-pub use crate::admin::leadership::{LeaderMoved, MoveLeaderRequest};
 use crate::cluster_logs::ClusterLogs;
-
-/// A `POST` of a [`MoveLeaderRequest`] returns [`LeaderMoved`].
-pub const PATH: &str = "/v1/move-leader";
 
 pub(crate) fn router(logs: ClusterLogs) -> Router {
     Router::new().route(PATH, post(move_leader)).with_state(logs)
@@ -40,7 +37,7 @@ async fn move_leader(
     audit.reason(&error);
     let code = match error {
         MoveLeaderError::Unconfirmed(_) => {
-            let body = json!({ "outcome": "unknown", "reason": error.to_string(), "again": false });
+            let body = FailureBody::unknown(&error, false);
             return (StatusCode::SERVICE_UNAVAILABLE, Json(body)).into_response();
         }
         MoveLeaderError::Unserved(_) | MoveLeaderError::NoLeader => StatusCode::SERVICE_UNAVAILABLE,

@@ -1,33 +1,13 @@
 //! `/v1/log-level`: shows and changes the log level of this process. A restart returns to the configured level.
 
+use admin_api::log_level::{LogLevel, LogLevelRequest};
 use axum::http::StatusCode;
 use axum::{Extension, Json};
 use base::log_filter;
-use serde::{Deserialize, Serialize};
 use settings::parse_log_level;
 use tracing::warn;
 
 use super::audit::AuditEntry;
-
-/// The path of this route.
-pub const PATH: &str = "/v1/log-level";
-
-/// The body of a `POST`.
-#[derive(Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct LogLevelRequest {
-    /// A value for `log.level`; `null` restores the configured level.
-    pub level: Option<String>,
-}
-
-/// The response to both methods.
-#[derive(Debug, Serialize, Deserialize)]
-pub struct LogLevel {
-    /// The filter directives in effect.
-    pub level: String,
-    /// The filter directives from the settings.
-    pub configured: String,
-}
 
 type LogLevelResult = Result<Json<LogLevel>, (StatusCode, String)>;
 

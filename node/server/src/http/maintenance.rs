@@ -6,8 +6,9 @@
 //! * `DELETE /v1/maintenance/NAME` ends a permit
 
 use std::sync::Arc;
-use std::time::Duration;
 
+use admin_api::FailureBody;
+use admin_api::maintenance::{PATH, PermitRequest, PermitStatus, RESPONSE_TIMEOUT, StopPreview};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -15,7 +16,6 @@ use axum::routing::{get, post};
 use axum::{Extension, Json, Router};
 use control::permits;
 use quorum::NodeId;
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use status::MemberStatus;
 use storage::machine::{MaintenancePermits, PermitKind};
@@ -25,52 +25,8 @@ use super::audit::AuditEntry;
 use super::drain;
 use crate::maintenance::{MAX_PERMIT_SECONDS, MaintenanceManager, PermitError};
 
-/// The old path of these routes, which nodes of every version serve.
-pub const PATH: &str = "/v1/absence";
-
 /// The current name of [`PATH`]. The CLI calls the old path, because nodes of every version serve it.
 const STANDARD_PATH: &str = "/v1/maintenance";
-
-/// The time within which a node responds to a request for a permit.
-pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
-
-/// A request for a maintenance permit.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct PermitRequest {
-    /// The name or number of the node that is to stop.
-    pub node: String,
-    /// How long the node may be down, in seconds.
-    pub seconds: u64,
-    /// Whether to grant the permit even if a log needs the node. Also accepted as `force`.
-    #[serde(default, alias = "force")]
-    pub anyway: bool,
-    /// Whether the node will stop without renewing the permit first.
-    #[serde(default)]
-    pub taken: bool,
-}
-
-/// An active maintenance permit.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct PermitStatus {
-    /// The name of the node.
-    pub node: String,
-    /// The remaining time of the permit.
-    pub seconds_left: u64,
-    /// How the permit was obtained, and so whether it can still be withdrawn.
-    pub kind: PermitKind,
-    /// As [`StopPreview::stops`]. Only the response to a request has this field, and older builds omit it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub stops: Option<Vec<String>>,
-}
-
-/// The effect of stopping a node now.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct StopPreview {
-    /// The node's keyspaces that cannot commit or cannot elect a leader while it and the nodes in maintenance are
-    /// stopped.
-    pub stops: Vec<String>,
-}
 
 pub(crate) fn router(manager: Arc<MaintenanceManager>) -> Router {
     let routes = |path: &str| {
@@ -183,7 +139,7 @@ impl IntoResponse for PermitError {
             PermitError::Unsupported(_) => (StatusCode::NOT_IMPLEMENTED, true),
             _ => (StatusCode::CONFLICT, true),
         };
-        let mut body = json!({ "outcome": "refused", "reason": self.to_string(), "again": again });
+        let mut body = json!(FailureBody::refused(&self, again));
         if let PermitError::Refused(refusal) | PermitError::Withdrawn(refusal) = self {
             body["keyspaces"] = refusal.findings.into_iter().map(|finding| finding.log).collect();
         }

@@ -1,6 +1,6 @@
 //! The admin port: metrics, probes, status and administration over HTTP. `docs/reference/http-api.md` is the reference.
 //!
-//! * `/livez`, `/readyz`: whether the node works, and whether clients should use it ([`probes`](engine::probes)). On
+//! * `/livez`, `/readyz`: whether the node works, and whether clients should use it ([`probes`](api::probes)). On
 //!   this port they do not depend on a quorum, because a partitioned node that serves stale reads must stay reachable.
 //! * `/health`: whether requests succeed, as in etcd. It fails without a leader; `?serializable=true` checks local
 //!   reads only.
@@ -30,36 +30,37 @@ mod audit;
 mod authorization;
 mod console;
 mod dispatch;
-pub mod drain;
-pub mod drill;
-pub mod import;
-pub mod keyspaces;
-pub mod leadership;
+mod drain;
+mod drill;
+mod import;
+mod keyspaces;
+pub(crate) mod leadership;
 pub(crate) mod listeners;
-pub mod log_level;
-pub mod maintenance;
-pub mod reconfigure;
+mod log_level;
+pub(crate) mod maintenance;
+mod reconfigure;
 #[cfg(test)]
 mod reference_tests;
-pub mod revocations;
-pub mod rollback;
+pub(crate) mod revocations;
+mod rollback;
 pub mod routes;
 mod token_guard;
-pub mod tokens;
+mod tokens;
 
-pub use keyspaces::KeyspaceRouteSources;
+pub use crate::admin::keyspaces::KeyspaceRouteSources;
 
 use std::sync::Arc;
 
+use admin_api::{BACKUP_PATH, FailureBody};
 use api::ETCD_VERSION;
 use api::listen::{self, AcceptedConnection, HttpVersion, Port, RequestRejection};
+use api::probes::{CheckNameParam, ProbeError, ProbeRequest, UrlQuery, live_checks, ready_checks};
 use axum::extract::{Query, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use engine::metrics::{LastCommit, QuorumHealth, etcd, openmetrics};
-use engine::probes::{CheckNameParam, ProbeError, ProbeRequest, UrlQuery, live_checks, ready_checks};
 use prometheus::TextEncoder;
 use prometheus::proto::MetricFamily;
 use serde::{Deserialize, Serialize};
@@ -69,9 +70,6 @@ use tokio::sync::watch;
 use tonic::codegen::Service as _;
 
 use crate::directory::AdminState;
-
-/// The path of the backup route, in each keyspace.
-pub const BACKUP_PATH: &str = "/v1/backup";
 
 /// Serves the admin port until `stop` becomes true. `more` has additional node-wide routes.
 pub async fn serve(
@@ -129,14 +127,14 @@ pub fn client_port_routes(pages: Arc<AdminState>) -> Router {
 /// Returns the response to a request that had no effect. After status 503 it may succeed later, or on another node.
 fn refusal(code: StatusCode, reason: &impl ToString) -> Response {
     let again = code == StatusCode::SERVICE_UNAVAILABLE;
-    let body = json!({ "outcome": "refused", "reason": reason.to_string(), "again": again });
+    let body = FailureBody::refused(reason, again);
     (code, Json(body)).into_response()
 }
 
 fn router(pages: Arc<AdminState>, has_tls: bool) -> Router {
     let of_the_node = Router::new()
         .route("/v1/drain", post(drain::drain))
-        .route(log_level::PATH, get(log_level::show).post(log_level::change))
+        .route(admin_api::log_level::PATH, get(log_level::show).post(log_level::change))
         .merge(tokens::router())
         .merge(console::router(has_tls))
         .with_state(pages.clone());

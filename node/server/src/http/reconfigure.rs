@@ -7,6 +7,7 @@
 
 use std::sync::Arc;
 
+use admin_api::reconfigure::{ChangeRequest, ChangeResponse};
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -16,7 +17,6 @@ use quorum::{Member, Proposal};
 
 use super::audit::AuditEntry;
 use crate::admin::reconfigure::execute;
-pub use crate::admin::reconfigure::{ChangeRequest, ChangeResponse};
 use crate::directory::AdminState;
 
 /// Describes a request for the audit log, and returns whether it is a dry run.

@@ -3,20 +3,17 @@
 
 use std::sync::Arc;
 
+use admin_api::revocations::{PATH, RevocationRequest, RevokedNode};
+use admin_api::{FailureBody, FailureOutcome};
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Extension, Json, Router};
 use engine::requests::RequestError;
-use serde_json::json;
 
 use super::audit::AuditEntry;
 use crate::admin::revocations::{RevocationAdmin, RevocationRequestError};
-pub use crate::admin::revocations::{RevocationRequest, RevokedNode};
-
-/// The path of both routes.
-pub const PATH: &str = "/v1/revocations";
 
 pub(crate) fn router(admin: RevocationAdmin) -> Router {
     Router::new()
@@ -58,11 +55,15 @@ async fn change(
 impl IntoResponse for RevocationRequestError {
     fn into_response(self) -> Response {
         let (code, outcome) = match self {
-            Self::Refused(_) | Self::TooMany => (StatusCode::CONFLICT, "refused"),
-            Self::Request(RequestError::Unknown(_)) => (StatusCode::GATEWAY_TIMEOUT, "unknown"),
-            Self::Version(_) | Self::Request(_) => (StatusCode::SERVICE_UNAVAILABLE, "refused"),
+            Self::Refused(_) | Self::TooMany => (StatusCode::CONFLICT, FailureOutcome::Refused),
+            Self::Request(RequestError::Unknown(_)) => (StatusCode::GATEWAY_TIMEOUT, FailureOutcome::Unknown),
+            Self::Version(_) | Self::Request(_) => (StatusCode::SERVICE_UNAVAILABLE, FailureOutcome::Refused),
         };
-        let body = json!({ "outcome": outcome, "reason": self.to_string(), "again": code.is_server_error() });
+        let body = FailureBody {
+            outcome,
+            reason: self.to_string(),
+            again: code.is_server_error(),
+        };
         (code, Json(body)).into_response()
     }
 }

@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use admin_api::rollback::{PATH, RollbackRequest, RollbackStatus, TOMBSTONES_PATH};
 use axum::extract::{DefaultBodyLimit, Path, State};
 use axum::http::StatusCode;
 use axum::routing::{get, post};
@@ -11,39 +12,14 @@ use axum::{Extension, Json, Router};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use engine::capacity::CapacityError;
-use serde::{Deserialize, Serialize};
+use status::capacity::CapacityError;
 use storage::machine::{KeyspaceTombstone, KvError, RollbackCommand, RollbackStep};
 
 use super::audit::AuditEntry;
 use super::import::{ErrorResponse, MAX_BODY_BYTES, render};
 use crate::admin::import::ImportError;
 use crate::admin::rollback;
-pub use crate::admin::rollback::{RollbackStatus, check_versions};
 use crate::directory::AdminState;
-
-/// A `POST` of a [`RollbackRequest`] here, in any keyspace, returns the [`RollbackStatus`].
-pub const PATH: &str = "/v1/rollback";
-
-/// A `GET` of this path followed by `/NAME`, in `default`, returns the [`KeyspaceTombstone`] of that name, or `null`.
-pub const TOMBSTONES_PATH: &str = "/v1/tombstones";
-
-/// The request for one step of a rollback. The default request only reads the status.
-#[derive(Debug, Default, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct RollbackRequest {
-    /// The command for the log, in base64.
-    command: Option<String>,
-}
-
-impl RollbackRequest {
-    /// Creates the request for this step.
-    #[must_use]
-    pub fn of(command: &RollbackCommand) -> RollbackRequest {
-        let command = Some(STANDARD.encode(command.encode()));
-        RollbackRequest { command }
-    }
-}
 
 pub(super) fn router() -> Router<Arc<AdminState>> {
     let steps = Router::new().route(PATH, post(execute).layer(DefaultBodyLimit::max(MAX_BODY_BYTES)));

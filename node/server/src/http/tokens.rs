@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use admin_api::FailureBody;
+use admin_api::tokens::{PATH, TokenRequest};
 use axum::extract::{Path, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -15,12 +17,7 @@ use settings::token::check_name;
 use super::audit::AuditEntry;
 use super::refusal;
 use crate::admin::tokens::{self, TokenChangeError};
-pub use crate::admin::tokens::{CreatedToken, MAX_CLOCK_SKEW_SECONDS, TokenList, TokenRequest, TokenStatus, timestamp};
 use crate::directory::AdminState;
-
-/// A `GET` returns the [`TokenList`], and a `POST` of a [`TokenRequest`] returns a [`CreatedToken`]. A `DELETE` of this
-/// path followed by `/NAME` revokes a token.
-pub const PATH: &str = "/v1/tokens";
 
 pub(super) fn router() -> Router<Arc<AdminState>> {
     Router::new()
@@ -75,7 +72,7 @@ fn reject(audit: &AuditEntry, error: &TokenChangeError) -> Response {
     let code = match error {
         TokenChangeError::Request(RequestError::Unknown(_) | RequestError::Stopping) => {
             let reason = format!("{error}; `synod token list` shows whether the token exists");
-            let body = json!({ "outcome": "unknown", "reason": reason, "again": true });
+            let body = FailureBody::unknown(&reason, true);
             return (StatusCode::SERVICE_UNAVAILABLE, Json(body)).into_response();
         }
         TokenChangeError::InvalidName(_) | TokenChangeError::InvalidLifetime => StatusCode::BAD_REQUEST,

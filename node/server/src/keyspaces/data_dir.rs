@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 
 use base::failure::{FatalError, during};
 use base::space::DiskReserve;
-use engine::capacity::KEYSPACE_BYTES;
 use paxos::MemberId;
 use quorum::NodeId;
 use settings::Settings;
 use settings::keyspace::KeyspaceRecord;
+use status::capacity::KEYSPACE_BYTES;
 use storage::machine::{Keyspace, KeyspaceDiskState, Participation};
 use storage::{DirectoryStatus, Store};
 use tracing::{info, warn};

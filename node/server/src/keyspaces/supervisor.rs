@@ -9,15 +9,15 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
+use api::probes::has_started;
 use base::audit::{Event, Outcome};
 use bytes::Bytes;
 use control::replicas::{
     LocalReplica, ReplicaAction, ReplicaController, ReplicaTimings, ReplicaView, RunningReplica, opens_at_start,
 };
-use engine::probes::has_started;
 use engine::requests::RequestError;
-use engine::resource_limits::MAX_CONCURRENT_OPENS;
 use paxos::MemberId;
+use resources::limits::MAX_CONCURRENT_OPENS;
 use settings::Settings;
 use settings::keyspace::KeyspaceRecord;
 use storage::machine::{Command, DeletionCommand, Keyspace, KeyspaceChange, Keyspaces};

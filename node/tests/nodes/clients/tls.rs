@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cli::certs::{CertificateAuthority, CertificateFiles};
+use layout::certs::{CertificateAuthority, CertificateFiles};
 use quorum::NodeId;
 use rustls::version::{TLS12, TLS13};
 use rustls::{AlertDescription, ClientConfig, RootCertStore, SupportedProtocolVersion};

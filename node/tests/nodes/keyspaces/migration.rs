@@ -9,6 +9,7 @@ mod source;
 use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use admin_api::import::ImportInfo;
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::lease_client::LeaseClient;
@@ -19,7 +20,6 @@ use proto::etcdserverpb::{
     LeaseTimeToLiveRequest, PutRequest, RequestOp, TxnRequest,
 };
 use proto::mvccpb::KeyValue;
-use server::http::import::ImportInfo;
 use storage::machine::Mirror;
 use tonic::transport::Channel;
 use tonic::{Code, Status};

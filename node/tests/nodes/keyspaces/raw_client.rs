@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cli::certs::{CertificateAuthority, CertificateFiles};
+use layout::certs::{CertificateAuthority, CertificateFiles};
 use prost::Message;
 use proto::etcdserverpb::{RangeResponse, ResponseHeader, StatusResponse};
 use quorum::NodeId;

@@ -4,6 +4,8 @@ use std::path::Path;
 use std::process::Output;
 
 use ::backup::RestoreSteps;
+use admin_api::import::StepRequest;
+use admin_api::keyspaces::KeyspaceRequest;
 use proto::etcdserverpb::auth_client::AuthClient;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::lease_client::LeaseClient;
@@ -11,8 +13,6 @@ use proto::etcdserverpb::{
     AuthenticateRequest, CompactionRequest, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest,
 };
 use proto::mvccpb::KeyValue;
-use server::http::import::StepRequest;
-use server::http::keyspaces::KeyspaceRequest;
 use status::NodeStatus;
 use storage::machine::{CopyChange, CopyStep};
 use tonic::transport::Channel;

@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
+use admin_api::import::{PATH, StepRequest};
 use futures_util::future::join_all;
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{DefragmentRequest, RequestOp, SnapshotRequest, TxnRequest};
-use server::http::import::{PATH, StepRequest};
 use storage::machine::{CopyChange, CopyStep};
 use tonic::{Code, Status};
 

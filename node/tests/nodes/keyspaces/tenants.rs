@@ -3,7 +3,7 @@
 use std::fs;
 use std::sync::Arc;
 
-use cli::certs::{CertificateAuthority, CertificateFiles};
+use layout::certs::{CertificateAuthority, CertificateFiles};
 use rustls::ClientConfig;
 use tonic::Status;
 

@@ -95,7 +95,7 @@ impl StandaloneNode {
         let fail = |error: &TablesError| panic!("memory does not fail: {error}");
         let hub = machine.hub(WatchLimits::default());
         let watches = WatchHandle::new(intervals);
-        let thread = engine::reserved_thread::ReservedThread::start("watches").expect("the thread starts");
+        let thread = base::reserved_thread::ReservedThread::start("watches").expect("the thread starts");
         let dispatcher = watches.start_dispatcher(thread, hub, WatchMetrics::new(&registry), fail);
         let log = InstantLog {
             machine,
@@ -113,7 +113,7 @@ impl StandaloneNode {
         let leases = LeaseHandle {
             table: keeper,
             client: leases::LeaseClient::open(requests.clone(), timeout, counted),
-            min_ttl: leases::min_ttl(Duration::from_secs(1)),
+            min_ttl: settings::min_lease_ttl(Duration::from_secs(1)),
             stopping: stopped.clone(),
         };
         let api = Api::new(

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use cli::certs::CertificateFiles;
+use layout::certs::CertificateFiles;
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, IsCa, Issuer, KeyIdMethod, KeyPair,
     RevokedCertParams, SanType,

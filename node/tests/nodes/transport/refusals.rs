@@ -1,7 +1,7 @@
 //! Tests that invalid peers are rejected, and that both sides report it.
 
 use bytes::Bytes;
-use cli::certs::CertificateFiles;
+use layout::certs::CertificateFiles;
 use prometheus::Registry;
 use quorum::NodeId;
 use tokio::sync::mpsc;

@@ -4,8 +4,8 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use base::reserved_thread::ReservedThread;
 use engine::metrics::WatchMetrics;
-use engine::reserved_thread::ReservedThread;
 use settings::TimingSettings;
 use storage::machine::watch::{CloseReason, HistoryScan, Mailbox, OpenWatches, WatchHub, WatchSpec};
 use storage::tables::{Tables, TablesError};

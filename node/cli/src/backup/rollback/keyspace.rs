@@ -2,23 +2,24 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow, bail};
+use admin_api::import::ImportInfo;
+use admin_api::rollback::{RollbackRequest, RollbackStatus};
+use anyhow::{Result, bail};
 use backup::RestoreSteps;
-use client::survey::admin::get;
+use client::admin::import::{CopyError, ImportStepSender, STEP_RETRY_TIMEOUT, retry_until};
+use client::admin::{AdminError, RetryPolicy, calls};
 use client::survey::cluster_status::ClusterStatus;
-use server::http::import::ImportInfo;
-use server::http::rollback::{PATH, RollbackRequest, RollbackStatus, check_versions};
+use engine::peer_versions;
 use status::{BackupStatus, NodeStatus};
 use storage::machine::{CopyStep, RollbackCommand, RollbackPage, RollbackProgress, RollbackStep};
+use transport::wire::ROLLBACK_SINCE;
 
-use crate::copy::{CopyError, ImportStepSender, STEP_RETRY_TIMEOUT, STEP_TIMEOUT, fetch_terms, retry_until};
-use crate::keyspace::AdminTarget;
-use crate::snapshot::progress_bar;
+use crate::keyspace_client::AdminTarget;
+use crate::output::progress_bar;
 
 /// A keyspace of the running cluster.
 pub(super) struct LiveKeyspace<'a> {
     sender: ImportStepSender<'a>,
-    timeout: Duration,
 }
 
 impl<'a> LiveKeyspace<'a> {
@@ -26,14 +27,14 @@ impl<'a> LiveKeyspace<'a> {
     pub(super) fn open(name: &'a str, admin: &'a AdminTarget) -> Result<LiveKeyspace<'a>> {
         let nodes = admin.nodes();
         // Any node of the cluster may later become a member of the keyspace.
-        check_versions(ClusterStatus::fetch(&nodes.admin)?.most_current())?;
+        let cluster = ClusterStatus::fetch(&nodes.admin)?;
+        peer_versions::check(cluster.most_current(), ROLLBACK_SINCE, "rollbacks")?;
         match nodes.find(name) {
             None => bail!("there is no keyspace {name} in this cluster. `synod backup restore` restores a purged one"),
             Some(found) if found.deleted.is_some() => bail!("{name} is deleted: undelete it first"),
             Some(found) if found.restoring => bail!("a restore or migration into {name} is unfinished"),
             Some(_) => Ok(LiveKeyspace {
-                sender: ImportStepSender::new(name, admin)?,
-                timeout: admin.nodes.timeout,
+                sender: ImportStepSender::new(name, &admin.client())?,
             }),
         }
     }
@@ -45,19 +46,12 @@ impl<'a> LiveKeyspace<'a> {
 
     /// Returns the size limit of a step, and the free space.
     pub(super) fn read_limits(&self) -> Result<ImportInfo> {
-        fetch_terms(&self.sender.endpoints, self.timeout)
+        Ok(self.sender.read_info()?)
     }
 
     /// Returns the keyspace's status at the first replica that responds.
-    pub(super) fn read_status(&self) -> Result<NodeStatus> {
-        let mut reasons = Vec::new();
-        for endpoint in &self.sender.endpoints {
-            match get(endpoint, "/v1/status", self.timeout) {
-                Ok(text) => return serde_json::from_str(&text).with_context(|| endpoint.clone()),
-                Err(error) => reasons.push(error.to_string()),
-            }
-        }
-        Err(anyhow!(reasons.join("; ")))
+    pub(super) fn read_status(&self) -> Result<NodeStatus, AdminError> {
+        self.sender.client().send(&calls::read_status())
     }
 
     /// Waits until `revision` can be restored from the keyspace's archive.
@@ -112,8 +106,7 @@ impl<'a> LiveKeyspace<'a> {
     }
 
     fn post(&mut self, request: &RollbackRequest) -> Result<RollbackStatus> {
-        let json = serde_json::to_string(request)?;
-        let deadline = Instant::now() + STEP_RETRY_TIMEOUT;
-        Ok(retry_until(deadline, || self.sender.post(PATH, &json, STEP_TIMEOUT))?)
+        let call = calls::propose_rollback_step(request, RetryPolicy::For(STEP_RETRY_TIMEOUT));
+        Ok(self.sender.call(&call)?)
     }
 }

@@ -10,12 +10,12 @@ use std::io::IsTerminal;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use admin_api::rollback::RollbackStatus;
 use anyhow::{Context, Result, bail};
 use archive::Target;
 use clap::{ArgGroup, Args};
 use paxos::Slot;
 use serde_json::json;
-use server::http::rollback::RollbackStatus;
 use status::BackupStatus;
 use storage::machine::{RollbackPhase, RollbackProgress, RollbackStep};
 
@@ -24,7 +24,7 @@ use self::plan::RollbackPlan;
 use super::live::is_same_archive;
 use super::point::PointArgs;
 use super::source::SourceArgs;
-use crate::keyspace::AdminTarget;
+use crate::keyspace_client::AdminTarget;
 use crate::output::{print_step, print_step_with};
 
 const NO_UNDO: &str = "the replaced state cannot be restored (--no-undo accepts that)";

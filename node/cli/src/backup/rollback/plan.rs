@@ -11,10 +11,11 @@ use super::keyspace::LiveKeyspace;
 use crate::backup::command_line::PrintedCommand;
 use crate::backup::live::{LiveCluster, is_same_archive};
 use crate::backup::node_backup::{NodeBackup, hex};
+use crate::backup::origin;
 use crate::backup::restore::{last_archived_revision, rebuild};
 use crate::backup::source::choices;
-use crate::backup::{fetch_tombstone, origin, work_directory};
-use crate::snapshot::MAX_JOURNAL_BYTES;
+use crate::restore::{MAX_JOURNAL_BYTES, fetch_tombstone};
+use crate::work_directory::work_directory;
 
 /// More revisions than a lost keyspace can have served after the end of its archive.
 const UNARCHIVED_REVISIONS: i64 = 1_000_000_000;

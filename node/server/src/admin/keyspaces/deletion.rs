@@ -8,6 +8,7 @@
 
 use std::time::Duration;
 
+use admin_api::keyspaces::DeletionRisk;
 use base::clock::unix_time;
 use control::assessment::check_deletion;
 use quorum::resilience::{DurabilityHazard, FailureDomain};
@@ -19,7 +20,7 @@ use tracing::warn;
 
 use super::error::lacks_quorum;
 use super::home::members_of;
-use super::{DeletionRisk, KeyspaceAdmin, KeyspaceError, catalogue_entry};
+use super::{KeyspaceAdmin, KeyspaceError, catalogue_entry};
 use crate::admin::rollback;
 
 /// More revisions than the members of an unsealed keyspace can have served without this node's knowledge.

@@ -1,5 +1,6 @@
 //! The errors of keyspace requests. Each message includes a suggested fix.
 
+use admin_api::keyspaces::no_quorum_advice;
 use engine::requests::RequestError;
 use paxos::{RejectionReason, UnknownOutcome};
 use settings::keyspace::DEFAULT;
@@ -12,15 +13,6 @@ pub(crate) struct KeyspaceError {
     /// Whether the same request may succeed later or on another node.
     pub(crate) retryable: bool,
     pub(crate) reason: String,
-}
-
-/// Returns the suggested fix for a keyspace whose log has no quorum.
-#[must_use]
-pub fn no_quorum_advice(name: &str) -> String {
-    format!(
-        "`synod status --keyspace {name}` shows the members that are missing or have a full disk: bring them back, or free space. \
-         If its quorum is permanently lost, `synod keyspace delete {name} --accept-risk lost-writes` gives it up, and `synod recover --keyspace {name}` then saves what is left"
-    )
 }
 
 /// Returns whether a request has failed for lack of a quorum.

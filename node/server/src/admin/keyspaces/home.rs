@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
 
+use admin_api::keyspaces::InitialPlacement;
 use control::assessment::assess_creation;
 use engine::capacity::admit_keyspace;
 use engine::peer_versions;
-use engine::resource_limits::{MAX_CONCURRENT_OPENS, check_keyspace_limits};
 use quorum::{Configuration, Epoch, Member, Proposal};
+use resources::limits::{MAX_CONCURRENT_OPENS, check_keyspace_limits};
 use settings::keyspace::{DEFAULT, check_name};
 use settings::restored::RESTORE_EPOCH;
 use status::NodeStatus;
@@ -15,7 +16,7 @@ use storage::machine::{Keyspace, KeyspaceChange, Keyspaces, PlacementCommand, Pl
 use transport::wire::KEYSPACES_SINCE;
 
 use super::placement::check_backup;
-use super::{InitialPlacement, KeyspaceAdmin, KeyspaceError};
+use super::{KeyspaceAdmin, KeyspaceError};
 
 impl KeyspaceAdmin {
     pub(super) async fn create(

@@ -1,6 +1,6 @@
 //! The list of keyspaces, as this node sees them.
 
-use control::members;
+use control::controller::members;
 use control::verdict::{Compliance, Residency};
 use quorum::{Configuration, Member};
 use settings::keyspace::DEFAULT;

@@ -15,20 +15,16 @@ mod move_plan;
 mod placement;
 mod reads;
 mod remote;
-mod request;
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use admin_api::keyspaces::KeyspaceRequest;
 use base::audit::Actor;
 use quorum::NodeId;
 use serde_json::{Value, json};
 use storage::machine::{Command, Keyspace, KeyspaceChange, Keyspaces, KvError};
 use tracing::info;
-
-pub use error::no_quorum_advice;
-pub use placement::InitialPlacement;
-pub use request::{DeletionRisk, KeyspaceRequest};
 
 use engine::current_state::StateHandle;
 use engine::peer_versions::{self, VersionError};

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use admin_api::keyspaces::InitialPlacement;
 use archive::BucketUrl;
 use control::assessment::{Change, Risk};
 use engine::peer_versions;
 use quorum::{Configuration, Member};
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use settings::keyspace::DEFAULT;
 use status::{NodeStatus, SystemChooser};
@@ -17,18 +17,7 @@ use super::home::check_home;
 use super::move_plan::MovePlanner;
 use super::{KeyspaceAdmin, KeyspaceError, catalogue_entry};
 
-/// The placement of a new keyspace.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct InitialPlacement {
-    /// The regions whose nodes hold the keyspace. An empty list means all nodes.
-    pub regions: Vec<String>,
-    /// Where the keyspace is archived. It must be given with regions if the nodes have a backup URL.
-    #[serde(default)]
-    pub backup: Option<PlacementBackup>,
-}
-
-/// The fields of [`KeyspaceRequest::Place`](super::KeyspaceRequest::Place).
+/// The fields of [`KeyspaceRequest::Place`](admin_api::keyspaces::KeyspaceRequest::Place).
 pub(super) struct PlaceRequest {
     pub(super) regions: Vec<String>,
     pub(super) home: Option<String>,

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use admin_api::keyspaces::KeyspaceRequest;
 use base::audit::{Actor, Event};
 use quorum::NodeId;
 use serde_json::Value;
@@ -14,7 +15,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 use transport::PeerAddress;
 
-use super::{KeyspaceAdmin, KeyspaceError, KeyspaceRequest};
+use super::{KeyspaceAdmin, KeyspaceError};
 use crate::admin::token_check;
 use crate::calls::{CallRequest, CallResponse, ForwardedChange};
 

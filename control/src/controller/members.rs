@@ -1,0 +1,176 @@
+//! What a keyspace must do next so that its members follow those of the cluster (S4) and its placement (S5).
+
+use bytes::Bytes;
+use quorum::{Configuration, Epoch, Member, NodeId};
+use storage::machine::{Command, GoalRecord, Keyspace, KeyspaceChange, PlacementStep};
+
+use super::{Blocker, CatalogueView, LeaderView, MemberSource, Purpose, Reconfiguration};
+use crate::assessment::unaccepted_risk;
+use crate::mutant::{ControlMutant, mutated};
+use crate::system_chooser::{MemberFitError, SystemChooser};
+
+/// Returns the configuration that a keyspace should reach. `present` is its newest configuration, which the catalogue
+/// must have, and `cluster` is that of `default`.
+///
+/// # Errors
+/// Returns the blocker if the keyspace cannot follow the cluster until an administrator acts.
+pub fn target(
+    row: &Keyspace,
+    present: &Configuration,
+    cluster: &Configuration,
+    chooser: &SystemChooser,
+) -> Result<Configuration, Blocker> {
+    let target = row.target_configuration_with(present, cluster, |members| chooser.system_for(present, members));
+    let target = target.map_err(|error| blocker_for(present, error))?;
+    if !target.is_same(present)
+        && let Some(domain) = unaccepted_risk(row, present, &target, cluster)
+    {
+        let (system, domain) = (present.spec().to_string(), domain.to_string());
+        return Err(Blocker::UnacceptedRisk { system, domain });
+    }
+    Ok(target)
+}
+
+/// Returns the members of `present` that must catch up before they vote in `target`.
+#[must_use]
+pub fn awaited(present: &Configuration, target: &Configuration) -> Vec<NodeId> {
+    let is_member = |member: &&Member| {
+        let is_replaced_voter = present.member(member.node).is_some_and(|known| known.role.votes());
+        is_replaced_voter || present.index_of(member.node, member.incarnation).is_some()
+    };
+    let new_voters = target.new_voters(present).into_iter();
+    new_voters.filter(is_member).map(|member| member.node).collect()
+}
+
+/// Returns the command that records `present` in the catalogue, if that has only older configurations. New members
+/// start only once they find themselves there.
+pub(crate) fn introduction(row: &Keyspace, present: &Configuration) -> Option<Bytes> {
+    let is_missing = row.newest().is_none_or(|known| known.epoch() < present.epoch());
+    is_missing.then(|| Command::Keyspace(KeyspaceChange::introduce(row.number, present.clone())).encode())
+}
+
+fn blocker_for(present: &Configuration, error: MemberFitError) -> Blocker {
+    match error {
+        MemberFitError::Goal { survive, cause } => Blocker::GoalUnmet {
+            survive,
+            cause: cause.to_string(),
+        },
+        error => Blocker::SystemMismatch {
+            system: present.spec().to_string(),
+            cause: error.to_string(),
+        },
+    }
+}
+
+/// The next steps for the members of a log. The default value means that they are at their target.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct MemberPlan {
+    /// The command that the log of `default` needs.
+    pub(crate) catalogue: Option<Bytes>,
+    /// S5: the command with which the keyspace's log adopts a new placement.
+    pub(crate) adoption: Option<Bytes>,
+    /// The next change, and the command that the keyspace's log must commit before it (S4, S5).
+    pub(crate) change: Option<(Reconfiguration, Bytes)>,
+    pub(crate) blocker: Option<Blocker>,
+}
+
+/// What a plan depends on. Round trips are not included, so their jitter neither costs work nor restarts a change.
+#[derive(Clone, Debug)]
+struct PlanInputs {
+    versions: (Epoch, bool, Epoch, Option<u64>),
+    row: Keyspace,
+    goal: Option<GoalRecord>,
+    home: String,
+}
+
+/// Plans again only when the inputs have changed.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct MemberPlanner {
+    cached: Option<(PlanInputs, MemberPlan)>,
+}
+
+impl MemberPlanner {
+    pub(crate) fn plan(&mut self, view: &LeaderView) -> MemberPlan {
+        let catalogue = match &view.members {
+            MemberSource::Administrator => return MemberPlan::default(),
+            MemberSource::Unknown => return MemberPlan::blocked(Blocker::CatalogueUnknown),
+            MemberSource::Catalogue(catalogue) => catalogue,
+        };
+        let (cluster, disk) = (catalogue.cluster, catalogue.disk);
+        if catalogue.may_stop || cluster.index_of(disk.node, disk.incarnation).is_none() {
+            return MemberPlan::blocked(Blocker::LeaderRemoved);
+        }
+        let adopted = catalogue.adopted.map(|adopted| adopted.version);
+        let versions = (view.present.epoch(), view.is_changing, cluster.epoch(), adopted);
+        if let Some((inputs, plan)) = &self.cached
+            && inputs.versions == versions
+            && (&inputs.row, inputs.goal.as_ref(), inputs.home.as_str()) == (catalogue.row, view.goal, view.home)
+        {
+            return plan.clone();
+        }
+        let inputs = PlanInputs {
+            versions,
+            row: catalogue.row.clone(),
+            goal: view.goal.cloned(),
+            home: view.home.to_owned(),
+        };
+        let plan = MemberPlan::new(view, catalogue).unwrap_or_else(MemberPlan::blocked);
+        self.cached = Some((inputs, plan.clone()));
+        plan
+    }
+}
+
+impl MemberPlan {
+    fn blocked(blocker: Blocker) -> MemberPlan {
+        MemberPlan {
+            blocker: Some(blocker),
+            ..MemberPlan::default()
+        }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        *self == MemberPlan::default()
+    }
+
+    fn new(view: &LeaderView, catalogue: &CatalogueView) -> Result<MemberPlan, Blocker> {
+        let (present, row, cluster) = (view.present, catalogue.row, catalogue.cluster);
+        let mut plan = MemberPlan {
+            catalogue: introduction(row, present),
+            ..MemberPlan::default()
+        };
+        if row.needs_adoption(catalogue.adopted) {
+            // The placement may bring a new home, from which a goal derives the quorum system.
+            plan.adoption = Some(row.follow_command(cluster.epoch()));
+        }
+        if !plan.is_empty() {
+            return Ok(plan);
+        }
+        if view.is_changing {
+            return Err(Blocker::ChangeInProgress { epoch: present.epoch() });
+        }
+        let chooser = SystemChooser::of(&view.to_log_view(), &view.round_trips);
+        let target = target(row, present, cluster, &chooser)?;
+        if target.is_same(present) {
+            match row.placement_step(catalogue.adopted, present) {
+                PlacementStep::Fence => {}
+                PlacementStep::Done if mutated(ControlMutant::ReconfiguredAtTarget) => {}
+                PlacementStep::Done => return Ok(plan),
+                PlacementStep::Settle(command) => {
+                    plan.catalogue = Some(command.encode());
+                    return Ok(plan);
+                }
+            }
+        }
+        let next = present.next_step_towards(&target);
+        let reconfiguration = Reconfiguration {
+            next: next.map_err(|errors| blocker_for(present, errors.into()))?,
+            waivers: row.waivers(cluster),
+            purpose: Purpose::Members {
+                cluster: cluster.epoch(),
+                placement: row.placement.as_ref().map(|placement| placement.version),
+            },
+        };
+        plan.change = Some((reconfiguration, row.follow_command(cluster.epoch())));
+        Ok(plan)
+    }
+}

@@ -1,0 +1,39 @@
+//! Rollbacks, and the tombstones of deleted keyspaces.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde::{Deserialize, Serialize};
+use storage::machine::{RollbackCommand, RollbackProgress};
+
+/// A `POST` of a [`RollbackRequest`] here, in any keyspace, returns the [`RollbackStatus`].
+pub const PATH: &str = "/v1/rollback";
+
+/// A `GET` of this path followed by `/NAME`, in `default`, returns the
+/// [`KeyspaceTombstone`](storage::machine::KeyspaceTombstone) of that name, or `null`.
+pub const TOMBSTONES_PATH: &str = "/v1/tombstones";
+
+/// The request for one step of a rollback. The default request only reads the status.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RollbackRequest {
+    /// The command for the log, in base64.
+    pub command: Option<String>,
+}
+
+impl RollbackRequest {
+    /// Creates the request for this step.
+    #[must_use]
+    pub fn of(command: &RollbackCommand) -> RollbackRequest {
+        let command = Some(STANDARD.encode(command.encode()));
+        RollbackRequest { command }
+    }
+}
+
+/// The state of a log's last rollback.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct RollbackStatus {
+    /// The progress of the rollback.
+    pub progress: RollbackProgress,
+    /// The store's revision.
+    pub revision: i64,
+}

@@ -1,0 +1,165 @@
+//! Sends keyspace queries and changes to the admin ports given on the command line.
+
+use std::time::{Duration, Instant};
+
+use admin_api::keyspaces::{KeyspaceRequest, no_quorum_advice};
+use anyhow::{Result, bail};
+use clap::Args;
+use client::admin::{AdminClient, RetryPolicy, calls};
+use client::survey::admin::{AdminCredentials, in_keyspace, keyspace_of, split_keyspace};
+use client::survey::cluster_status::{ClusterStatus, Endpoints};
+use serde_json::Value;
+use settings::keyspace::DEFAULT;
+use status::KeyspaceStatus;
+
+/// How long [`KeyspaceClient::send_with_retries`] repeats a request.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How often to check whether a keyspace has a leader.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How long a new keyspace may take to elect a leader.
+const FIRST_LEADER_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// A client for the keyspace routes of the admin API.
+pub(crate) struct KeyspaceClient<'a> {
+    pub(crate) admin: Endpoints,
+    operator: &'a AdminCredentials,
+}
+
+impl<'a> KeyspaceClient<'a> {
+    pub(crate) fn new(named: &Endpoints, operator: &'a AdminCredentials) -> KeyspaceClient<'a> {
+        let mut admin = named.clone();
+        // An endpoint may name a keyspace, but these routes belong to the node as a whole.
+        for endpoint in &mut admin.endpoints {
+            *endpoint = split_keyspace(endpoint).0.to_owned();
+        }
+        KeyspaceClient { admin, operator }
+    }
+
+    /// Sends the request to each node in turn, until one accepts it or rejects it permanently. Returns the
+    /// informational message in the response, if there is one.
+    pub(crate) fn send(&self, request: &KeyspaceRequest) -> Result<Option<String>> {
+        let call = calls::change_keyspace(request, RetryPolicy::EachEndpoint);
+        Ok(remark(&self.client().send(&call)?))
+    }
+
+    /// Like [`KeyspaceClient::send`], but repeats an idempotent request for a while after temporary failures.
+    pub(crate) fn send_with_retries(&self, request: &KeyspaceRequest) -> Result<Option<String>> {
+        Ok(remark(&self.request_with_retries(request)?))
+    }
+
+    /// Like [`KeyspaceClient::send_with_retries`], but returns the whole response.
+    pub(crate) fn request_with_retries(&self, request: &KeyspaceRequest) -> Result<Value> {
+        let call = calls::change_keyspace(request, RetryPolicy::For(RETRY_TIMEOUT));
+        Ok(self.client().send(&call)?)
+    }
+
+    /// Returns a client for the nodes, whichever keyspace the command line names.
+    pub(crate) fn client(&self) -> AdminClient {
+        AdminClient::new(&self.admin, self.operator)
+    }
+
+    /// Returns the keyspace's status at every member that can be reached.
+    pub(crate) fn live(&self, name: &str) -> Result<ClusterStatus> {
+        let mut admin = self.admin.clone();
+        for endpoint in &mut admin.endpoints {
+            *endpoint = in_keyspace(endpoint, name)?;
+        }
+        Ok(ClusterStatus::fetch_all(&admin)?)
+    }
+
+    /// Returns the keyspace's status from each node that responds, or `None` for a node that does not know the
+    /// keyspace.
+    pub(crate) fn views(&self, name: &str) -> impl Iterator<Item = Option<KeyspaceStatus>> {
+        let (client, endpoints) = (self.client(), self.admin.endpoints.iter());
+        let lists = endpoints.filter_map(move |endpoint| client.list_keyspaces_at(endpoint).ok());
+        lists.map(move |list| list.into_iter().find(|shown| shown.name == name))
+    }
+
+    /// Returns the keyspace's status from the first node that responds.
+    pub(crate) fn find(&self, name: &str) -> Option<KeyspaceStatus> {
+        self.views(name).next().flatten()
+    }
+
+    /// Waits for a leader in `home` (by default the current home region), and returns a message that names the leader
+    /// and its region. The leader is in another region if no node in the home region can lead.
+    pub(crate) fn wait_for_leader(&self, name: &str, home: Option<&str>) -> Result<String> {
+        let started_at = Instant::now();
+        let is_at_home = |shown: &KeyspaceStatus| shown.led_from.as_deref() == Some(home.unwrap_or(&shown.home));
+        let led = loop {
+            if started_at.elapsed() > FIRST_LEADER_TIMEOUT {
+                break self.views(name).flatten().find(KeyspaceStatus::has_working_leader);
+            }
+            match self.find(name) {
+                Some(shown) if shown.has_working_leader() && is_at_home(&shown) => break Some(shown),
+                _ => std::thread::sleep(POLL_INTERVAL),
+            }
+        };
+        let leader = led.as_ref().and_then(|led| led.led_from.as_ref().zip(led.leader));
+        let Some((region, leader)) = leader else {
+            let unserved = self.find(name).and_then(|shown| shown.unserved);
+            let unserved = unserved.map_or(String::new(), |reason| format!(" ({reason})"));
+            bail!(
+                "{name} exists, but has no leader yet{unserved}. {}",
+                no_quorum_advice(name)
+            );
+        };
+        let mut text = format!("{name} is led from {region}, by node {leader}");
+        if !led.as_ref().is_some_and(is_at_home) {
+            text += "\nno node in the home region can lead now; leadership moves there as soon as one can";
+        }
+        Ok(text)
+    }
+}
+
+fn remark(response: &Value) -> Option<String> {
+    response["remark"].as_str().map(str::to_owned)
+}
+
+/// The nodes to send a change to, and the admin credentials.
+#[derive(Debug, Args)]
+pub(crate) struct AdminTarget {
+    #[command(flatten)]
+    pub(crate) operator: AdminCredentials,
+    #[command(flatten)]
+    pub(crate) nodes: Endpoints,
+}
+
+impl AdminTarget {
+    /// Deletes and purges a keyspace.
+    pub(crate) fn delete_and_purge(&self, name: &str) -> Result<()> {
+        let (name, accept) = (name.to_owned(), Vec::new());
+        self.nodes().send(&KeyspaceRequest::Delete {
+            name: name.clone(),
+            accept,
+        })?;
+        self.nodes().send(&KeyspaceRequest::Purge { name }).map(drop)
+    }
+
+    pub(crate) fn client(&self) -> AdminClient {
+        AdminClient::new(&self.nodes, &self.operator)
+    }
+
+    pub(crate) fn nodes(&self) -> KeyspaceClient<'_> {
+        KeyspaceClient::new(&self.nodes, &self.operator)
+    }
+}
+
+/// Ends the goal of the keyspace that the endpoints name.
+pub(crate) fn end_goal(endpoints: &Endpoints, operator: &AdminCredentials) -> Result<()> {
+    let name = endpoints.endpoints.first().and_then(|endpoint| keyspace_of(endpoint));
+    let request = end_goal_request(name.unwrap_or(DEFAULT), false);
+    KeyspaceClient::new(endpoints, operator).send(&request).map(drop)
+}
+
+/// Returns the request that ends the goal of the keyspace `name`.
+pub(crate) fn end_goal_request(name: &str, dry_run: bool) -> KeyspaceRequest {
+    KeyspaceRequest::Goal {
+        name: name.to_owned(),
+        survive: None,
+        home: None,
+        adapt: false,
+        dry_run,
+    }
+}

@@ -1,0 +1,289 @@
+//! Tracks how the keyspaces adopt a change of the cluster's members, and finds the keyspaces that are stuck.
+
+use std::collections::BTreeMap;
+use std::mem::discriminant;
+use std::time::{Duration, Instant};
+
+use admin_api::keyspaces::no_quorum_advice;
+use anyhow::{Result, anyhow};
+use client::admin::AdminClient;
+use client::survey::availability::Availability;
+use client::survey::cluster_status::ClusterStatus;
+use control::controller::Blocker;
+use quorum::NodeId;
+use status::{KeyspaceStatus, Role};
+
+/// How long a keyspace may be without a leader, or wait for an unavailable learner, before it counts as stuck. The time
+/// is long enough for several elections.
+const UNAVAILABLE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long a keyspace may make no progress, for any other reason, before it counts as stuck.
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+
+const NODE_DOWN_ADVICE: &str = "it is down: start it";
+
+/// A keyspace that cannot adopt the new members without the administrator's help.
+#[derive(Debug, PartialEq)]
+pub(crate) struct StuckKeyspace {
+    pub(crate) name: String,
+    /// Why the keyspace is stuck, and how to fix that.
+    pub(crate) reason: String,
+    /// The nodes that have been removed from the cluster but are still members of this keyspace.
+    pub(crate) leaving: Vec<String>,
+}
+
+/// Tracks the membership changes of all keyspaces, or of one.
+#[derive(Default)]
+pub(crate) struct MembershipTracker {
+    only: Option<String>,
+    /// The epoch and the blocker of each keyspace, and the time at which the epoch or the kind of blocker last changed.
+    progress: BTreeMap<String, (u64, MembershipBlocker, Instant)>,
+}
+
+/// The reason why a keyspace has not made its next membership change.
+#[derive(Clone, Debug, PartialEq)]
+enum MembershipBlocker {
+    /// The keyspace's quorum system does not allow the change.
+    System,
+    NoLeader,
+    /// A learner that must catch up is unavailable. The fields are its name and the reason.
+    LearnerUnavailable(String, String),
+    /// A learner is catching up, which may take hours.
+    CatchingUp,
+    /// The keyspace waits for what its leader has published, if anything.
+    Waiting(Option<Blocker>),
+}
+
+/// The keyspace lists of the nodes that responded, the most up-to-date first.
+struct KeyspaceLists(Vec<(u64, Vec<KeyspaceStatus>)>);
+
+impl MembershipTracker {
+    /// Returns a tracker that ignores all keyspaces except `name`.
+    pub(crate) fn of_keyspace(name: &str) -> MembershipTracker {
+        MembershipTracker {
+            only: Some(name.to_owned()),
+            progress: BTreeMap::new(),
+        }
+    }
+
+    /// Returns the stuck keyspaces, once every keyspace has either adopted the change or is stuck.
+    ///
+    /// Until then, the error describes what is still pending.
+    pub(crate) fn poll(&mut self, live: &ClusterStatus, client: &AdminClient) -> Result<Vec<StuckKeyspace>> {
+        let lists = KeyspaceLists::fetch(live, client)?;
+        let now = Availability::evaluate(live);
+        let absent = |node: u64| {
+            let member = live.newest().member(NodeId(node))?;
+            let why = match now.abstention(member.node) {
+                Some(reason) => Some(format!("{reason}. {}", reason.remedy())),
+                None => now.down.contains(&member.node).then(|| NODE_DOWN_ADVICE.to_owned()),
+            };
+            Some((member.name.clone(), why))
+        };
+        self.evaluate(&lists, &absent, Instant::now())
+    }
+
+    /// Evaluates one round of keyspace lists. `member` returns a node's name and, if the node is unavailable, the
+    /// reason.
+    fn evaluate(
+        &mut self,
+        lists: &KeyspaceLists,
+        member: &dyn Fn(u64) -> Option<(String, Option<String>)>,
+        now: Instant,
+    ) -> Result<Vec<StuckKeyspace>> {
+        let (mut stuck, mut moving) = (Vec::new(), Vec::new());
+        for shown in lists.0.iter().take(1).flat_map(|(_, list)| list) {
+            let is_tracked = self.only.as_ref().is_none_or(|name| *name == shown.name);
+            let Some(changes) = shown.following.as_ref().filter(|_| is_tracked) else {
+                continue;
+            };
+            let blocker = lists.blocker(shown, member);
+            let since = match self.progress.get(&shown.name) {
+                Some((epoch, known, since))
+                    if (*epoch, discriminant(known)) == (shown.epoch, discriminant(&blocker)) =>
+                {
+                    *since
+                }
+                _ => now,
+            };
+            match blocker.stuck_reason(&shown.name, changes, now - since) {
+                Some(reason) => stuck.push(StuckKeyspace {
+                    name: shown.name.clone(),
+                    reason,
+                    leaving: shown.leaving.clone(),
+                }),
+                None => moving.push(match &blocker {
+                    MembershipBlocker::Waiting(Some(blocker)) => format!("{}: {changes} ({blocker})", shown.name),
+                    _ => format!("{}: {changes}", shown.name),
+                }),
+            }
+            self.progress.insert(shown.name.clone(), (shown.epoch, blocker, since));
+        }
+        if moving.is_empty() {
+            Ok(stuck)
+        } else {
+            Err(anyhow!(moving.join("; ")))
+        }
+    }
+}
+
+impl MembershipBlocker {
+    /// Returns the cause and a suggested fix if this blocker has lasted so long that the keyspace counts as stuck.
+    fn stuck_reason(&self, name: &str, changes: &str, lasted: Duration) -> Option<String> {
+        match self {
+            MembershipBlocker::System => Some(changes.to_owned()),
+            MembershipBlocker::NoLeader if lasted >= UNAVAILABLE_TIMEOUT => {
+                Some(format!("it has no quorum. {}", no_quorum_advice(name)))
+            }
+            MembershipBlocker::LearnerUnavailable(learner, why) if lasted >= UNAVAILABLE_TIMEOUT => {
+                Some(format!("{learner} must catch up in it, but {why}"))
+            }
+            MembershipBlocker::Waiting(Some(blocker)) if lasted >= STALL_TIMEOUT => Some(blocker.describe(name)),
+            MembershipBlocker::Waiting(None) if lasted >= STALL_TIMEOUT => Some(format!(
+                "it has made no progress for {STALL_TIMEOUT:?} (remaining: {changes}). `synod member list --keyspace {name}` shows the members \
+                 that are behind, and the leader's log shows what it is waiting for"
+            )),
+            _ => None,
+        }
+    }
+}
+
+impl KeyspaceLists {
+    fn fetch(live: &ClusterStatus, client: &AdminClient) -> Result<KeyspaceLists> {
+        let mut nodes: Vec<_> = live.nodes.iter().collect();
+        // Ask the leader first and removed nodes last, because a removed node gets no more updates about keyspaces.
+        nodes.sort_by_key(|(_, status)| {
+            let is_member = live.newest().member(NodeId(status.node)).is_some();
+            (status.role != Role::Leader, !is_member)
+        });
+        let mut lists = Vec::new();
+        for (endpoint, status) in nodes {
+            match client.list_keyspaces_at(endpoint) {
+                Ok(list) => lists.push((status.node, list)),
+                Err(reason) if lists.is_empty() => return Err(reason.into()),
+                Err(_) => {}
+            }
+            if lists[0].1.iter().all(|shown| shown.following.is_none()) {
+                break;
+            }
+        }
+        Ok(KeyspaceLists(lists))
+    }
+
+    fn blocker(
+        &self,
+        shown: &KeyspaceStatus,
+        member: &dyn Fn(u64) -> Option<(String, Option<String>)>,
+    ) -> MembershipBlocker {
+        let views = || {
+            self.0.iter().filter_map(|(node, list)| {
+                let view = list.iter().find(|view| view.number == shown.number)?;
+                Some((*node, view))
+            })
+        };
+        if !views().any(|(_, view)| view.has_working_leader()) {
+            return MembershipBlocker::NoLeader;
+        }
+        if shown.blocked {
+            return MembershipBlocker::System;
+        }
+        let published = views().find_map(|(_, view)| view.blocker.as_ref());
+        let needed: Vec<u64> = match published {
+            Some(Blocker::MembersNotReady { nodes } | Blocker::NoQuorum { unavailable: nodes }) => {
+                nodes.iter().map(|node| node.0).collect()
+            }
+            // A leader of an older release publishes nothing.
+            None | Some(Blocker::ChangeInProgress { .. }) => shown.awaited.clone(),
+            Some(_) => Vec::new(),
+        };
+        let absent = shown.awaited.iter().find_map(|learner| {
+            let (name, away) = member(*learner)?;
+            let unserved = views().find(|(node, view)| node == learner && !view.remote);
+            let unserved = unserved.and_then(|(_, view)| view.unserved.as_ref());
+            let why = match unserved {
+                Some(reason) => format!("it reports: {reason}"),
+                None => away?,
+            };
+            Some(MembershipBlocker::LearnerUnavailable(name, why))
+        });
+        absent.unwrap_or(if needed.iter().any(|node| shown.awaited.contains(node)) {
+            MembershipBlocker::CatchingUp
+        } else {
+            MembershipBlocker::Waiting(published.cloned())
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn led() -> KeyspaceStatus {
+        KeyspaceStatus {
+            name: "orders".to_owned(),
+            number: 1,
+            leader: Some(1),
+            following: Some("n4 becomes a voter".to_owned()),
+            ..KeyspaceStatus::default()
+        }
+    }
+
+    fn changed(change: impl FnOnce(&mut KeyspaceStatus)) -> KeyspaceStatus {
+        let mut shown = led();
+        change(&mut shown);
+        shown
+    }
+
+    /// Returns the reason why the keyspace is stuck after these polls, if it is. Each poll consists of a time in
+    /// seconds and the keyspace's status at nodes 1 and 4. Node 5 is down.
+    fn verdict(looks: &[(u64, [KeyspaceStatus; 2])]) -> Option<String> {
+        let (mut following, started_at) = (MembershipTracker::default(), Instant::now());
+        let mut last = None;
+        for (second, [first, fourth]) in looks {
+            let lists = KeyspaceLists(vec![(1, vec![first.clone()]), (4, vec![fourth.clone()])]);
+            let member = |node| Some((format!("n{node}"), (node == 5).then(|| NODE_DOWN_ADVICE.to_owned())));
+            let now = started_at + Duration::from_secs(*second);
+            last = following.evaluate(&lists, &member, now).ok();
+        }
+        last.map(|stuck| stuck.into_iter().map(|stuck| stuck.reason).collect())
+    }
+
+    #[test]
+    fn a_keyspace_is_stuck_only_without_progress() {
+        let leaderless = changed(|shown| shown.leader = None);
+        let alone = changed(|shown| shown.leader_lacks_quorum = true);
+        let awaits = |node| changed(|shown| shown.awaited = vec![node]);
+        let closed = changed(|shown| shown.unserved = Some("too many files".to_owned()));
+        let blocked = changed(|shown| shown.blocked = true);
+        let needs = |node| {
+            let unavailable = vec![NodeId(node)];
+            changed(|shown| shown.blocker = Some(Blocker::NoQuorum { unavailable }))
+        };
+        for (views, seconds, expected) in [
+            ([awaits(4), needs(4)], 3600, None),
+            ([awaits(4), needs(2)], 60, Some("no quorum without node 2")),
+            ([leaderless.clone(), leaderless.clone()], 9, None),
+            ([leaderless.clone(), leaderless.clone()], 10, Some("lost-writes")),
+            ([alone, leaderless.clone()], 10, Some("lost-writes")),
+            ([leaderless, led()], 10, None),
+            ([blocked, led()], 0, Some("n4 becomes a voter")),
+            ([awaits(4), led()], 3600, None),
+            (
+                [awaits(4), closed],
+                10,
+                Some("n4 must catch up in it, but it reports: too many"),
+            ),
+            ([awaits(5), led()], 10, Some("n5 must catch up in it, but it is down")),
+            ([led(), led()], 59, None),
+            ([led(), led()], 60, Some("no progress")),
+        ] {
+            match (verdict(&[(0, views.clone()), (seconds, views.clone())]), expected) {
+                (None, None) => {}
+                (Some(reason), Some(part)) if reason.contains(part) => {}
+                other => panic!("{views:?} after {seconds} s: {other:?}"),
+            }
+        }
+        let next = changed(|shown| shown.epoch = 2);
+        assert_eq!(verdict(&[(0, [led(), led()]), (60, [next, led()])]), None);
+    }
+}

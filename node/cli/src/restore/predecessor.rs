@@ -1,0 +1,56 @@
+//! Protects the placement and the revisions of a purged keyspace when its backup is restored under the same name.
+
+use anyhow::Result;
+use client::admin::{AdminClient, FailureKind, calls};
+use client::survey::cluster_status::Endpoints;
+use settings::keyspace::{DEFAULT, check_name};
+use storage::machine::KeyspaceTombstone;
+
+/// Returns what the cluster remembers of deleted keyspaces with this name. Without any, the tombstone is empty.
+pub(crate) fn fetch_tombstone(nodes: &Endpoints, name: &str) -> Result<KeyspaceTombstone> {
+    if name == DEFAULT {
+        return Ok(KeyspaceTombstone::default());
+    }
+    check_name(name)?;
+    match AdminClient::anonymous(nodes).send(&calls::read_tombstone(name)) {
+        // A cluster with an older node has no tombstones.
+        Err(error) if error.has(FailureKind::Unsupported) => Ok(KeyspaceTombstone::default()),
+        found => Ok(found?.unwrap_or_default()),
+    }
+}
+
+/// Returns the bump for a backup with `revision`, if the name has served revisions up to `served`. The `requested` bump
+/// is raised only for a backup of that name (`is_own`), because other data has other clients.
+pub(crate) fn protect_revisions(name: &str, served: i64, revision: i64, requested: u64, is_own: bool) -> u64 {
+    let needed = needed_bump(served, revision, requested);
+    if needed == requested {
+        return requested;
+    }
+    let reason = format!("an earlier keyspace named {name} may have served revisions up to {served}");
+    if is_own {
+        eprintln!("{reason}, so the revision is raised by {needed} and marked as compacted");
+        return needed;
+    }
+    eprintln!("warning: {reason}. If it still has clients, they need --bump-revision {needed} --mark-compacted");
+    requested
+}
+
+fn needed_bump(served: i64, revision: i64, requested: u64) -> u64 {
+    if revision >= served {
+        return requested;
+    }
+    // A watch resumes one revision after the last that it has seen, and must find that one compacted.
+    requested.max(served.abs_diff(revision) + 2)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_outdated_backup_of_the_same_name_is_raised() {
+        let bump = |revision, requested, is_own| protect_revisions("orders", 10, revision, requested, is_own);
+        assert_eq!([bump(4, 0, true), bump(4, 3, true), bump(4, 100, true)], [8, 8, 100]);
+        assert_eq!([bump(10, 0, true), bump(4, 0, false)], [0, 0]);
+    }
+}

@@ -1,0 +1,358 @@
+//! A cluster's certificate authority (CA), and the certificates that it issues.
+
+use std::{
+    fs, io,
+    io::Write,
+    net::IpAddr,
+    os::unix::fs::OpenOptionsExt,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use base::clock::unix_time;
+use base::failure::with_causes;
+use quorum::NodeId;
+use rcgen::{
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    KeyUsagePurpose, SanType,
+};
+use rustls_pki_types::{CertificateDer, DnsName};
+use transport::{Identity, identity, pem};
+use x509_parser::parse_x509_certificate;
+
+/// New certificates are backdated by this much, so that machines with slow clocks accept them.
+const CLOCK_SKEW_ALLOWANCE: Duration = Duration::from_secs(3600);
+const DAY: Duration = Duration::from_secs(24 * 3600);
+
+/// An error while creating certificates. No file has been written, unless the message says so.
+#[derive(Debug, thiserror::Error)]
+pub enum CertsError {
+    /// The cluster, region or host is not valid in a certificate.
+    #[error("{0}")]
+    InvalidName(String),
+    /// A file exists already.
+    #[error("{} already exists; --force replaces it", .0.display())]
+    Exists(PathBuf),
+    /// The directory contains no CA.
+    #[error("there is no {}; create the CA first: synod certs ca --dir {} --cluster {cluster}", path.display(), dir.display())]
+    MissingCa {
+        /// The missing file.
+        path: PathBuf,
+        /// The directory that was searched.
+        dir: PathBuf,
+        /// The requested cluster.
+        cluster: String,
+    },
+    /// One of the CA's two files is missing.
+    #[error("there is no {}: put the one that belongs to {} beside it", missing.display(), present.display())]
+    Incomplete {
+        /// The missing file.
+        missing: PathBuf,
+        /// The file that exists.
+        present: PathBuf,
+    },
+    /// The CA in the directory belongs to another cluster.
+    #[error("{} is the CA of {found:?}, not of cluster {cluster}", path.display())]
+    OtherCluster {
+        /// The path of the CA certificate.
+        path: PathBuf,
+        /// The common name of the CA.
+        found: String,
+        /// The requested cluster.
+        cluster: String,
+    },
+    /// A file cannot be read or written.
+    #[error("cannot {action} {}: {cause}", path.display())]
+    File {
+        /// "read", "write" or "create".
+        action: &'static str,
+        /// The path of the file.
+        path: PathBuf,
+        /// The underlying I/O error.
+        cause: io::Error,
+    },
+    /// A file has invalid content.
+    #[error("cannot use {}: {reason}", path.display())]
+    Content {
+        /// The path of the file.
+        path: PathBuf,
+        /// What is wrong with the content.
+        reason: String,
+    },
+    /// Generating or signing the certificate failed.
+    #[error("cannot create the certificate")]
+    Generate(#[from] rcgen::Error),
+}
+
+/// The paths of a certificate and its key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CertificateFiles {
+    /// The certificate, in PEM format.
+    pub certificate: PathBuf,
+    /// The private key, in PEM format and readable only by its owner.
+    pub key: PathBuf,
+}
+
+impl CertificateFiles {
+    /// Returns the paths of the CA's files in `dir`.
+    pub fn for_ca(dir: &Path) -> Self {
+        Self {
+            certificate: dir.join("ca.pem"),
+            key: dir.join("ca.key"),
+        }
+    }
+
+    /// Returns the paths of a node's files in `dir`.
+    pub fn for_node(dir: &Path, node: NodeId) -> Self {
+        Self {
+            certificate: dir.join(format!("node-{}.pem", node.0)),
+            key: dir.join(format!("node-{}.key", node.0)),
+        }
+    }
+
+    /// Returns the paths of a client's files in `dir`.
+    pub fn for_client(dir: &Path, name: &str) -> Self {
+        Self {
+            certificate: dir.join(format!("client-{name}.pem")),
+            key: dir.join(format!("client-{name}.key")),
+        }
+    }
+}
+
+/// A PEM certificate and its key that have not been written to disk yet.
+pub struct IssuedCertificate {
+    certificate: String,
+    key: String,
+}
+
+impl IssuedCertificate {
+    /// Writes the certificate and the key. Without `force`, writes nothing if either file already exists.
+    pub fn write_to(&self, files: &CertificateFiles, force: bool) -> Result<(), CertsError> {
+        write_pair(files, &self.certificate, &self.key, force)
+    }
+
+    /// Writes the certificate and the key into `dir`, under the file names of the node in `identity`.
+    pub fn write(&self, dir: &Path, identity: &Identity, force: bool) -> Result<CertificateFiles, CertsError> {
+        let files = CertificateFiles::for_node(dir, identity.node);
+        write_pair(&files, &self.certificate, &self.key, force)?;
+        Ok(files)
+    }
+}
+
+/// A cluster's certificate authority.
+pub struct CertificateAuthority {
+    cluster: String,
+    /// The content of ca.pem. During a CA rotation it contains both the old and the new certificate.
+    certificates: String,
+    /// The certificate that belongs to the key.
+    issuer: CertificateDer<'static>,
+    key: KeyPair,
+}
+
+impl CertificateAuthority {
+    /// Creates a CA that is valid for `days` days.
+    pub fn create(cluster: &str, days: u32) -> Result<Self, CertsError> {
+        identity::check_label("cluster name", cluster).map_err(|error| CertsError::InvalidName(error.to_string()))?;
+        let key = KeyPair::generate()?;
+        let mut params = CertificateParams::default();
+        params.distinguished_name = common_name(&ca_common_name(cluster));
+        // The CA may issue only end-entity certificates, so a stolen node certificate cannot sign others.
+        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+        params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+        set_validity(&mut params, days);
+        let certificate = params.self_signed(&key)?;
+        Ok(Self {
+            cluster: cluster.to_owned(),
+            certificates: certificate.pem(),
+            issuer: certificate.der().clone(),
+            key,
+        })
+    }
+
+    /// Loads the CA of `cluster` from ca.pem and ca.key in `dir`.
+    pub fn load(dir: &Path, cluster: &str) -> Result<Self, CertsError> {
+        let files = CertificateFiles::for_ca(dir);
+        let read = |path: &Path, other: &Path| {
+            fs::read_to_string(path).map_err(|cause| match cause.kind() {
+                io::ErrorKind::NotFound if other.exists() => CertsError::Incomplete {
+                    missing: path.into(),
+                    present: other.into(),
+                },
+                io::ErrorKind::NotFound => CertsError::MissingCa {
+                    path: path.into(),
+                    dir: dir.into(),
+                    cluster: cluster.into(),
+                },
+                _ => CertsError::File {
+                    action: "read",
+                    path: path.into(),
+                    cause,
+                },
+            })
+        };
+        let certificates = read(&files.certificate, &files.key)?;
+        let key = KeyPair::from_pem(&read(&files.key, &files.certificate)?).map_err(|error| CertsError::Content {
+            path: files.key.clone(),
+            reason: error.to_string(),
+        })?;
+        let (issuer, found) = find_certificate(&key, &certificates, &files.certificate)?;
+        if found != ca_common_name(cluster) {
+            return Err(CertsError::OtherCluster {
+                path: files.certificate,
+                found,
+                cluster: cluster.into(),
+            });
+        }
+        Ok(Self {
+            cluster: cluster.to_owned(),
+            certificates,
+            issuer,
+            key,
+        })
+    }
+
+    /// Writes ca.pem and ca.key into `dir`, which is created if missing.
+    pub fn write(&self, dir: &Path, force: bool) -> Result<CertificateFiles, CertsError> {
+        fs::create_dir_all(dir).map_err(|cause| CertsError::File {
+            action: "create",
+            path: dir.into(),
+            cause,
+        })?;
+        let files = CertificateFiles::for_ca(dir);
+        write_pair(&files, &self.certificates, &self.key.serialize_pem(), force)?;
+        Ok(files)
+    }
+
+    /// Writes the CA's certificate without its key, and replaces an existing file.
+    pub fn write_certificate(&self, path: &Path) -> Result<(), CertsError> {
+        write_file(path, &self.certificates, 0o644)
+    }
+
+    /// Issues a certificate for `identity` that is valid for `days` days. The node can use it at both ends of a peer
+    /// connection, and to serve clients under the names in `hosts` (DNS names or IP addresses).
+    pub fn issue(&self, identity: &Identity, hosts: &[String], days: u32) -> Result<IssuedCertificate, CertsError> {
+        if identity.cluster != self.cluster {
+            let text = format!(
+                "the CA of cluster {} cannot sign a certificate for {identity}",
+                self.cluster
+            );
+            return Err(CertsError::InvalidName(text));
+        }
+        let mut names = vec![identity.server_name()];
+        for host in hosts {
+            check_host(host)?;
+            names.push(host.clone());
+        }
+        let mut params = CertificateParams::new(names)?;
+        let uri = identity.uri().try_into().expect("an identity consists of ASCII labels");
+        params.subject_alt_names.push(SanType::URI(uri));
+        params.distinguished_name = common_name(&identity.server_name());
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+        self.sign(params, days)
+    }
+
+    /// Issues a client certificate for `name`. Peers reject it, because it identifies no node.
+    pub fn issue_client(&self, name: &str, days: u32) -> Result<IssuedCertificate, CertsError> {
+        identity::check_label("client's name", name).map_err(|error| CertsError::InvalidName(error.to_string()))?;
+        let mut params = CertificateParams::default();
+        params.distinguished_name = common_name(name);
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+        self.sign(params, days)
+    }
+
+    fn sign(&self, mut params: CertificateParams, days: u32) -> Result<IssuedCertificate, CertsError> {
+        params.is_ca = IsCa::ExplicitNoCa;
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        params.use_authority_key_identifier_extension = true;
+        set_validity(&mut params, days);
+        let key = KeyPair::generate()?;
+        let issuer = Issuer::from_ca_cert_der(&self.issuer, &self.key)?;
+        let certificate = params.signed_by(&key, &issuer)?.pem();
+        Ok(IssuedCertificate {
+            certificate,
+            key: key.serialize_pem(),
+        })
+    }
+}
+
+fn ca_common_name(cluster: &str) -> String {
+    format!("synod cluster {cluster}")
+}
+
+fn common_name(name: &str) -> DistinguishedName {
+    let mut distinguished = DistinguishedName::new();
+    distinguished.push(DnType::CommonName, name);
+    distinguished
+}
+
+fn set_validity(params: &mut CertificateParams, days: u32) {
+    let now = unix_time();
+    let epoch = rcgen::date_time_ymd(1970, 1, 1);
+    params.not_before = epoch + now.saturating_sub(CLOCK_SKEW_ALLOWANCE);
+    params.not_after = epoch + now + DAY * days;
+}
+
+/// Rejects a host that no client could match against the certificate.
+fn check_host(host: &str) -> Result<(), CertsError> {
+    let domain = host.strip_prefix("*.").unwrap_or(host);
+    let is_name = DnsName::try_from(domain).is_ok() && !domain.ends_with('.');
+    if is_name || host.parse::<IpAddr>().is_ok() {
+        return Ok(());
+    }
+    Err(CertsError::InvalidName(format!(
+        "host {host:?} is not valid in a certificate: give a DNS name or an IP address without port, brackets or final dot, and \
+         each with its own --host"
+    )))
+}
+
+/// Returns the certificate that belongs to `key`, and its common name. `bundle` is the content of the file at `path`.
+fn find_certificate(key: &KeyPair, bundle: &str, path: &Path) -> Result<(CertificateDer<'static>, String), CertsError> {
+    let invalid = |reason| CertsError::Content {
+        path: path.into(),
+        reason,
+    };
+    let certificates = pem::certificates("certificate", bundle.as_bytes());
+    for certificate in certificates.map_err(|error| invalid(with_causes(&error)))? {
+        let (_, parsed) = parse_x509_certificate(&certificate)
+            .map_err(|error| invalid(format!("cannot parse the certificate: {error}")))?;
+        if *parsed.public_key().subject_public_key.data == *key.public_key_raw() {
+            let name = parsed.subject().iter_common_name().next();
+            let name = name.and_then(|name| name.as_str().ok()).unwrap_or_default();
+            return Ok((certificate.clone(), name.to_owned()));
+        }
+    }
+    Err(invalid("ca.key next to it is the key of another CA".to_owned()))
+}
+
+/// Writes the certificate and the key. Without `force`, writes nothing if either file already exists.
+fn write_pair(files: &CertificateFiles, certificate: &str, key: &str, force: bool) -> Result<(), CertsError> {
+    for path in [&files.certificate, &files.key] {
+        if !force && path.exists() {
+            return Err(CertsError::Exists(path.clone()));
+        }
+    }
+    write_file(&files.key, key, 0o600)?;
+    write_file(&files.certificate, certificate, 0o644)
+}
+
+/// Deletes any existing file and creates a new one, so that a key never inherits wider permissions from the old file.
+fn write_file(path: &Path, content: &str, mode: u32) -> Result<(), CertsError> {
+    let error = |cause| CertsError::File {
+        action: "write",
+        path: path.into(),
+        cause,
+    };
+    match fs::remove_file(path) {
+        Err(missing) if missing.kind() == io::ErrorKind::NotFound => {}
+        other => other.map_err(error)?,
+    }
+    let mut file = fs::OpenOptions::new()
+        .write(true)
+        .create_new(true)
+        .mode(mode)
+        .open(path)
+        .map_err(error)?;
+    file.write_all(content.as_bytes())
+        .and_then(|()| file.sync_all())
+        .map_err(error)
+}

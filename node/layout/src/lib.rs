@@ -1,0 +1,216 @@
+//! # `layout`: the members of a new cluster, and the certificates, settings and admin token of each node
+//!
+//! `synod dev`, `init` and `demo` describe their clusters with these types. The crate starts no process and prints
+//! nothing, so tests can use it too.
+//!
+//! * [`certs`]: the certificate authority
+//! * `files`: writes certificates, tokens and directories
+//! * `settings_file`: formats a node's settings
+
+pub mod certs;
+mod files;
+mod settings_file;
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
+
+pub use files::{CA_DIR, LayoutError, SETTINGS_FILE, TOKEN_FILE};
+use quorum::{Configuration, Incarnation, Member, NodeId, Proposal, Role};
+use settings::{ListenAddresses, PeerCertificateFiles};
+use settings_file::Setting;
+use transport::Identity;
+
+/// The distance between the ports of two nodes on one machine.
+pub const PORTS_PER_NODE: u16 = 10;
+
+/// The directory with a node's secrets. The systemd unit expects this name, and those of the files in it.
+const CERTIFICATES_DIR: &str = "certificates";
+
+/// The ports of a node.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub struct Ports {
+    /// The client port (TCP).
+    pub clients: u16,
+    /// The admin port (TCP).
+    pub http: u16,
+    /// The peer port (UDP).
+    pub peers: u16,
+}
+
+impl Ports {
+    /// The default ports.
+    pub const DEFAULT: Ports = Ports {
+        clients: 2379,
+        http: 7480,
+        peers: 7400,
+    };
+
+    /// Returns three consecutive ports, or `None` if one is out of range.
+    #[must_use]
+    pub fn starting_at(first: u16) -> Option<Ports> {
+        Some(Ports {
+            clients: first,
+            http: first.checked_add(1)?,
+            peers: first.checked_add(2)?,
+        })
+    }
+
+    /// Returns the ports of the node at `position` on a machine whose first node has these, or `None` if one is out of
+    /// range. All move by the same distance, which lets commands derive a member's admin port.
+    #[must_use]
+    pub fn for_position(self, position: usize) -> Option<Ports> {
+        let distance = u16::try_from(position).ok()?.checked_mul(PORTS_PER_NODE)?;
+        Some(Ports {
+            clients: self.clients.checked_add(distance)?,
+            http: self.http.checked_add(distance)?,
+            peers: self.peers.checked_add(distance)?,
+        })
+    }
+
+    /// Returns the addresses of these ports on `ip`.
+    #[must_use]
+    pub fn on(self, ip: IpAddr) -> ListenAddresses {
+        ListenAddresses {
+            clients: SocketAddr::new(ip, self.clients),
+            http: SocketAddr::new(ip, self.http),
+            peers: SocketAddr::new(ip, self.peers),
+        }
+    }
+}
+
+/// One node. Relative paths start from the directory of its settings file, so that this directory can be moved.
+#[derive(Clone, Debug)]
+pub struct NodeLayout {
+    /// The node's entry in the initial configuration.
+    pub member: Member,
+    /// The DNS name or IP address at which peers and clients reach the node.
+    pub host: String,
+    /// Where the node listens.
+    pub listen: ListenAddresses,
+    /// The data directory.
+    pub data_dir: PathBuf,
+    /// The node's certificate files.
+    pub certificates: PeerCertificateFiles,
+    /// The admin token file, if the node requires a token.
+    pub token_file: Option<PathBuf>,
+    /// The addresses at which this node connects to peers instead of their own, such as those of a relay.
+    pub dial: BTreeMap<NodeId, SocketAddr>,
+    settings: Vec<Setting>,
+}
+
+impl NodeLayout {
+    /// Describes a voter that is named after its number, and whose zone is its region.
+    #[must_use]
+    pub fn new(node: NodeId, region: &str, host: &str, listen: ListenAddresses) -> NodeLayout {
+        let file = |name| PathBuf::from(CERTIFICATES_DIR).join(name);
+        NodeLayout {
+            member: Member {
+                node,
+                incarnation: Incarnation(1),
+                name: format!("n{node}"),
+                region: region.to_owned(),
+                zone: region.to_owned(),
+                address: join_host_port(host, listen.peers.port()),
+                client_url: format!("http://{}", join_host_port(host, listen.clients.port())),
+                role: Role::Voter,
+            },
+            host: host.to_owned(),
+            listen,
+            data_dir: "data".into(),
+            certificates: PeerCertificateFiles {
+                ca: file("ca.pem"),
+                certificate: file("node.pem"),
+                key: file("node.key"),
+            },
+            token_file: None,
+            dial: BTreeMap::new(),
+            settings: Vec::new(),
+        }
+    }
+
+    /// Adds a setting that has no field here, such as `timing.election_timeout`, with its comment in the file.
+    pub fn set(&mut self, key: &'static str, value: impl Into<toml::Value>, comment: &'static str) {
+        self.settings.retain(|setting| setting.key != key);
+        self.settings.push(Setting::new(key, value, comment));
+    }
+
+    /// Makes every change of the cluster through this node require the admin token.
+    pub fn require_token(&mut self) {
+        self.token_file = Some(PathBuf::from(CERTIFICATES_DIR).join(TOKEN_FILE));
+        self.close_client_port_operations();
+    }
+
+    /// Makes the client port reject changes of membership and leadership.
+    pub fn close_client_port_operations(&mut self) {
+        self.set(
+            "admin.client_port_operations",
+            false,
+            "The client port rejects changes of membership and leadership, which would need no token there.",
+        );
+    }
+
+    /// Returns the `host:port` of the client port.
+    #[must_use]
+    pub fn client_endpoint(&self) -> String {
+        join_host_port(&self.host, self.listen.clients.port())
+    }
+
+    /// Returns the `host:port` of the admin port.
+    #[must_use]
+    pub fn admin_endpoint(&self) -> String {
+        join_host_port(&self.host, self.listen.http.port())
+    }
+}
+
+/// A cluster before its first start.
+#[derive(Clone, Debug)]
+pub struct ClusterLayout {
+    /// The name, in settings and certificates.
+    pub name: String,
+    /// The initial quorum system, as in a settings file.
+    pub system: String,
+    /// The initial members.
+    pub nodes: Vec<NodeLayout>,
+}
+
+impl ClusterLayout {
+    /// Describes a cluster with majority quorums.
+    #[must_use]
+    pub fn new(name: &str, nodes: Vec<NodeLayout>) -> ClusterLayout {
+        ClusterLayout {
+            name: name.to_owned(),
+            system: "majority".to_owned(),
+            nodes,
+        }
+    }
+
+    /// Validates the names, the members and the quorum system, and returns the initial configuration.
+    pub fn validate(&self) -> Result<Configuration, LayoutError> {
+        for node in &self.nodes {
+            self.identity(node)?;
+        }
+        let invalid = |reason: String| LayoutError::Configuration {
+            system: self.system.clone(),
+            reason,
+        };
+        let text = format!(
+            "system = {}\n{}",
+            toml::Value::from(&*self.system),
+            self.format_members()
+        );
+        let proposal: Proposal = toml::from_str(&text).map_err(|error| invalid(error.message().to_owned()))?;
+        Configuration::new(proposal).map_err(|errors| invalid(errors.to_string()))
+    }
+
+    fn identity(&self, node: &NodeLayout) -> Result<Identity, LayoutError> {
+        Ok(Identity::new(&self.name, node.member.node, &node.member.region)?)
+    }
+}
+
+fn join_host_port(host: &str, port: u16) -> String {
+    match host.parse() {
+        Ok(ip) => SocketAddr::new(ip, port).to_string(),
+        Err(_) => format!("{host}:{port}"),
+    }
+}

@@ -1,0 +1,251 @@
+//! The operating system's limits on open files and threads for this process.
+//!
+//! If a database cannot open a file, the whole node exits, with all its keyspaces. Nothing else
+//! limits the number of keyspaces and client connections, so each new one is checked here, and must leave a reserve for
+//! storage and peers. At the limit, a new keyspace is not opened, and a new connection waits.
+
+use std::fs;
+use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use base::failure::FatalError;
+use base::reserved_thread::ReservedThread;
+use rustix::process::{Resource, getrlimit, getuid};
+
+use crate::cgroup;
+
+/// The maximum number of keyspaces that are opened concurrently. Opening one temporarily needs many files and threads.
+pub const MAX_CONCURRENT_OPENS: usize = 4;
+/// The number of files that a keyspace keeps open, excluding the SST files of its state.
+const KEYSPACE_FILES: usize = 16;
+/// The number of threads per keyspace, including its readers.
+const KEYSPACE_THREADS: usize = 32;
+/// The minimum number of free threads for a node to start. With fewer, RocksDB would abort the process without a
+/// message.
+const MIN_START_THREADS: usize = 24;
+/// The reserve for short-lived threads: readers, logins, snapshots and compactions.
+const SPARE_THREADS: usize = 96;
+/// The threads that every running keyspace has: the journal's writer, the applier and the watch dispatcher.
+const PERMANENT_THREADS: usize = 3;
+/// A probe starts this many extra threads, so that the next keyspaces need none. Probing for each keyspace would cost
+/// it 0.2 MiB of memory.
+const PROBE_MARGIN: usize = 16 * PERMANENT_THREADS;
+/// What an administrator can do about a thread that does not start.
+pub const THREAD_LIMIT_ADVICE: &str = "Raise the limit (TasksMax of systemd, podPidsLimit of Kubernetes, ulimit -u)";
+/// The number of connections that each port may take from the reserve, so that administrators can reach a node whose
+/// clients have used up all other file descriptors.
+const RESERVED_CONNECTIONS: usize = 8;
+/// How long the count of open files is cached, because counting is slow in a process with many files.
+const FILE_COUNT_TTL: Duration = Duration::from_secs(1);
+/// A keyspace is admitted on the cached count only if that leaves this many files to spare.
+const FILE_COUNT_MARGIN: usize = 1024;
+
+/// The number of open connections over all ports.
+static CONNECTIONS: AtomicUsize = AtomicUsize::new(0);
+/// The number of open files that are not connections, and when they were counted.
+static OTHER_FILES: Mutex<Option<(usize, Instant)>> = Mutex::new(None);
+
+/// A guard that counts a connection as an open file until it is dropped.
+pub struct ConnectionGuard(());
+
+impl ConnectionGuard {
+    /// Counts a new connection until it is dropped.
+    pub fn register() -> ConnectionGuard {
+        CONNECTIONS.fetch_add(1, Ordering::Relaxed);
+        ConnectionGuard(())
+    }
+}
+
+impl Drop for ConnectionGuard {
+    fn drop(&mut self) {
+        CONNECTIONS.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+/// Returns whether a port that already has `connections` open connections may accept another one.
+pub fn can_accept_connection(connections: usize) -> bool {
+    let files = FileUsage::counted_within(FILE_COUNT_TTL);
+    let reserve = if connections < RESERVED_CONNECTIONS {
+        files.reserve() / 2
+    } else {
+        files.reserve()
+    };
+    files.free() > reserve
+}
+
+/// A limit of the operating system that leaves no room for another keyspace.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ResourceLimitError {
+    /// Too few file descriptors are left.
+    #[error(
+        "the node may open {limit} files and has {open} open, which leaves too few for another keyspace. Raise the hard limit \
+         (LimitNOFILE of systemd, ulimit -Hn) and restart the node"
+    )]
+    OpenFiles {
+        /// The limit on open files.
+        limit: usize,
+        /// The number of open files.
+        open: usize,
+    },
+    /// Too few threads can be started.
+    #[error("the node may start {free} more threads, which is too few for another keyspace. {THREAD_LIMIT_ADVICE}")]
+    Threads {
+        /// The number of threads that can still be started.
+        free: usize,
+    },
+}
+
+/// Checks that the process can open `keyspaces` more keyspaces, whose states consist of `files` files in total.
+///
+/// # Errors
+/// Returns [`ResourceLimitError::OpenFiles`] or [`ResourceLimitError::Threads`] for the limit that is too low.
+pub fn check_keyspace_limits(keyspaces: usize, files: usize) -> Result<(), ResourceLimitError> {
+    let cached = FileUsage::counted_within(FILE_COUNT_TTL);
+    // Require twice the reserve: once for storage, and the same number of files again for client connections.
+    let needed = keyspaces * KEYSPACE_FILES + files + 2 * cached.reserve();
+    if cached.free() >= needed + FILE_COUNT_MARGIN {
+        // Counting for each keyspace would make a start take quadratic time. So add this one to the cached count.
+        if let Some((count, _)) = &mut *OTHER_FILES.lock().unwrap_or_else(PoisonError::into_inner) {
+            *count += KEYSPACE_FILES + files;
+        }
+    } else {
+        let present = FileUsage::counted_within(Duration::ZERO);
+        if present.free() < needed {
+            let FileUsage { limit, open } = present;
+            return Err(ResourceLimitError::OpenFiles { limit, open });
+        }
+    }
+    let visible = free_threads().filter(|free| *free < keyspaces * KEYSPACE_THREADS + SPARE_THREADS);
+    match visible.or_else(|| probe_thread_limit(keyspaces * PERMANENT_THREADS + MIN_START_THREADS)) {
+        Some(free) => Err(ResourceLimitError::Threads { free }),
+        None => Ok(()),
+    }
+}
+
+/// Checks that the node can start the threads of its first log.
+///
+/// # Errors
+/// Returns [`FatalError`] if the thread limit is too low.
+pub fn check_start_limits() -> Result<(), FatalError> {
+    match probe_thread_limit(MIN_START_THREADS) {
+        Some(free) => Err(FatalError(format!(
+            "the node may start {free} more threads, and needs about {}. {THREAD_LIMIT_ADVICE}",
+            KEYSPACE_THREADS + SPARE_THREADS
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// Starts threads and stops them again. If fewer than `needed` start, returns how many did. This finds the limits
+/// that the process cannot read: a container does not see the cgroup of its pod.
+fn probe_thread_limit(needed: usize) -> Option<usize> {
+    // The most threads that the process has had during a probe. Concurrent probes would count each other's threads.
+    static REACHED: Mutex<usize> = Mutex::new(0);
+    let mut reached = REACHED.lock().unwrap_or_else(PoisonError::into_inner);
+    let count_threads = || count_entries(Path::new("/proc/self/task"));
+    if count_threads() + needed <= *reached {
+        return None;
+    }
+    let attempts = 0..needed + PROBE_MARGIN;
+    let threads: Vec<ReservedThread> = attempts.map_while(|_| ReservedThread::start("probe").ok()).collect();
+    *reached = count_threads();
+    let stopping: Vec<_> = threads.into_iter().map(|thread| thread.run(|| ())).collect();
+    let started = stopping.into_iter().filter_map(|thread| thread.join().ok()).count();
+    (started < needed).then_some(started)
+}
+
+struct FileUsage {
+    limit: usize,
+    open: usize,
+}
+
+impl FileUsage {
+    fn counted_within(age: Duration) -> FileUsage {
+        let mut others = OTHER_FILES.lock().unwrap_or_else(PoisonError::into_inner);
+        let connections = CONNECTIONS.load(Ordering::Relaxed);
+        let limit = limit_of(Resource::Nofile).unwrap_or(usize::MAX);
+        let others = match *others {
+            Some((count, at)) if at.elapsed() < age => count,
+            _ => {
+                let count = count_entries(Path::new("/proc/self/fd")).saturating_sub(connections);
+                others.insert((count, Instant::now())).0
+            }
+        };
+        let open = others + connections;
+        FileUsage { limit, open }
+    }
+
+    fn free(&self) -> usize {
+        self.limit.saturating_sub(self.open)
+    }
+
+    /// Returns the number of file descriptors reserved for flushes, compactions, snapshots and backups.
+    fn reserve(&self) -> usize {
+        (self.limit / 12).min(1024)
+    }
+}
+
+/// Returns the number of entries in a directory, or 0 if it cannot be read.
+pub fn count_entries(directory: &Path) -> usize {
+    fs::read_dir(directory).map_or(0, Iterator::count)
+}
+
+/// Returns the number of threads of this process, or 0 if it is unknown.
+fn count_threads() -> usize {
+    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let threads = status.lines().find_map(|line| line.strip_prefix("Threads:"));
+    threads.and_then(|threads| threads.trim().parse().ok()).unwrap_or(0)
+}
+
+fn limit_of(resource: Resource) -> Option<usize> {
+    getrlimit(resource).current.and_then(|limit| limit.try_into().ok())
+}
+
+/// Returns how many more threads the process can start under its lowest limit, or `None` if there is no limit. The
+/// result may be too high, because the per-user limit also counts other processes, which are not visible here.
+fn free_threads() -> Option<usize> {
+    let of_user = limit_of(Resource::Nproc).filter(|_| !getuid().is_root());
+    let of_user = of_user.map(|limit| limit.saturating_sub(count_threads()));
+    let groups = fs::read_to_string(cgroup::MEMBERSHIP_FILE).unwrap_or_default();
+    let of_groups = free_in_cgroups(Path::new(cgroup::ROOT), &groups);
+    of_user.into_iter().chain(of_groups).min()
+}
+
+/// Returns how many more tasks the process's cgroups and their parents allow. Supports cgroups v1 and v2.
+fn free_in_cgroups(root: &Path, groups: &str) -> Option<usize> {
+    let free = |group: &Path| {
+        // In a cgroup without a limit, `pids.max` contains the word "max", which does not parse.
+        let number = |file| fs::read_to_string(group.join(file)).ok()?.trim().parse::<usize>().ok();
+        Some(number("pids.max")?.saturating_sub(number("pids.current")?))
+    };
+    let groups = cgroup::directories(root, groups, "pids");
+    groups.iter().filter_map(|group| free(group)).min()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_cgroup_with_the_lowest_limit_decides() {
+        let root = tempfile::tempdir().expect("a directory");
+        for (group, most, present) in [
+            ("pods", "1000", "990"),
+            ("pods/synod", "500", "100"),
+            ("free", "max", "7"),
+            ("pids/old", "64", "14"),
+        ] {
+            let group = root.path().join(group);
+            fs::create_dir_all(&group).expect("it is writable");
+            fs::write(group.join("pids.max"), format!("{most}\n")).expect("written");
+            fs::write(group.join("pids.current"), format!("{present}\n")).expect("written");
+        }
+        let free = |groups| free_in_cgroups(root.path(), groups);
+        assert_eq!(free("0::/pods/synod\n"), Some(10));
+        assert_eq!(free("0::/free\n"), None);
+        assert_eq!(free("8:pids:/old\n4:memory:/pods\n0::/\n"), Some(50));
+        assert_eq!(free(""), None);
+    }
+}
