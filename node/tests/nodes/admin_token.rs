@@ -1,17 +1,7 @@
 //! Access control on the admin port: if a token is configured, every change needs it, even from the node's own host.
 
-use std::process::{Command, Output};
-
-use crate::support::Cluster;
 use crate::support::admin::output_text;
-
-fn synod(arguments: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_synod"))
-        .args(arguments)
-        .env_remove("SYNOD_OPERATORS_TOKEN_FILE")
-        .output()
-        .expect("the binary runs")
-}
+use crate::support::{Cluster, run_synod};
 
 #[tokio::test]
 async fn changes_need_the_admin_token_and_reads_do_not() {
@@ -32,7 +22,7 @@ async fn changes_need_the_admin_token_and_reads_do_not() {
     let file = |path: &std::path::Path| path.to_str().expect("a plain path").to_owned();
     let (token, wrong) = (file(&token), file(&wrong));
     // Reads need no token.
-    let shown = synod(&["quorum", "show", "--endpoints", &endpoint]);
+    let shown = run_synod(&["quorum", "show", "--endpoints", &endpoint]);
     assert!(shown.status.success(), "{}", output_text(&shown));
     let drain = ["drain", "--endpoints", &endpoint, "--linger", "0s"];
     let demote = [
@@ -47,7 +37,7 @@ async fn changes_need_the_admin_token_and_reads_do_not() {
     ];
     for change in [&drain[..], &demote[..]] {
         for more in [&[][..], &["--token-file", &wrong]] {
-            let refused = synod(&[change, more].concat());
+            let refused = run_synod(&[change, more].concat());
             assert_eq!(refused.status.code(), Some(1), "{}", output_text(&refused));
             assert!(
                 output_text(&refused).contains("only with its admin token"),
@@ -56,17 +46,17 @@ async fn changes_need_the_admin_token_and_reads_do_not() {
             );
         }
     }
-    let unread = synod(&[&drain[..], &["--token-file", "/nowhere/token"]].concat());
+    let unread = run_synod(&[&drain[..], &["--token-file", "/nowhere/token"]].concat());
     assert!(
         output_text(&unread).contains("/nowhere/token cannot be read"),
         "{}",
         output_text(&unread)
     );
-    let changed = synod(&[&demote[..], &["--token-file", &token]].concat());
+    let changed = run_synod(&[&demote[..], &["--token-file", &token]].concat());
     assert!(changed.status.success(), "{}", output_text(&changed));
     // The only node remains the leader, so the command reports that no other node could take over. The node is drained
     // nevertheless.
-    let drained = synod(&[&drain[..], &["--token-file", &token]].concat());
+    let drained = run_synod(&[&drain[..], &["--token-file", &token]].concat());
     assert!(
         output_text(&drained).contains("no other node could take over"),
         "{}",

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::support::admin::{run_failing, run_ok, synod, words};
-use crate::support::{Cluster, Member, put};
+use crate::support::{Cluster, Member, http_request, put};
 
 /// The token in the file `token`, which is the nodes' `admin.token_file`.
 pub(crate) const FILE_TOKEN: &str = "the-emergency-token";
@@ -27,22 +27,11 @@ async fn start_with_token_file(regions: &[&str]) -> Cluster {
 
 /// Sends a request such as `GET /health`, without a token if `token` is empty. Returns the status code and the body.
 pub(crate) async fn send(member: &Member, token: &str, request: &str, body: &str) -> Option<(u16, String)> {
-    let authorization = match token {
-        "" => String::new(),
-        token => format!("Authorization: Bearer {token}\r\n"),
-    };
-    let request = format!(
-        "{request} HTTP/1.1\r\nHost: localhost\r\n{authorization}Content-Type: application/json\r\n\
-         Content-Length: {}\r\nConnection: close\r\n\r\n{body}",
-        body.len()
-    );
-    let mut stream = tokio::net::TcpStream::connect(("127.0.0.1", member.http)).await.ok()?;
-    stream.write_all(request.as_bytes()).await.ok()?;
-    let mut response = Vec::new();
-    stream.read_to_end(&mut response).await.ok()?;
-    let response = String::from_utf8_lossy(&response);
-    let (head, body) = response.split_once("\r\n\r\n")?;
-    Some((head.split(' ').nth(1)?.parse().ok()?, body.to_owned()))
+    let authorization = format!("Authorization: Bearer {token}");
+    let mut headers = vec!["Content-Type: application/json"];
+    headers.extend((!token.is_empty()).then_some(authorization.as_str()));
+    let response = http_request(member.http, request, &headers, body).await?;
+    Some((response.status, response.body))
 }
 
 /// Returns the status code of a request that any role may make.

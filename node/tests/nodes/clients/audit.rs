@@ -7,7 +7,6 @@ use proto::etcdserverpb::cluster_client::ClusterClient;
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::{MemberRemoveRequest, SnapshotRequest};
 use serde_json::{Value, json};
-use tonic::transport::Channel;
 use tonic::{Code, Request};
 
 use super::json::post;
@@ -25,11 +24,6 @@ async fn call(node: &Member, path: &str, body: &str) -> Value {
     let (code, response) = post(node, &format!("/v3/{path}"), body).await;
     assert_eq!(code, 200, "{path}: {response}");
     serde_json::from_str(&response).expect("JSON")
-}
-
-async fn connect(node: &Member) -> Channel {
-    let endpoint = Channel::from_shared(node.endpoint()).expect("a URL");
-    endpoint.connect().await.expect("it listens")
 }
 
 async fn enable_auth(node: &Member) {
@@ -68,7 +62,7 @@ async fn security_events_are_logged_at_any_level_without_secrets() {
     let node = &cluster.members[0];
     enable_auth(node).await;
     post(node, "/v3/auth/authenticate", &ROOT.replace("secret", "wrong-secret")).await;
-    let mut maintenance = MaintenanceClient::new(connect(node).await);
+    let mut maintenance = MaintenanceClient::new(node.connect().await);
     maintenance
         .snapshot(as_root(node, SnapshotRequest {}).await)
         .await
@@ -160,7 +154,7 @@ async fn status_warns_until_the_client_port_is_closed_even_for_root() {
     }
     call(node, "cluster/member/list", "{}").await;
     enable_auth(node).await;
-    let mut members = ClusterClient::new(connect(node).await);
+    let mut members = ClusterClient::new(node.connect().await);
     let removed = members
         .member_remove(as_root(node, MemberRemoveRequest { id: 1 }).await)
         .await;

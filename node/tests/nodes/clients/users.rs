@@ -1,6 +1,6 @@
 //! Tests Synod's commands against a cluster with authentication enabled.
 
-use std::process::{Command, Output};
+use std::process::Output;
 
 use proto::authpb::Permission;
 use proto::authpb::permission::Type;
@@ -10,8 +10,8 @@ use proto::etcdserverpb::*;
 use proto::etcdserverpb::{AuthenticateRequest, StatusRequest};
 use tonic::transport::Channel;
 
-use crate::support::Cluster;
 use crate::support::admin::output_text;
+use crate::support::{Cluster, synod_command};
 
 /// Adds a user with a role of the same name.
 async fn add(auth: &mut AuthClient<Channel>, name: &str) {
@@ -30,12 +30,10 @@ async fn add(auth: &mut AuthClient<Channel>, name: &str) {
 }
 
 /// Runs `synod` in the cluster's directory, with `user` in the environment variable `ETCDCTL_USER`.
-fn synod(cluster: &Cluster, user: Option<&str>, line: &str) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
+fn synod_as(cluster: &Cluster, user: Option<&str>, line: &str) -> Output {
+    let mut command = synod_command();
     let endpoint = format!("127.0.0.1:{}", cluster.members[0].clients);
     command
-        .env_remove("ETCDCTL_USER")
-        .env_remove("ETCDCTL_PASSWORD")
         .envs(user.map(|user| ("ETCDCTL_USER", user)))
         .current_dir(cluster.directory.path())
         .args(line.split(' '))
@@ -46,8 +44,7 @@ fn synod(cluster: &Cluster, user: Option<&str>, line: &str) -> Output {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn commands_log_in_as_etcdctl_does() {
     let cluster = Cluster::start(1, "majority").await;
-    let channel = Channel::from_shared(cluster.members[0].endpoint()).expect("a URL");
-    let mut auth = AuthClient::new(channel.connect().await.expect("it listens"));
+    let mut auth = AuthClient::new(cluster.members[0].connect().await);
     add(&mut auth, "root").await;
     add(&mut auth, "ann").await;
     let permission = AuthRoleGrantPermissionRequest {
@@ -59,7 +56,7 @@ async fn commands_log_in_as_etcdctl_does() {
         }),
     };
     auth.role_grant_permission(permission).await.expect("granted");
-    let early = synod(&cluster, Some("root:pw"), "snapshot save early.snap");
+    let early = synod_as(&cluster, Some("root:pw"), "snapshot save early.snap");
     assert!(
         early.status.success(),
         "no login is needed yet: {}",
@@ -70,8 +67,7 @@ async fn commands_log_in_as_etcdctl_does() {
         .expect("authentication is enabled");
 
     // Kubernetes reads the version as an ordinary user.
-    let channel = tonic::transport::Channel::from_shared(cluster.members[0].endpoint()).expect("a URL");
-    let mut maintenance = MaintenanceClient::new(channel.connect_lazy());
+    let mut maintenance = MaintenanceClient::new(cluster.members[0].channel());
     let anonymous = maintenance.status(StatusRequest {}).await.expect_err("no login");
     assert_eq!(anonymous.message(), "etcdserver: user name is empty");
     let login = AuthenticateRequest {
@@ -92,7 +88,7 @@ async fn commands_log_in_as_etcdctl_does() {
         (None, &format!("{bench} --user ann:pw")),
         (Some("root:pw"), &format!("{bench} --target-leader")),
     ] {
-        let output = synod(&cluster, user, line);
+        let output = synod_as(&cluster, user, line);
         assert!(
             output.status.success(),
             "{line}: {}\n{}",
@@ -108,7 +104,7 @@ async fn commands_log_in_as_etcdctl_does() {
         // The only node stays leader, and the command reports that.
         (Some("root:pw"), "move-leader", "leadership transfer failed"),
     ] {
-        let output = synod(&cluster, user, line);
+        let output = synod_as(&cluster, user, line);
         let text = output_text(&output);
         assert!(
             !output.status.success() && text.contains(expected),

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use server::http::routes::ROUTES;
-use tonic::transport::Channel;
 
 use super::*;
 use crate::etcd_semantics::auth_enabled::enable_auth;
@@ -166,8 +165,7 @@ async fn a_viewer_reads_keys_in_the_console_only_as_a_user_and_denials_are_audit
 
     let range = json!({ "key": "YQ==" });
     assert_eq!(post("/console/v3/kv/range", range.clone()).await.0, 403);
-    let channel = Channel::from_shared(node.endpoint()).expect("a URL");
-    enable_auth(channel.connect_lazy()).await;
+    enable_auth(node.channel()).await;
     let (_, anonymous) = post("/console/v3/kv/range", range.clone()).await;
     assert!(anonymous.contains("user name is empty"), "{anonymous}");
     let (_, login) = post(

@@ -9,18 +9,15 @@ use proto::etcdserverpb::{
 };
 use proto::v3lockpb::lock_client::LockClient;
 use proto::v3lockpb::{LockRequest, UnlockRequest};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 
 use super::requests::{put, span};
 use super::standalone::{BLOCKING_PREFIX, StandaloneNode};
 use super::users::with_token;
-use crate::support::TIMEOUT;
+use crate::support::{TIMEOUT, grpc, http_request};
 
 pub(super) async fn channel(node: &StandaloneNode) -> Channel {
-    let endpoint = Endpoint::from_shared(node.endpoint.clone()).expect("an address");
-    endpoint.connect().await.expect("the server listens")
+    grpc::connect(&node.endpoint).await
 }
 
 /// Enables authentication, and returns root's token.
@@ -133,7 +130,7 @@ async fn a_token_is_accepted_with_and_without_the_bearer_prefix() {
     let channel = channel(&node).await;
     let token = enable_auth(channel.clone()).await;
     let mut kv = KvClient::new(channel);
-    let address = node.endpoint.trim_start_matches("http://").to_owned();
+    let port = grpc::endpoint(&node.endpoint).uri().port_u16().expect("a port");
     for (sent, is_accepted) in [
         (token.clone(), true),
         (format!("Bearer {token}"), true),
@@ -153,16 +150,12 @@ async fn a_token_is_accepted_with_and_without_the_bearer_prefix() {
         assert_eq!(result.err().as_deref(), expected, "{sent}");
 
         let json = r#"{"key":"aw=="}"#;
-        let mut gateway = TcpStream::connect(&address).await.expect("it listens");
-        let call = format!(
-            "POST /v3/kv/range HTTP/1.1\r\nHost: x\r\nAuthorization: {sent}\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{json}",
-            json.len()
-        );
-        gateway.write_all(call.as_bytes()).await.expect("written");
-        let mut answer = String::new();
-        gateway.read_to_string(&mut answer).await.expect("text");
-        let code = if is_accepted { "HTTP/1.1 200 " } else { "HTTP/1.1 401 " };
-        assert!(answer.starts_with(code), "{sent}: {answer}");
+        let header = format!("Authorization: {sent}");
+        let response = http_request(port, "POST /v3/kv/range", &["Host: x", &header], json)
+            .await
+            .expect("a response");
+        let status = if is_accepted { 200 } else { 401 };
+        assert_eq!(response.status, status, "{sent}: {response:?}");
     }
     drop(kv);
     node.stop().await;
