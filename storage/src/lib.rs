@@ -25,6 +25,7 @@
 //! | [`Store`] | creates, opens and checks a data directory |
 //! | [`Inspection`] | the offline check of a stopped node's data directory |
 //! | [`RecoveredDisk`] | read-only access to a surviving disk, for disaster recovery |
+//! | [`files`] | checks for files that do not mistake an I/O error for absence (C12) |
 //! | [`step`] | named points between disk operations, at which tests crash the process |
 //!
 //! The journal, [`Store`] and RocksDB require the default feature `rocks`. The simulator disables it, to run the real
@@ -34,7 +35,10 @@
 
 #[cfg(feature = "rocks")]
 mod background;
+#[cfg(feature = "rocks")]
+mod cursor;
 mod deprecated;
+pub mod files;
 #[cfg(feature = "rocks")]
 mod info_log;
 #[cfg(feature = "rocks")]

@@ -11,6 +11,7 @@ use rocksdb::{DB, ReadOptions, WriteBatch};
 use super::engine::{EngineError, JournalMetadata, WriteSet};
 use super::entry;
 use super::value_log::UnindexedCommits;
+use crate::cursor::Cursor;
 use crate::values::{ValueLocation, ValueLogError, ValueReader};
 
 const LOG: &[u8; 4] = b"log/";
@@ -133,17 +134,17 @@ pub(super) fn scan_entries(
     let mut options = ReadOptions::default();
     options.set_iterate_upper_bound(LOG_END);
     options.fill_cache(false);
-    let mut cursor = db.raw_iterator_opt(options);
-    cursor.seek(log_key(from));
+    let mut cursor = Cursor::open(db, options);
+    let mut current = cursor.seek(&log_key(from))?;
     let mut newer = unindexed.entries.range(from..).peekable();
     let mut files = ValueReader::new(dir);
     loop {
-        let row = match cursor.item() {
+        let row = match current {
             Some((key, row)) => {
                 let slot = slot_of(key).ok_or_else(|| EngineError::invalid_row(key, "the key has no slot number"))?;
                 Some((slot, row))
             }
-            None => cursor.status().map(|()| None)?,
+            None => None,
         };
         let (slot, kept) = match (
             newer.next_if(|(slot, _)| row.is_none_or(|(older, _)| **slot <= older)),
@@ -172,7 +173,7 @@ pub(super) fn scan_entries(
             return Ok(());
         }
         if row.is_some_and(|(shown, _)| shown == slot) {
-            cursor.next();
+            current = cursor.advance()?;
         }
     }
 }

@@ -5,6 +5,7 @@ use rocksdb::{ReadOptions, Snapshot};
 use super::RocksTables;
 use super::references::FilePin;
 use super::resolver::{ValueResolver, scan_whole};
+use crate::cursor::Cursor;
 use crate::tables::{CachePolicy, ScanStep, TablesError, TablesSnapshot};
 
 /// Read-ahead size for scans of a snapshot.
@@ -12,7 +13,8 @@ const READ_AHEAD_BYTES: usize = 1 << 20;
 
 /// A state of [`RocksTables`] that RocksDB keeps until this is dropped.
 pub struct RocksSnapshot<'t> {
-    snapshot: Snapshot<'t>,
+    /// An error if the buffered rows could not be written, because the snapshot would lack them (C12).
+    snapshot: Result<Snapshot<'t>, TablesError>,
     tables: &'t RocksTables,
     pin: FilePin,
 }
@@ -20,10 +22,8 @@ pub struct RocksSnapshot<'t> {
 impl<'t> RocksSnapshot<'t> {
     pub(super) fn new(tables: &'t RocksTables) -> RocksSnapshot<'t> {
         let pin = tables.links.pin();
-        // If this fails, the snapshot shows an earlier state, and the tables accept no more writes.
-        let _ = tables.flush_buffer();
         RocksSnapshot {
-            snapshot: tables.db.snapshot(),
+            snapshot: tables.flush_buffer().map(|()| tables.db.snapshot()),
             tables,
             pin,
         }
@@ -40,10 +40,11 @@ impl TablesSnapshot for RocksSnapshot<'_> {
         if to.is_some_and(|to| from >= to) {
             return Ok(());
         }
+        let snapshot = self.snapshot.as_ref().map_err(TablesError::clone)?;
         // Do not evict the data that clients read from the block cache, and read the disk in large blocks.
         let open = |mut options: ReadOptions| {
             options.set_readahead_size(READ_AHEAD_BYTES);
-            self.snapshot.raw_iterator_opt(options)
+            Cursor::open_snapshot(snapshot, options)
         };
         let cursor = open(self.tables.row_options(to, CachePolicy::Once));
         let mut values = self.tables.value_row_options(from, to, CachePolicy::Once).map(open);

@@ -1,11 +1,12 @@
 //! Looks up single rows, in the write buffer and in RocksDB.
 
-use rocksdb::{DBRawIterator, ReadOptions};
+use rocksdb::ReadOptions;
 
 use super::references::ValueReference;
 use super::resolver::ValueResolver;
 use super::value_rows::{RowReference, missing_value, value_row_key};
 use super::{RocksTables, group};
+use crate::cursor::Cursor;
 use crate::tables::{StoredRow, TablesError};
 
 /// Finds the first rows of groups. It reuses one cursor, because creating a cursor costs more than moving it.
@@ -13,7 +14,7 @@ pub(super) struct GroupFinder<'t> {
     tables: &'t RocksTables,
     resolver: ValueResolver<'t>,
     /// The cursor, with the write buffer's generation. A cursor does not see rows that leave the buffer later.
-    cursor: Option<(u64, DBRawIterator<'t>)>,
+    cursor: Option<(u64, Cursor<'t>)>,
 }
 
 impl<'t> GroupFinder<'t> {
@@ -41,13 +42,9 @@ impl<'t> GroupFinder<'t> {
         let (_, cursor) = cursor.get_or_insert_with(|| {
             let mut options = ReadOptions::default();
             options.set_prefix_same_as_start(true);
-            (generation, tables.db.raw_iterator_opt(options))
+            (generation, Cursor::open(&tables.db, options))
         });
-        cursor.seek(from);
-        let written = cursor.item();
-        if written.is_none() {
-            cursor.status().map_err(|error| tables.rocks_error("read", &error))?;
-        }
+        let written = cursor.seek(from).map_err(|error| tables.rocks_error("read", &error))?;
         let written = written.filter(|(key, _)| key.len() == from.len() && group(key) == group(from));
         let buffered = buffered.as_ref().map(|(key, row)| (&key[..], &row[..]));
         // For equal keys, the buffered row is the newer one.

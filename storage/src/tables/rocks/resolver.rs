@@ -1,10 +1,9 @@
 //! Resolves the references that reads meet, to the value log and to value rows.
 
-use rocksdb::DBRawIterator;
-
 use super::RocksTables;
 use super::references::{FilePin, ValueReference, value_log_error};
 use super::value_rows::{ReferencedRow, RowReference};
+use crate::cursor::Cursor;
 use crate::tables::{ScanStep, StoredRow, TablesError};
 use crate::values::ValueReader;
 
@@ -34,7 +33,7 @@ impl<'t> ValueResolver<'t> {
         &mut self,
         key: &[u8],
         mut row: &[u8],
-        cursor: Option<&mut DBRawIterator<'t>>,
+        cursor: Option<&mut Cursor<'t>>,
         visit: impl FnOnce(&mut dyn StoredRow) -> R,
     ) -> R {
         let tables = self.tables;

@@ -7,10 +7,12 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 
 use rocksdb::{
-    BlockBasedOptions, DB, DBCompressionType, Error, Options, SstFileWriter, WriteBatch, WriteBatchIterator,
+    BlockBasedOptions, DB, DBCompressionType, Error, Options, ReadOptions, SstFileWriter, WriteBatch,
+    WriteBatchIterator,
 };
 
 use super::{RocksTables, StateSettings, options};
+use crate::cursor::Cursor;
 use crate::tables::{Tables as _, TablesError};
 
 /// The start of the names of the temporary databases, which are in the directory of the tables.
@@ -79,16 +81,15 @@ impl SpilledRows {
         let options = options(StateSettings::default(), None);
         let mut writer = SstFileWriter::create(&options);
         writer.open(&path)?;
-        let mut cursor = self.db.raw_iterator();
-        cursor.seek_to_first();
-        while let Some((key, tagged)) = cursor.item() {
+        let mut cursor = Cursor::open(&self.db, ReadOptions::default());
+        let mut row = cursor.seek(b"")?;
+        while let Some((key, tagged)) = row {
             match tagged {
                 [] => writer.delete(key)?,
                 [_put, value @ ..] => writer.put(key, value)?,
             }
-            cursor.next();
+            row = cursor.advance()?;
         }
-        cursor.status()?;
         writer.finish()?;
         Ok(path)
     }

@@ -13,9 +13,10 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use rocksdb::{DBRawIterator, WriteBatch};
+use rocksdb::{ErrorKind, WriteBatch};
 
 use super::RocksTables;
+use crate::cursor::{Cursor, CursorRow};
 use crate::machine::keys;
 use crate::machine::record::head_len;
 use crate::tables::{StoredRow, TablesError};
@@ -91,7 +92,7 @@ pub(super) struct ReferencedRow<'r, 't> {
     pub(super) key: &'r [u8],
     pub(super) reference: RowReference<'r>,
     /// A cursor on the state in which the reference was read.
-    pub(super) cursor: &'r mut DBRawIterator<'t>,
+    pub(super) cursor: &'r mut Cursor<'t>,
 }
 
 impl StoredRow for ReferencedRow<'_, '_> {
@@ -104,22 +105,36 @@ impl StoredRow for ReferencedRow<'_, '_> {
     }
 
     fn whole(&mut self) -> Result<&[u8], TablesError> {
-        fn version<'c>(cursor: &'c DBRawIterator<'_>) -> Option<&'c [u8]> {
-            cursor.key()?.strip_prefix(VALUE_ROWS)
-        }
-        // A scan usually needs the next row, and a step is cheaper than a seek.
-        if version(self.cursor).is_some_and(|at| at < self.key) {
-            self.cursor.next();
-        }
-        if version(self.cursor) != Some(self.key) {
-            self.cursor.seek(value_row_key(self.key));
-            self.cursor
-                .status()
-                .map_err(|error| self.tables.rocks_error("read", &error))?;
-        }
-        let row = self.cursor.value().filter(|_| version(self.cursor) == Some(self.key));
-        row.ok_or_else(|| missing_value(self.key))
+        let (tables, key) = (self.tables, self.key);
+        let row = self.move_cursor().map_err(|error| tables.rocks_error("read", &error))?;
+        let row = row.filter(|_| version_key(row) == Some(key));
+        row.map(|(_, value)| value).ok_or_else(|| missing_value(key))
     }
+}
+
+impl ReferencedRow<'_, '_> {
+    /// Moves the cursor to the position of the value row, and returns the row there.
+    fn move_cursor(&mut self) -> Result<CursorRow<'_>, rocksdb::Error> {
+        let mut at = version_key(self.cursor.row()?);
+        // A scan usually needs the next row, and a step is cheaper than a seek.
+        if at.is_some_and(|at| at < self.key) {
+            at = match self.cursor.advance() {
+                // The step has reached its limit of deleted entries.
+                Err(error) if error.kind() == ErrorKind::Incomplete => None,
+                row => version_key(row?),
+            };
+        }
+        if at == Some(self.key) {
+            self.cursor.row()
+        } else {
+            self.cursor.seek(&value_row_key(self.key))
+        }
+    }
+}
+
+/// Returns the table key of the version to which a value row belongs.
+fn version_key(row: CursorRow<'_>) -> Option<&[u8]> {
+    row?.0.strip_prefix(VALUE_ROWS)
 }
 
 impl RocksTables {

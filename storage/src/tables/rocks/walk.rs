@@ -5,14 +5,16 @@
 
 use std::sync::atomic::Ordering;
 
-use rocksdb::{DBRawIterator, ReadOptions};
+use rocksdb::ReadOptions;
 
 use super::RocksTables;
 use super::resolver::RowVisitor;
 use super::value_rows::{RowReference, VALUE_ROWS};
+use crate::cursor::{Cursor, CursorRow};
 use crate::machine::keys;
 use crate::tables::write_buffer::BufferedRow;
 use crate::tables::{CachePolicy, ScanStep, TablesError};
+use crate::values::mutant::{ValueLogMutant, mutated};
 
 /// A step of the cursor on the value rows gives up after this many deleted entries, because it reads their values.
 const MAX_SKIPPED_VALUE_ROWS: u64 = 4;
@@ -54,15 +56,10 @@ impl RocksTables {
     }
 
     /// Returns a cursor on the current rows in `from..to`, and the buffered rows in that range.
-    fn current_rows(
-        &self,
-        from: &[u8],
-        to: Option<&[u8]>,
-        caching: CachePolicy,
-    ) -> (DBRawIterator<'_>, Vec<BufferedRow>) {
+    fn current_rows(&self, from: &[u8], to: Option<&[u8]>, caching: CachePolicy) -> (Cursor<'_>, Vec<BufferedRow>) {
         loop {
             let (unwritten, generation) = self.buffer.between(from, to);
-            let cursor = self.db.raw_iterator_opt(self.row_options(to, caching));
+            let cursor = Cursor::open(&self.db, self.row_options(to, caching));
             // Retry if the buffer was written to RocksDB in the meantime, because the cursor may then see newer rows
             // than those copied from the buffer.
             if self.buffer.generation() == generation {
@@ -100,7 +97,7 @@ impl RocksTables {
             let rows = self.current_rows(from, to, caching);
             let values = self
                 .value_row_options(from, to, caching)
-                .map(|options| self.db.raw_iterator_opt(options));
+                .map(|options| Cursor::open(&self.db, options));
             // C11: both cursors must see the same state. A snapshot would take RocksDB's lock.
             if values.is_none() || self.db.latest_sequence_number() == sequence {
                 break (rows, values);
@@ -118,20 +115,20 @@ impl RocksTables {
     /// same key.
     pub(super) fn walk(
         &self,
-        mut cursor: DBRawIterator<'_>,
+        mut cursor: Cursor<'_>,
         mut unwritten: &[BufferedRow],
         from: &[u8],
         visit: &mut dyn FnMut(&[u8], &[u8]) -> ScanStep,
     ) -> Result<(), TablesError> {
-        cursor.seek(from);
+        let mut written = self.check_move(cursor.seek(from), unwritten)?;
         loop {
             if self.interrupted.load(Ordering::Relaxed) {
                 return Err(TablesError::Closing);
             }
-            let (written, waiting) = (cursor.item(), unwritten.first());
+            let waiting = unwritten.first();
             let is_replaced = written.zip(waiting).is_some_and(|((old, _), (new, _))| old == &new[..]);
             let (key, value, is_written) = match (written, waiting) {
-                (None, None) => break,
+                (None, None) => return Ok(()),
                 (Some((key, value)), None) => (key, value, true),
                 (Some((key, value)), Some((newer, _))) if key < &newer[..] => (key, value, true),
                 (_, Some((key, value))) => (&key[..], &value[..], false),
@@ -139,7 +136,7 @@ impl RocksTables {
             match visit(key, value) {
                 ScanStep::Next => {
                     if is_written || is_replaced {
-                        cursor.next();
+                        written = self.check_move(cursor.advance(), unwritten)?;
                     }
                     if !is_written {
                         unwritten = &unwritten[1..];
@@ -152,11 +149,22 @@ impl RocksTables {
                     );
                     let before = unwritten.partition_point(|(key, _)| key[..] < target[..]);
                     unwritten = &unwritten[before..];
-                    cursor.seek(target);
+                    written = self.check_move(cursor.seek(&target), unwritten)?;
                 }
                 ScanStep::Stop => return Ok(()),
             }
         }
-        cursor.status().map_err(|error| self.rocks_error("read", &error))
+    }
+
+    /// C12: a failed move of the cursor ends the scan, even if buffered rows remain.
+    fn check_move<'c>(
+        &self,
+        moved: Result<CursorRow<'c>, rocksdb::Error>,
+        unwritten: &[BufferedRow],
+    ) -> Result<CursorRow<'c>, TablesError> {
+        match moved {
+            Err(_) if !unwritten.is_empty() && mutated(ValueLogMutant::ReadErrorIgnored) => Ok(None),
+            moved => moved.map_err(|error| self.rocks_error("read", &error)),
+        }
     }
 }
