@@ -48,3 +48,17 @@ impl<'d> Cursor<'d> {
         }
     }
 }
+
+/// The mutant of C12. The tests in `io_errors` kill it.
+#[allow(
+    unreachable_pub,
+    unused_imports,
+    reason = "the macro is designed for the mutants of whole crates"
+)]
+pub(crate) mod mutant {
+    paxos::mutants! {
+        CursorMutant:
+        /// A scan continues with the buffered rows after its cursor has failed.
+        ReadErrorIgnored = "read-error-ignored", "C12";
+    }
+}

@@ -470,11 +470,29 @@ impl JournalReport {
 }
 
 #[cfg(feature = "rocks")]
+impl crate::RecoveredDisk {
+    /// Like [`Self::try_entry`], but returns `None` after any error.
+    #[deprecated(note = "use `try_entry`, which reports I/O errors")]
+    #[must_use]
+    pub fn entry(&self, slot: Slot) -> Option<paxos::JournalEntry> {
+        self.try_entry(slot).ok().flatten()
+    }
+}
+
+#[cfg(feature = "rocks")]
 impl Store {
+    /// Like [`Self::try_directory_status`], but a directory that cannot be read is assumed to have a node's data.
+    #[deprecated(note = "use `try_directory_status`, which reports I/O errors")]
+    #[must_use]
+    pub fn directory_status(dir: &Path) -> DirectoryStatus {
+        Self::try_directory_status(dir).unwrap_or(DirectoryStatus::Something)
+    }
+
     /// The former name of [`Self::directory_status`].
-    #[deprecated(note = "renamed to `directory_status`")]
+    #[deprecated(note = "use `try_directory_status`, which reports I/O errors")]
     #[must_use]
     pub fn found(dir: &Path) -> DirectoryStatus {
+        #[expect(deprecated, reason = "both names are deprecated")]
         Self::directory_status(dir)
     }
 

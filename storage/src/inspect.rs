@@ -14,12 +14,13 @@ use paxos::Slot;
 use rustix::fs::FlockOperation;
 use thiserror::Error;
 
+use crate::files::exists;
 use crate::journal::{self, Identity, JournalReport};
 use crate::machine::StateReport;
 use crate::snapshot::installed;
 use crate::store::{
-    CREATION_DIR, DirectoryStatus, JOURNAL_UNUSABLE_FILE, STATE_DAMAGED_FILE, Store, interrupted_message,
-    is_file_system_entry, journal_dir, journal_unusable_reason, owner, owner_mismatch, state_dir,
+    CREATION_DIR, DirectoryStatus, JOURNAL_UNUSABLE_FILE, STATE_DAMAGED_FILE, directory_status, interrupted_message,
+    is_file_system_entry, journal_dir, owner, owner_mismatch, read_marker, state_dir,
 };
 use crate::tables::{RocksTables, TablesError};
 
@@ -122,10 +123,11 @@ impl Inspection {
     /// result.
     pub fn of(dir: &Path, looked: &mut dyn FnMut(InspectionProgress)) -> Result<Inspection, InspectError> {
         let (journal, state) = (journal_dir(dir), state_dir(dir));
-        if Store::directory_status(dir) == DirectoryStatus::HalfMade {
+        let unreadable = |error| unreadable_error(dir, &error);
+        if directory_status(dir).map_err(unreadable)? == DirectoryStatus::HalfMade {
             return Err(InspectError::HalfMade { dir: dir.to_owned() });
         }
-        if !journal.exists() && !state.exists() {
+        if !exists(&journal).map_err(unreadable)? && !exists(&state).map_err(unreadable)? {
             return Err(InspectError::Missing { dir: dir.to_owned() });
         }
         // The locks are held until the end, so that no node starts during the inspection.
@@ -145,7 +147,7 @@ impl Inspection {
         };
         inspection.inspect_state(&state, &mut progress_reporter("state", state_bytes, looked));
         inspection.check_consistency();
-        if let Some(why) = journal_unusable_reason(dir) {
+        if let Some(why) = read_marker(dir, JOURNAL_UNUSABLE_FILE).unwrap_or_else(|error| Some(error.to_string())) {
             inspection.journal.faults.push(format!(
                 "the journal was marked as unusable while the node ran ({why}). An outdated copy must never be used. If the reason was damage, and no other \
                  journal error is listed here, the whole journal is readable again: find the cause of the earlier error, then remove {} \
@@ -159,25 +161,26 @@ impl Inspection {
 
     fn inspect_state(&mut self, dir: &Path, read: &mut dyn FnMut(u64)) {
         // RocksDB creates a missing directory, even for reading.
-        let what = if !dir.exists() {
-            "the state is missing".to_owned()
-        } else if !dir.join("CURRENT").exists() {
-            "the file CURRENT is missing".to_owned()
-        } else {
-            match RocksTables::open_read_only(dir) {
+        let what = match (exists(dir), exists(&dir.join("CURRENT"))) {
+            (Err(error), _) | (_, Err(error)) => unreadable_error(dir, &error).to_string(),
+            (Ok(false), _) => "the state is missing".to_owned(),
+            (_, Ok(false)) => "the file CURRENT is missing".to_owned(),
+            (Ok(true), Ok(true)) => match RocksTables::open_read_only(dir) {
                 Ok(tables) => return self.inspect_tables(&tables, read),
                 Err(error) => error.to_string(),
-            }
+            },
         };
         self.state.faults.push(what);
     }
 
     fn inspect_tables(&mut self, tables: &RocksTables, read: &mut dyn FnMut(u64)) {
         self.state = StateReport::inspect(tables, read);
-        if let Ok(why) = fs::read_to_string(self.dir.join(STATE_DAMAGED_FILE)) {
-            let fault = format!("the node has marked the state for replacement by a snapshot: {why}");
-            self.state.faults.push(fault);
-        }
+        self.state
+            .faults
+            .extend(match read_marker(&self.dir, STATE_DAMAGED_FILE) {
+                Ok(why) => why.map(|why| format!("the node has marked the state for replacement by a snapshot: {why}")),
+                Err(error) => Some(error.to_string()),
+            });
         if let Err(error) = self.inspect_metadata(tables) {
             self.state.faults.push(error.to_string());
         }
@@ -284,11 +287,15 @@ fn progress_reporter<'l>(
     }
 }
 
-fn entries(dir: &Path) -> Result<Vec<fs::DirEntry>, InspectError> {
-    let unreadable = |error: std::io::Error| InspectError::Unreadable {
-        path: dir.to_owned(),
+fn unreadable_error(path: &Path, error: &std::io::Error) -> InspectError {
+    InspectError::Unreadable {
+        path: path.to_owned(),
         reason: error.to_string(),
-    };
+    }
+}
+
+fn entries(dir: &Path) -> Result<Vec<fs::DirEntry>, InspectError> {
+    let unreadable = |error| unreadable_error(dir, &error);
     match fs::read_dir(dir) {
         Ok(entries) => entries.collect::<Result<_, _>>().map_err(unreadable),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),

@@ -9,7 +9,7 @@ use paxos::{Ballot, Configurations, JournalEntry, Slot};
 use thiserror::Error;
 
 use crate::inspect::{DiskHealth, InspectError, Inspection, InspectionProgress, lock_database};
-use crate::journal::{Identity, JournalView};
+use crate::journal::{Identity, JournalView, OpenError};
 use crate::machine::configurations;
 use crate::snapshot::SnapshotSource;
 use crate::snapshot::{CHUNK_BYTES, SnapshotOrigin};
@@ -21,6 +21,7 @@ pub struct RecoveredDisk {
     identity: Identity,
     inspection: Inspection,
     journal: JournalView,
+    journal_configurations: Option<Configurations>,
     state: Option<RocksTables>,
     _locks: [Option<File>; 2],
 }
@@ -72,9 +73,12 @@ impl RecoveredDisk {
             }
             _ => None,
         };
+        let mut journal = JournalView::open(&journal).map_err(|error| silent(error.to_string()))?;
+        skip_reported_error(&inspection, journal.load_value_log())?;
         Ok(RecoveredDisk {
             identity,
-            journal: JournalView::open(&journal).map_err(|error| silent(error.to_string()))?,
+            journal_configurations: skip_reported_error(&inspection, journal.configurations())?,
+            journal,
             inspection,
             state,
             _locks: locks,
@@ -131,7 +135,7 @@ impl RecoveredDisk {
             .state
             .as_ref()
             .map(|state| configurations::read_from_snapshot(&state.freeze()));
-        let known = [self.journal.configurations(), state.transpose()?.flatten()];
+        let known = [self.journal_configurations.clone(), state.transpose()?.flatten()];
         Ok(known.into_iter().flatten().reduce(Configurations::newer))
     }
 
@@ -141,10 +145,13 @@ impl RecoveredDisk {
         self.inspection.journal.faults.is_empty()
     }
 
-    /// Returns the journal's entry of a slot, if it can be read.
-    #[must_use]
-    pub fn entry(&self, slot: Slot) -> Option<JournalEntry> {
-        self.journal.entry(slot)
+    /// Returns the journal's entry of a slot. In a journal that is not [intact](RecoveredDisk::is_journal_intact), an
+    /// unreadable entry counts as missing.
+    ///
+    /// # Errors
+    /// Returns a [`RecoveredDiskError`] if a read of an intact journal fails.
+    pub fn try_entry(&self, slot: Slot) -> Result<Option<JournalEntry>, RecoveredDiskError> {
+        skip_reported_error(&self.inspection, self.journal.entry(slot))
     }
 
     /// Returns a snapshot source for the state, or `None` if the state is missing or damaged.
@@ -156,5 +163,22 @@ impl RecoveredDisk {
             return Ok(None);
         };
         SnapshotSource::new(state.freeze(), origin, state.rows(), CHUNK_BYTES).map(Some)
+    }
+}
+
+/// Recovery salvages what it can from a journal that the inspection has reported as damaged. C12: a failed read of any
+/// other journal is an error, because the absence of a vote there is evidence that no value was chosen.
+fn skip_reported_error<T: Default>(
+    inspection: &Inspection,
+    read: Result<T, OpenError>,
+) -> Result<T, RecoveredDiskError> {
+    match read {
+        Err(error) if inspection.journal.faults.is_empty() => {
+            Err(RecoveredDiskError::Inspect(InspectError::Unreadable {
+                path: inspection.dir.clone(),
+                reason: error.to_string(),
+            }))
+        }
+        read => Ok(read.unwrap_or_default()),
     }
 }

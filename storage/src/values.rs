@@ -240,7 +240,7 @@ impl SharedValueLog {
     }
 }
 
-/// Mutants for the rules of the value log and of the tables in RocksDB. The tests of this crate kill them.
+/// Mutants for the rules of the value log. The tests of this crate kill them.
 #[allow(
     unreachable_pub,
     unused_imports,
@@ -265,8 +265,6 @@ pub(crate) mod mutant {
         ValueUnchecked = "value-unchecked", "C7";
         /// A value row waits in the write buffer, where the reader of its reference does not look for it.
         ValueRowBuffered = "value-row-buffered", "C11";
-        /// A scan continues with the buffered rows after its cursor has failed.
-        ReadErrorIgnored = "read-error-ignored", "C12";
     }
 }
 

@@ -43,7 +43,7 @@ impl PartialFile {
         if place == Path::new("-") {
             return Err(BackupFileError::StdoutUnsupported);
         }
-        if place.exists() {
+        if storage::files::exists(place).map_err(BackupFileError::io(place))? {
             return Err(BackupFileError::AlreadyExists(place.to_owned()));
         }
         let part = PartialFile::temporary_path(place);

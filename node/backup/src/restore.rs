@@ -39,7 +39,11 @@ pub fn restore(
     identity: impl Fn(Epoch) -> Identity,
 ) -> Result<BackupSummary, BackupFileError> {
     let dir = &settings.data_dir;
-    if Store::directory_status(dir) == DirectoryStatus::Something {
+    let store_error = |cause| BackupFileError::CreateStore {
+        dir: dir.clone(),
+        cause: Box::new(cause),
+    };
+    if Store::try_directory_status(dir).map_err(store_error)? == DirectoryStatus::Something {
         return Err(BackupFileError::DirectoryNotEmpty(dir.clone()));
     }
     // The whole file is checked before anything is written.
@@ -73,10 +77,7 @@ pub fn restore(
         });
         staged.map_err(|error| error.to_string())
     });
-    made.map_err(|cause| BackupFileError::CreateStore {
-        dir: dir.clone(),
-        cause: Box::new(cause),
-    })?;
+    made.map_err(store_error)?;
     let revision = facts.revision + bump;
     Ok(BackupSummary {
         revision,

@@ -165,7 +165,8 @@ async fn serve(settings: Arc<Settings>, start: StartOptions, stop_signal: stop::
     let mut roster = None;
     let found = |hooks| {
         let store = disk::open(&settings, me, start.bootstrap, hooks, &registry, &node.memory)?;
-        roster = Some(KeyspaceRoster::open(&settings.data_dir, me.node, &store));
+        let opened = KeyspaceRoster::open(&settings.data_dir, me.node, &store);
+        roster = Some(opened.map_err(during("cannot read the keyspace roster"))?);
         Ok(store)
     };
     let mut group = Group::start(node.clone(), settings.clone(), me, &registry, found)?;

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::FileError;
 use super::join::write_atomically;
+use super::keys::SettingsReader;
 
 /// The name of the file in the data directory.
 pub const FILE_NAME: &str = "founded.toml";
@@ -53,9 +54,24 @@ pub(super) fn unreadable_message(path: &Path, error: &std::io::Error) -> String 
     base::failure::FatalError(format!("{shown} cannot be read: {error}")).to_string()
 }
 
+/// Returns whether the data directory has the entry `name`, and records an I/O error in `keys` (C12). A directory that
+/// this user may not read counts as empty, because a node refuses to start on it anyway.
+pub(super) fn has_entry(keys: &mut SettingsReader, data_dir: &Path, name: &str) -> bool {
+    let path = data_dir.join(name);
+    storage::files::exists(&path).unwrap_or_else(|error| {
+        if error.kind() != std::io::ErrorKind::PermissionDenied {
+            keys.add_error(
+                "data_dir",
+                &format!("cannot be used: {}", unreadable_message(&path, &error)),
+            );
+        }
+        false
+    })
+}
+
 /// Writes the initial configuration durably, unless the file exists already.
 pub(super) fn save(data_dir: &Path, cluster: &str, genesis: &Configuration) -> std::io::Result<()> {
-    if data_dir.join(FILE_NAME).exists() {
+    if data_dir.join(FILE_NAME).try_exists()? {
         return Ok(());
     }
     let founding = BootstrapRecord {

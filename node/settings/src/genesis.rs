@@ -57,7 +57,7 @@ pub(super) fn read(
 ) -> Option<InitialConfiguration> {
     let values = take_values(keys);
     // If a journal exists, the node has been started before.
-    let has_run = data_dir.is_some_and(|dir| dir.join("journal").exists());
+    let has_run = data_dir.is_some_and(|dir| bootstrap::has_entry(keys, dir, "journal"));
     if let Some(join) = join {
         let mut genesis = InitialConfiguration::new(join.genesis.clone());
         let written = check(&values);
@@ -84,7 +84,7 @@ pub(super) fn read(
             return None;
         }
     };
-    let is_restored = data_dir.is_some_and(|dir| dir.join(restored::FILE_NAME).exists());
+    let is_restored = data_dir.is_some_and(|dir| bootstrap::has_entry(keys, dir, restored::FILE_NAME));
     let checked = match &founded {
         // A journal without a record means that an early build bootstrapped this cluster. Such builds did not trim
         // whitespace, and the other nodes still use the untrimmed values.

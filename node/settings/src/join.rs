@@ -165,7 +165,9 @@ pub(super) fn read(keys: &mut SettingsReader, data_dir: Option<&Path>) -> Option
             return None;
         }
     };
-    let kept = data_dir.map(|dir| dir.join(FILE_NAME)).filter(|path| path.exists());
+    let kept = data_dir
+        .filter(|dir| super::bootstrap::has_entry(keys, dir, FILE_NAME))
+        .map(|dir| dir.join(FILE_NAME));
     let mut load = |path: Option<&PathBuf>| match path.map(|path| load(path)).transpose() {
         Ok(joining) => Some(joining),
         Err(error) => {
@@ -189,13 +191,18 @@ fn resolve_path(named: CredentialDirectory, node: Option<String>) -> Result<Opti
     };
     let node = node.ok_or(ValueError::JoinDirectoryWithoutNode)?;
     let own = files.into_iter().find(|(name, _)| *name == format!("{node}.toml"));
-    Ok(own.map(|(_, path)| path).filter(|path| path.exists()))
+    Ok(own.map(|(_, path)| path).filter(|path| may_exist(path)))
 }
 
 /// Loads the copy in a data directory. Returns `None` for an initial member.
 pub(super) fn load_saved(data_dir: &Path) -> Result<Option<ValidatedJoin>, FileError> {
-    let kept = Some(data_dir.join(FILE_NAME)).filter(|path| path.exists());
+    let kept = Some(data_dir.join(FILE_NAME)).filter(|path| may_exist(path));
     kept.as_deref().map(load).transpose()
+}
+
+/// Returns `false` only for a file that is certainly missing. Reading any other file reports its error (C12).
+fn may_exist(path: &Path) -> bool {
+    storage::files::exists(path).unwrap_or(true)
 }
 
 fn load(path: &Path) -> Result<ValidatedJoin, FileError> {

@@ -141,12 +141,12 @@ impl KeyspaceRecord {
     #[must_use]
     pub fn load_all(data_dir: &Path) -> Vec<Result<KeyspaceRecord, RecordError>> {
         let directory = data_dir.join(KEYSPACES_DIR);
-        let entries = match fs::read_dir(&directory) {
+        let entries = match fs::read_dir(&directory).and_then(Iterator::collect::<Result<Vec<_>, _>>) {
             Ok(entries) => entries,
             Err(error) if error.kind() == ErrorKind::NotFound => return Vec::new(),
             Err(cause) => return vec![Err(RecordError::Unreadable { path: directory, cause })],
         };
-        let files = entries.flatten().map(|entry| entry.path());
+        let files = entries.iter().map(fs::DirEntry::path);
         let files = files.filter(|path| path.extension().is_some_and(|extension| extension == "toml"));
         let mut records: Vec<Result<KeyspaceRecord, RecordError>> =
             files.map(|path| KeyspaceRecord::load(&path)).collect();

@@ -46,7 +46,7 @@ fn restrict_directory(dir: &Path) -> u32 {
     };
     let forbidden = if is_shared(&metadata) { OTHERS } else { GROUP | OTHERS };
     // Leave a directory with unrelated content unchanged. The node will refuse to use it anyway.
-    if Store::directory_status(dir) != DirectoryStatus::Strangers {
+    if Store::try_directory_status(dir).is_ok_and(|status| status != DirectoryStatus::Strangers) {
         remove_bits(dir, &metadata, forbidden);
         for name in NODE_FILES {
             restrict_recursively(&dir.join(name), forbidden);

@@ -20,6 +20,7 @@ use std::os::unix::fs::FileExt;
 use paxos::{RecoveredState, Slot};
 
 use super::{Journal, OpenError};
+use crate::files::optional;
 
 /// The file's name in the journal's directory.
 const FILE_NAME: &str = "APPLIED";
@@ -55,7 +56,10 @@ impl Journal {
             .metadata()
             .map_err(|error| self.engine_error(&error))?
             .process;
-        let mark = fs::read(self.dir.join(FILE_NAME)).ok();
+        let mark = optional(fs::read(self.dir.join(FILE_NAME))).map_err(|error| OpenError::Engine {
+            dir: self.dir.clone(),
+            reason: format!("{FILE_NAME}: {error}"),
+        })?;
         if let Some((process, slot)) = mark.as_deref().and_then(decode)
             && process == last
             && slot <= last_without_gap(recovered)

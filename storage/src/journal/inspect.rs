@@ -62,16 +62,19 @@ pub(crate) struct JournalView {
 }
 
 impl JournalView {
-    /// Opens the journal in `dir` read-only.
+    /// Opens the rows of the journal in `dir` read-only.
     pub(crate) fn open(dir: &Path) -> Result<JournalView, OpenError> {
-        let db = open_read_only(dir)?;
-        // Errors are ignored here, because the inspection reports them.
-        let unindexed = read_identity(&db, dir).and_then(|(identity, _)| unindexed(&db, dir, &identity));
         Ok(JournalView {
-            db,
+            db: open_read_only(dir)?,
             dir: dir.to_owned(),
-            unindexed: unindexed.unwrap_or_default(),
+            unindexed: UnindexedCommits::default(),
         })
+    }
+
+    /// Adds the newest entries, which are only in the value log.
+    pub(crate) fn load_value_log(&mut self) -> Result<(), OpenError> {
+        self.unindexed = unindexed(&self.db, &self.dir, &self.owner()?)?;
+        Ok(())
     }
 
     /// Returns the identity of the node that owns the journal.
@@ -79,20 +82,28 @@ impl JournalView {
         read_identity(&self.db, &self.dir).map(|(owner, _)| owner)
     }
 
-    /// Returns the log's configurations, if the journal has recorded a change (R2) and the record is readable.
-    pub(crate) fn configurations(&self) -> Option<Configurations> {
-        read_metadata(&self.db, Slot::ZERO).ok()?.configurations
+    /// Returns the log's configurations, if the journal has recorded a change (R2).
+    pub(crate) fn configurations(&self) -> Result<Option<Configurations>, OpenError> {
+        let metadata = read_metadata(&self.db, Slot::ZERO).map_err(|error| self.read_error(error))?;
+        Ok(metadata.configurations)
     }
 
-    /// Returns the entry of a slot, if it exists and is undamaged.
-    pub(crate) fn entry(&self, slot: Slot) -> Option<JournalEntry> {
+    /// Returns the entry of a slot, if it exists.
+    pub(crate) fn entry(&self, slot: Slot) -> Result<Option<JournalEntry>, OpenError> {
         let mut found = None;
-        let scanned = scan_entries((&self.db, &self.dir, &self.unindexed), slot, slot, &mut |_, bytes| {
-            found = entry::decode(slot, bytes).ok();
+        scan_entries((&self.db, &self.dir, &self.unindexed), slot, slot, &mut |_, bytes| {
+            found = Some(entry::decode(slot, bytes));
             ControlFlow::Break(())
-        });
-        // The inspection has already reported unreadable entries.
-        scanned.ok().and(found)
+        })
+        .map_err(|error| self.read_error(error))?;
+        found.transpose().map_err(|error| self.read_error(error))
+    }
+
+    fn read_error(&self, error: impl ToString) -> OpenError {
+        OpenError::Engine {
+            dir: self.dir.clone(),
+            reason: error.to_string(),
+        }
     }
 }
 

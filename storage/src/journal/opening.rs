@@ -79,15 +79,16 @@ pub(super) fn read_identity(db: &DB, dir: &Path) -> Result<(Identity, JournalFor
 
 /// Checks that the directory contains a journal.
 pub(super) fn check_exists(dir: &Path) -> Result<(), OpenError> {
-    let has_current = dir.join("CURRENT").try_exists().map_err(|error| OpenError::Engine {
+    let unreadable = |error: std::io::Error| OpenError::Engine {
         dir: dir.to_owned(),
         reason: error.to_string(),
-    })?;
-    if has_current {
+    };
+    if dir.join("CURRENT").try_exists().map_err(unreadable)? {
         return Ok(());
     }
     // A non-empty directory without `CURRENT` is a journal that has lost that file.
-    let empty = fs::read_dir(dir).map_or(true, |mut files| files.next().is_none());
+    let files = crate::files::optional(fs::read_dir(dir)).map_err(unreadable)?;
+    let empty = files.is_none_or(|mut files| files.next().is_none());
     Err(if empty {
         OpenError::Missing { dir: dir.to_owned() }
     } else {

@@ -121,7 +121,7 @@ impl RocksEngine {
         // Flush the identity to an SST file, so that the journal's owner is still known if the write-ahead log is lost.
         db.flush().map_err(|error| failed(error.to_string()))?;
         drop(db);
-        if let Some(parent) = dir.canonicalize().ok().as_deref().and_then(Path::parent) {
+        if let Some(parent) = dir.canonicalize().map_err(|error| failed(error.to_string()))?.parent() {
             File::open(parent)
                 .and_then(|parent| parent.sync_all())
                 .map_err(|error| failed(error.to_string()))?;
@@ -152,7 +152,7 @@ impl RocksEngine {
         let mark = synced::read(&marked).map_err(failed)?;
         let owner = synced::owner(expected);
         let reached = matches!(mark, synced::SyncedMarkFile::Mark { owner: of, number, .. } if of == owner && number <= tail.last);
-        if !reached || tail.torn_tail.is_some() || ValueLog::exists_in(dir) {
+        if !reached || tail.torn_tail.is_some() || ValueLog::exists_in(dir).map_err(failed)? {
             // Either the log files do not reach the synced mark, or a log file must be truncated, or the value log must
             // be checked against RocksDB's rows. Open the journal read-only first, so that a damaged one is not
             // modified.

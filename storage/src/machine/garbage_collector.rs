@@ -42,6 +42,8 @@ pub struct GarbageCollector<T: Tables> {
     deletions_missing_at: i64,
     /// The revision below which this collector has removed the rows of the change index.
     index_trimmed: i64,
+    /// See [`GcCheckpoint::needs_key_scan`].
+    needs_key_scan: bool,
 }
 
 /// A running garbage collection cycle.
@@ -110,6 +112,9 @@ pub struct GcStepResult {
 const FORMAT: u8 = 2;
 const FORMAT_1: u8 = 1;
 
+/// The byte after a checkpoint that needs no key scan. Earlier builds ignore it, and omit it when they write.
+const COMPLETE_SUFFIX: u8 = 1;
+
 /// The stored progress of garbage collection.
 #[derive(Serialize, Deserialize)]
 struct GcCheckpoint {
@@ -119,22 +124,35 @@ struct GcCheckpoint {
     /// A compacted revision for which the tombstones in that same revision may be missing, so that a watch cannot begin
     /// there.
     bared: i64,
+    /// Whether compacted versions may remain that the change index does not lead to. Builds up to 0.4.0 could skip
+    /// versions after a read error. Such a version would become visible again when its key's tombstone is removed.
+    #[serde(skip)]
+    needs_key_scan: bool,
 }
 
 impl GcCheckpoint {
     fn encode(&self) -> Vec<u8> {
-        postcard::to_extend(self, vec![FORMAT]).expect("writing to a vector does not fail")
+        let mut row = postcard::to_extend(self, vec![FORMAT]).expect("writing to a vector does not fail");
+        row.extend((!self.needs_key_scan).then_some(COMPLETE_SUFFIX));
+        row
     }
 
     /// Decodes a checkpoint. Returns `None` if it is unreadable.
     fn decode(bytes: &[u8], compacted: i64) -> Option<GcCheckpoint> {
         match bytes {
-            [FORMAT, rest @ ..] => postcard::from_bytes(rest).ok(),
+            [FORMAT, rest @ ..] => {
+                let (checkpoint, suffix) = postcard::take_from_bytes(rest).ok()?;
+                Some(GcCheckpoint {
+                    needs_key_scan: suffix != [COMPLETE_SUFFIX],
+                    ..checkpoint
+                })
+            }
             [FORMAT_1, rest @ ..] => {
                 let (done, cycle) = postcard::from_bytes(rest).ok()?;
                 Some(GcCheckpoint {
                     done,
                     sweep: cycle,
+                    needs_key_scan: true,
                     bared: compacted,
                 })
             }
@@ -165,6 +183,7 @@ impl<T: Tables> GarbageCollector<T> {
         let checkpoint = checkpoint.unwrap_or(GcCheckpoint {
             done: -1,
             sweep: None,
+            needs_key_scan: false,
             bared: compacted,
         });
         shared.set_collected(checkpoint.done);
@@ -177,6 +196,7 @@ impl<T: Tables> GarbageCollector<T> {
                 .sweep
                 .map(|(target, group)| GcCycle::over_keys(target, group)),
             index_trimmed: 0,
+            needs_key_scan: checkpoint.needs_key_scan,
         };
         sweeper.remove(&Garbage::default())?;
         Ok(sweeper)
@@ -195,6 +215,9 @@ impl<T: Tables> GarbageCollector<T> {
             GarbageScan::Index(scan) => scan.step(&self.shared.tables, target, limits)?,
             GarbageScan::Keys(scan) => scan.step(&self.shared.tables, target, limits)?,
         };
+        if !garbage.has_more && matches!(cycle.scan, GarbageScan::Index(_)) {
+            self.index_trimmed = target;
+        }
         self.cycle = match &cycle.scan {
             _ if garbage.has_more => Some(cycle),
             GarbageScan::Index(IndexScan { collected: None, .. }) => {
@@ -204,7 +227,7 @@ impl<T: Tables> GarbageCollector<T> {
         };
         let ended = self.cycle.is_none();
         if ended {
-            (self.done, self.index_trimmed) = (target, target);
+            self.done = target;
         }
         if ended || !garbage.versions.is_empty() || !garbage.index_rows.is_empty() {
             self.remove(&garbage)?;
@@ -218,10 +241,16 @@ impl<T: Tables> GarbageCollector<T> {
     }
 
     /// Begins a cycle, if the store was compacted and no watch or deferred read needs the dropped versions.
-    fn begin_cycle(&self) -> Option<GcCycle> {
+    fn begin_cycle(&mut self) -> Option<GcCycle> {
         let target = self.shared.pins.collectable(self.shared.progress().compacted);
         let is_delivered = target <= self.shared.feed.processed() || mutated(StorageMutant::SweepHasty);
-        (target > self.done && is_delivered).then(|| GcCycle {
+        if target <= self.done || !is_delivered {
+            return None;
+        }
+        if std::mem::take(&mut self.needs_key_scan) {
+            return Some(GcCycle::over_keys(target, keys::BEGIN.to_vec()));
+        }
+        Some(GcCycle {
             target,
             scan: GarbageScan::Index(IndexScan {
                 from: ChangePosition::start_of(self.index_trimmed),
@@ -279,6 +308,7 @@ impl<T: Tables> GarbageCollector<T> {
                 GarbageScan::Keys(scan) => Some((cycle.target, scan.group.clone())),
             }),
             bared: self.deletions_missing_at,
+            needs_key_scan: self.needs_key_scan,
         };
         batch.put(keys::GC_PROGRESS, &checkpoint.encode());
         self.shared.tables.write(batch)

@@ -44,8 +44,10 @@ impl StateReport {
         let revision = match ApplyProgress::load(tables) {
             Ok(progress) => {
                 findings.progress = Some(progress);
-                let copy = tables.get(keys::COPY).ok().flatten();
-                newest(&tables.freeze(), progress, copy.as_deref())
+                newest(&tables.freeze(), progress).unwrap_or_else(|error| {
+                    findings.faults.push(failed(error));
+                    i64::MAX
+                })
             }
             Err(error) => {
                 findings.newer = matches!(error, TablesError::Newer { .. });
@@ -106,12 +108,7 @@ impl<T: Tables> Reader<T> {
         let mut result = ScrubResult::default();
         let mut key = Vec::new();
         let frozen = self.tables().freeze();
-        let mut copy = None;
-        frozen.scan(keys::COPY, Some(&[keys::COPY, &[0]].concat()), &mut |_, row| {
-            copy = Some(row.to_vec());
-            ScanStep::Stop
-        })?;
-        let newest = newest(&frozen, ApplyProgress::from_snapshot(&frozen)?, copy.as_deref());
+        let newest = newest(&frozen, ApplyProgress::from_snapshot(&frozen)?)?;
         frozen.scan(from, None, &mut |table_key, value| {
             if result.bytes >= max_bytes {
                 result.next = Some(table_key.to_vec());
@@ -128,14 +125,19 @@ impl<T: Tables> Reader<T> {
     }
 }
 
-/// Returns the highest revision that a version may have. `copy` is the progress row of an import, if there is one.
-/// Imported versions are ahead of the store's revision until the import is complete, and so are those of a rollback.
-fn newest(tables: &impl TablesSnapshot, progress: ApplyProgress, copy: Option<&[u8]>) -> i64 {
-    let switch = UnfinishedSwitch::find(tables, progress.revision.0).unwrap_or_default();
-    let copied = copy.and_then(|row| copying::decode(row).ok());
-    copied
-        .map_or(0, |copied| copied.newest())
-        .max(switch.revision.unwrap_or(progress.revision.0))
+/// Returns the highest revision that a version may have. Imported versions are ahead of the store's revision until the
+/// import is complete, and so are those of a rollback. The caller's scan reports rows that cannot be decoded.
+fn newest(tables: &impl TablesSnapshot, progress: ApplyProgress) -> Result<i64, TablesError> {
+    let mut imported = 0;
+    tables.scan(keys::COPY, Some(&[keys::COPY, &[0]].concat()), &mut |_, row| {
+        imported = copying::decode(row).map_or(0, |copied| copied.newest());
+        ScanStep::Stop
+    })?;
+    let switched = match UnfinishedSwitch::find(tables, progress.revision.0) {
+        Err(TablesError::Damaged { .. }) => None,
+        found => found?.revision,
+    };
+    Ok(imported.max(switched.unwrap_or(progress.revision.0)))
 }
 
 /// Checks a row, and returns whether it is a version of a key.

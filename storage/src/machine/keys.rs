@@ -48,7 +48,7 @@ pub(super) const TOMBSTONES: &[u8] = b"w";
 /// The admin tokens and revoked certificates. The row is absent until their first change.
 pub(super) const ACCESS: &[u8] = b"x";
 /// The progress of this node's garbage collector. This row is local to the node.
-pub(super) const GC_PROGRESS: &[u8] = b"i/swept";
+pub(crate) const GC_PROGRESS: &[u8] = b"i/swept";
 
 const VERSIONS: u8 = b'k';
 /// The first key after all versions.

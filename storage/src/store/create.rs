@@ -11,17 +11,18 @@
 //! journal was therefore never used. A node's directory that has neither has lost its journal (A6). All steps happen
 //! inside the data directory, because that directory may be a mount point and cannot be renamed.
 
-use std::fs;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use paxos::Slot;
 
-use super::state::remove_file;
+use super::state::{directory, remove_file};
 use super::volume::is_ignorable;
 use super::{
     DAMAGED_STATE_DIR, JOURNAL_UNUSABLE_FILE, STATE_DAMAGED_FILE, StoreError, incoming_dir, journal_dir, put_owner,
     state_dir,
 };
+use crate::files::{exists, optional};
 use crate::journal::{Identity, Journal};
 use crate::snapshot::installed;
 use crate::snapshot::rocks::{remove, sync};
@@ -73,39 +74,41 @@ pub(crate) fn interrupted_message(dir: &Path) -> String {
     )
 }
 
-pub(super) fn status(dir: &Path) -> DirectoryStatus {
-    let has = |name: &str| dir.join(name).exists();
-    if creation_dir(dir).exists() && !journal_dir(dir).exists() {
-        DirectoryStatus::HalfMade
-    } else if journal_dir(dir).exists() || state_dir(dir).exists() || NODE_FILES.into_iter().any(has) {
-        DirectoryStatus::Something
-    } else if unrelated_entries(dir).is_empty() {
+pub(crate) fn status(dir: &Path) -> io::Result<DirectoryStatus> {
+    if exists(&journal_dir(dir))? {
+        return Ok(DirectoryStatus::Something);
+    }
+    if exists(&creation_dir(dir))? {
+        return Ok(DirectoryStatus::HalfMade);
+    }
+    for path in NODE_FILES.iter().map(|name| dir.join(name)).chain([state_dir(dir)]) {
+        if exists(&path)? {
+            return Ok(DirectoryStatus::Something);
+        }
+    }
+    Ok(if unrelated_entries(dir)?.is_empty() {
         DirectoryStatus::Nothing
     } else {
         DirectoryStatus::Strangers
-    }
+    })
 }
 
 /// Returns the sorted names in the directory, except those that the file system created.
-fn unrelated_entries(dir: &Path) -> Vec<String> {
-    let Ok(entries) = fs::read_dir(dir) else {
-        return Vec::new();
-    };
-    let unrelated_entries = entries.flatten().filter(|entry| !is_ignorable(entry));
-    let mut names: Vec<String> = unrelated_entries
-        .map(|entry| entry.file_name().to_string_lossy().into_owned())
-        .collect();
+fn unrelated_entries(dir: &Path) -> io::Result<Vec<String>> {
+    let mut names = Vec::new();
+    for entry in optional(fs::read_dir(dir))?.into_iter().flatten() {
+        let entry = entry?;
+        if !is_ignorable(&entry)? {
+            names.push(entry.file_name().to_string_lossy().into_owned());
+        }
+    }
     names.sort();
-    names
+    Ok(names)
 }
 
-/// Returns the error for an attempt to create a store in the non-empty directory `dir`.
-fn not_empty_error(dir: &Path, status: DirectoryStatus) -> StoreError {
+/// Returns the error for an attempt to create a store in a directory with these unrelated entries.
+fn unrelated_entries_error(dir: &Path, mut names: Vec<String>) -> StoreError {
     let dir = dir.to_owned();
-    if status == DirectoryStatus::Something {
-        return StoreError::NotEmpty { dir };
-    }
-    let mut names = unrelated_entries(&dir);
     if names.len() > MAX_LISTED_NAMES {
         names.truncate(MAX_LISTED_NAMES);
         names.push("…".to_owned());
@@ -124,19 +127,19 @@ pub(super) fn create_store(
     identity: &Identity,
     stage: impl FnOnce(&Path) -> Result<(), String>,
 ) -> Result<(), StoreError> {
-    let directory = |error: std::io::Error| StoreError::Folder {
-        dir: dir.to_owned(),
-        reason: error.to_string(),
-    };
+    let directory = |error| directory(dir, &error);
     create_dir_durably(dir).map_err(directory)?;
-    match status(dir) {
+    match status(dir).map_err(directory)? {
         DirectoryStatus::Nothing => {}
         DirectoryStatus::HalfMade => {
             remove(&state_dir(dir)).map_err(directory)?;
             remove_file(&dir.join(RESTORED_FILE)).map_err(directory)?;
             remove(&creation_dir(dir)).map_err(directory)?;
         }
-        DirectoryStatus::Something | DirectoryStatus::Strangers => return Err(not_empty_error(dir, status(dir))),
+        DirectoryStatus::Something => return Err(StoreError::NotEmpty { dir: dir.to_owned() }),
+        DirectoryStatus::Strangers => {
+            return Err(unrelated_entries_error(dir, unrelated_entries(dir).map_err(directory)?));
+        }
     }
     let making = creation_dir(dir);
     let named = |part: fn(&Path) -> PathBuf| fs::rename(part(&making), part(dir)).and_then(|()| sync(dir));
@@ -149,7 +152,7 @@ pub(super) fn create_store(
     sync(&making).map_err(directory)?;
     reached(CrashPoint::Made);
     let restored = making.join(RESTORED_FILE);
-    if restored.exists() {
+    if exists(&restored).map_err(directory)? {
         sync(&restored)
             .and_then(|()| fs::rename(&restored, dir.join(RESTORED_FILE)))
             .map_err(directory)?;
@@ -162,7 +165,7 @@ pub(super) fn create_store(
 }
 
 /// Creates a directory and its parents durably.
-fn create_dir_durably(dir: &Path) -> std::io::Result<()> {
+fn create_dir_durably(dir: &Path) -> io::Result<()> {
     let missing = dir.ancestors().take_while(|place| !place.exists()).count();
     fs::create_dir_all(dir)?;
     for place in dir.ancestors().take(missing) {
@@ -179,11 +182,8 @@ fn build(
 ) -> Result<(), StoreError> {
     stage(making).map_err(StoreError::Staging)?;
     let staged = incoming_dir(making).join("state");
-    let initial_slot = if staged.exists() {
-        let directory = |error: std::io::Error| StoreError::Folder {
-            dir: making.to_owned(),
-            reason: error.to_string(),
-        };
+    let directory = |error| directory(making, &error);
+    let initial_slot = if exists(&staged).map_err(directory)? {
         fs::rename(&staged, state_dir(making)).map_err(directory)?;
         remove(&incoming_dir(making)).map_err(directory)?;
         installed(&RocksTables::open(&state_dir(making), false, StateSettings::default())?)?
@@ -206,9 +206,9 @@ pub(super) fn build_empty(making: &Path, identity: &Identity) -> Result<(), Stor
 }
 
 /// Removes the temporary subdirectory from a complete data directory.
-pub(super) fn finish(dir: &Path) -> std::io::Result<()> {
+pub(super) fn finish(dir: &Path) -> io::Result<()> {
     let making = creation_dir(dir);
-    if !making.exists() {
+    if !exists(&making)? {
         return Ok(());
     }
     remove(&making)?;

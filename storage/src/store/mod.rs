@@ -5,8 +5,8 @@ mod state;
 mod volume;
 
 pub use create::DirectoryStatus;
-pub(crate) use create::{CREATION_DIR, interrupted_message};
-pub(crate) use state::{DAMAGED_STATE_DIR, STATE_DAMAGED_FILE};
+pub(crate) use create::{CREATION_DIR, interrupted_message, status as directory_status};
+pub(crate) use state::{DAMAGED_STATE_DIR, STATE_DAMAGED_FILE, read_marker};
 pub(crate) use volume::is_file_system_entry;
 
 use std::path::{Path, PathBuf};
@@ -128,20 +128,13 @@ pub enum StoreError {
 /// and would accept the journal.
 pub(crate) const JOURNAL_UNUSABLE_FILE: &str = "journal.condemned";
 
-/// Returns the reason why the journal in `dir` is marked as unusable, if it is.
-pub(crate) fn journal_unusable_reason(dir: &Path) -> Option<String> {
-    match std::fs::read_to_string(dir.join(JOURNAL_UNUSABLE_FILE)) {
-        Ok(why) => Some(why),
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => None,
-        Err(error) => Some(format!("{JOURNAL_UNUSABLE_FILE} cannot be read: {error}")),
-    }
-}
-
 impl Store {
     /// Returns what the directory `dir` contains.
-    #[must_use]
-    pub fn directory_status(dir: &Path) -> DirectoryStatus {
-        create::status(dir)
+    ///
+    /// # Errors
+    /// Returns [`StoreError::Folder`] if the directory cannot be read.
+    pub fn try_directory_status(dir: &Path) -> Result<DirectoryStatus, StoreError> {
+        create::status(dir).map_err(|error| state::directory(dir, &error))
     }
 
     /// Returns an upper bound of the disk space that opening the store in `dir` needs temporarily. Opening flushes the
@@ -215,19 +208,17 @@ impl Store {
         registry: &Registry,
         budget: Option<&MemoryBudget>,
     ) -> Result<Store, StoreError> {
-        if Store::directory_status(dir) == DirectoryStatus::HalfMade {
+        let directory = |error| state::directory(dir, &error);
+        if Store::try_directory_status(dir)? == DirectoryStatus::HalfMade {
             return Err(StoreError::HalfMade { dir: dir.to_owned() });
         }
-        if let Some(why) = journal_unusable_reason(dir) {
+        if let Some(why) = read_marker(dir, JOURNAL_UNUSABLE_FILE).map_err(directory)? {
             let dir = dir.to_owned();
             return Err(StoreError::Condemned { dir, why });
         }
         let journal =
             Journal::open_with_budget(&journal_dir(dir), expected, settings.journal, hooks, registry, budget)?;
-        create::finish(dir).map_err(|error| StoreError::Folder {
-            dir: dir.to_owned(),
-            reason: error.to_string(),
-        })?;
+        create::finish(dir).map_err(directory)?;
         let (machine, recovered) = Store::open_state(dir, expected, settings, &journal)?;
         Ok(Store {
             journal,

@@ -28,6 +28,7 @@ use tracing::{info, warn};
 
 use super::create::build_empty;
 use super::{StoreError, incoming_dir, owner_mismatch, state_dir};
+use crate::files::{exists, optional};
 use crate::journal::{Identity, Journal};
 use crate::machine::ApplyProgress;
 use crate::snapshot::installed;
@@ -119,6 +120,13 @@ pub(super) fn write_marker(dir: &Path, name: &str, sentence: &str) -> std::io::R
     sync(dir)
 }
 
+/// Returns the reason in a marker file, or `None` if there is no such marker.
+pub(crate) fn read_marker(dir: &Path, name: &str) -> std::io::Result<Option<String>> {
+    let reason = optional(fs::read(dir.join(name)));
+    let reason = reason.map_err(|error| std::io::Error::new(error.kind(), format!("{name}: {error}")))?;
+    Ok(reason.map(|reason| String::from_utf8_lossy(&reason).into_owned()))
+}
+
 /// Opens the state in `place`, if it is valid and belongs to this node.
 fn try_open(
     dir: &Path,
@@ -128,11 +136,11 @@ fn try_open(
     journal: &Journal,
 ) -> Result<OpenedState, StoreError> {
     if place == state_dir(dir)
-        && let Ok(why) = fs::read_to_string(dir.join(STATE_DAMAGED_FILE))
+        && let Some(why) = read_marker(dir, STATE_DAMAGED_FILE).map_err(|error| directory(dir, &error))?
     {
         return Ok(OpenedState::Unusable(why));
     }
-    if !place.exists() {
+    if !exists(place).map_err(|error| directory(dir, &error))? {
         return Ok(OpenedState::Unusable("it is missing".to_owned()));
     }
     let opened = open_tables(place, settings, journal).and_then(|tables| {
@@ -162,7 +170,7 @@ fn fetched_snapshot_slot(
 ) -> Result<Option<Slot>, StoreError> {
     let trimmed = journal.trimmed()?;
     let place = incoming_dir(dir).join("state");
-    if !place.exists() {
+    if !exists(&place).map_err(|error| directory(dir, &error))? {
         return Ok(None);
     }
     let (slot, applied) = match try_open(dir, &place, expected, settings, journal) {
@@ -184,7 +192,7 @@ fn fetched_snapshot_slot(
 fn exchange(dir: &Path) -> std::io::Result<()> {
     let (fetched, present) = (incoming_dir(dir).join("state"), state_dir(dir));
     reached(CrashPoint::Exchange);
-    if present.exists() {
+    if exists(&present)? {
         let exchanged = renameat_with(CWD, &fetched, CWD, &present, RenameFlags::EXCHANGE);
         match exchanged {
             Err(Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) => replace(dir)?,
@@ -242,7 +250,7 @@ fn reset_to_empty(dir: &Path, expected: &Identity, why: &str) -> Result<(), Stor
 /// Moves the state aside, replacing any state that was moved aside earlier. Returns its new path.
 fn move_aside(dir: &Path) -> std::io::Result<Option<PathBuf>> {
     let (present, kept) = (state_dir(dir), dir.join(DAMAGED_STATE_DIR));
-    if !present.exists() {
+    if !exists(&present)? {
         return Ok(None);
     }
     remove(&kept)?;
@@ -258,7 +266,7 @@ pub(super) fn remove_file(path: &Path) -> std::io::Result<()> {
     }
 }
 
-fn directory(dir: &Path, error: &std::io::Error) -> StoreError {
+pub(super) fn directory(dir: &Path, error: &std::io::Error) -> StoreError {
     StoreError::Folder {
         dir: dir.to_owned(),
         reason: error.to_string(),

@@ -5,6 +5,7 @@
 
 use std::ffi::OsStr;
 use std::fs::{self, DirEntry};
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
@@ -24,16 +25,17 @@ pub(crate) fn is_file_system_entry(name: &OsStr) -> bool {
 
 /// Returns whether an entry belongs to the file system and can be ignored. `lost+found` must be empty, because files in
 /// it may be a node's journal.
-pub(super) fn is_ignorable(entry: &DirEntry) -> bool {
+pub(super) fn is_ignorable(entry: &DirEntry) -> io::Result<bool> {
     let name = entry.file_name();
-    is_file_system_entry(&name) && (name != LOST_AND_FOUND || is_empty(&entry.path()))
+    Ok(is_file_system_entry(&name) && (name != LOST_AND_FOUND || is_empty(&entry.path())?))
 }
 
 /// Returns whether a directory is empty. Only root may read `lost+found`, so this falls back to the link count, which
 /// shows whether there are subdirectories.
-fn is_empty(dir: &Path) -> bool {
+fn is_empty(dir: &Path) -> io::Result<bool> {
     match fs::read_dir(dir) {
-        Ok(mut files) => files.next().is_none(),
-        Err(_) => fs::metadata(dir).is_ok_and(|found| found.nlink() <= LEAF_LINK_COUNT),
+        Ok(mut files) => Ok(files.next().transpose()?.is_none()),
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => Ok(fs::metadata(dir)?.nlink() <= LEAF_LINK_COUNT),
+        Err(error) => Err(error),
     }
 }

@@ -258,7 +258,7 @@ fn votes_without_rows_are_found_by_every_reader() {
     fs::write(dir.path().join("journal/VALUES-SYNCED"), mark).expect("it is writable");
     let survivor = RecoveredDisk::open(dir.path(), &mut |_| {}).expect("an intact directory");
     assert_eq!((survivor.chosen(), survivor.last()), (Slot(4), Slot(5)));
-    assert!(survivor.is_journal_intact() && survivor.entry(Slot(5)).is_some());
+    assert!(survivor.is_journal_intact() && survivor.try_entry(Slot(5)).expect("a healthy disk").is_some());
     drop(survivor);
     let mut node = TestNode::open(dir).expect("an intact directory");
     assert_eq!(node.votes(), [(1, 1), (2, 1), (3, 1), (4, 1), (5, 1)]);

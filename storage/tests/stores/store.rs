@@ -38,9 +38,9 @@ fn replay(store: &mut Store) -> ApplyProgress {
 fn the_journal_replays_slots_missing_from_the_state() {
     let dir = tempfile::tempdir().expect("a directory");
     let (live, crashed) = (dir.path().join("live"), dir.path().join("crashed"));
-    assert_eq!(Store::directory_status(&live), DirectoryStatus::Nothing);
+    assert_eq!(Store::try_directory_status(&live), Ok(DirectoryStatus::Nothing));
     Store::create(&live, &identity()).expect("an empty directory");
-    assert_eq!(Store::directory_status(&live), DirectoryStatus::Something);
+    assert_eq!(Store::try_directory_status(&live), Ok(DirectoryStatus::Something));
     let (mut store, events) = open_store(&live).expect("a fresh store");
     run(&mut store, &events, 1..=50);
     assert_eq!(store.machine.flusher().flush(), Ok(Slot(50)));
@@ -127,7 +127,11 @@ fn a_partly_created_directory_is_distinguished_from_one_that_lost_its_journal() 
         ("one name", &["journal"], &["state"]),
     ] {
         let half = half(name, made, named);
-        assert_eq!(Store::directory_status(&half), DirectoryStatus::HalfMade, "{name}");
+        assert_eq!(
+            Store::try_directory_status(&half),
+            Ok(DirectoryStatus::HalfMade),
+            "{name}"
+        );
         let Err(error) = open_store(&half) else {
             panic!("{name}: it was opened")
         };
@@ -148,7 +152,7 @@ fn a_partly_created_directory_is_distinguished_from_one_that_lost_its_journal() 
     assert!(!half.join("making").exists());
     // A6: a node that has lost its journal must not create another.
     std::fs::remove_dir_all(half.join("journal")).expect("a directory");
-    assert_eq!(Store::directory_status(&half), DirectoryStatus::Something);
+    assert_eq!(Store::try_directory_status(&half), Ok(DirectoryStatus::Something));
     assert!(matches!(
         Store::create(&half, &identity()),
         Err(StoreError::NotEmpty { .. })
@@ -197,7 +201,7 @@ fn a_store_that_cannot_be_given_its_state_is_not_made() {
         Err("the file ends early".to_owned())
     });
     assert_eq!(refused, Err(StoreError::Staging("the file ends early".to_owned())));
-    assert_eq!(Store::directory_status(dir), DirectoryStatus::Nothing);
+    assert_eq!(Store::try_directory_status(dir), Ok(DirectoryStatus::Nothing));
     Store::create(dir, &identity()).expect("the directory is free");
 }
 
@@ -210,7 +214,7 @@ fn a_store_is_created_on_a_new_volume_but_not_among_unrelated_files() {
     for own in ["lost+found", ".snapshot"] {
         std::fs::create_dir_all(volume.join(own)).expect("a directory");
     }
-    assert_eq!(Store::directory_status(&volume), DirectoryStatus::Nothing);
+    assert_eq!(Store::try_directory_status(&volume), Ok(DirectoryStatus::Nothing));
     Store::create(&volume, &identity()).expect("the directory is empty");
     open_store(&volume).expect("a fresh store");
     let inspection = Inspection::of(&volume, &mut |_| {}).expect("a data directory");
@@ -225,7 +229,7 @@ fn a_store_is_created_on_a_new_volume_but_not_among_unrelated_files() {
     std::fs::create_dir(&strange).expect("a directory");
     std::fs::write(strange.join("holiday.jpg"), "x").expect("written");
     for (directory, named) in [(&checked, "lost+found"), (&strange, "holiday.jpg")] {
-        assert_eq!(Store::directory_status(directory), DirectoryStatus::Strangers);
+        assert_eq!(Store::try_directory_status(directory), Ok(DirectoryStatus::Strangers));
         let refused = Store::create(directory, &identity()).expect_err("it has unrelated files");
         assert!(
             matches!(&refused, StoreError::Strangers { names, .. } if names == named),
@@ -234,5 +238,5 @@ fn a_store_is_created_on_a_new_volume_but_not_among_unrelated_files() {
     }
     // A file that only a data directory has, such as `join.toml`, proves that the directory once contained a journal.
     std::fs::write(strange.join("join.toml"), "x").expect("written");
-    assert_eq!(Store::directory_status(&strange), DirectoryStatus::Something);
+    assert_eq!(Store::try_directory_status(&strange), Ok(DirectoryStatus::Something));
 }

@@ -25,16 +25,23 @@ pub(super) struct MountCheck {
     known: Mutex<Option<Mount>>,
 }
 
+/// Reads a file that may be missing, or hidden from this process. Other errors must not pass the check (C12).
+fn read_or_empty(path: &Path) -> io::Result<String> {
+    match storage::files::optional(fs::read(path)) {
+        Ok(bytes) => Ok(String::from_utf8_lossy(&bytes.unwrap_or_default()).into_owned()),
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(String::new()),
+        Err(error) => Err(io::Error::new(error.kind(), format!("{}: {error}", path.display()))),
+    }
+}
+
 impl MountCheck {
     pub(super) fn new(directory: PathBuf, state_dir: Option<&Path>) -> MountCheck {
         let hash = crc32c::crc32c(directory.as_os_str().as_encoded_bytes());
         let record = state_dir.map(|dir| dir.join(format!("backup-mount-{hash:08x}.json")));
-        let stored = record.as_ref().and_then(|record| fs::read(record).ok());
-        let known = Mutex::new(stored.and_then(|json| serde_json::from_slice(&json).ok()));
         MountCheck {
             directory,
             record,
-            known,
+            known: Mutex::default(),
         }
     }
 
@@ -42,8 +49,8 @@ impl MountCheck {
     pub(super) fn run(&self) -> io::Result<()> {
         // This comes first, because it triggers an automount.
         let is_empty = !fs::read_dir(&self.directory).is_ok_and(|mut entries| entries.next().is_some());
-        let read = |path| String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned();
-        self.compare(is_empty, &read("/etc/fstab"), &read("/proc/self/mounts"))
+        let read = |path| read_or_empty(Path::new(path));
+        self.compare(is_empty, &read("/etc/fstab")?, &read("/proc/self/mounts")?)
     }
 
     fn compare(&self, is_empty: bool, fstab: &str, mounted: &str) -> io::Result<()> {
@@ -66,6 +73,9 @@ impl MountCheck {
             )));
         }
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        if let (None, Some(record)) = (&*known, &self.record) {
+            *known = serde_json::from_str(&read_or_empty(record)?).ok();
+        }
         let is_gone = |known: &&Mount| known.point.parent().is_some() && !mounted.contains(known);
         // If the directory has content, the archive has moved together with it.
         if let Some(Mount { point, file_system }) = known.as_ref().filter(is_gone).filter(|_| is_empty) {

@@ -3,6 +3,8 @@
 mod drill;
 mod encryption;
 mod golden;
+#[cfg(target_os = "linux")]
+mod io_errors;
 mod keyspace;
 mod refusals;
 mod replay;

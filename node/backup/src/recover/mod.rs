@@ -162,12 +162,14 @@ fn disk_entries(
     configuration: Option<&Configuration>,
     survivors: &[RecoveredDisk],
     slot: Slot,
-) -> Vec<decide::DiskEntry> {
-    let say = |survivor: &RecoveredDisk| decide::DiskEntry {
-        node: survivor.identity().node,
-        index: configuration.and_then(|configuration| member_index(configuration, survivor.identity())),
-        knows_chosen: slot <= survivor.chosen(),
-        logged: survivor.entry(slot),
+) -> Result<Vec<decide::DiskEntry>, RecoveredDiskError> {
+    let say = |survivor: &RecoveredDisk| {
+        Ok(decide::DiskEntry {
+            node: survivor.identity().node,
+            index: configuration.and_then(|configuration| member_index(configuration, survivor.identity())),
+            knows_chosen: slot <= survivor.chosen(),
+            logged: survivor.try_entry(slot)?,
+        })
     };
     survivors.iter().map(say).collect()
 }

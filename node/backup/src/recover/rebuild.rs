@@ -29,9 +29,7 @@ pub(super) fn rebuild(
 ) -> Result<BackupSummary, RecoverError> {
     let building = with_suffix(to, ".recovering");
     let named = BackupFileError::io(&building);
-    if building.exists() {
-        fs::remove_dir_all(&building).map_err(named)?;
-    }
+    storage::files::optional(fs::remove_dir_all(&building)).map_err(named)?;
     fs::create_dir_all(directory(to)).map_err(named)?;
     let (part, file) = PartialFile::create(to)?;
     // The copy of the state and the output file exist at the same time, and neither is much smaller than the state.
@@ -122,7 +120,7 @@ fn apply_remaining_slots(
     let mut batch = Vec::with_capacity(APPLY_BATCH_SLOTS);
     while slot <= last {
         let configuration = governing.for_slot(slot);
-        let witnesses = disk_entries(configuration, survivors, slot);
+        let witnesses = disk_entries(configuration, survivors, slot)?;
         let fate = decide(configuration, &witnesses).map_err(|ContradictionError| RecoverError::Contradiction {
             slot,
             entries: format!("{witnesses:?}"),

@@ -30,8 +30,12 @@ pub(super) fn check(
     looked: &mut dyn FnMut(InspectionProgress),
 ) -> Result<Vec<KeyspaceReport>, InspectError> {
     let mut all = Vec::new();
-    let enrolled = KeyspaceRoster::numbers_in(data_dir);
-    let stored = &keyspace_numbers(data_dir)? - &KeyspaceRoster::left_in(data_dir);
+    let unreadable = |error: std::io::Error| InspectError::Unreadable {
+        path: data_dir.to_owned(),
+        reason: error.to_string(),
+    };
+    let enrolled = KeyspaceRoster::numbers_in(data_dir).map_err(unreadable)?;
+    let stored = &keyspace_numbers(data_dir)? - &KeyspaceRoster::left_in(data_dir).map_err(unreadable)?;
     for number in &stored | &enrolled {
         let (record, dir) = (
             KeyspaceRecord::find(data_dir, number),
@@ -41,7 +45,7 @@ pub(super) fn check(
             // A missing record is not an error: the node recreates it from an intact directory.
             Ok(inspection) => evaluate(&inspection, node),
             Err(InspectError::Missing { .. } | InspectError::HalfMade { .. }) => {
-                if !enrolled.contains(&number) && !dir.with_extension("toml").exists() {
+                if !enrolled.contains(&number) && !dir.with_extension("toml").try_exists().map_err(unreadable)? {
                     // The node never started this keyspace.
                     continue;
                 }

@@ -2,11 +2,13 @@
 //! a restart (D8).
 
 use std::fs;
-use std::io::{self, ErrorKind};
+use std::io;
 use std::path::{Path, PathBuf};
 
+use base::failure::{FatalError, during};
 use settings::Settings;
 use settings::join::write_atomically;
+use storage::files::optional;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tracing::warn;
@@ -16,9 +18,15 @@ const FILE_NAME: &str = "CLOCK";
 
 /// Loads the drift that an earlier core of this log measured. If there is none, falls back to the value stored for
 /// `default`, because all logs share the node's clock.
-pub(super) fn load(settings: &Settings) -> Option<i64> {
-    let read = |dir: &Path| fs::read_to_string(dir.join(FILE_NAME)).ok()?.trim().parse().ok();
-    read(&settings.data_dir).or_else(|| read(settings.node_dir()))
+pub(super) fn load(settings: &Settings) -> Result<Option<i64>, FatalError> {
+    for dir in [&settings.data_dir, settings.node_dir()] {
+        let path = dir.join(FILE_NAME);
+        let bytes = optional(fs::read(&path)).map_err(during(format!("cannot read {}", path.display())))?;
+        if let Some(parts) = bytes.and_then(|bytes| str::from_utf8(&bytes).ok()?.trim().parse().ok()) {
+            return Ok(Some(parts));
+        }
+    }
+    Ok(None)
 }
 
 /// Keeps the file in `dir` up to date until the driver exits.
@@ -37,9 +45,6 @@ pub(super) async fn persist(dir: PathBuf, mut differences: watch::Receiver<Optio
 fn store(dir: &Path, difference: Option<i64>) -> io::Result<()> {
     match difference {
         Some(parts) => write_atomically(dir, FILE_NAME, &format!("{parts}\n")),
-        None => match fs::remove_file(dir.join(FILE_NAME)) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-            removed => removed,
-        },
+        None => optional(fs::remove_file(dir.join(FILE_NAME))).map(drop),
     }
 }

@@ -41,7 +41,7 @@ pub(crate) fn open(
     if settings.keyspace.is_none() {
         check_start_limits()?;
     }
-    let found = Store::directory_status(dir);
+    let found = directory_status(dir)?;
     if let (DirectoryStatus::Something, Some(document)) = (found, &settings.join_document) {
         warn!(document = %document.display(), "join document is no longer needed, remove it: on another empty disk it could reuse this incarnation while the peers that remember it are unreachable");
     }
@@ -90,8 +90,12 @@ pub(crate) fn open(
     Ok(store)
 }
 
-/// Rejects a data directory that this process cannot access. Such a directory would otherwise look empty, as if the
-/// disk had been lost.
+/// Returns what a data directory contains.
+pub(crate) fn directory_status(dir: &Path) -> Result<DirectoryStatus, FatalError> {
+    Store::try_directory_status(dir).map_err(|error| FatalError(error.to_string()))
+}
+
+/// Rejects a data directory that this process cannot access.
 fn check_access(dir: &Path) -> Result<(), FatalError> {
     for place in [dir.to_owned(), dir.join("journal"), dir.join("state")] {
         match access(&place, Access::READ_OK | Access::WRITE_OK | Access::EXEC_OK) {

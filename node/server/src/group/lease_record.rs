@@ -5,6 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use base::failure::FatalError;
 use paxos::LeaseOptions;
 use tokio::task::spawn_blocking;
 use tracing::warn;
@@ -25,13 +26,13 @@ pub(super) struct LeaseRecord {
 }
 
 impl LeaseRecord {
-    /// Reads the record, and raises it to `lease`. This never fails, because a node must start on a full disk.
-    pub(super) fn open(dir: &Path, mut lease: Option<LeaseOptions>) -> LeaseRecord {
+    /// Reads the record, and raises it to `lease`. A failed write is not an error, because a node must start on a full
+    /// disk. A failed read is, because the node would not know how long to wait (C12).
+    pub(super) fn open(dir: &Path, mut lease: Option<LeaseOptions>) -> Result<LeaseRecord, FatalError> {
         let configured = lease.map_or(Duration::ZERO, |lease| lease.duration);
-        let rows = number_file::load(dir, FILE).unwrap_or_else(|error| {
-            warn!(%error, file = FILE, "cannot read the earlier lease duration, assuming the configured one");
-            Vec::new()
-        });
+        let rows = number_file::load(dir, FILE).map_err(|error| {
+FatalError(format!("cannot read {}: {error}. If the file is damaged, keep this node stopped for the longest reads.lease that it has used, then delete the file", dir.join(FILE).display()))
+})?;
         let recorded = rows
             .first()
             .map_or(Duration::ZERO, |&[nanos]| Duration::from_nanos(nanos));
@@ -43,12 +44,12 @@ impl LeaseRecord {
             warn!(%error, file = FILE, "cannot record the lease duration, ignoring reads.lease until the next start");
             lease = None;
         }
-        LeaseRecord {
+        Ok(LeaseRecord {
             dir: dir.to_owned(),
             configured,
             longest: recorded.max(configured),
             lease,
-        }
+        })
     }
 
     /// Lowers the record to the configured duration once all earlier leases have expired.
@@ -78,7 +79,7 @@ mod tests {
     #[tokio::test]
     async fn a_longer_lease_is_remembered_until_a_process_has_outlasted_it() {
         let dir = tempfile::tempdir().expect("a directory");
-        let start = |lease| LeaseRecord::open(dir.path(), lease);
+        let start = |lease| LeaseRecord::open(dir.path(), lease).expect("it is readable");
         assert_eq!(start(Some(LEASE)).lease, Some(LEASE));
         for _ in 0..2 {
             assert_eq!(start(None).longest, LEASE.duration);
@@ -88,9 +89,21 @@ mod tests {
     }
 
     #[test]
+    fn a_record_that_is_damaged_or_unreadable_is_not_taken_for_a_missing_one() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let file = dir.path().join(FILE);
+        std::fs::write(&file, "60000000000\n").expect("it is writable");
+        assert!(LeaseRecord::open(dir.path(), Some(LEASE)).is_err());
+        std::fs::remove_file(&file)
+            .and_then(|()| std::fs::create_dir(&file))
+            .expect("it is writable");
+        assert!(LeaseRecord::open(dir.path(), None).is_err());
+    }
+
+    #[test]
     fn a_lease_that_cannot_be_recorded_is_awaited_but_not_granted() {
         let dir = tempfile::tempdir().expect("a directory");
-        let record = LeaseRecord::open(&dir.path().join("missing"), Some(LEASE));
+        let record = LeaseRecord::open(&dir.path().join("missing"), Some(LEASE)).expect("there is no record");
         assert_eq!((record.lease, record.longest), (None, LEASE.duration));
     }
 }

@@ -81,6 +81,8 @@ impl GroupRun {
         let (me, clock) = (log.me, node.clock);
         machine.set_genesis(settings.genesis.clone());
         machine.tables().time_writes(log.metrics.writes.clone());
+        let lease_record = LeaseRecord::open(&settings.data_dir, settings.lease)?;
+        let known_difference = clock_difference::load(settings)?;
         let (boot, mark) = begin_process(log, &machine, &mut recovered)?;
         info!(promised = %recovered.promised, chosen = %recovered.chosen, applied = %recovered.applied, "recovered from journal");
         let (reader, flusher) = (machine.reader(), machine.flusher());
@@ -101,7 +103,7 @@ impl GroupRun {
             &recovered,
             WatchIntervals::new(&settings.timing).leaderless,
         );
-        let (replica, lease_record) = create_core(log, boot, &reader, recovered);
+        let replica = create_core(log, boot, &reader, recovered, &lease_record, known_difference);
         let (clock_difference, differences) = watch::channel(replica.clock_difference());
         let (core, news) = mpsc::channel::<Input>(CORE_CHANNEL_CAPACITY);
         log.core.connect(core.clone());
@@ -272,19 +274,20 @@ fn create_core(
     boot: u64,
     reader: &Reader<RocksTables>,
     recovered: RecoveredState,
-) -> (Replica, LeaseRecord) {
+    lease_record: &LeaseRecord,
+    clock_difference: Option<i64>,
+) -> Replica {
     let (settings, keyspaces) = (&log.settings, reader.keyspaces());
-    let lease_record = LeaseRecord::open(&settings.data_dir, settings.lease);
     let budget = log.node.memory.usage().budget;
     let mut options = options::options(settings, log.me, boot, settings.home(&keyspaces.home), budget);
     options.lease = lease_record.lease;
     let mut replica = Replica::new(options, recovered, options::random_u64(), log.node.clock.now());
     replica.restore_log_sizes(log.journal.take_recovered_sizes());
     replica.assume_earlier_lease(lease_record.longest);
-    if let Some(parts) = clock_difference::load(settings) {
+    if let Some(parts) = clock_difference {
         replica.assume_clock_difference(parts);
     }
-    (replica, lease_record)
+    replica
 }
 
 /// Closes the state once nothing else has it open.

@@ -16,6 +16,7 @@ use tracing::{info, warn};
 
 use super::KeyspaceRoster;
 use crate::directory::UnservedReason;
+use crate::group::disk::directory_status;
 use crate::group::options::identity;
 
 /// Finds the keyspace's directory, or creates it if this node is a new member. `disk` is this node's identity in
@@ -43,7 +44,7 @@ pub(super) fn find(
     // Ignore a record that is damaged or belongs to an earlier incarnation: it says nothing about the directory.
     let record = KeyspaceRecord::find(data_dir, keyspace.number).filter(|record| record.member(node) >= enrolled);
     let recorded = record.as_ref().and_then(|record| record.member(node));
-    let owner = match (Store::directory_status(&dir), recorded) {
+    let owner = match (directory_status(&dir)?, recorded) {
         (DirectoryStatus::Something, Some(member)) => Some(member),
         (DirectoryStatus::Something, None) => match Store::owner(&dir) {
             Ok(owner) => Some(MemberId {
@@ -138,7 +139,7 @@ fn create(settings: &Settings, record: &KeyspaceRecord, dir: &Path, member: Memb
     let own = settings
         .for_keyspace(record)
         .map_err(|error| FatalError(error.to_string()))?;
-    if Store::directory_status(dir) == DirectoryStatus::Something {
+    if directory_status(dir)? == DirectoryStatus::Something {
         warn!(keyspace = record.name(), dir = %dir.display(), "rejoining keyspace under a new incarnation, removing the old data");
         std::fs::remove_dir_all(dir).map_err(during(format!("cannot remove {}", dir.display())))?;
     }

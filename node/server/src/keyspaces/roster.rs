@@ -13,7 +13,7 @@
 //! keyspace that listed it as a member when it stopped.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, ErrorKind};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use paxos::{MemberId, Slot};
@@ -64,13 +64,9 @@ pub struct KeyspaceRoster {
 
 impl KeyspaceRoster {
     /// Reads the roster of `node`. `store` is its store of `default`, which is open but not running yet.
-    #[must_use]
-    pub fn open(data_dir: &Path, node: NodeId, store: &Store) -> KeyspaceRoster {
+    pub fn open(data_dir: &Path, node: NodeId, store: &Store) -> io::Result<KeyspaceRoster> {
         let directory = data_dir.join(DIRECTORY);
-        let joined = read(data_dir).unwrap_or_else(|reason| {
-            warn!(%reason, "keyspace roster unusable, rebuilding it");
-            None
-        });
+        let joined = read(data_dir)?;
         let recovered = &store.recovered;
         let last = last_without_gap(recovered);
         let mut roster = KeyspaceRoster {
@@ -80,29 +76,27 @@ impl KeyspaceRoster {
             last,
         };
         roster.rebuild(recovered.applied, &store.machine.reader().keyspaces());
-        roster
+        Ok(roster)
     }
 
     /// Returns the numbers of the keyspaces that the stopped node in `data_dir` has joined and not left; none if there is
     /// no valid roster.
-    #[must_use]
-    pub fn numbers_in(data_dir: &Path) -> BTreeSet<u64> {
-        let lines = read(data_dir).into_iter().flatten().flatten();
-        lines
+    pub fn numbers_in(data_dir: &Path) -> io::Result<BTreeSet<u64>> {
+        let lines = read(data_dir)?.into_iter().flatten();
+        Ok(lines
             .filter(|(_, line)| !line.has_left)
             .map(|(number, _)| number)
-            .collect()
+            .collect())
     }
 
     /// Returns the numbers of the keyspaces that the stopped node in `data_dir` has left. What remains of their
     /// directories is erased at the next start.
-    #[must_use]
-    pub fn left_in(data_dir: &Path) -> BTreeSet<u64> {
-        let lines = read(data_dir).into_iter().flatten().flatten();
-        lines
+    pub fn left_in(data_dir: &Path) -> io::Result<BTreeSet<u64>> {
+        let lines = read(data_dir)?.into_iter().flatten();
+        Ok(lines
             .filter(|(_, line)| line.has_left)
             .map(|(number, _)| number)
-            .collect()
+            .collect())
     }
 
     /// Returns whether the roster was read or rebuilt. Until then the node must not join any keyspace.
@@ -200,22 +194,18 @@ impl KeyspaceRoster {
     }
 }
 
-/// The reason why an existing roster file cannot be used.
-#[derive(Debug, thiserror::Error)]
-enum RosterError {
-    #[error("{0} is damaged")]
-    Damaged(PathBuf),
-    #[error("{0} cannot be read: {1}")]
-    Unreadable(PathBuf, io::Error),
-}
-
-fn read(data_dir: &Path) -> Result<Option<Incarnations>, RosterError> {
+/// Reads the roster. Returns `None` if it is missing or damaged.
+fn read(data_dir: &Path) -> io::Result<Option<Incarnations>> {
     let path = data_dir.join(DIRECTORY).join(FILE);
-    match std::fs::read_to_string(&path) {
-        Ok(text) => decode(&text).map(Some).ok_or(RosterError::Damaged(path)),
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(RosterError::Unreadable(path, error)),
+    let named = |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", path.display()));
+    let Some(bytes) = storage::files::optional(std::fs::read(&path)).map_err(named)? else {
+        return Ok(None);
+    };
+    let roster = decode(&String::from_utf8_lossy(&bytes));
+    if roster.is_none() {
+        warn!(file = %path.display(), "keyspace roster is damaged, ignoring it");
     }
+    Ok(roster)
 }
 
 fn encode(begun: &Incarnations) -> String {

@@ -24,6 +24,7 @@ use tracing::info;
 
 use super::{change_filter, data_dir};
 use crate::directory::{KeyspaceDirectory, OpenKeyspace, UnservedReason};
+use crate::group::disk::directory_status;
 use crate::group::{DefaultLog, Group, GroupHandles, NodeParts, disk};
 
 /// The delay before restarting a keyspace that has failed or could not start.
@@ -180,7 +181,7 @@ fn open(shared: &KeyspaceContext, record: &KeyspaceRecord) -> Result<RunningKeys
     );
     let me = settings.member().map(MemberId::of);
     let me = me.ok_or_else(|| FatalError("this node is not among its members".to_owned()))?;
-    if Store::directory_status(&settings.data_dir) != DirectoryStatus::Something {
+    if directory_status(&settings.data_dir)? != DirectoryStatus::Something {
         return Err(FatalError(data_dir::missing_directory_message(
             &settings.data_dir,
             me.node,

@@ -19,6 +19,7 @@ use transport::Transport;
 use super::{bootstrap, promotion, used_document};
 use crate::calls::{CallClient, CallRequest, CallResponse, JoinGrant};
 use crate::group::FrameRouter;
+use crate::group::disk::directory_status;
 use crate::group::options::identity;
 use crate::{options, peer_port};
 
@@ -66,7 +67,7 @@ enum DirectoryError {
 /// false after a self-join. A join document takes precedence, and is checked with the peers.
 pub(crate) fn join_if_empty(settings: &mut Settings, may_bootstrap: bool) -> Result<bool, FatalError> {
     let is_empty = matches!(
-        Store::directory_status(&settings.data_dir),
+        directory_status(&settings.data_dir)?,
         DirectoryStatus::Nothing | DirectoryStatus::HalfMade
     );
     if is_empty && let Some(document) = &settings.join_document {
@@ -157,7 +158,7 @@ fn create_data_directory(settings: &Settings, is_to_be_promoted: bool) -> Result
         settings.save_initial_configuration().map_err(|error| error.to_string())
     };
     let created = Store::create_with(dir, &identity(settings, options::me(settings)?), write_files);
-    if created.is_err() && !dir.join("journal").exists() {
+    if created.is_err() && matches!(dir.join("journal").try_exists(), Ok(false)) {
         // Remove these files. Otherwise the directory would look as if it had lost its journal.
         for name in [settings::join::FILE_NAME, promotion::MARKER] {
             let _ = fs::remove_file(dir.join(name));

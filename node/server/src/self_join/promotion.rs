@@ -59,8 +59,12 @@ pub(super) fn write_marker(data_dir: &Path) -> std::io::Result<()> {
 /// Retries the promotion until this node is a voter. Returns at once if there is no marker file.
 pub(super) async fn run(logs: ClusterLogs, data_dir: PathBuf, me: MemberId, role: Role) {
     let (marker, mut reported) = (data_dir.join(MARKER), String::new());
-    while marker.exists() {
+    while let found @ (Ok(true) | Err(_)) = marker.try_exists() {
         sleep(RETRY_INTERVAL).await;
+        if let Err(error) = found {
+            warn!(%error, file = %marker.display(), "cannot check for the promotion marker, retrying");
+            continue;
+        }
         let Err(error) = attempt(&logs, me, role).await else {
             return match std::fs::remove_file(&marker) {
                 Ok(()) => info!("this node was promoted to voter"),

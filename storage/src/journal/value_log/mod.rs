@@ -124,8 +124,8 @@ pub(super) fn large_batch(logged: &JournalEntry, large_bytes: usize) -> Option<u
 
 impl ValueLog {
     /// Returns whether the journal in `dir` appears to have had a value log.
-    pub(super) fn exists_in(dir: &Path) -> bool {
-        dir.join(MARK_FILE).exists() || values::list(dir).is_ok_and(|files| !files.is_empty())
+    pub(super) fn exists_in(dir: &Path) -> io::Result<bool> {
+        Ok(dir.join(MARK_FILE).try_exists()? || !values::list(dir)?.is_empty())
     }
 
     /// Creates the value log of a journal that has had none.

@@ -9,9 +9,15 @@ use crate::machine::command::{Command, LeaseGrant, LeaseRevoke, Op, Put, Range, 
 use crate::machine::reply::CommandResult;
 use crate::tables::{LOCAL_PREFIX, MemoryTables, ScanStep};
 
+impl<T: Tables> StateMachine<T> {
+    pub(crate) fn spill_deletions_above(&mut self, max_bytes: usize) {
+        self.deletions.max_bytes = max_bytes;
+    }
+}
+
 fn open<T: Tables>(tables: T, max_bytes: usize) -> StateMachine<T> {
     let mut machine = StateMachine::open(tables, 0).unwrap();
-    machine.deletions.max_bytes = max_bytes;
+    machine.spill_deletions_above(max_bytes);
     machine
 }
 

@@ -276,6 +276,7 @@ fn collection_resumes_after_a_crash_and_ignores_invalid_checkpoints() {
         done: 99,
         sweep: None,
         bared: -1,
+        needs_key_scan: false,
     }
     .encode();
     for mark in [&b"rubbish"[..], b"", &mark] {
@@ -290,5 +291,30 @@ fn collection_resumes_after_a_crash_and_ignores_invalid_checkpoints() {
             swept.expect("memory does not fail").and_then(|swept| swept.finished),
             Some(41)
         );
+    }
+}
+
+#[test]
+fn a_version_that_an_earlier_build_has_skipped_never_becomes_visible() {
+    for steps_before_restart in 0..6 {
+        let mut machine = machine(&[Action::Put(0), Action::Put(0), Action::Compact(3)]);
+        // The checkpoint of 0.4.0 for "collected up to revision 3", although the version of revision 2 is still there.
+        let mut batch = machine.tables().batch(0);
+        batch.put(keys::GC_PROGRESS, &[FORMAT, 6, 0, 1]);
+        machine.tables().write(batch).expect("memory does not fail");
+        for action in [
+            Action::Collect(1),
+            Action::Delete(0),
+            Action::Put(1),
+            Action::Compact(5),
+            Action::Collect(steps_before_restart),
+            Action::Restart,
+            Action::Collect(100),
+        ] {
+            run(&mut machine, &action);
+        }
+        assert_eq!(readable(&machine)[&5].count, 1);
+        let collector = machine.garbage_collector().expect("the checkpoint is valid");
+        assert_eq!((collector.done, collector.needs_key_scan), (5, false));
     }
 }

@@ -10,11 +10,11 @@ use rocksdb::ReadOptions;
 use super::RocksTables;
 use super::resolver::RowVisitor;
 use super::value_rows::{RowReference, VALUE_ROWS};
+use crate::cursor::mutant::{CursorMutant, mutated};
 use crate::cursor::{Cursor, CursorRow};
 use crate::machine::keys;
 use crate::tables::write_buffer::BufferedRow;
 use crate::tables::{CachePolicy, ScanStep, TablesError};
-use crate::values::mutant::{ValueLogMutant, mutated};
 
 /// A step of the cursor on the value rows gives up after this many deleted entries, because it reads their values.
 const MAX_SKIPPED_VALUE_ROWS: u64 = 4;
@@ -163,7 +163,7 @@ impl RocksTables {
         unwritten: &[BufferedRow],
     ) -> Result<CursorRow<'c>, TablesError> {
         match moved {
-            Err(_) if !unwritten.is_empty() && mutated(ValueLogMutant::ReadErrorIgnored) => Ok(None),
+            Err(_) if !unwritten.is_empty() && mutated(CursorMutant::ReadErrorIgnored) => Ok(None),
             moved => moved.map_err(|error| self.rocks_error("read", &error)),
         }
     }

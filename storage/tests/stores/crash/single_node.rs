@@ -268,7 +268,7 @@ struct SingleNode {
 impl SingleNode {
     fn open(directory: &Path, boot: u64) -> SingleNode {
         let directory = &directory.join("store");
-        if Store::directory_status(directory) != DirectoryStatus::Something {
+        if Store::try_directory_status(directory) != Ok(DirectoryStatus::Something) {
             Store::create(directory, &identity()).unwrap_or_else(|error| exit_with_error(&error.to_string()));
         }
         let votes = Votes::default();

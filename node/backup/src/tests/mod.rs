@@ -1,5 +1,8 @@
 //! Checks that stores convert from etcd's format to Synod's and back without loss.
 
+#[cfg(target_os = "linux")]
+mod io_errors;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
