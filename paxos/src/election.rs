@@ -296,8 +296,12 @@ impl Replica {
                 self.election.reset_timeout(&mut self.cx);
             }
             _ if self.only_probes() => self.probe_peers(),
-            // E5: a node whose disk has stalled lets others campaign.
-            Role::Follower if self.cx.is_stalled() => {
+            // E5: a node whose disk has stalled lets others campaign. E15: any other node that is not fit skips only its
+            // first attempt, because no node may be fit.
+            Role::Follower
+                if self.cx.is_stalled()
+                    || (self.election.leader.is_some() && self.can_campaign() && !self.is_fit_to_lead()) =>
+            {
                 self.on_leader_timeout();
                 self.election.reset_timeout(&mut self.cx);
             }

@@ -133,9 +133,9 @@ pub enum Event {
     SpaceExhausted,
     /// This node's disk has free space again.
     SpaceRegained,
-    /// This node stepped down because its disk has stalled (E5).
+    /// This node stepped down because its disk or its state machine has stalled (E5, E15).
     Stalled {
-        /// How long its oldest write has taken so far.
+        /// How long it has waited for them so far.
         since: Duration,
     },
     /// The first chunk of a snapshot has arrived.

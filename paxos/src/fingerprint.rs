@@ -20,7 +20,8 @@ impl Replica {
             succession,
             reconfiguration,
             watermarks: extents,
-            // Not hashed: without leases no read lease is granted, and staleness does not affect behaviour.
+            // Not hashed: without leases no read lease is granted, and ages are zero.
+            storage_wait: _,
             leases: _,
             freshness: _,
             leader_clock: _,

@@ -31,9 +31,6 @@ use crate::time::Time;
 use crate::transfer::LeadershipTransfer;
 use crate::value::Value;
 
-/// A leader proposes nothing while its own state machine is this many windows behind.
-const MAX_UNAPPLIED_WINDOWS: u64 = 4;
-
 /// A proposal whose slot is not in the chosen prefix yet. Its value is in the log.
 #[derive(Clone, Hash, Debug)]
 struct InFlightProposal {
@@ -116,7 +113,12 @@ impl LeaderState {
 
     /// Returns whether all proposals are chosen, including those that phase 1 requires.
     pub(crate) fn is_idle(&self) -> bool {
-        self.in_flight.is_empty() && self.next() > self.horizon
+        self.in_flight.is_empty() && !self.is_recovering()
+    }
+
+    /// Returns whether phase 1 requires further proposals.
+    pub(crate) fn is_recovering(&self) -> bool {
+        self.next() <= self.horizon
     }
 
     /// D2: returns the highest slot beyond the chosen prefix that any node can know to be chosen.
@@ -184,11 +186,10 @@ impl LeaderState {
     /// and how far the state machine may fall behind. E6: this node's own disk must keep up.
     fn may_open(&self, cx: &Context) -> bool {
         let (chosen, alpha) = (cx.log.chosen(), cx.configurations.alpha());
-        !cx.is_backlogged()
+        cx.storage_keeps_up()
             && (cx.has_memory(self.ballot, self.next()) || mutated(Mutant::WaitingUnbounded))
             && (self.next() <= chosen.plus(alpha) || mutated(Mutant::WindowIgnored))
             && self.next() <= self.open_slots.last()
-            && (chosen.0 - cx.log.applied().0 <= MAX_UNAPPLIED_WINDOWS * alpha || mutated(Mutant::MachineOutrun))
             && self.in_flight_bytes < cx.options.max_inflight_bytes
     }
 

@@ -309,7 +309,7 @@ impl Replica {
 
     /// Returns whether this node could lead if it were asked to.
     fn can_take_over(&self) -> bool {
-        self.can_campaign() && self.can_promise_at_once()
+        self.is_possible_successor() && self.can_promise_at_once()
     }
 
     /// Returns whether neither a stalled disk nor a lease from before the restart (D4) would delay a promise.

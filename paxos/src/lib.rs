@@ -27,6 +27,7 @@
 //! | `snapshot` | snapshot transfer, for a node that cannot catch up from any log (C3) |
 //! | `trimming` | removal of slots from the journal (C4) |
 //! | `space` | full and stalled disks (E5) |
+//! | `fitness` | whether this node could propose now, and so may lead (E15) |
 //! | `backlog` | the limit on data that waits for the disk (E6) |
 //! | `retransmission` | what is sent again, and when (N1–N3) |
 //! | `witness` | sending votes directly to the clients' nodes (C5) |
@@ -89,6 +90,7 @@ mod event;
 pub mod extension;
 mod far_clients;
 mod fingerprint;
+mod fitness;
 mod follower;
 mod forwards;
 mod heartbeat;

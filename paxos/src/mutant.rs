@@ -470,4 +470,12 @@ mutants! {
     EndorsementConfirmsRound = "endorsement-confirms-round", "D18";
     /// A nearly full disk keeps as much log for lagging members as any other.
     RetentionLimitIgnored = "retention-limit-ignored", "C4";
+    /// A node counts as fit to lead although its journal or its state machine could take no new value.
+    BackloggedSuccessor = "backlogged-successor", "E15";
+    /// A leader that cannot propose gives way only if a write to its disk hangs.
+    BackloggedLeaderStays = "backlogged-leader-stays", "E15";
+    /// A successor keeps the request to take over for as long as it follows that leader.
+    TakeoverRequestKept = "takeover-request-kept", "E16";
+    /// Once all available peers have failed to supply a snapshot, only the nearest is asked again.
+    SnapshotSourcePinned = "snapshot-source-pinned", "C3";
 }

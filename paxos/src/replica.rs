@@ -17,6 +17,7 @@ use crate::effect::{Input, Outcome, Output, Record, RejectionReason, WriteId};
 use crate::election::{Election, Role};
 use crate::event::Event;
 use crate::extension::Extension;
+use crate::fitness::StorageWait;
 use crate::learner::Learner;
 use crate::lease::LeaseState;
 use crate::local_reads::ReadLeaseState;
@@ -66,6 +67,7 @@ pub struct Replica {
     pub(crate) acceptor: Acceptor,
     pub(crate) election: Election,
     pub(crate) succession: FollowerTransferState,
+    pub(crate) storage_wait: StorageWait,
     pub(crate) reconfiguration: Reconfiguration,
     pub(crate) watermarks: Watermarks,
     pub(crate) leases: LeaseState,
@@ -113,6 +115,7 @@ impl Replica {
             acceptor: Acceptor::new(promised),
             election: Election::new(promised),
             succession: FollowerTransferState::default(),
+            storage_wait: StorageWait::default(),
             reconfiguration: Reconfiguration::new(&configurations, options.genesis.epoch(), recovered.chosen),
             watermarks: Watermarks::new(extent, recovered.heard),
             leases: LeaseState::new(&options, now),
@@ -237,6 +240,7 @@ impl Replica {
 
     /// Turns the requests and responses accumulated since the last call into batches, rounds and announcements.
     fn advance(&mut self) {
+        self.storage_wait.update(&self.cx);
         self.withdraw_if_ineligible();
         self.advance_proposals();
         self.advance_reads();

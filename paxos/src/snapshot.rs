@@ -19,7 +19,7 @@ use crate::context::Context;
 use crate::effect::Output;
 use crate::event::{Event, SnapshotAbortReason};
 use crate::message::{self, MemberId, Message, SnapshotId};
-use crate::mutant::{Mutant, mutated};
+use crate::mutant::{Mutant, mutated, wrong};
 use crate::replica::Replica;
 use crate::time::Time;
 
@@ -42,7 +42,8 @@ pub(crate) struct SnapshotFetcher {
     transfer: Option<SnapshotTransfer>,
     /// When to look for a peer, for a node that lost its state.
     retry_at: Option<Time>,
-    /// The peers that have failed to supply a snapshot. The list is cleared once every peer has been tried.
+    /// The peers that have failed to supply a snapshot, the most recent last. The list is cleared once every peer has
+    /// been tried.
     tried: Vec<MemberId>,
 }
 
@@ -101,12 +102,14 @@ impl SnapshotFetcher {
         }
     }
 
-    /// C3: requests a snapshot from the nearest of `peers` that was not tried yet.
+    /// C3: requests a snapshot from the nearest of `peers` that was not tried yet, or else from the one whose last
+    /// failure is the oldest.
     pub(crate) fn request_snapshot(&mut self, cx: &mut Context, peers: &[MemberId]) {
-        let untried = |peer: &&MemberId| !self.tried.contains(peer);
-        let nearest =
-            |peers: &mut dyn Iterator<Item = &MemberId>| peers.min_by_key(|peer| cx.round_trip(peer.node)).copied();
-        let peer = nearest(&mut peers.iter().filter(untried)).or_else(|| nearest(&mut peers.iter()));
+        let peer = peers.iter().copied().min_by_key(|peer| {
+            let mut failure = self.tried.iter().position(|tried| tried == peer);
+            wrong!(SnapshotSourcePinned => failure = failure.min(Some(0)));
+            (failure, cx.round_trip(peer.node))
+        });
         let Some(peer) = peer.filter(|_| !mutated(Mutant::NoSnapshot)) else {
             return;
         };
@@ -391,9 +394,16 @@ impl Replica {
         };
         let peer = transfer.peer.node;
         self.cx.event(Event::SnapshotAbandoned { peer, reason });
+        // A peer that is down is never tried, so a second failure also shows that all available peers have failed.
+        let has_failed_before = self.snapshots.tried.contains(&transfer.peer);
+        self.snapshots.tried.retain(|tried| *tried != transfer.peer);
         self.snapshots.tried.push(transfer.peer);
         let untried = |peer: MemberId| !self.snapshots.tried.contains(&peer);
-        let mut pause = Duration::ZERO;
+        let mut pause = if has_failed_before {
+            self.cx.effective_timeout()
+        } else {
+            Duration::ZERO
+        };
         if !self.sources().into_iter().any(untried) {
             self.snapshots.tried.clear();
             pause = self.cx.effective_timeout();

@@ -63,7 +63,7 @@ impl Context {
     }
 
     /// Returns how long the oldest write that is not durable has taken.
-    fn write_age(&self) -> Duration {
+    pub(crate) fn write_age(&self) -> Duration {
         self.space
             .oldest
             .map_or(Duration::ZERO, |(_, since)| self.now.since(since))
@@ -71,7 +71,12 @@ impl Context {
 
     /// Returns whether this node's disk is so slow that another node should lead.
     pub(crate) fn is_stalled(&self) -> bool {
-        self.write_age() > self.effective_timeout() * STALL_TIMEOUTS
+        self.write_age() > self.stall_timeout()
+    }
+
+    /// Returns how long storage may make no progress before it counts as stalled.
+    pub(crate) fn stall_timeout(&self) -> Duration {
+        self.effective_timeout() * STALL_TIMEOUTS
     }
 }
 
@@ -97,19 +102,6 @@ impl Replica {
             }
             self.proposals.reject_own(&mut self.cx, RejectionReason::NoSpace);
             self.abort_snapshot_for_space();
-            self.resign();
-        }
-    }
-
-    /// E5: steps down if the leader's disk has stalled and another node has won a pre-vote without it (E11).
-    pub(crate) fn check_stall(&mut self) {
-        if self.cx.is_stalled()
-            && let Some(mut leader_cx) = self.leader_context()
-            && leader_cx.transfer_for_stall()
-        {
-            self.cx.event(Event::Stalled {
-                since: self.cx.write_age(),
-            });
             self.resign();
         }
     }

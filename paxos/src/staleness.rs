@@ -21,6 +21,8 @@ pub(crate) struct Freshness {
     as_of: Option<i128>,
     /// A prefix and a time: once the prefix is applied, the state contains everything that was chosen by that time.
     pending: Option<(Slot, i128)>,
+    /// When this process sent the response that the last heartbeat has echoed.
+    echoed: Option<Time>,
 }
 
 impl Freshness {
@@ -39,13 +41,20 @@ impl Freshness {
 
     /// Records a heartbeat that echoes this node's own timestamp, and reports `prefix` as possibly chosen.
     pub(crate) fn record_heartbeat(&mut self, cx: &Context, timing: &HeartbeatTiming, prefix: Slot) {
-        if let (Some(heard), Some(confirmed)) = (timing.heard, timing.confirmed)
-            && heard.boot == cx.options.boot
-        {
+        self.echoed = timing
+            .heard
+            .filter(|heard| heard.boot == cx.options.boot)
+            .map(|heard| heard.at);
+        if let (Some(echoed), Some(confirmed)) = (self.echoed, timing.confirmed) {
             wrong!(FreshFromArrival => return self.record(cx, prefix, cx.now, Duration::ZERO));
-            // The heartbeat was sent after this node's response had arrived, so no earlier than `heard.at`.
-            self.record(cx, prefix, heard.at, confirmed);
+            // The heartbeat was sent after this node's response had arrived, so no earlier than `echoed`.
+            self.record(cx, prefix, echoed, confirmed);
         }
+    }
+
+    /// Returns a time before which the last heartbeat cannot have been sent.
+    pub(crate) fn echoed(&self) -> Option<Time> {
+        self.echoed
     }
 
     /// Updates the freshness after more slots were applied.

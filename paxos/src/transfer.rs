@@ -57,8 +57,8 @@ pub enum TransferRejection {
     CannotLead,
     /// The target does not respond to the leader.
     Unheard,
-    /// The target reports that it cannot lead now: its disk is full or stalled, its state is missing, or it has just
-    /// started.
+    /// The target reports that it cannot lead now: its disk is full or stalled, its state is missing or far behind,
+    /// or it has just started.
     Unfit,
     /// The target lacks slots that were trimmed, or did not catch up in time.
     Behind,
@@ -82,7 +82,7 @@ impl fmt::Display for TransferRejection {
             TransferRejection::CannotLead => "the target is not a voter, so it cannot lead",
             TransferRejection::Unheard => "the target does not respond to the leader",
             TransferRejection::Unfit => {
-                "the target cannot lead now (its disk is full or stalled, its state is missing, or it has just started)"
+                "the target cannot lead now (its disk is full or stalled, its state is missing or far behind, or it has just started)"
             }
             TransferRejection::Behind => "the target is too far behind",
             TransferRejection::NoneFit => "no other member can lead now",
@@ -129,12 +129,20 @@ impl LeadershipTransfer {
 /// E4: the state of leadership transfers that a node keeps while it is not the leader.
 #[derive(Clone, Hash, Debug, Default)]
 pub(crate) struct FollowerTransferState {
-    /// The leader's request that this node take over: the released leases, and the slot that this node's chosen prefix
-    /// must reach first.
-    requested: Option<(LeaseRelease, Slot)>,
+    requested: Option<TakeoverRequest>,
     /// The transfer that this node started before it stepped down.
     outgoing: Option<OutgoingTransfer>,
     backoff: TransferBackoff,
+}
+
+/// The leader's request that this node take over.
+#[derive(Copy, Clone, Hash, Debug)]
+struct TakeoverRequest {
+    release: LeaseRelease,
+    /// The slot that this node's chosen prefix must reach first.
+    chosen: Slot,
+    /// The time after which the leader may have given up.
+    expires: Time,
 }
 
 /// A leadership transfer in progress at the leader.
@@ -312,7 +320,7 @@ impl LeaderContext<'_> {
         self.advance_transfer();
     }
 
-    /// E5: starts a transfer away from this leader, whose disk has stalled. Returns whether a successor has won its
+    /// E15: starts a transfer away from this leader, whose storage has stalled. Returns whether a successor has won its
     /// pre-vote, so that the leader may step down even if its disk keeps it from finishing the transfer.
     pub(crate) fn transfer_for_stall(&mut self) -> bool {
         if let Some(transfer) = &self.leading.transfer.current {
@@ -457,23 +465,41 @@ impl Replica {
         }
         self.follow(from, ballot);
         self.record_commit(ballot, chosen);
-        self.succession.requested = Some((release, chosen));
+        let expires = self.takeover_expiry();
+        self.succession.requested = Some(TakeoverRequest {
+            release,
+            chosen,
+            expires,
+        });
         self.advance_succession();
+    }
+
+    /// E16: returns when a request to take over that arrives now expires. The leader repeats it with each heartbeat,
+    /// for one election timeout. An old echo shows that the leader's messages are delayed, as after a pause.
+    fn takeover_expiry(&self) -> Time {
+        let interval = self.cx.heartbeat_interval();
+        let sent_by = self
+            .freshness
+            .echoed()
+            .map_or(self.cx.now, |echoed| echoed + interval * 2);
+        (self.cx.now + interval).min(sent_by + self.cx.effective_timeout())
     }
 
     /// Campaigns as the successor once this node has learned the leader's whole chosen prefix. Waiting until then lets
     /// the old leader continue if this node fails to catch up.
     pub(crate) fn advance_succession(&mut self) {
-        let Some((release, chosen)) = self.succession.requested else {
+        let Some(TakeoverRequest {
+            release,
+            chosen,
+            expires,
+        }) = self.succession.requested
+        else {
             return;
         };
-        if self.election.followed() != Some(release.ballot) {
+        let has_expired = self.cx.now > expires && !mutated(Mutant::TakeoverRequestKept);
+        if has_expired || self.election.followed() != Some(release.ballot) {
             self.succession.requested = None;
-        } else if self.cx.log.chosen() >= chosen
-            && matches!(self.role, Role::Follower)
-            && self.can_campaign()
-            && !self.cx.is_stalled()
-        {
+        } else if self.cx.log.chosen() >= chosen && matches!(self.role, Role::Follower) && self.is_fit_to_lead() {
             self.succession.requested = None;
             // E1 does not apply, because the leader itself requested the campaign.
             self.campaign(Some(release));

@@ -8,6 +8,7 @@
 //! | is in the home region | 0 | |
 //! | is outside it | its setting + 4 | after the failback delay; at once if the home is new |
 //! | is slow | one more than itself and its replacement | at once |
+//! | has a full disk | + 1,000,000 | at once |
 //! | has a maintenance permit | + 1,000,000 | after the failback delay |
 //! | is drained | + 2,000,000 | at once |
 //! | is removed from the cluster | + 3,000,000 | at once |
@@ -68,6 +69,8 @@ pub enum Speed {
 pub struct NodeCondition {
     /// How fast the node is.
     pub speed: Speed,
+    /// Whether its disk is full. It then leads only on its reserve, and the log accepts no puts.
+    pub is_disk_full: bool,
     /// Whether it has a maintenance permit.
     pub has_permit: bool,
     /// Whether a drain has begun.
@@ -125,6 +128,8 @@ pub enum TransferReason {
     Removed,
     /// It is drained.
     Drained,
+    /// Its disk is full.
+    DiskFull,
     /// It is slow.
     Slow,
     /// It is outside a new home region.
@@ -202,7 +207,7 @@ impl LeadershipController {
         reluctance.saturating_add(match view.condition {
             NodeCondition { is_removed: true, .. } => REMOVED_RELUCTANCE,
             NodeCondition { is_draining: true, .. } => DRAINED_RELUCTANCE,
-            NodeCondition { has_permit: true, .. } => MAINTENANCE_RELUCTANCE,
+            NodeCondition { has_permit: true, .. } | NodeCondition { is_disk_full: true, .. } => MAINTENANCE_RELUCTANCE,
             _ => 0,
         })
     }
@@ -212,6 +217,8 @@ impl LeadershipController {
             Some(TransferReason::Removed)
         } else if condition.is_draining {
             Some(TransferReason::Drained)
+        } else if condition.is_disk_full {
+            Some(TransferReason::DiskFull)
         } else if matches!(condition.speed, Speed::Slow { .. }) {
             Some(TransferReason::Slow)
         } else {

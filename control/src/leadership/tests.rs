@@ -114,3 +114,13 @@ fn a_replaced_disk_is_removed() {
     members[0].incarnation = Incarnation(2);
     assert!(is_removed(disk, &members, false));
 }
+
+#[test]
+fn a_leader_with_a_full_disk_transfers_even_out_of_the_home_region() {
+    let (members, mut controller) = (members(), LeadershipController::new(SECOND, "us"));
+    let mut view = view(&members, "us", 1);
+    view.condition.is_disk_full = true;
+    let actions = controller.step(SECOND, &view);
+    assert!(actions.reluctance > Some(base_reluctance(1000, "eu", "us")));
+    assert_eq!(actions.transfer, Some(TransferReason::DiskFull));
+}

@@ -48,11 +48,11 @@ pub enum CapacityError {
 }
 
 impl LogCapacity {
-    /// Computes the capacity from a log's status. A member with a full disk writes nothing, so it is ignored, unless no
-    /// commit quorum can be formed without it.
+    /// Computes the capacity from a log's status. A member with a full disk writes nothing, so it is ignored, unless
+    /// the log [commits on its reserve](commits_on_reserve).
     #[must_use]
     pub fn of(status: &NodeStatus) -> LogCapacity {
-        let uses_full_disks = needs_full_disks(status, Phase::Two);
+        let uses_full_disks = commits_on_reserve(status);
         let writes = |node| uses_full_disks || status.abstention(node) != Some(Abstention::DiskFull);
         let members = status.members.iter().filter(|member| writes(member.node));
         let known = members.filter_map(|member| Some((member.name.clone(), member.headroom_bytes?)));
@@ -82,9 +82,23 @@ impl LogCapacity {
     }
 }
 
-/// Returns whether the log can form a quorum of `phase` only by including members whose disks are full.
+/// Returns whether commits use the reserve of a full disk: a commit quorum needs such a member, or one is the leader
+/// because its election needed them. All nodes then reject requests that add data.
 #[must_use]
-pub fn needs_full_disks(status: &NodeStatus, phase: Phase) -> bool {
+pub fn commits_on_reserve(status: &NodeStatus) -> bool {
+    let is_full = |node| status.abstention(node) == Some(Abstention::DiskFull);
+    needs_full_disks(status, Phase::Two) || (needs_full_disks(status, Phase::One) && status.leader.is_some_and(is_full))
+}
+
+/// Returns whether members with full disks must vote on their reserve. Those that only an election needs stop as soon
+/// as a node with free space leads.
+#[must_use]
+pub fn needs_reserve(status: &NodeStatus) -> bool {
+    commits_on_reserve(status) || (status.leader.is_none() && needs_full_disks(status, Phase::One))
+}
+
+/// Returns whether the log can form a quorum of `phase` only by including members whose disks are full.
+fn needs_full_disks(status: &NodeStatus, phase: Phase) -> bool {
     if status.disk.enough && !status.abstaining.values().any(|reason| *reason == Abstention::DiskFull) {
         return false;
     }

@@ -78,7 +78,7 @@ impl Replica {
     /// silent.
     pub(crate) fn on_transfer_pre_vote(&mut self, from: MemberId, attempt: u64, chosen: Slot) {
         let is_request = TransferStep::of(attempt) == Some(TransferStep::Request);
-        if !self.would_promise(chosen.next()) || (is_request && !self.can_campaign()) {
+        if !self.would_promise(chosen.next()) || (is_request && !self.is_possible_successor()) {
             return;
         }
         if is_request {

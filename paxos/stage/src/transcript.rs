@@ -186,7 +186,7 @@ fn event(event: &Event) -> String {
         Event::RelayBypassed { member, relay } => format!("sends directly to {} without {}", member.node, relay.node),
         Event::ReaderLetGo { peer, reason } => format!("keeps no log for {peer} any more: {reason:?}"),
         Event::SpaceRegained => "has free disk space again".to_string(),
-        Event::Stalled { since } => format!("steps down: its disk has not finished a write for {since:?}"),
+        Event::Stalled { since } => format!("steps down: its storage has stalled for {since:?}"),
         Event::SnapshotBegun { peer, snapshot: id } => format!("begins a snapshot {} from {peer}", snapshot(*id)),
         Event::ChangeChosen { epoch, slot, from } => {
             format!("has epoch {epoch} chosen in s{slot}, in force from s{from}")

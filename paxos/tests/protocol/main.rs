@@ -11,4 +11,5 @@ mod learned;
 mod parts;
 mod reports;
 mod scripts;
+mod snapshots;
 mod transfers;

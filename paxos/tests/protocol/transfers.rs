@@ -1,4 +1,4 @@
-//! Voluntary leadership transfers under faults that heartbeats do not reveal (E11 to E13).
+//! Voluntary leadership transfers under faults that heartbeats do not reveal (E11 to E13, E15, E16).
 
 use paxos::message::{CanvassReply, TransferStep};
 use paxos::mutant::Mutant;
@@ -100,6 +100,66 @@ fn the_preferred_successor_is_less_reluctant_than_the_leader() {
             );
         }
         leads(cluster, 1)
+    });
+}
+
+#[test]
+fn a_failed_transfer_starts_no_campaign_later() {
+    check("5 counts 4/2", Mutant::TakeoverRequestKept, |cluster| {
+        play(cluster, "hand-over 1 2; pre-vote; space 2 none; deliver; run 3s 1 1000");
+        play(cluster, "crash 4; crash 5; space 2 ample; deliver");
+        recovers(cluster, 1)
+    });
+}
+
+#[test]
+fn a_request_that_arrives_after_a_pause_starts_no_campaign() {
+    check("3 majority", Mutant::TakeoverRequestKept, |cluster| {
+        play(cluster, "hand-over 1 2; pre-vote; silence 2 3s; deliver");
+        leads(cluster, 1)
+    });
+}
+
+#[test]
+fn failback_waits_until_the_successor_has_applied_its_backlog() {
+    check("3 majority alpha 4", Mutant::BackloggedSuccessor, |cluster| {
+        play(cluster, "hand-back 5s; elect 2; sleep 1; load 2 30");
+        let ballot = status(cluster, 2).leader;
+        let has_waited = recovers(cluster, 3) && status(cluster, 2).leader == ballot;
+        play(cluster, "wake 1");
+        has_waited && recovers(cluster, 3) && leads(cluster, 1)
+    });
+}
+
+#[test]
+fn a_node_with_a_backlog_lets_others_campaign_first() {
+    check("3 majority alpha 4", Mutant::BackloggedSuccessor, |cluster| {
+        play(cluster, "sleep 2; load 1 30; crash 1; run 1900ms 2 1000");
+        leads(cluster, 3)
+    });
+}
+
+#[test]
+fn a_leader_whose_state_machine_stalls_gives_way_once_a_successor_is_fit() {
+    check("3 majority alpha 4", Mutant::BackloggedLeaderStays, |cluster| {
+        let ballot = status(cluster, 1).leader;
+        play(cluster, "sleep 1; sleep 2; sleep 3; load 1 30; run 10s 1 1000");
+        assert_eq!(status(cluster, 1).leader, ballot);
+        play(cluster, "wake 3");
+        recovers(cluster, 3)
+    });
+}
+
+#[test]
+fn a_paused_leader_gives_way() {
+    check("3 majority", Mutant::BackloggedLeaderStays, |cluster| {
+        cluster
+            .node(1)
+            .replica
+            .as_mut()
+            .expect("the node runs")
+            .pause_values(true);
+        recovers(cluster, 2)
     });
 }
 

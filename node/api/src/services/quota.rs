@@ -11,8 +11,7 @@ use std::time::Duration;
 
 use base::audit::{Event, Outcome};
 use base::space::DiskReserve;
-use quorum::Phase;
-use status::capacity::needs_full_disks;
+use status::capacity::commits_on_reserve;
 use storage::machine::{Alarm, AlarmChange, Command, KvError};
 use tonic::Status;
 
@@ -24,7 +23,7 @@ impl Api {
     /// raises the alarm.
     pub(crate) async fn check_space_for(&self, command: &Command, deadline: Duration) -> Result<(), Status> {
         let status = self.status();
-        if command.adds_data() && (!status.disk.enough || needs_full_disks(&status, Phase::Two)) {
+        if command.adds_data() && (!status.disk.enough || commits_on_reserve(&status)) {
             return Err(from_kv_error(KvError::NoSpace));
         }
         let quota = status.store_quota_bytes;

@@ -570,7 +570,7 @@ impl Driver {
             }
             Event::SpaceRegained => info!("disk space available again, resuming voting"),
             Event::Stalled { since } => {
-                warn!(?since, "stepping down: disk write stalled");
+                warn!(?since, "stepping down: disk write stalled, or storage cannot keep up");
             }
             Event::SnapshotBegun { peer, snapshot } => {
                 info!(%peer, slot = %snapshot.slot, "snapshot transfer started, fetching a copy of the peer's state");

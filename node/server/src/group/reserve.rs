@@ -10,9 +10,8 @@ use std::time::Duration;
 use base::space::has_enough_space;
 use engine::requests::RequestHandle;
 use paxos::{DiskSpace, Input};
-use quorum::Phase;
-use status::capacity::needs_full_disks;
-use status::{DiskStatus, NodeStatus};
+use status::DiskStatus;
+use status::capacity::needs_reserve;
 use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
 use tracing::{info, warn};
@@ -34,7 +33,7 @@ pub(super) async fn run(
         let used_reserve = uses_reserve;
         uses_reserve = is_full
             && has_enough_space(disk.free_bytes, disk.reserve_bytes / 2, used_reserve)
-            && is_needed(&requests.status(), used_reserve);
+            && needs_reserve(&requests.status());
         match (used_reserve, uses_reserve) {
             (false, true) => warn!(
                 free = disk.free_bytes,
@@ -54,11 +53,4 @@ pub(super) async fn run(
             return;
         }
     }
-}
-
-/// Returns whether the log needs the votes of nodes with full disks. A node that has helped to elect a leader keeps
-/// voting, because it may be that leader.
-fn is_needed(status: &NodeStatus, uses_reserve: bool) -> bool {
-    let elects = uses_reserve || status.leader.is_none();
-    needs_full_disks(status, Phase::Two) || (elects && needs_full_disks(status, Phase::One))
 }

@@ -94,6 +94,7 @@ impl LeadershipExecutor {
             let reason = match reason {
                 TransferReason::Removed => "the leader is removed",
                 TransferReason::Drained => "the leader is drained",
+                TransferReason::DiskFull => "the leader's disk is full",
                 TransferReason::NewHome => "the home region has changed",
                 TransferReason::Slow => "the leader is slow",
             };
@@ -102,6 +103,7 @@ impl LeadershipExecutor {
         match (result, reason) {
             (Ok(to), TransferReason::Removed) => info!(%to, "leadership transferred because this node is removed"),
             (Ok(to), TransferReason::Drained) => info!(%to, "leadership transferred because this node is drained"),
+            (Ok(to), TransferReason::DiskFull) => info!(%to, "leadership transferred because this node's disk is full"),
             (Ok(to), TransferReason::NewHome) => info!(%to, "leadership transferred to new home region"),
             (Ok(to), TransferReason::Slow) => {
                 self.monitor.count_transfer();
@@ -149,6 +151,7 @@ impl LeadershipExecutor {
                     .newest()
                     .is_some_and(|newest| is_removed(default.disk, &newest.configuration.members, may_stop))
             }),
+            is_disk_full: !status.disk.enough,
             has_permit: self.in_maintenance.borrow().contains(&node),
             is_draining: *self.draining.borrow(),
         };

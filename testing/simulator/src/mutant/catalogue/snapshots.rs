@@ -1,14 +1,21 @@
 //! Mutants of snapshots.
 
-use super::ExpectedResult::{Killed, Stuck};
+use super::ExpectedResult::{Elsewhere, Killed, Stuck};
 use super::{CatalogueEntry, Chapter};
-use crate::verification::checker::Property::{Evidence, IdenticalState, PromisesGrow};
+use crate::verification::checker::Property::{Evidence, IdenticalState, Liveness, PromisesGrow};
 
 pub(super) const SNAPSHOTS: Chapter = Chapter {
     title: "Snapshots",
     introduction: "A node that is behind every log gets a snapshot, a copy of a peer's state. It replaces the state machine and nothing else: the \
 promises and votes of an acceptor are not in it.",
     entries: &[
+        CatalogueEntry {
+            name: "snapshot-source-pinned",
+            title: "Always the nearest source",
+            change: "Once all available peers have failed to supply a snapshot, only the nearest is asked again.",
+            outcome: "If that peer has no state, the node never catches up.",
+            expected: Elsewhere(Liveness),
+        },
         CatalogueEntry {
             name: "no-snapshot",
             title: "No snapshot",
