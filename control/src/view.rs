@@ -37,6 +37,8 @@ pub struct LogView {
     pub configurations: Vec<Configuration>,
     /// The nodes whose votes the leader would get; `None` if no leader has responded, as for a deleted keyspace.
     pub voting: Option<BTreeSet<NodeId>>,
+    /// The leader, if this node knows it.
+    pub leader: Option<NodeId>,
     /// The survival goal; `None` if the log has none, or if no replica has responded.
     pub goal: Option<GoalRecord>,
     /// The home region; empty if the log has none.

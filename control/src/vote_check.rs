@@ -119,6 +119,13 @@ impl VoteCheck {
         };
         let evidence = MemberObservation {
             waited: view.now.since(self.arrived),
+            is_learner: view
+                .core
+                .configurations
+                .entries()
+                .iter()
+                .filter_map(|(_, known)| known.member(node))
+                .all(|member| !member.role.votes()),
             heard: progress.heard,
             behind: self.chosen.0.saturating_sub(progress.chosen.0),
         };
@@ -130,6 +137,8 @@ impl VoteCheck {
 struct MemberObservation {
     /// The age of the query.
     waited: Duration,
+    /// A learner counts only within one window, so that it is not promoted while it barely keeps up.
+    is_learner: bool,
     /// The time since the member last responded.
     heard: Duration,
     /// The number of slots by which the member lags behind the leader's chosen prefix at the time of the query.
@@ -139,11 +148,12 @@ struct MemberObservation {
 impl MemberObservation {
     fn classify(&self, window: u64, heartbeat_gap: Duration, timeout: Duration) -> VotingState {
         let has_answered = self.heard < self.waited;
+        let windows = if self.is_learner { 1 } else { VOTING_WINDOWS };
         if has_answered && self.behind <= window {
             VotingState::Voting(self.behind)
         } else if self.waited < timeout {
             VotingState::Undecided
-        } else if (has_answered || self.heard < heartbeat_gap) && self.behind <= VOTING_WINDOWS * window {
+        } else if (has_answered || self.heard < heartbeat_gap) && self.behind <= windows * window {
             VotingState::Voting(self.behind)
         } else {
             VotingState::Unavailable
@@ -172,11 +182,18 @@ mod tests {
         ] {
             let evidence = MemberObservation {
                 waited: millis(waited),
+                is_learner: false,
                 heard: millis(heard),
                 behind,
             };
             let state = evidence.classify(8, millis(heartbeat_gap), millis(1000));
             assert_eq!(state, expected, "{waited} ms, heard {heard} ms ago, {behind} behind");
+            let learner = MemberObservation {
+                is_learner: true,
+                ..evidence
+            };
+            let expected = if expected == Voting(16) { Unavailable } else { expected };
+            assert_eq!(learner.classify(8, millis(heartbeat_gap), millis(1000)), expected);
         }
     }
 }

@@ -47,6 +47,8 @@ pub struct Finding {
 pub enum Problem {
     /// No leader has responded, so the effect is unknown.
     NoLeader,
+    /// The leader of the changed log has not answered the vote check.
+    VotesUnknown,
     /// The log may have or adopt a configuration that the view lacks, and that needs a replaced or removed disk.
     Unconfirmed,
     /// The node still votes with the disk that is to be replaced.
@@ -173,9 +175,11 @@ impl Finding {
     #[must_use]
     pub fn risk(&self) -> Option<Risk> {
         match &self.problem {
-            Problem::MemberNotReady(_) | Problem::Unavailable(_) | Problem::LinkDown(_) | Problem::Unconfirmed => {
-                Some(Risk::Behind)
-            }
+            Problem::MemberNotReady(_)
+            | Problem::Unavailable(_)
+            | Problem::LinkDown(_)
+            | Problem::Unconfirmed
+            | Problem::VotesUnknown => Some(Risk::Behind),
             Problem::StopsWithNode(_) => Some(Risk::OneNodeStops),
             Problem::QuorumLost(_) | Problem::UndeleteLost(_) => Some(Risk::NoQuorum),
             Problem::Weakened(added) => Some(added.risk),
@@ -204,6 +208,7 @@ impl Finding {
             self.problem,
             Problem::NoLeader
                 | Problem::Unconfirmed
+                | Problem::VotesUnknown
                 | Problem::StillRunning(_)
                 | Problem::NeededNow(_)
                 | Problem::MemberNotReady(_)
@@ -225,6 +230,7 @@ impl fmt::Display for Finding {
         f.write_str(&match &self.problem {
             Problem::NoLeader => format!("no leader of {log} answers, so {log} may need it"),
             Problem::Unconfirmed => format!("{log} may need the node's disk until it has a leader and has updated its members"),
+            Problem::VotesUnknown => format!("the leader of {log} has not reported which members vote"),
             Problem::StillRunning(node) => format!("node {node} still votes in {log}"),
             Problem::NeededNow(rejection) => rejection.to_string(),
             Problem::StopsWithNode(phase) => format!("{log} has no quorum of {phase} while the node is stopped"),
@@ -287,13 +293,12 @@ impl FollowError {
 }
 
 impl Refusal {
-    /// Returns whether the leader of `log` checks all findings itself when it is asked for the change (R5, R7).
+    /// Returns whether the leader of `log` is certain to reject the change for the same reasons, because they depend
+    /// only on the two configurations (R7).
     #[must_use]
     pub fn is_checked_by_leader(&self, log: &str) -> bool {
-        self.findings.iter().all(|finding| match &finding.problem {
-            _ if finding.log != log => false,
-            Problem::Weakened(added) => added.risk.has_waiver(),
-            problem => matches!(problem, Problem::MemberNotReady(_)),
+        self.findings.iter().all(|finding| {
+            finding.log == log && matches!(&finding.problem, Problem::Weakened(added) if added.risk.has_waiver())
         })
     }
 

@@ -7,7 +7,7 @@ use quorum::resilience::FailureDomain;
 use quorum::{ChangeObstacle, Configuration, Member, NodeId, Phase, Voters};
 use storage::machine::Keyspace;
 
-use super::readiness::{find_step_problem, is_new};
+use super::readiness::{MemberVotes, find_step_problem, is_new};
 use super::{FollowError, MissingQuorum, Subject};
 use crate::system_chooser::SystemChooser;
 
@@ -109,7 +109,12 @@ impl<'a> Transition<'a> {
             && self.leaders().any(|node| voting.contains(&node));
         let (mut present, mut voting) = (self.subject.present, voting.clone());
         for next in &self.steps {
-            if find_step_problem(present, next, &voting, started, &BTreeSet::new()).is_some() {
+            let votes = MemberVotes {
+                leader: self.subject.log.leader,
+                voting: &voting,
+                in_maintenance: &BTreeSet::new(),
+            };
+            if find_step_problem(present, next, &votes, started, &[]).is_some() {
                 return false;
             }
             voting.extend(started.iter().filter(|node| is_new(present, next, **node)));

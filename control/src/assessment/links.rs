@@ -9,7 +9,7 @@ use quorum::{Configuration, NodeId, Voters};
 
 use super::readiness::is_new;
 use super::{AddedRisk, Problem, Risk, Subject};
-use crate::links::{Capability, Reachability};
+use crate::links::{Capability, FailedLink, Reachability};
 
 impl Subject<'_> {
     /// Checks whether the other members need the node to reach each other, at once or when those in maintenance stop.
@@ -25,7 +25,7 @@ impl Subject<'_> {
                 lost.remove(&node);
                 let before = paths.capability(&voters, &lost);
                 lost.insert(node);
-                self.find_separation(before, &paths, &voters, &lost)
+                find_separation(before, &paths, &voters, &lost)
             })
     }
 
@@ -35,20 +35,11 @@ impl Subject<'_> {
             return None;
         }
         let (voting, none) = (self.voting(), BTreeSet::new());
-        let [(old_paths, old_voters), (paths, voters)] = [before, after].map(|configuration| {
-            // Other checks wait for a new member to vote.
-            let votes = |node| voting.contains(&node) || self.present.member(node).is_none();
-            let configurations = slice::from_ref(configuration);
-            let paths = Reachability::new(&self.view.failed_links, configurations);
-            (paths, Voters::new(configurations, votes))
-        });
-        // M3: a node forwards nothing while its disk is replaced.
-        let mut replaced = voting.clone();
-        replaced.retain(|node| before.member(*node).is_some() && is_new(before, after, *node));
-        let separation = [BTreeSet::new(), self.in_maintenance()].into_iter().find_map(|lost| {
-            let now = old_paths.capability(&old_voters, &lost);
-            self.find_separation(now, &paths, &voters, &(&lost | &replaced))
-        });
+        // Other checks wait for a new member to vote.
+        let votes = |node| voting.contains(&node) || self.present.member(node).is_none();
+        let links = &self.view.failed_links;
+        let separation = find_separation_by(links, [before, after], votes, &self.in_maintenance());
+        let [(old_paths, old_voters), (paths, voters)] = [before, after].map(|one| connectivity(links, one, votes));
         let mut outsiders = self.cluster.members().to_vec();
         outsiders.retain(|member| after.member(member.node).is_none());
         let is_newly_fatal = |domain: &FailureDomain| {
@@ -84,22 +75,55 @@ impl Subject<'_> {
         let problem = self.find_link_problem(self.present, &Configuration::new(next).ok()?);
         problem.filter(|problem| matches!(problem, Problem::LinkDown(_)))
     }
+}
 
-    /// M2: names a failed link if the log could do less than `before`, and less than with all links working.
-    fn find_separation(
-        &self,
-        before: Capability,
-        paths: &Reachability,
-        voters: &Voters,
-        lost: &BTreeSet<NodeId>,
-    ) -> Option<Problem> {
-        if paths.capability(voters, lost) >= before.min(Reachability::default().capability(voters, lost)) {
-            return None;
-        }
-        let name = |node: NodeId| {
-            let member = self.cluster.member(node);
-            member.map_or_else(|| format!("node {node}"), |member| member.name.clone())
-        };
-        Some(Problem::LinkDown(paths.separated(lost).first()?.map(name)))
+/// Checks whether failed links would stop a log after a change, at once or when the nodes in maintenance stop.
+pub(super) fn find_separation_by(
+    links: &[FailedLink],
+    [before, after]: [&Configuration; 2],
+    votes: impl Fn(NodeId) -> bool + Copy,
+    in_maintenance: &BTreeSet<NodeId>,
+) -> Option<Problem> {
+    if links.is_empty() {
+        return None;
     }
+    let [(old_paths, old_voters), (paths, voters)] = [before, after].map(|one| connectivity(links, one, votes));
+    // M3: a node forwards nothing while its disk is replaced.
+    let nodes = before.members().iter().map(|member| member.node);
+    let replaced: BTreeSet<NodeId> = nodes
+        .filter(|node| votes(*node) && is_new(before, after, *node))
+        .collect();
+    [&BTreeSet::new(), in_maintenance].into_iter().find_map(|lost| {
+        let now = old_paths.capability(&old_voters, lost);
+        find_separation(now, &paths, &voters, &(lost | &replaced))
+    })
+}
+
+fn connectivity(
+    links: &[FailedLink],
+    configuration: &Configuration,
+    votes: impl Fn(NodeId) -> bool,
+) -> (Reachability, Voters) {
+    let configurations = slice::from_ref(configuration);
+    (
+        Reachability::new(links, configurations),
+        Voters::new(configurations, votes),
+    )
+}
+
+/// M2: names a failed link if the log could do less than `before`, and less than with all links working.
+fn find_separation(
+    before: Capability,
+    paths: &Reachability,
+    voters: &Voters,
+    lost: &BTreeSet<NodeId>,
+) -> Option<Problem> {
+    if paths.capability(voters, lost) >= before.min(Reachability::default().capability(voters, lost)) {
+        return None;
+    }
+    let name = |node: NodeId| {
+        let member = voters.iter().filter_map(|(known, _)| known.member(node)).last();
+        member.map_or_else(|| format!("node {node}"), |member| member.name.clone())
+    };
+    Some(Problem::LinkDown(paths.separated(lost).first()?.map(name)))
 }

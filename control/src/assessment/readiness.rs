@@ -5,37 +5,36 @@
 //! stop the log. So, as in etcd, a learner must catch up before it is promoted, and a new node may be added directly as
 //! a voter only while all voters vote. No change may need a member that abstains or is in maintenance (V6).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::slice;
 
 use quorum::{Configuration, Member, NodeId, Phase, Voters};
 
+use super::links::find_separation_by;
 use super::{Assessment, MissingQuorum, Problem};
-use crate::view::LogView;
+use crate::links::FailedLink;
 
-/// The result of a leader's vote check.
-#[derive(Clone, Debug, Default)]
-pub struct MemberVotes {
-    /// The members that vote now, each with the number of slots that it is behind.
-    pub lag: BTreeMap<NodeId, u64>,
-    /// The nodes that may stop at any moment.
-    pub in_maintenance: BTreeSet<NodeId>,
+/// The result of a leader's vote check, and the nodes that may stop at any moment.
+pub(crate) struct MemberVotes<'a> {
+    /// If the leader is unknown, it may be any member that votes.
+    pub(crate) leader: Option<NodeId>,
+    pub(crate) voting: &'a BTreeSet<NodeId>,
+    pub(crate) in_maintenance: &'a BTreeSet<NodeId>,
 }
 
-impl MemberVotes {
+impl MemberVotes<'_> {
     /// Returns a member that the change from `present` to `next` needs, and that is not ready.
-    #[must_use]
-    pub fn find_unready(&self, present: &Configuration, next: &Configuration) -> Option<NodeId> {
+    pub(super) fn find_unready(&self, present: &Configuration, next: &Configuration) -> Option<NodeId> {
         self.find_late(present, next)
             .or_else(|| self.find_needed(present, next))
     }
 
     fn is_available(&self, node: NodeId) -> bool {
-        self.lag.contains_key(&node) && !self.in_maintenance.contains(&node)
+        self.voting.contains(&node) && !self.in_maintenance.contains(&node)
     }
 
     /// Returns an unavailable member if `next` cannot commit, has no possible leader, or cannot elect one although
-    /// `present` can.
+    /// `present` can or the change needs an election.
     fn find_needed(&self, present: &Configuration, next: &Configuration) -> Option<NodeId> {
         let is_new = |node| is_new(present, next, node);
         let votes = |node| !is_new(node) && self.is_available(node);
@@ -47,10 +46,16 @@ impl MemberVotes {
         };
         // The nodes in maintenance may be stopped, stay as they are, or all return.
         let keeps_elections = !stops_elections(&|node| self.is_available(node))
-            && !stops_elections(&|node| self.lag.contains_key(&node))
-            && !stops_elections(&|node| self.lag.contains_key(&node) || self.in_maintenance.contains(&node));
+            && !stops_elections(&|node| self.voting.contains(&node))
+            && !stops_elections(&|node| self.voting.contains(&node) || self.in_maintenance.contains(&node));
         let has_leader = voters(next).any(|member| member.role.leads() && votes(member.node));
-        if commits && has_leader && keeps_elections {
+        // R8: a leader that may no longer lead steps down at once.
+        let may_lead = |node| self.leader.map_or(self.voting.contains(&node), |leader| leader == node);
+        let stays = |node| !is_new(node) && next.member(node).is_some_and(|member| member.role.leads());
+        let may_depose =
+            voters(present).any(|member| member.role.leads() && may_lead(member.node) && !stays(member.node));
+        let keeps_leader = !may_depose || Voters::new(slice::from_ref(next), votes).has_quorum(Phase::One);
+        if commits && has_leader && keeps_leader && keeps_elections {
             return None;
         }
         let missing = voters(next).filter(|member| !votes(member.node) && (has_leader || member.role.leads()));
@@ -61,38 +66,40 @@ impl MemberVotes {
     /// added as a voter.
     fn find_late(&self, present: &Configuration, next: &Configuration) -> Option<NodeId> {
         let adds_voter = voters(next).any(|member| present.member(member.node).is_none());
-        let is_late = |member: &&Member| {
-            if member.role.votes() {
-                return adds_voter && !self.is_available(member.node);
-            }
-            !self.is_available(member.node) || self.lag.get(&member.node) > Some(&next.alpha())
-        };
+        let is_late = |member: &&Member| (adds_voter || !member.role.votes()) && !self.is_available(member.node);
         let mut known = voters(next).filter_map(|member| present.member(member.node));
         known.find(is_late).map(|member| member.node)
     }
 }
 
 /// V7: assesses a change that a log's leader makes by itself. The members that vote now must form both quorums of
-/// `next`. This reads no other log, so it works while `default` has no quorum.
+/// `next`, over the links that work. This reads no other log, so it works while `default` has no quorum.
 ///
 /// A new disk starts in a keyspace only after the change. It counts for elections if its node is in `started`, which
 /// has the nodes that vote in `default` with their current disks.
-#[must_use]
-pub fn assess_step(
-    log: &LogView,
+pub(crate) fn find_step_problem(
+    present: &Configuration,
     next: &Configuration,
+    members: &MemberVotes<'_>,
     started: &BTreeSet<NodeId>,
-    in_maintenance: &BTreeSet<NodeId>,
-) -> Assessment {
-    let mut assessment = Assessment::default();
-    let problem = match (log.newest(), &log.voting) {
-        (Some(present), Some(voting)) => find_step_problem(present, next, voting, started, in_maintenance),
-        _ => Some(Problem::NoLeader),
-    };
-    if let Some(problem) = problem {
-        assessment.add(log.name(), problem);
-    }
-    assessment
+    failed_links: &[FailedLink],
+) -> Option<Problem> {
+    let MemberVotes {
+        voting, in_maintenance, ..
+    } = *members;
+    let votes = |node| if is_new(present, next, node) { started } else { voting }.contains(&node);
+    let missing = MissingQuorum::of(&Voters::new(slice::from_ref(next), votes));
+    missing
+        .map(Problem::Unavailable)
+        .or_else(|| members.find_unready(present, next).map(Problem::MemberNotReady))
+        .or_else(|| {
+            find_separation_by(
+                failed_links,
+                [present, next],
+                |node| voting.contains(&node) || present.member(node).is_none(),
+                in_maintenance,
+            )
+        })
 }
 
 /// V6: assesses a new keyspace. The permits that exist have promised nothing about it, so it must not need their nodes.
@@ -106,34 +113,6 @@ pub fn assess_creation(name: &str, genesis: &Configuration, in_maintenance: &BTr
     assessment
 }
 
-pub(super) fn find_step_problem(
-    present: &Configuration,
-    next: &Configuration,
-    voting: &BTreeSet<NodeId>,
-    started: &BTreeSet<NodeId>,
-    in_maintenance: &BTreeSet<NodeId>,
-) -> Option<Problem> {
-    let votes = |node| if is_new(present, next, node) { started } else { voting }.contains(&node);
-    let missing = MissingQuorum::of(&Voters::new(slice::from_ref(next), votes));
-    missing
-        .map(Problem::Unavailable)
-        .or_else(|| find_unready(present, next, voting, in_maintenance))
-}
-
-/// Like [`MemberVotes::find_unready`], for a view, which does not tell how far members are behind.
-pub(super) fn find_unready(
-    present: &Configuration,
-    next: &Configuration,
-    voting: &BTreeSet<NodeId>,
-    in_maintenance: &BTreeSet<NodeId>,
-) -> Option<Problem> {
-    let votes = MemberVotes {
-        lag: voting.iter().map(|node| (*node, 0)).collect(),
-        in_maintenance: in_maintenance.clone(),
-    };
-    votes.find_unready(present, next).map(Problem::MemberNotReady)
-}
-
 /// Returns whether `next` adds the node, or gives it a new disk.
 pub(super) fn is_new(present: &Configuration, next: &Configuration, node: NodeId) -> bool {
     next.member(node)
@@ -142,4 +121,71 @@ pub(super) fn is_new(present: &Configuration, next: &Configuration, node: NodeId
 
 fn voters(configuration: &Configuration) -> impl Iterator<Item = &Member> {
     configuration.members().iter().filter(|member| member.role.votes())
+}
+
+#[cfg(test)]
+mod tests {
+    use quorum::Role::{self, Acceptor, Learner, Voter};
+
+    use super::*;
+    use crate::controller::testing::configuration;
+
+    /// Returns the node that a change of roles waits for while node 1 leads. It must not matter whether the `away` nodes do not vote or are
+    /// in maintenance.
+    fn awaited(system: &str, before: &[Role], after: &[Role], away: &[u64]) -> Option<u64> {
+        let [present, next] = [before, after].map(|roles| {
+            let mut proposal = configuration(1, system, roles.len() as u64).proposal().clone();
+            proposal
+                .members
+                .iter_mut()
+                .zip(roles)
+                .for_each(|(member, role)| member.role = *role);
+            Configuration::new(proposal).expect("safe")
+        });
+        let all: BTreeSet<NodeId> = (1..=before.len() as u64).map(NodeId).collect();
+        let away: BTreeSet<NodeId> = away.iter().copied().map(NodeId).collect();
+        let (leader, others, none) = (Some(NodeId(1)), &all - &away, BTreeSet::new());
+        let find = |voting, in_maintenance| {
+            MemberVotes {
+                leader,
+                voting,
+                in_maintenance,
+            }
+            .find_unready(&present, &next)
+        };
+        assert_eq!(find(&others, &none), find(&all, &away), "{after:?}");
+        find(&others, &none).map(|node| node.0)
+    }
+
+    #[test]
+    fn a_learner_gets_a_vote_once_it_has_caught_up() {
+        let before = [Voter, Voter, Voter, Learner];
+        assert_eq!(awaited("majority", &before, &[Voter; 4], &[3, 4]), Some(4));
+        assert_eq!(awaited("majority", &before, &[Voter; 4], &[3]), None);
+        assert_eq!(awaited("majority", &before, &before, &[3, 4]), None);
+    }
+
+    #[test]
+    fn no_change_depends_on_a_member_that_does_not_vote() {
+        for (before, after, expected) in [
+            ([Voter; 3], &[Voter, Learner, Voter][..], Some(3)),
+            ([Voter; 3], &[Voter; 4], Some(3)),
+            ([Voter, Voter, Learner], &[Voter; 3], Some(3)),
+            ([Voter; 3], &[Acceptor, Acceptor, Voter], Some(3)),
+            ([Voter; 3], &[Voter, Voter], None),
+            ([Voter; 3], &[Voter, Voter, Learner], None),
+            ([Voter; 3], &[Voter, Voter, Voter, Learner], None),
+        ] {
+            assert_eq!(awaited("majority", &before, after, &[]), None, "{after:?}");
+            assert_eq!(awaited("majority", &before, after, &[3]), expected, "{after:?}");
+        }
+    }
+
+    #[test]
+    fn the_leader_is_demoted_only_if_a_successor_can_be_elected() {
+        let demote = |away| awaited("counts 4/2", &[Voter; 5], &[Acceptor, Voter, Voter, Voter, Voter], away);
+        assert_eq!([demote(&[5]), demote(&[4, 5])], [None, Some(4)]);
+        let follower = [Voter, Acceptor, Voter, Voter, Voter];
+        assert_eq!(awaited("counts 4/2", &[Voter; 5], &follower, &[4, 5]), None);
+    }
 }

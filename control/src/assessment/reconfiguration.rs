@@ -7,7 +7,7 @@ use quorum::goal::{SurvivalGoal, Survive};
 use quorum::{Configuration, Member, NodeId, Voters};
 use storage::machine::{AdoptedPlacement, Keyspace};
 
-use super::readiness::{find_unready, is_new};
+use super::readiness::{MemberVotes, is_new};
 use super::{Assessment, MissingQuorum, Problem, Reconfiguration, Subject, keyspace};
 use crate::mutant::{ControlMutant, mutated};
 use crate::system_chooser::SystemChooser;
@@ -20,14 +20,24 @@ pub(super) fn assess(subject: &Subject<'_>, change: &Reconfiguration, assessment
         return assessment.add(subject.name(), conflict);
     }
     subject.compare_tolerance(present, next, survive, assessment);
-    let unready = || find_unready(present, next, &subject.voting(), &subject.in_maintenance());
+    let votes = MemberVotes {
+        leader: subject.log.leader,
+        voting: &subject.voting(),
+        in_maintenance: &subject.in_maintenance(),
+    };
+    let unready = || votes.find_unready(present, next).map(Problem::MemberNotReady);
     if let Some(problem) = find_disconnection(subject, change).or_else(unready) {
         assessment.add(subject.name(), problem);
     }
-    if subject.log.row.is_none() && present.members() != next.members() {
-        if subject.log.voting.is_none() {
-            return assessment.add(subject.name(), Problem::NoLeader);
-        }
+    let affects_keyspaces = subject.log.row.is_none() && present.members() != next.members();
+    if subject.log.voting.is_none() {
+        let problem = if affects_keyspaces {
+            Problem::NoLeader
+        } else {
+            Problem::VotesUnknown
+        };
+        assessment.add(subject.name(), problem);
+    } else if affects_keyspaces {
         for keyspace in subject.keyspaces() {
             if !mutated(ControlMutant::KeyspacesUnassessed) {
                 keyspace::assess_new_members(&keyspace, change, assessment);

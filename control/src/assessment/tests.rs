@@ -535,8 +535,9 @@ fn a_permit_does_not_hide_that_elections_would_need_a_failed_node() {
     let cluster = Cluster::new("abc");
     let next = cluster.next(|proposal| proposal.system = "counts 3/1".parse().expect("a system"));
     let votes = MemberVotes {
-        lag: [(NodeId(1), 0), (NodeId(3), 0)].into(),
-        in_maintenance: [NodeId(3)].into(),
+        leader: None,
+        voting: &[NodeId(1), NodeId(3)].into(),
+        in_maintenance: &[NodeId(3)].into(),
     };
     assert_eq!(votes.find_unready(cluster.present(), &next), Some(NodeId(2)));
 }

@@ -44,6 +44,12 @@ pub enum Blocker {
         /// Those members.
         nodes: Vec<NodeId>,
     },
+    /// V7: under the next configuration, no leader would reach its quorums over the links that work.
+    #[error("its next configuration would have no quorum while the link between {} and {} is down", between[0], between[1])]
+    LinkDown {
+        /// The names of the two nodes.
+        between: [String; 2],
+    },
     /// R6: the previous configuration is not retired yet.
     #[error("the change to epoch {epoch} has not fully taken effect")]
     ChangeInProgress {

@@ -5,8 +5,7 @@ use std::collections::BTreeSet;
 use quorum::NodeId;
 
 use super::{Blocker, LeaderView, MemberSource, Purpose, Reconfiguration};
-use crate::assessment::{Problem, assess_step};
-use crate::view::LogView;
+use crate::assessment::{MemberVotes, Problem, find_step_problem};
 
 pub(super) fn check_change(
     view: &LeaderView,
@@ -21,15 +20,15 @@ pub(super) fn check_change(
         MemberSource::Catalogue(catalogue) => &catalogue.cluster_voting,
         MemberSource::Administrator | MemberSource::Unknown => &BTreeSet::new(),
     };
-    let log = LogView {
-        voting: Some(voting),
-        ..view.to_log_view()
+    let votes = MemberVotes {
+        leader: Some(view.node),
+        voting: &voting,
+        in_maintenance: &view.in_maintenance,
     };
-    let assessment = assess_step(&log, &change.next, started, &view.in_maintenance);
-    let Some(finding) = assessment.findings.first() else {
+    let Some(problem) = find_step_problem(view.present, &change.next, &votes, started, &view.failed_links) else {
         return Ok(());
     };
-    Err(match &finding.problem {
+    Err(match &problem {
         Problem::MemberNotReady(node) => Blocker::MembersNotReady { nodes: vec![*node] },
         Problem::Unavailable(missing) => {
             let members = change.next.members().iter();
@@ -43,8 +42,9 @@ pub(super) fn check_change(
                 Blocker::NoQuorum { unavailable: nodes }
             }
         }
-        _ => Blocker::RequestFailed {
-            cause: finding.to_string(),
+        Problem::LinkDown(between) => Blocker::LinkDown {
+            between: between.clone(),
         },
+        other => unreachable!("a step cannot have the problem {other:?}"),
     })
 }

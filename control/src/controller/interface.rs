@@ -10,6 +10,7 @@ use quorum::latency::RoundTrips;
 use quorum::{Configuration, Epoch, NodeId};
 use storage::machine::{AdoptedPlacement, GoalRecord, GoalReport, Keyspace};
 
+use crate::links::FailedLink;
 use crate::view::LogView;
 
 /// The delays of a controller.
@@ -55,6 +56,8 @@ pub struct LeaderView<'a> {
     pub voting: BTreeSet<NodeId>,
     /// The nodes that have a maintenance permit.
     pub in_maintenance: BTreeSet<NodeId>,
+    /// The links that are down although both of their nodes run.
+    pub failed_links: Vec<FailedLink>,
     /// The goal in the log's applied state.
     pub goal: Option<&'a GoalRecord>,
     /// The home region in the log's applied state; empty if it has none.

@@ -219,6 +219,10 @@ impl LogController {
             // Another change has come first.
             (_, Some(change)) if change.next.epoch() <= view.present.epoch() => return None,
             (Outcome::Voters(voting), Some(change)) => check::check_change(view, change, &voting),
+            // The configuration comes next, and a permit may have been granted since the vote check.
+            (Outcome::Done, Some(change)) if attempt.remaining.len() == 1 => {
+                check::check_change(view, change, &view.voting)
+            }
             (Outcome::Done | Outcome::Voters(_), _) => Ok(()),
             (Outcome::NotReady(nodes), Some(change)) if nodes.is_empty() => Err(lagging_members(view, change)),
             (Outcome::NotReady(nodes), _) => Err(Blocker::MembersNotReady { nodes }),

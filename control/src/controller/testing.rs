@@ -88,6 +88,7 @@ pub(crate) struct TestCluster {
     /// The nodes that are down, although they still appear to vote.
     pub(crate) crashed: Vec<u64>,
     pub(crate) in_maintenance: Vec<u64>,
+    pub(crate) failed_links: Vec<crate::links::FailedLink>,
     /// Whether proposals to `default` stay without an outcome.
     pub(crate) default_hangs: bool,
     pub(crate) changes: Vec<Purpose>,
@@ -107,6 +108,7 @@ impl TestCluster {
             down: Vec::new(),
             crashed: Vec::new(),
             in_maintenance: Vec::new(),
+            failed_links: Vec::new(),
             default_hangs: false,
             changes: Vec::new(),
             now: Duration::ZERO,
@@ -153,6 +155,7 @@ impl TestCluster {
             is_changing: false,
             voting: running(&self.own),
             in_maintenance: self.in_maintenance.iter().copied().map(NodeId).collect(),
+            failed_links: self.failed_links.clone(),
             goal: goal.as_deref(),
             home: "r0",
             round_trips: RoundTrips::default(),

@@ -248,3 +248,20 @@ fn a_move_waits_for_its_learners_and_for_the_acceptance_of_a_risk() {
     let nodes = vec![NodeId(4), NodeId(5)];
     assert_eq!(cluster.controller.blocker(), Some(&Blocker::MembersNotReady { nodes }));
 }
+
+#[test]
+fn a_move_keeps_the_only_forwarder_until_the_links_work_again() {
+    assert_kills(ControlMutant::FailedLinksIgnored, || {
+        let mut cluster = TestCluster::new("majority", 7);
+        let cuts: Vec<[u64; 2]> = (1..=3).flat_map(|one| (4..=6).map(move |other| [one, other])).collect();
+        cluster.failed_links = crate::links::find_unusable(&crate::links::tests::reports(7, &cuts));
+        cluster.place(&["r0", "r1"]);
+        cluster.run(5);
+        let has_waited =
+            voters(&cluster) == 7 && matches!(cluster.controller.blocker(), Some(Blocker::LinkDown { .. }));
+        cluster.failed_links.clear();
+        cluster.run(5);
+        assert_eq!((voters(&cluster), cluster.controller.blocker()), (6, None));
+        has_waited
+    });
+}

@@ -241,6 +241,7 @@ async fn poll_voters(requests: &RequestHandle, query_timeout: Option<Duration>) 
     let status = requests.status();
     let mut log = LogView {
         configurations: status.active_configurations(),
+        leader: status.leader.map(NodeId),
         goal: status.goal.as_ref().map(|goal| goal_record(goal, &status.home)),
         home: status.home.clone(),
         ..LogView::default()

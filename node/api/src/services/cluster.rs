@@ -304,13 +304,15 @@ fn change_error(failure: RequestError, kind: ChangeKind, status: &NodeStatus) ->
         .iter()
         .all(|member| !member.voter || status.votes(member.node));
     match failure {
+        RequestError::MemberNotReady(node) if status.member(node.0).is_none() && all_vote => {
+            Status::failed_precondition(
+                "synod: every write would wait for the new voter, which has not started. Add it with --learner, write its join document \
+             (synod member join NAME), start it, and then promote it",
+            )
+        }
         RequestError::MemberNotReady(node) if is_permanent(node) => Status::failed_precondition(own),
         RequestError::MemberNotReady(_) => unready_error(kind),
         RequestError::Refused(RejectionReason::Change(objection)) => match objection {
-            ChangeRejection::Behind { .. } if kind == ChangeKind::Add && all_vote => Status::failed_precondition(
-                "synod: every write would wait for the new voter, which has not started. Add it with --learner, write its join document \
-                 (synod member join NAME), start it, and then promote it",
-            ),
             ChangeRejection::Behind { .. } => unready_error(kind),
             ChangeRejection::Pending { .. } | ChangeRejection::Unsettled { .. } => Status::unavailable(own),
             _ => Status::failed_precondition(own),

@@ -224,8 +224,8 @@ impl RequestHandle {
             .await
     }
 
-    /// Changes the configuration, and resolves when the change is chosen and found valid. The new configuration must
-    /// not depend on members that are down, unless `waivers` accepts that risk.
+    /// Changes the configuration, and resolves when the change is chosen and found valid. The caller must have
+    /// assessed the change with `control`, because the core knows nothing of disks, permits and links.
     ///
     /// # Errors
     /// As [`RequestHandle::propose`]. The request may be repeated, because its epoch identifies its predecessor (R2).
@@ -237,9 +237,6 @@ impl RequestHandle {
     ) -> Result<ConfigChange, RequestError> {
         if let Some(filter) = self.shared.change_filter.get() {
             filter.check(self, &configuration, deadline).await?;
-        }
-        if !waivers.behind {
-            self.check_members_ready(&configuration, deadline).await?;
         }
         self.call(ReconfigureRequest(configuration, waivers), self.deadlines(deadline))
             .await

@@ -6,6 +6,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use control::change_lock::{Announcement, LockDecision};
+use control::view::{ClusterView, DEFAULT_KEYSPACE};
 use engine::requests::RequestError;
 use quorum::{Member, NodeId};
 use tokio::time::{Instant, sleep, timeout_at};
@@ -13,7 +14,7 @@ use tracing::{info, warn};
 
 use crate::announcements::AnnouncementGuard;
 use crate::calls::{CallRequest, CallResponse};
-use crate::cluster_logs::ClusterLogs;
+use crate::cluster_logs::{ClusterLogs, LEADER_TIMEOUT};
 
 /// The first wire version that answers [`CallRequest::Announcements`].
 const ANNOUNCEMENTS_SINCE: u16 = 12;
@@ -27,7 +28,7 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Waits until no other change conflicts with one of the keyspace `log`.
-pub(super) async fn acquire(logs: &ClusterLogs, log: &str) -> Result<AnnouncementGuard, RequestError> {
+pub(crate) async fn acquire(logs: &ClusterLogs, log: &str) -> Result<AnnouncementGuard, RequestError> {
     let own = Announcement::new(log, RandomState::new().hash_one(logs.me));
     let (deadline, mut kept) = (Instant::now() + LOCK_TIMEOUT, None);
     while Instant::now() < deadline {
@@ -43,6 +44,17 @@ pub(super) async fn acquire(logs: &ClusterLogs, log: &str) -> Result<Announcemen
         sleep(RETRY_INTERVAL).await;
     }
     Err(RequestError::ChangeInProgress)
+}
+
+/// Locks `default` for an automatic change that was assessed with `view`. Fails if the permits have changed since then.
+pub(crate) async fn acquire_for(logs: &ClusterLogs, view: &ClusterView) -> Result<AnnouncementGuard, RequestError> {
+    let guard = acquire(logs, DEFAULT_KEYSPACE).await?;
+    logs.default.read_barrier(LEADER_TIMEOUT).await?;
+    let is_current = logs
+        .state
+        .permits()
+        .is_some_and(|permits| permits.version == view.permits.version);
+    is_current.then_some(guard).ok_or(RequestError::ChangeInProgress)
 }
 
 /// Returns the announcements of this node and of its connected peers.

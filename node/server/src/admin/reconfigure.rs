@@ -155,6 +155,9 @@ async fn assess_and_change(state: &AdminState, request: ChangeRequest) -> Change
         "a `synod` CLI of the nodes' version"
     };
     if let Err(refusal) = assessed.admit(&accepted) {
+        if let ([_], Some(node)) = (&refusal.findings[..], refusal.unready_member()) {
+            return to_response(Err(RequestError::MemberNotReady(node)), &requests.status());
+        }
         let mut reason = refusal.with_advice(command);
         if let Some(node) = refusal.unready_member() {
             reason = format!("{reason}. {}", requests.status().wait_advice(node.0));

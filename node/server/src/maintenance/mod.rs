@@ -36,6 +36,7 @@ use tokio::time::timeout;
 use tracing::{info, warn};
 use transport::wire::MAINTENANCE_SINCE;
 
+use crate::admin::change_lock;
 use crate::cluster_logs::{ClusterLogs, LEADER_TIMEOUT, ViewError};
 use crate::directory::UnservedReason;
 use crate::links::to_reports;
@@ -86,7 +87,7 @@ pub(crate) enum PermitError {
     CatchingUp(#[from] ViewError),
     #[error("the keyspace default, which stores the maintenance permits, is unavailable ({0})")]
     DefaultUnavailable(#[from] RequestError),
-    #[error("other nodes are requesting permits at the same time")]
+    #[error("other permits or changes are being requested at the same time")]
     Contended,
     #[error("the leaders have not answered in time")]
     Timeout,
@@ -168,7 +169,8 @@ impl MaintenanceManager {
     /// Executes decisions until the permit is granted or refused. Returns the view on which the grant rests, if any.
     async fn execute(&self, request: PermitRequest) -> Result<Option<ClusterView>, PermitError> {
         let PermitRequest { node, seconds, kind } = request;
-        for _ in 0..MAX_ATTEMPTS {
+        let mut lock = None;
+        for _ in 0..=MAX_ATTEMPTS {
             let (decision, view) = self.poll_and_decide(request).await?;
             match decision {
                 PermitDecision::EndUsed(change) => self.end(change, EndReason::Superseded).await?,
@@ -178,6 +180,17 @@ impl MaintenanceManager {
                     };
                     self.end(change, EndReason::Withdrawn).await?;
                     return Err(PermitError::Withdrawn(refusal));
+                }
+                // M1: a concurrent change could make a log need the node, so a new permit is decided again under the
+                // lock. Requests that are refused never take it, because their retries would keep repairs waiting.
+                PermitDecision::Grant(_)
+                    if lock.is_none()
+                        && view
+                            .as_ref()
+                            .is_some_and(|view| !view.permits.nodes.contains_key(&node)) =>
+                {
+                    let acquired = change_lock::acquire(&self.logs, DEFAULT_KEYSPACE).await;
+                    lock = Some(acquired.map_err(|_timeout| PermitError::Contended)?);
                 }
                 PermitDecision::Grant(change) => {
                     if !self.propose(change).await? {

@@ -66,7 +66,6 @@ impl ActionExecutor {
             permit = self.goal_changes.acquire().await.ok();
         }
         let outcome = self.request(action).await.unwrap_or_else(|error| match error {
-            ActionError::Request(RequestError::MemberNotReady(node)) => Outcome::NotReady(vec![node]),
             ActionError::Request(RequestError::Refused(RejectionReason::Change(ChangeRejection::Behind {
                 ..
             }))) => Outcome::NotReady(Vec::new()),

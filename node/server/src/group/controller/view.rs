@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use base::clock::unix_time;
 use control::controller::{CatalogueView, LeaderView, MemberSource};
+use control::links::find_unusable;
 use control::view::DEFAULT_KEYSPACE;
 use engine::current_state::StateHandle;
 use engine::requests::RequestHandle;
@@ -15,8 +16,10 @@ use settings::Settings;
 use status::{MemberStatus, NodeStatus};
 use storage::machine::{Keyspace, Reader};
 use storage::tables::RocksTables;
+use transport::Transport;
 
 use crate::group::log::OpenLog;
+use crate::links::to_reports;
 
 /// This node's replica of `default`, as the log of a keyspace uses it.
 #[derive(Clone)]
@@ -35,6 +38,9 @@ pub(super) struct ViewBuilder {
     settings: Arc<Settings>,
     reader: Reader<RocksTables>,
     default: Option<DefaultLog>,
+    transport: Transport,
+    /// The state of `default`. Its permits are newer than those in a status.
+    default_state: Arc<StateHandle>,
     /// The newest configurations of the log and of `default`. Validating them in every step would cost too much.
     present: Option<Configuration>,
     cluster: Option<Configuration>,
@@ -46,6 +52,13 @@ impl ViewBuilder {
             settings: log.settings.clone(),
             reader,
             default: log.node.default.clone(),
+            transport: log.node.transport.clone(),
+            default_state: log
+                .node
+                .default
+                .as_ref()
+                .map_or(&log.handles.current_state, |default| &default.state)
+                .clone(),
             present: None,
             cluster: None,
         }
@@ -89,12 +102,17 @@ impl ViewBuilder {
                 }
             }
         };
+        let mut in_maintenance = nodes_where(status, |member| member.on_leave);
+        if let Some(permits) = self.default_state.permits() {
+            in_maintenance.extend(permits.nodes.keys().filter(|node| status.member(node.0).is_some()));
+        }
         Some(step(&LeaderView {
             node: NodeId(status.node),
             present: newest(&mut self.present, status)?,
             is_changing: status.is_changing(),
             voting: voting(status, self.settings.timing.election_timeout),
-            in_maintenance: nodes_where(status, |member| member.on_leave),
+            in_maintenance,
+            failed_links: find_unusable(&to_reports(&self.transport.links())),
             goal: goal.as_deref(),
             home: self.settings.home(&own.home),
             round_trips: status.round_trips(),
