@@ -318,3 +318,47 @@ async fn a_full_disk_cancels_a_snapshot_download_whose_client_has_stopped_readin
     };
     assert_eq!(error.code(), Code::DeadlineExceeded, "{error}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn puts_do_not_use_the_reserve_of_a_node_that_only_elections_need() {
+    let Some(mut disk) = FaultyDisk::mount(env!("CARGO"), None) else {
+        return;
+    };
+    let cluster = start(3, &disk, "").await;
+    run_ok(
+        &cluster,
+        &[
+            "quorum",
+            "apply",
+            "--system",
+            "counts 3/2",
+            "--accept-risk",
+            "one-node-stops",
+        ],
+    )
+    .await;
+    run_ok(&cluster, &words("keyspace move default --home region-3")).await;
+    let (full, port) = (&cluster.members[2], cluster.members[0].clients);
+    let await_leader = async |leaders: &[u64]| {
+        retry_until_ok(&cluster, async || {
+            match full.status().await.unwrap_or_default().leader {
+                Some(leader) if leaders.contains(&leader) => Ok(()),
+                other => Err(Status::unavailable(format!("the leader is {other:?}"))),
+            }
+        })
+        .await;
+    };
+    await_leader(&[3]).await;
+
+    leave_free(&mut disk, RESERVE_BYTES - (1 << 20));
+    await_leader(&[1, 2]).await;
+    retry_until_ok(&cluster, async || {
+        put_with_retry(&cluster, port, put("k", "v")).await;
+        let status = full.status().await.unwrap_or_default();
+        let has_stopped = status.known_chosen > status.chosen + 10;
+        has_stopped
+            .then_some(())
+            .ok_or(Status::unavailable("the full node stores the puts"))
+    })
+    .await;
+}
