@@ -24,16 +24,17 @@ pub enum TokenDecision {
     Unconfirmed,
 }
 
-/// Lets the newest of `reports` decide. While the log has a quorum, that report must cover `chosen`, the last slot that
-/// was known to be chosen when the request arrived. Without a quorum no node may have a better one, and administrators
-/// need their tokens to repair the cluster.
+/// Lets the newest of `reports` decide. If a reachable node may have a newer state, that report must cover `chosen`, the
+/// last slot that was known to be chosen when the request arrived. That is not required once all connected members have
+/// reported, because a revocation is acknowledged only by a node that has applied it. Nor is it without a quorum,
+/// because administrators need their tokens to repair the cluster.
 #[must_use]
-pub fn decide_token(reports: &[TokenReport], chosen: u64, has_quorum: bool) -> TokenDecision {
+pub fn decide_token(reports: &[TokenReport], chosen: u64, may_be_outdated: bool) -> TokenDecision {
     if mutated(ControlMutant::OutdatedTokenAccepted) && reports.iter().any(|report| report.exists) {
         return TokenDecision::Valid;
     }
     match reports.iter().max_by_key(|report| (report.applied, report.exists)) {
-        Some(newest) if newest.applied < chosen && has_quorum => TokenDecision::Unconfirmed,
+        Some(newest) if newest.applied < chosen && may_be_outdated => TokenDecision::Unconfirmed,
         Some(newest) if newest.exists => TokenDecision::Valid,
         Some(_) => TokenDecision::Revoked,
         None => TokenDecision::Unconfirmed,

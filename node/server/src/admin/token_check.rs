@@ -90,10 +90,15 @@ async fn check(
         role,
     };
     let mut reports = Vec::from_iter(report(default, &query).into_iter().chain(forwarder));
+    let mut has_all_reports = false;
     if reports.iter().all(|report| report.applied < chosen) {
-        reports.extend(ask_peers(default, query, chosen).await);
+        has_all_reports = ask_peers(default, query, chosen, &mut reports).await;
     }
-    match decide_token(&reports, chosen, default.requests.status().can_commit()) {
+    match decide_token(
+        &reports,
+        chosen,
+        default.requests.status().can_commit() && !has_all_reports,
+    ) {
         TokenDecision::Valid => Ok(()),
         TokenDecision::Revoked => Err(TokenCheckError::Revoked),
         TokenDecision::Unconfirmed => Err(TokenCheckError::Unconfirmed),
@@ -122,16 +127,16 @@ async fn catch_up(default: &AdminState) -> u64 {
 }
 
 /// Collects the reports of the connected members, until the leader's or, without a leader, any one covers the slot
-/// `chosen`. Older builds send none.
-async fn ask_peers(default: &AdminState, query: TokenQuery, chosen: u64) -> Vec<TokenReport> {
-    let (status, mut reports) = (default.requests.status(), Vec::new());
+/// `chosen`. Older builds send none. Returns whether all of them have reported.
+async fn ask_peers(default: &AdminState, query: TokenQuery, chosen: u64, reports: &mut Vec<TokenReport>) -> bool {
+    let status = default.requests.status();
     let (Some(caller), Some(newest)) = (&default.caller, status.newest()) else {
-        return reports;
+        return false;
     };
     let mut peers = caller.peers(&newest.configuration.members);
     peers.retain(|peer| status.member(peer.node.0).is_some_and(|member| member.connected));
     let mut calls = caller.call_all(&peers, &CallRequest::Token(query));
-    let deadline = Instant::now() + PEER_TIMEOUT;
+    let (deadline, expected) = (Instant::now() + PEER_TIMEOUT, reports.len() + peers.len());
     while let Ok(Some(joined)) = timeout_at(deadline, calls.join_next()).await {
         if let Ok((peer, Ok(CallResponse::Token(Some(report))))) = joined {
             reports.push(report);
@@ -140,5 +145,5 @@ async fn ask_peers(default: &AdminState, query: TokenQuery, chosen: u64) -> Vec<
             }
         }
     }
-    reports
+    reports.len() == expected
 }
