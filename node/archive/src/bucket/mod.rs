@@ -2,12 +2,14 @@
 
 mod client;
 mod error;
+mod local_listing;
 mod mount;
 mod multipart;
 mod outage;
 mod upload;
 mod url;
 
+use std::fs::Metadata;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -207,9 +209,20 @@ impl Bucket {
 
     /// Returns the names of the directories in `directory`.
     pub async fn list_directories(&self, directory: &str) -> Result<Vec<String>, BucketError> {
-        self.check_mount().await?;
+        if let Some(entries) = self.list_locally(directory, "").await? {
+            let directories = entries.into_iter().filter(|(_, metadata)| metadata.is_dir());
+            return Ok(directories.map(|(name, _)| name).collect());
+        }
         let prefix = self.path(directory)?;
-        let list = || self.wait_for_page(directory, self.client.store.list_with_delimiter(Some(&prefix)));
+        let list = || {
+            self.wait_for_page(
+                directory,
+                self.client
+                    .store
+                    .list_with_delimiter(Some(&prefix))
+                    .map_err(self.failure(directory)),
+            )
+        };
         let prefixes = self.client.retry.run(list).await?.common_prefixes;
         Ok(prefixes.iter().filter_map(Path::filename).map(str::to_owned).collect())
     }
@@ -221,8 +234,30 @@ impl Bucket {
         after: &str,
         parse: fn(&str) -> Option<N>,
     ) -> Result<Vec<StoredObject<N>>, BucketError> {
-        self.check_mount().await?;
+        if let Some(entries) = self.list_locally(directory, after).await? {
+            let files = entries.iter().filter(|(_, metadata)| metadata.is_file());
+            let object = |(name, metadata): &(String, Metadata)| {
+                let (name, bytes) = (parse(name)?, metadata.len());
+                Some(StoredObject { name, bytes })
+            };
+            return Ok(files.filter_map(object).collect());
+        }
         self.client.retry.run(|| self.list_once(directory, after, parse)).await
+    }
+
+    /// Returns `None` unless the URL is a `file://` URL.
+    async fn list_locally(&self, directory: &str, after: &str) -> Result<Option<Vec<(String, Metadata)>>, BucketError> {
+        let Some(mount) = &self.client.mount else {
+            return Ok(None);
+        };
+        let list = || {
+            let (mount, path, after) = (mount.clone(), self.url.local_path().join(directory), after.to_owned());
+            self.wait_for_page(
+                directory,
+                self.run_locally(move || mount.run().and_then(|()| local_listing::list(&path, &after))),
+            )
+        };
+        self.client.retry.run(list).await.map(Some)
     }
 
     async fn list_once<N>(
@@ -240,7 +275,10 @@ impl Bucket {
                 .list_with_offset(Some(&prefix), &prefix.clone().join(after)),
         };
         let mut found = Vec::new();
-        while let Some(object) = self.wait_for_page(directory, objects.try_next()).await? {
+        while let Some(object) = self
+            .wait_for_page(directory, objects.try_next().map_err(self.failure(directory)))
+            .await?
+        {
             let is_child = object.location.parts_count() == prefix.parts_count() + 1;
             let name = object.location.filename().filter(|_| is_child).and_then(parse);
             let bytes = object.size;
@@ -252,7 +290,7 @@ impl Bucket {
     async fn wait_for_page<T>(
         &self,
         directory: &str,
-        page: impl Future<Output = object_store::Result<T>>,
+        page: impl Future<Output = Result<T, BucketError>>,
     ) -> Result<T, BucketError> {
         let Ok(response) = tokio::time::timeout(PAGE_TIMEOUT, page).await else {
             let cause = format!("the bucket did not respond within {} s", PAGE_TIMEOUT.as_secs());
@@ -262,7 +300,7 @@ impl Bucket {
                 cause,
             ));
         };
-        response.map_err(self.failure(directory))
+        response
     }
 
     /// Runs a request that reads an object. An object on an unmounted share does not count as missing.
@@ -301,10 +339,10 @@ impl Bucket {
     }
 
     /// Runs blocking work on the directory of a `file://` URL.
-    async fn run_locally(
+    async fn run_locally<T: Send + 'static>(
         &self,
-        work: impl FnOnce() -> std::io::Result<()> + Send + 'static,
-    ) -> Result<(), BucketError> {
+        work: impl FnOnce() -> std::io::Result<T> + Send + 'static,
+    ) -> Result<T, BucketError> {
         let finished = tokio::task::spawn_blocking(work).await;
         finished.unwrap_or_else(|error| Err(error.into())).map_err(|error| {
             let kind = match error.kind() {

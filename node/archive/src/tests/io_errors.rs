@@ -2,10 +2,25 @@
 
 use std::path::Path;
 
-use io_faults::{fail_sampled_calls, with_injector};
+use io_faults::{fail_every_call, fail_sampled_calls, with_injector};
 
 use super::keyspace::{history_id, local_reader};
 use crate::{History, Target};
+
+#[test]
+fn a_listing_omits_no_segment() {
+    with_injector(|| {
+        let runtime = tokio::runtime::Runtime::new().unwrap();
+        fail_every_call(
+            &Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/format-1"),
+            |trial| {
+                let (reader, directory) = (local_reader(&trial.dir()), format!("{}/log", history_id()));
+                let listed = trial.inject(|| runtime.block_on(reader.bucket().list(&directory, "", |_| Some(()))));
+                assert!(listed.is_none_or(|segments| segments.len() == 4));
+            },
+        );
+    });
+}
 
 #[test]
 fn a_restore_reaches_the_newest_revision() {
