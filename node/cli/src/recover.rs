@@ -135,7 +135,7 @@ fn recover_snapshot(arguments: &Arguments) -> Result<(RecoveryResult, PathBuf)> 
         name.push(".report");
         name.into()
     });
-    if report.exists() {
+    if storage::files::exists(&report)? {
         bail!("{} exists already", report.display());
     }
     let wreck = LostCluster {
@@ -198,7 +198,7 @@ fn record(disk: &Path, keyspace: &str) -> Result<KeyspaceRecord> {
             names.join(", ")
         );
     };
-    if Store::directory_status(&KeyspaceRecord::dir(disk, record.number())) != DirectoryStatus::Something {
+    if Store::try_directory_status(&KeyspaceRecord::dir(disk, record.number()))? != DirectoryStatus::Something {
         bail!("{shown} has lost the directory of {keyspace}: leave it out");
     }
     Ok(record.clone())

@@ -157,7 +157,7 @@ fn should_bootstrap(arguments: &Arguments, settings: &Settings) -> Result<bool> 
         bail!("--join cannot be used with --bootstrap: a node either joins a cluster or bootstraps one");
     }
     let has_data =
-        settings.introduced.is_some() || Store::directory_status(&settings.data_dir) == DirectoryStatus::Something;
+        settings.introduced.is_some() || Store::try_directory_status(&settings.data_dir)? == DirectoryStatus::Something;
     bootstrap.should_bootstrap(has_data, OffsetDateTime::now_utc())
 }
 

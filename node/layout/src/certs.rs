@@ -327,7 +327,12 @@ fn find_certificate(key: &KeyPair, bundle: &str, path: &Path) -> Result<(Certifi
 /// Writes the certificate and the key. Without `force`, writes nothing if either file already exists.
 fn write_pair(files: &CertificateFiles, certificate: &str, key: &str, force: bool) -> Result<(), CertsError> {
     for path in [&files.certificate, &files.key] {
-        if !force && path.exists() {
+        let unreadable = |cause| CertsError::File {
+            action: "write",
+            path: path.clone(),
+            cause,
+        };
+        if !force && path.try_exists().map_err(unreadable)? {
             return Err(CertsError::Exists(path.clone()));
         }
     }

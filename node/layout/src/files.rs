@@ -61,7 +61,8 @@ impl ClusterLayout {
     /// and a copy of the admin token are beside those directories.
     pub fn write_directories(&self, root: &Path) -> Result<(), LayoutError> {
         self.validate()?;
-        if Store::directory_status(root) != DirectoryStatus::Nothing {
+        let status = Store::try_directory_status(root).map_err(std::io::Error::other);
+        if status.map_err(creating(root))? != DirectoryStatus::Nothing {
             return Err(LayoutError::NotEmpty(root.to_owned()));
         }
         let (ca, token) = (self.create_ca()?, generate_token().map_err(LayoutError::Random)?);

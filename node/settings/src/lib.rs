@@ -345,7 +345,10 @@ impl Settings {
         let dial = genesis::read_dial(keys);
         let advertise = AdvertiseSettings::read(keys);
         let mut self_join = SelfJoinSettings::read(keys);
-        let is_blank = join.is_none() && data_dir.as_ref().is_some_and(|dir| !dir.join("journal").exists());
+        let is_blank = join.is_none()
+            && data_dir
+                .as_ref()
+                .is_some_and(|dir| !bootstrap::has_entry(keys, dir, "journal"));
         let enabled = self_join.as_mut().and_then(Option::as_mut).filter(|_| is_blank);
         let newcomer =
             enabled.and_then(|enabled| enabled.identify_new_node(node.as_ref()?, certificates.as_ref()?, members?));

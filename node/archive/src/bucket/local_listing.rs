@@ -17,7 +17,7 @@ pub(super) fn list(directory: &Path, after: &str) -> io::Result<Vec<(String, Met
         let name = entry.file_name().to_string_lossy().into_owned();
         // The entry may be a broken link, or deleted by now.
         if name.as_str() > after
-            && !is_unfinished_upload(&name)
+            && upload_target(&name).is_none()
             && let Some(metadata) = optional(fs::metadata(entry.path()))?
         {
             found.push((name, metadata));
@@ -27,8 +27,8 @@ pub(super) fn list(directory: &Path, after: &str) -> io::Result<Vec<(String, Met
     Ok(found)
 }
 
-/// `object_store` writes an object to `NAME#NUMBER`, and then renames it.
-fn is_unfinished_upload(name: &str) -> bool {
-    name.rsplit_once('#')
-        .is_some_and(|(_, suffix)| suffix.parse::<u64>().is_ok())
+/// Returns the name of the object if this file is an unfinished upload, which `object_store` names `OBJECT#NUMBER`.
+pub(super) fn upload_target(file: &str) -> Option<&str> {
+    let (object, number) = file.rsplit_once('#')?;
+    number.parse::<u64>().is_ok().then_some(object)
 }

@@ -129,8 +129,10 @@ fn remove_partial_files(directory: &std::path::Path, is_abandoned: impl Fn(&str)
     };
     for entry in entries {
         let path = entry?.path();
-        let parts = path.file_name().and_then(|name| name.to_str()?.rsplit_once('#'));
-        if parts.is_some_and(|(name, number)| number.parse::<u64>().is_ok() && is_abandoned(name))
+        let object = path
+            .file_name()
+            .and_then(|name| super::local_listing::upload_target(name.to_str()?));
+        if object.is_some_and(&is_abandoned)
             && let Err(error) = std::fs::remove_file(&path)
             && error.kind() != ErrorKind::NotFound
         {

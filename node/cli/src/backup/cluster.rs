@@ -104,7 +104,7 @@ fn write_files(
     for one in &rebuilt {
         // An interrupted run may have written the same state.
         let (file, summary) = (place(&one.name), &one.restored.summary);
-        if file.exists() && !backup::inspect(&file).is_ok_and(|found| found.checksum == summary.checksum) {
+        if file.try_exists()? && !backup::inspect(&file).is_ok_and(|found| found.checksum == summary.checksum) {
             bail!("{} already exists: choose another directory", file.display());
         }
     }

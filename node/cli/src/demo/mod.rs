@@ -275,7 +275,7 @@ impl DemoDirectory {
         let context = || format!("cannot use the directory {}", path.display());
         match fs::create_dir(path) {
             Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {
-                if Store::directory_status(path) != DirectoryStatus::Nothing {
+                if Store::try_directory_status(path)? != DirectoryStatus::Nothing {
                     bail!(
                         "the directory {} is not empty; empty it or choose another --dir",
                         path.display()

@@ -39,7 +39,7 @@ pub(super) fn check(dir: &Path) -> Result<()> {
         .map(|entry| entry.file_name())
         .min()
         .unwrap_or_default();
-    match Store::directory_status(dir) {
+    match Store::try_directory_status(dir)? {
         _ if is_marked(dir) => Ok(()),
         DirectoryStatus::Nothing => Ok(()),
         DirectoryStatus::Strangers => {

@@ -76,10 +76,14 @@ pub(super) fn run(arguments: &Arguments, release_memory: fn()) -> ExitCode {
         Ok(lock) => lock,
         Err(error) => return exit_code("dev", Err(error)),
     };
+    let status = match Store::try_directory_status(&settings.data_dir) {
+        Ok(status) => status,
+        Err(error) => return exit_code("dev", Err(error.into())),
+    };
     start_logging(&settings);
     let options = server::StartOptions {
         // The node has no peer that could rely on the promises of a lost disk.
-        bootstrap: Store::directory_status(&settings.data_dir) != DirectoryStatus::Something,
+        bootstrap: status != DirectoryStatus::Something,
         release_memory: Some(release_memory),
         on_ready: Some(print_addresses),
         ..server::StartOptions::default()
