@@ -43,7 +43,8 @@ pub mod files;
 mod info_log;
 #[cfg(feature = "rocks")]
 mod inspect;
-#[cfg(all(test, feature = "rocks", target_os = "linux"))]
+#[cfg(test)]
+#[cfg(all(feature = "rocks", target_os = "linux"))]
 mod io_errors;
 #[cfg(feature = "rocks")]
 pub mod journal;
