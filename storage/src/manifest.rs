@@ -46,6 +46,20 @@ pub(crate) fn repair(dir: &Path) -> Result<(), ManifestError> {
 /// Checks the `MANIFEST` of the RocksDB directory `dir`, and returns its incomplete tail, if any. Fails if the file is
 /// missing, or damaged anywhere else.
 fn check(dir: &Path) -> Result<Option<TornTail>, ManifestError> {
+    let (file, bytes, end) = read_verified(dir)?;
+    Ok(TornTail::after(&file, end, bytes.len()))
+}
+
+/// Returns the tail of the `MANIFEST` that begins with its last complete change.
+pub(crate) fn last_change(dir: &Path) -> Result<Option<TornTail>, ManifestError> {
+    let (file, bytes, end) = read_verified(dir)?;
+    // Without its last byte, that change is a torn write.
+    let start = verify(&bytes[..end.saturating_sub(1)]).ok();
+    Ok(start.and_then(|start| TornTail::after(&file, start, bytes.len())))
+}
+
+/// Returns the path and the content of the `MANIFEST`, and the end of its last complete change.
+fn read_verified(dir: &Path) -> Result<(PathBuf, Vec<u8>, usize), ManifestError> {
     let current = read(dir, "CURRENT")?;
     let Some(name) = named(&current) else {
         return Err(ManifestError::Damaged(format!(
@@ -60,7 +74,7 @@ fn check(dir: &Path) -> Result<Option<TornTail>, ManifestError> {
             bytes.len()
         ))
     })?;
-    Ok(TornTail::after(&dir.join(name), end, bytes.len()))
+    Ok((dir.join(name), bytes, end))
 }
 
 /// A directory that RocksDB can open read-only. It is the original directory, unless the `MANIFEST` has an incomplete
@@ -74,7 +88,6 @@ pub(crate) struct ShadowDirectory {
 impl ShadowDirectory {
     /// Prepares a path at which RocksDB can open `dir` read-only. Fails in the same cases as [`repair`].
     pub(crate) fn new(dir: &Path) -> Result<ShadowDirectory, ManifestError> {
-        static NEXT_NUMBER: AtomicU64 = AtomicU64::new(0);
         let Some(loose) = check(dir)? else {
             let path = dir.to_owned();
             return Ok(ShadowDirectory {
@@ -82,6 +95,12 @@ impl ShadowDirectory {
                 is_temporary: false,
             });
         };
+        ShadowDirectory::without(dir, &loose)
+    }
+
+    /// Prepares a view of `dir` whose `MANIFEST` lacks the tail `loose`.
+    pub(crate) fn without(dir: &Path, loose: &TornTail) -> Result<ShadowDirectory, ManifestError> {
+        static NEXT_NUMBER: AtomicU64 = AtomicU64::new(0);
         let number = NEXT_NUMBER.fetch_add(1, Ordering::Relaxed);
         let path = std::env::temp_dir().join(format!("synod-look-{}-{number}", std::process::id()));
         let named = |error: Error| Error::new(error.kind(), format!("{}: {error}", path.display()));
@@ -90,7 +109,7 @@ impl ShadowDirectory {
             path,
             is_temporary: true,
         };
-        stand_in.fill(dir, &loose)?;
+        stand_in.fill(dir, loose)?;
         Ok(stand_in)
     }
 

@@ -193,6 +193,40 @@ fn spilled_deletions_are_applied_completely() {
     });
 }
 
+/// The sample of calls rarely has the sync of the `MANIFEST`, after whose failure RocksDB deletes the new file.
+#[test]
+fn a_change_whose_file_is_missing_is_undone_only_if_the_journal_can_replay_it() {
+    for is_trimmed in [false, true] {
+        let dir = template();
+        let mut node = TestNode::start(dir.path()).unwrap();
+        node.store.machine.spill_deletions_above(16 << 10);
+        node.run(HISTORY.writes).unwrap();
+        let flushed = node.store.machine.flusher().flush().unwrap();
+        if is_trimmed {
+            node.store.journal.recover_with_snapshot(flushed, flushed).unwrap();
+            node.store.journal.wait_until_idle();
+        }
+        drop(node);
+        let files = dir
+            .path()
+            .join("state")
+            .read_dir()
+            .unwrap()
+            .map(|file| file.unwrap().path());
+        let newest = files.filter(|file| file.extension() == Some("sst".as_ref())).max();
+        std::fs::remove_file(newest.unwrap()).unwrap();
+        let applied = TestNode::open(dir.path()).unwrap().store.recovered.applied;
+        assert_eq!(
+            applied,
+            if is_trimmed {
+                Slot::ZERO
+            } else {
+                Slot(HISTORY.writes.0 - 1)
+            }
+        );
+    }
+}
+
 #[test]
 fn collection_of_value_files_loses_no_value() {
     for_each_fault(|trial| check_change(trial, |node| node.collect_value_files()));

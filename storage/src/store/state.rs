@@ -143,7 +143,12 @@ fn try_open(
     if !exists(place).map_err(|error| directory(dir, &error))? {
         return Ok(OpenedState::Unusable("it is missing".to_owned()));
     }
-    let opened = open_tables(place, settings, journal).and_then(|tables| {
+    let trimmed = journal.trimmed()?;
+    let tables = open_tables(place, settings, journal).or_else(|error| {
+        RocksTables::undo_failed_commit(place, trimmed, error)?;
+        open_tables(place, settings, journal)
+    });
+    let opened = tables.and_then(|tables| {
         let owner = owner_mismatch(&tables, expected)?;
         // Read the row here, so that damage in it is handled like any other damage.
         installed(&tables)?;

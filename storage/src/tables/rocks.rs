@@ -3,6 +3,7 @@
 mod batch;
 mod collector;
 mod error;
+mod failed_commit;
 mod frozen;
 mod links;
 mod lookup;
@@ -126,6 +127,10 @@ impl RocksTables {
     /// Opens the tables in `dir` for reading only; nothing in the directory is changed.
     pub(crate) fn open_read_only(dir: &Path) -> Result<RocksTables, TablesError> {
         let shadow = ShadowDirectory::new(dir).map_err(|fault| manifest_error(dir, fault))?;
+        RocksTables::open_shadow(dir, shadow)
+    }
+
+    fn open_shadow(dir: &Path, shadow: ShadowDirectory) -> Result<RocksTables, TablesError> {
         let options = options(StateSettings::default(), None);
         let db = DB::open_for_read_only(&options, shadow.path(), false);
         let db = db.map_err(|error| rocks_error(dir, "opened", &error))?;

@@ -19,10 +19,15 @@ pub(super) fn manifest_error(place: &Path, fault: manifest::ManifestError) -> Ta
     }
 }
 
+/// RocksDB has no error code for a missing file.
+pub(super) fn reports_missing_file(reason: &str) -> bool {
+    reason.contains("No such file") || reason.contains("does not exist")
+}
+
 /// Classifies errors of opening tables: damage, which a retry cannot repair, and all others.
 pub(super) fn open_error(place: &Path, error: &rocksdb::Error) -> TablesError {
     let reason = error.to_string();
-    let gone = reason.contains("No such file") || reason.contains("does not exist");
+    let gone = reports_missing_file(&reason);
     match error.kind() {
         rocksdb::ErrorKind::Corruption => TablesError::Damaged { what: reason },
         rocksdb::ErrorKind::IOError | rocksdb::ErrorKind::InvalidArgument if gone => {
