@@ -128,20 +128,24 @@ mod tests {
     use quorum::Role::{self, Acceptor, Learner, Voter};
 
     use super::*;
-    use crate::controller::testing::configuration;
+
+    fn configuration(system: &str, roles: &[Role]) -> Configuration {
+        let member = |node| {
+            format!("[[member]]\nnode = {node}\nname = \"n{node}\"\nregion = \"r{node}\"\naddress = \"h:{node}\"\n")
+        };
+        let mut proposal: quorum::Proposal =
+            toml::from_str(&(1..=roles.len()).map(member).collect::<String>()).expect("valid");
+        proposal.system = system.parse().expect("a quorum system");
+        for (member, role) in proposal.members.iter_mut().zip(roles) {
+            member.role = *role;
+        }
+        Configuration::new(proposal).expect("safe")
+    }
 
     /// Returns the node that a change of roles waits for while node 1 leads. It must not matter whether the `away` nodes do not vote or are
     /// in maintenance.
     fn awaited(system: &str, before: &[Role], after: &[Role], away: &[u64]) -> Option<u64> {
-        let [present, next] = [before, after].map(|roles| {
-            let mut proposal = configuration(1, system, roles.len() as u64).proposal().clone();
-            proposal
-                .members
-                .iter_mut()
-                .zip(roles)
-                .for_each(|(member, role)| member.role = *role);
-            Configuration::new(proposal).expect("safe")
-        });
+        let [present, next] = [before, after].map(|roles| configuration(system, roles));
         let all: BTreeSet<NodeId> = (1..=before.len() as u64).map(NodeId).collect();
         let away: BTreeSet<NodeId> = away.iter().copied().map(NodeId).collect();
         let (leader, others, none) = (Some(NodeId(1)), &all - &away, BTreeSet::new());
