@@ -54,7 +54,11 @@ impl MemberVotes<'_> {
         let stays = |node| !is_new(node) && next.member(node).is_some_and(|member| member.role.leads());
         let may_depose =
             voters(present).any(|member| member.role.leads() && may_lead(member.node) && !stays(member.node));
-        let keeps_leader = !may_depose || Voters::new(slice::from_ref(next), votes).has_quorum(Phase::One);
+        // A leader that has no commit quorum now cannot be relied on to stay either.
+        let is_stable =
+            Voters::new(slice::from_ref(present), |node| self.voting.contains(&node)).has_quorum(Phase::Two);
+        let keeps_leader =
+            (is_stable && !may_depose) || Voters::new(slice::from_ref(next), votes).has_quorum(Phase::One);
         if commits && has_leader && keeps_leader && keeps_elections {
             return None;
         }
@@ -183,6 +187,17 @@ mod tests {
             assert_eq!(awaited("majority", &before, after, &[]), None, "{after:?}");
             assert_eq!(awaited("majority", &before, after, &[3]), expected, "{after:?}");
         }
+    }
+
+    #[test]
+    fn a_vote_check_without_a_quorum_admits_no_system_that_cannot_elect() {
+        let [present, next] = ["majority", "counts 3/1"].map(|system| configuration(system, &[Voter; 3]));
+        let votes = MemberVotes {
+            leader: Some(NodeId(3)),
+            voting: &[NodeId(3)].into(),
+            in_maintenance: &BTreeSet::new(),
+        };
+        assert_eq!(votes.find_unready(&present, &next), Some(NodeId(1)));
     }
 
     #[test]
