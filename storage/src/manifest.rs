@@ -50,12 +50,15 @@ fn check(dir: &Path) -> Result<Option<TornTail>, ManifestError> {
     Ok(TornTail::after(&file, end, bytes.len()))
 }
 
-/// Returns the tail of the `MANIFEST` that begins with its last complete change.
-pub(crate) fn last_change(dir: &Path) -> Result<Option<TornTail>, ManifestError> {
+/// Returns the tails of the `MANIFEST` that begin with each of its last `count` complete changes, the shortest first.
+pub(crate) fn last_changes(dir: &Path, count: usize) -> Result<Vec<TornTail>, ManifestError> {
     let (file, bytes, end) = read_verified(dir)?;
-    // Without its last byte, that change is a torn write.
-    let start = verify(&bytes[..end.saturating_sub(1)]).ok();
-    Ok(start.and_then(|start| TornTail::after(&file, start, bytes.len())))
+    // Without its last byte, a change is a torn write.
+    let ends = std::iter::successors(Some(end), |end| verify(&bytes[..end.checked_sub(1)?]).ok());
+    let starts = ends.skip(1).take(count);
+    Ok(starts
+        .filter_map(|start| TornTail::after(&file, start, bytes.len()))
+        .collect())
 }
 
 /// Returns the path and the content of the `MANIFEST`, and the end of its last complete change.

@@ -196,11 +196,16 @@ fn spilled_deletions_are_applied_completely() {
 /// The sample of calls rarely has the sync of the `MANIFEST`, after whose failure RocksDB deletes the new file.
 #[test]
 fn a_change_whose_file_is_missing_is_undone_only_if_the_journal_can_replay_it() {
-    for is_trimmed in [false, true] {
+    let before_ingestion = Slot(HISTORY.writes.0 - 1);
+    for (last, is_trimmed, expected) in [
+        (HISTORY.recent, false, HISTORY.flushed),
+        (HISTORY.writes, false, before_ingestion),
+        (HISTORY.writes, true, Slot::ZERO),
+    ] {
         let dir = template();
         let mut node = TestNode::start(dir.path()).unwrap();
         node.store.machine.spill_deletions_above(16 << 10);
-        node.run(HISTORY.writes).unwrap();
+        node.run(last).unwrap();
         let flushed = node.store.machine.flusher().flush().unwrap();
         if is_trimmed {
             node.store.journal.recover_with_snapshot(flushed, flushed).unwrap();
@@ -216,14 +221,7 @@ fn a_change_whose_file_is_missing_is_undone_only_if_the_journal_can_replay_it() 
         let newest = files.filter(|file| file.extension() == Some("sst".as_ref())).max();
         std::fs::remove_file(newest.unwrap()).unwrap();
         let applied = TestNode::open(dir.path()).unwrap().store.recovered.applied;
-        assert_eq!(
-            applied,
-            if is_trimmed {
-                Slot::ZERO
-            } else {
-                Slot(HISTORY.writes.0 - 1)
-            }
-        );
+        assert_eq!(applied, expected);
     }
 }
 
