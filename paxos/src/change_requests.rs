@@ -171,6 +171,9 @@ impl Replica {
         if change.id.origin != from.node || !self.claim_forward(from.node, change.id.boot, ballot, number) {
             return;
         }
+        if self.proposals.withdrawals.contains(change.id) {
+            return;
+        }
         let full = self.proposals.changes.is_full();
         if let Some(reason) = self.forward_rejection(ballot, full) {
             let sequences = [change.id.sequence].into();

@@ -23,7 +23,7 @@ use crate::ballot::{Ballot, Slot};
 use crate::change::{ChangeRejection, ConfigChange, RiskWaivers};
 use crate::configurations::Configurations;
 use crate::effect::{JournalEntry, RejectionReason};
-use crate::extension::{Endorse, Endorsement, Extension};
+use crate::extension::{Endorse, Endorsement, Extension, Withdraw};
 use crate::lease::{AckTiming, HeartbeatTiming, LeaseRelease, ProcessTime};
 use crate::message::{self, ClusterId, Envelope, MemberId, Message, SnapshotId, Vote};
 use crate::time::Time;
@@ -105,6 +105,7 @@ record! {
     AckTiming { sent, granted, heard, fit }
     LeaseRelease { ballot, round }
     Endorse { leader, boot, batch }
+    Withdraw { boot, first, last }
     Endorsement { reader, boot, batch, promised }
 }
 
@@ -357,6 +358,7 @@ impl Extension {
         match self {
             Extension::Endorse(request) => (1, Encoder::contiguous(|out| request.put(out))),
             Extension::Endorsement(endorsement) => (2, Encoder::contiguous(|out| endorsement.put(out))),
+            Extension::Withdraw(withdraw) => (3, Encoder::contiguous(|out| withdraw.put(out))),
         }
     }
 
@@ -364,6 +366,7 @@ impl Extension {
         match tag {
             1 => decode_exact(fields).ok().map(Extension::Endorse),
             2 => decode_exact(fields).ok().map(Extension::Endorsement),
+            3 => decode_exact(fields).ok().map(Extension::Withdraw),
             _ => None,
         }
     }

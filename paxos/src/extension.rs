@@ -18,6 +18,8 @@ pub enum Extension {
     Endorse(Endorse),
     /// See [`Endorsement`].
     Endorsement(Endorsement),
+    /// See [`Withdraw`].
+    Withdraw(Withdraw),
 }
 
 /// D17: asks the receiver to endorse the sender's [`Message::ReadIndex`] request.
@@ -42,6 +44,17 @@ pub struct Endorsement {
     pub batch: u64,
     /// The highest ballot that the sender has promised.
     pub promised: Ballot,
+}
+
+/// X7: asks a leader not to propose consecutive requests that the sender has forwarded.
+#[derive(Copy, Clone, PartialEq, Eq, Debug)]
+pub struct Withdraw {
+    /// The boot ID of the sending process.
+    pub boot: u64,
+    /// The sequence number of the first request.
+    pub first: u64,
+    /// The sequence number of the last request.
+    pub last: u64,
 }
 
 impl Extension {

@@ -3,7 +3,7 @@
 //! Each message has a number. The leader handles each number once, by accepting or rejecting its commands, so the
 //! origin can retransmit a message whenever it may have been lost.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -19,6 +19,7 @@ use crate::outstanding::QueuedRequest;
 use crate::proposals::ProposalTracker;
 use crate::queue::QueuedCommand;
 use crate::replica::Replica;
+use crate::time::Time;
 use crate::value::Command;
 
 /// The maximum number of missing message numbers that are remembered in case their messages arrive late. Older missing
@@ -28,12 +29,32 @@ const MAX_MISSED: u64 = 1024;
 /// How long a forwarded command may wait in the leader's queue.
 pub(crate) const FORWARDED_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// X7: how long the commands of a member that was silent wait for its withdrawals. When a partition heals, both arrive
+/// at the same moment, but in different streams.
+const WITHDRAWAL_WAIT: Duration = Duration::from_millis(50);
+
+/// X7: a message that waits for withdrawals. To the rest of the protocol, it is still in the network.
+#[derive(Clone, Hash, Debug)]
+struct DelayedForward {
+    until: Time,
+    from: MemberId,
+    ballot: Ballot,
+    number: u64,
+    commands: Vec<Command>,
+}
+
+fn encoded_len(commands: &[Command]) -> usize {
+    commands.iter().map(Command::encoded_len).sum()
+}
+
 /// Numbers the messages that this process forwards, and deduplicates those that it receives.
 #[derive(Clone, Hash, Debug, Default)]
 pub(crate) struct ForwardTracker {
     sent: u64,
     /// The handled message numbers of each sending process.
     seen: BTreeMap<(NodeId, u64), SeenNumbers>,
+    delayed: VecDeque<DelayedForward>,
+    delayed_bytes: usize,
 }
 
 impl ForwardTracker {
@@ -41,6 +62,10 @@ impl ForwardTracker {
     pub(crate) fn next_number(&mut self) -> u64 {
         self.sent += 1;
         self.sent
+    }
+
+    pub(crate) fn has_delayed(&self) -> bool {
+        !self.delayed.is_empty()
     }
 }
 
@@ -130,7 +155,7 @@ impl Replica {
         };
         let mut commands: BTreeMap<u64, Vec<Command>> = BTreeMap::new();
         let mut changes = BTreeMap::new();
-        for (number, request) in self.proposals.outstanding.forwarded(ballot) {
+        for (number, request) in self.proposals.outstanding.forwarded(ballot, self.cx.now) {
             match request {
                 QueuedRequest::Command(queued) => commands.entry(number).or_default().push(queued.command().clone()),
                 QueuedRequest::Change(queued) => {
@@ -179,13 +204,43 @@ impl Replica {
         }
     }
 
-    /// Queues the commands that a peer has forwarded.
+    /// Handles the commands that a peer has forwarded, after a delay if they may be old (X7).
     pub(crate) fn on_forward(&mut self, from: MemberId, forward: message::Forward) {
         let message::Forward {
             ballot,
             number,
             commands,
         } = forward;
+        let leading = self.role.leading().filter(|leading| leading.is_healthy());
+        let follower = leading.and_then(|leading| leading.followers.get(from));
+        let was_silent =
+            follower.is_some_and(|follower| follower.silent_for(self.cx.now) > self.cx.effective_timeout());
+        let forwards = &mut self.proposals.forwards;
+        if !was_silent || commands.is_empty() || forwards.delayed_bytes >= self.cx.options.max_queued_bytes {
+            return self.queue_forwarded(from, ballot, number, commands);
+        }
+        forwards.delayed_bytes += encoded_len(&commands);
+        forwards.delayed.push_back(DelayedForward {
+            until: self.cx.now + WITHDRAWAL_WAIT,
+            from,
+            ballot,
+            number,
+            commands,
+        });
+        self.proposals.schedule_expiry_check(&self.cx);
+    }
+
+    /// X7: handles the messages that have waited long enough.
+    pub(crate) fn tick_delayed_forwards(&mut self) {
+        let now = self.cx.now;
+        while let Some(due) = self.proposals.forwards.delayed.pop_front_if(|next| next.until <= now) {
+            self.proposals.forwards.delayed_bytes -= encoded_len(&due.commands);
+            self.queue_forwarded(due.from, due.ballot, due.number, due.commands);
+        }
+    }
+
+    /// Queues or rejects the commands of one message.
+    fn queue_forwarded(&mut self, from: MemberId, ballot: Ballot, number: u64, mut commands: Vec<Command>) {
         let Some(boot) = commands.first().map(|command| command.id.boot) else {
             return;
         };
@@ -200,8 +255,7 @@ impl Replica {
         if !self.claim_forward(from.node, boot, ballot, number) {
             return;
         }
-        let bytes = commands.iter().map(Command::encoded_len).sum();
-        let full = self.proposals.queue_is_full(&self.cx, bytes);
+        let full = self.proposals.queue_is_full(&self.cx, encoded_len(&commands));
         let reason = match self.forward_rejection(ballot, full) {
             None if repeated && mutated(Mutant::RepeatRefused) => Some(RejectionReason::NotLeader),
             reason => reason,
@@ -211,6 +265,7 @@ impl Replica {
             return self.cx.send_forward_refused(from, ballot, boot, reason, sequences);
         }
         let deadline = self.cx.now + FORWARDED_TIMEOUT;
+        commands.retain(|command| !self.proposals.withdrawals.contains(command.id));
         for command in commands {
             self.proposals
                 .queue
@@ -236,10 +291,12 @@ impl Replica {
         }
         // Iterate in reverse, so that requests pushed to the front of the queue keep their order.
         for sequence in sequences.iter().rev() {
-            let Some(request) = self.proposals.outstanding.take_back(*sequence, ballot) else {
+            let Some(sent) = self.proposals.outstanding.take_back(*sequence, ballot) else {
                 continue;
             };
-            if reason == RejectionReason::NotLeader {
+            let may_retry = reason == RejectionReason::NotLeader && !sent.is_abandoned(self.cx.now);
+            let request = sent.into_request();
+            if may_retry {
                 self.proposals.requeue(&self.cx, request);
             } else if request.may_be_proposed() {
                 let outcome = Outcome::Unknown(UnknownOutcome::LeaderChanged);

@@ -52,6 +52,7 @@
 //! | `proposals` | commands from client to log, their retries and outcomes (L6, X1–X3) |
 //! | `queue`, `outstanding` | requests before and after they are proposed or forwarded (X2, E7) |
 //! | `forwards` | forwarding of commands to the leader (X2, N4) |
+//! | `cancellation` | writes whose client has gone (X6, X7) |
 //!
 //! Each component keeps its fields private to its file, and gets the `Context` as an argument. A method belongs to the
 //! narrowest type that has all it needs: a component, `LeaderState` (the components that only a leader has),
@@ -74,6 +75,7 @@ mod acceptor;
 mod admission;
 mod backlog;
 mod ballot;
+mod cancellation;
 mod candidacy;
 mod catch_up;
 mod change;

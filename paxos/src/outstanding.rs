@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use bytes::Bytes;
+use quorum::NodeId;
 
 use crate::ballot::Ballot;
 use crate::change_requests::QueuedChange;
@@ -38,6 +39,7 @@ pub(crate) struct SentRequest {
     forward: Option<u64>,
     /// When the client submitted the command or, for a change, when it was dequeued.
     since: Time,
+    is_cancelled: bool,
 }
 
 impl SentRequest {
@@ -51,6 +53,16 @@ impl SentRequest {
             QueuedRequest::Command(queued) => queued.deadline(),
             QueuedRequest::Change(queued) => queued.deadline(),
         }
+    }
+
+    /// X6: returns whether the client has gone, so that the request must not be sent again.
+    pub(crate) fn is_abandoned(&self, now: Time) -> bool {
+        self.is_cancelled || self.deadline() <= now
+    }
+
+    /// X7: returns the node to which the request was forwarded, unless it is already withdrawn.
+    pub(crate) fn withdrawal_target(&self) -> Option<NodeId> {
+        (self.forward.is_some() && !self.is_cancelled).then_some(self.ballot.leader)
     }
 
     pub(crate) fn into_request(self) -> QueuedRequest {
@@ -96,6 +108,7 @@ impl OutstandingRequests {
                 ballot,
                 forward,
                 since: queued.since(),
+                is_cancelled: false,
             };
             self.sent.insert(queued.id().sequence, sent);
         }
@@ -109,6 +122,7 @@ impl OutstandingRequests {
                 ballot,
                 forward,
                 since: cx.now,
+                is_cancelled: false,
             };
             self.sent.insert(queued.id().sequence, sent);
         }
@@ -129,10 +143,19 @@ impl OutstandingRequests {
         self.sent.remove(&sequence).is_some()
     }
 
+    /// X6: marks a request as cancelled, and returns the node at which it must be withdrawn. The request stays
+    /// outstanding, because an `Accept` may still need its payload (N9).
+    pub(crate) fn cancel(&mut self, sequence: u64) -> Option<NodeId> {
+        let sent = self.sent.get_mut(&sequence)?;
+        let target = sent.withdrawal_target();
+        sent.is_cancelled = true;
+        target
+    }
+
     /// Removes and returns a request that was sent under `ballot`, unless it has since been sent to another leader.
-    pub(crate) fn take_back(&mut self, sequence: u64, ballot: Ballot) -> Option<QueuedRequest> {
+    pub(crate) fn take_back(&mut self, sequence: u64, ballot: Ballot) -> Option<SentRequest> {
         self.sent.get(&sequence).filter(|sent| sent.ballot == ballot)?;
-        self.sent.remove(&sequence).map(SentRequest::into_request)
+        self.sent.remove(&sequence)
     }
 
     /// Removes and returns the matching requests, in the order of their sequence numbers.
@@ -140,9 +163,13 @@ impl OutstandingRequests {
         self.sent.extract_if(.., |_, sent| which(sent)).collect()
     }
 
-    /// N1: returns the requests that were forwarded under `ballot`, each with the number of its message.
-    pub(crate) fn forwarded(&self, ballot: Ballot) -> impl Iterator<Item = (u64, &QueuedRequest)> {
-        let under = self.sent.values().filter(move |sent| sent.ballot == ballot);
+    /// N1: returns the requests that were forwarded under `ballot` and still have a client (X6), each with the number
+    /// of its message.
+    pub(crate) fn forwarded(&self, ballot: Ballot, now: Time) -> impl Iterator<Item = (u64, &QueuedRequest)> {
+        let under = self
+            .sent
+            .values()
+            .filter(move |sent| sent.ballot == ballot && !sent.is_abandoned(now));
         under.filter_map(|sent| Some((sent.forward?, &sent.request)))
     }
 

@@ -15,6 +15,7 @@ use bytes::Bytes;
 use quorum::NodeId;
 
 use crate::ballot::Ballot;
+use crate::cancellation::Withdrawals;
 use crate::change_requests::ChangeQueue;
 use crate::context::Context;
 use crate::effect::{Outcome, Output, RejectionReason, RequestId, UnknownOutcome};
@@ -38,6 +39,7 @@ pub(crate) struct ProposalTracker {
     pub(crate) changes: ChangeQueue,
     pub(crate) outstanding: OutstandingRequests,
     pub(crate) forwards: ForwardTracker,
+    pub(crate) withdrawals: Withdrawals,
     /// Every outstanding request of a lower ballot has been retried or abandoned.
     retried_below: Ballot,
     next_expiry_check: Option<Time>,
@@ -82,10 +84,21 @@ impl ProposalTracker {
         self.give_up(cx, UnknownOutcome::LeaderChanged, |_| true);
     }
 
-    /// X2: reports the matching outstanding requests as having an unknown outcome.
+    /// X2: reports the matching outstanding requests as having an unknown outcome, and withdraws them (X7).
     fn give_up(&mut self, cx: &mut Context, doubt: UnknownOutcome, which: impl FnMut(&SentRequest) -> bool) {
-        for (sequence, _) in self.outstanding.take_where(which) {
+        let mut forwarded = Vec::new();
+        for (sequence, sent) in self.outstanding.take_where(which) {
+            forwarded.extend(sent.withdrawal_target().map(|leader| (sequence, leader)));
             cx.output(Output::Answer(RequestId(sequence), Outcome::Unknown(doubt)));
+        }
+        cx.send_withdrawals(&forwarded);
+    }
+
+    /// X7: drops the queued requests that their nodes have withdrawn.
+    fn drop_withdrawn(&mut self) {
+        if self.withdrawals.take_has_new() {
+            self.queue.retain(|queued| !self.withdrawals.contains(queued.id()));
+            self.changes.retain(|queued| !self.withdrawals.contains(queued.id()));
         }
     }
 
@@ -236,6 +249,7 @@ impl Replica {
 
     /// Forwards the queued requests if another node leads. A leader empties its own queue by proposing.
     pub(crate) fn advance_proposals(&mut self) {
+        self.proposals.drop_withdrawn();
         self.retry_older_ballots();
         if matches!(self.role, Role::Leader(_)) {
             return;
@@ -248,8 +262,8 @@ impl Replica {
     }
 
     /// L6: handles requests sent under older ballots that the new leader's phase 1 did not recover. Their outcome is
-    /// unknown, because a later leader may still recover them. Commands are retried (X1), but a configuration change is
-    /// left to the administrator to repeat.
+    /// unknown, because a later leader may still recover them. Commands are retried (X1) unless their client has gone
+    /// (X6). A configuration change is left to the administrator to repeat.
     fn retry_older_ballots(&mut self) {
         let Some(ballot) = self
             .election
@@ -265,7 +279,9 @@ impl Replica {
             if mutated(Mutant::DoubtRefused) {
                 let outcome = Outcome::Refused(RejectionReason::NotLeader);
                 self.cx.output(Output::Answer(RequestId(sequence), outcome));
-            } else if let QueuedRequest::Command(queued) = sent.into_request() {
+            } else if !sent.is_abandoned(self.cx.now)
+                && let QueuedRequest::Command(queued) = sent.into_request()
+            {
                 self.proposals
                     .requeue(&self.cx, QueuedRequest::Command(queued.into_retry()));
             } else {
@@ -275,17 +291,14 @@ impl Replica {
         }
     }
 
-    /// Responds to requests whose deadline has passed. A request that never left this node is rejected; otherwise its
-    /// outcome is unknown (X2).
-    pub(crate) fn tick_expiry(&mut self) {
-        if self.cx.now < self.proposals.expiry_deadline() {
-            return;
-        }
-        let (now, me) = (self.cx.now, self.cx.me().node);
+    /// Drops the queued requests that `is_over` selects by their IDs and deadlines. A request that never left this
+    /// node is rejected; otherwise its outcome is unknown (X2).
+    pub(crate) fn drop_queued(&mut self, is_over: impl Fn(CommandId, Time) -> bool) {
+        let me = self.cx.me().node;
         let reason = self.timeout_reason();
         let mut expired = Vec::new();
         let mut stays = |deadline: Time, id: CommandId, doubted: bool| {
-            let stays = deadline > now;
+            let stays = !is_over(id, deadline);
             if !stays && id.origin == me {
                 let outcome = if doubted {
                     Outcome::Unknown(UnknownOutcome::TimedOut)
@@ -305,10 +318,22 @@ impl Replica {
         for (sequence, outcome) in expired {
             self.cx.output(Output::Answer(RequestId(sequence), outcome));
         }
+    }
+
+    /// Responds to requests whose deadline has passed.
+    pub(crate) fn tick_expiry(&mut self) {
+        let now = self.cx.now;
+        if now < self.proposals.expiry_deadline() {
+            return;
+        }
+        self.tick_delayed_forwards();
+        self.drop_queued(|_, deadline| deadline <= now);
         self.proposals
             .give_up(&mut self.cx, UnknownOutcome::TimedOut, |sent| sent.deadline() <= now);
-        self.tick_reads(reason);
-        let unsent = self.proposals.queue.is_empty() && self.proposals.changes.is_empty();
+        self.tick_reads(self.timeout_reason());
+        let unsent = self.proposals.queue.is_empty()
+            && self.proposals.changes.is_empty()
+            && !self.proposals.forwards.has_delayed();
         let idle = unsent && self.proposals.outstanding.is_empty() && self.reads.is_idle() && self.queries.is_idle();
         self.proposals.next_expiry_check = (!idle).then_some(now + EXPIRY_CHECK_INTERVAL);
     }

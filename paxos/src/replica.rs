@@ -284,6 +284,7 @@ impl Replica {
         match Extension::of(&message) {
             Some(Extension::Endorse(request)) => self.on_endorse(from, request),
             Some(Extension::Endorsement(endorsement)) => self.on_endorsement(from, &endorsement),
+            Some(Extension::Withdraw(withdraw)) => self.proposals.withdrawals.record(from.node, withdraw),
             None => self.on_message(from, message),
         }
     }

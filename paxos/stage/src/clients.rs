@@ -56,6 +56,15 @@ impl Cluster {
         self.step(name, Input::Propose { id, payload, deadline });
     }
 
+    /// Cancels the latest request of a node.
+    pub(crate) fn cancel_latest(&mut self, name: u64) {
+        let node = self.node(name);
+        if let Some(replica) = &mut node.replica {
+            replica.cancel(node.now, &[RequestId(node.last_request)]);
+        }
+        self.drain(name);
+    }
+
     /// Submits the next of the commands x, y, z and so on.
     pub(crate) fn propose_next(&mut self, name: u64) {
         const LETTERS: &str = "xyzuvwpqrst";

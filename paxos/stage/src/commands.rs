@@ -64,6 +64,7 @@ spoil N / forget N              the next piece that N stages does not verify / N
 
 propose N [TEXT]                a client of N; TEXT*KIBIBYTES makes it large, and without TEXT it is x, then y, z and so on
 late N TEXT                     the same, but its deadline has passed when N receives it
+cancel N                        the client of the latest request at N cancels it
 read N                          a client of N
 load N COUNT                    COUNT commands, one after the other, everything delivered, nothing shown
 hand-over N [TO]                transfers leadership from N to TO, or to the best successor
@@ -208,6 +209,7 @@ impl Cluster {
                 self.propose(name, text, kibibytes * 1024);
             }
             ("late", [text]) => self.propose_late(name, text),
+            ("cancel", []) => self.cancel_latest(name),
             ("read", []) => self.read(name),
             ("load", [count]) => self.load(name, number(count)?),
             ("hand-over", []) => self.transfer_leadership(name, None),

@@ -121,6 +121,7 @@ impl Notation {
             Message::Told(it) => match Extension::of(message) {
                 Some(Extension::Endorse(it)) => format!("Endorse {}", it.batch),
                 Some(Extension::Endorsement(it)) => format!("Endorsement {}: promised {}", it.batch, b(it.promised)),
+                Some(Extension::Withdraw(it)) => format!("Withdraw requests {} to {}", it.first, it.last),
                 _ => format!("Told {}", it.number),
             },
             Message::Fetch(it) => format!("Fetch slots {} to {}", it.from, it.to),

@@ -239,6 +239,7 @@ impl Driver {
                 _ = run_periodic_tasks.tick() => self.run_periodic_tasks(),
                 Ok(()) = reconnections.changed() => self.report_losses(),
                 () = self.peers.changed.notified() => self.publish(),
+                () = self.waiters.wait_for_cancellation() => {}
                 () = sleep_until(next_wakeup) => {}
             }
             // Let ready tasks run first, so that their inputs join this batch.
@@ -246,6 +247,7 @@ impl Driver {
             receive_available(&mut self.internal_inputs, &mut internal_inputs);
             receive_available(&mut self.frames, &mut frames);
             receive_available(&mut self.requests, &mut requests);
+            self.report_cancellations();
             let now = self.clock.now();
             let space_before = self.publisher.core_space;
             let has_applied = internal_inputs.iter().any(|input| matches!(input, Input::Applied(_)));
@@ -272,7 +274,10 @@ impl Driver {
             if let Some(peer) = closed_port {
                 self.replica.on_port_closed(now, peer);
             }
-            for request in requests.drain(..) {
+            for request in requests
+                .drain(..)
+                .filter(|request| !self.waiters.is_cancelled_write(request))
+            {
                 self.replica.step(now, request);
             }
             if self.vote_checks.deadline().is_some_and(|deadline| deadline <= now) {
@@ -485,8 +490,17 @@ impl Driver {
         self.publish();
     }
 
+    /// X6: tells the core whose clients have gone. This must precede every input that can cause a retransmission.
+    fn report_cancellations(&mut self) {
+        let cancelled = self.waiters.take_cancelled();
+        if !cancelled.is_empty() {
+            self.replica.cancel(self.clock.now(), &cancelled);
+        }
+    }
+
     /// N1: tells the core about the members to or from which messages may have been lost.
     fn report_losses(&mut self) {
+        self.report_cancellations();
         let nodes = self.replica.configuration().members().iter().map(|member| member.node);
         for node in self.loss_counts.take_changed(&self.transport, nodes) {
             self.replica.step(self.clock.now(), Input::Broken { node });

@@ -9,7 +9,8 @@
 //!
 //! Numbering a request, registering its waiter and queueing its input happen under one lock. So commands reach the core
 //! in the order of their numbers, without gaps (X1). If the queue is full, the request is rejected at once. If a client
-//! disconnects, the future and its waiter are dropped, but the command may still be executed.
+//! disconnects, the future and its waiter are dropped. The command is then not sent again (X6), but may still be
+//! executed.
 //!
 //! Installing a snapshot starts a new core with a new inbox. Requests that arrive in between wait for the new inbox,
 //! and idempotent requests are resubmitted to it.
@@ -450,6 +451,7 @@ mod tests {
         assert_eq!(inbox.waiters.len(), 1);
         drop(call);
         assert_eq!(inbox.waiters.len(), 0);
+        assert_eq!(inbox.waiters.take_cancelled(), [RequestId(1)]);
         // The command may still be applied, without a client.
         inbox.waiters.applied(RequestId(1), applied(2));
     }

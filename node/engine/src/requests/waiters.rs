@@ -4,9 +4,9 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use paxos::{CommandId, Outcome, RequestId};
+use paxos::{CommandId, Input, Outcome, RequestId};
 use storage::machine::{CommandResult, DeferredReads, ReadDelegate};
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 
 /// The response to a waiting request.
 #[derive(Debug)]
@@ -35,6 +35,10 @@ struct Waiter {
 pub struct PendingRequests {
     shards: [Mutex<RequestShard>; SHARDS],
     closed: AtomicBool,
+    /// The requests whose callers have gone. The driver takes these whenever it takes new requests, so the capacity of
+    /// its inbox bounds them.
+    cancelled: Mutex<Vec<RequestId>>,
+    has_cancelled: Notify,
 }
 
 impl PendingRequests {
@@ -73,6 +77,21 @@ impl PendingRequests {
     #[must_use]
     pub fn is_waiting(&self, id: RequestId) -> bool {
         self.shard(id).contains_key(&id)
+    }
+
+    /// X6: returns the unanswered requests whose callers have gone since the last call.
+    pub(crate) fn take_cancelled(&self) -> Vec<RequestId> {
+        std::mem::take(&mut lock(&self.cancelled))
+    }
+
+    /// X6: returns whether `request` is a write whose caller has gone before the core has seen it.
+    pub(crate) fn is_cancelled_write(&self, request: &Input) -> bool {
+        matches!(request, Input::Propose { id, .. } | Input::Reconfigure { id, .. } if !self.is_waiting(*id))
+    }
+
+    /// Waits until a caller has gone.
+    pub(crate) async fn wait_for_cancellation(&self) {
+        self.has_cancelled.notified().await;
     }
 
     /// Completes a request with the core's outcome.
@@ -129,12 +148,12 @@ impl ReadDelegate for PendingRequests {
     }
 }
 
-/// Locks a shard. Poisoning is ignored, because the map stays valid after a panic.
-fn lock(shard: &Mutex<RequestShard>) -> MutexGuard<'_, RequestShard> {
-    shard.lock().unwrap_or_else(PoisonError::into_inner)
+/// Ignores poisoning, because the collections stay valid after a panic.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// A request's entry in the table of waiting requests. Dropping it removes the entry.
+/// A request's entry in the table of waiting requests. Dropping it cancels the request.
 pub(super) struct PendingRequest {
     id: RequestId,
     receiver: oneshot::Receiver<CoreResponse>,
@@ -153,8 +172,9 @@ impl PendingRequest {
 
 impl Drop for PendingRequest {
     fn drop(&mut self) {
-        if !self.answered {
-            self.waiters.shard(self.id).remove(&self.id);
+        if !self.answered && self.waiters.shard(self.id).remove(&self.id).is_some() {
+            lock(&self.waiters.cancelled).push(self.id);
+            self.waiters.has_cancelled.notify_one();
         }
     }
 }
