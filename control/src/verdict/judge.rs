@@ -1,6 +1,6 @@
 //! Derives the verdict from an observation.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorum::goal::Survive;
 use quorum::resilience::FailureDomain;
@@ -9,13 +9,15 @@ use quorum::{Configuration, Member, NodeId, NodeSet, Phase, QuorumSystem, Voters
 use super::cause::{Causes, summary};
 use super::tolerance::units;
 use super::{
-    Compliance, KeyspaceVerdict, LinkVerdict, LogObservation, Observation, Reason, ReplicaReport, Residency, State,
-    Tolerance, ToleranceCache, Verdict,
+    AbsentMember, Compliance, KeyspaceVerdict, LeaderFault, LinkVerdict, LogObservation, Observation, Reason,
+    ReplicaReport, Residency, State, Tolerance, ToleranceCache, Verdict,
 };
 use crate::abstention::Abstention;
 use crate::links::{Capability, Reachability};
 use crate::mutant::{ControlMutant, mutated};
 use crate::view::DEFAULT_KEYSPACE;
+
+const DISKS_FULL: &str = "the disks are full";
 
 /// M7: judges every keyspace, and the cluster by the weakest of them.
 #[must_use]
@@ -99,9 +101,11 @@ impl<'a> ObservedLog<'a> {
 
     fn judge(&self, cluster: &[Member], cache: &mut ToleranceCache) -> (KeyspaceVerdict, Causes) {
         let row = self.log.row.as_ref();
-        let voters = self.voters(|_| true);
+        let voters = self.voters(|node, _| !self.can_use_reserve(node));
+        // A log that commits only on disk reserves rejects writes that add data.
         let reason = self
-            .reason(&voters)
+            .reason(|node| self.can_use_reserve(node))
+            .or_else(|| self.reason(|_| false).map(|_| Reason::NoSpace))
             .or_else(|| self.is_drained().then_some(Reason::Drained));
         let causes = reason.map(|reason| self.causes(reason, &voters)).unwrap_or_default();
         let confirmed = self.confirmed_voters();
@@ -123,6 +127,8 @@ impl<'a> ObservedLog<'a> {
             state: reason.map_or(State::Working, Reason::state),
             reason,
             cause: reason.map(|_| causes.describe(cluster)),
+            write_blocker: reason.and_then(|reason| self.write_blocker(reason)),
+            absent: Some(self.absent_members()),
             tolerance,
             can_elect: (self.report.is_some() || !can_elect).then_some(can_elect),
             voting: voting.collect(),
@@ -176,24 +182,49 @@ impl<'a> ObservedLog<'a> {
         reported.or_else(|| self.has_lost_disk(node).then_some(Abstention::Replaced))
     }
 
+    fn can_use_reserve(&self, node: NodeId) -> bool {
+        let is_full = self.abstention(node) == Some(Abstention::DiskFull) && !self.has_lost_disk(node);
+        is_full && self.report.is_some_and(|report| report.usable_reserves.contains(&node))
+    }
+
     /// Returns the connected voters, without those whose abstention `excludes` them.
-    fn voters(&self, excludes: impl Fn(Abstention) -> bool) -> Voters {
+    fn voters(&self, excludes: impl Fn(NodeId, Abstention) -> bool) -> Voters {
         Voters::new(&self.configurations, |node| {
-            self.is_connected(node) && !self.abstention(node).is_some_and(&excludes)
+            self.is_connected(node) && !self.abstention(node).is_some_and(|reason| excludes(node, reason))
         })
     }
 
-    /// Returns the voters that both the replica and the observer reach. Either may be the first to notice a failure. The
+    /// Returns whether both the replica and the observer reach the node. Either may be the first to notice a failure. The
     /// observer need not be connected to a node that has left the cluster.
+    fn is_up(&self, node: NodeId) -> bool {
+        self.is_connected(node) && (self.observation.connected.contains(&node) || self.current(node).is_none())
+    }
+
     fn confirmed_voters(&self) -> Voters {
         Voters::new(&self.configurations, |node| {
-            let is_observed = self.observation.connected.contains(&node) || self.current(node).is_none();
-            is_observed && self.is_connected(node) && self.abstention(node).is_none()
+            self.is_up(node) && self.abstention(node).is_none()
         })
     }
 
-    fn reason(&self, voters: &Voters) -> Option<Reason> {
-        let committers = self.voters(Abstention::blocks_commits);
+    fn absent_members(&self) -> Vec<AbsentMember> {
+        let members = self.configurations.iter().flat_map(Configuration::members);
+        let members: BTreeMap<NodeId, &Member> = members.map(|member| (member.node, member)).collect();
+        let absent = members
+            .into_iter()
+            .filter(|(node, _)| !self.is_up(*node) || self.abstention(*node).is_some());
+        let absent = absent.map(|(node, member)| AbsentMember {
+            node,
+            name: self.current(node).unwrap_or(member).name.clone(),
+            abstention: self.abstention(node).filter(|_| self.is_up(node)),
+            can_use_reserve: self.is_up(node) && self.can_use_reserve(node),
+        });
+        absent.collect()
+    }
+
+    /// Returns why the log does not work, if the abstaining members for which `votes` holds do vote.
+    fn reason(&self, votes: impl Fn(NodeId) -> bool) -> Option<Reason> {
+        let voters = &self.voters(|node, _| !votes(node));
+        let committers = self.voters(|node, reason| reason.blocks_commits() && !votes(node));
         let Some(report) = self.report else {
             // A leader may still be running, which needs no quorum of phase 1.
             let may_work = committers.has_quorum(Phase::Two);
@@ -213,6 +244,43 @@ impl<'a> ObservedLog<'a> {
         }
     }
 
+    /// Returns the phrase for a stopped log. The phrases are values in JSON, so they must not change.
+    fn write_blocker(&self, reason: Reason) -> Option<String> {
+        let report = self.report.filter(|_| reason.state() == State::Stopped)?;
+        let phrase = match reason {
+            Reason::NoQuorum | Reason::NoLeader => self.describe_missing_votes(report.leader_fault),
+            Reason::NoSpace if report.rejects.is_none() => DISKS_FULL,
+            Reason::NoSpace if report.has_quota => "alarm NOSPACE: a store has reached storage.quota_bytes",
+            Reason::NoSpace => "alarm NOSPACE, raised by an operator",
+            Reason::Corrupt => "alarm CORRUPT: members hold different data",
+            Reason::RolledBack => "its clients are sent back to etcd",
+            _ => return Some(reason.to_string()),
+        };
+        Some(phrase.to_owned())
+    }
+
+    fn describe_missing_votes(&self, fault: Option<LeaderFault>) -> &'static str {
+        // Without a leader, phase 1 is needed too. An untrusted disk becomes trusted as soon as an election begins.
+        let phases: &[Phase] = if fault.is_some() { &[Phase::Two] } else { &Phase::BOTH };
+        let lasts =
+            |reason: Abstention| reason.blocks_commits() && (fault.is_some() || reason != Abstention::Untrusted);
+        let needs = |excludes: &dyn Fn(Abstention) -> bool| {
+            let (connected, voting) = (self.voters(|_, _| false), self.voters(|_, reason| excludes(reason)));
+            phases
+                .iter()
+                .any(|phase| connected.has_quorum(*phase) && !voting.has_quorum(*phase))
+        };
+        match fault {
+            _ if needs(&|reason| reason == Abstention::DiskFull) => DISKS_FULL,
+            Some(LeaderFault::Isolated) if !needs(&|reason| lasts(reason) && reason != Abstention::Silent) => {
+                "the leader reaches too few"
+            }
+            _ if needs(&lasts) => "too few nodes vote",
+            Some(_) => "the leader waits for members that do not answer",
+            None => "no leader",
+        }
+    }
+
     fn is_drained(&self) -> bool {
         let mut members = self.configurations.iter().flat_map(Configuration::members);
         members.all(|member| !self.is_connected(member.node) || self.observation.draining.contains(&member.node))
@@ -221,7 +289,12 @@ impl<'a> ObservedLog<'a> {
     fn causes(&self, reason: Reason, voters: &Voters) -> Causes {
         let mut causes = Causes::default();
         if reason != Reason::NoQuorum {
-            causes.others.insert(reason.to_string());
+            let is_full = reason == Reason::NoSpace && self.report.is_some_and(|report| report.rejects.is_none());
+            causes.others.insert(if is_full {
+                DISKS_FULL.to_owned()
+            } else {
+                reason.to_string()
+            });
             return causes;
         }
         if self.is_separated(voters) {

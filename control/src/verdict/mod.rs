@@ -4,6 +4,7 @@
 //! that the nodes have in `default` now, because a keyspace's own configuration may be unable to follow them. A zone
 //! that a node advertises counts even if it is not recorded. The field names are those of `GET /v1/verdict`.
 
+mod absence;
 mod cause;
 mod judge;
 mod links;
@@ -19,9 +20,10 @@ use std::collections::BTreeSet;
 use quorum::NodeId;
 use serde::{Deserialize, Serialize};
 
+pub use absence::AbsentMember;
 pub use judge::judge;
 pub use links::LinkVerdict;
-pub use observation::{LogObservation, Observation, ReplicaReport};
+pub use observation::{LeaderFault, LogObservation, Observation, ReplicaReport};
 pub use residency::Residency;
 pub use tolerance::{Tolerance, ToleranceCache};
 pub use zones::{ZoneMismatch, ZoneReport};
@@ -60,6 +62,10 @@ pub struct KeyspaceVerdict {
     pub reason: Option<Reason>,
     /// The reason as text, with the nodes or regions that it lacks.
     pub cause: Option<String>,
+    /// What has stopped it, as a fixed phrase without names; `None` unless a replica reports that it has stopped.
+    pub write_blocker: Option<String>,
+    /// The members that are down or do not vote; `None` in the verdict of an older release.
+    pub absent: Option<Vec<AbsentMember>>,
     /// The failures that it survives; `None` if it does not work, or has too many quorums to count.
     pub tolerance: Option<Tolerance>,
     /// Whether it could elect a new leader, if that is known.
@@ -108,7 +114,7 @@ pub enum Reason {
     /// Enough members vote, as during an election.
     #[error("no leader has a quorum")]
     NoLeader,
-    /// The alarm `NOSPACE` blocks writes that add data.
+    /// The alarm `NOSPACE` blocks writes that add data: it is raised for the log, or by full nodes that commits need.
     #[error("the alarm NOSPACE is raised")]
     NoSpace,
     /// The alarm `CORRUPT` blocks all writes.

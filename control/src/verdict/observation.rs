@@ -13,7 +13,7 @@ use crate::links::FailedLink;
 use crate::mutant::{ControlMutant, mutated};
 
 /// What one node knows about the health of all logs.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Observation {
     /// The members of `default`, with their current labels and disks.
     pub members: Vec<Member>,
@@ -32,6 +32,21 @@ pub struct Observation {
 }
 
 impl Observation {
+    /// Returns the observation of a single log, which takes the place of `default`.
+    #[must_use]
+    pub fn of_log(report: ReplicaReport) -> Observation {
+        let newest = report.configurations.last();
+        Observation {
+            members: newest.map(|newest| newest.members.clone()).unwrap_or_default(),
+            connected: report.connected.clone(),
+            logs: vec![LogObservation {
+                report: Some(report),
+                ..LogObservation::default()
+            }],
+            ..Observation::default()
+        }
+    }
+
     /// Counts `nodes` as down in all logs, although their connections have not timed out yet.
     pub fn disconnect(&mut self, nodes: &BTreeSet<NodeId>) {
         self.connected = &self.connected - nodes;
@@ -71,7 +86,7 @@ pub struct LogObservation {
 }
 
 /// A replica's view of its log. Nodes of different releases exchange it as JSON.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaReport {
     /// The configurations that are not retired, oldest first.
     pub configurations: Vec<Proposal>,
@@ -79,12 +94,31 @@ pub struct ReplicaReport {
     pub connected: BTreeSet<NodeId>,
     /// The connected members that do not vote.
     pub abstaining: BTreeMap<NodeId, Abstention>,
-    /// The leader, if there is one that can commit.
+    /// The members with a full disk that vote on their reserve if a quorum needs them.
+    #[serde(default)]
+    pub usable_reserves: BTreeSet<NodeId>,
+    /// The leader, if there is one that can commit, even if only deletions.
     pub leader: Option<NodeId>,
+    /// Why the leader cannot commit, if there is one.
+    pub leader_fault: Option<LeaderFault>,
+    /// Whether the store has a quota.
+    #[serde(default)]
+    pub has_quota: bool,
     /// The reason why the log rejects writes even if it can commit.
     pub rejects: Option<Reason>,
     /// The survival goal.
     pub survive: Option<Survive>,
+}
+
+/// Why a leader cannot commit.
+#[derive(Copy, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum LeaderFault {
+    /// No quorum of phase 2 answers its heartbeats.
+    Isolated,
+    /// Members that answer do not vote. A fault that only a newer release knows counts as this one.
+    #[serde(other)]
+    ShortOfVotes,
 }
 
 /// M7: returns the entry with the member's current labels. A node that has left the cluster keeps its last ones.

@@ -29,10 +29,8 @@ fn report(configuration: &Configuration) -> ReplicaReport {
     ReplicaReport {
         configurations: vec![configuration.proposal().clone()],
         connected: ALL.map(NodeId).into(),
-        abstaining: BTreeMap::new(),
         leader: Some(configuration.members()[0].node),
-        rejects: None,
-        survive: None,
+        ..ReplicaReport::default()
     }
 }
 
@@ -117,6 +115,25 @@ fn a_keyspace_without_a_report_is_unknown_until_too_few_replicas_remain() {
         verdict(&observation).summary,
         "20 of 21 keyspaces have stopped: eu is down"
     );
+}
+
+#[test]
+fn full_nodes_elect_and_commit_deletions_while_their_reserves_last() {
+    for (leader, reserves, reason, can_elect) in [
+        (Some(3), &[4][..], Reason::NoSpace, true),
+        (None, &[4], Reason::NoLeader, true),
+        (None, &[], Reason::NoQuorum, false),
+    ] {
+        let mut observation = cluster(1);
+        let report = first_report(&mut observation);
+        report.abstaining = [4, 5].map(|node| (NodeId(node), Abstention::DiskFull)).into();
+        report.usable_reserves = reserves.iter().copied().map(NodeId).collect();
+        report.leader = leader.map(NodeId);
+        let keyspace = verdict(&observation).keyspaces.remove(1);
+        assert_eq!((keyspace.reason, keyspace.can_elect), (Some(reason), Some(can_elect)));
+        assert_eq!((keyspace.state, keyspace.tolerance), (State::Stopped, None));
+        assert_eq!(keyspace.write_blocker.as_deref(), Some("the disks are full"));
+    }
 }
 
 #[test]

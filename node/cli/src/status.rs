@@ -133,7 +133,15 @@ fn overview(
             live.discover_members(timeout);
             let found = live.nodes[named..].iter();
             rows.extend(found.map(|(endpoint, status)| NodeRow::from_status(endpoint, status)));
-            let now = Availability::evaluate(&live);
+            let verdict = fetch_verdict(&live, timeout);
+            let shown = verdict
+                .as_ref()
+                .ok()
+                .and_then(|verdict| match keyspace_of(&live.nodes[0].0) {
+                    Some(name) => verdict.only(name),
+                    None => Some(verdict.clone()),
+                });
+            let now = Availability::new(&live, shown);
             for (endpoint, status) in &live.nodes {
                 let row = rows.iter_mut().find(|row| row.endpoint == *endpoint);
                 if let Some((row, reason)) = row.zip(rejection(&live, &now, status)) {
@@ -158,13 +166,9 @@ fn overview(
                     ..NodeRow::without_status("-", &health)
                 }
             }));
-            let mut keyspaces = keyspaces::summarize_all(&live, timeout);
-            let verdict = fetch_verdict(&live, timeout);
-            if let Ok(verdict) = &verdict {
-                verdict::apply(verdict, &mut keyspaces);
-            }
+            let keyspaces = keyspaces::summarize_all(&live, verdict.as_ref().ok(), timeout);
             (
-                verdict::summary(&now, verdict.as_ref(), keyspace_of(&live.nodes[0].0), &keyspaces)
+                verdict::summary(&now, verdict.as_ref(), &keyspaces)
                     + &verdict::describe_cut_off(live.newest().members(), &now.down, verdict.as_ref().ok())
                     + &placement::summary(&keyspaces)
                     + &goals(&live, &keyspaces)
@@ -350,6 +354,7 @@ impl NodeRow {
             None => "ok".to_owned(),
         };
         let health = match status.abstention(status.node) {
+            Some(Abstention::DiskFull) if status.commits_only_deletions() => "its disk is full".to_owned(),
             // A disk becomes trusted as soon as there is a leader, so a missing leader is the more useful message.
             Some(reason) if reason != Abstention::Untrusted || status.leader.is_some() => format_abstention(reason),
             _ => health,

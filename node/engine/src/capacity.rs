@@ -7,10 +7,10 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use base::space::ByteSize;
+use base::space::{ByteSize, has_enough_space};
 use quorum::{Configuration, Member, Phase, QuorumSystem};
 use status::capacity::{CapacityError, KEYSPACE_BYTES, LogCapacity};
-use status::{NodeStatus, members_where};
+use status::{DiskStatus, NodeStatus, members_where};
 
 /// The number of times that each byte of a bulk write is stored: once in the journal and once in the state.
 pub(crate) const WRITE_AMPLIFICATION: u64 = 2;
@@ -25,6 +25,12 @@ const ANNOUNCEMENT_DELAY: Duration = Duration::from_secs(4);
 
 /// The recent bulk writes of this process, in all keyspaces.
 static RECENT_WRITES: Mutex<RecentWrites> = Mutex::new(RecentWrites::NONE);
+
+/// Returns whether a node with this full disk may start to vote on its reserve, or continue if it `is_in_use`.
+#[must_use]
+pub fn has_usable_reserve(disk: DiskStatus, is_in_use: bool) -> bool {
+    has_enough_space(disk.free_bytes, disk.reserve_bytes / 2, is_in_use)
+}
 
 /// The bytes admitted in the current period of [`ANNOUNCEMENT_DELAY`] and in the previous one.
 struct RecentWrites {

@@ -5,9 +5,10 @@
 //! [`NodeStatus::votes`].
 
 use control::abstention::Abstention;
-use quorum::{Configuration, Member, NodeSet, Phase, QuorumSystem as _};
+use quorum::{Configuration, Member, NodeId, NodeSet, Phase, QuorumSystem as _, Voters};
 
 use super::NodeStatus;
+use super::capacity::commits_on_reserve;
 
 impl NodeStatus {
     /// Returns why a change has to wait for this member, and what to do about it.
@@ -54,6 +55,19 @@ impl NodeStatus {
     #[must_use]
     pub fn can_commit(&self) -> bool {
         self.leader.is_some() && self.healthy && !self.short_of_votes
+    }
+
+    /// Returns whether the leader gets enough votes only because full nodes use their disk reserves.
+    #[must_use]
+    pub fn commits_only_deletions(&self) -> bool {
+        let votes = |NodeId(node)| match self.abstention(node) {
+            Some(Abstention::DiskFull) => self.member(node).is_some_and(|member| member.can_use_reserve),
+            _ => self.votes(node),
+        };
+        let needs_votes = self.has_healthy_leader() && self.short_of_votes && !self.stalled;
+        needs_votes
+            && commits_on_reserve(self)
+            && Voters::new(&self.active_configurations(), votes).has_quorum(Phase::Two)
     }
 }
 

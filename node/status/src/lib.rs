@@ -316,6 +316,9 @@ pub struct MemberStatus {
     /// not report them.
     #[serde(default)]
     pub headroom_bytes: Option<u64>,
+    /// Whether the member's disk is full, but it can still vote on its reserve. Older versions do not report it.
+    #[serde(default)]
+    pub can_use_reserve: bool,
     /// The wire version of the current connection to the member, if any. During an upgrade it shows which members are
     /// still on the old version.
     #[serde(default)]
@@ -526,6 +529,9 @@ impl NodeStatus {
     pub fn errors(&self) -> Vec<String> {
         let mut errors = match (self.leader, self.can_commit()) {
             (None, _) => vec!["etcdserver: no leader".to_owned()],
+            (Some(_), false) if self.commits_only_deletions() => {
+                vec!["etcdserver: mvcc: database space exceeded".to_owned()]
+            }
             (Some(_), false) => vec!["etcdserver: no quorum".to_owned()],
             (Some(_), true) => Vec::new(),
         };

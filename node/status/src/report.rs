@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use control::verdict::{Reason, ReplicaReport};
+use control::verdict::{LeaderFault, Reason, ReplicaReport};
 use quorum::NodeId;
 
 use super::{Abstention, CORRUPT, NO_SPACE, NodeStatus};
@@ -30,6 +30,19 @@ impl NodeStatus {
         let mut connected = cluster.connected_nodes();
         connected.retain(|node| self.member(node.0).is_none());
         connected.extend(self.connected_nodes());
+        Some(self.report_with(connected))
+    }
+
+    /// Returns the report of a replica that reaches the `connected` nodes.
+    #[must_use]
+    pub fn report_with(&self, connected: BTreeSet<NodeId>) -> ReplicaReport {
+        let commits = self.can_commit() || self.commits_only_deletions();
+        let fault = if self.healthy {
+            LeaderFault::ShortOfVotes
+        } else {
+            LeaderFault::Isolated
+        };
+        let reserves = self.members.iter().filter(|member| member.can_use_reserve);
         let abstaining = connected
             .iter()
             .filter_map(|node| Some((*node, self.abstention(node.0)?)));
@@ -40,7 +53,7 @@ impl NodeStatus {
             (self.has_alarm(CORRUPT), Reason::Corrupt),
             (self.has_alarm(NO_SPACE), Reason::NoSpace),
         ];
-        Some(ReplicaReport {
+        ReplicaReport {
             configurations: self
                 .configurations
                 .iter()
@@ -48,11 +61,14 @@ impl NodeStatus {
                 .collect(),
             abstaining: abstaining.collect(),
             connected,
-            leader: self.leader.filter(|_| self.can_commit()).map(NodeId),
+            usable_reserves: reserves.map(|member| NodeId(member.node)).collect(),
+            leader: self.leader.filter(|_| commits).map(NodeId),
+            leader_fault: (self.leader.is_some() && !commits).then_some(fault),
+            has_quota: self.store_quota_bytes > 0,
             rejects: rejections
                 .into_iter()
                 .find_map(|(holds, reason)| holds.then_some(reason)),
             survive: self.goal.as_ref().map(|goal| goal.survive),
-        })
+        }
     }
 }

@@ -5,7 +5,7 @@ use clap::Args;
 use client::admin::{AdminClient, calls};
 use client::survey::cluster_status::Endpoints;
 use client::survey::{placement, verdict};
-use control::verdict::Compliance;
+use control::verdict::{Compliance, KeyspaceVerdict, Reason};
 use serde_json::json;
 use status::KeyspaceStatus;
 use tabled::builder::Builder;
@@ -36,13 +36,15 @@ impl ListArgs {
             "revision",
             "",
         ]);
-        let has_goals = all.iter().any(|shown| shown.goal.is_some());
-        let mut endpoints = self.admin.endpoints.iter().filter(|_| has_goals);
+        let needs_verdict = all
+            .iter()
+            .any(|shown| shown.goal.is_some() || shown.leader_lacks_quorum);
+        let mut endpoints = self.admin.endpoints.iter().filter(|_| needs_verdict);
         let verdict = endpoints.find_map(|endpoint| verdict::fetch_from(endpoint, self.admin.timeout).ok());
         for shown in all {
-            let goal = verdict.as_ref().and_then(|verdict| verdict.keyspace(&shown.name)?.goal);
+            let judged = verdict.as_ref().and_then(|verdict| verdict.keyspace(&shown.name));
             let known = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
-            let notes = notes(&shown, goal);
+            let notes = notes(&shown, judged);
             table.push_record([
                 shown.name,
                 known(Some(shown.home).filter(|home| !home.is_empty())),
@@ -59,12 +61,14 @@ impl ListArgs {
 }
 
 /// Returns the notes column: everything unusual about a keyspace.
-fn notes(shown: &KeyspaceStatus, goal_compliance: Option<Compliance>) -> String {
+fn notes(shown: &KeyspaceStatus, judged: Option<&KeyspaceVerdict>) -> String {
     if shown.deleted.is_some() {
         return "deleted".to_owned();
     }
     let fault = shown.unserved.clone().or_else(|| {
-        let text = format!("no quorum: see synod status --keyspace {}", shown.name);
+        let full = judged.filter(|judged| judged.reason == Some(Reason::NoSpace));
+        let cause = full.and_then(|judged| judged.cause.as_deref()).unwrap_or("no quorum");
+        let text = format!("{cause}: see synod status --keyspace {}", shown.name);
         (!shown.has_working_leader()).then_some(text)
     });
     let changes = shown.following.iter().map(|left| format!("membership change: {left}"));
@@ -78,7 +82,7 @@ fn notes(shown: &KeyspaceStatus, goal_compliance: Option<Compliance>) -> String 
         let state = match (&goal.problem, goal.in_force) {
             (Some(_), _) => " (CANNOT BE MET)",
             (None, false) => " (not in force yet)",
-            (None, true) if goal_compliance == Some(Compliance::Unmet) => " (NOT MET)",
+            (None, true) if judged.and_then(|judged| judged.goal) == Some(Compliance::Unmet) => " (NOT MET)",
             (None, true) => "",
         };
         let heading = if lost.is_empty() { "" } else { "; LOST nodes: " };

@@ -1,39 +1,31 @@
 //! What `synod status` does with the verdict over all keyspaces.
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use client::survey::availability::{Availability, describe_tolerance};
-use client::survey::keyspaces::{KeyspaceHealth, KeyspaceSummary};
+use client::survey::availability::Availability;
+use client::survey::keyspaces::{GOAL_UNMET, KeyspaceHealth, KeyspaceSummary};
 use client::survey::verdict::VerdictError;
 use control::verdict::{Compliance, LinkVerdict, State, Verdict};
 use quorum::{Member, NodeId};
 
-const GOAL_UNMET: &str = "NOT MET with the nodes' current labels and disks";
-
-/// Returns the first line, for all keyspaces or for the one with this name. `availability` is that of `default` or of the
-/// named keyspace.
+/// Returns the first line, and the lines on links and zones. `availability` must describe the same verdict.
 pub(super) fn summary(
     availability: &Availability,
     verdict: Result<&Verdict, &VerdictError>,
-    name: Option<&str>,
     rows: &[KeyspaceSummary],
 ) -> String {
+    let line = availability.summary();
     let degraded = count_worse(rows, KeyspaceHealth::Degraded, "NOT EVERY NODE VOTES");
     let verdict = match verdict {
-        Ok(verdict) => name.map_or_else(|| Some(verdict.clone()), |name| verdict.only(name)),
-        Err(_) if rows.is_empty() => None,
+        Ok(verdict) => verdict,
+        Err(_) if rows.is_empty() => return line,
         Err(error) => {
             let stopped = count_worse(rows, KeyspaceHealth::Unavailable, "WRITES DO NOT WORK");
-            let own = availability.summary();
-            return format!("{own}{stopped}{degraded}; this tolerance is only that of default: {error}");
+            return format!("{line}{stopped}{degraded}; this tolerance is only that of default: {error}");
         }
     };
-    let Some(verdict) = verdict else {
-        return availability.summary();
-    };
-    let line = availability.summary_with(&verdict) + &degraded;
-    let line = match verdict.keyspaces.as_slice() {
-        [only] if only.goal == Some(Compliance::Unmet) => format!("{line}; the goal is {GOAL_UNMET}"),
-        _ => line,
+    let line = match availability.log().goal {
+        Some(Compliance::Unmet) if rows.is_empty() => format!("{line}; the goal is {GOAL_UNMET}"),
+        _ => line + &degraded,
     };
     let text = line + &describe_links(&verdict.failed_links);
     let mismatches = verdict.zone_mismatches.iter();
@@ -94,39 +86,6 @@ pub(super) fn check(verdict: Result<Verdict, VerdictError>, name: Option<&str>) 
         .all(|keyspace| keyspace.state == State::Working);
     ensure!(verdict.state == State::Working && all_work, "{}", verdict.summary);
     Ok(())
-}
-
-/// Makes the rows of the table follow the verdict. A row keeps a replica's details if they agree with it.
-pub(super) fn apply(verdict: &Verdict, rows: &mut [KeyspaceSummary]) {
-    for row in rows {
-        let Some(keyspace) = verdict.keyspace(&row.name) else {
-            continue;
-        };
-        let is_unavailable = row.health == KeyspaceHealth::Unavailable;
-        let has_details = !row.survives.is_empty();
-        let cause = keyspace.cause.as_deref().unwrap_or_default();
-        match keyspace.state {
-            State::Working if has_details && !is_unavailable => {}
-            State::Stopped if has_details && is_unavailable => {}
-            State::Working => (row.health, row.state) = (KeyspaceHealth::Healthy, "writes work".to_owned()),
-            State::Unknown => row.state = format!("UNKNOWN ({cause})"),
-            State::Stopped => {
-                (row.health, row.state) = (KeyspaceHealth::Unavailable, format!("WRITES DO NOT WORK ({cause})"));
-            }
-        }
-        row.survives = match keyspace.state {
-            State::Working => describe_tolerance(keyspace.tolerance.map(|it| (it.nodes, it.regions))),
-            State::Unknown => "unknown".to_owned(),
-            State::Stopped => "nothing".to_owned(),
-        };
-        if keyspace.goal == Some(Compliance::Unmet) {
-            let goal = row.goal.take().map_or(String::new(), |goal| goal + "; ");
-            row.goal = Some(goal + GOAL_UNMET);
-        }
-        if let (Some(placement), Some(Compliance::Unknown)) = (&mut row.placement, keyspace.erased) {
-            *placement += "; a node that was removed from the cluster may still have a copy";
-        }
-    }
 }
 
 #[cfg(test)]

@@ -1,20 +1,24 @@
-//! Computes the availability of a cluster from the members that currently vote.
+//! Formats the verdict on one log, and on the cluster. All judgements come from [`control::verdict`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use control::verdict::{State, Verdict};
+use control::verdict::{
+    AbsentMember, KeyspaceVerdict, Observation, Reason, State, Tolerance, ToleranceCache, Verdict, judge,
+};
 use quorum::resilience::FailureDomain;
 use quorum::{Configuration, Member, NodeId, Phase, Voters};
 use serde_json::{Value, json};
-use status::{Abstention, CORRUPT, MigrationStatus, NO_SPACE, NodeStatus, short_of_votes};
+use status::{Abstention, MigrationStatus};
 
 use super::cluster_status::ClusterStatus;
-use super::verdict::{abbreviate, describe_failure};
+use super::report;
+use super::verdict::{CANNOT_ELECT, abbreviate, absent, describe_abstentions, describe_failure, describe_writes};
 
-/// The availability of a cluster, as seen by the leader or, without a leader, by the node that reaches the most
-/// members.
+/// A verdict, with the notes on its members that only their statuses have.
 #[derive(Clone)]
 pub struct Availability {
+    /// The verdict, whose first keyspace is the log that the statuses belong to.
+    verdict: Verdict,
     /// The configurations that are not retired. Losing a quorum in any of them stops the cluster.
     configurations: Vec<Configuration>,
     members: Vec<Member>,
@@ -22,8 +26,6 @@ pub struct Availability {
     pub down: Vec<NodeId>,
     /// The members in `down` that run, each with the reason why connections to it are rejected.
     rejected: BTreeMap<NodeId, String>,
-    /// The members that are reachable but do not vote.
-    abstaining: BTreeMap<NodeId, Abstention>,
     /// The members that did not respond to this command but are connected to their peers. Either their admin ports are
     /// not at the guessed addresses, or the members have only just failed.
     unresponsive: Vec<NodeId>,
@@ -31,118 +33,91 @@ pub struct Availability {
     unstarted: Vec<NodeId>,
     /// The members that hold a maintenance permit. They may have stopped, or may stop at any moment.
     pub in_maintenance: Vec<NodeId>,
-    /// The reason why the cluster cannot accept writes, if any. The console's JSON carries these strings as the values of
-    /// `write_blocker`, so they must not change.
-    pub write_blocker: Option<&'static str>,
     /// The state of the migration, while the keyspace follows an etcd cluster that still serves the clients.
     migration: Option<MigrationStatus>,
+    /// Whether all statuses are from nodes that were removed.
+    only_removed_nodes: bool,
 }
 
 /// A removed node accepts no writes, and does not know whether the members do.
 const ONLY_REMOVED_NODES: &str = "only removed nodes responded: ask a current member";
 
-const CAN_ELECT: &str = "a new leader can be elected";
-const CANNOT_ELECT: &str = "NO LEADER CAN BE ELECTED";
-
 impl Availability {
-    /// Evaluates the responses of the nodes.
+    /// Has a log judged by the statuses of its nodes.
     pub fn evaluate(live: &ClusterStatus) -> Availability {
-        let statuses = || live.nodes.iter().map(|(_, status)| status);
-        let reached = |status: &&NodeStatus| status.members.iter().filter(|member| member.connected).count();
-        let view = live.leader().or_else(|| statuses().max_by_key(reached));
-        let reaches = |node: NodeId| {
-            let known = view.and_then(|view| view.member(node.0));
-            match known {
-                Some(known) => known.connected,
-                // The member belongs to a configuration that is not in force yet, so it counts as up only if it has
-                // responded itself.
-                None => statuses().any(|status| status.node == node.0),
-            }
-        };
-        let members = live.newest().members().to_vec();
-        let down = members.iter().map(|member| member.node).filter(|node| !reaches(*node));
-        let down: Vec<NodeId> = down.collect();
-        let rejection = |node: &NodeId| Some((*node, view?.member(node.0)?.rejection.as_ref()?.summary()));
-        let rejected = down.iter().filter_map(rejection).collect();
-        let unresponsive = live.missing_members().into_iter().map(|member| member.node);
-        let mut abstaining = abstaining(live);
-        abstaining.retain(|node, _| !down.contains(node));
-        let unresponsive = unresponsive.filter(|node| !down.contains(node) && !abstaining.contains_key(node));
-        let unresponsive = unresponsive.collect();
-        let in_maintenance = members.iter().map(|member| member.node);
-        let in_maintenance = in_maintenance
-            .filter(|node| view.is_some_and(|view| view.is_in_maintenance(node.0)))
+        Availability::new(live, None)
+    }
+
+    /// Describes a node's verdict, whose first keyspace must be the log of `live`. Without one, the statuses are judged.
+    pub fn new(live: &ClusterStatus, verdict: Option<Verdict>) -> Availability {
+        let (view, report) = (report::best_view(live), report::merge(live));
+        let proposals = report.configurations.iter().cloned();
+        let configurations = proposals
+            .filter_map(|proposal| Configuration::new(proposal).ok())
             .collect();
-        let is_unstarted = |node: &NodeId| {
-            let mut reports = statuses().filter_map(|status| status.member(node.0));
-            let is_replacement = live
-                .newest()
-                .member(*node)
-                .is_some_and(|member| member.incarnation.0 > 1);
-            is_replacement && reports.all(|report| report.voter && report.started == Some(false))
+        let members = live.newest().members().to_vec();
+        let select = |holds: &dyn Fn(&Member) -> bool| -> Vec<NodeId> {
+            members
+                .iter()
+                .filter(|member| holds(member))
+                .map(|member| member.node)
+                .collect()
         };
-        let unstarted = down.iter().copied().filter(is_unstarted).collect();
-        let mut configurations = view.map(NodeStatus::active_configurations).unwrap_or_default();
-        if configurations.is_empty() {
-            configurations.push(live.newest().clone());
-        }
-        let mut now = Availability {
+        let mut observation = Observation::of_log(report);
+        let verdict = match verdict.filter(|verdict| !verdict.keyspaces.is_empty()) {
+            Some(verdict) if verdict.keyspaces[0].absent.is_some() => verdict,
+            // The verdict of an older release has no details.
+            Some(mut verdict) => {
+                observation.disconnect(
+                    &select(&|member| verdict.down.contains(&member.name))
+                        .into_iter()
+                        .collect(),
+                );
+                let details = judge(&observation, &mut ToleranceCache::default()).keyspaces.remove(0);
+                let log = &mut verdict.keyspaces[0];
+                log.write_blocker = details.write_blocker.filter(|_| log.state == State::Stopped);
+                log.absent = details.absent;
+                verdict
+            }
+            None => judge(&observation, &mut ToleranceCache::default()),
+        };
+        let absence = |member: &Member| absent(&verdict.keyspaces[0]).find(|absent| absent.node == member.node);
+        let down = select(&|member| absence(member).is_some_and(|absent| absent.abstention.is_none()));
+        let rejection = |node: &NodeId| Some((*node, view.member(node.0)?.rejection.as_ref()?.summary()));
+        let statuses = || live.nodes.iter().map(|(_, status)| status);
+        let is_unstarted = |member: &Member| {
+            let mut reports = statuses().filter_map(|status| status.member(member.node.0));
+            member.incarnation.0 > 1 && reports.all(|report| report.voter && report.started == Some(false))
+        };
+        let missing = live.missing_members();
+        Availability {
+            rejected: down.iter().filter_map(rejection).collect(),
+            unresponsive: select(&|member| missing.contains(&member) && absence(member).is_none()),
+            unstarted: select(&|member| down.contains(&member.node) && is_unstarted(member)),
+            in_maintenance: select(&|member| view.is_in_maintenance(member.node.0)),
+            migration: statuses().find_map(|status| status.take_over.clone()),
+            only_removed_nodes: statuses().all(|status| status.may_stop.is_some()),
+            verdict,
             configurations,
             members,
             down,
-            rejected,
-            abstaining,
-            unresponsive,
-            unstarted,
-            in_maintenance,
-            write_blocker: None,
-            migration: live.nodes.iter().find_map(|(_, status)| status.take_over.clone()),
-        };
-        now.write_blocker = now.find_write_blocker(live);
-        now
-    }
-
-    /// Returns the reason why the cluster cannot accept writes, if any.
-    fn find_write_blocker(&self, live: &ClusterStatus) -> Option<&'static str> {
-        // The status with the highest ballot is used, because other nodes may not know that ballot yet.
-        let led = (live.nodes.iter().map(|(_, status)| status))
-            .filter(|status| status.leader.is_some())
-            .max_by_key(|status| (status.ballot_round, status.leader == Some(status.node)));
-        // Without a leader, a phase-1 quorum is needed too. An untrusted disk becomes trusted again as soon as an
-        // election begins.
-        let phases: &[Phase] = if led.is_some() { &[Phase::Two] } else { &Phase::BOTH };
-        let lasts = |reason: Abstention| reason.blocks_commits() && (led.is_some() || reason != Abstention::Untrusted);
-        match led {
-            _ if live.nodes.iter().all(|(_, status)| status.may_stop.is_some()) => Some(ONLY_REMOVED_NODES),
-            _ if self.lacks_quorum(phases, |reason| reason == Abstention::DiskFull) => Some("the disks are full"),
-            Some(status)
-                if !status.healthy
-                    && !self.lacks_quorum(phases, |reason| lasts(reason) && reason != Abstention::Silent) =>
-            {
-                Some("the leader reaches too few")
-            }
-            _ if self.lacks_quorum(phases, lasts) => Some("too few nodes vote"),
-            None => Some("no leader"),
-            Some(status) if status.stalled => Some("the leader waits for members that do not answer"),
-            Some(status) if status.restoring && status.take_over.is_none() => Some("a backup is being restored"),
-            Some(status) if status.handed_back => Some("its clients are sent back to etcd"),
-            Some(status) => alarm(status),
         }
     }
 
-    /// Returns whether one of `phases` lacks a quorum because some reachable members do not vote. Only members whose
-    /// reason for not voting satisfies `such` are considered.
-    fn lacks_quorum(&self, phases: &[Phase], such: impl Fn(Abstention) -> bool) -> bool {
-        let answers = |member: &Member| !self.down.contains(&member.node);
-        let abstains = |member: &Member| self.abstention(member.node).is_some_and(&such);
-        let lacks_quorum =
-            |configuration| (phases.iter()).any(|phase| short_of_votes(configuration, *phase, answers, abstains));
-        self.configurations.iter().any(lacks_quorum)
+    /// Returns the verdict on the log.
+    pub fn log(&self) -> &KeyspaceVerdict {
+        &self.verdict.keyspaces[0]
+    }
+
+    /// Returns the reason why the log accepts no writes, if any.
+    pub fn write_blocker(&self) -> Option<String> {
+        let removed = self.only_removed_nodes.then(|| ONLY_REMOVED_NODES.to_owned());
+        removed.or_else(|| self.log().write_blocker.clone())
     }
 
     /// Returns why a reachable member does not vote.
     pub fn abstention(&self, node: NodeId) -> Option<Abstention> {
-        self.abstaining.get(&node).copied()
+        absent(self.log()).find(|member| member.node == node)?.abstention
     }
 
     /// Returns why connections to a member that runs are rejected.
@@ -152,20 +127,28 @@ impl Availability {
 
     /// Returns the members that currently count in no quorum, because they are down or do not vote.
     pub fn unavailable(&self) -> Vec<NodeId> {
-        self.down.iter().chain(self.abstaining.keys()).copied().collect()
+        absent(self.log()).map(|member| member.node).collect()
+    }
+
+    fn voters_without(&self, nodes: &[NodeId]) -> Voters {
+        Voters::new(&self.configurations, |node| !nodes.contains(&node))
     }
 
     /// Returns how many more nodes, zones or regions the phase can lose in the worst case. With `everybody`, all
     /// members are assumed to vote. The result is `None` if the phase has no quorum, and an error if the computation
     /// takes too long.
     fn slack(&self, phase: Phase, domain: FailureDomain, everybody: bool) -> Result<Option<u32>, ()> {
-        let unavailable = self.unavailable();
-        let voters = if everybody {
-            Voters::all(&self.configurations)
-        } else {
-            Voters::new(&self.configurations, |node| !unavailable.contains(&node))
-        };
-        voters.slack(phase, domain).map_err(drop)
+        if everybody {
+            return Voters::all(&self.configurations).slack(phase, domain).map_err(drop);
+        }
+        let slack = self
+            .voters_without(&self.unavailable())
+            .slack(phase, domain)
+            .map_err(drop)?;
+        // Disk reserves can complete a quorum, but add no tolerance.
+        let lost = absent(self.log()).filter(|member| !member.can_use_reserve);
+        let lost: Vec<NodeId> = lost.map(|member| member.node).collect();
+        Ok(slack.or_else(|| self.voters_without(&lost).has_quorum(phase).then_some(0)))
     }
 
     /// Returns a table row for each phase and failure domain: its label, the slack with all members up, and the current
@@ -192,94 +175,87 @@ impl Availability {
         (!names.is_empty()).then(|| format!("{heading} {}", names.join(", ")))
     }
 
-    /// Returns one line for each abstention reason, listing the affected members.
-    pub fn abstentions(&self) -> Vec<String> {
-        let reasons: BTreeSet<Abstention> = self.abstaining.values().copied().collect();
-        let list_members =
-            |reason: Abstention| self.list_members(reason.heading(), |node| self.abstention(node) == Some(reason));
-        reasons.into_iter().filter_map(list_members).collect()
-    }
-
-    fn writes(&self) -> String {
-        match self.write_blocker {
-            None => (self.migration.as_ref()).map_or_else(|| "writes work".to_owned(), MigrationStatus::to_string),
-            Some(ONLY_REMOVED_NODES) => format!("UNKNOWN whether writes work ({ONLY_REMOVED_NODES})"),
-            Some(why) => format!("WRITES DO NOT WORK ({why})"),
+    /// Returns the summary line: whether writes and elections work, which failures all keyspaces of the verdict can still
+    /// survive, and which nodes are unavailable.
+    pub fn summary(&self) -> String {
+        let (verdict, nodes) = (&self.verdict, self.describe_nodes());
+        if self.only_removed_nodes {
+            return format!("UNKNOWN whether writes work ({ONLY_REMOVED_NODES}); {nodes}");
         }
-    }
-
-    fn can_elect(&self) -> bool {
-        !matches!(self.slack(Phase::One, FailureDomain::Node, false), Ok(None))
-    }
-
-    /// Returns a short summary: whether writes work, whether a new leader can be elected, and which reachable members
-    /// do not vote.
-    pub(crate) fn short_summary(&self) -> String {
-        let mut parts = vec![self.writes()];
-        parts.extend((!self.can_elect()).then(|| CANNOT_ELECT.to_owned()));
-        parts.extend(self.abstentions());
+        let has_stopped = self.log().state == State::Stopped;
+        if let Some(failure) = describe_failure(verdict).filter(|_| !has_stopped) {
+            return format!("{failure}; {nodes}");
+        }
+        let mut parts = vec![describe_writes(self.log(), self.migration.as_ref())];
+        parts.extend(self.describe_elections());
+        if !has_stopped {
+            parts.push(self.describe_tolerance());
+        } else if self.log().reason == Some(Reason::NoQuorum) {
+            parts.push(describe_slack(Some(Tolerance::default())));
+        }
+        parts.push(nodes);
+        parts.extend((has_stopped && verdict.keyspaces.len() > 1).then(|| verdict.summary.clone()));
         parts.join("; ")
     }
 
-    /// Returns the summary line: whether writes and elections work, which failures the cluster can still survive, and
-    /// which nodes are unavailable.
-    pub fn summary(&self) -> String {
-        let elections = if self.can_elect() { CAN_ELECT } else { CANNOT_ELECT };
-        let slack = self.slack_condition() + &describe_slack(self.min_slack());
-        format!("{}; {elections}; {slack}; {}", self.writes(), self.describe_nodes())
-    }
-
-    /// Returns the summary line for the keyspaces in `verdict`, of which this log is the first.
-    pub fn summary_with(&self, verdict: &Verdict) -> String {
-        let has_others = verdict.keyspaces.len() > 1;
-        if self.write_blocker.is_some() {
-            let has_stopped = has_others && verdict.state == State::Stopped;
-            let others = has_stopped.then(|| format!("; {}", verdict.summary));
-            // The tolerance of this log says nothing about the others.
-            let own = if has_others && self.min_slack().is_some_and(|(nodes, _)| nodes > 0) {
-                format!("{}; {}", self.writes(), self.describe_nodes())
-            } else {
-                self.summary()
-            };
-            return own + &others.unwrap_or_default();
-        }
-        if let Some(failure) = describe_failure(verdict) {
-            return format!("{failure}; {}", self.describe_nodes());
-        }
-        let stuck = verdict.keyspaces.iter().filter(|it| it.can_elect == Some(false));
+    fn describe_elections(&self) -> Option<String> {
+        let stuck = self.verdict.keyspaces.iter().filter(|it| it.can_elect == Some(false));
         let stuck: Vec<String> = stuck.map(|keyspace| keyspace.name.clone()).collect();
-        let elections = match (self.can_elect(), stuck.is_empty()) {
-            (true, true) => CAN_ELECT.to_owned(),
+        Some(match (self.log().can_elect?, stuck.is_empty()) {
+            (true, true) => "a new leader can be elected".to_owned(),
             (true, false) => format!("{CANNOT_ELECT} in {}", abbreviate(&stuck)),
             (false, _) => CANNOT_ELECT.to_owned(),
-        };
-        // The nodes' own statuses may show a failure that the verdict's node has not noticed yet.
-        let least = verdict.tolerance.zip(self.min_slack());
-        let least = least.map(|(all, (nodes, regions))| (all.nodes.min(nodes), all.regions.min(regions)));
-        let mut slack = match least {
-            Some((1.., _)) if has_others => self.unresponsive_condition(),
-            Some((1.., _)) => self.slack_condition(),
-            _ => String::new(),
-        };
-        slack += &describe_slack(least);
-        if least != self.min_slack() && !verdict.weakest.is_empty() {
-            slack += &format!(" (limited by {})", abbreviate(&verdict.weakest));
-        }
-        format!("{}; {elections}; {slack}; {}", self.writes(), self.describe_nodes())
+        })
     }
 
-    /// Lists the nodes that are unavailable, by reason.
+    fn describe_tolerance(&self) -> String {
+        let slack = describe_slack(self.verdict.tolerance);
+        let condition = self.tolerance_condition().unwrap_or_default();
+        if slack == describe_slack(self.log().tolerance) || self.verdict.weakest.is_empty() {
+            return condition + &slack;
+        }
+        format!("{condition}{slack} (limited by {})", abbreviate(&self.verdict.weakest))
+    }
+
+    /// Returns the condition under which the tolerance holds, if it counts on members that did not respond. Such a member
+    /// may have failed a moment ago, before its peers could notice.
+    fn tolerance_condition(&self) -> Option<String> {
+        let tolerance = self.verdict.tolerance.filter(|tolerance| tolerance.nodes > 0)?;
+        let names = self.list_members("if", |node| self.unresponsive.contains(&node))?;
+        let responsive = self.voters_without(&[self.unavailable(), self.unresponsive.clone()].concat());
+        let holds = |domain| {
+            let slack = |phase| responsive.slack(phase, domain).ok().flatten();
+            slack(Phase::One).min(slack(Phase::Two)) >= Some(tolerance.of(domain))
+        };
+        match self.unresponsive.len() {
+            _ if self.verdict.keyspaces.len() == 1 && holds(FailureDomain::Node) && holds(FailureDomain::Region) => {
+                None
+            }
+            1 => Some(format!("{names} is up, ")),
+            _ => Some("if the nodes that did not respond are up, ".to_owned()),
+        }
+    }
+
+    /// Lists the nodes that are unavailable, by reason. A node that is down for a stopped keyspace is listed even if this
+    /// log reaches it, or does not have it.
     fn describe_nodes(&self) -> String {
-        let mut unavailable = Vec::from_iter(self.list_members("down:", |node| self.down.contains(&node)));
+        let stopped = self.verdict.keyspaces.iter().filter(|it| it.state == State::Stopped);
+        let down = stopped
+            .chain([self.log()])
+            .flat_map(absent)
+            .filter(|member| member.abstention.is_none());
+        let down: BTreeMap<NodeId, &str> = down.map(|member| (member.node, member.name.as_str())).collect();
+        let names: Vec<&str> = down.into_values().collect();
+        let mut unavailable = Vec::from_iter((!names.is_empty()).then(|| format!("down: {}", names.join(", "))));
         for reason in BTreeSet::from_iter(self.rejected.values()) {
             unavailable
                 .extend(self.list_members(&format!("{reason}:"), |node| self.rejected.get(&node) == Some(reason)));
         }
-        if self.write_blocker.is_some() {
+        if self.log().state == State::Stopped {
             let heading = "never started under a new identity (`synod member join` writes the join document):";
             unavailable.extend(self.list_members(heading, |node| self.unstarted.contains(&node)));
         }
-        unavailable.extend(self.abstentions());
+        unavailable.extend(describe_abstentions(self.log()));
         let heading = if unavailable.is_empty() {
             "no node is known to be down, but there was no response from"
         } else {
@@ -291,39 +267,6 @@ impl Availability {
         }
         unavailable.extend(self.list_members("in maintenance:", |node| self.in_maintenance.contains(&node)));
         unavailable.join("; ")
-    }
-
-    /// Returns how many nodes and how many regions can be lost with both phases keeping a quorum.
-    fn min_slack(&self) -> Option<(u32, u32)> {
-        let min_slack = |domain| {
-            let [one, two] = Phase::BOTH.map(|phase| self.slack(phase, domain, false));
-            Some(one.ok()?.unwrap_or(0).min(two.ok()?.unwrap_or(0)))
-        };
-        Some((min_slack(FailureDomain::Node)?, min_slack(FailureDomain::Region)?))
-    }
-
-    /// Returns the condition under which the slack holds, if it counts on members that did not respond. Such a member may
-    /// have failed a moment ago, before its peers could notice.
-    fn slack_condition(&self) -> String {
-        let mut worst = self.clone();
-        worst.down.extend(&self.unresponsive);
-        if worst.min_slack() == self.min_slack() {
-            return String::new();
-        }
-        self.unresponsive_condition()
-    }
-
-    fn unresponsive_condition(&self) -> String {
-        match self.list_members("if", |node| self.unresponsive.contains(&node)) {
-            None => String::new(),
-            Some(name) if self.unresponsive.len() == 1 => format!("{name} is up, "),
-            Some(_) => "if the nodes that did not respond are up, ".to_owned(),
-        }
-    }
-
-    /// Describes the remaining fault tolerance for a table cell.
-    pub fn survives(&self) -> String {
-        describe_tolerance(self.min_slack())
     }
 
     /// Returns the availability as JSON. A slack is `null` if there are too many quorums to count, and -1 if there is
@@ -339,39 +282,21 @@ impl Availability {
             });
             Value::Object(told.into_iter().collect())
         };
+        let abstention = |member: &AbsentMember| Some((member.node.0, member.abstention?));
         json!({
-            "writes": self.write_blocker.is_none() && self.migration.is_none(),
-            "elections": self.can_elect(),
+            "writes": self.log().state == State::Working && !self.only_removed_nodes && self.migration.is_none(),
+            "elections": self.log().can_elect == Some(true),
             "may_still_be_lost": { "phase1": slack(Phase::One), "phase2": slack(Phase::Two) },
             "down": self.down,
             "unresponsive": self.unresponsive,
-            "abstaining": BTreeMap::from_iter(self.abstaining.iter().map(|(node, reason)| (node.0, reason))),
+            "abstaining": BTreeMap::from_iter(absent(self.log()).filter_map(abstention)),
         })
     }
 }
 
-/// Returns the members that any node reports as not voting, each with the reason. If a member has responded itself, its
-/// own report about its disk and about serving the keyspace takes precedence, because that report is the most recent.
-fn abstaining(live: &ClusterStatus) -> BTreeMap<NodeId, Abstention> {
-    let statuses = || live.nodes.iter().map(|(_, status)| status);
-    let current = || statuses().filter(|status| !live.is_earlier_incarnation(status));
-    let has_answered = |node: u64| current().any(|status| status.node == node);
-    let reported = current().flat_map(|status| &status.abstaining);
-    let reported = reported
-        .filter(|(node, reason)| !has_answered(**node) || matches!(reason, Abstention::Replaced | Abstention::Silent));
-    let own = current().filter_map(|status| Some((status.node, status.abstention(status.node)?)));
-    let mut abstaining = BTreeMap::new();
-    for (node, reason) in reported.map(|(node, reason)| (*node, *reason)).chain(own) {
-        // If a member has several reasons, the first in the enum's order is the most informative.
-        let known = abstaining.entry(NodeId(node)).or_insert(reason);
-        *known = reason.min(*known);
-    }
-    abstaining
-}
-
 /// Describes how many nodes and regions may fail, for the summary line.
-fn describe_slack(slack: Option<(u32, u32)>) -> String {
-    match slack {
+fn describe_slack(tolerance: Option<Tolerance>) -> String {
+    match tolerance.map(|it| (it.nodes, it.regions)) {
         None => "too many quorums to compute the survivable losses".to_owned(),
         Some((0, _)) => "no further node may be lost".to_owned(),
         Some((nodes, 0)) => format!("any {} may still be lost, but no region", pluralize(nodes, "node")),
@@ -384,8 +309,8 @@ fn describe_slack(slack: Option<(u32, u32)>) -> String {
 }
 
 /// Describes how many nodes and regions may fail, for a table cell.
-pub fn describe_tolerance(slack: Option<(u32, u32)>) -> String {
-    match slack {
+pub(super) fn describe_tolerance(tolerance: Option<Tolerance>) -> String {
+    match tolerance.map(|it| (it.nodes, it.regions)) {
         None => "too many to count".to_owned(),
         Some((0, _)) => "nothing".to_owned(),
         Some((nodes, 0)) => format!("any {}", pluralize(nodes, "node")),
@@ -400,23 +325,9 @@ fn pluralize(count: u32, what: &str) -> String {
     }
 }
 
-/// Returns a description of the active alarm, if any. `CORRUPT` blocks all writes, and `NOSPACE` blocks writes that add
-/// data.
-fn alarm(status: &NodeStatus) -> Option<&'static str> {
-    if status.has_alarm(CORRUPT) {
-        return Some("alarm CORRUPT: members hold different data");
-    }
-    let is_bounded = status.store_quota_bytes > 0;
-    status.has_alarm(NO_SPACE).then_some(if is_bounded {
-        "alarm NOSPACE: a store has reached storage.quota_bytes"
-    } else {
-        "alarm NOSPACE, raised by an operator"
-    })
-}
-
 #[cfg(test)]
 mod tests {
-    use status::{ConfigurationStatus, MemberStatus};
+    use status::{ConfigurationStatus, MemberStatus, NodeStatus};
 
     use super::*;
 
@@ -531,9 +442,9 @@ mod tests {
                 status.disk.enough = false;
                 status.leader = leader;
             }
-            Availability::evaluate(&live).write_blocker
+            Availability::evaluate(&live).write_blocker()
         };
-        assert_eq!(full(&[], None), Some("the disks are full"));
+        assert_eq!(full(&[], None).as_deref(), Some("the disks are full"));
         assert_eq!(full(&[2, 3, 4, 5], Some(1)), None, "the others may have room");
     }
 
@@ -584,6 +495,30 @@ mod tests {
             let mut live = live(system, down, &unheard);
             live.nodes[0].1.abstaining = abstaining.iter().copied().collect();
             assert_eq!(Availability::evaluate(&live).summary(), expected);
+        }
+    }
+
+    #[test]
+    fn the_line_follows_the_verdict_if_the_statuses_are_older() {
+        let expected = now("majority", &[2, 3, 4], &[]);
+        let (live, mut verdict) = (live("majority", &[], &[]), expected.verdict.clone());
+        assert_eq!(
+            Availability::new(&live, Some(verdict.clone())).summary(),
+            expected.summary()
+        );
+
+        let mut with_default = verdict.clone();
+        with_default
+            .keyspaces
+            .insert(0, Availability::evaluate(&live).log().clone());
+        // An older release sends no details.
+        (verdict.keyspaces[0].absent, verdict.keyspaces[0].write_blocker) = (None, None);
+        for verdict in [with_default, verdict] {
+            let line = Availability::new(&live, Some(verdict)).summary();
+            assert!(
+                line.starts_with("WRITES DO NOT WORK") && line.ends_with("; down: n2, n3, n4"),
+                "{line}"
+            );
         }
     }
 

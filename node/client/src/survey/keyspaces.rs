@@ -1,21 +1,26 @@
-//! Summarises each keyspace of a cluster from the status of its leader.
+//! Summarises each keyspace of a cluster from the verdict and the status of its leader.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use control::verdict::{Compliance, KeyspaceVerdict, State, Verdict};
 use settings::keyspace::DEFAULT;
-use status::{Abstention, BackupStatus, KeyspaceStatus, NodeStatus, RequestSummary};
+use status::{Abstention, BackupStatus, KeyspaceStatus, MigrationStatus, NodeStatus, RequestSummary};
 
 use super::admin::{get, split_keyspace};
-use super::availability::Availability;
+use super::availability::{Availability, describe_tolerance};
 use super::cluster_status::ClusterStatus;
+use super::verdict::{CANNOT_ELECT, describe_abstentions, describe_writes};
 use super::{placement, region};
 
 /// The maximum number of keyspaces that are queried concurrently.
 const MAX_CONCURRENT_QUERIES: usize = 16;
 
+/// The note on a goal that the verdict finds unmet.
+pub const GOAL_UNMET: &str = "NOT MET with the nodes' current labels and disks";
+
 /// The summary of one keyspace: a row of the table in `synod status`.
-#[derive(Debug, PartialEq)]
+#[derive(Debug, Default, PartialEq)]
 pub struct KeyspaceSummary {
     /// The keyspace's name.
     pub name: String,
@@ -46,13 +51,14 @@ pub struct KeyspaceSummary {
 }
 
 /// The health of a keyspace, ordered from best to worst.
-#[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Copy, Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum KeyspaceHealth {
     /// Writes work, and every reachable member votes.
     Healthy,
     /// Writes work, but a reachable member does not vote.
     Degraded,
-    /// Writes do not work.
+    /// Writes are not known to work.
+    #[default]
     Unavailable,
 }
 
@@ -65,7 +71,7 @@ struct KeyspaceReport<'l> {
 
 /// Returns a summary of each keyspace. The result is empty if only `default` exists, or if the endpoints name a single
 /// keyspace.
-pub fn summarize_all(live: &ClusterStatus, timeout: Duration) -> Vec<KeyspaceSummary> {
+pub fn summarize_all(live: &ClusterStatus, verdict: Option<&Verdict>, timeout: Duration) -> Vec<KeyspaceSummary> {
     let mut reports: BTreeMap<String, Vec<KeyspaceReport<'_>>> = BTreeMap::new();
     for (endpoint, node, list) in fetch_lists(live, timeout) {
         for shown in list {
@@ -88,7 +94,8 @@ pub fn summarize_all(live: &ClusterStatus, timeout: Duration) -> Vec<KeyspaceSum
     for some in reports.chunks(MAX_CONCURRENT_QUERIES) {
         std::thread::scope(|scope| {
             let threads = some.iter();
-            let threads = threads.map(|(name, reports)| scope.spawn(move || summarize(name, reports, timeout)));
+            let threads =
+                threads.map(|(name, reports)| scope.spawn(move || summarize(name, reports, verdict, timeout)));
             let threads: Vec<_> = threads.collect();
             summarize_all.extend(threads.into_iter().filter_map(|thread| thread.join().ok()));
         });
@@ -116,15 +123,27 @@ fn fetch_lists(live: &ClusterStatus, timeout: Duration) -> Vec<(&str, &NodeStatu
 }
 
 /// Summarises a keyspace. The nodes outside its regions count only if no node inside them has responded.
-fn summarize(name: &str, reports: &[KeyspaceReport<'_>], timeout: Duration) -> KeyspaceSummary {
-    let (outside, inside): (Vec<_>, Vec<_>) = reports.iter().partition(|report| report.status.remote);
-    let relayed = outside.iter().max_by_key(|report| report.status.has_working_leader());
-    let line = match relayed.filter(|_| inside.is_empty()) {
-        Some(report) => summary_from_outside(name, report),
-        None => summarize_replicas(name, &inside, timeout),
-    };
+fn summarize(
+    name: &str,
+    reports: &[KeyspaceReport<'_>],
+    verdict: Option<&Verdict>,
+    timeout: Duration,
+) -> KeyspaceSummary {
+    let inside: Vec<_> = reports.iter().filter(|report| !report.status.remote).collect();
+    let judged = verdict.and_then(|verdict| verdict.keyspace(name));
+    let line = summarize_replicas(name, &inside, verdict.and_then(|verdict| verdict.only(name)), timeout);
+    let line = line.unwrap_or_else(|| {
+        let line = summary_from_listings(name, reports);
+        match judged {
+            Some(judged) => line.with_verdict(judged, None),
+            None => line,
+        }
+    });
     let newest = reports.iter().max_by_key(|report| report.node.applied);
-    let placement = newest.and_then(|report| describe_placement(&report.status, line.backup.is_some()));
+    let mut placement = newest.and_then(|report| describe_placement(&report.status, line.backup.is_some()));
+    if let (Some(placement), Some(Compliance::Unknown)) = (&mut placement, judged.and_then(|judged| judged.erased)) {
+        *placement += "; a node that was removed from the cluster may still have a copy";
+    }
     let names_blocker = placement.is_some() && newest.is_some_and(|report| report.status.blocked);
     KeyspaceSummary {
         placement,
@@ -148,8 +167,12 @@ fn describe_placement(keyspace: &KeyspaceStatus, is_archived: bool) -> Option<St
     })
 }
 
-/// Builds the summary from the little that a node outside the keyspace's regions has learned from a replica.
-fn summary_from_outside(name: &str, report: &KeyspaceReport<'_>) -> KeyspaceSummary {
+/// Builds the summary without the status of a replica, from the little that the nodes' lists of keyspaces say.
+fn summary_from_listings(name: &str, reports: &[KeyspaceReport<'_>]) -> KeyspaceSummary {
+    let best = reports.iter().max_by_key(|report| report.status.has_working_leader());
+    let Some(report) = best else {
+        return KeyspaceSummary::unavailable(name, "", "no node reports its status".to_owned());
+    };
     let (shown, reporter) = (&report.status, &report.node.name);
     let (health, state) = match &shown.unserved {
         Some(reason) => (KeyspaceHealth::Unavailable, reason.as_str()),
@@ -170,23 +193,39 @@ impl KeyspaceSummary {
         KeyspaceSummary {
             name: name.to_owned(),
             home: home.to_owned(),
-            leader: None,
-            writes_per_second: None,
             state,
-            health: KeyspaceHealth::Unavailable,
-            survives: String::new(),
-            commits_in_one_region: false,
-            reads: None,
-            goal: None,
-            backup: None,
-            placement: None,
-            blocker: None,
+            ..KeyspaceSummary::default()
         }
+    }
+
+    /// Fills in the columns that show the verdict.
+    fn with_verdict(mut self, verdict: &KeyspaceVerdict, migration: Option<&MigrationStatus>) -> KeyspaceSummary {
+        let abstentions = describe_abstentions(verdict);
+        (self.health, self.survives) = match verdict.state {
+            State::Working if abstentions.is_empty() => {
+                (KeyspaceHealth::Healthy, describe_tolerance(verdict.tolerance))
+            }
+            State::Working => (KeyspaceHealth::Degraded, describe_tolerance(verdict.tolerance)),
+            State::Unknown => (KeyspaceHealth::Unavailable, "unknown".to_owned()),
+            State::Stopped => (KeyspaceHealth::Unavailable, "nothing".to_owned()),
+        };
+        let mut parts = vec![describe_writes(verdict, migration)];
+        parts.extend((verdict.can_elect == Some(false)).then(|| CANNOT_ELECT.to_owned()));
+        self.state = [parts, abstentions].concat().join("; ");
+        if verdict.goal == Some(Compliance::Unmet) {
+            self.goal = Some(self.goal.map_or(String::new(), |goal| goal + "; ") + GOAL_UNMET);
+        }
+        self
     }
 }
 
 /// Summarises a keyspace from the status of its leader, or else of any node that serves it.
-fn summarize_replicas(name: &str, reports: &[&KeyspaceReport<'_>], timeout: Duration) -> KeyspaceSummary {
+fn summarize_replicas(
+    name: &str,
+    reports: &[&KeyspaceReport<'_>],
+    verdict: Option<Verdict>,
+    timeout: Duration,
+) -> Option<KeyspaceSummary> {
     let mut serving: Vec<_> = reports
         .iter()
         .filter(|report| report.status.unserved.is_none())
@@ -201,12 +240,7 @@ fn summarize_replicas(name: &str, reports: &[&KeyspaceReport<'_>], timeout: Dura
         let status = serde_json::from_str::<NodeStatus>(&text).ok()?;
         Some((status, serde_json::from_str::<RequestSummary>(&text).ok()?))
     });
-    let Some((mut status, recent)) = told else {
-        let reason = reports.iter().find_map(|report| report.status.unserved.clone());
-        let state = reason.unwrap_or_else(|| "no node reports its status".to_owned());
-        let home = reports.first().map_or("", |report| &report.status.home);
-        return KeyspaceSummary::unavailable(name, home, state);
-    };
+    let (mut status, recent) = told?;
     // Add the nodes with a full disk here, because older versions do not report a full disk to their leader.
     let full = reports.iter().filter(|report| !report.node.disk.enough);
     status
@@ -214,13 +248,13 @@ fn summarize_replicas(name: &str, reports: &[&KeyspaceReport<'_>], timeout: Dura
         .extend(full.map(|report| (report.node.node, Abstention::DiskFull)));
     let closed = reports.iter().filter(|report| report.status.unserved.is_some());
     let closed: Vec<&NodeStatus> = closed.map(|report| report.node).collect();
-    let mut line = summary_from_status(name, status, &recent, &closed);
+    let mut line = summary_from_status(name, status, &recent, &closed, verdict);
     for report in reports {
         if let Some(problem) = &report.status.snapshot_trouble {
             line.state += &format!("; {} CANNOT CATCH UP: {problem}", report.node.name);
         }
     }
-    line
+    Some(line)
 }
 
 /// Builds the summary from one node's status. `closed` lists the nodes that do not serve the keyspace.
@@ -229,6 +263,7 @@ fn summary_from_status(
     mut status: NodeStatus,
     recent: &RequestSummary,
     closed: &[&NodeStatus],
+    verdict: Option<Verdict>,
 ) -> KeyspaceSummary {
     let leader = status.leader.and_then(|leader| status.member(leader));
     let leader = leader.map(|leader| (leader.name.clone(), leader.region.clone()));
@@ -253,19 +288,13 @@ fn summary_from_status(
             };
         }
     };
-    let (now, newest) = (Availability::evaluate(&live), live.newest());
+    let (now, newest) = (Availability::new(&live, verdict), live.newest());
     let region = line.leader.as_ref().map(|(_, region)| region);
     KeyspaceSummary {
-        state: now.short_summary(),
-        health: match now.write_blocker {
-            Some(_) => KeyspaceHealth::Unavailable,
-            None if now.abstentions().is_empty() => KeyspaceHealth::Healthy,
-            None => KeyspaceHealth::Degraded,
-        },
-        survives: now.survives(),
         commits_in_one_region: region.is_some_and(|region| region::commits_alone(newest, region)),
         ..line
     }
+    .with_verdict(now.log(), live.most_current().take_over.as_ref())
 }
 
 #[cfg(test)]
@@ -306,8 +335,9 @@ mod tests {
 
     #[test]
     fn a_summary_shows_availability_and_fault_tolerance() {
-        let told =
-            |status, closed: &[&NodeStatus]| summary_from_status("orders", status, &RequestSummary::default(), closed);
+        let told = |status, closed: &[&NodeStatus]| {
+            summary_from_status("orders", status, &RequestSummary::default(), closed, None)
+        };
         let line = told(status("counts 5/2"), &[]);
         let said = (line.state.as_str(), line.survives.as_str(), line.commits_in_one_region);
         assert_eq!(said, ("writes work", "any 1 node", true));
@@ -338,7 +368,7 @@ mod tests {
 
     #[test]
     fn a_summary_names_the_home_region_and_the_leader() {
-        let line = summary_from_status("orders", status("majority"), &RequestSummary::default(), &[]);
+        let line = summary_from_status("orders", status("majority"), &RequestSummary::default(), &[], None);
         assert_eq!(line.home, "us");
         assert_eq!(line.leader, Some(("n1".to_owned(), "us".to_owned())));
     }

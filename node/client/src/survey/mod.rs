@@ -6,7 +6,7 @@
 //! * [`keyspaces`]: a summary of each keyspace
 //! * [`verdict`]: the verdict over all keyspaces
 //! * [`placement`]: the regions that a keyspace is restricted to
-//! * [`availability`]: whether writes and elections work with the members that currently vote
+//! * [`availability`]: the summary line and the tables that show a verdict
 //! * [`estimate`]: commit and election latency, predicted from measured round trips
 //! * [`reads`]: the effect of local reads on read and write latency
 //! * [`discovery`]: the likely admin addresses of members that the caller did not name
@@ -22,4 +22,5 @@ pub mod keyspaces;
 pub mod placement;
 pub mod reads;
 pub mod region;
+mod report;
 pub mod verdict;

@@ -1,16 +1,20 @@
 //! Fetches the verdict over all keyspaces, and describes it.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use control::verdict::{State, Verdict};
+use control::verdict::{AbsentMember, KeyspaceVerdict, State, Verdict};
 use settings::keyspace::DEFAULT;
+use status::MigrationStatus;
 
 use super::admin::{RequestError, get, split_keyspace};
 use super::cluster_status::ClusterStatus;
 
 /// The summary line names at most this many keyspaces.
 const MAX_NAMES: usize = 3;
+
+pub(super) const CANNOT_ELECT: &str = "NO LEADER CAN BE ELECTED";
 
 /// The reason why there is no verdict.
 #[derive(Debug, thiserror::Error)]
@@ -65,6 +69,36 @@ pub(super) fn describe_failure(verdict: &Verdict) -> Option<String> {
         State::Unknown => Some(format!("UNKNOWN whether writes work ({})", verdict.summary)),
         State::Stopped => Some(format!("WRITES DO NOT WORK ({})", verdict.summary)),
     }
+}
+
+/// Says whether writes work in a keyspace, or how far its migration is.
+pub fn describe_writes(keyspace: &KeyspaceVerdict, migration: Option<&MigrationStatus>) -> String {
+    let cause = keyspace
+        .write_blocker
+        .as_deref()
+        .or(keyspace.cause.as_deref())
+        .unwrap_or_default();
+    match keyspace.state {
+        State::Working => migration.map_or_else(|| "writes work".to_owned(), MigrationStatus::to_string),
+        State::Unknown => format!("UNKNOWN ({cause})"),
+        State::Stopped => format!("WRITES DO NOT WORK ({cause})"),
+    }
+}
+
+pub(super) fn absent(keyspace: &KeyspaceVerdict) -> impl Iterator<Item = &AbsentMember> {
+    keyspace.absent.iter().flatten()
+}
+
+/// Returns one line for each reason not to vote, with the affected members.
+pub fn describe_abstentions(keyspace: &KeyspaceVerdict) -> Vec<String> {
+    let mut names: BTreeMap<_, Vec<&str>> = BTreeMap::new();
+    for member in absent(keyspace) {
+        names.entry(member.abstention).or_default().push(&member.name);
+    }
+    let lines = names
+        .iter()
+        .filter_map(|(reason, names)| Some(format!("{} {}", (*reason)?.heading(), names.join(", "))));
+    lines.collect()
 }
 
 /// Lists the first few names, and counts the others.

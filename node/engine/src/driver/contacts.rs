@@ -11,7 +11,7 @@ use status::Abstention;
 use tokio::sync::Notify;
 use transport::{PeerAddress, Transport};
 
-use super::vote_status::{VoteReport, VoteReports, VoteStatus, supports_vote_reports};
+use super::vote_status::{NodeFlag, VoteReport, VoteReports, VoteStatus, supports_vote_reports};
 use crate::slow_node::SlowNodeMonitor;
 use crate::throttle::FairScheduler;
 
@@ -162,14 +162,14 @@ impl LogPeers {
         told.filter(|_| transport.is_connected(peer))
     }
 
-    /// Reports to the peers that this node no longer accepts clients.
-    pub(super) fn announce_drain(&self, transport: &Transport) {
-        self.node_peers.vote_reports.announce_drain(transport);
+    /// Reports to the peers whether this node has the flag.
+    pub(super) fn announce_flag(&self, flag: NodeFlag, is_set: bool, transport: &Transport) {
+        self.node_peers.vote_reports.announce_flag(flag, is_set, transport);
     }
 
-    /// Returns whether a peer is connected, and reports that it no longer accepts clients.
-    pub(super) fn is_draining(&self, peer: NodeId, transport: &Transport) -> bool {
-        self.node_peers.vote_reports.is_draining(peer) && transport.is_connected(peer)
+    /// Returns whether a peer is connected, and reports the flag.
+    pub(super) fn has_flag(&self, peer: NodeId, flag: NodeFlag, transport: &Transport) -> bool {
+        self.node_peers.vote_reports.has_flag(peer, flag) && transport.is_connected(peer)
     }
 
     /// Stores a peer's frame if it is a report about the peer's node, and returns whether it was one.

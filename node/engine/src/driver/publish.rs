@@ -23,7 +23,9 @@ use transport::wire::LOCAL_READS_SINCE;
 
 use super::LogPeers;
 use super::goal_status::goal_status;
+use super::vote_status::NodeFlag;
 use crate::backup::BackupProgress;
+use crate::capacity::has_usable_reserve;
 use crate::current_state::StateHandle;
 use crate::peer_versions::PeerVersions;
 use crate::requests::PendingRequests;
@@ -97,12 +99,7 @@ impl StatusPublisher {
             || status
                 .leader
                 .is_some_and(|ballot| contacts.reports_stall(ballot.leader));
-        if let (None, Some(bytes)) = (&self.settings.keyspace, self.headroom()) {
-            contacts.announce_headroom(bytes, transport);
-        }
-        if self.settings.keyspace.is_none() && *self.draining.borrow() {
-            contacts.announce_drain(transport);
-        }
+        self.announce_node_state(transport, contacts);
         let abstaining = self.abstaining(&status, own, transport, contacts);
         let progress = self.reader.progress();
         let ballot = status.leader.unwrap_or(status.promised);
@@ -184,6 +181,29 @@ impl StatusPublisher {
         published.state_incomplete = !self.state.is_complete();
         published.initial_sync = InitialSync::advance(&previous, &published, Instant::now());
         self.status.send_replace(Arc::new(published));
+    }
+
+    /// Reports the state of the whole node to its peers. Only `default` does that.
+    fn announce_node_state(&self, transport: &Transport, contacts: &LogPeers) {
+        if self.settings.keyspace.is_some() {
+            return;
+        }
+        if let Some(bytes) = self.headroom() {
+            contacts.announce_headroom(bytes, transport);
+        }
+        for flag in [NodeFlag::Draining, NodeFlag::CanUseReserve] {
+            contacts.announce_flag(flag, self.has_flag(flag), transport);
+        }
+    }
+
+    fn has_flag(&self, flag: NodeFlag) -> bool {
+        match flag {
+            NodeFlag::Draining => *self.draining.borrow(),
+            NodeFlag::CanUseReserve => {
+                let disk = *self.space.borrow();
+                !disk.enough && has_usable_reserve(disk, self.core_space == DiskSpace::Scarce)
+            }
+        }
     }
 
     /// Returns whether the state has become complete since the status was last published.
@@ -282,6 +302,13 @@ impl StatusPublisher {
         let members = members.map(|(member, index)| {
             let progress = progress_of(status, member);
             let round_trip = transport.round_trip(member.node);
+            let has_flag = |flag| {
+                if member.node.0 == self.fixed.node {
+                    self.has_flag(flag)
+                } else {
+                    contacts.has_flag(member.node, flag, transport)
+                }
+            };
             MemberStatus {
                 node: member.node.0,
                 name: member.name.clone(),
@@ -294,11 +321,8 @@ impl StatusPublisher {
                 connected: self.is_connected(member, transport),
                 started: Some(status.remembered.contains(&MemberId::of(member)) || contacts.has_reported(member)),
                 on_leave: self.in_maintenance.borrow().contains(&member.node),
-                draining: if member.node.0 == self.fixed.node {
-                    *self.draining.borrow()
-                } else {
-                    contacts.is_draining(member.node, transport)
-                },
+                draining: has_flag(NodeFlag::Draining),
+                can_use_reserve: has_flag(NodeFlag::CanUseReserve),
                 slow: contacts.is_slow(member.node),
                 round_trip_ms: round_trip.map(|time| time.as_secs_f64() * 1000.0),
                 chosen: progress.map(|progress| progress.chosen.0),

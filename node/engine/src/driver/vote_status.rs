@@ -12,8 +12,8 @@
 //!
 //! A leader whose log is stalled sets the highest bit of the `abstention` byte. A build treats an unknown abstention
 //! number as a generic abstention. No log has the ID 0, so the entry with that ID is used to carry the node's disk
-//! headroom, in MiB, in the `incarnation` field. A node that is drained adds an entry with the highest ID. Older builds
-//! ignore both entries.
+//! headroom, in MiB, in the `incarnation` field. A node that is drained adds an entry with the highest ID, and a full
+//! node that can vote on its reserve adds one with the ID below. Older builds ignore these entries.
 //!
 //! A report starts with the log ID of `default`, like a consensus message for that log, so the driver of `default`
 //! receives it. The marker `ROLLCALL` takes the place of the sender's node ID, which distinguishes a report from a
@@ -39,8 +39,15 @@ const ENTRY_BYTES: usize = 17;
 /// The log ID of the entry that carries the node's disk headroom.
 const HEADROOM_ENTRY: ClusterId = ClusterId(0);
 
-/// The log ID of the entry that a drained node adds.
-const DRAINING_ENTRY: ClusterId = ClusterId(u64::MAX);
+/// A state of a whole node, which it reports by adding an entry with this log ID.
+#[derive(Copy, Clone)]
+#[repr(u64)]
+pub(super) enum NodeFlag {
+    /// The node no longer accepts clients.
+    Draining = u64::MAX,
+    /// The node's disk is full, but it can vote on its reserve.
+    CanUseReserve = u64::MAX - 1,
+}
 
 /// How often an unchanged report is resent, because frames may be lost and peers may restart.
 const RESEND_INTERVAL: Duration = Duration::from_secs(1);
@@ -228,19 +235,19 @@ impl VoteReports {
         )
     }
 
-    /// Reports to the peers that this node no longer accepts clients. That lasts until its process ends.
-    pub(super) fn announce_drain(&self, transport: &Transport) {
+    /// Reports to the peers whether this node has the flag.
+    pub(super) fn announce_flag(&self, flag: NodeFlag, is_set: bool, transport: &Transport) {
         let entry = VoteStatus {
             incarnation: Incarnation(0),
             abstention: None,
             stalled: false,
         };
-        self.set_own_status(DRAINING_ENTRY, Some(entry), transport);
+        self.set_own_status(ClusterId(flag as u64), is_set.then_some(entry), transport);
     }
 
-    /// Returns whether a peer's latest report says that it is drained.
-    pub(super) fn is_draining(&self, peer: NodeId) -> bool {
-        self.peer_status(peer, DRAINING_ENTRY).flatten().is_some()
+    /// Returns whether a peer's latest report has the flag.
+    pub(super) fn has_flag(&self, peer: NodeId, flag: NodeFlag) -> bool {
+        self.peer_status(peer, ClusterId(flag as u64)).flatten().is_some()
     }
 
     /// Stores a peer's report, and wakes the drivers of the logs whose entries changed.

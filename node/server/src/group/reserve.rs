@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use base::space::has_enough_space;
+use engine::capacity::has_usable_reserve;
 use engine::requests::RequestHandle;
 use paxos::{DiskSpace, Input};
 use status::DiskStatus;
@@ -31,9 +31,7 @@ pub(super) async fn run(
         let (measured, disk) = (*level.borrow_and_update(), *space.borrow());
         let is_full = measured == DiskSpace::Exhausted;
         let used_reserve = uses_reserve;
-        uses_reserve = is_full
-            && has_enough_space(disk.free_bytes, disk.reserve_bytes / 2, used_reserve)
-            && needs_reserve(&requests.status());
+        uses_reserve = is_full && has_usable_reserve(disk, used_reserve) && needs_reserve(&requests.status());
         match (used_reserve, uses_reserve) {
             (false, true) => warn!(
                 free = disk.free_bytes,

@@ -212,6 +212,23 @@ async fn a_keyspace_is_deleted_and_purged_on_a_full_disk_that_the_quorum_needs()
         })
         .await;
     }
+    let line = "WRITES DO NOT WORK (the disks are full); a new leader can be elected; DISK FULL on n2; 2 of 2 keyspaces \
+                have stopped: the disks are full\n";
+    for (command, expected) in [
+        ("status", line),
+        ("quorum show", "(the disks are full); a new leader can be elected"),
+        (
+            "keyspace list",
+            "the disks are full: see synod status --keyspace orders",
+        ),
+    ] {
+        retry_until_ok(&cluster, async || {
+            let text = run_ok(&cluster, &words(command)).await;
+            let is_right = text.contains(expected) && !text.contains("no quorum") && !text.contains("NO LEADER");
+            is_right.then_some(()).ok_or_else(|| Status::unavailable(text))
+        })
+        .await;
+    }
     run_until(&cluster, &["keyspace", "delete", "orders"], "is deleted;").await;
     run_until(&cluster, &["keyspace", "purge", "orders"], "is purged").await;
     for port in [roomy.clients, full.clients] {

@@ -2,6 +2,8 @@
 
 use client::survey::availability::Availability;
 use client::survey::cluster_status::ClusterStatus;
+use client::survey::verdict::describe_abstentions;
+use control::verdict::Verdict;
 use serde::Serialize;
 use serde_json::{Value, json};
 use settings::keyspace::DEFAULT;
@@ -22,7 +24,7 @@ pub(super) struct KeyspaceRow {
     writes_per_second: f64,
     store_bytes: u64,
     /// The reason why clients cannot write, if any.
-    no_writes: Option<&'static str>,
+    no_writes: Option<String>,
     /// The progress of a migration from a live etcd.
     take_over: Option<String>,
     /// The members that do not vote, grouped by reason.
@@ -36,24 +38,28 @@ pub(super) struct KeyspaceRow {
 }
 
 /// Returns all keyspaces, `default` first, or nothing if `default` is the only one. This may be slow.
-pub(super) fn list(pages: &AdminState) -> Vec<KeyspaceRow> {
+pub(super) fn list(pages: &AdminState, verdict: Option<&Verdict>) -> Vec<KeyspaceRow> {
     let others = pages.others.as_ref().map(|others| others.list()).unwrap_or_default();
     if others.is_empty() {
         return Vec::new();
     }
     let others = others.into_iter().map(|other| match other.entry {
-        Ok(open) => KeyspaceRow::of(&other.name, &open.admin_state),
+        Ok(open) => KeyspaceRow::of(&other.name, &open.admin_state, verdict),
         Err(reason) => KeyspaceRow::closed(other.name, reason.to_string(), other.is_member),
     });
-    std::iter::once(KeyspaceRow::of(DEFAULT, pages)).chain(others).collect()
+    std::iter::once(KeyspaceRow::of(DEFAULT, pages, verdict))
+        .chain(others)
+        .collect()
 }
 
 impl KeyspaceRow {
-    fn of(name: &str, pages: &AdminState) -> KeyspaceRow {
+    fn of(name: &str, pages: &AdminState, verdict: Option<&Verdict>) -> KeyspaceRow {
         let status = pages.requests.status();
         let leader = status.leader.and_then(|leader| status.member(leader));
         let live = ClusterStatus::from_statuses(vec![(name.to_owned(), (*status).clone())], Vec::new());
-        let now = live.ok().map(|live| Availability::evaluate(&live));
+        let now = live
+            .ok()
+            .map(|live| Availability::new(&live, verdict.and_then(|verdict| verdict.only(name))));
         let outlook = pages.quorums.health(&status);
         KeyspaceRow {
             name: name.to_owned(),
@@ -63,9 +69,11 @@ impl KeyspaceRow {
             system: status.quorum_system.clone(),
             writes_per_second: pages.recent.summary().writes_per_second,
             store_bytes: status.store_bytes,
-            no_writes: now.as_ref().map_or(Some("no leader"), |now| now.write_blocker),
+            no_writes: now
+                .as_ref()
+                .map_or_else(|| Some("no leader".to_owned()), Availability::write_blocker),
             take_over: status.take_over.as_ref().map(ToString::to_string),
-            abstentions: now.map(|now| now.abstentions()).unwrap_or_default(),
+            abstentions: now.map(|now| describe_abstentions(now.log())).unwrap_or_default(),
             may_still_be_lost: outlook.map_or(
                 Value::Null,
                 |outlook| json!({ "phase1": outlook.phase1.slack, "phase2": outlook.phase2.slack }),

@@ -34,7 +34,7 @@ struct ClusterResponse {
     /// Whether writes and elections work, the losses that the cluster can still survive, and the nodes that are down.
     now: Value,
     /// The reason why writes do not work, if any.
-    no_writes: Option<&'static str>,
+    no_writes: Option<String>,
     /// The raised alarms. Empty if writes already fail for another reason.
     blocking_alarms: Vec<String>,
     /// Whether a restore or a migration into `default` has not finished.
@@ -201,8 +201,9 @@ impl ClusterSurvey {
         ClusterResponse {
             cluster: own.cluster.clone(),
             node: own.node,
+            keyspaces: keyspaces::list(pages, verdict.as_ref()),
             verdict,
-            no_writes: now.write_blocker,
+            no_writes: now.write_blocker(),
             blocking_alarms: if own.can_commit() && !own.restoring && !own.handed_back {
                 own.alarms.clone()
             } else {
@@ -224,7 +225,6 @@ impl ClusterSurvey {
                 .collect(),
             regions,
             now: now.json(),
-            keyspaces: keyspaces::list(pages),
             reads: reads::list(pages, &self.live.round_trips()),
             protection: protection::list(pages),
         }
