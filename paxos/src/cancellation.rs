@@ -14,6 +14,7 @@ use quorum::NodeId;
 use crate::context::Context;
 use crate::effect::RequestId;
 use crate::extension::{Extension, Withdraw};
+use crate::mutant::{Mutant, mutated};
 use crate::replica::Replica;
 use crate::time::Time;
 use crate::value::CommandId;
@@ -51,7 +52,7 @@ impl Withdrawals {
 
     pub(crate) fn contains(&self, id: CommandId) -> bool {
         let mut of_process = self.ranges.range(CommandId { sequence: 0, ..id }..=id);
-        of_process.next_back().is_some_and(|(_, last)| id.sequence <= *last)
+        of_process.next_back().is_some_and(|(_, last)| id.sequence <= *last) && !mutated(Mutant::WithdrawalIgnored)
     }
 
     /// Returns whether a withdrawal has arrived since the last call.

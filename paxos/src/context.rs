@@ -34,6 +34,8 @@ pub(crate) struct Context {
     pub(crate) in_maintenance: Vec<NodeId>,
     /// D15: how long a write may be delayed for coalescing. `Some` while local reads are enabled.
     pub(crate) write_within: Option<Duration>,
+    /// L13: whether this node closes the window of earlier leaders when it is elected.
+    pub(crate) closes_old_window: bool,
     last_write: WriteId,
     persisted: WriteId,
     outputs: VecDeque<Output>,
@@ -54,6 +56,7 @@ impl Context {
             backlog: Backlog::default(),
             in_maintenance: Vec::new(),
             write_within: None,
+            closes_old_window: true,
             last_write: WriteId(0),
             persisted: WriteId(0),
             outputs: VecDeque::new(),
@@ -156,6 +159,7 @@ impl Context {
             options,
             now: _,
             rng: _,
+            closes_old_window: _,
             log,
             configurations,
             paths,

@@ -77,7 +77,7 @@ pub(crate) struct Election {
     leader: Option<Ballot>,
     /// The last known leader. It may belong only to a configuration that this node has not learned yet.
     last_leader: Option<MemberId>,
-    /// D2: a ballot and its horizon, the highest slot that its phase 1 found to be possibly chosen.
+    /// D2: a ballot and its horizon, above which no earlier leader has proposed a command.
     horizon: Option<(Ballot, Slot)>,
     /// The latest ballot whose leader has responded that it no longer leads. That says nothing about lower ballots: after
     /// a change, the new voters may elect a leader below a ballot that they never promised (K6).

@@ -44,8 +44,10 @@ struct InFlightProposal {
 #[derive(Clone, Hash, Debug)]
 pub(crate) struct LeaderState {
     ballot: Ballot,
-    /// D2: the highest slot that phase 1 found to be possibly chosen.
+    /// D2, L13: the highest slot in which an earlier leader may have proposed a command or a change.
     horizon: Slot,
+    /// L13: the highest slot for which this leader has counted a quorum of votes.
+    committed: Slot,
     /// C5: the highest slot that a witness may know to be chosen before this leader does.
     witnessed: Slot,
     /// The result of phase 1: the members that have promised (L3 ii, R3), and the recovered values that the leader must
@@ -82,6 +84,7 @@ impl LeaderState {
         let mut leading = LeaderState {
             ballot: phase_one.ballot(),
             horizon: chosen,
+            committed: Slot::ZERO,
             witnessed: Slot::ZERO,
             open_slots: ProposableSlots::new(cx, &phase_one),
             phase_one,
@@ -102,7 +105,7 @@ impl LeaderState {
             transfer: LeadershipTransfer::default(),
         };
         leading.followers.sync_with_peers(cx);
-        leading.adopt();
+        leading.adopt(cx, chosen);
         wrong!(HolesLeft if leading.horizon > chosen => leading.first = leading.horizon.next());
         leading
     }
@@ -149,17 +152,19 @@ impl LeaderState {
         self.first.plus(self.in_flight.len() as u64)
     }
 
-    /// L3 iii: adopts the values that phase 1 recovered for the slots in which the leader may propose. Returns the new
-    /// horizon.
-    pub(crate) fn adopt(&mut self) -> Slot {
+    /// L3 iii: adopts the values that phase 1 recovered for the slots in which the leader may propose. `decided` is the last
+    /// slot that it knows to be chosen under another ballot. Returns the new horizon.
+    pub(crate) fn adopt(&mut self, cx: &Context, decided: Slot) -> Slot {
+        let mut found = decided;
         let next = self.next();
         for (slot, value) in self.phase_one.bound(next, self.open_slots.last()) {
             if matches!(value, Value::Reconfigure(_)) {
                 self.changes.insert(slot);
             }
             // D2: a value that may have been chosen must be chosen again and applied before any read is served.
-            self.horizon = self.horizon.max(slot);
+            found = found.max(slot);
         }
+        self.horizon = self.horizon.max(cx.horizon_after(found));
         self.horizon
     }
 
@@ -236,6 +241,7 @@ impl LeaderState {
         let (proposed, voters) = (proposal.proposed, proposal.acks);
         self.in_flight_bytes -= proposal.bytes;
         self.unchosen -= 1;
+        self.committed = self.committed.max(slot);
         cx.event(Event::ChosenAt {
             slot,
             proposed,
@@ -302,6 +308,11 @@ impl LeaderContext<'_> {
         }
         if !self.leading.is_healthy() || self.leading.has_drained() {
             return None;
+        }
+        let has_requests = self.proposals.queued() > 0 || !self.proposals.changes.is_empty();
+        if has_requests && !self.cx.will_be_closed(slot, self.leading.committed) {
+            // L13: the last slots were learned from peers, so a no-op must show that this ballot still commits.
+            return Some((slot, Value::Noop));
         }
         // D13: commands continue while a change waits for the read leases to expire.
         let lends = self.read_leases.granted_for(self.cx).is_some() && !mutated(Mutant::ChangedLending);

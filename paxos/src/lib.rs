@@ -52,6 +52,7 @@
 //! | `proposals` | commands from client to log, their retries and outcomes (L6, X1–X3) |
 //! | `queue`, `outstanding` | requests before and after they are proposed or forwarded (X2, E7) |
 //! | `forwards` | forwarding of commands to the leader (X2, N4) |
+//! | `old_window` | the proposals of earlier leaders that phase 1 has missed (L13) |
 //! | `cancellation` | writes whose client has gone (X6, X7) |
 //!
 //! Each component keeps its fields private to its file, and gets the `Context` as an argument. A method belongs to the
@@ -108,6 +109,7 @@ pub mod message;
 pub mod mutant;
 mod mutant_helpers;
 mod numbering;
+mod old_window;
 mod options;
 mod outstanding;
 mod paths;

@@ -478,4 +478,14 @@ mutants! {
     TakeoverRequestKept = "takeover-request-kept", "E16";
     /// Once all available peers have failed to supply a snapshot, only the nearest is asked again.
     SnapshotSourcePinned = "snapshot-source-pinned", "C3";
+    /// A new leader's horizon ends at the last vote that its phase 1 found.
+    OldWindowOpen = "old-window-open", "L13";
+    /// A new leader's horizon is one slot short.
+    OldWindowShort = "old-window-short", "L13";
+    /// A leader proposes new values up to a window above slots that it has only learned from peers.
+    WindowFollowsLearned = "window-follows-learned", "L13";
+    /// A node sends a command again although its client has cancelled it.
+    CancelledResent = "cancelled-resent", "X6";
+    /// A leader proposes a forwarded command that its node has withdrawn.
+    WithdrawalIgnored = "withdrawal-ignored", "X7";
 }

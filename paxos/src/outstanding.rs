@@ -57,7 +57,7 @@ impl SentRequest {
 
     /// X6: returns whether the client has gone, so that the request must not be sent again.
     pub(crate) fn is_abandoned(&self, now: Time) -> bool {
-        self.is_cancelled || self.deadline() <= now
+        (self.is_cancelled && !mutated(Mutant::CancelledResent)) || self.deadline() <= now
     }
 
     /// X7: returns the node to which the request was forwarded, unless it is already withdrawn.

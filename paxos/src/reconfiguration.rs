@@ -211,8 +211,10 @@ impl LeaderState {
         if epoch <= self.open_slots.epoch {
             return;
         }
+        // This leader has proposed nothing in the slots that open now.
+        let decided = Some(cx.log.chosen()).filter(|chosen| *chosen > self.open_slots.last);
         (self.open_slots.last, self.open_slots.epoch) = (last, epoch);
-        let horizon = self.adopt();
+        let horizon = self.adopt(cx, decided.unwrap_or_default());
         election.set_own_horizon(self.ballot(), horizon);
         cx.event(Event::ConfigurationOpened { epoch });
     }

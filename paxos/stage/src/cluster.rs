@@ -201,7 +201,10 @@ impl Cluster {
         options.introduced.clone_from(&node.introduced);
         options.lending.has_lent = node.has_lent;
         let seed = self.setup.seed.wrapping_mul(1 << 16) + node.boot();
-        node.replica = Some(Replica::new(options, recovered, seed, node.now));
+        let replica = node.replica.insert(Replica::new(options, recovered, seed, node.now));
+        if !self.setup.closes_old_window {
+            replica.leave_old_window_open();
+        }
         self.checker.on_state(node.id.node, &node.machine);
         if self.setup.untimed {
             self.feed(name, Input::Receive(watermark_confirmation(name)));

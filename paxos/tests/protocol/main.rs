@@ -7,6 +7,7 @@ mod chaos;
 mod codec;
 mod deprecated;
 mod endorsements;
+mod late_writes;
 mod learned;
 mod parts;
 mod reports;
