@@ -6,6 +6,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::mutant::{ControlMutant, mutated};
 use crate::view::DEFAULT_KEYSPACE;
 
 /// The announcement of a change. Announcements are ordered by priority, highest first.
@@ -41,6 +42,7 @@ impl Announcement {
     pub fn decide(&self, all: &[Announcement]) -> LockDecision {
         match all.iter().filter(|other| self.conflicts_with(other)).min() {
             None => LockDecision::Proceed,
+            Some(_) if mutated(ControlMutant::ChangeLockIgnored) => LockDecision::Proceed,
             Some(first) if first < self => LockDecision::Yield,
             Some(_) => LockDecision::Wait,
         }

@@ -55,4 +55,12 @@ paxos::mutants! {
     AdvertisedZoneIgnored = "advertised-zone-ignored", "M7";
     /// A node records its zone although that changes the quorums of a log without a survival goal.
     ZoneChangesQuorums = "zone-changes-quorums", "M8";
+    /// A leader changes the members of its keyspace without first catching up in `default`.
+    CatalogueBarrierSkipped = "catalogue-barrier-skipped", "M9";
+    /// A change that deposes the leader is admitted although no successor can be elected.
+    ElectionUnassessed = "election-unassessed", "M10";
+    /// A leader does not check its change again after the vote check.
+    LatePermitIgnored = "late-permit-ignored", "V6";
+    /// Conflicting changes of two administrators proceed at the same time.
+    ChangeLockIgnored = "change-lock-ignored", "M1";
 }

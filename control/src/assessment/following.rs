@@ -9,6 +9,7 @@ use storage::machine::Keyspace;
 
 use super::readiness::{MemberVotes, find_step_problem, is_new};
 use super::{FollowError, MissingQuorum, Subject};
+use crate::mutant::{ControlMutant, mutated};
 use crate::system_chooser::SystemChooser;
 
 /// A leader replaces disks, adds learners, and changes the voters. One more round finds that nothing is left to do.
@@ -67,8 +68,10 @@ impl<'a> Transition<'a> {
         Ok(())
     }
 
-    /// Returns the members that could make the changes. A node that has left the cluster makes none.
+    /// Returns the members that could make the changes. A node that has left the cluster makes none, and neither does
+    /// one whose disk is replaced (M3).
     fn leaders(&self) -> impl Iterator<Item = NodeId> {
+        let holders = self.subject.holders();
         let leaders = self
             .subject
             .present
@@ -77,7 +80,10 @@ impl<'a> Transition<'a> {
             .filter(|member| member.role.leads());
         leaders
             .map(|member| member.node)
-            .filter(|node| self.cluster.member(*node).is_some())
+            .filter(move |node| holders.contains(node) && self.cluster.member(*node).is_some())
+            .filter(|node| {
+                !is_new(self.subject.cluster, self.cluster, *node) || mutated(ControlMutant::ReplacedDiskVotes)
+            })
     }
 
     /// Returns the last configuration that the leader reaches.

@@ -13,6 +13,7 @@ use quorum::{Configuration, Member, NodeId, Phase, Voters};
 use super::links::find_separation_by;
 use super::{Assessment, MissingQuorum, Problem};
 use crate::links::FailedLink;
+use crate::mutant::{ControlMutant, mutated};
 
 /// The result of a leader's vote check, and the nodes that may stop at any moment.
 pub(crate) struct MemberVotes<'a> {
@@ -57,8 +58,9 @@ impl MemberVotes<'_> {
         // A leader that has no commit quorum now cannot be relied on to stay either.
         let is_stable =
             Voters::new(slice::from_ref(present), |node| self.voting.contains(&node)).has_quorum(Phase::Two);
-        let keeps_leader =
-            (is_stable && !may_depose) || Voters::new(slice::from_ref(next), votes).has_quorum(Phase::One);
+        let keeps_leader = (is_stable && !may_depose)
+            || Voters::new(slice::from_ref(next), votes).has_quorum(Phase::One)
+            || mutated(ControlMutant::ElectionUnassessed);
         if commits && has_leader && keeps_leader && keeps_elections {
             return None;
         }

@@ -56,7 +56,7 @@ pub enum Blocker {
         /// The newest epoch.
         epoch: Epoch,
     },
-    /// A command that the catalogue needs was not committed in the log of `default`.
+    /// A request to the log of `default` has failed.
     #[error("its leader cannot update the catalogue in the keyspace default: {cause}")]
     CatalogueUnavailable {
         /// The error, as text.

@@ -132,11 +132,13 @@ pub struct Actions {
     pub catalogue: Option<Bytes>,
 }
 
-/// A request to the controller's own log.
+/// One step of a task in the controller's own log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Wait until the state has applied everything that is committed. Each change for a goal begins with this.
     ReadBarrier,
+    /// M9: wait until the [`CatalogueView`] has everything that `default` has committed.
+    CatalogueBarrier,
     /// Run a vote check of these members. Succeeds with [`Outcome::Voters`].
     PollVoters(Vec<NodeId>),
     /// Propose this command. It has failed if the state machine rejects it.
@@ -184,8 +186,8 @@ pub enum Outcome {
     Done,
     /// These members have answered the vote check.
     Voters(BTreeSet<NodeId>),
-    /// R5: the configuration was rejected because members are behind. The list is empty if the rejection names none.
-    NotReady(Vec<NodeId>),
+    /// R5: the configuration was rejected because members are behind.
+    NotReady,
     /// The request was rejected, or its outcome is unknown. The text is only shown.
     Failed(String),
 }

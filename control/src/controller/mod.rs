@@ -9,7 +9,7 @@
 //! | adapt to nodes that are lost or back | read barrier, vote check, reconfiguration |
 //! | record the members, or that they meet the placement | a proposal to `default`, beside the other tasks (M6) |
 //! | adopt a placement (S5) | proposal |
-//! | change the members (S4, S5) | vote check, proposal, reconfiguration |
+//! | change the members (S4, S5) | vote check, proposal, read barrier in `default` (M9), reconfiguration |
 //! | follow a new goal, home or member | read barrier, vote check, reconfiguration |
 //!
 //! Between two requests, a change is abandoned if the view no longer calls for it, or if the log must adapt.
@@ -69,7 +69,7 @@ enum Task {
 struct Procedure {
     task: Task,
     change: Option<Reconfiguration>,
-    /// The request that comes first in a change for the goal, and just before the configuration in a change of members.
+    /// The request that comes first in a change for the goal, and after the vote check in a change of members.
     request: Action,
 }
 
@@ -220,12 +220,16 @@ impl LogController {
             (_, Some(change)) if change.next.epoch() <= view.present.epoch() => return None,
             (Outcome::Voters(voting), Some(change)) => check::check_change(view, change, &voting),
             // The configuration comes next, and a permit may have been granted since the vote check.
-            (Outcome::Done, Some(change)) if attempt.remaining.len() == 1 => {
+            (Outcome::Done, Some(change))
+                if attempt.remaining.len() == 1 && !mutated(ControlMutant::LatePermitIgnored) =>
+            {
                 check::check_change(view, change, &view.voting)
             }
             (Outcome::Done | Outcome::Voters(_), _) => Ok(()),
-            (Outcome::NotReady(nodes), Some(change)) if nodes.is_empty() => Err(lagging_members(view, change)),
-            (Outcome::NotReady(nodes), _) => Err(Blocker::MembersNotReady { nodes }),
+            (Outcome::NotReady, change) => Err(lagging_members(view, change.as_ref())),
+            (Outcome::Failed(cause), _) if attempt.procedure.task == Task::Members && attempt.remaining.len() == 1 => {
+                Err(Blocker::CatalogueUnavailable { cause })
+            }
             (Outcome::Failed(cause), _) => Err(Blocker::RequestFailed { cause }),
         };
         if result.is_ok() && !attempt.remaining.is_empty() {
@@ -304,12 +308,17 @@ impl Attempt {
         let poll = Action::PollVoters(view.voting.iter().copied().collect());
         let mut remaining = match procedure.change.clone().map(Box::new) {
             None => vec![request],
-            // S4, S5: the command is proposed after the present configuration was read.
-            Some(change) if procedure.task == Task::Members => vec![poll, request, Action::Reconfigure(change)],
+            // S4, S5: the command is proposed after the present configuration was read. M9: an administrator's
+            // change is assessed against the steps towards the current members only.
+            Some(change) if procedure.task == Task::Members => {
+                vec![poll, request, Action::CatalogueBarrier, Action::Reconfigure(change)]
+            }
             // The present configuration may have ended the goal, in a slot that is not applied yet. If the
             // configuration changes after the barrier, the proposal has no effect (R2).
             Some(change) => vec![request, poll, Action::Reconfigure(change)],
         };
+        remaining
+            .retain(|action| !(*action == Action::CatalogueBarrier && mutated(ControlMutant::CatalogueBarrierSkipped)));
         remaining.reverse();
         Attempt {
             procedure,
@@ -347,8 +356,8 @@ fn procedures(goal_plan: &GoalPlan, member_plan: &MemberPlan) -> Vec<Procedure> 
 }
 
 /// R5: the core does not say which members are behind. They are among the new voters, if the change has any.
-fn lagging_members(view: &LeaderView, change: &Reconfiguration) -> Blocker {
-    let nodes = awaited(view.present, &change.next);
+fn lagging_members(view: &LeaderView, change: Option<&Reconfiguration>) -> Blocker {
+    let nodes = change.map_or_else(Vec::new, |change| awaited(view.present, &change.next));
     if nodes.is_empty() {
         let cause = "too few voters have caught up with the leader".to_owned();
         return Blocker::RequestFailed { cause };

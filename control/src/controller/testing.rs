@@ -186,7 +186,8 @@ impl TestCluster {
                 let voting = nodes.into_iter().filter(|node| !self.crashed.contains(&node.0));
                 return self.controller.on_outcome(Outcome::Voters(voting.collect()));
             }
-            Some(Action::ReadBarrier) => {}
+            Some(Action::CatalogueBarrier) if self.default_hangs => return,
+            Some(Action::ReadBarrier | Action::CatalogueBarrier) => {}
             Some(Action::Propose(command)) => self.own.propose(command),
             Some(Action::Report(report)) => self.own.propose(GoalCommand::Report(report).encode()),
             Some(Action::Reconfigure(change)) => {

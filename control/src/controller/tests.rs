@@ -186,6 +186,24 @@ fn a_change_starts_over_after_a_rejected_command_or_a_lost_leadership() {
 }
 
 #[test]
+fn a_member_change_needs_the_current_members_of_the_cluster() {
+    let mut cluster = TestCluster::new("majority", 3);
+    cluster.resize(4);
+    cluster.run_until(|action| *action == Action::CatalogueBarrier);
+    cluster.controller.on_outcome(Outcome::Failed("no leader".to_owned()));
+    assert_eq!(cluster.step().log, None);
+    assert!(matches!(
+        cluster.controller.blocker(),
+        Some(Blocker::CatalogueUnavailable { .. })
+    ));
+    let barrier = cluster.run_until(|action| *action == Action::CatalogueBarrier);
+    cluster.resize(3);
+    cluster.perform(barrier);
+    cluster.run(3);
+    assert_eq!(cluster.changes, []);
+}
+
+#[test]
 fn a_target_that_needs_an_administrator_is_published_without_an_attempt() {
     for (system, nodes, survive, expected) in [
         ("counts 6/6", 5, None, "does not fit"),

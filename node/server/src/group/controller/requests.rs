@@ -24,10 +24,15 @@ use crate::group::log::OpenLog;
 /// at once, and each change fills a window of slots.
 pub const MAX_CONCURRENT_GOAL_CHANGES: usize = 8;
 
+/// M6: this is below the time after which a node counts as lost, so a barrier does not hold up an adaptation for long.
+const CATALOGUE_BARRIER_TIMEOUT: Duration = Duration::from_secs(3);
+
 #[derive(Debug, thiserror::Error)]
 enum ActionError {
     #[error("the vote check got no response")]
     NoResponse,
+    #[error("this node has not caught up in time")]
+    CatalogueTimeout,
     #[error(transparent)]
     Request(#[from] RequestError),
     #[error(transparent)]
@@ -68,7 +73,7 @@ impl ActionExecutor {
         let outcome = self.request(action).await.unwrap_or_else(|error| match error {
             ActionError::Request(RequestError::Refused(RejectionReason::Change(ChangeRejection::Behind {
                 ..
-            }))) => Outcome::NotReady(Vec::new()),
+            }))) => Outcome::NotReady,
             error => Outcome::Failed(error.to_string()),
         });
         (outcome, permit)
@@ -86,11 +91,22 @@ impl ActionExecutor {
                 return voting.map(Outcome::Voters).ok_or(ActionError::NoResponse);
             }
             Action::ReadBarrier => _ = self.requests.read_barrier(self.timeout).await?,
+            Action::CatalogueBarrier => {
+                let barrier = timeout(CATALOGUE_BARRIER_TIMEOUT, self.catch_up_in_default());
+                barrier.await.map_err(|_| ActionError::CatalogueTimeout)??;
+            }
             Action::Propose(command) => self.propose(&self.requests, command).await?,
             Action::Report(report) => self.store_report(report).await?,
             Action::Reconfigure(change) => self.reconfigure(*change).await?,
         }
         Ok(Outcome::Done)
+    }
+
+    /// The view takes the cluster's members from the status of `default`, which is published after its state.
+    async fn catch_up_in_default(&self) -> Result<(), RequestError> {
+        let slot = self.default.read_barrier(self.timeout).await?;
+        self.default.wait_for_status(|status| status.chosen >= slot.0).await;
+        Ok(())
     }
 
     async fn propose(&self, log: &RequestHandle, command: Bytes) -> Result<(), ActionError> {
