@@ -36,6 +36,7 @@ mod world;
 pub use mutant::{
     BUGS_WITHOUT_MUTANTS, BugWithoutMutant, CATALOGUE, CatalogueEntry, CatalogueError, Chapter, ExpectedResult,
     MUTANTS, Mutant, MutantKill, MutantResult, RecordedKill, book, book_file, entries, record, recorded,
+    transition_entries,
 };
 pub use paxos::MUTANTS_ENABLED;
 pub use plan::keyspaces::ControlFeature;

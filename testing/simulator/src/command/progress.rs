@@ -9,7 +9,6 @@ use super::report::RunReport;
 
 pub(super) struct SeedProgressBar {
     bar: ProgressBar,
-    first: u64,
     limit: Option<Duration>,
 }
 
@@ -25,17 +24,13 @@ impl SeedProgressBar {
         if let Ok(style) = style {
             bar.set_style(style);
         }
-        SeedProgressBar {
-            bar,
-            first: seeds.start,
-            limit,
-        }
+        SeedProgressBar { bar, limit }
     }
 
     pub(super) fn update(&self, total: &RunReport, seed: u64, elapsed: Duration) {
         let done = match self.limit {
             Some(limit) => elapsed.min(limit).as_secs(),
-            None => seed + 1 - self.first,
+            None => self.bar.position() + 1,
         };
         self.bar.set_position(done);
         let rate = total.events as f64 / elapsed.as_secs_f64().max(0.001);

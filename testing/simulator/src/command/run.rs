@@ -1,12 +1,15 @@
 //! `simulate run`: runs seeds with faults and all checkers enabled.
 
+use std::num::NonZeroUsize;
 use std::ops::Range;
 use std::process::ExitCode;
+use std::sync::mpsc;
+use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow, ensure};
 use clap::{Args, ValueEnum};
-use simulator::{MUTANTS_ENABLED, Plan, Reduction, RunFailure, run, run_traced, shrink};
+use simulator::{MUTANTS_ENABLED, Plan, Reduction, RunFailure, RunSummary, run, run_traced, shrink};
 
 use super::host::{clock_seed, revision};
 use super::plan_options::PlanOptions;
@@ -34,6 +37,12 @@ pub(super) struct Arguments {
     /// clock.
     #[arg(long, value_name = "M")]
     minutes: Option<f64>,
+    /// Run this many consecutive seeds, starting at one derived from the clock.
+    #[arg(long, value_name = "N", conflicts_with_all = ["seed", "seeds", "minutes"])]
+    count: Option<u32>,
+    /// Run this many seeds at a time.
+    #[arg(long, value_name = "N", default_value = "1")]
+    jobs: NonZeroUsize,
     #[command(flatten)]
     options: PlanOptions,
     /// Stop after this many failures.
@@ -97,7 +106,10 @@ fn run_seeds(arguments: &Arguments) -> bool {
         (_, Some(seeds), None) => seeds.clone(),
         (_, Some(seeds), Some(_)) => seeds.start..u64::MAX,
         (_, None, Some(_)) => clock_seed()..u64::MAX,
-        (_, None, None) => 0..100,
+        (_, None, None) => arguments.count.map_or(0..100, |count| {
+            let first = clock_seed();
+            first..first + u64::from(count)
+        }),
     };
     let limit = arguments
         .minutes
@@ -105,15 +117,8 @@ fn run_seeds(arguments: &Arguments) -> bool {
     let begun = Instant::now();
     let mut total = RunReport::new(revision());
     let progress = SeedProgressBar::new(&seeds, limit);
-    for seed in seeds {
-        if limit.is_some_and(|limit| begun.elapsed() >= limit) || total.failures() >= arguments.failures {
-            break;
-        }
-        let plan = arguments.options.plan(seed);
-        let result = run(&plan).and_then(|summary| {
-            let again = if arguments.twice { Some(run(&plan)?) } else { None };
-            Ok((summary, again))
-        });
+    run_in_parallel(arguments, &seeds, |plan, result| {
+        let seed = plan.seed;
         match result {
             Ok((summary, again)) => {
                 if again.is_some_and(|again| again != summary) {
@@ -134,13 +139,42 @@ fn run_seeds(arguments: &Arguments) -> bool {
             }
         }
         progress.update(&total, seed, begun.elapsed());
-    }
+        limit.is_none_or(|limit| begun.elapsed() < limit) && total.failures() < arguments.failures
+    });
     progress.clear();
     match arguments.output {
         OutputFormat::Text => print!("{total}"),
         OutputFormat::Json => println!("{:#}", total.to_json()),
     }
     total.failures() == 0
+}
+
+/// The summary of a run, and with `--twice` that of its repetition.
+type SeedResult = Result<(RunSummary, Option<RunSummary>), Box<RunFailure>>;
+
+/// Runs the seeds on `--jobs` threads, and passes each result to `report` for as long as that returns true.
+fn run_in_parallel(arguments: &Arguments, seeds: &Range<u64>, mut report: impl FnMut(Plan, SeedResult) -> bool) {
+    let jobs = arguments.jobs.get();
+    thread::scope(|scope| {
+        let (sender, results) = mpsc::sync_channel(jobs);
+        for (job, sender) in vec![sender; jobs].into_iter().enumerate() {
+            scope.spawn(move || {
+                for seed in seeds.clone().skip(job).step_by(jobs) {
+                    let plan = arguments.options.plan(seed);
+                    let repeat = |summary| Ok((summary, arguments.twice.then(|| run(&plan)).transpose()?));
+                    let result = run(&plan).and_then(repeat);
+                    if sender.send((plan, result)).is_err() {
+                        break;
+                    }
+                }
+            });
+        }
+        for (plan, result) in results {
+            if !report(plan, result) {
+                break;
+            }
+        }
+    });
 }
 
 /// Shrinks a failure until the time limit, and adds the commands that reproduce it.

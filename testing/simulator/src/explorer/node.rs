@@ -116,6 +116,8 @@ impl Node {
             commands: 0,
             last_applied: Slot::ZERO,
         };
+        // The no-ops of L13 alone would exceed the few slots that can be explored.
+        node.replica.leave_old_window_open();
         for peer in NodeIndex::all(node.environment.nodes).filter(|peer| *peer != host) {
             let path = PeerPath {
                 round_trip: Duration::ZERO,

@@ -13,6 +13,7 @@ mod sketches;
 pub use book::{book, book_file};
 pub use catalogue::{
     BUGS_WITHOUT_MUTANTS, BugWithoutMutant, CATALOGUE, CatalogueEntry, Chapter, ExpectedResult, entries,
+    transition_entries,
 };
 pub use error::CatalogueError;
 pub use matrix::{MutantKill, MutantResult, RecordedKill, record, recorded};

@@ -5,6 +5,7 @@ use paxos::mutant::Mutant as CoreMutant;
 use storage::machine::mutant::StorageMutant;
 
 use crate::mutant::Mutant;
+use crate::node_index::NodeIndex;
 use crate::plan::client_leases::ClientLeasePlan;
 use crate::plan::fault_scheduler::FaultKind;
 use crate::plan::leader_leases::LeaderLeasePlan;
@@ -43,6 +44,8 @@ pub(crate) enum FaultFocus {
     LocalReads,
     /// Read leases are long, and meanwhile leaders step down, transfer leadership, restart or are isolated.
     LongReadLeases,
+    /// Logs are short and nodes are down for long, so that they need snapshots, which often fail.
+    Snapshots,
 }
 
 impl FaultFocus {
@@ -51,7 +54,7 @@ impl FaultFocus {
     pub(crate) fn for_mutant(mutant: Mutant) -> &'static [FaultFocus] {
         use FaultFocus::{
             Authentication, Changes, ClientLeases, LateTransfers, Leases, LocalReads, LongReadLeases, OldDisks, Pauses,
-            Restarts, Stragglers, UnknownOutcomes,
+            Restarts, Snapshots, Stragglers, UnknownOutcomes,
         };
         match mutant {
             Mutant::Core(
@@ -78,6 +81,7 @@ impl FaultFocus {
                 | CoreMutant::HandedOverLending
                 | CoreMutant::OwnVotesHeard,
             ) => &[Leases, LocalReads, LongReadLeases],
+            Mutant::Core(CoreMutant::SnapshotSourcePinned) => &[Snapshots],
             Mutant::ClockReadEarly => &[Leases, Pauses],
             Mutant::Core(CoreMutant::CanvassUntold) => &[Changes],
             Mutant::Core(CoreMutant::MemoryIgnored | CoreMutant::UntoldVotes | CoreMutant::JudgedLate) => &[OldDisks],
@@ -118,6 +122,7 @@ impl FaultFocus {
                 (plan.faults.pause, plan.faults.aim_at_leader) = (timeout * 8, 900);
                 plan.load.timeout = plan.load.timeout.max(timeout * 8);
             }
+            FaultFocus::Snapshots => snapshots(plan),
             FaultFocus::Changes => changes(plan),
             FaultFocus::LateTransfers => late_transfers(plan),
             FaultFocus::OldDisks => old_disks(plan),
@@ -179,6 +184,15 @@ fn changes(plan: &mut Plan) {
     let kinds = [(FaultKind::Change, 3), (FaultKind::Isolate, 6), (FaultKind::Crash, 6)];
     plan.faults.every = kinds.map(|(kind, every)| (kind, timeout * every)).into();
     (plan.faults.mean_duration, plan.faults.aim_at_leader) = (timeout * 4, 600);
+}
+
+fn snapshots(plan: &mut Plan) {
+    let timeout = plan.tuning.election_timeout;
+    plan.faults.every = [(FaultKind::Isolate, timeout * 8), (FaultKind::Wipe, timeout * 16)].into();
+    (plan.faults.mean_duration, plan.faults.aim_at_leader) = (timeout * 4, 0);
+    (plan.tuning.max_log_slots, plan.tuning.flush, plan.tuning.chunk_bytes) = (4, timeout, 512);
+    plan.network.damage = 10;
+    plan.driver.failing_source = Some(NodeIndex(0));
 }
 
 fn late_transfers(plan: &mut Plan) {

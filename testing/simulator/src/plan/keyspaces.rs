@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use control::controller::ControllerTimings;
+use control::mutant::ControlMutant;
 use control::replicas::ReplicaTimings;
 use quorum::goal::AdaptTimings;
 use quorum::{Configuration, Epoch, Member, Proposal, SystemSpec};
@@ -61,8 +62,11 @@ impl ControlFeature {
 
     /// Returns the features of the runs that test a mutant, or `None` if it needs no keyspaces.
     pub(super) fn for_mutant(mutant: Mutant) -> Option<&'static [ControlFeature]> {
-        use ControlFeature::{Deletion, Goals, Labels, Members, Permits, Placements};
+        use ControlFeature::{Deletion, Goals, Labels, Members, Permits, Placements, Systems};
         match mutant.rule() {
+            _ if mutant == Mutant::Control(ControlMutant::ChangeLockIgnored) => Some(&[Members, Systems]),
+            "M9" | "M10" => Some(&[Members, Systems]),
+            "V6" if matches!(mutant, Mutant::Control(_)) => Some(&[Members, Placements, Permits]),
             "S3" => Some(&[]),
             "S4" => Some(&[Labels]),
             "M1" | "M3" => Some(&[Members, Placements, Deletion]),

@@ -13,6 +13,7 @@
 //! | [`reduction`], [`shrink`](mod@shrink) | removes parts of a plan, and searches for the smallest plan that still fails |
 
 pub(crate) mod client_leases;
+pub(crate) mod driver;
 pub(crate) mod fault_scheduler;
 pub(crate) mod focus;
 pub(crate) mod keyspaces;

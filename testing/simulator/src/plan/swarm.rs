@@ -12,6 +12,7 @@ use test_common::random::{Random, RandomStream};
 
 use crate::mutant::Mutant;
 use crate::plan::client_leases::ClientLeasePlan;
+use crate::plan::driver::DriverPlan;
 use crate::plan::fault_scheduler::FaultKind;
 use crate::plan::focus::FaultFocus;
 use crate::plan::keyspaces::ControlFeature;
@@ -51,6 +52,7 @@ pub struct Plan {
     pub(crate) faults: FaultPlan,
     pub(crate) load: LoadPlan,
     pub(crate) tuning: NodeTuning,
+    pub(crate) driver: DriverPlan,
     /// The number of events in the fault phase.
     pub(crate) events: u64,
     /// The maximum drift of a node's clock, in parts per million.
@@ -208,6 +210,7 @@ impl Plan {
             faults: faults(random, regions, election_timeout).with_admin_faults(seed, election_timeout),
             load: load(random, far, election_timeout, heavy),
             tuning: tuning(random, heartbeat_interval, election_timeout, heavy),
+            driver: DriverPlan::draw(seed, election_timeout),
             events: if heavy {
                 random.between(2_000, 8_000)
             } else {
@@ -249,7 +252,10 @@ impl Plan {
             (self.client_leases, self.local_reads) = (None, None);
         }
         if let Some(mutant) = mutant {
-            self.controls_leadership = matches!(mutant.rule(), "E11" | "E12" | "E13");
+            self.controls_leadership = matches!(mutant.rule(), "E11" | "E12" | "E13" | "E15" | "E16");
+            if !DriverPlan::is_needed_by(mutant) {
+                self.driver = DriverPlan::default();
+            }
         }
         if mutant.is_some_and(|mutant| mutant.rule() != "E6") {
             self.tuning.max_backlog_bytes = UNLIMITED_BACKLOG;

@@ -16,6 +16,7 @@ use super::leader_leases::LeaderLeasePlan;
 use super::local_reads::enable_local_reads;
 use super::membership::{configuration, members};
 use super::swarm::{FaultPlan, LoadPlan, NodeTuning, Plan, delays};
+use crate::plan::driver::DriverPlan;
 use crate::world::disk::DiskSpeed;
 use crate::world::network::NetworkProfile;
 
@@ -83,6 +84,7 @@ impl Plan {
             tuning: tuning(random, &base.tuning),
             drift: ReadLeaseOptions::default().lease.drift_ppm.into(),
             leader_leases: LeaderLeasePlan::default(),
+            driver: DriverPlan::draw(seed, ELECTION_TIMEOUT),
             local_reads: None,
             client_leases: random.chance(100).then(|| ClientLeasePlan::focused(ELECTION_TIMEOUT)),
             ..base

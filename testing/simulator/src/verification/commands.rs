@@ -31,6 +31,8 @@ pub(crate) struct CommandFacts {
     pub(crate) payload: u64,
     /// Whether the deadline had passed before the node processed the command.
     pub(crate) late: bool,
+    /// Whether the node knows that the client has gone.
+    pub(crate) is_cancelled: bool,
     pub(crate) outcome: CommandOutcome,
     /// The lowest ballot in which the command was proposed.
     pub(crate) proposed: Option<Ballot>,

@@ -223,6 +223,10 @@ counted! {
         Stalled = "a leader's disk stalled",
         /// The recovery phase ran with only a subset of the nodes.
         PartialLiveSet = "a core smaller than the cluster went on",
+        /// Lasting faults left a leader with a phase-2 quorum, but no phase-1 quorum.
+        CommitQuorumOnly = "a leader had only a phase-2 quorum",
+        /// The driver paused or resumed a replica's values.
+        ValuesPaused = "values were paused or resumed",
         /// An administrator was told that a configuration change succeeded.
         ChangeDone = "a change of configuration was made",
         /// A configuration change was rejected.

@@ -130,6 +130,7 @@ pub(crate) struct Ledger {
     /// The configurations that were requested, and may still be chosen.
     requested: Vec<(Configuration, QuorumTable)>,
     nodes: usize,
+    permanent: NodeSet,
     /// For each node, the latest incarnation that is or was a member of a configuration.
     incarnations: Vec<Incarnation>,
     /// R6: all configurations before this epoch are retired.
@@ -151,6 +152,7 @@ impl Ledger {
             }],
             requested: Vec::new(),
             nodes,
+            permanent: hosts_of(configuration),
             incarnations: vec![Incarnation(1); nodes],
             retired: configuration.epoch(),
             slots: SlotMap::default(),
@@ -263,15 +265,7 @@ impl Ledger {
 
     /// Returns the nodes that are members of every configuration so far.
     pub(crate) fn permanent_members(&self) -> NodeSet {
-        let is_member = |host: &NodeIndex| {
-            self.governing
-                .iter()
-                .all(|each| each.configuration.member(host.node()).is_some())
-        };
-        NodeIndex::all(self.nodes)
-            .filter(is_member)
-            .map(|host| host.0)
-            .collect()
+        self.permanent
     }
 
     /// R6: records that all configurations before `epoch` are retired.
@@ -365,6 +359,7 @@ impl Ledger {
         {
             return;
         }
+        self.permanent = self.permanent & hosts_of(&next);
         self.governing.push(EffectiveConfiguration {
             chosen: slot,
             from: slot.plus(before.alpha()),
@@ -499,6 +494,11 @@ impl Ledger {
                 .any(|known| known.ballot == ballot && known.voters.contains(host.0))
         })
     }
+}
+
+fn hosts_of(configuration: &Configuration) -> NodeSet {
+    let members = configuration.members().iter();
+    members.map(|member| NodeIndex::of(member.node).0).collect()
 }
 
 /// Returns whether two values are equal, with a fast path for values that share memory.

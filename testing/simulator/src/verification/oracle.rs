@@ -11,6 +11,7 @@ use crate::node_index::NodeIndex;
 use crate::plan::swarm::{Plan, PropertySet};
 use crate::verification::checker::acknowledged::AcknowledgedWrites;
 use crate::verification::checker::applied::AppliedChecker;
+use crate::verification::checker::late_writes::{self, LateWriteChecker};
 use crate::verification::checker::promises::PromiseChecker;
 use crate::verification::checker::real_time::RealTimeChecker;
 use crate::verification::checker::snapshot_chunks::SnapshotChunks;
@@ -36,6 +37,8 @@ pub(crate) struct Oracle {
     applied: AppliedChecker,
     acknowledged: AcknowledgedWrites,
     real_time: RealTimeChecker,
+    /// `None` in runs with older builds, which do not follow L13.
+    late_writes: Option<LateWriteChecker>,
     reference: ReferenceStore,
     chunks: SnapshotChunks,
     /// The last slot that the reference store has applied.
@@ -58,6 +61,7 @@ impl Oracle {
             applied: AppliedChecker::new(nodes, plan.genesis()),
             acknowledged: AcknowledgedWrites::default(),
             real_time: RealTimeChecker::default(),
+            late_writes: (!plan.has_older_builds()).then(LateWriteChecker::default),
             reference: ReferenceStore::new(),
             chunks: SnapshotChunks::default(),
             reference_slot: Slot::ZERO,
@@ -236,6 +240,17 @@ impl Oracle {
             self.filter(validity::check(&self.commands, &self.ledger, slot, value))?;
             let verdict = exactly_once::on_proposal(&mut self.commands, ballot, value);
             self.filter(verdict)?;
+            if let Value::Commands(batch) = value {
+                let own = batch
+                    .iter()
+                    .map(|command| command.id)
+                    .filter(|id| id.origin == ballot.leader);
+                self.filter(late_writes::on_sent(&self.commands, own))?;
+            }
+            if let Some(checker) = self.late_writes.as_mut().filter(|_| *value != Value::Noop) {
+                let verdict = checker.on_new_value(ballot, slot);
+                self.filter(verdict)?;
+            }
         }
         self.filter(adoption::check(&self.ledger, slot, ballot, value))?;
         Ok(true)
@@ -288,6 +303,18 @@ impl Oracle {
         }) = message
         {
             self.on_proposal(*slot, *ballot, value, tally)?;
+        }
+        if let Message::ReadIndexReply(message::ReadIndexReply { result: Ok(prefix), .. }) = message
+            && let Some(checker) = &mut self.late_writes
+        {
+            let verdict = checker.on_answer(asked, *prefix);
+            self.filter(verdict)?;
+        }
+        if let Message::Forward(forward) = message {
+            self.filter(late_writes::on_sent(
+                &self.commands,
+                forward.commands.iter().map(|command| command.id),
+            ))?;
         }
         if let Message::ForwardRefused(message::ForwardRefused {
             ballot,
@@ -406,6 +433,13 @@ impl Oracle {
     pub(crate) fn on_refused(&mut self, id: CommandId) -> CheckResult {
         let verdict = exactly_once::on_refused(&mut self.commands, id);
         self.filter(verdict)
+    }
+
+    /// Records that a node has been told that the client of a command has gone.
+    pub(crate) fn on_cancelled(&mut self, id: CommandId) {
+        if let Some(facts) = self.commands.get_mut(id) {
+            facts.is_cancelled = true;
+        }
     }
 
     /// Records that a client does not know the outcome of its command.

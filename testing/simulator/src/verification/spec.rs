@@ -374,7 +374,7 @@ impl TlaTrace {
         // Writing to a string cannot fail.
         let _ = write!(
             text,
-            "RunNode == 1 .. {nodes}\nRunBallot == {{{}}} \\ {{0}}\nRunSlot == 1 .. {}\nRunCommand == 1 .. {}\nRunAlpha == {}\n\
+            "RunNode == 1 .. {nodes}\nRunBallot == {{{}}} \\ {{0}}\nRunSlot == 1 .. {}\nRunCommand == 0 .. {}\nRunAlpha == {}\n\
              RunQuorum1 == {}\nRunQuorum2 == {}\nRunChange == {}\n\nRunLog == <<\n    {}\n>>\n\n====\n",
             self.ballots.iter().map(u64::to_string).collect::<Vec<_>>().join(", "),
             self.last_slot,

@@ -92,6 +92,9 @@ pub(crate) struct Process {
     pub(crate) transfers: SnapshotTransfers,
     /// Whether the process believes that its disk has free space.
     pub(crate) may_write: bool,
+    pub(crate) has_paused_values: bool,
+    /// When the last request to take over arrived, on the clock of the process.
+    pub(crate) takeover_requested: Time,
     /// The IDs of the unanswered configuration changes.
     pub(crate) changes: BTreeSet<u64>,
     /// The time of the scheduled wake-up. The next field, `deadline`, is the replica's deadline for which it was

@@ -1,8 +1,8 @@
 //! Mutants of the replies to clients.
 
-use super::ExpectedResult::Killed;
+use super::ExpectedResult::{Elsewhere, Killed};
 use super::{CatalogueEntry, Chapter};
-use crate::verification::checker::Property::{Applied, ExactlyOnce};
+use crate::verification::checker::Property::{Applied, ExactlyOnce, LateWrites};
 
 pub(super) const CLIENTS: Chapter = Chapter {
     title: "Replies to clients",
@@ -75,6 +75,20 @@ done. The first leader's proposal may still be found.",
             change: "The node's edge answers its clients \"refused\" where the core said \"unknown\".",
             outcome: "The same mistake, one layer further out.",
             expected: Killed(ExactlyOnce),
+        },
+        CatalogueEntry {
+            name: "cancelled-resent",
+            title: "Sent again for nobody",
+            change: "A node sends a command again although its client has cancelled it.",
+            outcome: "The command overwrites what the client has written through another node since.",
+            expected: Killed(LateWrites),
+        },
+        CatalogueEntry {
+            name: "withdrawal-ignored",
+            title: "A withdrawal without effect",
+            change: "A leader proposes a forwarded command that its node has withdrawn.",
+            outcome: "A command that waited in a connection takes effect when the partition heals.",
+            expected: Elsewhere(LateWrites),
         },
     ],
 };

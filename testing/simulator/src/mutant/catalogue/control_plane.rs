@@ -3,7 +3,8 @@
 use super::ExpectedResult::{Elsewhere, Killed};
 use super::{CatalogueEntry, Chapter};
 use crate::verification::checker::Property::{
-    ErasedRetired, Liveness, PlacementHolds, QuorumKept, RefusalJustified, Replies, Stable, TargetReached,
+    ErasedRetired, KeepsCommitting, Liveness, PlacementHolds, QuorumKept, RefusalJustified, Replies, Stable,
+    TargetReached,
 };
 
 pub(super) const CONTROL_PLANE: Chapter = Chapter {
@@ -198,6 +199,34 @@ pub(super) const CONTROL_PLANE: Chapter = Chapter {
             change: "A node keeps serving clients although its peers reject its certificate as revoked.",
             outcome: "It stays ready, and gives its data to a token that was revoked while it was down.",
             expected: Elsewhere(Replies),
+        },
+        CatalogueEntry {
+            name: "catalogue-barrier-skipped",
+            title: "A step towards outdated members",
+            change: "A leader changes the members of its keyspace without first catching up in `default`.",
+            outcome: "The step can need a disk whose replacement an administrator has been granted since.",
+            expected: Killed(QuorumKept),
+        },
+        CatalogueEntry {
+            name: "election-unassessed",
+            title: "A leader without a successor",
+            change: "A change that deposes the leader is admitted although no successor can be elected.",
+            outcome: "The core counts a member with a full disk as reachable, so it accepts the change too, and the log stops.",
+            expected: Killed(KeepsCommitting),
+        },
+        CatalogueEntry {
+            name: "late-permit-ignored",
+            title: "A permit after the vote check",
+            change: "A leader does not check its change again after the vote check.",
+            outcome: "The new configuration needs a node that has just been allowed to stop.",
+            expected: Killed(QuorumKept),
+        },
+        CatalogueEntry {
+            name: "change-lock-ignored",
+            title: "Two administrators at once",
+            change: "Conflicting changes of two administrators proceed at the same time.",
+            outcome: "One gives up a disk while the other makes a keyspace depend on it.",
+            expected: Killed(QuorumKept),
         },
     ],
 };

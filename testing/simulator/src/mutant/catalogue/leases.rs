@@ -136,9 +136,8 @@ at which a phase-2 quorum certainly still followed the leader, expressed in the 
             change: "A lease holds when a phase-2 quorum of the configuration of the next slot has granted it, even if another configuration governs later \
 slots.",
             outcome: "As long as members and quorums never change, that is the same. While a change is in progress, a node that knows all slots of the old \
-configuration as chosen is elected by the new members alone. This does not prove it safe: a violation needs a leader that came later, has promises of both \
-configurations, and still works on the old slots while that node has overtaken it, all within one lease. Random faults have not produced it yet.",
-            expected: Survives(&[]),
+configuration as chosen is elected by the new members alone. A leader that still works on the old slots then serves stale reads.",
+            expected: Killed(RealTime),
         },
     ],
 };

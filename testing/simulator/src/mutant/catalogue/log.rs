@@ -1,8 +1,8 @@
 //! Mutants of how a new leader recovers the log.
 
-use super::ExpectedResult::Killed;
+use super::ExpectedResult::{Elsewhere, Killed};
 use super::{CatalogueEntry, Chapter};
-use crate::verification::checker::Property::Agreement;
+use crate::verification::checker::Property::{Agreement, LateWrites};
 
 pub(super) const RECOVERY: Chapter = Chapter {
     title: "Recovering a log",
@@ -38,6 +38,27 @@ without votes, and the candidate fills them.",
             outcome: "Learning a value replaces the acceptor's vote for it, so the report is the last trace of that vote. Reported too low, \
 it loses against a vote for a value that was never chosen. This takes five nodes, a slow disk and a crash: it is the longest example on this page.",
             expected: Killed(Agreement),
+        },
+        CatalogueEntry {
+            name: "old-window-open",
+            title: "The old window stays open",
+            change: "A new leader's horizon ends at the last vote that its phase 1 found.",
+            outcome: "A later election can find a vote that this one missed. A write that timed out long ago then overwrites newer ones.",
+            expected: Killed(LateWrites),
+        },
+        CatalogueEntry {
+            name: "old-window-short",
+            title: "One no-op too few",
+            change: "A new leader's horizon is one slot short.",
+            outcome: "The last proposal of a full window can still take effect later.",
+            expected: Killed(LateWrites),
+        },
+        CatalogueEntry {
+            name: "window-follows-learned",
+            title: "A window that moves without votes",
+            change: "A leader proposes new values up to a window above slots that it has only learned from peers.",
+            outcome: "A deposed leader learns its successor's no-ops, which equal its own, and proposes commands beyond them.",
+            expected: Elsewhere(LateWrites),
         },
     ],
 };

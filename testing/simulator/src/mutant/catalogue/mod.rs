@@ -107,6 +107,12 @@ pub fn entries() -> impl Iterator<Item = &'static CatalogueEntry> {
     CATALOGUE.iter().flat_map(|chapter| chapter.entries)
 }
 
+/// Returns the entries of the mutants that the search over transitions must find.
+#[must_use]
+pub fn transition_entries() -> &'static [CatalogueEntry] {
+    transitions::TRANSITIONS.entries
+}
+
 impl CatalogueEntry {
     /// Returns the entry with this name.
     #[must_use]

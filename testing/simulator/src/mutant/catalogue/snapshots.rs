@@ -1,8 +1,8 @@
 //! Mutants of snapshots.
 
-use super::ExpectedResult::{Elsewhere, Killed, Stuck};
+use super::ExpectedResult::{Killed, Stuck};
 use super::{CatalogueEntry, Chapter};
-use crate::verification::checker::Property::{Evidence, IdenticalState, Liveness, PromisesGrow};
+use crate::verification::checker::Property::{Evidence, IdenticalState, PromisesGrow};
 
 pub(super) const SNAPSHOTS: Chapter = Chapter {
     title: "Snapshots",
@@ -14,7 +14,7 @@ promises and votes of an acceptor are not in it.",
             title: "Always the nearest source",
             change: "Once all available peers have failed to supply a snapshot, only the nearest is asked again.",
             outcome: "If that peer has no state, the node never catches up.",
-            expected: Elsewhere(Liveness),
+            expected: Stuck,
         },
         CatalogueEntry {
             name: "no-snapshot",

@@ -21,6 +21,7 @@ pub(crate) mod exactly_once;
 pub(crate) mod goals;
 pub(crate) mod identical_state;
 pub(crate) mod keyspaces;
+pub(crate) mod late_writes;
 pub(crate) mod lease;
 pub(crate) mod membership;
 pub(crate) mod one_value;
@@ -124,6 +125,10 @@ counted! {
         Stable = "M4 ballots and epochs stop changing",
         /// M5: each log reaches its target, or publishes a blocker whose remedy lets it.
         TargetReached = "M5 each log reaches its target",
+        /// L13, X6: no proposal can take effect after a later leader has answered, and no cancelled command is sent.
+        LateWrites = "L13 no abandoned write returns",
+        /// M10: no automatic or admitted action stops a log that commits.
+        KeepsCommitting = "M10 a log that commits keeps committing",
     }
 }
 

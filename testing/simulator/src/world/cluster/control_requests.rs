@@ -159,6 +159,12 @@ impl Cluster {
         hosts.filter(votes).map(NodeIndex::node).collect()
     }
 
+    /// Returns whether `host` would get a response from `peer`.
+    pub(crate) fn reaches(&self, host: NodeIndex, peer: NodeIndex) -> bool {
+        let is_linked = self.network.is_open(host, peer) && self.network.is_open(peer, host);
+        host == peer || (is_linked && !self.nodes[peer.index()].paused)
+    }
+
     /// Queues a vote check at the leader.
     pub(super) fn accept_vote_check(&mut self, host: NodeIndex, question: &LeaderQuery) {
         let nodes = NodeIndex::all(self.nodes.len()).map(NodeIndex::node).collect();

@@ -75,7 +75,7 @@ impl Cluster {
     }
 
     /// Sets whether a disk has enough free space, and notifies its node of a change.
-    pub(super) fn set_disk_space(&mut self, host: NodeIndex, enough: bool) -> CheckResult {
+    pub(crate) fn set_disk_space(&mut self, host: NodeIndex, enough: bool) -> CheckResult {
         let disk = &mut self.nodes[host.index()].disk;
         disk.full &= !enough;
         if disk.low == enough {

@@ -16,9 +16,9 @@ use crate::verification::coverage::{CoveragePoint, CrashPoint, Fault};
 use crate::world::clock::TrueTime;
 use crate::world::disk::DiskJob;
 
-use super::Cluster;
 use super::control_requests::VOTE_CHECK;
 use super::event::{Event, NodeEvent};
+use super::{Cluster, RunPhase};
 
 impl Cluster {
     /// Handles an event at a node.
@@ -81,6 +81,8 @@ impl Cluster {
             NodeEvent::Stage => self.on_stage(host)?,
             NodeEvent::Serve { request, slot } => self.answer(host, request, Outcome::Read(slot))?,
             NodeEvent::Wake { at } => return self.on_wake(host, at),
+            NodeEvent::DriverInputs if self.phase != RunPhase::Faults => {}
+            NodeEvent::DriverInputs => self.on_driver_inputs(host),
             NodeEvent::Measure => self.on_measure(host),
             NodeEvent::ConnectionLost { peer } => self.step(host, Input::Broken { node: peer.node() }),
             NodeEvent::PortClosed { peer } => self.on_port_closed(host, peer),
@@ -106,6 +108,9 @@ impl Cluster {
         self.change_facts.last_heard.insert((host, from), now);
         self.trace
             .line(|| format!("{now:?} {host} <- {from} {:?}", envelope.message));
+        if let (Message::HandOver(_), Some(process)) = (&envelope.message, self.process(host)) {
+            process.takeover_requested = process.clock.read(now);
+        }
         let bound = self.staleness_bound(host, &envelope.message);
         self.step(host, Input::Receive(envelope));
         self.oracle.filter(self.check_staleness_bound(host, bound))?;
@@ -402,6 +407,7 @@ impl Cluster {
                 self.trace.line(|| format!("               {host} reports {note:?}"));
                 let verdict = self.check_retirement(host, &note);
                 self.oracle.filter(verdict)?;
+                self.oracle.filter(self.check_takeover(host, &note))?;
                 self.on_replica_event(host, &note);
                 self.check_lease(host, &note)
             }

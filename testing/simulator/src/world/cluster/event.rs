@@ -49,6 +49,8 @@ pub(crate) enum NodeEvent {
     Serve { request: RequestId, slot: Slot },
     /// The timer that the process requested fires.
     Wake { at: TrueTime },
+    /// The driver changes its optional inputs.
+    DriverInputs,
     /// The transport has measured its round trips.
     Measure,
     /// The transport reports that messages to or from a peer may have been lost.

@@ -163,7 +163,11 @@ impl Cluster {
         if self.controls_leadership()
             && let Some(leader) = self.await_lasting_leader()?
         {
-            self.drain_leader_under_faults(leader)?;
+            match self.plan.driver.has_lasting_faults {
+                true if self.random.driver.chance(700) => self.check_commit_quorum_suffices(leader)?,
+                true => self.check_stalled_leader_replaced(leader)?,
+                false => self.drain_leader_under_faults(leader)?,
+            }
         }
         Ok(())
     }
@@ -233,6 +237,28 @@ impl Cluster {
                 self.oracle.filter(self.check_candidate(candidate))?;
             }
         }
+        Ok(())
+    }
+
+    /// E15, E16: a successor campaigns only if it could propose, and only while the leader still waits for it.
+    pub(super) fn check_takeover(&self, host: NodeIndex, event: &paxos::Event) -> CheckResult {
+        let (paxos::Event::Called(ballot), Some(process)) = (event, &self.nodes[host.index()].process) else {
+            return Ok(());
+        };
+        if ballot.leader != host.node() {
+            return Ok(());
+        }
+        let age = process.clock.read(self.now).since(process.takeover_requested);
+        ensure!(
+            !process.has_paused_values,
+            Liveness,
+            "{host} takes over with {ballot}, although it cannot propose"
+        );
+        ensure!(
+            age <= self.plan.tuning.election_timeout,
+            Liveness,
+            "{host} takes over with {ballot}, {age:?} after the leader's last request"
+        );
         Ok(())
     }
 

@@ -215,6 +215,7 @@ impl Cluster {
             op: OpId(FIRST_OP_ID + self.task_count),
             payload: digest(&payload),
             late,
+            is_cancelled: false,
             outcome: CommandOutcome::Open,
             proposed: None,
             returned: Vec::new(),

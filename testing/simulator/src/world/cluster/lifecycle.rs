@@ -116,10 +116,11 @@ impl Cluster {
             introduced,
             ..self.options(host, number)
         };
-        let node = &mut self.nodes[host.index()];
-        let log_sizes = node.disk.log_sizes(&recovered);
+        let log_sizes = self.nodes[host.index()].disk.log_sizes(&recovered);
         let mut replica = Replica::new(options, recovered, self.random.process.next_u64(), origin);
         replica.restore_log_sizes(log_sizes);
+        self.prepare_replica(host, &mut replica);
+        let node = &mut self.nodes[host.index()];
         let doom = (node.crash_loop > 0).then(|| {
             node.crash_loop -= 1;
             (
@@ -141,6 +142,8 @@ impl Cluster {
             control: ControlRequests::default(),
             transfers: SnapshotTransfers::default(),
             may_write: true,
+            has_paused_values: false,
+            takeover_requested: origin,
             wake: TrueTime(u64::MAX),
             deadline: (Time::NEVER, WakeReason::Never),
             idle_wakes: 0,
@@ -160,6 +163,7 @@ impl Cluster {
             self.schedule_at_node(self.plan.tuning.heartbeat_interval, host, NodeEvent::Measure);
         }
         self.start_local_reads(host);
+        self.schedule_driver_inputs(host);
         if let Some(holding) = self.plan.client_leases {
             self.schedule_at_node(holding.second / 8, host, NodeEvent::CheckLeases);
         }
@@ -207,8 +211,8 @@ impl Cluster {
             genesis: self.plan.genesis().clone(),
             introduced: None,
             heartbeat_interval: tuning.heartbeat_interval,
-            heartbeats_together: false,
-            founds: false,
+            heartbeats_together: self.plan.driver.heartbeats_together,
+            founds: self.plan.driver.founder == Some(host) && self.nodes[host.index()].introduced.is_none(),
             election_timeout: tuning.election_timeout,
             reluctance: if tuning.reluctant { u32::from(host.0) } else { 0 },
             lease: self.plan.leader_leases.lease.filter(|_| !brings_leases),

@@ -63,13 +63,7 @@ impl Cluster {
             limit,
             Cluster::is_settled,
         )?;
-        self.probe();
-        let limit = (self.now + recovery_timeout, self.trace.events() + MAX_RECOVERY_EVENTS);
-        self.run_until(
-            "every node has served a fresh write and a fresh read",
-            limit,
-            Cluster::is_settled,
-        )?;
+        self.run_probes("every node has served a fresh write and a fresh read")?;
         if self.plan.targets_transitions() {
             let limit = (self.now + recovery_timeout, self.trace.events() + MAX_RECOVERY_EVENTS);
             self.run_until("all journals are trimmed", limit, |cluster| {
@@ -130,6 +124,16 @@ impl Cluster {
             let client = self.clients.len() - 1;
             self.schedule_in(Duration::ZERO, Event::NextOperation { client });
         }
+    }
+
+    /// Checks that every live node serves a write and a read. `what` completes the text of a violation.
+    pub(super) fn run_probes(&mut self, what: &str) -> CheckResult {
+        self.probe();
+        let limit = (
+            self.now + self.recovery_timeout(),
+            self.trace.events() + MAX_RECOVERY_EVENTS,
+        );
+        self.run_until(what, limit, Cluster::is_settled)
     }
 
     /// Runs the checks at the end of a run.
@@ -230,6 +234,10 @@ impl Cluster {
             if core.contains(host.0) {
                 self.resume(host)?;
                 self.restart(host)?;
+                if self.plan.driver.input_interval.is_some() {
+                    self.on_driver_inputs(host);
+                    self.drain(host)?;
+                }
             } else {
                 self.crash(host)?;
             }

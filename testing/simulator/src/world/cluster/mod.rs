@@ -6,13 +6,14 @@
 //! - [`driver`], [`applier`], [`messages`]: a node's events and outputs, its state machine, and its messages.
 //! - [`lifecycle`]: process starts and crashes.
 //! - [`requests`], [`lease_clients`]: the clients' operations and leases.
-//! - [`faults`], [`network`], [`disks`], [`port_hints`]: fault injection.
+//! - [`faults`], [`network`], [`disks`], [`port_hints`], [`driver_inputs`]: fault injection.
 //! - [`leader_leases`]: leader leases and leadership transfers.
 //! - [`admin`], [`control_requests`]: random configuration changes, and the requests of the control plane.
 //! - [`transitions`]: faults at the steps of changes and elections.
 //! - [`leadership`]: drains, slow nodes and home regions.
 //! - [`reports`]: checks of the nodes' verdicts about changes.
 //! - [`liveness`]: the recovery phase, in which the healed nodes must make progress.
+//! - [`lasting_faults`]: progress with a phase-2 quorum alone, or beside a stalled leader.
 //!
 //! A cluster has one log. Nodes with several keyspaces have one cluster per log ([`logs`]).
 
@@ -21,8 +22,10 @@ mod applier;
 pub(crate) mod control_requests;
 mod disks;
 mod driver;
+mod driver_inputs;
 pub(crate) mod event;
 mod faults;
+mod lasting_faults;
 mod leader_leases;
 mod leadership;
 pub(crate) mod lease_clients;
@@ -86,6 +89,7 @@ struct RandomStreams {
     holders: Random,
     lending: Random,
     hints: Random,
+    driver: Random,
 }
 
 /// The phases of a run.
@@ -224,6 +228,7 @@ impl Cluster {
                 process: stream(RandomStream::Process),
                 holders: crate::plan::client_leases::stream(plan.seed).fork(),
                 lending: stream(RandomStream::Lending).fork(),
+                driver: stream(RandomStream::Process).fork(),
                 hints: stream(RandomStream::Network).fork(),
             },
             fault_scheduler: FaultScheduler::new(plan.seed, plan.omitted.clone()),

@@ -303,7 +303,31 @@ impl Cluster {
             }
         }
         self.finish_operation(client, id, OpOutcome::Unknown);
-        Ok(())
+        self.report_cancellation(op.host, id)
+    }
+
+    /// X6: tells the core that the client of an operation has gone.
+    fn report_cancellation(&mut self, host: NodeIndex, op: OpId) -> CheckResult {
+        let node = &mut self.nodes[host.index()];
+        let Some(process) = node
+            .process
+            .as_mut()
+            .filter(|_| !node.paused && !self.plan.is_older_build(host))
+        else {
+            return Ok(());
+        };
+        let Some((&sequence, _)) = process.pending.iter().find(|(_, pending)| pending.op.id == op) else {
+            return Ok(());
+        };
+        process
+            .replica
+            .cancel(process.clock.read(self.now), &[RequestId(sequence)]);
+        self.oracle.on_cancelled(CommandId {
+            origin: host.node(),
+            boot: process.number,
+            sequence,
+        });
+        self.drain(host)
     }
 }
 
@@ -316,6 +340,7 @@ fn facts(op: OpId, asked: &Request) -> Option<CommandFacts> {
         op,
         payload: digest(payload),
         late: false,
+        is_cancelled: false,
         outcome: CommandOutcome::Open,
         proposed: None,
         returned: Vec::new(),

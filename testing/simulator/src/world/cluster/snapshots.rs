@@ -66,6 +66,8 @@ pub(crate) struct SnapshotTransfers {
 enum StagingError {
     #[error("the first piece of this snapshot was not staged")]
     NotStarted,
+    #[error("the snapshot does not fit on the disk")]
+    NoSpace,
     #[error(transparent)]
     Invalid(#[from] SnapshotError),
 }
@@ -135,6 +137,10 @@ impl Cluster {
         (from, count): (u64, u64),
     ) -> CheckResult {
         let (now, idle) = (self.now, self.plan.tuning.election_timeout * IDLE_ELECTION_TIMEOUTS);
+        if wanted.is_none() && self.fails_as_source(host, NodeIndex::of(peer.node)) {
+            self.step(host, Input::SnapshotGone { peer, snapshot: None });
+            return Ok(());
+        }
         let chunk_bytes = self.plan.tuning.chunk_bytes;
         let epoch = self.plan.configuration.epoch();
         let (behind, late) = (
@@ -232,6 +238,7 @@ impl Cluster {
         let Some(chunk) = self.process(host).and_then(next) else {
             return Ok(());
         };
+        let lacks_space = chunk.number == 0 && self.draws_driver_input(200);
         let doomed = (chunk.number == 0).then(|| self.draw_snapshot_crash()).flatten();
         let Some(process) = self.process(host) else {
             return Ok(());
@@ -248,7 +255,13 @@ impl Cluster {
                 payload[at] ^= 0x10;
             }
         }
-        let taken = transfers.stage(&chunk, &payload);
+        let taken = if lacks_space {
+            transfers.staging = None;
+            process.replica.postpone_snapshot(chunk.snapshot);
+            Err(StagingError::NoSpace)
+        } else {
+            transfers.stage(&chunk, &payload)
+        };
         if damaged {
             self.tally.faults.hit(Fault::PieceDamaged);
         }

@@ -27,7 +27,12 @@ const FORCED_PER_MILLE: u32 = 100;
 
 impl MultiLogCluster {
     pub(super) fn administer(&mut self) -> CheckResult {
-        if self.operations.contains_key(&Actor::Administrator) {
+        let last = u8::from(self.plan.driver.has_two_administrators);
+        (0..=last).try_for_each(|number| self.run_administrator(Actor::Administrator(number)))
+    }
+
+    fn run_administrator(&mut self, actor: Actor) -> CheckResult {
+        if self.operations.contains_key(&actor) {
             return Ok(());
         }
         let Some((host, default)) = self.leader(DEFAULT_LOG) else {
@@ -36,7 +41,13 @@ impl MultiLogCluster {
         if (default.keyspaces.issued as usize) < self.plan.keyspaces {
             return self.create_keyspace(host, default.keyspaces.issued as usize + 1);
         }
-        let (command, is_forced) = if self.is_recovering || self.random.below(REPAIR_INTERVAL_ROUNDS) == 0 {
+        let (command, is_forced) = if let Some(end) = self.last_commands_end {
+            let command = self.draw_command(&default).filter(|_| self.now < end);
+            (
+                command.filter(|command| !matches!(command.kind, CommandKind::Delete)),
+                false,
+            )
+        } else if self.is_recovering || self.random.below(REPAIR_INTERVAL_ROUNDS) == 0 {
             let repairs = self.repairs(&default);
             ((!repairs.is_empty()).then(|| self.random.pick(&repairs).clone()), false)
         } else if let Some(command) = self.queued_command.take() {
@@ -47,11 +58,7 @@ impl MultiLogCluster {
             return Ok(());
         };
         let Some(command) = command else { return Ok(()) };
-        self.begin_operation(
-            Actor::Administrator,
-            self.all_hosts(),
-            Operation::Admin { command, is_forced },
-        )
+        self.begin_operation(actor, self.all_hosts(), Operation::Admin { command, is_forced })
     }
 
     /// Proposes the next keyspace, which thus gets the index of its log as its number. A repetition has no effect.

@@ -1,6 +1,7 @@
 //! Executes the decisions of each leader's [`LogController`], and checks the configurations that it proposes.
 
 use std::collections::BTreeSet;
+use std::slice;
 
 use control::controller::{
     Action, Blocker, CatalogueView, LeaderView, LogController, MemberSource, Outcome, Purpose, Reconfiguration,
@@ -8,14 +9,14 @@ use control::controller::{
 use control::leadership::is_removed;
 use paxos::{ChangeRejection, RejectionReason};
 use quorum::goal::ChangeReason;
-use quorum::{Clause, Configuration, Count, Member, NodeId, Proposal, SystemSpec};
+use quorum::{Clause, Configuration, Count, Member, NodeId, Phase, Proposal, SystemSpec, Voters};
 use storage::machine::GoalCommand;
 
 use super::machines::Power;
 use super::{DEFAULT_LOG, MultiLogCluster, catalogue_row, keyspace_name};
 use crate::mutant::Mutant;
 use crate::node_index::NodeIndex;
-use crate::verification::checker::{CheckResult, Violation, goals};
+use crate::verification::checker::{CheckResult, Violation, ensure, goals};
 use crate::verification::coverage::CoveragePoint;
 use crate::world::cluster::control_requests::{LogRequest, LogResponse, RequestHandle};
 use crate::world::cluster::logs::ProcessView;
@@ -26,6 +27,7 @@ pub(super) struct LogExecutor {
     controller: LogController,
     log_request: Option<RequestHandle>,
     catalogue_request: Option<RequestHandle>,
+    catalogue_barrier: Option<RequestHandle>,
     /// The result of the last vote check.
     polled: BTreeSet<NodeId>,
     /// The permits that the core knows.
@@ -45,6 +47,7 @@ impl MultiLogCluster {
                 controller: LogController::new(self.control.controller_timings),
                 log_request: None,
                 catalogue_request: None,
+                catalogue_barrier: None,
                 polled: BTreeSet::new(),
                 in_maintenance: BTreeSet::new(),
             });
@@ -56,6 +59,15 @@ impl MultiLogCluster {
             let result = response.is_success().then_some(());
             (executor.controller).on_catalogue_outcome(result.ok_or_else(|| format!("{response:?}")));
         }
+        let default = executor
+            .catalogue_barrier
+            .and_then(|_| self.logs[DEFAULT_LOG].view(host));
+        let barrier = self.take_response(DEFAULT_LOG, &mut executor.catalogue_barrier);
+        if let Some(response) = &barrier {
+            default.iter().for_each(|default| self.publish_cluster(host, default));
+            let response = default.map_or(&LogResponse::Disconnected, |_| response);
+            executor.controller.on_outcome(to_outcome(response));
+        }
         let catalogue = &self.machines[host.index()].process.published.keyspaces.catalogue;
         if let Some(row) = catalogue.get(keyspace_name(log)).filter(|_| !own.status.healthy) {
             if let Some(command) = executor.controller.step_follower(own.now, own.newest(), row) {
@@ -63,7 +75,9 @@ impl MultiLogCluster {
             }
         } else if !own.leads {
             executor.controller.step_down();
-        } else if self.random.below(self.control.step_interval) == 0 && self.offline_removal.is_none() {
+        } else if barrier.is_some()
+            || (self.random.below(self.control.step_interval) == 0 && self.offline_removal.is_none())
+        {
             self.step_log_controller(log, host, &own, &mut executor)?;
         }
         self.update_condition(log, host, &mut executor)?;
@@ -137,11 +151,19 @@ impl MultiLogCluster {
         if self.plan.has_mutant(Mutant::GoalCountsMaintenance) {
             view.in_maintenance.clear();
         }
-        let actions = executor.controller.step(own.now, &view);
+        let mut actions = executor.controller.step(own.now, &view);
+        if actions.log == Some(Action::CatalogueBarrier) && !self.plan.driver.refreshes_catalogue {
+            executor.controller.on_outcome(Outcome::Done);
+            actions.log = executor.controller.step(own.now, &view).log;
+        }
         view.in_maintenance.clone_from(&published.in_maintenance);
         if let Some(action) = actions.log {
+            let (target, handle) = match action {
+                Action::CatalogueBarrier => (DEFAULT_LOG, &mut executor.catalogue_barrier),
+                _ => (log, &mut executor.log_request),
+            };
             let request = self.prepare_request(log, &view, action, &executor.polled)?;
-            executor.log_request = Some(self.submit(log, host, request)?);
+            *handle = Some(self.submit(target, host, request)?);
         }
         if let Some(command) = actions.catalogue {
             executor.catalogue_request = Some(self.submit(DEFAULT_LOG, host, LogRequest::Propose(command))?);
@@ -157,7 +179,7 @@ impl MultiLogCluster {
         polled: &BTreeSet<NodeId>,
     ) -> Result<LogRequest, Violation> {
         Ok(match action {
-            Action::ReadBarrier => LogRequest::ReadBarrier,
+            Action::ReadBarrier | Action::CatalogueBarrier => LogRequest::ReadBarrier,
             Action::PollVoters(_) => LogRequest::PollVoters,
             Action::Propose(command) => LogRequest::Propose(command),
             Action::Report(report) => LogRequest::Propose(GoalCommand::Report(report).encode()),
@@ -176,12 +198,20 @@ impl MultiLogCluster {
         })
     }
 
-    /// S4, G1, G2: checks a change that a leader makes by itself.
+    /// S4, V6, G1, G2: checks a change that a leader makes by itself.
     fn check_automatic_change(&mut self, log: usize, view: &LeaderView, change: &Reconfiguration) -> CheckResult {
         let (present, next) = (view.present, &change.next);
         let point = match &change.purpose {
             Purpose::Members { cluster, .. } => {
                 self.records[log].followed.on_requested(next, *cluster);
+                let staying = Voters::new(slice::from_ref(next), |node| !view.in_maintenance.contains(&node));
+                ensure!(
+                    staying.has_quorum(Phase::Two),
+                    QuorumKept,
+                    "{:?} cannot commit while {:?} are in maintenance",
+                    next.proposal(),
+                    view.in_maintenance
+                );
                 match view.goal {
                     _ if next.is_same(present) => CoveragePoint::PlacementFenced,
                     Some(_) => CoveragePoint::MembersChangedUnderGoal,
@@ -209,7 +239,7 @@ impl MultiLogCluster {
 fn to_outcome(response: &LogResponse) -> Outcome {
     match response {
         LogResponse::Answered(paxos::Outcome::Refused(RejectionReason::Change(ChangeRejection::Behind { .. }))) => {
-            Outcome::NotReady(Vec::new())
+            Outcome::NotReady
         }
         _ if response.is_success() => response.voters().map_or(Outcome::Done, Outcome::Voters),
         _ => Outcome::Failed(format!("{response:?}")),

@@ -42,6 +42,8 @@ pub(super) enum Power {
     On,
     DrainingUntil(TrueTime),
     OffUntil(TrueTime),
+    /// The machine is off until it gets a new disk.
+    Failed,
 }
 
 /// The state that is lost when the process of `default` exits.
@@ -66,7 +68,7 @@ pub(super) struct PublishedCluster {
 
 impl Machine {
     pub(super) fn is_off(&self) -> bool {
-        matches!(self.power, Power::OffUntil(_))
+        matches!(self.power, Power::OffUntil(_) | Power::Failed)
     }
 }
 
@@ -137,6 +139,13 @@ impl MultiLogCluster {
         (process.history).update(now, default.newest().members(), has_caught_up, has_started);
     }
 
+    /// M9: ends the delay of what a node's keyspaces know about `default`.
+    pub(super) fn publish_cluster(&mut self, host: NodeIndex, default: &ProcessView) {
+        let published = &mut self.machines[host.index()].process.published;
+        published.cluster = Some(default.newest().clone());
+        published.keyspaces = default.keyspaces.clone();
+    }
+
     fn switch_power(&mut self, host: NodeIndex) -> CheckResult {
         match self.machines[host.index()].power {
             Power::DrainingUntil(end) if self.now >= end || self.is_recovering => {
@@ -177,6 +186,10 @@ impl MultiLogCluster {
         }
         self.log_control(|| format!("{host} starts with a new disk"));
         self.lose_keyspaces(host)?;
+        if self.last_commands_end.is_some() {
+            // No scheduled event ends a lasting fault, but the new disk is not full.
+            (0..self.logs.len()).try_for_each(|log| self.in_log(log, |cluster| cluster.set_disk_space(host, true)))?;
+        }
         let machine = &mut self.machines[host.index()];
         (machine.power, machine.copy, machine.is_join_rejected) = (Power::On, None, false);
         let incarnation = admission.member(host.node()).expect("the node is admitted").incarnation;

@@ -10,13 +10,14 @@
 //! | `admin`, `commands`, `placements` | the administrator |
 //! | `operations`, `polling` | requests that need a view of all logs |
 //! | `machines`, `faults`, `offline_removal` | what the logs of a node share, and the faults of that |
-//! | `damage`, `recovery` | the checks that quorums are kept, and that all logs settle at their targets |
+//! | `damage`, `recovery`, `lasting_faults` | the checks that quorums are kept, and that all logs settle and keep committing |
 
 mod admin;
 mod commands;
 mod controllers;
 mod damage;
 mod faults;
+mod lasting_faults;
 mod machines;
 mod maintenance;
 mod offline_removal;
@@ -97,6 +98,8 @@ pub(crate) struct MultiLogCluster {
     /// The time at which the controllers and the administrator next run.
     next_round: TrueTime,
     is_recovering: bool,
+    /// Once faults last: the time until which the administrator runs commands.
+    last_commands_end: Option<TrueTime>,
     /// The log that the last trace line was about.
     traced_log: usize,
     trace: Trace,
@@ -126,6 +129,7 @@ impl MultiLogCluster {
             now: TrueTime::START,
             next_round: TrueTime::START,
             is_recovering: false,
+            last_commands_end: None,
             traced_log: usize::MAX,
             trace: Trace::new(lines_from),
             tally: RunCounters::default(),

@@ -1,13 +1,14 @@
 //! Runs the operations of the administrator and of the nodes, concurrently. Each polls a view at one node, decides
 //! from that view alone, and makes at most one request.
 
+use control::change_lock::{Announcement, LockDecision};
 use control::view::ClusterView;
 use quorum::NodeSet;
 use storage::machine::Reply;
 
 use super::commands::AdminCommand;
 use super::polling::{PollResult, ViewPoll};
-use super::{MultiLogCluster, keyspace_name};
+use super::{DEFAULT_LOG, MultiLogCluster, keyspace_name};
 use crate::node_index::NodeIndex;
 use crate::verification::checker::{CheckResult, Violation};
 use crate::world::cluster::control_requests::{LogRequest, LogResponse, RequestHandle};
@@ -15,7 +16,7 @@ use crate::world::cluster::control_requests::{LogRequest, LogResponse, RequestHa
 /// Who runs an operation. Each runs one at a time.
 #[derive(Copy, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Actor {
-    Administrator,
+    Administrator(u8),
     Node(NodeIndex),
 }
 
@@ -43,8 +44,24 @@ pub(super) struct RunningOperation {
 }
 
 enum OperationStage {
+    /// The command waits for the change lock.
+    Locking {
+        is_announced: bool,
+    },
     Polling(ViewPoll),
     Requested(usize, RequestHandle),
+}
+
+impl RunningOperation {
+    fn announcement(&self, actor: Actor) -> Option<Announcement> {
+        match (actor, &self.operation, &self.stage) {
+            (.., OperationStage::Locking { is_announced: false }) => None,
+            (Actor::Administrator(number), Operation::Admin { command, .. }, _) => {
+                Some(Announcement::new(keyspace_name(command.log), number.into()))
+            }
+            _ => None,
+        }
+    }
 }
 
 impl MultiLogCluster {
@@ -56,15 +73,28 @@ impl MultiLogCluster {
             return Ok(());
         }
         let host = *self.random.pick(&candidates);
-        let stage = OperationStage::Polling(self.begin_poll(host)?);
+        let stage = match actor {
+            Actor::Administrator(_) if self.plan.driver.has_two_administrators => {
+                OperationStage::Locking { is_announced: true }
+            }
+            _ => OperationStage::Polling(self.begin_poll(host)?),
+        };
         self.operations
             .insert(actor, RunningOperation { operation, host, stage });
         Ok(())
     }
 
     pub(super) fn continue_operations(&mut self) -> CheckResult {
-        for (actor, RunningOperation { operation, host, stage }) in std::mem::take(&mut self.operations) {
+        for actor in Vec::from_iter(self.operations.keys().copied()) {
+            let lock = self.decide_lock(actor);
+            let RunningOperation { operation, host, stage } = self.operations.remove(&actor).expect("it is listed");
             let next = match stage {
+                OperationStage::Locking { .. } if lock == Some(LockDecision::Proceed) => {
+                    Some(OperationStage::Polling(self.begin_poll(host)?))
+                }
+                OperationStage::Locking { .. } => Some(OperationStage::Locking {
+                    is_announced: lock != Some(LockDecision::Yield),
+                }),
                 OperationStage::Polling(poll) => match self.continue_poll(poll)? {
                     PollResult::Pending(poll) => Some(OperationStage::Polling(poll)),
                     PollResult::Complete(view) => self.decide(host, &operation, &view)?,
@@ -82,6 +112,19 @@ impl MultiLogCluster {
             self.operations.extend(running);
         }
         Ok(())
+    }
+
+    /// Returns what an actor does with its announcement, given those of the nodes that it reaches.
+    fn decide_lock(&self, actor: Actor) -> Option<LockDecision> {
+        let own = &self.operations[&actor];
+        let announcement = own.announcement(actor)?;
+        let reached = self
+            .operations
+            .iter()
+            .filter(|(_, other)| self.logs[DEFAULT_LOG].reaches(own.host, other.host));
+        Some(announcement.decide(&Vec::from_iter(
+            reached.filter_map(|(actor, other)| other.announcement(*actor)),
+        )))
     }
 
     fn decide(

@@ -46,7 +46,11 @@ impl MultiLogCluster {
             self.in_log(*log, Cluster::probe);
         }
         self.run_until_settled(timeout, Duration::ZERO)?;
-        (served.into_iter()).try_for_each(|log| self.in_log(log, Cluster::run_final_checks))
+        (served.iter()).try_for_each(|log| self.in_log(*log, Cluster::run_final_checks))?;
+        if self.plan.driver.has_lasting_faults {
+            self.run_lasting_faults(&served)?;
+        }
+        Ok(())
     }
 
     /// Runs until every log is idle at its target, and no ballot or epoch has changed for `stable_for`.
