@@ -396,7 +396,7 @@ impl<T: Tables> StateMachine<T> {
         } else {
             self.pending.index_into(&mut batch, &self.shared.changes);
         }
-        let mut changes = self.shared.feed.collect().filter(|_| !opened && !has_spilled);
+        let mut changes = self.shared.feed.collect().filter(|_| !opened);
         self.pending.drain_into(&mut batch, changes.as_mut());
         self.configs.drain_into(&mut batch);
         self.sessions.drain_into(&mut batch);
@@ -430,7 +430,9 @@ impl<T: Tables> StateMachine<T> {
         // Publish the import's progress after the revision, so that a client that is admitted to the newly opened store
         // never sees it empty.
         self.shared.publish_copy_progress(self.copying.progress.as_ref());
-        self.shared.feed.push(before.0, progress.revision.0, changes);
+        self.shared
+            .feed
+            .push(before.0, progress.revision.0, changes, has_spilled);
         Ok(())
     }
 

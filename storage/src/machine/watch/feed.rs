@@ -42,6 +42,8 @@ pub(in crate::machine) struct ChangeBatch {
     pub(super) revision: i64,
     /// The changes, or `None` if they were not collected or were dropped.
     pub(super) changes: Option<Vec<FeedChange>>,
+    /// Whether `changes` lacks the spilled part of a large deletion.
+    pub(super) is_partial: bool,
 }
 
 /// A new version of a key.
@@ -70,7 +72,13 @@ impl ChangeFeed {
     }
 
     /// Queues a published batch.
-    pub(in crate::machine) fn push(&self, after: i64, revision: i64, changes: Option<Vec<FeedChange>>) {
+    pub(in crate::machine) fn push(
+        &self,
+        after: i64,
+        revision: i64,
+        changes: Option<Vec<FeedChange>>,
+        is_partial: bool,
+    ) {
         fence(Ordering::SeqCst);
         if revision == after || !self.wanted.load(Ordering::Acquire) {
             return;
@@ -89,6 +97,7 @@ impl ChangeFeed {
             after,
             revision,
             changes,
+            is_partial,
         };
         if queued as u64 > MAX_QUEUED_BYTES.min(queue.charge.limit() / 2) {
             queue.batches.clear();

@@ -1,5 +1,7 @@
 //! Distributes new events to the live watches.
 
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use super::event::EventBatch;
@@ -7,6 +9,7 @@ use super::feed::{ChangeBatch, FeedChange};
 use super::hub::{WatchHub, remove_live};
 use super::loader::EventLoader;
 use super::mutant::{StorageMutant, mutated};
+use crate::machine::change_index::{self, ChangePosition};
 use crate::machine::record::VersionRecord;
 use crate::tables::{Tables, TablesError};
 
@@ -39,11 +42,13 @@ impl<T: Tables> WatchHub<T> {
             return Ok(());
         }
         let Some(mut changes) = batch.changes else {
-            self.skip(batch.revision);
-            return Ok(());
+            return self.skip(batch.revision);
         };
         if batch.after > self.position {
-            self.skip(batch.after);
+            self.skip(batch.after)?;
+        }
+        if batch.is_partial {
+            self.skip_affected_groups(batch.revision, &changes)?;
         }
         changes.retain(|change| change.revision > self.position);
         changes.sort_unstable_by_key(|change| (change.revision, change.order));
@@ -142,11 +147,48 @@ impl<T: Tables> WatchHub<T> {
 
     /// Skips to `revision` because the changes up to it are not available. All watches that need those changes become
     /// lagging.
-    fn skip(&mut self, revision: i64) {
-        let groups: Vec<u64> = self.groups.all.keys().copied().collect();
-        groups.into_iter().for_each(|group| self.skip_group(group, revision));
+    fn skip(&mut self, revision: i64) -> Result<(), TablesError> {
+        self.skip_affected_groups(revision, &[])?;
         self.position = revision;
-        self.recent.restart(revision + 1);
+        Ok(())
+    }
+
+    /// Skips the groups that watch a change up to `revision` that is not `available`. W2: all other groups stay live,
+    /// because a compaction cancels a lagging watch even if it has missed nothing.
+    fn skip_affected_groups(&mut self, revision: i64, available: &[FeedChange]) -> Result<(), TablesError> {
+        let affected = if self.shared.changes.covers(self.position + 1) {
+            self.find_affected_groups(revision, available)?
+        } else {
+            self.recent.restart(revision + 1);
+            self.groups.all.keys().copied().collect()
+        };
+        affected.into_iter().for_each(|group| self.skip_group(group, revision));
+        Ok(())
+    }
+
+    /// Searches the change index, whose rows after the hub's position are safe from garbage collection.
+    fn find_affected_groups(&self, revision: i64, available: &[FeedChange]) -> Result<BTreeSet<u64>, TablesError> {
+        let available: BTreeSet<_> = available
+            .iter()
+            .map(|change| (change.revision, &change.key[..]))
+            .collect();
+        let (mut affected, mut watching) = (BTreeSet::new(), Vec::new());
+        let from = ChangePosition::start_of(self.position + 1);
+        change_index::scan(&self.shared.tables, from, &mut |change| {
+            if change.position.revision > revision || affected.len() == self.groups.all.len() {
+                return ControlFlow::Break(());
+            }
+            watching.clear();
+            self.groups.watching(change.key, &mut watching);
+            watching.retain(|group| {
+                !affected.contains(group) && self.groups.all[group].topic.wants.selects(change.deleted)
+            });
+            if !watching.is_empty() && !available.contains(&(change.position.revision, change.key)) {
+                affected.extend(watching.iter().copied());
+            }
+            ControlFlow::Continue(())
+        })?;
+        Ok(affected)
     }
 
     /// Makes the watches of one group read their events up to `revision` from the tables.

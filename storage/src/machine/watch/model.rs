@@ -48,6 +48,8 @@ pub(super) enum WatchTestAction {
     Read(usize),
     /// The change feed drops its queued changes.
     DropChanges,
+    /// Spills the deletions of a batch above this size.
+    SpillDeletions(usize),
     /// The node restarts with its own state or a peer's snapshot, and clients reconnect.
     Restart(bool),
     /// The node installs a peer's snapshot, and clients stay connected.
@@ -266,10 +268,11 @@ impl WatchSimulation {
                 }
             }
             WatchTestAction::Read(client) => _ = self.read(client),
+            WatchTestAction::SpillDeletions(bytes) => self.machine.spill_deletions_above(bytes),
             WatchTestAction::DropChanges => {
                 if self.hub.listening {
                     self.hub.shared.feed.take();
-                    self.hub.shared.feed.push(0, now, None);
+                    self.hub.shared.feed.push(0, now, None, false);
                 }
             }
             WatchTestAction::Restart(as_peer) => {

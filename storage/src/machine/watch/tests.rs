@@ -29,6 +29,7 @@ fn steps() -> impl Strategy<Value = Vec<WatchTestAction>> {
         6 => (0..2usize).prop_map(WatchTestAction::Scan),
         8 => client.prop_map(WatchTestAction::Read),
         1 => Just(WatchTestAction::DropChanges),
+        1 => (4..1000usize).prop_map(WatchTestAction::SpillDeletions),
         1 => any::<bool>().prop_map(WatchTestAction::Restart),
         1 => Just(WatchTestAction::InstallSnapshot),
         2 => prop_oneof![0..1500u64, 1500..30_000u64, Just(u64::MAX)].prop_map(WatchTestAction::LimitMemory),
@@ -263,4 +264,29 @@ fn nothing_is_collected_without_watches() {
     assert!(world.machine.shared.feed.collect().is_some());
     world.step(WatchTestAction::ProcessChanges);
     assert!(world.machine.shared.feed.collect().is_none());
+}
+
+#[test]
+fn a_compaction_after_a_large_change_cancels_only_the_watches_that_missed_events() {
+    use WatchTestAction::{CollectGarbage, Compact, Delete, DropChanges, Put, SpillDeletions, Txn, Watch};
+    // The transaction also writes the second watch's key, in the revision of its deletion.
+    for large_change in [
+        [SpillDeletions(4), Delete(0, 1)],
+        [SpillDeletions(4), Txn(0)],
+        [Delete(0, 1), DropChanges],
+    ] {
+        let mut world = WatchSimulation::new();
+        let watches = [
+            Put(0),
+            Watch(0, 0, 0, -1, 4),
+            Watch(1, 1, 0, -1, 4),
+            Watch(1, 3, 4, -1, 4),
+        ];
+        let compaction = [Put(4), Compact(0), CollectGarbage];
+        for step in watches.into_iter().chain(large_change).chain(compaction) {
+            world.step(step);
+        }
+        world.run_until_idle();
+        assert_eq!((world.hub.counts().compacted, world.clients[1].watches.len()), (1, 2));
+    }
 }
