@@ -250,13 +250,14 @@ impl Driver {
             self.report_cancellations();
             let now = self.clock.now();
             let space_before = self.publisher.core_space;
-            let has_applied = internal_inputs.iter().any(|input| matches!(input, Input::Applied(_)));
+            let mut applied = None;
             for input in internal_inputs.drain(..) {
                 if let Input::Space(level) = input {
                     self.publisher.core_space = level;
                 }
                 self.step_timer.observe(&input, &self.slow_requests);
-                if let Input::Applied(_) = input {
+                if let Input::Applied(slot) = input {
+                    applied = Some(slot);
                     self.sample_backup_progress();
                 }
                 if let Input::SnapshotRefused { snapshot } = input
@@ -289,9 +290,13 @@ impl Driver {
             if let Some(slot) = self.drain_outputs()? {
                 return Ok(ExitReason::Install(slot));
             }
+            if let Some(slot) = applied {
+                self.leases.on_applied(slot);
+            }
             if self.publisher.core_space != space_before
                 || self.publisher.has_state_become_complete()
-                || (has_applied && (self.publisher.is_goal_status_stale() || self.publisher.has_initial_sync_ended()))
+                || (applied.is_some()
+                    && (self.publisher.is_goal_status_stale() || self.publisher.has_initial_sync_ended()))
                 || (!is_default && self.publisher.is_import_status_stale())
             {
                 self.publish();
@@ -358,6 +363,7 @@ impl Driver {
                     self.throttle
                         .count_remote_writes(&entry.value, self.publisher.settings.node);
                     self.step_timer.begin_apply(entry.slot);
+                    self.leases.on_chosen(entry.slot);
                     self.memory.record_applied(entry.value.size());
                     self.applier.apply(entry)?;
                 }

@@ -10,6 +10,7 @@ use storage::machine::{Lease, LeaseEvent};
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
+use super::expiry_clock::ExpiryClock;
 use super::query::{LeaseQuery, duration, encode_left, encode_renewals};
 use crate::metrics::LeaseMetrics;
 use crate::requests::RequestHandle;
@@ -29,6 +30,7 @@ pub struct LeaseTable {
     clock: Clock,
     drift_ppm: u32,
     lessor: Mutex<Lessor>,
+    expiry_clock: Mutex<ExpiryClock>,
     metrics: LeaseMetrics,
     /// Provides the node's status, which shows whether the keyspace's migration was rolled back.
     node: OnceLock<RequestHandle>,
@@ -43,6 +45,7 @@ impl LeaseTable {
             clock,
             drift_ppm,
             lessor: Mutex::new(Lessor::new(drift_ppm, PAUSE_THRESHOLD)),
+            expiry_clock: Mutex::new(ExpiryClock::new(clock.now())),
             metrics,
             node: OnceLock::new(),
             first: Notify::new(),
@@ -58,6 +61,7 @@ impl LeaseTable {
 
     /// Resets the table to the leases of a new state. This node is not the leader afterwards.
     pub fn reset(&self, leases: impl Iterator<Item = Lease>) {
+        *self.expiry_clock() = ExpiryClock::new(self.clock.now());
         let mut lessor = self.lessor();
         *lessor = Lessor::new(self.drift_ppm, PAUSE_THRESHOLD);
         let now = self.clock.now();
@@ -88,6 +92,16 @@ impl LeaseTable {
         }
     }
 
+    /// K7: records that an entry was passed to the applier.
+    pub(crate) fn on_chosen(&self, slot: Slot) {
+        self.expiry_clock().on_chosen(self.clock.now(), slot);
+    }
+
+    /// K7: records that the keep-alives that waited for the entries up to `slot` are answered.
+    pub(crate) fn on_applied(&self, slot: Slot) {
+        self.expiry_clock().on_applied(slot);
+    }
+
     /// Waits until the next check for expired leases is due. The wait is longer while no lease exists.
     pub(super) async fn wait_for_next_check(&self) {
         if self.lessor().is_empty() {
@@ -103,17 +117,16 @@ impl LeaseTable {
     /// Answers a lease query, after the core has confirmed that this node is the leader. Returns `None` if the query is
     /// not about leases, or is a renewal after a migration rollback.
     pub fn answer(&self, question: &paxos::LeaderQuery) -> Option<Bytes> {
-        let (ballot, arrived) = (question.ballot, question.arrived);
+        // K7: the TTL starts now, because a client may send its next keep-alive only after this response.
+        let (ballot, now) = (question.ballot, self.clock.now());
         match LeaseQuery::decode(&question.text)? {
             // After a rollback, etcd owns the lease again, and the requesting node may not know that yet.
             LeaseQuery::Renew(_) if self.node.get().is_some_and(|node| node.status().handed_back) => None,
             LeaseQuery::Renew(leases) => {
                 let mut lessor = self.lessor();
-                Some(encode_renewals(
-                    leases.iter().map(|id| lessor.renew(ballot, arrived, *id)),
-                ))
+                Some(encode_renewals(leases.iter().map(|id| lessor.renew(ballot, now, *id))))
             }
-            LeaseQuery::TimeToLive(id) => Some(encode_left(self.lessor().time_to_live(ballot, self.clock.now(), id))),
+            LeaseQuery::TimeToLive(id) => Some(encode_left(self.lessor().time_to_live(ballot, now, id))),
         }
     }
 
@@ -141,7 +154,8 @@ impl LeaseTable {
     }
 
     pub(super) fn take_expired(&self, most: usize) -> Option<(Ballot, Vec<(i64, Slot)>)> {
-        self.lessor().take_expired(self.clock.now(), most)
+        let time = self.expiry_clock().read(self.clock.now());
+        self.lessor().take_expired(time, most)
     }
 
     pub(super) fn retry_expiry(&self, leases: &[(i64, Slot)]) {
@@ -150,6 +164,10 @@ impl LeaseTable {
 
     pub(super) fn count_expired(&self, leases: u64) {
         self.metrics.expired(leases);
+    }
+
+    fn expiry_clock(&self) -> MutexGuard<'_, ExpiryClock> {
+        self.expiry_clock.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn lessor(&self) -> MutexGuard<'_, Lessor> {
@@ -166,6 +184,33 @@ mod tests {
     use status::NodeStatus;
 
     use super::*;
+
+    #[tokio::test]
+    async fn a_lease_does_not_expire_while_its_keep_alives_may_wait_for_the_applier() {
+        let table = LeaseTable::new(
+            Clock::start(),
+            0,
+            std::iter::empty(),
+            LeaseMetrics::new(&Registry::new()),
+        );
+        let (round, leader) = (1, NodeId(1));
+        let ballot = Ballot { round, leader };
+        table.set_leader_ballot(Some(ballot));
+        table.on_chosen(Slot(2));
+        sleep(Duration::from_millis(5)).await;
+        let (id, ttl, born) = (7, 0, Slot(1));
+        table.apply_changes(&[LeaseEvent::Term(ballot), LeaseEvent::Granted(Lease { id, ttl, born })]);
+        assert_eq!(table.take_expired(1), None);
+        table.on_applied(Slot(2));
+        let expired = async {
+            while table.take_expired(1).is_none() {
+                sleep(Duration::from_millis(5)).await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(60), expired)
+            .await
+            .expect("the lease expires");
+    }
 
     #[test]
     fn keep_alives_get_no_response_after_a_migration_rollback() {

@@ -13,6 +13,7 @@
 
 mod client;
 mod expiry;
+mod expiry_clock;
 mod lease_table;
 mod query;
 
