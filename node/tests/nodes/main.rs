@@ -54,6 +54,7 @@ mod relay;
 mod released;
 mod restart;
 mod restored_cluster;
+mod retries;
 mod self_join;
 mod shutdown;
 mod snapshot_install;

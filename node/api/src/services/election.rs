@@ -15,7 +15,7 @@ use storage::machine::{Op, Put, Revision, Txn};
 use tonic::{Request, Response, Status};
 
 use super::convert::key_value;
-use super::lock_queue::{DequeueGuard, created_at};
+use super::lock_queue::created_at;
 use super::open_stream::needs_leader;
 use crate::Api;
 
@@ -25,22 +25,15 @@ type LeaderStream = Pin<Box<dyn Stream<Item = Result<LeaderResponse, Status>> + 
 impl Election for Api {
     async fn campaign(&self, request: Request<CampaignRequest>) -> Result<Response<CampaignResponse>, Status> {
         let (deadline, CampaignRequest { name, lease, value }) = self.admit(request)?;
-        let place = self.enqueue(&name, lease, value.clone(), deadline).await?;
+        let Some((place, revision)) = self.acquire(&name, lease, Some(&value), deadline).await? else {
+            return Err(Status::unknown("election: session is expired"));
+        };
         let leader = LeaderKey {
             name,
-            key: place.key.clone(),
+            key: place.key,
             rev: place.revision,
             lease: place.lease,
         };
-        // If the client is already a candidate, update its value.
-        if place.existing.as_ref().is_some_and(|found| found.value != value) {
-            self.update_candidate(&leader, value, deadline).await?;
-        }
-        let leaving = DequeueGuard::new(self, &place, deadline);
-        let Some(revision) = self.wait_until_first(&place).await? else {
-            return Err(Status::unknown("election: session is expired"));
-        };
-        leaving.disarm();
         Ok(Response::new(CampaignResponse {
             header: Some(self.header(revision)),
             leader: Some(leader),
@@ -101,7 +94,7 @@ impl Election for Api {
     async fn resign(&self, request: Request<ResignRequest>) -> Result<Response<ResignResponse>, Status> {
         let (deadline, ResignRequest { leader }) = self.admit(request)?;
         let LeaderKey { key, rev, .. } = require_leader_key(leader)?;
-        let revision = self.dequeue(key, rev, deadline).await?;
+        let revision = self.dequeue(created_at(&key, rev), deadline).await?;
         Ok(Response::new(ResignResponse {
             header: Some(self.header(revision)),
         }))

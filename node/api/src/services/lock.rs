@@ -1,24 +1,19 @@
 //! `v3lockpb.Lock`: etcd's locks.
 
-use bytes::Bytes;
 use proto::v3lockpb::lock_server::Lock;
 use proto::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
 use storage::machine::DeleteRange;
 use tonic::{Request, Response, Status};
 
-use super::lock_queue::DequeueGuard;
 use crate::Api;
 
 #[tonic::async_trait]
 impl Lock for Api {
     async fn lock(&self, request: Request<LockRequest>) -> Result<Response<LockResponse>, Status> {
         let (deadline, LockRequest { name, lease }) = self.admit(request)?;
-        let place = self.enqueue(&name, lease, Bytes::new(), deadline).await?;
-        let leaving = DequeueGuard::new(self, &place, deadline);
-        let Some(revision) = self.wait_until_first(&place).await? else {
+        let Some((place, revision)) = self.acquire(&name, lease, None, deadline).await? else {
             return Err(Status::unknown("mutex: session is expired"));
         };
-        leaving.disarm();
         Ok(Response::new(LockResponse {
             header: Some(self.header(revision)),
             key: place.key,

@@ -122,11 +122,14 @@ impl Api {
         })
     }
 
-    /// Waits until no earlier entry is left in the queue. Returns the store's revision at that point, or `None` if the
-    /// waiting entry was deleted. No read barrier is needed: this node has applied the creation of the entry, and has
-    /// therefore also applied the creation of all earlier entries.
-    pub(crate) async fn wait_until_first(&self, place: &LockEntry) -> Result<Option<Revision>, Status> {
+    /// Returns the last entry before `place` at `revision`, or in the current local state if that is 0.
+    pub(crate) async fn find_predecessor(
+        &self,
+        place: &LockEntry,
+        revision: i64,
+    ) -> Result<(Option<KeyValue>, Revision), Status> {
         let before = Range {
+            revision,
             range_end: prefix_end(&place.prefix),
             limit: 1,
             sort_order: SortOrder::Descend,
@@ -135,14 +138,13 @@ impl Api {
             max_create_revision: place.revision - 1,
             ..get(place.prefix.clone())
         };
-        loop {
-            let (predecessor, revision) = self.read_first(before.clone()).await?;
-            let Some(predecessor) = predecessor else { break };
-            self.wait_for_change(&predecessor.key, &Bytes::new(), revision).await?;
-        }
+        self.read_first(before).await
+    }
+
+    /// Returns the current version of an entry, unless it was deleted.
+    pub(crate) async fn read_entry(&self, place: &LockEntry) -> Result<(Option<KeyValue>, Revision), Status> {
         let (own, revision) = self.read_first(get(place.key.clone())).await?;
-        let exists = own.is_some_and(|own| own.create_revision == place.revision);
-        Ok(exists.then_some(revision))
+        Ok((own.filter(|own| own.create_revision == place.revision), revision))
     }
 
     /// Returns the first entry of the queue `name`, according to the local state.
@@ -158,14 +160,14 @@ impl Api {
         .await
     }
 
-    /// Deletes a queue entry, if it still exists.
-    pub(crate) async fn dequeue(&self, key: Bytes, revision: i64, deadline: Duration) -> Result<Revision, Status> {
+    /// Deletes the queue entry that `condition` compares, if the condition holds.
+    pub(crate) async fn dequeue(&self, condition: Compare, deadline: Duration) -> Result<Revision, Status> {
         let delete = DeleteRange {
-            key: key.clone(),
+            key: condition.key.clone(),
             ..DeleteRange::default()
         };
         let txn = Txn {
-            compare: vec![created_at(&key, revision)],
+            compare: vec![condition],
             success: vec![Op::DeleteRange(delete)],
             failure: vec![],
         };
@@ -187,48 +189,6 @@ impl Api {
             Ok(read.map(|(_, revision)| (found.into_iter().next(), revision)))
         })
         .await
-    }
-}
-
-/// Removes a queue entry when dropped, to clean up after a client that disconnected while waiting.
-pub(crate) struct DequeueGuard {
-    api: Api,
-    entry: Option<LockEntry>,
-    deadline: Duration,
-}
-
-impl DequeueGuard {
-    pub(crate) fn new(api: &Api, entry: &LockEntry, deadline: Duration) -> DequeueGuard {
-        DequeueGuard {
-            api: api.clone(),
-            entry: Some(entry.clone()),
-            deadline,
-        }
-    }
-
-    /// Disarms the guard. The client gets its response and is now responsible for the entry.
-    pub(crate) fn disarm(mut self) {
-        self.entry = None;
-    }
-}
-
-impl Drop for DequeueGuard {
-    fn drop(&mut self) {
-        let Some(LockEntry { key, revision, .. }) = self.entry.take() else {
-            return;
-        };
-        let (api, deadline) = (self.api.clone(), self.deadline);
-        // Without a runtime, the node is stopping. The entry is then deleted when its lease expires.
-        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-            runtime.spawn(async move {
-                // If the deletion fails, the key is deleted when its lease expires.
-                let leave = |api: Api| {
-                    let key = key.clone();
-                    async move { api.dequeue(key, revision, deadline).await }
-                };
-                let _ = api.run_as_node(leave).await;
-            });
-        }
     }
 }
 

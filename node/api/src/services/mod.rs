@@ -25,6 +25,7 @@ pub(crate) mod health_page;
 pub(crate) mod kv;
 pub(crate) mod lease;
 pub(crate) mod lock;
+mod lock_acquisition;
 pub(crate) mod lock_queue;
 pub(crate) mod maintenance;
 pub(crate) mod open_stream;

@@ -1,0 +1,149 @@
+//! Waits for a lock or an election, and leaves its queue if the call is cancelled.
+//!
+//! All calls with one lease share one key. A node may clean up after a cancelled call at any later time, when a retry
+//! through another node already holds the lock. Two rules make that harmless:
+//!
+//! - A call deletes only the version of the key that it wrote itself, and only if it then had a predecessor.
+//! - Before a call succeeds, it replaces any such version of another call.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use storage::machine::{Compare, CompareTarget, KvError, Op, Put, Revision, Txn};
+use tonic::Status;
+
+use super::lock_queue::{LockEntry, created_at};
+use crate::Api;
+use crate::error::is_kv_error;
+
+/// How the wait for a queue entry has ended.
+enum WaitOutcome {
+    First(Revision),
+    Deleted,
+    /// The entry was that of an earlier call, and was deleted before this call could take it over.
+    NotTakenOver,
+}
+
+impl Api {
+    /// Joins the queue `name`, and waits until no earlier entry is left. Returns the entry and the store's revision, or
+    /// `None` if the entry was deleted. Without a `value`, an existing entry keeps its own.
+    pub(crate) async fn acquire(
+        &self,
+        name: &Bytes,
+        lease: i64,
+        value: Option<&Bytes>,
+        deadline: Duration,
+    ) -> Result<Option<(LockEntry, Revision)>, Status> {
+        loop {
+            let entry = self
+                .enqueue(name, lease, value.cloned().unwrap_or_default(), deadline)
+                .await?;
+            match self.wait_until_first(&entry, value, deadline).await? {
+                WaitOutcome::First(revision) => return Ok(Some((entry, revision))),
+                WaitOutcome::Deleted => return Ok(None),
+                WaitOutcome::NotTakenOver => {}
+            }
+        }
+    }
+
+    /// No read barrier is needed: this node has applied the creation of the entry, and so of all earlier entries.
+    async fn wait_until_first(
+        &self,
+        entry: &LockEntry,
+        value: Option<&Bytes>,
+        deadline: Duration,
+    ) -> Result<WaitOutcome, Status> {
+        let mut written = entry.existing.is_none().then_some(entry.revision);
+        if let Some(existing) = &entry.existing
+            && (value.is_some_and(|value| *value != existing.value)
+                || self.may_be_cleaned_up(entry, existing.mod_revision).await?)
+        {
+            let Some(Revision(revision)) = self.take_over(entry, value, deadline).await? else {
+                return Ok(WaitOutcome::NotTakenOver);
+            };
+            written = Some(revision);
+        }
+        let mut cleanup = DequeueGuard {
+            api: self,
+            entry,
+            mod_revision: None,
+        };
+        while let (Some(predecessor), revision) = self.find_predecessor(entry, 0).await? {
+            cleanup.mod_revision = written;
+            self.wait_for_change(&predecessor.key, &Bytes::new(), revision).await?;
+        }
+        let acquired = match self.read_entry(entry).await? {
+            (Some(own), _)
+                if Some(own.mod_revision) != written && self.may_be_cleaned_up(entry, own.mod_revision).await? =>
+            {
+                self.take_over(entry, value, deadline).await?
+            }
+            (own, revision) => own.map(|_| revision),
+        };
+        cleanup.mod_revision = None;
+        Ok(acquired.map_or(WaitOutcome::Deleted, WaitOutcome::First))
+    }
+
+    /// Returns whether the call that wrote this version of an entry may still delete it.
+    async fn may_be_cleaned_up(&self, entry: &LockEntry, mod_revision: i64) -> Result<bool, Status> {
+        match self.find_predecessor(entry, mod_revision).await {
+            Ok((predecessor, _)) => Ok(predecessor.is_some()),
+            Err(status) if is_kv_error(&status, KvError::Compacted) => Ok(true),
+            Err(status) => Err(status),
+        }
+    }
+
+    /// Writes a new version of an entry, which keeps its place. Returns `None` if the entry no longer exists.
+    async fn take_over(
+        &self,
+        entry: &LockEntry,
+        value: Option<&Bytes>,
+        deadline: Duration,
+    ) -> Result<Option<Revision>, Status> {
+        let put = Put {
+            key: entry.key.clone(),
+            value: value.cloned().unwrap_or_default(),
+            ignore_value: value.is_none(),
+            lease: entry.lease,
+            ..Put::default()
+        };
+        let txn = Txn {
+            compare: vec![created_at(&entry.key, entry.revision)],
+            success: vec![Op::Put(put)],
+            failure: vec![],
+        };
+        self.share.count_write();
+        let (revision, reply) = self.propose_unmetered(txn, deadline).await?;
+        Ok(reply.succeeded.then_some(revision))
+    }
+}
+
+/// Removes a queue entry when dropped, to clean up after a client that disconnected while waiting.
+struct DequeueGuard<'a> {
+    api: &'a Api,
+    entry: &'a LockEntry,
+    /// The version to delete, if any.
+    mod_revision: Option<i64>,
+}
+
+impl Drop for DequeueGuard<'_> {
+    fn drop(&mut self) {
+        // Without a runtime, the node is stopping. The entry is then deleted when its lease expires.
+        let (Some(mod_revision), Ok(runtime)) = (self.mod_revision, tokio::runtime::Handle::try_current()) else {
+            return;
+        };
+        let is_unchanged = Compare {
+            target: CompareTarget::Mod(mod_revision),
+            ..created_at(&self.entry.key, 0)
+        };
+        let api = self.api.clone();
+        runtime.spawn(async move {
+            let leave = |api: Api| {
+                let condition = is_unchanged.clone();
+                async move { api.dequeue(condition, api.inner.default_deadline).await }
+            };
+            // If the deletion fails, the key is deleted when its lease expires.
+            let _ = api.run_as_node(leave).await;
+        });
+    }
+}
