@@ -11,7 +11,7 @@ use engine::requests::{RequestError, TransferError};
 use paxos::{RejectionReason, TransferRejection, UnknownOutcome};
 use resources::limits::THREAD_LIMIT_ADVICE;
 use status::NodeStatus;
-use storage::machine::KvError;
+use storage::machine::{KvError, Revision};
 use tonic::{Code, Status};
 
 use crate::store::StateReadError;
@@ -19,6 +19,18 @@ use crate::store::StateReadError;
 /// The error text that makes etcd's Go client retry a request at its next endpoint. It is the only server error after
 /// which that client also retries writes.
 pub(crate) const RETRY_NEXT_ENDPOINT: &str = "there is no connection available";
+
+/// The code for a write that was applied, but has no response. Some clients repeat a write after UNAVAILABLE, INTERNAL,
+/// UNKNOWN, ABORTED or RESOURCE_EXHAUSTED, and others take OUT_OF_RANGE for a compacted revision.
+pub(crate) const APPLIED_WITHOUT_RESPONSE: Code = Code::FailedPrecondition;
+
+/// X5: returns the error for a write that was applied, but whose response cannot be built or sent.
+pub(crate) fn applied_without_response(revision: Revision, cause: &str) -> Status {
+    Status::new(
+        APPLIED_WITHOUT_RESPONSE,
+        format!("synod: the request was applied at revision {revision}, but its response is unavailable: {cause}"),
+    )
+}
 
 /// Converts an error of the state machine or of request validation.
 #[must_use]

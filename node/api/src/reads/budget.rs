@@ -5,23 +5,26 @@
 //! deadlock. Small responses have a part of the memory to themselves, which they use without a lock.
 //!
 //! While reads wait, the responses of clients that have stopped reading are evicted. A range is evicted early, because
-//! it can be read again when its client continues. Other calls fail.
+//! it can be read again when its client continues. Other calls fail. An applied write that waits also preempts the
+//! read in the overflow slot, even if its client is still reading.
 
-use std::collections::VecDeque;
+mod unsent;
+
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
-use bytes::{Buf, Bytes};
-use futures_util::future::BoxFuture;
+use bytes::Bytes;
 use prometheus::IntGauge;
+use storage::machine::Revision;
 use storage::memory::MemoryAccount;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
 pub(crate) use super::ledger::ConnectionUsage;
 use super::ledger::{Ledger, Placement, Waiter};
+pub(crate) use unsent::UnsentResponse;
 
 /// The size up to which a response is small.
 pub(super) const SMALL_RESPONSE_BYTES: usize = 64 << 10;
@@ -51,9 +54,12 @@ const EVICTION_INTERVAL: Duration = Duration::from_millis(500);
 #[derive(Copy, Clone, Debug)]
 pub(crate) struct QueueFullError;
 
-/// The response was evicted, because its client stopped reading while other reads were waiting.
+/// The response was evicted, because its client read too slowly while others were waiting.
 #[derive(Copy, Clone, Debug)]
-pub(crate) struct EvictedError;
+pub(crate) struct EvictedError {
+    /// The revision of the write, if the response was that of a write.
+    pub(crate) applied_at: Option<Revision>,
+}
 
 type ResponseLedger = Ledger<(ClientBudget, oneshot::Sender<Reservation>)>;
 
@@ -109,6 +115,14 @@ impl ResponseMemory {
             let _ = sender.send(reservation);
         }
         result
+    }
+
+    /// Frees the overflow slot for an applied write that has `waited`, if a read has that slot.
+    fn preempt_read(&self, waited: Duration) {
+        let responses: Vec<_> = lock(&self.evictable).iter().filter_map(Weak::upgrade).collect();
+        for response in responses {
+            lock(&response.state).preempt(waited);
+        }
     }
 
     fn evict_stalled(&self) {
@@ -181,6 +195,7 @@ impl ResponseBudget {
         ClientBudget {
             budget: self.clone(),
             connection: connection.cloned().unwrap_or_default(),
+            applied_at: None,
         }
     }
 }
@@ -190,6 +205,8 @@ impl ResponseBudget {
 pub(crate) struct ClientBudget {
     budget: Arc<ResponseBudget>,
     connection: ConnectionUsage,
+    /// The revision of the call's write, once that is applied.
+    applied_at: Option<Revision>,
 }
 
 /// Removes a waiter from the queue when its read ends or is cancelled.
@@ -205,6 +222,14 @@ impl Drop for QueuePosition<'_> {
 }
 
 impl ClientBudget {
+    /// Returns the budget for the response to a write, which has priority over reads.
+    pub(crate) fn for_applied_write(&self, revision: Revision) -> ClientBudget {
+        ClientBudget {
+            applied_at: Some(revision),
+            ..self.clone()
+        }
+    }
+
     /// Returns a reservation of no bytes.
     pub(crate) fn empty(&self) -> Reservation {
         Reservation {
@@ -234,12 +259,15 @@ impl ClientBudget {
         }
         let memory = &*self.budget.memory;
         let (sender, mut granted) = oneshot::channel();
+        let (is_write, since) = (self.applied_at.is_some(), Instant::now());
+        let max_waiters = if is_write { 2 * MAX_WAITERS } else { MAX_WAITERS };
         let waiter = Waiter {
             connection: self.connection.clone(),
             bytes,
+            is_write,
             reply: (self.clone(), sender),
         };
-        let ticket = memory.update(|ledger| (ledger.waiting() < MAX_WAITERS).then(|| ledger.enqueue(waiter)));
+        let ticket = memory.update(|ledger| (ledger.waiting() < max_waiters).then(|| ledger.enqueue(waiter)));
         let _position = QueuePosition {
             memory,
             ticket: ticket.ok_or(QueueFullError)?,
@@ -248,6 +276,9 @@ impl ClientBudget {
             memory.evict_stalled();
             if let Ok(granted) = timeout(EVICTION_INTERVAL, &mut granted).await {
                 return granted.map_err(|_closed| QueueFullError);
+            }
+            if is_write && !self.connection.0.is_stalled.load(Relaxed) {
+                memory.preempt_read(since.elapsed());
             }
         }
     }
@@ -307,7 +338,7 @@ impl Reservation {
 
     /// Grows the reservation. If there is no room, it is counted at `fallback`, or else remains as it is.
     fn grow_to(&mut self, bytes: usize, fallback: Option<Placement>) -> bool {
-        let ClientBudget { budget, connection } = &self.client;
+        let ClientBudget { budget, connection, .. } = &self.client;
         if self.placement.is_none() && bytes <= SMALL_RESPONSE_BYTES && self.client.try_take_small(bytes - self.bytes) {
             self.record(None, bytes);
             return true;
@@ -337,7 +368,7 @@ impl Reservation {
         if bytes >= self.bytes {
             return;
         }
-        let ClientBudget { budget, connection } = &self.client;
+        let ClientBudget { budget, connection, .. } = &self.client;
         let placement = match self.placement {
             None => {
                 self.client.release_small(self.bytes - bytes);
@@ -371,16 +402,7 @@ impl Reservation {
         self.force(queued_bytes);
         // Reads wait only for memory that is in the ledger.
         let memory = self.placement.map(|_| self.client.budget.memory.clone());
-        let response = Arc::new(UnsentResponse {
-            state: Mutex::new(UnsentChunks {
-                chunks: chunks.into(),
-                queued_bytes,
-                reservation: self,
-                last_read_at: Instant::now(),
-                evicted: false,
-                read_again: None,
-            }),
-        });
+        let response = UnsentResponse::new(chunks, self);
         if let Some(memory) = memory {
             let mut evictable = lock(&memory.evictable);
             if evictable.len() == evictable.capacity() {
@@ -395,92 +417,6 @@ impl Reservation {
 impl Drop for Reservation {
     fn drop(&mut self) {
         self.shrink_to(0);
-    }
-}
-
-/// The unsent chunks of one response.
-pub(crate) struct UnsentResponse {
-    state: Mutex<UnsentChunks>,
-}
-
-struct UnsentChunks {
-    chunks: VecDeque<Bytes>,
-    queued_bytes: usize,
-    /// Covers `chunks`, and the chunk that the connection is sending.
-    reservation: Reservation,
-    /// When the client last took a chunk.
-    last_read_at: Instant,
-    evicted: bool,
-    read_again: Option<RepeatedRead>,
-}
-
-/// A read that has not started, and yields the same bytes as an earlier one unless it fails.
-pub(crate) type RepeatedRead = BoxFuture<'static, Option<Arc<UnsentResponse>>>;
-
-impl UnsentChunks {
-    /// Drops the chunks if the client has stopped reading, and returns whether it has.
-    fn evict_if_stalled(&mut self) -> bool {
-        let timeout = if self.read_again.is_some() {
-            RESUMABLE_STALL_TIMEOUT
-        } else {
-            STALL_TIMEOUT
-        };
-        let is_stalled = self.last_read_at.elapsed() >= timeout;
-        if is_stalled && !std::mem::take(&mut self.chunks).is_empty() {
-            self.evicted = true;
-            self.reservation.client.set_stalled(true);
-        }
-        is_stalled
-    }
-
-    /// Drops all but the last `bytes`.
-    fn keep_last(&mut self, bytes: usize) {
-        while self.queued_bytes > bytes
-            && let Some(chunk) = self.chunks.front_mut()
-        {
-            let dropped = chunk.len().min(self.queued_bytes - bytes);
-            chunk.advance(dropped);
-            self.queued_bytes -= dropped;
-            if chunk.is_empty() {
-                self.chunks.pop_front();
-            }
-        }
-    }
-}
-
-impl UnsentResponse {
-    /// Lets the response survive one eviction. `read_again` is called only if it can be evicted at all.
-    pub(crate) fn allow_resuming(&self, read_again: impl FnOnce() -> RepeatedRead) {
-        let mut state = lock(&self.state);
-        state.read_again = state.reservation.placement.map(|_| read_again());
-    }
-
-    /// Returns the unsent part of an evicted response, if that can be read again.
-    pub(crate) async fn resume(self: Arc<Self>) -> Result<Arc<UnsentResponse>, EvictedError> {
-        let (read_again, unsent_bytes) = {
-            let mut state = lock(&self.state);
-            state.reservation.client.set_stalled(false);
-            (state.read_again.take(), state.queued_bytes)
-        };
-        let response = read_again.ok_or(EvictedError)?.await.ok_or(EvictedError)?;
-        lock(&response.state).keep_last(unsent_bytes);
-        Ok(response)
-    }
-
-    /// Returns the next chunk, and releases the memory of the previous one.
-    pub(crate) fn next(&self) -> Result<Option<Bytes>, EvictedError> {
-        let state = &mut *lock(&self.state);
-        if state.evicted {
-            return Err(EvictedError);
-        }
-        state.reservation.shrink_to(state.queued_bytes);
-        let Some(chunk) = state.chunks.pop_front() else {
-            state.reservation.client.set_stalled(false);
-            return Ok(None);
-        };
-        state.queued_bytes -= chunk.len();
-        state.last_read_at = Instant::now();
-        Ok(Some(chunk))
     }
 }
 

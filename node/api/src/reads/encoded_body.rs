@@ -12,6 +12,7 @@ use hyper::body::{Body, Frame};
 use tonic::{Response, Status};
 
 use super::budget::{EvictedError, UnsentResponse};
+use crate::error::applied_without_response;
 
 type MessageStream = BoxStream<'static, Result<Arc<UnsentResponse>, Status>>;
 
@@ -65,10 +66,13 @@ pub(crate) fn take_encoded<T>(response: &mut Response<T>) -> Option<Arc<UnsentRe
     Some(unsent)
 }
 
-pub(crate) fn eviction_status(_: EvictedError) -> Status {
-    Status::unavailable(
-        "synod: the response was dropped because the client stopped reading while other reads were waiting for memory",
-    )
+pub(crate) fn eviction_status(error: EvictedError) -> Status {
+    const CAUSE: &str =
+        "the response was dropped because the client read too slowly while others were waiting for memory";
+    match error.applied_at {
+        Some(revision) => applied_without_response(revision, CAUSE),
+        None => Status::unavailable(format!("synod: {CAUSE}")),
+    }
 }
 
 /// A response body that sends encoded messages, followed by the trailers.
@@ -92,12 +96,16 @@ impl Body for EncodedBody {
             match self.current.as_ref().map_or(Ok(None), |message| message.next()) {
                 Ok(Some(chunk)) => return Poll::Ready(Some(Ok(Frame::data(chunk)))),
                 Ok(None) => self.current = None,
-                Err(EvictedError) => self.resumed = self.current.take().map(|message| message.resume().boxed()),
+                Err(EvictedError { .. }) => self.resumed = self.current.take().map(|message| message.resume().boxed()),
             }
             if let Some(resumed) = &mut self.resumed {
                 let resumed = ready!(resumed.poll_unpin(cx));
                 (self.resumed, self.ended) = (None, resumed.is_err());
-                self.current = Some(resumed.map_err(eviction_status)?);
+                self.current = Some(match resumed {
+                    // X5: an error of the body would reset the stream, and clients retry after that.
+                    Err(error) if error.applied_at.is_some() => break eviction_status(error),
+                    resumed => resumed.map_err(eviction_status)?,
+                });
                 continue;
             }
             let Some(rest) = &mut self.rest else {

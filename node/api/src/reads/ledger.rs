@@ -8,7 +8,7 @@
 //! One response at a time may be outside the pool, in the *overflow slot*. Waiters get that slot in the order of
 //! arrival, so every response is eventually built, even if it is larger than the pool. A waiter whose connection already
 //! holds as much as it asks for lets some others go first, because its client may have stopped reading. A connection
-//! that is known to have stopped gets only that slot.
+//! that is known to have stopped gets only that slot. The response to an applied write goes before some reads.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -58,6 +58,8 @@ fn size_class(bytes: usize) -> usize {
 pub(super) struct Waiter<T> {
     pub(super) connection: ConnectionUsage,
     pub(super) bytes: usize,
+    /// Whether the response is that of an applied write, which its client cannot request again.
+    pub(super) is_write: bool,
     pub(super) reply: T,
 }
 
@@ -200,7 +202,11 @@ impl<T> Ledger<T> {
             let ConnectionCounters { pooled, is_stalled, .. } = &*waiter.connection.0;
             self.bypasses == MAX_BYPASSES || (pooled.load(Relaxed) < waiter.bytes && !is_stalled.load(Relaxed))
         };
-        let due = self.waiters.iter().find(|(_, waiter)| is_due(waiter));
+        let is_urgent = |waiter: &Waiter<T>| {
+            waiter.is_write && self.bypasses < MAX_BYPASSES && !waiter.connection.0.is_stalled.load(Relaxed)
+        };
+        let urgent = self.waiters.iter().find(|(_, waiter)| is_urgent(waiter));
+        let due = urgent.or_else(|| self.waiters.iter().find(|(_, waiter)| is_due(waiter)));
         let ticket = due.map_or(longest, |(ticket, _)| *ticket);
         self.bypasses = if ticket == longest { 0 } else { self.bypasses + 1 };
         let waiter = self.waiters.remove(&ticket)?;

@@ -61,9 +61,13 @@ impl Api {
             if range.revision <= 0 {
                 range.revision = revision.0;
             }
-            Box::pin(async move {
-                let (encoder, ..) = api.encode_range(&client, &Arc::new(range), until).await.ok()?;
-                encoder.finish(framing, Some(&header), summary).ok()
+            let range = Arc::new(range);
+            Box::new(move || {
+                let (api, client, range) = (api.clone(), client.clone(), range.clone());
+                Box::pin(async move {
+                    let (encoder, ..) = api.encode_range(&client, &range, until).await.ok()?;
+                    encoder.finish(framing, Some(&header), summary).ok()
+                })
             })
         });
         Ok(encoded_response(response))

@@ -9,6 +9,7 @@ use tonic::{Response, Status};
 use super::budget::{ClientBudget, SMALL_RESPONSE_BYTES};
 use super::encoded_body::encoded_response;
 use super::reply_encoder::ReplyEncoder;
+use crate::error::applied_without_response;
 use crate::{Api, AppliedState, StateReadError};
 
 /// The time limit for the reads of an applied write. Until they end, garbage collection cannot pass their revision.
@@ -49,19 +50,17 @@ impl Api {
     ) -> Result<Response<M>, Status> {
         let latest = Instant::now() + DEFERRED_READ_TIMEOUT;
         let until = until.map_or(latest, |until| until.min(latest));
-        let read = self.read_reply_keys(client, Some(until), move |store, pages, wanted| {
+        let client = client.for_applied_write(revision);
+        let read = self.read_reply_keys(&client, Some(until), move |store, pages, wanted| {
             store.read_deferred(&reads, pages, wanted)
         });
         let encoded = read
             .await
             .and_then(|(encoder, ())| encoder.finish(self.header(revision), &reply));
         // X2: the error of the read could look like a rejection of the write.
-        encoded.map(encoded_response).map_err(|error| {
-            Status::unavailable(format!(
-                "synod: the request was applied at revision {revision}, but its response is unavailable: {}",
-                error.message()
-            ))
-        })
+        encoded
+            .map(encoded_response)
+            .map_err(|error| applied_without_response(revision, error.message()))
     }
 
     /// Tries `read` inline, and then on the reader pool until it has enough memory.

@@ -1,11 +1,14 @@
 //! The memory for responses, which all clients and keyspaces share.
 
-use proto::etcdserverpb::RangeRequest;
+use bytes::Bytes;
+use prost::Message;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::range_request::SortTarget;
+use proto::etcdserverpb::{DeleteRangeRequest, RangeRequest};
+use tokio::net::TcpStream;
 use tokio::task::JoinSet;
-use tonic::Status;
 use tonic::transport::Channel;
+use tonic::{Code, Status};
 
 use super::{put_with_retry, retry_until_ok};
 use crate::support::{Cluster, put};
@@ -39,8 +42,7 @@ async fn await_in_flight(cluster: &Cluster, is_done: impl Fn(u64) -> bool) {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn lists_overtake_an_unread_response_and_wait_for_memory_instead_of_failing() {
+async fn start_with_keys() -> Cluster {
     let mut cluster = Cluster::prepare(1, "majority");
     cluster.set("limits.memory_budget=128MiB");
     cluster.bootstrap().await;
@@ -48,6 +50,12 @@ async fn lists_overtake_an_unread_response_and_wait_for_memory_instead_of_failin
     for key in 0..KEYS {
         put_with_retry(&cluster, cluster.members[0].clients, put(&format!("k{key:02}"), &value)).await;
     }
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lists_overtake_an_unread_response_and_wait_for_memory_instead_of_failing() {
+    let (cluster, value) = (start_with_keys().await, "v".repeat(VALUE_BYTES));
 
     // A sorted stream has one message, which stays on the node until the test reads it.
     let (mut slow, mut other) = (connect(&cluster).await, connect(&cluster).await);
@@ -84,4 +92,51 @@ async fn lists_overtake_an_unread_response_and_wait_for_memory_instead_of_failin
         assert!(page.kvs.iter().all(|kv| kv.value == value));
     }
     await_in_flight(&cluster, |bytes| bytes < VALUE_BYTES as u64).await;
+}
+
+/// Deletes all keys with `prev_kv`, stops reading until a list has evicted the response, and returns its status.
+async fn evict_deletion(range_end: String) -> Status {
+    let cluster = start_with_keys().await;
+    let mut other = connect(&cluster).await;
+    let before = other.put(put("a", "")).await.expect("a put").into_inner();
+    let socket = TcpStream::connect(("127.0.0.1", cluster.members[0].clients)).await;
+    let (mut client, connection) = h2::client::handshake(socket.expect("a socket")).await.expect("HTTP/2");
+    tokio::spawn(connection);
+    let head = http::Request::post("http://127.0.0.1/etcdserverpb.KV/DeleteRange")
+        .header("content-type", "application/grpc")
+        .header("te", "trailers");
+    let (response, mut request) = client
+        .send_request(head.body(()).expect("a request"), false)
+        .expect("a stream");
+    let delete = DeleteRangeRequest {
+        key: "k".into(),
+        range_end: range_end.into(),
+        prev_kv: true,
+    };
+    let length = u32::try_from(delete.encoded_len()).expect("a short message");
+    let message = [&[0][..], &length.to_be_bytes(), &delete.encode_to_vec()].concat();
+    request.send_data(Bytes::from(message), true).expect("an open stream");
+    let mut body = response.await.expect("headers").into_body();
+
+    let old_keys = RangeRequest {
+        revision: before.header.expect("a header").revision,
+        ..list(0, SortTarget::Key)
+    };
+    other.range(old_keys).await.expect("a list");
+    while let Some(data) = body.data().await {
+        let bytes = data.expect("no reset").len();
+        body.flow_control().release_capacity(bytes).expect("received bytes");
+    }
+    let trailers = body.trailers().await.expect("no reset").expect("trailers");
+    Status::from_header_map(&trailers).expect("a status")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_applied_write_that_loses_its_response_gets_a_code_that_clients_do_not_retry() {
+    // Only the small request takes the fast path.
+    let (small, large) = tokio::join!(evict_deletion("l".into()), evict_deletion("l".repeat(100_000)));
+    for status in [small, large] {
+        assert_eq!(status.code(), Code::FailedPrecondition, "{status}");
+        assert!(status.message().contains("was applied at revision"), "{status}");
+    }
 }

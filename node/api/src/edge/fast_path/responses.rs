@@ -16,6 +16,7 @@ use super::super::stream_window::INITIAL_WINDOW;
 use super::call::KvReply;
 use super::frame::{self, FrameHeader, INITIAL_WINDOW_SIZE, SETTING_LEN};
 use super::hpack;
+use crate::error::APPLIED_WITHOUT_RESPONSE;
 use crate::reads::budget::{EvictedError, UnsentResponse};
 
 /// The default flow-control window of a connection and of each stream.
@@ -380,12 +381,13 @@ impl ResponseWriter {
         match reply {
             KvReply::Message(message) => respond.chunk = message,
             KvReply::Chunked(chunks) => respond.rest = Some(chunks),
-            KvReply::Error(_) if found.is_resumed => {
+            // X5: an applied write gets trailers instead, because clients retry after a reset.
+            KvReply::Error(status) if found.is_resumed && status.code() != APPLIED_WITHOUT_RESPONSE => {
                 self.streams.remove(&stream);
                 return frame::write_reset(stream, Reason::INTERNAL_ERROR, &mut self.out);
             }
             KvReply::Error(status) => {
-                respond.block = Some(error_headers(status));
+                respond.block = Some(error_headers(status, found.is_resumed));
                 respond.is_error = true;
             }
         }
@@ -429,7 +431,7 @@ impl ResponseWriter {
                 match respond.next() {
                     Ok(true) => continue,
                     Ok(false) => frame::write_headers(frame::END_STREAM, id, TRAILERS, &mut self.out),
-                    Err(EvictedError) => {
+                    Err(EvictedError { .. }) => {
                         self.evicted.extend(respond.rest.take().map(|rest| (id, rest)));
                         (stream.response, stream.is_resumed) = (None, true);
                         return WriteOutcome::StreamBlocked;
@@ -457,10 +459,10 @@ impl ResponseWriter {
     }
 }
 
-/// Returns the header block of an error response.
-fn error_headers(status: Status) -> Bytes {
+/// Returns the header block of an error response, or its trailers if the response `has_begun`.
+fn error_headers(status: Status, has_begun: bool) -> Bytes {
     let refused: http::Response<()> = status.into_http();
-    let mut block = BytesMut::from(&b"\x20\x88"[..]);
+    let mut block = BytesMut::from(if has_begun { &b"\x20"[..] } else { &b"\x20\x88"[..] });
     for (name, value) in refused.headers() {
         block.put_u8(0);
         hpack::write_string(name.as_str().as_bytes(), &mut block);

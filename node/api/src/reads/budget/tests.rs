@@ -1,3 +1,5 @@
+use std::future::ready;
+
 use futures_util::FutureExt;
 use tokio::time::sleep;
 
@@ -175,7 +177,7 @@ async fn frozen_connections_give_way_and_later_get_the_rest_of_their_ranges() {
         let response = client
             .empty()
             .into_response([vec![vec![0; 20 * MIB].into()], chunks(2)].concat());
-        response.allow_resuming(|| async move { Some(client.empty().into_response(chunks(3))) }.boxed());
+        response.allow_resuming(|| Box::new(move || ready(Some(client.empty().into_response(chunks(3)))).boxed()));
         response
     });
     (0..2).for_each(|_| drop(responses[0].next()));
@@ -196,4 +198,46 @@ async fn frozen_connections_give_way_and_later_get_the_rest_of_their_ranges() {
     );
     drop((queued, responses, rest));
     assert_unused(&budget);
+}
+
+/// Waits for the overflow slot as an applied write, while a client slowly reads `response`.
+async fn reserve_for_write(budget: &Arc<ResponseBudget>, response: &UnsentResponse) -> (Reservation, usize) {
+    let client = budget.client(None).for_applied_write(Revision(7));
+    let write = tokio::spawn(async move { client.reserve(LIMIT).await.unwrap() });
+    let mut chunks = 0;
+    while !write.is_finished() {
+        chunks += usize::from(response.next().is_ok());
+        sleep(RESUMABLE_STALL_TIMEOUT / 3).await;
+    }
+    (write.await.unwrap(), chunks)
+}
+
+#[tokio::test(start_paused = true)]
+async fn applied_writes_preempt_a_slow_range_which_still_arrives_completely() {
+    let budget = budget();
+    let (mut range, reader, again) = (respond(&budget, 200), budget.client(None), budget.clone());
+    range.allow_resuming(|| Box::new(move || ready(Some(respond(&again, 200))).boxed()));
+    let mut received = 0;
+    for _ in 0..3 {
+        let mut earlier_read = Box::pin(reader.reserve(LIMIT));
+        assert!(earlier_read.as_mut().now_or_never().is_none());
+        let (write, chunks) = reserve_for_write(&budget, &range).await;
+        assert!(range.next().is_err() && earlier_read.now_or_never().is_none());
+        drop(write);
+        received += chunks;
+        range = range.resume().await.unwrap();
+    }
+    assert_eq!(received + std::iter::from_fn(|| range.next().unwrap()).count(), 200);
+    assert_unused(&budget);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_applied_write_preempts_any_read_but_no_other_write() {
+    let budget = budget();
+    let read = respond(&budget, 200);
+    let (first, _) = reserve_for_write(&budget, &read).await;
+    assert_eq!(read.next().unwrap_err().applied_at, None);
+    let first = first.into_response(vec![Bytes::from(vec![0; MIB]); 200]);
+    let _second = reserve_for_write(&budget, &first).await;
+    assert!(first.next().is_ok());
 }

@@ -1,0 +1,145 @@
+//! A response that is being sent, and that may be evicted and resumed meanwhile.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bytes::{Buf, Bytes};
+use futures_util::future::BoxFuture;
+use tokio::time::Instant;
+
+use super::{EvictedError, Placement, RESUMABLE_STALL_TIMEOUT, Reservation, STALL_TIMEOUT, lock};
+
+/// The unsent chunks of one response.
+pub(crate) struct UnsentResponse {
+    pub(super) state: Mutex<UnsentChunks>,
+}
+
+pub(super) struct UnsentChunks {
+    chunks: VecDeque<Bytes>,
+    queued_bytes: usize,
+    /// Covers `chunks`, and the chunk that the connection is sending.
+    pub(super) reservation: Reservation,
+    /// When the client last took a chunk.
+    last_read_at: Instant,
+    eviction: Option<EvictionCause>,
+    read_again: Option<RepeatedRead>,
+}
+
+#[derive(Copy, Clone, PartialEq, Eq)]
+enum EvictionCause {
+    Stalled,
+    Preempted,
+}
+
+/// Starts a read that yields the same bytes as an earlier one, unless it fails.
+pub(crate) type RepeatedRead = Box<dyn Fn() -> BoxFuture<'static, Option<Arc<UnsentResponse>>> + Send>;
+
+impl UnsentChunks {
+    /// Drops the chunks if the client has stopped reading, and returns whether it has.
+    pub(super) fn evict_if_stalled(&mut self) -> bool {
+        let timeout = if self.read_again.is_some() {
+            RESUMABLE_STALL_TIMEOUT
+        } else {
+            STALL_TIMEOUT
+        };
+        let is_stalled = self.last_read_at.elapsed() >= timeout;
+        if is_stalled && !std::mem::take(&mut self.chunks).is_empty() {
+            self.eviction = Some(EvictionCause::Stalled);
+            self.reservation.client.set_stalled(true);
+        }
+        is_stalled
+    }
+
+    /// Drops a read that is in the overflow slot. If it cannot be resumed, its client must repeat the call, so the
+    /// write must have `waited` longer.
+    pub(super) fn preempt(&mut self, waited: Duration) {
+        if self.reservation.placement == Some(Placement::Overflow)
+            && self.reservation.client.applied_at.is_none()
+            && (self.read_again.is_some() || waited >= STALL_TIMEOUT)
+            && !std::mem::take(&mut self.chunks).is_empty()
+        {
+            self.eviction = Some(EvictionCause::Preempted);
+            self.reservation.shrink_to(0);
+        }
+    }
+
+    fn error(&self) -> EvictedError {
+        let applied_at = self.reservation.client.applied_at;
+        EvictedError { applied_at }
+    }
+
+    /// Drops all but the last `bytes`.
+    fn keep_last(&mut self, bytes: usize) {
+        while self.queued_bytes > bytes
+            && let Some(chunk) = self.chunks.front_mut()
+        {
+            let dropped = chunk.len().min(self.queued_bytes - bytes);
+            chunk.advance(dropped);
+            self.queued_bytes -= dropped;
+            if chunk.is_empty() {
+                self.chunks.pop_front();
+            }
+        }
+    }
+}
+
+impl UnsentResponse {
+    /// `reservation` must have the size of the chunks.
+    pub(super) fn new(chunks: Vec<Bytes>, reservation: Reservation) -> Arc<UnsentResponse> {
+        Arc::new(UnsentResponse {
+            state: Mutex::new(UnsentChunks {
+                chunks: chunks.into(),
+                queued_bytes: reservation.bytes(),
+                reservation,
+                last_read_at: Instant::now(),
+                eviction: None,
+                read_again: None,
+            }),
+        })
+    }
+
+    /// Lets the response survive preemptions, and one stall. `read_again` is called only if it can be evicted at all.
+    pub(crate) fn allow_resuming(&self, read_again: impl FnOnce() -> RepeatedRead) {
+        let mut state = lock(&self.state);
+        state.read_again = state.reservation.placement.map(|_| read_again());
+    }
+
+    /// Returns the unsent part of an evicted response, if that can be read again.
+    pub(crate) async fn resume(self: Arc<Self>) -> Result<Arc<UnsentResponse>, EvictedError> {
+        let (read_again, unsent_bytes, cause, error) = {
+            let mut state = lock(&self.state);
+            state.reservation.client.set_stalled(false);
+            (
+                state.read_again.take(),
+                state.queued_bytes,
+                state.eviction,
+                state.error(),
+            )
+        };
+        let read_again = read_again.ok_or(error)?;
+        let read = read_again();
+        let response = read.await.ok_or(error)?;
+        let mut state = lock(&response.state);
+        state.keep_last(unsent_bytes);
+        state.read_again = (cause == Some(EvictionCause::Preempted)).then_some(read_again);
+        drop(state);
+        Ok(response)
+    }
+
+    /// Returns the next chunk, and releases the memory of the previous one.
+    pub(crate) fn next(&self) -> Result<Option<Bytes>, EvictedError> {
+        let state = &mut *lock(&self.state);
+        if state.eviction.is_some() {
+            return Err(state.error());
+        }
+        state.reservation.shrink_to(state.queued_bytes);
+        let Some(chunk) = state.chunks.pop_front() else {
+            state.reservation.client.set_stalled(false);
+            return Ok(None);
+        };
+        state.queued_bytes -= chunk.len();
+        state.last_read_at = Instant::now();
+        Ok(Some(chunk))
+    }
+}
