@@ -17,6 +17,9 @@ use crate::wire::{Connection, KvOutcome};
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 /// The maximum delay between a response and the next request.
 const MAX_THINK_TIME: Duration = Duration::from_millis(10);
+/// The share of calls that are cancelled unless they end within a random delay, and the maximum of that delay.
+const CANCELLED_PER_MILLE: u32 = 20;
+const MAX_CANCEL_DELAY: Duration = Duration::from_millis(50);
 
 /// Starts the clients. Each exits when the history has no more operations for it.
 pub(crate) fn start(
@@ -59,6 +62,11 @@ async fn run_client(
                 KvClientAction::Finished => return,
             };
             let outcome = match sabotage {
+                None if random.chance(CANCELLED_PER_MILLE) => {
+                    let delay = random.duration_between(Duration::ZERO, MAX_CANCEL_DELAY);
+                    let outcome = tokio::time::timeout(delay, link.request(&job.request)).await;
+                    outcome.unwrap_or_else(|_| KvOutcome::Unknown("cancelled".to_owned()))
+                }
                 None => link.request(&job.request).await,
                 Some(sabotage) => {
                     let outcome = link

@@ -7,16 +7,20 @@ use std::time::{Duration, Instant};
 use test_common::random::Random;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use tokio::time::timeout;
+use tonic::Status;
 
 use crate::cluster::Cluster;
 use crate::node_process::NodeState;
 use crate::sabotage::DeliberateBug;
 use crate::watch_history::{LEASED_PREFIX, WatchHistory};
 use crate::wire::Connection;
-use crate::wire::lease::is_lease_not_found;
+use crate::wire::lease::{HeldLock, is_lease_not_found};
 
 const LEASE_CLIENTS: i64 = 5;
 const RETRY_DELAY: Duration = Duration::from_millis(20);
+/// The maximum time after which a client gives up its first call for the lock.
+const MAX_CANCEL_DELAY: Duration = Duration::from_millis(500);
 /// The lock's key.
 pub(crate) const LOCK_KEY: &str = "lock";
 
@@ -142,7 +146,9 @@ impl LeaseClient {
                 }
                 Err(_) => {}
             }
-            self.hold_lock(lease, &mut connect, random).await;
+            if !self.hold_lock(lease, &mut connect, random).await {
+                break;
+            }
         }
         if random.chance(600) {
             // Without keep-alives the lease expires.
@@ -154,17 +160,41 @@ impl LeaseClient {
         }
     }
 
-    /// Takes the lock, holds it for a moment, and releases it.
-    async fn hold_lock(&self, lease: i64, connect: &mut Connection, random: &mut Random) {
+    /// Waits for the lock, and after a while retries through a random node. The first call is cancelled a little later,
+    /// as if its node had been slow to notice.
+    async fn lock_with_retry(&self, lease: i64, connect: &Connection, random: &mut Random) -> Result<HeldLock, Status> {
+        let [delay, overlap] = [(); 2].map(|()| random.duration_between(Duration::ZERO, MAX_CANCEL_DELAY));
+        let mut first = Box::pin(connect.lock(LOCK_KEY, lease));
+        if let Ok(held) = timeout(delay, &mut first).await {
+            return held;
+        }
+        self.watches.count("locks retried");
+        let other = self.connect(random).await;
+        tokio::join!(timeout(overlap, first), other.lock(LOCK_KEY, lease)).1
+    }
+
+    /// Takes the lock, holds it for a moment, and releases it. Returns `false` if the release may still take effect
+    /// later, so that the lease must not take the lock again.
+    async fn hold_lock(&self, lease: i64, connect: &mut Connection, random: &mut Random) -> bool {
         let held = match self.sabotage {
             Some(DeliberateBug::SharedLock) => connect.lock_without_waiting(LOCK_KEY, lease).await,
+            None if random.chance(500) => self.lock_with_retry(lease, connect, random).await,
             _ => connect.lock(LOCK_KEY, lease).await,
         };
-        let Ok(held) = held else { return };
+        let Ok(held) = held else { return true };
         self.watches.count("locks held");
         self.watches.on_acquired(held.clone());
         tokio::time::sleep(random.duration_between(Duration::ZERO, Duration::from_millis(300))).await;
+        if self.sabotage == Some(DeliberateBug::ReleasedLock) {
+            let _ = connect.unlock(&held).await;
+        }
+        if !self.cluster.plan.has_mixed_versions()
+            && connect.exists(&held.key).await.is_ok_and(|exists| !exists)
+            && connect.leases().await.is_ok_and(|leases| leases.contains(&lease))
+        {
+            self.watches.on_lock_lost(&held);
+        }
         // If this request is lost, the lock is released when the lease ends.
-        let _ = connect.unlock(&held).await;
+        connect.unlock(&held).await.is_ok()
     }
 }

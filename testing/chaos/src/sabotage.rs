@@ -34,6 +34,8 @@ pub(crate) enum DeliberateBug {
     KeptKey,
     /// Clients take the lock without waiting for it
     SharedLock,
+    /// A lock is released while its client holds it
+    ReleasedLock,
     /// Acknowledged keys of a tenant are removed; needs an odd seed
     LostTenantKey,
     /// The backup for the rollback to etcd is taken before writes stop; needs an odd seed, and etcd

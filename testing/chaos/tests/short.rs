@@ -50,6 +50,7 @@ fn a_minute_of_faults_violates_nothing() {
         "leases kept alive",
         "leases ended",
         "locks held",
+        "locks retried",
     ] {
         let times = report["watches_and_leases"][what].as_u64();
         assert!(times > Some(0), "{what}: {report:#}");
@@ -101,6 +102,7 @@ fn every_sabotage_is_detected_and_reported() {
                 "no event is repeated or out of order",
                 "no event is missed",
                 "no lease ends before its time",
+                "a lock is held until it is unlocked or its lease ends",
             ],
         ),
         ("missed-event", &["no event is missed"]),
@@ -112,6 +114,10 @@ fn every_sabotage_is_detected_and_reported() {
         ("early-end", &["no lease ends before its time"]),
         ("kept-key", &["no key of an ended lease stays"]),
         ("shared-lock", &["no two hold a lock at once"]),
+        (
+            "released-lock",
+            &["a lock is held until it is unlocked or its lease ends"],
+        ),
         ("forced-leave", &["no automatic action stops a cluster that commits"]),
         (
             "lost-tenant-key",

@@ -6,6 +6,7 @@
 //! only possible cause.
 
 mod adapting;
+mod cancellation;
 mod quorum_changes;
 mod verdicts;
 
@@ -123,6 +124,9 @@ impl Drills {
                 self.interrupt_admission(&with_first(nodes, *node)).await?;
             }
             return Ok(());
+        }
+        if self.sabotage.is_none() && !self.context.cluster.plan.has_mixed_versions() {
+            self.cancel_calls(&replicas).await?;
         }
         // Self-join grants a node three incarnations per day, so each drill wipes another node.
         let behind = *self.random.pick(&replicas);

@@ -23,6 +23,8 @@ use watchers::WatcherSet;
 /// The prefix of the keys that are attached to a lease.
 pub(crate) const LEASED_PREFIX: &str = "leased/";
 
+pub(crate) const LOCK_RETENTION: &str = "a lock is held until it is unlocked or its lease ends";
+
 /// One change, as a watcher receives it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct WatchEvent {
@@ -140,6 +142,15 @@ impl WatchHistory {
     /// Records that a client has acquired the lock.
     pub(crate) fn on_acquired(&self, held: HeldLock) {
         self.lock().locks.on_acquired(held);
+    }
+
+    /// Reports that the key of a lock has vanished, although its holder has not unlocked it and its lease is alive.
+    pub(crate) fn on_lock_lost(&self, held: &HeldLock) {
+        let text = format!(
+            "{} was acquired at revision {}, and then deleted",
+            held.key, held.revision
+        );
+        self.report(Err(Violation::new(LOCK_RETENTION, text)));
     }
 
     /// Sets the last revision for which there are events.

@@ -81,6 +81,16 @@ impl Connection {
         Ok(())
     }
 
+    /// Like [`Connection::attach`], but sets no deadline, and cancels the call after `delay`.
+    pub(crate) async fn attach_and_cancel(&mut self, key: &str, lease: i64, delay: Duration) {
+        let request = PutRequest {
+            lease,
+            ..put(key, &[1])
+        };
+        // The client does not learn the outcome.
+        let _ = with_timeout(delay, self.client.put(request)).await;
+    }
+
     /// Returns whether the key exists.
     pub(crate) async fn exists(&mut self, key: &str) -> Result<bool, Status> {
         let answer = with_timeout(REQUEST_TIMEOUT, self.client.range(with_deadline(range(key, false)))).await?;
