@@ -76,7 +76,8 @@ impl Api {
             (Some(own), _)
                 if Some(own.mod_revision) != written && self.may_be_cleaned_up(entry, own.mod_revision).await? =>
             {
-                self.take_over(entry, value, deadline).await?
+                // The value stays, because a later call may have proclaimed a newer one.
+                self.take_over(entry, None, deadline).await?
             }
             (own, revision) => own.map(|_| revision),
         };
