@@ -8,6 +8,8 @@ use std::collections::VecDeque;
 
 use paxos::{Slot, Time};
 
+use super::lease_table::PAUSE_THRESHOLD;
+
 /// How many times faster than real time the clock runs while it is behind.
 const CATCH_UP_SPEED: u32 = 2;
 
@@ -38,9 +40,11 @@ impl ExpiryClock {
 
     pub(super) fn read(&mut self, now: Time) -> Time {
         let limit = self.unapplied.front().map_or(now, |(_, chosen_at)| now.min(*chosen_at));
-        self.reading = limit.min(self.reading + now.since(self.read_at) * CATCH_UP_SPEED);
+        let elapsed = now.since(self.read_at);
+        self.reading = limit.min(self.reading + elapsed * CATCH_UP_SPEED);
         self.read_at = now;
-        self.reading
+        // The lessor must see a pause of the process, so that it starts its grace period.
+        if elapsed > PAUSE_THRESHOLD { now } else { self.reading }
     }
 }
 
@@ -56,6 +60,15 @@ mod tests {
         assert_eq!([12, 13, 14].map(|now| clock.read(Time(now)).0), [11; 3]);
         clock.on_applied(Slot(1));
         assert_eq!([15, 16, 17, 18].map(|now| clock.read(Time(now)).0), [13, 15, 17, 18]);
+    }
+
+    #[test]
+    fn an_unapplied_entry_does_not_hide_a_pause_of_the_process() {
+        let mut clock = ExpiryClock::new(Time(0));
+        clock.on_chosen(Time(1), Slot(1));
+        let resumed = Time(0) + PAUSE_THRESHOLD * 2;
+        assert_eq!(clock.read(resumed), resumed);
+        assert_eq!(clock.read(resumed), Time(1));
     }
 
     #[test]

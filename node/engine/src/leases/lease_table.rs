@@ -22,7 +22,7 @@ const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// In normal operation the lessor is called at shorter intervals than this, so a longer gap means that the process was
 /// paused.
-const PAUSE_THRESHOLD: Duration = Duration::from_millis(1500);
+pub(super) const PAUSE_THRESHOLD: Duration = Duration::from_millis(1500);
 
 /// The lessor, shared between threads. The applier reports changes from the log, the driver answers queries at the
 /// leader, and [`expire`](super::expire) collects the expired leases.
