@@ -57,7 +57,8 @@ impl DriverPlan {
         matches!(mutant.rule(), "L13" | "X6" | "E15" | "E16" | "M9" | "M10")
             || matches!(
                 mutant,
-                Mutant::Core(CoreMutant::SnapshotSourcePinned) | Mutant::Control(ControlMutant::ChangeLockIgnored)
+                Mutant::Core(CoreMutant::SnapshotSourcePinned)
+                    | Mutant::Control(ControlMutant::ChangeLockIgnored | ControlMutant::LatePermitIgnored)
             )
     }
 }

@@ -10,6 +10,7 @@ use quorum::{Configuration, Epoch, Member, Proposal, SystemSpec};
 use test_common::random::{Random, RandomStream};
 
 use crate::mutant::Mutant;
+use crate::plan::driver::DriverPlan;
 use crate::plan::fault_scheduler::FaultKind;
 use crate::plan::membership::{configuration, members};
 use crate::plan::swarm::Plan;
@@ -98,8 +99,13 @@ impl ControlPlan {
         let random = &mut Random::new(plan.seed, RandomStream::Goals);
         let timeout = plan.tuning.election_timeout;
         let back_after = timeout * random.magnitude(1, 8) as u32;
+        let longest_interval = if plan.mutant.is_some_and(DriverPlan::is_needed_by) {
+            2
+        } else {
+            32
+        };
         ControlPlan {
-            command_interval: random.magnitude(2, 32),
+            command_interval: random.magnitude(2, longest_interval),
             step_interval: *random.pick(&[1, 1, 2, 3]),
             members_lag: random.magnitude(2, 64),
             catalogue_lag: random.magnitude(1, 32),

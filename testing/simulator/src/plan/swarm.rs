@@ -253,7 +253,10 @@ impl Plan {
         }
         if let Some(mutant) = mutant {
             self.controls_leadership = matches!(mutant.rule(), "E11" | "E12" | "E13" | "E15" | "E16");
-            if !DriverPlan::is_needed_by(mutant) {
+            if DriverPlan::is_needed_by(mutant) {
+                self.driver.has_two_administrators = mutant.rule() == "M1";
+                self.driver.has_lasting_faults = matches!(mutant.rule(), "E15" | "M10");
+            } else {
                 self.driver = DriverPlan::default();
             }
         }

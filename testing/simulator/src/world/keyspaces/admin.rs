@@ -42,11 +42,7 @@ impl MultiLogCluster {
             return self.create_keyspace(host, default.keyspaces.issued as usize + 1);
         }
         let (command, is_forced) = if let Some(end) = self.last_commands_end {
-            let command = self.draw_command(&default).filter(|_| self.now < end);
-            (
-                command.filter(|command| !matches!(command.kind, CommandKind::Delete)),
-                false,
-            )
+            (self.draw_last_command(&default).filter(|_| self.now < end), false)
         } else if self.is_recovering || self.random.below(REPAIR_INTERVAL_ROUNDS) == 0 {
             let repairs = self.repairs(&default);
             ((!repairs.is_empty()).then(|| self.random.pick(&repairs).clone()), false)
@@ -76,7 +72,7 @@ impl MultiLogCluster {
         self.submit(DEFAULT_LOG, host, LogRequest::Propose(payload)).map(drop)
     }
 
-    fn draw_command(&mut self, default: &ProcessView) -> Option<AdminCommand> {
+    pub(super) fn draw_command(&mut self, default: &ProcessView) -> Option<AdminCommand> {
         let random = &mut self.random.fork();
         let host = NodeIndex(random.index(self.plan.nodes()) as u8);
         let (log, keyspace) = (random.index(self.logs.len()), 1 + random.index(self.plan.keyspaces));

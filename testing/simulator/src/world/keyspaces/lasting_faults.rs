@@ -1,13 +1,16 @@
 //! M10: the last phase of some runs. Machines stop or fill their disks for good, so that leaders may have only their
-//! phase-2 quorums. The controllers and the administrator continue, and afterwards every log must still commit.
+//! phase-2 quorums. The controllers and the administrator continue, and afterwards those logs must still commit.
 
+use quorum::Role;
 use storage::machine::{Command, KeyspaceChange};
 
+use super::commands::{AdminCommand, CommandKind, MemberEdit};
 use super::machines::Power;
-use super::{MultiLogCluster, keyspace_name};
+use super::{DEFAULT_LOG, MultiLogCluster, keyspace_name};
 use crate::verification::checker::{CheckResult, ensure};
 use crate::verification::coverage::CoveragePoint;
 use crate::world::cluster::control_requests::LogRequest;
+use crate::world::cluster::logs::ProcessView;
 
 /// In election timeouts: how long the administrator runs commands, the pause in which they take effect, and how long a
 /// log may then take to commit.
@@ -16,7 +19,10 @@ const PAUSE_TIMEOUTS: u32 = 8;
 const COMMIT_TIMEOUTS: u32 = 200;
 
 impl MultiLogCluster {
-    pub(super) fn run_lasting_faults(&mut self, logs: &[usize]) -> CheckResult {
+    pub(super) fn run_lasting_faults(&mut self, served: &[usize]) -> CheckResult {
+        // Few machines could fail if all logs had to keep their quorums.
+        let mut logs = served.to_vec();
+        logs.retain(|log| *log == DEFAULT_LOG || self.random.chance(600));
         // E11 assumes that no fault interrupts a transfer.
         let resting_leader = |log: &usize| self.leader(*log).filter(|(_, own)| own.status.handing_over.is_none());
         let leaders = Vec::from_iter(logs.iter().filter_map(resting_leader).map(|(host, _)| host));
@@ -37,7 +43,7 @@ impl MultiLogCluster {
                 self.machines[host.index()].power = Power::Failed;
             } else {
                 self.log_control(|| format!("the disk of {host} is full"));
-                (logs.iter()).try_for_each(|log| self.in_log(*log, |cluster| cluster.set_disk_space(host, false)))?;
+                (served.iter()).try_for_each(|log| self.in_log(*log, |cluster| cluster.set_disk_space(host, false)))?;
             }
         }
         if logs
@@ -53,6 +59,22 @@ impl MultiLogCluster {
             self.next()?;
         }
         logs.iter().try_for_each(|log| self.check_commits(*log))
+    }
+
+    /// Draws a command for this phase. Many are aimed at a leader, which may have no successor.
+    pub(super) fn draw_last_command(&mut self, default: &ProcessView) -> Option<AdminCommand> {
+        if self.random.chance(750) {
+            return self
+                .draw_command(default)
+                .filter(|command| !matches!(command.kind, CommandKind::Delete));
+        }
+        let log = self.random.index(self.logs.len());
+        let edits = [
+            (log, MemberEdit::SetRole(Role::Acceptor)),
+            (DEFAULT_LOG, MemberEdit::Remove),
+        ];
+        let (changed, edit) = self.random.pick(&edits).clone();
+        Some(CommandKind::Member(self.leader(log)?.0, edit).of(changed))
     }
 
     fn check_commits(&mut self, log: usize) -> CheckResult {
