@@ -187,6 +187,13 @@ fn a_change_starts_over_after_a_rejected_command_or_a_lost_leadership() {
 
 #[test]
 fn a_member_change_needs_the_current_members_of_the_cluster() {
+    assert_kills(ControlMutant::CatalogueBarrierSkipped, || {
+        let mut cluster = TestCluster::new("majority", 3);
+        cluster.resize(4);
+        cluster.default_hangs = true;
+        cluster.run(3);
+        cluster.changes.is_empty()
+    });
     let mut cluster = TestCluster::new("majority", 3);
     cluster.resize(4);
     cluster.run_until(|action| *action == Action::CatalogueBarrier);

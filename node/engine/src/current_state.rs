@@ -48,6 +48,8 @@ struct StateCell {
     visible_slot: Slot,
     /// The slot that a node with a new disk must apply before its state stands for the cluster's.
     required_slot: Slot,
+    /// The prefix that was chosen before this node had its first slot.
+    missed_prefix: Slot,
 }
 
 /// The reason why no state can be read.
@@ -73,16 +75,21 @@ impl StateHandle {
         now.generation += 1;
     }
 
-    /// Updates the slot that a node with a new disk must apply: the change that admitted it, and the first slot if the
-    /// node has missed it. A node of a new cluster that is about to apply the first slot has missed nothing.
+    /// Updates the slot that a node with a new disk must apply: the change that admitted it, and the prefix that it has
+    /// missed by starting late. A node of a new cluster that is about to apply the first slot has missed nothing.
     pub fn update_required_slot(&self, status: &NodeStatus) {
-        let has_missed_first_slot = status.chosen == 0 && status.known_chosen > 0;
-        let required = Slot(status.admitted_in.max(has_missed_first_slot.into()));
-        // A first slot that was missed stays required after it has been fetched.
-        let current = self.read().required_slot;
-        let required = required.max(current.min(Slot(1)));
-        if current != required {
-            self.write().required_slot = required;
+        let now = self.read();
+        // A missed prefix stays required after its first slots have been fetched.
+        let missed = if status.chosen == 0 {
+            Slot(status.known_chosen)
+        } else {
+            now.missed_prefix
+        };
+        let required = Slot(status.admitted_in).max(missed);
+        if (now.missed_prefix, now.required_slot) != (missed, required) {
+            drop(now);
+            let mut now = self.write();
+            (now.missed_prefix, now.required_slot) = (missed, required);
         }
     }
 
@@ -266,5 +273,23 @@ impl StateCell {
 
     fn applied(&self) -> Slot {
         self.reader.as_ref().map_or(self.applied, Reader::applied)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_that_starts_late_needs_more_than_the_no_ops_of_the_first_election() {
+        let state = StateHandle::default();
+        for (chosen, known_chosen, required) in [(0, 0, 0), (0, 900, 900), (256, 950, 900)] {
+            state.update_required_slot(&NodeStatus {
+                chosen,
+                known_chosen,
+                ..NodeStatus::default()
+            });
+            assert_eq!(state.read().required_slot, Slot(required));
+        }
     }
 }

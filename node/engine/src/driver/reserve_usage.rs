@@ -14,6 +14,9 @@ use tracing::warn;
 
 use crate::capacity::WRITE_AMPLIFICATION;
 
+/// Even a no-op needs a key and a ballot, and each election writes a window of them (L13).
+const MIN_RECORD_BYTES: u64 = 48;
+
 /// The disk space that all logs of a node may be about to use. Clones share the same counter.
 #[derive(Clone, Debug, Default)]
 pub struct UnmeasuredBytes(Arc<AtomicU64>);
@@ -81,7 +84,7 @@ impl ReserveUsage {
         let mut written_bytes = self.written_bytes;
         for record in writes.iter().flat_map(|write| &write.records) {
             if let Record::Voted { slot, value, .. } | Record::Learned { slot, value } = record {
-                let (slot, bytes, is_recent) = (*slot, value.size() as u64, true);
+                let (slot, bytes, is_recent) = (*slot, MIN_RECORD_BYTES.max(value.size() as u64), true);
                 self.written.push(WrittenValue { slot, bytes, is_recent });
                 written_bytes += bytes * WRITE_AMPLIFICATION;
             }

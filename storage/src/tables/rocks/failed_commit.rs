@@ -27,15 +27,26 @@ impl RocksTables {
         }
         let unusable = |fault| manifest_error(dir, fault);
         let changes = manifest::last_changes(dir, MAX_CHANGES_PER_COMMIT).map_err(unusable)?;
-        let found = changes.iter().find(|change| {
-            // This needs a temporary directory, which a container may lack. A peer can still supply the state.
-            let shadow = ShadowDirectory::without(dir, change).map_err(unusable);
-            let tables = shadow.and_then(|shadow| RocksTables::open_shadow(dir, shadow));
-            let earlier = tables.and_then(|tables| Ok((tables.owner()?, ApplyProgress::load(&tables)?)));
-            earlier.is_ok_and(|(owner, progress)| owner.is_some() && progress.applied >= trimmed)
-        });
-        let Some(change) = found else { return Err(error) };
-        warn!(%error, "removing the last change from the state's MANIFEST, because its files are missing; no data is lost");
-        change.truncate().map_err(|error| unusable(error.into()))
+        for change in &changes {
+            let shadow = match ShadowDirectory::without(dir, change) {
+                Ok(shadow) => shadow,
+                Err(fault) => {
+                    // A container may lack a temporary directory. A peer can still supply the state.
+                    warn!(cause = %unusable(fault), "cannot try to repair the state; check that TMPDIR is writable");
+                    break;
+                }
+            };
+            let tables = RocksTables::open_shadow(dir, shadow);
+            match tables.and_then(|tables| Ok((tables.owner()?, ApplyProgress::load(&tables)?))) {
+                Ok((Some(_), progress)) if progress.applied >= trimmed => {
+                    warn!(%error, "removing the last change from the state's MANIFEST, because its files are missing; no data is lost");
+                    return change.truncate().map_err(|error| unusable(error.into()));
+                }
+                // C12: an I/O error does not show that the repair is impossible.
+                Err(failure @ TablesError::Engine { .. }) => return Err(failure),
+                _ => {}
+            }
+        }
+        Err(error)
     }
 }

@@ -205,7 +205,7 @@ pub(super) const CONTROL_PLANE: Chapter = Chapter {
             title: "A step towards outdated members",
             change: "A leader changes the members of its keyspace without first catching up in `default`.",
             outcome: "The step can need a disk whose replacement an administrator has been granted since.",
-            expected: Killed(QuorumKept),
+            expected: Elsewhere(QuorumKept),
         },
         CatalogueEntry {
             name: "election-unassessed",
