@@ -36,6 +36,8 @@ pub struct LinkReport {
     pub forwards: bool,
     /// Whether `from` lets a keyspace's traffic pass nodes that are not its members.
     pub allows_any_forwarder: bool,
+    /// Whether `from` uses other forwarders for the keyspaces that may not pass `via`. Older releases do not.
+    pub extra_detours: bool,
 }
 
 /// A link that does not work although both of its nodes run.
@@ -50,6 +52,7 @@ pub struct FailedLink {
     /// The nodes that could forward; empty if `via` is.
     forwarders: BTreeSet<NodeId>,
     allows_any_forwarder: bool,
+    extra_detours: bool,
 }
 
 impl FailedLink {
@@ -134,6 +137,7 @@ impl LinkTable<'_> {
                 .filter_map(|link| link.via)
                 .collect(),
             allows_any_forwarder: self.both(nodes, |link| link.allows_any_forwarder),
+            extra_detours: self.both(nodes, |link| link.extra_detours),
         }
     }
 }

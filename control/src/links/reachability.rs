@@ -33,8 +33,9 @@ impl Reachability {
             let forwarders = link.forwarders.iter().copied();
             let is_permitted =
                 |node: &NodeId| link.allows_any_forwarder || newest.is_some_and(|known| known.member(*node).is_some());
-            // All logs share one detour, so a log that may not use it cannot count on another one.
-            let permitted = forwarders.filter(|node| is_permitted(node) && link.via.iter().all(is_permitted));
+            // In older releases all logs share one detour, so a log that may not use it cannot count on another one.
+            let has_detour = link.extra_detours || link.via.iter().all(is_permitted);
+            let permitted = forwarders.filter(|node| is_permitted(node) && has_detour);
             (link.nodes, permitted.collect())
         });
         Reachability(links.collect())

@@ -25,6 +25,7 @@ pub(crate) fn reports(count: u64, cuts: &[[u64; 2]]) -> Vec<LinkReport> {
         report_age: Duration::ZERO,
         forwards: true,
         allows_any_forwarder: false,
+        extra_detours: false,
     };
     pairs.filter(|(from, to)| from != to).map(report).collect()
 }
@@ -217,4 +218,17 @@ fn a_goal_is_refused_if_no_leader_would_reach_its_quorums() {
         assess(&view, &change).admit(&[]).map_err(|refusal| refusal.risks()),
         Err(vec![Risk::Behind])
     );
+}
+
+#[test]
+fn a_keyspace_counts_on_its_own_forwarder_only_if_both_ends_have_extra_detours() {
+    let view = with_orders(cluster("majority", "baaac"), "majority", "a");
+    for (older, is_separated) in [(5, false), (3, true)] {
+        let mut links = reports(5, &[[2, 3]]);
+        for link in &mut links {
+            link.extra_detours = link.from != NodeId(older);
+        }
+        let paths = Reachability::new(&find_failed(&links), &view.keyspaces[0].configurations);
+        assert_eq!(paths.separated(&BTreeSet::new()).len(), usize::from(is_separated));
+    }
 }

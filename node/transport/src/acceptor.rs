@@ -25,8 +25,9 @@ use super::{
     frames::FrameDecoder,
     handle::SharedState,
     parity::RecoveringStream,
-    quic::{CLOSE_MALFORMED, CLOSE_REFUSED, CLOSE_REPLACED, CLOSE_SHUTDOWN},
+    quic::{CLOSE_MALFORMED, CLOSE_REFUSED, CLOSE_REPLACED, CLOSE_SHUTDOWN, has_protocol},
     rejection::PeerRejection,
+    tls::EXTRA_DETOUR_ALPN,
     validity::NodeCertificate,
     wire::{HELLO_LEN, StreamHello, StreamKind, WireError},
 };
@@ -210,7 +211,11 @@ async fn serve(shared: Arc<SharedState>, peer: NodeId, connection: Connection, i
         return;
     };
     let forwarder = forwarder_of(&connection);
-    if let Some(before) = shared.register_inbound(peer, &connection) {
+    if forwarder.is_some() && has_protocol(&connection, EXTRA_DETOUR_ALPN) {
+        if let Some(link) = shared.link(peer) {
+            link.record_reconnection();
+        }
+    } else if let Some(before) = shared.register_inbound(peer, &connection) {
         // After a renewal or a detour, the peer closes the old connection itself, once its last frames have arrived.
         let may_still_deliver =
             before.remote_address() == connection.remote_address() || forwarder_of(&before).is_some();

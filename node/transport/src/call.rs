@@ -9,7 +9,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quinn::crypto::rustls::HandshakeData;
 use quinn::{
     ClientConfig, ConnectError, Connection, ConnectionError, Endpoint, ReadToEndError, TransportConfig, WriteError,
 };
@@ -201,9 +200,7 @@ async fn connect(
 
 /// Returns whether this connection is a call.
 pub(super) fn is_call(connection: &Connection) -> bool {
-    let data = connection.handshake_data();
-    let data = data.and_then(|data| data.downcast::<HandshakeData>().ok());
-    data.is_some_and(|data| data.protocol.as_deref() == Some(ALPN))
+    super::quic::has_protocol(connection, ALPN)
 }
 
 /// Delivers the request of an incoming call, and sends the response.

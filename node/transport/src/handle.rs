@@ -8,7 +8,7 @@ use std::{
 };
 
 use prometheus::Registry;
-use quinn::{ClientConfig, Connection, Endpoint};
+use quinn::{Connection, Endpoint};
 use quorum::NodeId;
 use tokio::{
     sync::{mpsc, watch},
@@ -46,7 +46,7 @@ pub struct Transport {
 pub(super) struct SharedState {
     pub(super) settings: TransportSettings,
     /// The configuration for dialling, and the certificate in it; replaced when the certificate is renewed.
-    client: RwLock<(ClientConfig, NodeCertificate)>,
+    client: RwLock<(quic::ClientConfigs, NodeCertificate)>,
     pub(super) certificates: CertificateChecker,
     pub(super) local_address: SocketAddr,
     pub(super) metrics: TransportMetrics,
@@ -89,7 +89,7 @@ impl Transport {
         settings.check_identity(&settings.credentials)?;
         let endpoint = quic::endpoint(&settings)?;
         let client = (
-            quic::client_config(&settings.credentials)?,
+            quic::client_configs(&settings.credentials)?,
             settings.credentials.certificate()?,
         );
         let local_address = endpoint.local_addr().map_err(|source| TransportError::Listen {
@@ -252,7 +252,7 @@ impl Transport {
         }
         credentials.verify_chain()?;
         let (client, server) = (
-            (quic::client_config(&credentials)?, credentials.certificate()?),
+            (quic::client_configs(&credentials)?, credentials.certificate()?),
             quic::server_config(settings, &credentials)?,
         );
         *self.shared.client.write().unwrap_or_else(PoisonError::into_inner) = client;
@@ -365,7 +365,7 @@ impl SharedState {
     }
 
     /// Returns the current configuration for dialling, and the certificate in it.
-    pub(super) fn client(&self) -> (ClientConfig, NodeCertificate) {
+    pub(super) fn client(&self) -> (quic::ClientConfigs, NodeCertificate) {
         self.client.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 

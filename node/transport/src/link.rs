@@ -2,16 +2,18 @@
 
 mod dial;
 mod direct;
+mod extra_detours;
 mod heavy_loss;
 mod liveness;
 mod replacement;
 mod rerouting;
 
 use std::{
+    collections::BTreeMap,
     net::SocketAddr,
     pin::pin,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex, MutexGuard, PoisonError, RwLock,
         atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering},
     },
     time::{Duration, Instant},
@@ -77,7 +79,7 @@ pub(super) struct PeerLink {
     /// Whether the peer has rejected this node's certificate as revoked since it last accepted a connection.
     reports_revocation: AtomicBool,
     /// Counts possible message losses between the two nodes.
-    loss_count: AtomicU64,
+    loss_count: Arc<AtomicU64>,
     /// Interrupts the backoff before the next dial.
     retry: Notify,
     /// Notified when the peer is removed.
@@ -90,6 +92,10 @@ pub(super) struct PeerLink {
     pub(super) residency: Arc<Residency>,
     /// Delays the change from a working forwarder to a nearer one.
     forwarder_hold_down: Mutex<HoldDown>,
+    /// The open extra detours, by forwarder.
+    extra_detours: RwLock<BTreeMap<NodeId, Arc<PeerLink>>>,
+    /// Whether this is an extra detour of another link.
+    is_extra_detour: bool,
 }
 
 /// An outbound connection that the peer has accepted.
@@ -135,7 +141,7 @@ impl PeerLink {
             last_version: AtomicU16::new(0),
             rejection: Mutex::new(None),
             reports_revocation: AtomicBool::new(false),
-            loss_count: AtomicU64::new(0),
+            loss_count: Arc::default(),
             retry: Notify::new(),
             removed: Notify::new(),
             status: watch::Sender::new((LinkState::Down, Instant::now())),
@@ -143,6 +149,8 @@ impl PeerLink {
             reconnections: shared.reconnections.clone(),
             residency: shared.detours.residency.clone(),
             forwarder_hold_down: Mutex::default(),
+            extra_detours: RwLock::default(),
+            is_extra_detour: false,
         }
     }
 
@@ -151,7 +159,8 @@ impl PeerLink {
         let drop = if frame.length() > max_frame {
             DropReason::TooLong
         } else {
-            match self.queues[class.index()].push(frame) {
+            let extra = self.find_extra_detour(frame.scope);
+            match extra.as_deref().unwrap_or(self).queues[class.index()].push(frame) {
                 PushOutcome::Queued => return true,
                 PushOutcome::Full => DropReason::Full,
                 PushOutcome::Closed => DropReason::Disconnected,
@@ -300,6 +309,7 @@ impl PeerLink {
     pub(super) async fn run(self: Arc<Self>, shared: Arc<SharedState>) {
         tokio::select! {
             () = self.stay_connected(&shared) => {}
+            () = self.keep_extra_detours(&shared) => {}
             () = self.removed.notified() => {
                 if let Some(outbound) = self.outbound().take() {
                     outbound.connection.close(CLOSE_SHUTDOWN, b"no longer a peer");
@@ -376,23 +386,7 @@ impl PeerLink {
         };
         let probe = is_direct.then(|| PortProbe::open(shared.local_address, address));
         let probe = probe.flatten().map(Arc::new);
-        let (mut writers, mut in_use) = (JoinSet::new(), Vec::new());
-        for (class, stream) in TrafficClass::STREAMS.into_iter().zip(streams) {
-            self.queues[class.index()].open();
-            // Encrypted packets do not compress.
-            let packs = outbound.version >= PACKING_SINCE && class != TrafficClass::Detour;
-            let (sender, replaced) = oneshot::channel();
-            in_use.push(sender);
-            writers.spawn(write(
-                self.clone(),
-                class,
-                stream,
-                connection.clone(),
-                packs,
-                probe.clone(),
-                replaced,
-            ));
-        }
+        let (mut writers, in_use) = self.start_writers(outbound, streams, probe.as_ref());
         self.publish(outbound);
 
         let stopping = if is_direct {
@@ -450,6 +444,33 @@ impl PeerLink {
             self.report_disconnect(shared, &error);
         }
         None
+    }
+
+    /// Opens the queues, and starts a writer for each stream. A writer finishes when its sender is dropped.
+    fn start_writers(
+        self: &Arc<Self>,
+        outbound: &OutboundConnection,
+        streams: Vec<SendStream>,
+        probe: Option<&Arc<PortProbe>>,
+    ) -> (JoinSet<()>, Vec<oneshot::Sender<()>>) {
+        let (mut writers, mut in_use) = (JoinSet::new(), Vec::new());
+        for (class, stream) in TrafficClass::STREAMS.into_iter().zip(streams) {
+            self.queues[class.index()].open();
+            // Encrypted packets do not compress.
+            let packs = outbound.version >= PACKING_SINCE && class != TrafficClass::Detour;
+            let (sender, replaced) = oneshot::channel();
+            in_use.push(sender);
+            writers.spawn(write(
+                self.clone(),
+                class,
+                stream,
+                outbound.connection.clone(),
+                packs,
+                probe.cloned(),
+                replaced,
+            ));
+        }
+        (writers, in_use)
     }
 
     async fn open_streams(

@@ -129,10 +129,26 @@ fn endpoint_config() -> EndpointConfig {
     config
 }
 
-/// Returns the TLS part of the configuration for dialling. [`with_transport_config`] adds the rest.
-pub(super) fn client_config(credentials: &Credentials) -> Result<ClientConfig, TransportError> {
-    let crypto: QuicClientConfig = credentials.client(super::tls::ALPN)?;
-    Ok(ClientConfig::new(Arc::new(crypto)))
+/// The TLS parts of the configurations for dialling. [`with_transport_config`] adds the rest.
+#[derive(Clone, Debug)]
+pub(super) struct ClientConfigs {
+    pub(super) link: ClientConfig,
+    pub(super) extra_detour: ClientConfig,
+}
+
+pub(super) fn client_configs(credentials: &Credentials) -> Result<ClientConfigs, TransportError> {
+    let config = |crypto: QuicClientConfig| ClientConfig::new(Arc::new(crypto));
+    Ok(ClientConfigs {
+        link: config(credentials.client(super::tls::ALPN)?),
+        extra_detour: config(credentials.client(super::tls::EXTRA_DETOUR_ALPN)?),
+    })
+}
+
+/// Returns whether the connection has negotiated this ALPN protocol.
+pub(super) fn has_protocol(connection: &quinn::Connection, protocol: &[u8]) -> bool {
+    let data = connection.handshake_data();
+    let data = data.and_then(|data| data.downcast::<quinn::crypto::rustls::HandshakeData>().ok());
+    data.is_some_and(|data| data.protocol.as_deref() == Some(protocol))
 }
 
 /// Adds the transport settings for a path with this packet ordering to `config`.

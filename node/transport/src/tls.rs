@@ -20,6 +20,8 @@ use super::{CredentialsError, Identity, NodeCertificate, TransportError};
 
 /// The ALPN protocol of peer connections. The handshake fails with any unknown protocol.
 pub(super) const ALPN: &[u8] = b"synod-peer";
+/// The ALPN protocol of a detour that a peer uses in addition to its connection.
+pub(super) const EXTRA_DETOUR_ALPN: &[u8] = b"synod-extra-detour";
 
 /// A node's certificate chain and key, and the CA certificates that it trusts for its peers.
 #[derive(Debug)]
@@ -96,7 +98,7 @@ impl Credentials {
             .with_client_cert_verifier(self.verifier()?)
             .with_single_cert(self.chain.clone(), self.key.clone_key())
             .map_err(tls)?;
-        config.alpn_protocols = vec![ALPN.to_vec(), super::call::ALPN.to_vec()];
+        config.alpn_protocols = vec![ALPN.to_vec(), EXTRA_DETOUR_ALPN.to_vec(), super::call::ALPN.to_vec()];
         config.send_tls13_tickets = 0;
         QuicServerConfig::try_from(config).map_err(tls)
     }

@@ -271,6 +271,37 @@ async fn the_frames_of_a_log_pass_only_its_members() {
 }
 
 #[tokio::test]
+async fn logs_without_a_common_forwarder_each_take_their_own_detour() {
+    let mut mesh = Mesh::start_cut(5, |_, _| {}).await;
+    for (log, members) in [(6, &[1, 2, 3][..]), (7, &[1, 2, 3]), (8, &[1, 2, 4, 5]), (9, &[1, 2])] {
+        for node in [1, 2] {
+            mesh.transport(node)
+                .set_log_members(log, members.iter().copied().map(NodeId).collect());
+        }
+    }
+    mesh.wait_for(via(3)).await;
+    mesh.deliver(frame_of_log(8, "extra")).await;
+    mesh.deliver(frame_of_log(7, "main")).await;
+    let reaches = || [7, 8, 9].map(|log| mesh.transport(2).reaches(NodeId(1), log)) == [true, true, false];
+    until("both detours on the way back", reaches).await;
+
+    mesh.relay.cut(NodeId(5), NodeId(2));
+    mesh.deliver(frame_of_log(8, "the other forwarder")).await;
+    mesh.relay.cut(NodeId(4), NodeId(2));
+    until("the log to be cut off", || !mesh.transport(1).reaches(NodeId(2), 8)).await;
+    mesh.transport(1)
+        .send(NodeId(2), TrafficClass::Bulk, frame_of_log(8, "dropped"));
+    assert!(
+        !mesh
+            .deliver(frame_of_log(7, "last"))
+            .await
+            .contains(&Bytes::from("dropped"))
+    );
+    mesh.relay.heal(NodeId(1), NodeId(2));
+    mesh.deliver(frame_of_log(8, "direct")).await;
+}
+
+#[tokio::test]
 async fn a_shutdown_delivers_the_last_frames_over_a_detour() {
     let mut mesh = Mesh::start_cut(3, |_, _| {}).await;
     mesh.wait_for(via(3)).await;

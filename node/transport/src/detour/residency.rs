@@ -42,10 +42,12 @@ impl Residency {
         }
     }
 
-    /// Returns the number of logs that this node shares with `peer`, and whose frames may not pass `forwarder`.
-    pub(crate) fn count_blocked(&self, peer: NodeId, forwarder: NodeId) -> usize {
+    /// Returns the number of logs that this node shares with `peer`, and whose frames may pass none of `forwarders`.
+    pub(crate) fn count_blocked(&self, peer: NodeId, forwarders: &[NodeId]) -> usize {
         let logs = self.members.read().unwrap_or_else(PoisonError::into_inner);
-        let is_blocked = |members: &&BTreeSet<NodeId>| members.contains(&peer) && !members.contains(&forwarder);
+        let is_blocked = |members: &&BTreeSet<NodeId>| {
+            members.contains(&peer) && !forwarders.iter().any(|node| members.contains(node))
+        };
         logs.values().filter(is_blocked).count()
     }
 
@@ -70,12 +72,15 @@ impl Transport {
     /// Sets the nodes through which frames with the scope [`FrameScope::Log`] may take a detour. An empty set removes
     /// the log.
     pub fn set_log_members(&self, log: u64, members: BTreeSet<NodeId>) {
-        for added in self.shared.detours.residency.set_members(log, members) {
-            for link in self.shared.members() {
-                if link.forwarder() == Some(added) {
-                    // The log's frames were dropped until now.
-                    link.record_reconnection();
-                }
+        let added = self.shared.detours.residency.set_members(log, members);
+        if added.is_empty() {
+            return;
+        }
+        for link in self.shared.members() {
+            let is_added = |forwarder| added.contains(&forwarder);
+            if link.forwarder().is_some_and(is_added) || link.find_extra_detour(FrameScope::Log(log)).is_some() {
+                // The log's frames may have been dropped until now.
+                link.record_reconnection();
             }
         }
     }
@@ -83,7 +88,10 @@ impl Transport {
     /// Returns whether there is a connection to this peer that may carry the frames of `log`.
     pub fn reaches(&self, to: NodeId, log: u64) -> bool {
         let permits = |forwarder| self.shared.detours.residency.permits(FrameScope::Log(log), forwarder);
-        (self.shared.link(to)).is_some_and(|link| link.is_connected() && link.forwarder().is_none_or(permits))
+        (self.shared.link(to)).is_some_and(|link| {
+            link.is_connected()
+                && (link.forwarder().is_none_or(permits) || link.find_extra_detour(FrameScope::Log(log)).is_some())
+        })
     }
 }
 
@@ -104,8 +112,8 @@ mod tests {
             assert_eq!(permits(FrameScope::Log(8), 3), outside, "an unknown log");
             assert!(permits(FrameScope::Log(1), 4) && permits(FrameScope::Cluster, 4));
             assert!(!permits(FrameScope::Direct, 3), "a detour has one hop");
-            assert_eq!(residency.count_blocked(NodeId(2), NodeId(4)), usize::from(!outside));
-            assert_eq!(residency.count_blocked(NodeId(5), NodeId(4)), 0);
+            assert_eq!(residency.count_blocked(NodeId(2), &[NodeId(4)]), usize::from(!outside));
+            assert_eq!(residency.count_blocked(NodeId(5), &[NodeId(4)]), 0);
         }
     }
 }

@@ -103,7 +103,12 @@ impl PeerLink {
         limit: Duration,
     ) -> Result<OutboundConnection, DialError> {
         let name = server_name(&shared.settings.identity.cluster, self.node);
-        let (config, own_certificate) = shared.client();
+        let (configs, own_certificate) = shared.client();
+        let config = if self.is_extra_detour {
+            configs.extra_detour
+        } else {
+            configs.link
+        };
         let congestion = match DetourAddress::decode(address) {
             // The hops hide packet loss, so a loss-based controller would fill their buffers.
             Some(_) => CongestionControl::Rate,

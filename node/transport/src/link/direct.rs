@@ -80,7 +80,7 @@ impl<'a> DirectDialer<'a> {
         let mut status = self.link.status.subscribe();
         loop {
             let outbound = self.connect().await;
-            let blocks_logs = |forwarder| self.link.residency.count_blocked(self.link.node, forwarder) > 0;
+            let blocks_logs = |forwarder| self.link.residency.count_blocked(self.link.node, &[forwarder]) > 0;
             if self.link.forwarder().is_some_and(blocks_logs) {
                 return outbound;
             }

@@ -53,7 +53,7 @@ impl PeerLink {
     }
 
     /// Returns whether either node has renewed its certificate. The peer shows that by replacing its own connection.
-    fn is_outdated(&self, shared: &SharedState, current: &OutboundConnection) -> bool {
+    pub(super) fn is_outdated(&self, shared: &SharedState, current: &OutboundConnection) -> bool {
         let (known, latest) = (&current.peer_certificate, shared.inbound_certificate(self.node));
         shared.client().1 != current.own_certificate
             || latest.is_some_and(|latest| latest.issued_at > known.issued_at || latest.expires_at > known.expires_at)

@@ -25,7 +25,7 @@ const DIRECT_HEAD_START: Duration = Duration::from_millis(300);
 /// The minimum time from the start of a failed dial to the next one.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The failures of a forwarder are forgotten after this time.
-const FAILURE_LIFETIME: Duration = Duration::from_secs(30);
+pub(super) const FAILURE_LIFETIME: Duration = Duration::from_secs(30);
 
 /// The number of failures of each forwarder, and the time of the last one.
 pub(super) type Failures = BTreeMap<NodeId, (u32, Instant)>;
@@ -118,7 +118,7 @@ impl PeerLink {
             Some(Candidate {
                 forwarder,
                 round_trip: predict_round_trip((me, &own), (forwarder, report), self.node)?,
-                blocked_logs: self.residency.count_blocked(self.node, forwarder),
+                blocked_logs: self.residency.count_blocked(self.node, &[forwarder]),
                 failures: failures.get(&forwarder).map_or(0, |(count, _)| *count),
             })
         });
