@@ -87,13 +87,13 @@ enum StepItem {
 
 impl RestoreSteps {
     /// Verifies a snapshot or an etcd backup for a cluster whose requests have at most `largest` bytes. If `bump` is
-    /// above 0, the revision is raised by it and the store is compacted at the new revision.
+    /// above 0, the revision is raised by it and no watch can begin below the new revision.
     pub fn check(file: &Path, bump: u64, largest: usize) -> Result<RestoreSteps, BackupFileError> {
         let saved = BackupFile::open(file, &std::env::temp_dir())?;
         let mut size = CompressedSizeEstimator::default();
         let (mut inventory, mut chunks) = (CopyTotals::default(), Vec::new());
         let (mut leases, mut last_key) = (BTreeSet::from([0]), Default::default());
-        let (facts, progress, omitted) = read(&saved, bump, &mut |checksum, items, progress| {
+        let (facts, mut progress, omitted) = read(&saved, bump, &mut |checksum, items, progress| {
             chunks.push(checksum);
             for item in items {
                 item.check_size(largest, file)?;
@@ -120,6 +120,8 @@ impl RestoreSteps {
             }
             Ok(())
         })?;
+        // W2: a watch cannot begin at the compacted revision of an import, but clients begin theirs at the new revision.
+        progress.compacted -= i64::from(bump > 0);
         let name = digest(&SHA256, format!("{} {bump}", facts.checksum).as_bytes());
         Ok(RestoreSteps {
             saved,

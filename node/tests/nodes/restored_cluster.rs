@@ -88,11 +88,16 @@ async fn revision_bump_cancels_watches_from_lost_revisions() {
     let ended = watcher.next().await.expect("the stream goes on");
     assert!(ended.canceled && ended.compact_revision > seen, "{ended:?}");
     assert_eq!(keys(&new.members[0], 0).await[&b"a"[..]].0, b"1");
-    watcher.watch_from("a", "", bumped + 1).await;
-    assert!(watcher.next().await.expect("it begins").created);
+    assert_eq!(ended.compact_revision, bumped);
+    for start in [bumped, bumped + 1] {
+        watcher.watch_from("a", "", start).await;
+        assert!(watcher.next().await.expect("it begins").created);
+    }
     assert_eq!(write(&new.members[0], "new").await, bumped + 1);
-    let event = watcher.next().await.expect("the change");
-    assert_eq!(event.events.len(), 1, "{event:?}");
+    for _ in 0..2 {
+        let event = watcher.next().await.expect("the change");
+        assert_eq!(event.events.len(), 1, "{event:?}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -131,6 +131,15 @@ struct GcCheckpoint {
 }
 
 impl GcCheckpoint {
+    fn first(bared: i64) -> GcCheckpoint {
+        GcCheckpoint {
+            done: -1,
+            sweep: None,
+            needs_key_scan: false,
+            bared,
+        }
+    }
+
     fn encode(&self) -> Vec<u8> {
         let mut row = postcard::to_extend(self, vec![FORMAT]).expect("writing to a vector does not fail");
         row.extend((!self.needs_key_scan).then_some(COMPLETE_SUFFIX));
@@ -161,6 +170,15 @@ impl GcCheckpoint {
     }
 }
 
+#[cfg(feature = "rocks")]
+impl super::BootstrapOptions {
+    /// Returns the first checkpoint of a state whose revision is raised. Nothing was deleted in its compacted revision, so
+    /// a watch can begin there (W2).
+    pub(crate) fn gc_checkpoint_row(self) -> Option<(&'static [u8], Vec<u8>)> {
+        (self.bump > 0).then(|| (keys::GC_PROGRESS, GcCheckpoint::first(-1).encode()))
+    }
+}
+
 impl GcCycle {
     /// Returns a cycle that scans the keys, from the table key `group` on.
     fn over_keys(target: i64, group: Vec<u8>) -> GcCycle {
@@ -180,12 +198,7 @@ impl<T: Tables> GarbageCollector<T> {
                 checkpoint.done <= target && target <= compacted
             });
         // A state without a checkpoint may have come from a peer, which may or may not have collected its garbage.
-        let checkpoint = checkpoint.unwrap_or(GcCheckpoint {
-            done: -1,
-            sweep: None,
-            needs_key_scan: false,
-            bared: compacted,
-        });
+        let checkpoint = checkpoint.unwrap_or_else(|| GcCheckpoint::first(compacted));
         shared.set_collected(checkpoint.done);
         shared.set_deletions_missing_at(checkpoint.bared);
         let sweeper = GarbageCollector {

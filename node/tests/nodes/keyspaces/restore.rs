@@ -23,6 +23,7 @@ use crate::backup::json_output;
 use crate::etcd_semantics::auth_enabled::enable_auth;
 use crate::support::admin::{output_text, run_ok, synod, words};
 use crate::support::{Cluster, Member, grpc, put, run_synod};
+use crate::watches::script::Watcher;
 
 const DOMAIN: &str = "listen.domain=synod.example";
 
@@ -249,6 +250,19 @@ async fn clients_see_nothing_of_a_restore_until_all_is_there() {
     let original = content(member, "default", 0).await.expect("a read");
     assert!(retry_until_ok(&cluster, async || content(member, "later", last + 1000).await).await == original);
     content(member, "later", last).await.expect_err("it is compacted");
+    assert_watches_begin_at(channel(member, "later"), last + 1000).await;
+}
+
+/// Checks that a watch can begin at the store's current revision, and at no earlier one.
+async fn assert_watches_begin_at(channel: Channel, revision: i64) {
+    let mut watcher = Watcher::open_on(channel.clone(), false).await.expect("a stream");
+    watcher.watch_from("k0", "", revision - 1).await;
+    assert!(watcher.next().await.expect("it begins").created);
+    assert_eq!(watcher.next().await.expect("it ends").compact_revision, revision);
+    watcher.watch_from("k0", "", revision).await;
+    assert!(watcher.next().await.expect("it begins").created);
+    KvClient::new(channel).put(put("k0", "new")).await.expect("written");
+    assert_eq!(watcher.next().await.expect("the change").events.len(), 1);
 }
 
 /// Authenticates as root, and returns all keys.
