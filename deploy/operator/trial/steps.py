@@ -62,13 +62,21 @@ def install_with_tls(world: World) -> str:
     return install_charts(world, TLS_VALUES)
 
 
+def wait_for_zones_and_verdict(world: World) -> None:
+    """Nodes before 0.4.0 record no zones and give no verdict, so a cluster of them is checked after its upgrade."""
+    major, minor = world.get("/v1/status")["version"].split(".")[:2]
+    if (int(major), int(minor)) >= (0, 4):
+        wait_for("the nodes have recorded their zones", lambda: all(member["zone"] != member["region"] for member in world.members().values()))
+        world.condition("eu-west-1", "KeyspacesReady", True)
+
+
 def install_charts(world: World, more_values: str) -> str:
     world.shell(block("cat >nodes.yaml").replace("\nEND\n", f"{more_values}END\n"))
     world.shell(block("cat >cluster.yaml"))
     world.all_ready()
-    wait_for("the nodes have recorded their zones", lambda: all(member["zone"] != member["region"] for member in world.members().values()))
+    wait_for_zones_and_verdict(world)
     world.settle()
-    for kind in ("KeyspacesReady", "CanElect", "SurvivesRegion", "CertificatesValid"):
+    for kind in ("CanElect", "SurvivesRegion", "CertificatesValid"):
         world.condition("eu-west-1", kind, True)
     world.condition("ap-northeast-1", "BackedUp", False, "Never")
     assert len(world.created_since(0)) == 9, world.created_since(0)
@@ -82,6 +90,10 @@ def upgrade(world: World) -> str:
     made = world.created_since(begun)
     assert [(region, image) for region, _, image in made] == [(region, NEW) for region in ORDER for _ in range(3)], made
     assert max(map(len, away)) == 1, away
+    # The adopted manifests do not tell the nodes their zones.
+    if world.created_since(0)[0][2] != ADOPTED:
+        wait_for_zones_and_verdict(world)
+        world.settle()
     return "nine pods, region by region, one at a time"
 
 
