@@ -1,5 +1,6 @@
 //! Several keyspaces on the same nodes, each an independent store with a home region.
 
+mod cleanup;
 mod commands;
 mod full_follower;
 mod limits;

@@ -12,6 +12,7 @@ mod options;
 mod reference_cache;
 mod references;
 mod resolver;
+mod space;
 mod spill;
 pub(crate) mod value_rows;
 mod walk;
@@ -39,6 +40,7 @@ use self::lookup::GroupFinder;
 use self::migration::LayoutMigration;
 use self::options::filter_bytes;
 use self::resolver::scan_whole;
+use self::space::{RewriteLimits, scarce_bytes};
 use self::value_rows::ValueRowStatus;
 use super::write_buffer::{BufferFillLevel, WriteBuffer};
 use super::{CachePolicy, RowFinder, ScanStep, StoredRow, Tables, TablesError};
@@ -67,6 +69,8 @@ pub struct RocksTables {
     unlogged: WriteOptions,
     /// The size of a memtable's Bloom filter, in bytes.
     filter: u64,
+    min_blob_bytes: usize,
+    rewrite_limits: RewriteLimits,
     buffer: WriteBuffer,
     /// The memory of the memtables and of `buffer`.
     memory: Arc<MemoryAccount>,
@@ -112,11 +116,18 @@ impl RocksTables {
         if let Some(budget) = budget {
             budget.register_database(&memory, &mut options, settings.block_cache_bytes);
         }
+        // A postponed compaction would start at once. The tables of a node wait for its garbage collector's decision.
+        let lacks_space = budget.is_some() && !create && scarce_bytes(dir).is_some();
+        options.set_disable_auto_compactions(lacks_space);
         options.create_if_missing(create);
         options.set_error_if_exists(create);
         let db = DB::open(&options, dir).map_err(|error| open_error(dir, &error))?;
         crate::info_log::remove_oversized(dir);
         let tables = RocksTables::from_db(db, dir, None, settings, memory)?;
+        tables
+            .deletions
+            .defers_compactions
+            .store(lacks_space, Ordering::Relaxed);
         tables.remove_spilled()?;
         if let Some(budget) = budget {
             budget.register(&tables.links.recent.memory, MemoryKind::KeyCache);
@@ -152,6 +163,8 @@ impl RocksTables {
             _shadow: shadow,
             unlogged,
             filter: filter_bytes(settings),
+            min_blob_bytes: settings.large_value_bytes,
+            rewrite_limits: RewriteLimits::default(),
             buffer: WriteBuffer::new(Arc::clone(&memory)),
             memory,
             writing: Mutex::new(Ok(())),
@@ -274,7 +287,7 @@ impl RocksTables {
         } else {
             BLOB_GC_START_PERCENT
         };
-        let much = garbage * 100 > files * bound;
+        let much = garbage * 100 > files * bound && self.may_copy_values(files.saturating_sub(garbage));
         if much != *collecting {
             self.set_blob_gc_cutoff(if much { BLOB_GC_AGE_CUTOFF } else { 0.0 })?;
             *collecting = much;

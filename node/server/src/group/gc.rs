@@ -2,6 +2,7 @@
 //! pauses in between.
 
 mod key_counting;
+mod space_limit;
 
 use std::time::{Duration, Instant};
 
@@ -12,6 +13,8 @@ use storage::machine::{GarbageCollector, GcLimits};
 use storage::tables::{RocksTables, TablesError};
 use tokio::sync::watch;
 use tracing::{debug, info};
+
+use self::space_limit::SpaceLimit;
 
 /// The bounds of the interval at which the collector checks for work. The interval grows while the collector is idle.
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -35,6 +38,7 @@ struct GcTask {
     /// Publishes the revision up to which the collection is complete.
     swept: watch::Sender<i64>,
     metrics: GcMetrics,
+    space: SpaceLimit,
     /// When the current collection began, and how many versions it has removed.
     begun: Option<(Instant, u64)>,
     /// Whether the last step has worked on value log files.
@@ -53,6 +57,7 @@ pub(super) fn start(
         sweeper,
         swept,
         metrics,
+        space: SpaceLimit::default(),
         begun: None,
         is_emptying_files: false,
     };
@@ -78,6 +83,14 @@ pub(super) fn start(
 impl GcTask {
     /// Runs one step, and returns whether there was any work.
     fn run_step(&mut self) -> Result<bool, TablesError> {
+        let has_space = self.space.apply(self.sweeper.tables(), self.begun.is_some())?;
+        let is_large = self
+            .begun
+            .is_some_and(|(_, removed)| removed >= LARGE_COLLECTION_VERSIONS);
+        self.sweeper.tables().defer_compactions(is_large)?;
+        if !has_space {
+            return Ok(false);
+        }
         // Each deletion of files costs a flush, so the files that a cycle empties are deleted together after it.
         let collected = (self.begun.is_none() || self.is_emptying_files) && self.sweeper.collect()?;
         self.is_emptying_files = collected;
@@ -88,9 +101,6 @@ impl GcTask {
         *removed += swept.removed;
         self.metrics.removed(swept.removed);
         let Some(revision) = swept.finished else {
-            self.sweeper
-                .tables()
-                .defer_compactions(*removed >= LARGE_COLLECTION_VERSIONS)?;
             return Ok(true);
         };
         let (took, removed) = (begun.elapsed(), *removed);
@@ -99,8 +109,8 @@ impl GcTask {
             // Flush the deletions, because RocksDB only compacts what is in SST files.
             self.sweeper.flush()?;
         }
-        self.sweeper.tables().defer_compactions(false)?;
         if removed > 0 {
+            self.space.invalidate();
             info!(revision, removed, ?took, "garbage collection complete");
         } else {
             debug!(revision, "garbage collection found nothing to remove");

@@ -79,7 +79,7 @@ pub(super) struct UnflushedDeletions {
     /// The size of the deleted large values that are stored in RocksDB.
     bytes: AtomicU64,
     /// See [`RocksTables::defer_compactions`].
-    defers_compactions: AtomicBool,
+    pub(super) defers_compactions: AtomicBool,
 }
 
 impl UnflushedDeletions {
@@ -105,6 +105,7 @@ impl RocksTables {
     /// Returns a [`TablesError`] if RocksDB cannot store its options.
     pub fn defer_compactions(&self, more_follow: bool) -> Result<(), TablesError> {
         let defers = more_follow && self.property("rocksdb.estimate-pending-compaction-bytes") == 0;
+        let defers = defers || !self.may_compact();
         if self.deletions.defers_compactions.swap(defers, Ordering::Relaxed) == defers {
             return Ok(());
         }

@@ -126,10 +126,14 @@ impl RocksTables {
     }
 
     /// Moves some values into rows. Returns the files that have no live values left, or `None` if no file is marked for
-    /// collection.
+    /// collection, or the disk has no space for its values.
     fn empty_files(&self) -> Result<Option<Vec<u64>>, TablesError> {
         let _rewriting = self.lock_rewrites();
-        let due = self.links.files().moving();
+        let mut due = self.links.files().moving();
+        due.retain(|number| {
+            let live = self.links.files().linked[number].live;
+            self.may_copy_values(live)
+        });
         if due.is_empty() {
             return Ok(None);
         }
