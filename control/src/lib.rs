@@ -9,6 +9,7 @@
 //! | [`advertise`] | whether a node may record its own zone or client URL |
 //! | [`assessment`] | which logs a change affects, and what each would lose |
 //! | [`change_lock`] | which of two concurrent changes waits for the other |
+//! | [`comparison`] | whether the replicas of a log are equal, and which one is repaired |
 //! | [`controller`] | how a leader moves its log to the right members and quorum system |
 //! | [`leadership`] | how reluctant a node is to lead, and when a leader gives way |
 //! | [`permits`] | when a node may stop, and which keyspaces stop with it |
@@ -28,6 +29,7 @@ pub mod advertise;
 pub mod assessment;
 pub mod auth_version;
 pub mod change_lock;
+pub mod comparison;
 pub mod controller;
 pub mod join;
 pub mod leadership;

@@ -25,6 +25,14 @@ paxos::mutants! {
     UnknownKeyspacePurged = "unknown-keyspace-purged", "S10";
     /// A node reports the purges of its own cluster to a node of another one.
     ForeignPurgeReported = "foreign-purge-reported", "S10";
+    /// An unconfirmed copy of another replica's state counts towards the majority of a comparison.
+    CopyOutvotes = "copy-outvotes", "C13";
+    /// A majority of the replicas that respond decides a comparison.
+    RespondersOutvote = "responders-outvote", "C13";
+    /// A replica sends snapshots although a peer contradicts it and no majority supports it.
+    DisputedStateCopied = "disputed-state-copied", "C14";
+    /// Several replicas set their states aside at the same time.
+    RepairsOverlap = "repairs-overlap", "C15";
     /// The leader renews a lease for a node that has authorized the renewal with outdated users.
     StaleUsersAccepted = "stale-users-accepted", "U3";
     /// A node creates a replica although it lacks the keyspace's client CA.

@@ -502,11 +502,18 @@ impl Store {
         Self::mark_state_damaged(dir, why)
     }
 
+    /// Like [`Self::try_is_state_marked_damaged`], but a marker that cannot be examined is assumed to exist.
+    #[deprecated(note = "use `try_is_state_marked_damaged`, which reports I/O errors")]
+    #[must_use]
+    pub fn is_state_marked_damaged(dir: &Path) -> bool {
+        Self::try_is_state_marked_damaged(dir).unwrap_or(true)
+    }
+
     /// The former name of [`Self::is_state_marked_damaged`].
-    #[deprecated(note = "renamed to `is_state_marked_damaged`")]
+    #[deprecated(note = "use `try_is_state_marked_damaged`, which reports I/O errors")]
     #[must_use]
     pub fn is_state_condemned(dir: &Path) -> bool {
-        Self::is_state_marked_damaged(dir)
+        Self::try_is_state_marked_damaged(dir).unwrap_or(true)
     }
 
     /// The former name of [`Self::mark_journal_unusable`].

@@ -361,6 +361,10 @@ fn extra_entries(dir: &Path) -> Result<Vec<ExtraEntry>, InspectError> {
                 "the first configuration of the cluster"
             } else if name == "peers.toml" {
                 "the wire versions of other nodes"
+            } else if name == "comparison.json" {
+                "the results of comparisons with other replicas"
+            } else if name == crate::store::DIVERGED_STATE_DIR {
+                "a state that a majority of replicas contradicted; move it away to allow another automatic repair"
             } else if name == "tenants.txt" {
                 "the keyspaces that have had their own client CA"
             } else if name == "keyspaces" {

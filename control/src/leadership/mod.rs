@@ -71,6 +71,8 @@ pub struct NodeCondition {
     pub speed: Speed,
     /// Whether its disk is full. It then leads only on its reserve, and the log accepts no puts.
     pub is_disk_full: bool,
+    /// Whether its state has diverged from a majority's. A leader expires leases from its own state.
+    pub is_quarantined: bool,
     /// Whether it has a maintenance permit.
     pub has_permit: bool,
     /// Whether a drain has begun.
@@ -130,6 +132,8 @@ pub enum TransferReason {
     Drained,
     /// Its disk is full.
     DiskFull,
+    /// Its state has diverged.
+    Diverged,
     /// It is slow.
     Slow,
     /// It is outside a new home region.
@@ -206,7 +210,10 @@ impl LeadershipController {
         }
         reluctance.saturating_add(match view.condition {
             NodeCondition { is_removed: true, .. } => REMOVED_RELUCTANCE,
-            NodeCondition { is_draining: true, .. } => DRAINED_RELUCTANCE,
+            NodeCondition { is_draining: true, .. }
+            | NodeCondition {
+                is_quarantined: true, ..
+            } => DRAINED_RELUCTANCE,
             NodeCondition { has_permit: true, .. } | NodeCondition { is_disk_full: true, .. } => MAINTENANCE_RELUCTANCE,
             _ => 0,
         })
@@ -217,6 +224,8 @@ impl LeadershipController {
             Some(TransferReason::Removed)
         } else if condition.is_draining {
             Some(TransferReason::Drained)
+        } else if condition.is_quarantined {
+            Some(TransferReason::Diverged)
         } else if condition.is_disk_full {
             Some(TransferReason::DiskFull)
         } else if matches!(condition.speed, Speed::Slow { .. }) {

@@ -122,6 +122,7 @@ impl<'a> ObservedLog<'a> {
                 .iter()
                 .all(|(known, voting)| !voting.is_disjoint(known.leaders()));
         let residency = row.and_then(|row| Residency::of(row, cluster));
+        let consistency = self.report.and_then(|report| report.consistency.as_ref());
         let verdict = KeyspaceVerdict {
             name: row.map_or(DEFAULT_KEYSPACE, |row| &row.name).to_owned(),
             state: reason.map_or(State::Working, Reason::state),
@@ -130,6 +131,8 @@ impl<'a> ObservedLog<'a> {
             write_blocker: reason.and_then(|reason| self.write_blocker(reason)),
             absent: Some(self.absent_members()),
             tolerance,
+            consistency: consistency.cloned(),
+            mismatch: consistency.and_then(|consistency| consistency.describe_mismatch(cluster)),
             can_elect: (self.report.is_some() || !can_elect).then_some(can_elect),
             voting: voting.collect(),
             goal: match self.report.zip(self.configurations.last()) {

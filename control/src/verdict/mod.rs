@@ -6,6 +6,7 @@
 
 mod absence;
 mod cause;
+mod consistency;
 mod judge;
 mod links;
 mod observation;
@@ -21,6 +22,7 @@ use quorum::NodeId;
 use serde::{Deserialize, Serialize};
 
 pub use absence::AbsentMember;
+pub use consistency::Consistency;
 pub use judge::judge;
 pub use links::LinkVerdict;
 pub use observation::{LeaderFault, LogObservation, Observation, ReplicaReport};
@@ -78,6 +80,10 @@ pub struct KeyspaceVerdict {
     pub placement: Option<Compliance>,
     /// Whether all other copies are erased; `None` without a placement.
     pub erased: Option<Compliance>,
+    /// The result of comparing its replicas; `None` if none has reported one.
+    pub consistency: Option<Consistency>,
+    /// Which replicas differ, as text; `None` if none are known to.
+    pub mismatch: Option<String>,
 }
 
 /// Whether writes work, ordered from best to worst.

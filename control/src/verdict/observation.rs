@@ -7,7 +7,7 @@ use quorum::{Member, NodeId, Proposal};
 use serde::{Deserialize, Serialize};
 use storage::machine::Keyspace;
 
-use super::{Reason, ZoneMismatch, ZoneReport};
+use super::{Consistency, Reason, ZoneMismatch, ZoneReport};
 use crate::abstention::Abstention;
 use crate::links::FailedLink;
 use crate::mutant::{ControlMutant, mutated};
@@ -108,6 +108,8 @@ pub struct ReplicaReport {
     pub rejects: Option<Reason>,
     /// The survival goal.
     pub survive: Option<Survive>,
+    /// The result of comparing the replicas. Older releases omit it.
+    pub consistency: Option<Consistency>,
 }
 
 /// Why a leader cannot commit.

@@ -27,6 +27,7 @@ fn configuration(system: &str, nodes: &[u64]) -> Configuration {
 
 fn report(configuration: &Configuration) -> ReplicaReport {
     ReplicaReport {
+        consistency: None,
         configurations: vec![configuration.proposal().clone()],
         connected: ALL.map(NodeId).into(),
         leader: Some(configuration.members()[0].node),

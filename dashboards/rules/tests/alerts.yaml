@@ -2389,6 +2389,77 @@ tests:
         exp_samples:
           - value: 1
             labels: '{}'
+  - name: SynodReplicasDiverged fires 1
+    interval: 1m
+    input_series:
+      - series: "synod_replica_mismatch{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "1x35"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodReplicasDiverged",alertstate="firing"}) > bool 0 or vector(0)'
+        eval_time: 16m
+        exp_samples:
+          - value: 1
+            labels: '{}'
+  - name: SynodReplicasDiverged fires 2
+    interval: 1m
+    input_series:
+      - series: "synod_replica_mismatch{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "0x35"
+      - series: "synod_replica_mismatch_timestamp_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "0x5 300x30"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodReplicasDiverged",alertstate="firing"}) > bool 0 or vector(0)'
+        eval_time: 16m
+        exp_samples:
+          - value: 1
+            labels: '{}'
+  - name: SynodReplicasDiverged silent
+    interval: 1m
+    input_series:
+      - series: "synod_replica_mismatch{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "0x35"
+      - series: "synod_replica_mismatch_timestamp_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "0x35"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodReplicasDiverged",alertstate="firing"}) > bool 0 or vector(0)'
+        eval_time: 16m
+        exp_samples:
+          - value: 0
+            labels: '{}'
+  - name: SynodReplicasDiverged fires beside a keyspace that is well
+    interval: 1m
+    input_series:
+      - series: "synod_replica_mismatch{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "0x35"
+      - series: "synod_replica_mismatch_timestamp_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "0x5 300x30"
+      - series: "synod_replica_mismatch{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",keyspace=\"orders\"}"
+        values: "0x35"
+      - series: "synod_replica_mismatch_timestamp_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",keyspace=\"orders\"}"
+        values: "0x35"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodReplicasDiverged",alertstate="firing",keyspace=""}) > bool 0 unless on () ALERTS{alertname="SynodReplicasDiverged",alertstate="firing",keyspace="orders"} or vector(0)'
+        eval_time: 16m
+        exp_samples:
+          - value: 1
+            labels: '{}'
+  - name: SynodReplicasDiverged fires for a keyspace alone
+    interval: 1m
+    input_series:
+      - series: "synod_replica_mismatch{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "0x35"
+      - series: "synod_replica_mismatch_timestamp_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "0x35"
+      - series: "synod_replica_mismatch{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",keyspace=\"orders\"}"
+        values: "0x35"
+      - series: "synod_replica_mismatch_timestamp_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",keyspace=\"orders\"}"
+        values: "0x5 300x30"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodReplicasDiverged",alertstate="firing",keyspace="orders"}) > bool 0 unless on () ALERTS{alertname="SynodReplicasDiverged",alertstate="firing",keyspace=""} or vector(0)'
+        eval_time: 16m
+        exp_samples:
+          - value: 1
+            labels: '{}'
   - name: SynodJournalGrows fires
     interval: 1m
     input_series:

@@ -443,6 +443,22 @@ spec:
           annotations:
             summary: "The disk of {{ $labels.node }} has corrupt data ({{ $labels.store }}{{ with $labels.keyspace }} of keyspace {{ . }}{{ end }})."
             runbook_url: dashboards/runbooks/SynodDiskRots.md
+        - alert: SynodReplicasDiverged
+          expr: "max by (cluster, keyspace) ( synod_replica_mismatch > 0 or time() - (synod_replica_mismatch_timestamp_seconds > 0) < 3600 )"
+          for: 0s
+          labels:
+            severity: critical
+          annotations:
+            summary: "Replicas{{ with $labels.keyspace }} of keyspace {{ . }}{{ end }} have different data, or had within the last hour."
+            runbook_url: dashboards/runbooks/SynodReplicasDiverged.md
+        - alert: SynodReplicasNotCompared
+          expr: "time() - max by (cluster, keyspace) (synod_replica_agreement_timestamp_seconds{kind=\"rows\"}) > 86400"
+          for: 24h
+          labels:
+            severity: warning
+          annotations:
+            summary: "The replicas{{ with $labels.keyspace }} of keyspace {{ . }}{{ end }} have not all been found equal for two days."
+            runbook_url: dashboards/runbooks/SynodReplicasNotCompared.md
         - alert: SynodJournalGrows
           expr: "synod_journal_log_bytes > 1610612736"
           for: 30m

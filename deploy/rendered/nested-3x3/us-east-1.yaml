@@ -1144,6 +1144,26 @@ spec:
       for: 0s
       labels:
         severity: critical
+    - alert: SynodReplicasDiverged
+      annotations:
+        runbook_url: dashboards/runbooks/SynodReplicasDiverged.md
+        summary: Replicas{{ with $labels.keyspace }} of keyspace {{ . }}{{ end }}
+          have different data, or had within the last hour.
+      expr: max by (cluster, keyspace) ( synod_replica_mismatch > 0 or time() - (synod_replica_mismatch_timestamp_seconds
+        > 0) < 3600 )
+      for: 0s
+      labels:
+        severity: critical
+    - alert: SynodReplicasNotCompared
+      annotations:
+        runbook_url: dashboards/runbooks/SynodReplicasNotCompared.md
+        summary: The replicas{{ with $labels.keyspace }} of keyspace {{ . }}{{ end
+          }} have not all been found equal for two days.
+      expr: time() - max by (cluster, keyspace) (synod_replica_agreement_timestamp_seconds{kind="rows"})
+        > 86400
+      for: 24h
+      labels:
+        severity: warning
     - alert: SynodJournalGrows
       annotations:
         runbook_url: dashboards/runbooks/SynodJournalGrows.md

@@ -4,6 +4,7 @@
 //! nodes of different releases exchange these types, so their JSON must stay compatible.
 //! `docs/reference/http-api.md` is the reference.
 
+pub mod comparison;
 pub mod drain;
 pub mod drill;
 mod failure;

@@ -152,6 +152,9 @@ pub(super) fn from_state_error(unread: StateReadError, status: &NodeStatus) -> S
         StateReadError::NoThread => {
             Status::unavailable(format!("synod: failed to start a thread. {THREAD_LIMIT_ADVICE}"))
         }
+        StateReadError::Diverged => {
+            Status::unavailable("synod: this member's state has diverged, so it serves no backup")
+        }
         StateReadError::Stopping => from_failure(RequestError::Stopping, status),
     }
 }

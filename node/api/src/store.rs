@@ -22,6 +22,8 @@ pub enum StateReadError {
     Stopping,
     /// The OS cannot create the thread for this read.
     NoThread,
+    /// The state has diverged from a majority's, so it must not be copied (C14).
+    Diverged,
 }
 
 impl From<KvError> for StateReadError {

@@ -149,6 +149,11 @@ impl BackupProgress {
         }
     }
 
+    /// Drops all samples, because their state has diverged.
+    pub fn discard_samples(&self) {
+        self.lock().samples.clear();
+    }
+
     /// Returns the newest sample.
     #[must_use]
     pub fn newest_sample(&self) -> Option<ProgressSample> {

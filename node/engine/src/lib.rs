@@ -13,6 +13,7 @@
 //! | [`snapshots`] | sends and receives snapshots of the state |
 //! | [`current_state`] | gives access to the state, which a snapshot may replace |
 //! | [`guard`], [`scrub`] | handle disk corruption, and search for it |
+//! | [`comparison`] | hashes the state, and keeps the results of comparing it with other replicas |
 //! | [`backup`] | shares the progress of continuous backup with the archiver |
 //! | [`drain`] | moves leadership and clients away before a shutdown |
 //! | [`peer_versions`] | checks that all members support a feature |
@@ -25,6 +26,7 @@
 pub mod auth_query;
 pub mod backup;
 pub mod capacity;
+pub mod comparison;
 pub mod current_state;
 pub mod drain;
 pub mod driver;

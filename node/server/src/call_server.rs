@@ -16,6 +16,7 @@ use crate::admin::token_check::{self, TokenCheckError};
 use crate::call_access;
 use crate::calls::{CallRequest, CallResponse};
 use crate::cluster_logs::ClusterLogs;
+use crate::comparison::collect_reports;
 use crate::directory::AdminState;
 use crate::self_join::JoinHandler;
 use crate::serving_check::ServingCheck;
@@ -112,9 +113,11 @@ impl CallServer {
                 CallResponse::ZoneReported
             }
             CallRequest::Purges(query) => {
-                let keyspaces = logs.state.keyspaces().unwrap_or_default();
+                let is_trusted = !logs.default.status().is_quarantined();
+                let keyspaces = logs.state.keyspaces().filter(|_| is_trusted).unwrap_or_default();
                 CallResponse::Purges(query.answer(logs.cluster_id, &keyspaces))
             }
+            CallRequest::States(ids) => CallResponse::States(collect_reports(&self.default, &ids)),
             CallRequest::Clock => CallResponse::Clock(archive::Timestamp::now().0),
             CallRequest::Token(query) => CallResponse::Token(token_check::report(&self.default, &query)),
         }

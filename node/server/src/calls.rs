@@ -11,6 +11,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use control::change_lock::Announcement;
+use control::comparison::StateReport;
 use control::node_access::{CallKind, TokenReport};
 use control::replicas::PurgeQuery;
 use control::serving::ServingReport;
@@ -64,6 +65,8 @@ pub(crate) enum CallRequest {
     Purges(PurgeQuery),
     /// Asks whether a named token exists. Sent by a node that cannot catch up in `default`.
     Token(TokenQuery),
+    /// Asks for the checksums of the logs with these IDs. Sent repeatedly by their other replicas.
+    States(BTreeSet<u64>),
 }
 
 /// The content of [`CallRequest::Token`].
@@ -114,6 +117,7 @@ impl CallRequest {
             | Self::ReportZone(_)
             | Self::Purges(_)
             | Self::Token(_)
+            | Self::States(_)
             | Self::Clock => CallKind::Status,
             Self::ChangeKeyspace(_) => CallKind::Change(None),
             Self::ForwardChange(change) => CallKind::Change(change.incarnation),
@@ -179,6 +183,8 @@ pub(crate) enum CallResponse {
     Purges(BTreeSet<u64>),
     /// What the responder's state says about a token; `None` if it is incomplete or belongs to another cluster.
     Token(Option<TokenReport>),
+    /// The checksums of those requested logs of which the responder has a replica.
+    States(BTreeMap<u64, StateReport>),
     /// The request cannot be served now, for the given reason. A retry at the same node or at another node may succeed.
     Later(String),
     /// The request is rejected, for this reason. An administrator must act.

@@ -17,6 +17,7 @@ mod call_server;
 mod calls;
 mod certificate_check;
 mod cluster_logs;
+mod comparison;
 pub mod directory;
 pub mod group;
 pub mod http;
@@ -40,6 +41,7 @@ use std::time::Duration;
 
 use base::clock::Clock;
 use base::failure::during;
+use engine::comparison::HashResources;
 use engine::drain::{DrainHandle, DrainTimeouts, TRANSFER_TIMEOUT};
 use engine::driver::{NodePeers, UnmeasuredBytes};
 use engine::metrics::{MaintenanceMetrics, RenewalMetrics};
@@ -153,6 +155,7 @@ async fn serve(settings: Arc<Settings>, start: StartOptions, stop_signal: stop::
         peer_versions: PeerVersions::load(&settings.data_dir),
         frame_router: switch,
         pools: BackgroundPools::start()?,
+        hashes: HashResources::default(),
         archivers: ArchiverRuntime::start(&settings, CallClient::new(&settings, transport.clone()))?,
         draining: signs.begun.clone(),
         in_maintenance: on_leave.subscribe(),
@@ -217,6 +220,7 @@ async fn serve(settings: Arc<Settings>, start: StartOptions, stop_signal: stop::
     tokio::spawn(absence.clone().run());
     let edges = ServiceBuilder {
         memory: api_memory,
+        hashes: node.hashes.clone(),
         serving_check: ServingCheck::new(&settings, ports.client_tls.clone(), &node, &logs),
         drain: drain.clone(),
         transport: transport.clone(),

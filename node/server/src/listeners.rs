@@ -5,6 +5,7 @@ use std::sync::Arc;
 use api::listen::{self, Port, PortTls, RejectionMetrics, TrafficMetrics};
 use api::{Api, KeyspaceResolver, KeyspaceServices};
 use base::failure::{FatalError, during};
+use engine::comparison::HashResources;
 use engine::drain::{DrainHandle, DrainSignals};
 use engine::memory::{QueueLimits, max_response_bytes};
 use engine::metrics::{ApiMetrics, NodeGauges, QuorumAnalyzer, QuorumGauges, RecentStats, RenewalMetrics};
@@ -94,6 +95,7 @@ pub(super) struct ServiceBuilder {
     pub(super) drain: DrainHandle,
     pub(super) transport: Transport,
     pub(super) memory: ApiMemory,
+    pub(super) hashes: HashResources,
     pub(super) renewals: RenewalMetrics,
     pub(super) logs: ClusterLogs,
     pub(super) assessor: Arc<dyn ChangeAssessor>,
@@ -143,6 +145,11 @@ impl ServiceBuilder {
             self.transport.accept_calls(),
             KeyspaceAdmin::new(pages.clone(), catalogue.clone()),
         );
+        tokio::spawn(crate::comparison::run(
+            pages.clone(),
+            self.logs.caller.clone(),
+            self.hashes.clone(),
+        ));
         tokio::spawn(call_server::run(
             calls,
             pages.clone(),
@@ -333,6 +340,7 @@ impl ServiceBuilder {
             backup: api::backup_page(api.clone(), settings.admin_token_file.is_some()),
             drill: DrillRecord::load(settings.data_dir.clone()),
             state: handles.current_state,
+            comparison: handles.comparison,
             callers: api.recent_clients(),
             largest_request: limits.max_request_bytes,
             throttle: handles.throttle,

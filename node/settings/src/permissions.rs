@@ -20,10 +20,11 @@ const OTHERS: u32 = 0o007;
 const SETGID: u32 = 0o2000;
 
 /// The node's files in a data directory.
-const NODE_FILES: [&str; 10] = [
+const NODE_FILES: [&str; 11] = [
     "journal",
     "state",
     "state.damaged",
+    "state.diverged",
     "incoming",
     "making",
     "state.condemned",

@@ -21,6 +21,7 @@ mod system_chooser;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use control::comparison::ComparisonStatus;
 use control::controller::Blocker;
 use quorum::{Configuration, Proposal};
 use serde::{Deserialize, Serialize};
@@ -196,6 +197,9 @@ pub struct NodeStatus {
     /// The scrub's progress and faults.
     #[serde(default)]
     pub scrub: ScrubStatus,
+    /// The results of comparing this replica with the others.
+    #[serde(default)]
+    pub comparison: ComparisonStatus,
     /// The lengths of the queues.
     pub queues: QueueLengths,
     /// The disk usage. Older versions do not report it.
@@ -508,6 +512,12 @@ impl NodeStatus {
         self.may_stop.is_some() || self.revoked
     }
 
+    /// Returns whether this replica serves no clients, because its state has diverged and is not rebuilt yet.
+    #[must_use]
+    pub fn is_quarantined(&self) -> bool {
+        self.comparison.standing.is_quarantined()
+    }
+
     /// Whether this alarm is raised for the whole log.
     #[must_use]
     pub fn has_alarm(&self, alarm: &str) -> bool {
@@ -517,6 +527,11 @@ impl NodeStatus {
     /// Returns the reason why this keyspace rejects clients, if it does.
     #[must_use]
     pub fn closed_reason(&self) -> Option<String> {
+        if self.is_quarantined() {
+            return Some(
+                "this replica has diverged from a majority, and serves no clients until it is repaired".to_owned(),
+            );
+        }
         self.restoring.then(|| match &self.take_over {
             Some(take_over) => format!("this keyspace is not open: {take_over}"),
             None => "this keyspace is being restored from a backup".to_owned(),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use control::verdict::{LeaderFault, Reason, ReplicaReport};
+use control::verdict::{Consistency, LeaderFault, Reason, ReplicaReport};
 use quorum::NodeId;
 
 use super::{Abstention, CORRUPT, NO_SPACE, NodeStatus};
@@ -69,6 +69,7 @@ impl NodeStatus {
                 .into_iter()
                 .find_map(|(holds, reason)| holds.then_some(reason)),
             survive: self.goal.as_ref().map(|goal| goal.survive),
+            consistency: Some(Consistency::of(NodeId(self.node), &self.comparison)),
         }
     }
 }

@@ -79,8 +79,8 @@ async fn cluster_with_corrupt_state() -> (Cluster, usize) {
 async fn assert_recovers(mut cluster: Cluster, victim: usize, context: &str) {
     let (code, line) = cluster.members[victim].await_exit().await;
     assert_eq!(code, Some(1), "{line}");
-    // Counting the keys after a start may find a damaged block first.
-    let first = line.contains(context) || line.contains("cannot count keys");
+    // Counting or hashing the keys after a start may find a damaged block first.
+    let first = line.contains(context) || line.contains("cannot count keys") || line.contains("cannot hash the rows");
     assert!(
         first && line.contains("is damaged") && line.contains("fetches a peer's"),
         "{line}"

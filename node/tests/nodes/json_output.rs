@@ -42,6 +42,7 @@ const CASES: &str = "\
 1 /risks            keyspace place missing --all-nodes
 0 /quorum_system    keyspace goal default
 0 /text             keyspace reads default
+1 /risks            keyspace compare missing
 1 /risks            keyspace limit missing --none
 1 /risks            keyspace delete missing
 1 /risks            keyspace undelete missing

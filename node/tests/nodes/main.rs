@@ -17,6 +17,7 @@ mod bench;
 mod catch_up;
 mod clients;
 mod compaction;
+mod comparison;
 mod crashes;
 mod damage;
 mod demo;

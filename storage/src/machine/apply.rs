@@ -12,6 +12,7 @@ use super::alarms::AlarmState;
 use super::auth::AuthStore;
 use super::change_index::PreviousVersion;
 use super::command::Command;
+use super::comparison::{ApplyObserver, HASH_COMMAND};
 use super::configurations::ConfigurationState;
 use super::copying::ImportState;
 use super::deferred_reads::ReadRecorder;
@@ -65,6 +66,9 @@ pub struct StateMachine<T: Tables> {
     pub(super) tombstones: TombstoneState,
     pub(super) access: AccessState,
     pub(super) recorder: ReadRecorder,
+    pub(super) observer: Option<Arc<dyn ApplyObserver>>,
+    /// Whether the slot that is being applied has a [`HASH_COMMAND`].
+    is_hash_due: bool,
     /// The batch of the slot that is being applied.
     batch: Bytes,
     /// Nothing is applied once the store has reached this revision.
@@ -141,6 +145,8 @@ impl<T: Tables> StateMachine<T> {
             applied: progress.applied,
             digest: Digest(progress.digest),
             recorder: ReadRecorder::default(),
+            observer: None,
+            is_hash_due: false,
             batch: Bytes::new(),
             final_revision: i64::MAX,
             error: None,
@@ -275,8 +281,13 @@ impl<T: Tables> StateMachine<T> {
             self.apply_entry(entry, &mut finder, wanted, &mut answers)?;
             unwritten = true;
             let is_full = self.pending.bytes() >= BATCH_BYTES || self.deletions.is_batch_due();
-            if is_full || self.copying.opening || self.rollback.dirty {
+            if is_full || self.is_hash_due || self.copying.opening || self.rollback.dirty {
                 self.write_pending()?;
+                if std::mem::take(&mut self.is_hash_due)
+                    && let Some(observer) = &self.observer
+                {
+                    observer.on_hash_command(self.applied);
+                }
                 finder = shared.tables.finder();
                 answers.drain(..).for_each(|(id, applied)| answer(id, applied));
                 unwritten = false;
@@ -345,6 +356,9 @@ impl<T: Tables> StateMachine<T> {
         }
         self.batch = Bytes::new();
         self.applied = slot;
+        if let Some(observer) = &self.observer {
+            observer.on_digest(slot, self.digest.0);
+        }
         Ok(())
     }
 
@@ -357,6 +371,10 @@ impl<T: Tables> StateMachine<T> {
 
     /// Applies a command that is not a variant of [`Command`].
     fn apply_extension(&mut self, payload: &[u8]) -> Result<Reply, KvError> {
+        if payload == HASH_COMMAND {
+            self.is_hash_due = true;
+            return Ok(Reply::Keyspace(None));
+        }
         if let Some(command) = PlacementCommand::decode(payload) {
             return self.change_placement(command);
         }

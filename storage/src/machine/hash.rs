@@ -2,7 +2,7 @@
 //!
 //! The hash covers exactly the versions that compaction keeps, up to some revision. Two nodes whose stores were
 //! compacted at the same revision therefore have the same hash, regardless of garbage collection, flushes and later
-//! entries. The running [`ApplyProgress::digest`](super::ApplyProgress) covers the applied *commands*, while this hash
+//! entries. The running [`ApplyProgress::digest`](super::ApplyProgress) covers the applied *changes*, while this hash
 //! covers the stored *data*, so it also detects later corruption of the tables.
 
 use super::CompactionFilter;

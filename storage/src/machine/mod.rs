@@ -52,6 +52,7 @@ mod bootstrap;
 mod change_index;
 mod command;
 mod compaction_filter;
+mod comparison;
 pub(crate) mod configurations;
 mod copying;
 mod deferred_reads;
@@ -105,6 +106,7 @@ pub use command::{
     LeaseRevoke, LeaseTerm, Op, Put, Range, SortOrder, SortTarget, Txn,
 };
 pub use compaction_filter::{CompactionFilter, LiveKeyCount};
+pub use comparison::{ApplyObserver, HASH_COMMAND, hash_rows};
 pub use configurations::is_configurations_row;
 pub use copying::{
     CopiedPut, CopiedVersion, CopyChange, CopyProgress, CopyStep, CopyTotals, Fingerprint, Mirror, MirrorChange,

@@ -19,8 +19,8 @@ use paxos::Slot;
 use super::state::{directory, remove_file};
 use super::volume::is_ignorable;
 use super::{
-    DAMAGED_STATE_DIR, JOURNAL_UNUSABLE_FILE, STATE_DAMAGED_FILE, StoreError, incoming_dir, journal_dir, put_owner,
-    state_dir,
+    DAMAGED_STATE_DIR, DIVERGED_STATE_DIR, JOURNAL_UNUSABLE_FILE, STATE_DAMAGED_FILE, StoreError, incoming_dir,
+    journal_dir, put_owner, state_dir,
 };
 use crate::files::{exists, optional};
 use crate::journal::{Identity, Journal};
@@ -56,9 +56,10 @@ const RESTORED_FILE: &str = "restored.toml";
 
 /// The names, besides those of the journal and the state, that occur only in a node's data directory. Each of them
 /// proves that the directory once had a journal (A6).
-const NODE_FILES: [&str; 6] = [
+const NODE_FILES: [&str; 7] = [
     "incoming",
     DAMAGED_STATE_DIR,
+    DIVERGED_STATE_DIR,
     STATE_DAMAGED_FILE,
     JOURNAL_UNUSABLE_FILE,
     "founded.toml",

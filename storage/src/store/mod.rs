@@ -1,11 +1,13 @@
 //! A node's data directory: journal and state, opened together.
 
 mod create;
+mod diverged;
 mod state;
 mod volume;
 
 pub use create::DirectoryStatus;
 pub(crate) use create::{CREATION_DIR, interrupted_message, status as directory_status};
+pub(crate) use diverged::DIVERGED_STATE_DIR;
 pub(crate) use state::{DAMAGED_STATE_DIR, STATE_DAMAGED_FILE, read_marker};
 pub(crate) use volume::is_file_system_entry;
 
@@ -16,6 +18,7 @@ use prometheus::Registry;
 use quorum::NodeId;
 use thiserror::Error;
 
+use crate::files::exists;
 use crate::journal::{Identity, Journal, JournalHooks, JournalSettings, JournalView, OpenError, write_ahead_log_bytes};
 use crate::machine::{HEAD_CACHE_BYTES, StateMachine};
 use crate::memory::MemoryBudget;
@@ -291,9 +294,11 @@ impl Store {
 
     /// Returns whether the last process that had `dir` open marked its state as damaged. The next start removes the
     /// marker.
-    #[must_use]
-    pub fn is_state_marked_damaged(dir: &Path) -> bool {
-        dir.join(state::STATE_DAMAGED_FILE).exists()
+    ///
+    /// # Errors
+    /// Returns the I/O error if that cannot be determined.
+    pub fn try_is_state_marked_damaged(dir: &Path) -> std::io::Result<bool> {
+        exists(&dir.join(STATE_DAMAGED_FILE))
     }
 
     /// Marks the journal in `dir` as unusable, because it is damaged or an outdated copy (A6, A10). The store cannot be

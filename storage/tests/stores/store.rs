@@ -240,3 +240,12 @@ fn a_store_is_created_on_a_new_volume_but_not_among_unrelated_files() {
     std::fs::write(strange.join("join.toml"), "x").expect("written");
     assert_eq!(Store::try_directory_status(&strange), Ok(DirectoryStatus::Something));
 }
+
+#[test]
+fn a_damage_marker_that_cannot_be_examined_is_an_error() {
+    let dir = tempfile::tempdir().expect("a directory");
+    assert_eq!(Store::try_is_state_marked_damaged(dir.path()).ok(), Some(false));
+    let marker = dir.path().join("state.condemned");
+    std::os::unix::fs::symlink(&marker, &marker).expect("a link to itself");
+    assert!(Store::try_is_state_marked_damaged(dir.path()).is_err());
+}

@@ -15,6 +15,7 @@
 //! | [`watch_history`] | the history of watches, leases and locks, and its checks |
 //! | [`tenant_history`] | the keys that a tenant must find, before and after a restore |
 //! | [`node_monitor`] | checks that no process exits by itself, and that equal slots have equal states |
+//! | [`replica_check`] | checks that the replicas' own comparisons complete, and find no mismatch |
 //! | [`status_check`] | checks that `synod status` reports when writes do not work |
 //! | [`promise`] | the failures that the cluster says it survives |
 //! | [`round`] | the phases of a round: faults, recovery, final checks |
@@ -34,6 +35,7 @@ mod node_monitor;
 mod node_process;
 mod plan;
 mod promise;
+mod replica_check;
 mod report;
 mod round;
 mod sabotage;

@@ -16,7 +16,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const MAX_TRACKED_SLOTS: usize = 10_000;
 
 const NO_UNEXPECTED_EXIT: &str = "no node fails by itself";
-const EQUAL_STATES: &str = "nodes with the same applied slots have the same state";
+pub(crate) const EQUAL_STATES: &str = "nodes with the same applied slots have the same state";
 
 /// For each slot, the digest of the state after that slot, and the node that first reported the digest.
 #[derive(Default)]

@@ -13,6 +13,7 @@ use tokio::task::{JoinHandle, JoinSet};
 use crate::cluster::Cluster;
 use crate::faults::{
     Administrator, Drills, FaultContext, FaultCounters, MigrationScenario, NetworkFaults, ProcessFaults, Tenant,
+    compactions,
 };
 use crate::key_history::{KeyHistory, Violation};
 use crate::node_process::NodeState;
@@ -21,7 +22,7 @@ use crate::report::RoundResult;
 use crate::sabotage::DeliberateBug;
 use crate::watch_history::{LEASED_PREFIX, WatchHistory};
 use crate::wire::{Connection, StoredEntry};
-use crate::{client, lease_client, node_monitor, status_check, watcher};
+use crate::{client, lease_client, node_monitor, replica_check, status_check, watcher};
 
 /// The timeout for each step of the recovery. It tests whether the cluster recovers, not how fast.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(180);
@@ -128,6 +129,9 @@ async fn run_with_clients(
     for mut group in [clients, holders, watchers] {
         group.shutdown().await;
     }
+    if !interrupted && !history.has_violation() {
+        replica_check::finish(context, config.synod).await?;
+    }
     Ok(())
 }
 
@@ -169,6 +173,13 @@ fn start_faults(context: &FaultContext, seed: u64, sabotage: Option<DeliberateBu
     if sabotage == Some(DeliberateBug::Rollback) {
         return vec![tokio::spawn(roll_back(context.clone()))];
     }
+    if sabotage == Some(DeliberateBug::DivergedReplica) {
+        let context = context.clone();
+        return vec![tokio::spawn(async move {
+            replica_check::diverge_replica(&context)?;
+            replica_check::run(context).await
+        })];
+    }
     let network = NetworkFaults {
         context: context.clone(),
         random: Random::new(seed, RandomStream::Network),
@@ -189,6 +200,7 @@ fn start_faults(context: &FaultContext, seed: u64, sabotage: Option<DeliberateBu
         }),
         tokio::spawn(lives.run()),
         tokio::spawn(operator.run()),
+        tokio::spawn(replica_check::run(context.clone())),
     ];
     if context.cluster.plan.in_keyspace {
         let mut random = Random::new(seed, RandomStream::Disk);
@@ -199,6 +211,7 @@ fn start_faults(context: &FaultContext, seed: u64, sabotage: Option<DeliberateBu
             random.fork(),
             sabotage,
         )));
+        injectors.push(tokio::spawn(compactions::run(context.clone(), random.fork())));
     }
     injectors
 }

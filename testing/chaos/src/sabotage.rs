@@ -54,6 +54,8 @@ pub(crate) enum DeliberateBug {
     FailedLinkRead,
     /// The verdict on `default` is given for all keyspaces; needs --verdicts
     DefaultOnlyVerdict,
+    /// One replica gets an additional key, without a change of its digest
+    DivergedReplica,
 }
 
 impl DeliberateBug {

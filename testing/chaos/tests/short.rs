@@ -105,6 +105,10 @@ fn every_sabotage_is_detected_and_reported() {
                 "a lock is held until it is unlocked or its lease ends",
             ],
         ),
+        (
+            "diverged-replica",
+            &["nodes with the same applied slots have the same state"],
+        ),
         ("missed-event", &["no event is missed"]),
         ("repeated-event", &["no event is repeated or out of order"]),
         (

@@ -5,6 +5,7 @@
 
 pub mod admin;
 mod cluster;
+pub mod divergence;
 pub mod grpc;
 mod http;
 pub mod layout;

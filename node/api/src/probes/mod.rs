@@ -67,7 +67,7 @@ pub enum ProbeError {
     /// The peers reject the node's certificate.
     #[error("the certificate of this node is revoked: see `synod member revoked` on another node")]
     Revoked,
-    /// The keyspace rejects clients during a restore or a migration; the text is [`NodeStatus::closed_reason`].
+    /// The keyspace rejects clients during a restore, migration or repair; the text is [`NodeStatus::closed_reason`].
     #[error("{0}")]
     KeyspaceClosed(String),
     /// Some keyspaces are still being opened.

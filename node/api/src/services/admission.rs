@@ -16,7 +16,8 @@
 //! While a backup is being restored into a keyspace, its clients are rejected (B5). The node first checks with the
 //! cluster that the restore has not finished in the meantime. During a live migration, clients are rejected
 //! immediately, with an error that makes them try their next endpoint, which is the etcd cluster. The same applies
-//! after a rollback to etcd, except for the calls that are needed to make a backup.
+//! after a rollback to etcd, except for the calls that are needed to make a backup. A replica whose state has
+//! diverged (C13) also sends its clients to their next endpoint.
 
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
@@ -65,7 +66,7 @@ impl Api {
         let status = self.status();
         let lacks_leader = (needs_leader || path == LOGIN_PATH) && !status.has_healthy_leader();
         let needs_open = path != STATUS_PATH;
-        let redirects = (needs_open && status.take_over.is_some())
+        let redirects = (needs_open && (status.take_over.is_some() || status.is_quarantined()))
             || (status.handed_back && path != LOGIN_PATH && !path.starts_with(MAINTENANCE_PREFIX));
         let is_closed = needs_open && status.restoring;
         let needs_users = !path.starts_with(KV_PREFIX);
@@ -93,6 +94,10 @@ impl Api {
                     }
                 }
                 api.wait_until_restored().await?;
+                // A starting node publishes this only with its first status.
+                if needs_open && api.status().is_quarantined() {
+                    return Err(Status::unavailable(RETRY_NEXT_ENDPOINT));
+                }
                 if needs_users {
                     api.wait_until_complete().await?;
                 }

@@ -49,7 +49,7 @@ impl Api {
     fn health(&self) -> ServingStatus {
         let status = self.status();
         let has_state = status.recovered && !status.state_incomplete && status.catching_up.is_none();
-        if has_state && !status.draining && !status.restoring {
+        if has_state && !status.draining && status.closed_reason().is_none() {
             ServingStatus::Serving
         } else {
             ServingStatus::NotServing

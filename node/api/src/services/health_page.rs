@@ -145,7 +145,7 @@ fn unhealthy_reason(api: &Api, asked: &[(String, String)]) -> Option<String> {
     }
     let status = api.status();
     match status.leader {
-        _ if status.restoring => status.closed_reason(),
+        _ if status.restoring || status.is_quarantined() => status.closed_reason(),
         _ if status.state_incomplete => Some(ProbeError::StateIncomplete.to_string()),
         _ if asks("serializable", "true") => None,
         None => Some("RAFT NO LEADER".to_owned()),

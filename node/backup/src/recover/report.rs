@@ -243,6 +243,9 @@ fn describe(value: &Value) -> String {
                 if named.len() < MAX_LISTED_KEYS {
                     named.push(match Command::decode(&command.payload) {
                         Ok(command) => describe_command(&command),
+                        Err(_) if command.payload == storage::machine::HASH_COMMAND => {
+                            "a comparison of replicas".to_owned()
+                        }
                         Err(_) if GoalCommand::decode(&command.payload).is_some() => {
                             "a change of the survival goal".to_owned()
                         }

@@ -1,5 +1,6 @@
 //! `synod keyspace`: manages keyspaces, which are independent etcd stores in one cluster, each with a home region.
 
+mod compare;
 mod create;
 mod goal;
 mod limit;
@@ -21,6 +22,7 @@ use settings::keyspace::check_name;
 
 use crate::keyspace_client::AdminTarget;
 use crate::output::{exit_code, invalid_usage, print_step};
+use compare::CompareArgs;
 use create::CreateArgs;
 use goal::GoalArgs;
 use limit::LimitArgs;
@@ -69,6 +71,8 @@ enum Command {
     Reads(ReadsArgs),
     /// Sets or removes a keyspace's write rate limit
     Limit(LimitArgs),
+    /// Checks that all replicas have the same data
+    Compare(CompareArgs),
     /// Deletes a keyspace; each node closes it as soon as it has applied the deletion, and the data is erased after a day
     Delete(DeleteArgs),
     /// Restores a deleted keyspace
@@ -127,6 +131,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
         Command::Goal(goal) => goal.run(),
         Command::Reads(reads) => reads.run(),
         Command::Limit(limit) => limit.run(),
+        Command::Compare(compare) => compare.run(),
         Command::Delete(delete) => delete.run(),
         Command::Undelete(named) => named.undelete(),
         Command::Purge(named) => named.purge(),

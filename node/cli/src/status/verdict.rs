@@ -28,8 +28,20 @@ pub(super) fn summary(
         _ => line + &degraded,
     };
     let text = line + &describe_links(&verdict.failed_links);
+    let text = describe_diverged(verdict).fold(text, |text, line| format!("{text}\n{line}"));
     let mismatches = verdict.zone_mismatches.iter();
     mismatches.fold(text, |text, mismatch| format!("{text}\nZONE MISMATCH: {mismatch}"))
+}
+
+/// Returns a line for each keyspace whose replicas differ.
+fn describe_diverged(verdict: &Verdict) -> impl Iterator<Item = String> {
+    verdict.keyspaces.iter().filter_map(|keyspace| {
+        Some(format!(
+            "REPLICAS DIFFER in {}: {}",
+            keyspace.name,
+            keyspace.mismatch.as_ref()?
+        ))
+    })
 }
 
 /// Returns the end of the first line, and one more line for each failed link.
@@ -71,7 +83,7 @@ fn count_worse(rows: &[KeyspaceSummary], health: KeyspaceHealth, fault: &str) ->
     }
 }
 
-/// Checks that every keyspace works, or the one with this name.
+/// Checks that every keyspace works and has no diverged replica, or the one with this name.
 pub(super) fn check(verdict: Result<Verdict, VerdictError>, name: Option<&str>) -> Result<()> {
     let verdict = verdict.map_err(|error| anyhow!("it is unknown whether writes work: {error}"))?;
     let verdict = match name {
@@ -85,6 +97,8 @@ pub(super) fn check(verdict: Result<Verdict, VerdictError>, name: Option<&str>) 
         .iter()
         .all(|keyspace| keyspace.state == State::Working);
     ensure!(verdict.state == State::Working && all_work, "{}", verdict.summary);
+    let diverged = Vec::from_iter(describe_diverged(&verdict));
+    ensure!(diverged.is_empty(), "{}", diverged.join("; "));
     Ok(())
 }
 

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use admin_api::comparison::{self, ComparisonStarted};
 use admin_api::import::{self, ImportInfo, StepRequest, StepResponse};
 use admin_api::keyspaces::{self, KeyspaceRequest};
 use admin_api::leadership::{self, LeaderMoved, MoveLeaderRequest};
@@ -11,6 +12,7 @@ use admin_api::reconfigure::{self, ChangeRequest, ChangeResponse};
 use admin_api::revocations::{self, RevocationRequest, RevokedNode};
 use admin_api::rollback::{self, RollbackRequest, RollbackStatus};
 use admin_api::tokens::{self, CreatedToken, TokenList, TokenRequest};
+use control::comparison::ComparisonStatus;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 use status::KeyspaceStatus;
@@ -52,6 +54,18 @@ pub fn reconfigure(request: &ChangeRequest) -> Call<ChangeResponse> {
         .with_body(request)
         .with_scope(Scope::Keyspace)
         .with_timeout(RECONFIGURE_TIMEOUT)
+}
+
+/// Makes a keyspace's replicas hash their rows. A repetition joins a running comparison.
+pub fn start_comparison() -> Call<ComparisonStarted> {
+    Call::new("POST", comparison::PATH, EachEndpoint, "the comparison of replicas")
+        .with_scope(Scope::Keyspace)
+        .with_timeout(KEYSPACE_TIMEOUT)
+}
+
+/// Reads the results of a keyspace's comparisons.
+pub fn read_comparison() -> Call<ComparisonStatus> {
+    Call::public(comparison::PATH, "the comparison of replicas").with_scope(Scope::Keyspace)
 }
 
 /// Transfers leadership. A repetition could transfer it a second time.

@@ -149,6 +149,8 @@ pub enum ExitReason {
     /// A peer's snapshot at this slot has been received and stored. It replaces this node's state when the state is
     /// reopened.
     Install(Slot),
+    /// The state has diverged, and must be set aside (C15).
+    Repair,
 }
 
 /// A failure that the node cannot survive, because it can no longer make durable promises (A5).
@@ -236,7 +238,12 @@ impl Driver {
                     }
                 }
                 peer = self.ports.closed() => closed_port = Some(peer),
-                _ = run_periodic_tasks.tick() => self.run_periodic_tasks(),
+                _ = run_periodic_tasks.tick() => {
+                    self.run_periodic_tasks();
+                    if self.publisher.comparison.is_repair_requested() {
+                        return Ok(ExitReason::Repair);
+                    }
+                }
                 Ok(()) = reconnections.changed() => self.report_losses(),
                 () = self.peers.changed.notified() => self.publish(),
                 () = self.waiters.wait_for_cancellation() => {}
@@ -408,9 +415,14 @@ impl Driver {
     fn answer(&mut self, question: &LeaderQuery) {
         let inquirer = question.inquirer;
         let about_backup = || self.publisher.backup.answer(&question.text);
-        let about_leases = auth_query::answer(question, &self.publisher.reader.auth(), |query| {
-            self.leases.answer(query)
-        });
+        // C13: clients of other nodes must not get answers from a diverged state either.
+        let about_leases = if self.publisher.status.borrow().is_quarantined() {
+            None
+        } else {
+            auth_query::answer(question, &self.publisher.reader.auth(), |query| {
+                self.leases.answer(query)
+            })
+        };
         if let Some(answer) = about_leases.or_else(about_backup) {
             self.replica.step(self.clock.now(), Input::Told { inquirer, answer });
         } else if let Some(members) = decode_vote_check(&question.text) {

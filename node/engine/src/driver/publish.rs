@@ -26,6 +26,7 @@ use super::goal_status::goal_status;
 use super::vote_status::NodeFlag;
 use crate::backup::BackupProgress;
 use crate::capacity::has_usable_reserve;
+use crate::comparison::LogComparison;
 use crate::current_state::StateHandle;
 use crate::peer_versions::PeerVersions;
 use crate::requests::PendingRequests;
@@ -57,6 +58,8 @@ pub struct StatusPublisher {
     pub progress: Arc<SnapshotProgress>,
     /// Progress and faults of the scrub.
     pub scrub: Arc<ScrubProgress>,
+    /// The comparisons with other replicas.
+    pub comparison: Arc<LogComparison>,
     /// Progress of the continuous backup.
     pub backup: Arc<BackupProgress>,
     /// What the log's controller is waiting for.
@@ -104,6 +107,7 @@ impl StatusPublisher {
         let progress = self.reader.progress();
         let ballot = status.leader.unwrap_or(status.promised);
         let home = self.settings.home(&self.reader.keyspaces().home).to_owned();
+        let comparison = self.comparison.comparator().status();
         let mut published = NodeStatus {
             role,
             leader: status.leader.map(|ballot| ballot.leader.0),
@@ -161,6 +165,7 @@ impl StatusPublisher {
             draining: *self.draining.borrow(),
             backup: self.backup.status(),
             blocker: self.blocker.borrow().clone().filter(|_| role == Role::Leader),
+            comparison,
             scrub: self.scrub.get(),
             queues: QueueLengths {
                 queued_commands: status.queued as u64,

@@ -43,9 +43,9 @@ pub async fn run(keeper: Arc<LeaseTable>, requests: RequestHandle, timeout: Dura
         {
             beginning.push(propose_term(term, requests.clone(), timeout));
         }
-        // No lease may expire in two cases. Without a quorum, clients cannot renew their leases (K1). After a migration
-        // rollback, the keyspace must stay equal to its backup.
-        if !status.healthy || status.handed_back {
+        // No lease may expire in three cases. Without a quorum, clients cannot renew their leases (K1). After a migration
+        // rollback, the keyspace must stay equal to its backup. A diverged state may have the wrong leases.
+        if !status.healthy || status.handed_back || status.is_quarantined() {
             continue;
         }
         while ends.len() < MAX_IN_FLIGHT

@@ -3,6 +3,7 @@
 use prometheus::{IntGauge, IntGaugeVec, Registry};
 use status::{CORRUPT, NO_SPACE, NodeStatus, Role};
 
+use super::comparison::ComparisonGauges;
 use super::{gauge, gauges, goal::GoalGauges, migration::MigrationGauges, names::InfoGauges, registered};
 
 /// Gauges from [`NodeStatus`]. The transport has its own gauges for peers.
@@ -30,6 +31,7 @@ pub struct NodeGauges {
     raised: IntGaugeVec,
     names: InfoGauges,
     take_over: MigrationGauges,
+    comparison: ComparisonGauges,
     goal: GoalGauges,
 }
 
@@ -144,6 +146,7 @@ impl NodeGauges {
             ),
             names: InfoGauges::new(registry),
             take_over: MigrationGauges::new(registry),
+            comparison: ComparisonGauges::new(registry),
             goal: GoalGauges::new(registry),
         }
     }
@@ -151,6 +154,7 @@ impl NodeGauges {
     /// Updates the gauges from the node's status.
     pub fn update(&self, status: &NodeStatus) {
         self.names.update(status);
+        self.comparison.update(status);
         self.goal.update(status.goal.as_ref());
         self.take_over.update(status.take_over.as_ref());
         self.leader.set(i64::from(status.role == Role::Leader));

@@ -13,7 +13,7 @@ pub const MAX_DETAILED_KEYSPACES: usize = 100;
 
 /// The metric families that are exported for every keyspace: those that alerts use, and the home region, without which
 /// a dashboard would show that the keyspace has none.
-const ALERT_FAMILIES: [&str; 29] = [
+const ALERT_FAMILIES: [&str; 32] = [
     "synod_applied_index",
     "synod_backup_drill_success_timestamp_seconds",
     "synod_backup_excluded",
@@ -38,6 +38,9 @@ const ALERT_FAMILIES: [&str; 29] = [
     "synod_quorum_slack",
     "synod_quorum_slack_of_all",
     "synod_reconfiguration_in_progress",
+    "synod_replica_agreement_timestamp_seconds",
+    "synod_replica_mismatch",
+    "synod_replica_mismatch_timestamp_seconds",
     "synod_scrub_faults_total",
     "synod_snapshot_fetched_ratio",
     "synod_store_alarm",

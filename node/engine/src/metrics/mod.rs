@@ -32,6 +32,7 @@ mod audit;
 mod backup;
 mod canary;
 mod commits;
+mod comparison;
 mod consensus;
 pub mod etcd;
 mod gauges;

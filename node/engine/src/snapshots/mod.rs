@@ -34,6 +34,7 @@ use storage::snapshot::SnapshotOrigin;
 use storage::tables::{RocksTables, StateSettings};
 use tokio::sync::mpsc;
 
+use crate::comparison::LogComparison;
 use crate::guard::StateErrorHandler;
 use crate::metrics::SnapshotMetrics;
 
@@ -63,6 +64,8 @@ pub struct SnapshotContext {
     pub memory: MemoryBudget,
     /// The channel to the core.
     pub driver: mpsc::Sender<Input>,
+    /// Tells whether the state may have diverged.
+    pub comparison: Arc<LogComparison>,
     /// The metrics.
     pub metrics: SnapshotMetrics,
     /// Handles a damaged state.
@@ -73,6 +76,7 @@ pub struct SnapshotContext {
 
 /// The driver's handle to the snapshot threads. Dropping it stops and joins them.
 pub struct SnapshotManager {
+    comparison: Arc<LogComparison>,
     sources: SnapshotSenders,
     sink: SnapshotReceiver,
     progress: Arc<SnapshotProgress>,
@@ -86,6 +90,7 @@ impl SnapshotManager {
         let (progress, driver) = (parts.progress.clone(), parts.driver.clone());
         let sink = SnapshotReceiver::new(&parts);
         SnapshotManager {
+            comparison: parts.comparison.clone(),
             sources: SnapshotSenders::new(parts),
             sink,
             progress,
@@ -96,7 +101,9 @@ impl SnapshotManager {
     /// Executes [`paxos::Output::ReadSnapshot`]. Like the following methods, it must be called within the tokio
     /// runtime.
     pub fn read(&mut self, peer: MemberId, snapshot: Option<SnapshotId>, from: u64, count: u64) {
-        if !self.sources.read(peer, snapshot, from, count) {
+        // C14: this also ends a transfer that has begun.
+        let is_suspect = self.comparison.comparator().standing().is_suspect();
+        if is_suspect || !self.sources.read(peer, snapshot, from, count) {
             self.send_to_core(Input::SnapshotGone { peer, snapshot });
         }
     }

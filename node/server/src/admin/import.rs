@@ -135,6 +135,9 @@ pub(super) async fn read_current<T: Send + 'static>(
     read: impl FnOnce(&Reader<RocksTables>) -> Result<T, TablesError> + Send + 'static,
 ) -> Result<T, ImportError> {
     log.requests.read_barrier(log.request_timeout).await?;
+    if log.requests.status().is_quarantined() {
+        return Err(ImportError::StateClosed);
+    }
     let reader = log.state.reader(&|| false).map_err(|_| ImportError::StateClosed)?;
     Ok(spawn_blocking(move || read(&reader)).await??)
 }

@@ -34,14 +34,16 @@ pub(crate) enum TokenCheckError {
     Unconfirmed,
 }
 
-/// Returns what this node's state says about a token, unless it is incomplete or belongs to another cluster.
+/// Returns what this node's state says about a token, unless it is incomplete, has diverged, or belongs to another
+/// cluster.
 pub(crate) fn report(default: &AdminState, query: &TokenQuery) -> Option<TokenReport> {
     // Read the slot first, so that it is not newer than the records.
     let (applied, records) = (default.state.applied().0, default.state.access()?);
     let matches =
         |token: &TokenRecord| query.hash.is_none_or(|hash| hash == token.hash) && token.role.includes(query.role);
     let exists = records.tokens.get(&query.name).is_some_and(matches);
-    (query.cluster_id == default.requests.status().cluster_id).then_some(TokenReport { applied, exists })
+    let status = default.requests.status();
+    (query.cluster_id == status.cluster_id && !status.is_quarantined()).then_some(TokenReport { applied, exists })
 }
 
 /// Returns the named token of `actor`, for a request that this node forwards.

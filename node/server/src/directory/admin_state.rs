@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::routing::MethodRouter;
+use engine::comparison::LogComparison;
 use engine::drain::DrainHandle;
 use engine::metrics::{CommitTracker, NodeGauges, QuorumAnalyzer, QuorumGauges, RecentStats};
 use engine::requests::RequestHandle;
@@ -52,6 +53,8 @@ pub struct AdminState {
     pub drill: DrillRecord,
     /// The log's state on this node.
     pub state: Arc<engine::current_state::StateHandle>,
+    /// The comparisons with other replicas.
+    pub comparison: Arc<LogComparison>,
     /// The clients that have recently sent requests, recorded while the keyspace is being migrated.
     pub callers: api::RecentClients,
     /// The maximum size of a client request.

@@ -132,7 +132,8 @@ pub(super) async fn run(
         let Some(revision) = due.filter(|revision| *revision > progress.compacted) else {
             continue;
         };
-        if requests.status().role != Role::Leader {
+        let status = requests.status();
+        if status.role != Role::Leader || status.is_quarantined() {
             continue;
         }
         let command = Command::Compact(Compact { revision });

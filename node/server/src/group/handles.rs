@@ -6,6 +6,7 @@ use api::AppliedState;
 use api::watch::{WatchHandle, WatchIntervals};
 use base::clock::Clock;
 use engine::backup::BackupProgress;
+use engine::comparison::LogComparison;
 use engine::current_state::StateHandle;
 use engine::guard::StateErrorHandler;
 use engine::leases::{LeaseClient, LeaseHandle, LeaseTable};
@@ -39,6 +40,8 @@ pub struct GroupHandles {
     pub watches: WatchHandle,
     /// Gives access to the current state.
     pub current_state: Arc<StateHandle>,
+    /// The comparisons with other replicas.
+    pub comparison: Arc<LogComparison>,
     /// Handles errors of the state.
     pub guard: StateErrorHandler,
     /// Counts the core's events, and records the last commit.
@@ -62,6 +65,7 @@ impl GroupHandles {
         members: usize,
         shut: watch::Receiver<bool>,
         failed: mpsc::Sender<String>,
+        comparison: Arc<LogComparison>,
         registry: &Registry,
     ) -> GroupHandles {
         let status = options::fixed_status(settings);
@@ -81,6 +85,7 @@ impl GroupHandles {
             present: current_state.clone(),
             swept: swept.clone(),
             dir: settings.data_dir.clone(),
+            requests: requests.clone(),
             guard: guard.clone(),
         };
         let metrics = LeaseMetrics::new(registry);
@@ -101,6 +106,7 @@ impl GroupHandles {
             leases,
             watches: WatchHandle::new(WatchIntervals::new(&settings.timing)),
             current_state,
+            comparison,
             guard,
             consensus: Arc::new(ConsensusMetrics::new(registry)),
             swept,

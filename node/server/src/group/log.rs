@@ -19,7 +19,7 @@ use storage::tables::RocksTables;
 use storage::{Store, StoreSettings};
 use tokio::sync::{mpsc, watch};
 use tokio::task::block_in_place;
-use tracing::info;
+use tracing::{info, warn};
 
 use super::run::GroupRun;
 use super::threads::RunThreads;
@@ -74,7 +74,7 @@ impl LogMetrics {
 }
 
 impl OpenLog {
-    /// Serves the log until it must stop, and starts a new run after each snapshot installation. Flushes the state
+    /// Serves the log until it must stop, and starts a new run after each replacement of the state. Flushes the state
     /// before it returns. After an error the node must stop.
     pub(super) async fn serve(self, mut run: GroupRun) -> Result<(), FatalError> {
         loop {
@@ -88,13 +88,19 @@ impl OpenLog {
                     return Err(error);
                 }
             };
-            let ExitReason::Install(slot) = reason else {
-                return run.shut_down(|| self.handles.current_state.close()).await.map(drop);
-            };
-            info!(%slot, "installing snapshot");
+            match reason {
+                ExitReason::Stopped => return run.shut_down(|| self.handles.current_state.close()).await.map(drop),
+                ExitReason::Install(slot) => info!(%slot, "installing snapshot"),
+                ExitReason::Repair => warn!("moving the diverged state to state.diverged, and rebuilding it"),
+            }
             let begun = Instant::now();
             run.mark_state_unavailable();
             let watches = run.shut_down(|| self.handles.current_state.withdraw()).await?;
+            if reason == ExitReason::Repair {
+                self.handles.backup.discard_samples();
+                block_in_place(|| Store::set_diverged_state_aside(&self.settings.data_dir))
+                    .map_err(during("cannot move the diverged state aside"))?;
+            }
             let threads = tokio::select! {
                 biased;
                 threads = RunThreads::reserve_with_retries() => threads,
@@ -106,7 +112,9 @@ impl OpenLog {
             };
             let (machine, recovered) = block_in_place(|| self.reopen())?;
             run = GroupRun::start(&self, threads, machine, recovered, frames, watches)?;
-            info!(took = ?begun.elapsed(), "resumed from installed snapshot");
+            if reason != ExitReason::Repair {
+                info!(took = ?begun.elapsed(), "resumed from installed snapshot");
+            }
         }
     }
 

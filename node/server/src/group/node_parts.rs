@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use base::clock::Clock;
+use engine::comparison::HashResources;
 use engine::driver::{NodePeers, UnmeasuredBytes};
 use engine::peer_versions::PeerVersions;
 use quorum::NodeId;
@@ -33,6 +34,8 @@ pub struct NodeParts {
     pub frame_router: FrameRouter,
     /// Runs the periodic background work of all logs.
     pub pools: BackgroundPools,
+    /// What the hashes of all logs share.
+    pub hashes: HashResources,
     /// Runs the continuous backup of each log.
     pub archivers: Arc<ArchiverRuntime>,
     /// Whether the node is being drained.

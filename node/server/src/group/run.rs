@@ -81,6 +81,12 @@ impl GroupRun {
         let (me, clock) = (log.me, node.clock);
         machine.set_genesis(settings.genesis.clone());
         machine.tables().time_writes(log.metrics.writes.clone());
+        engine::comparison::observe(
+            &mut machine,
+            handles.comparison.clone(),
+            node.hashes.clone(),
+            handles.guard.clone(),
+        )?;
         let lease_record = LeaseRecord::open(&settings.data_dir, settings.lease)?;
         let known_difference = clock_difference::load(settings)?;
         let (boot, mark) = begin_process(log, &machine, &mut recovered)?;
@@ -175,6 +181,7 @@ impl GroupRun {
                 reader: reader.clone(),
                 waiters: waiters.clone(),
                 progress,
+                comparison: handles.comparison.clone(),
                 scrub: log.scrub.clone(),
                 backup: handles.backup.clone(),
                 blocker,
@@ -329,6 +336,7 @@ fn snapshot_manager(
 ) -> (SnapshotManager, Arc<SnapshotProgress>) {
     let (settings, progress) = (&log.settings, Arc::<SnapshotProgress>::default());
     let parts = SnapshotContext {
+        comparison: log.handles.comparison.clone(),
         guard: log.handles.guard.clone(),
         reader,
         dir: settings.data_dir.clone(),

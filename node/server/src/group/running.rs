@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::failure::FatalError;
+use base::failure::{FatalError, during};
 use base::task_pool::{TaskHandle, TaskPool};
+use engine::comparison::LogComparison;
 use engine::driver::{CoreSender, MessageSender};
 use engine::guard::JournalErrorHandler;
 use engine::metrics::ScrubMetrics;
@@ -57,13 +58,24 @@ impl Group {
         let outbound = MessageSender::new(node.transport.clone());
         // If a damaged state made the previous process exit, count that fault again in this process, because Prometheus
         // may never have scraped the previous process's counter.
-        let was_damaged = Store::is_state_marked_damaged(&settings.data_dir);
+        let was_damaged = Store::try_is_state_marked_damaged(&settings.data_dir);
         let store = open(disk::hooks(me, outbound, core.clone(), failed.clone()))?;
+        // The error of opening the store comes first, because it says what to do.
+        let was_damaged = was_damaged.map_err(during("cannot read the data directory"))?;
+        let comparison = LogComparison::load(&settings).map_err(during("cannot read comparison.json"))?;
         let threads = RunThreads::reserve()?;
         let newest = store.recovered.configurations.as_ref().map(Configurations::newest);
         let members = newest.unwrap_or(&settings.genesis).members().len();
         let shut = node.shut.clone();
-        let handles = GroupHandles::new(&settings, node.clock, members, shut, failed.clone(), registry);
+        let handles = GroupHandles::new(
+            &settings,
+            node.clock,
+            members,
+            shut,
+            failed.clone(),
+            comparison,
+            registry,
+        );
         if settings.limits.fair_scheduling {
             node.peers.shares.join(settings.cluster_id(), &handles.throttle);
         }

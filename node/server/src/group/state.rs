@@ -10,6 +10,7 @@ use backup::seal;
 use bytes::Bytes;
 use engine::current_state::{NoStateError, StateHandle};
 use engine::guard::StateErrorHandler;
+use engine::requests::RequestHandle;
 use storage::machine::auth::AuthState;
 use storage::machine::{
     Alarms, CopyProgress, DeferredReads, Page, Range, RangeSummary, ReadError, Reader, ReplyPages, Revision,
@@ -32,6 +33,8 @@ pub(super) struct LocalState {
     pub(super) swept: watch::Sender<i64>,
     /// The data directory.
     pub(super) dir: PathBuf,
+    /// Provides the status.
+    pub(super) requests: RequestHandle,
     /// Handles failed reads.
     pub(super) guard: StateErrorHandler,
 }
@@ -57,6 +60,14 @@ impl LocalState {
                 Err(ReadError::Failed(error)) => Err(self.handle_read_error(&error)),
             };
         }
+    }
+
+    /// C14: fails if the state must not be copied.
+    fn check_not_quarantined(&self) -> Result<(), StateReadError> {
+        if self.requests.status().is_quarantined() {
+            return Err(StateReadError::Diverged);
+        }
+        Ok(())
     }
 
     fn handle_read_error(&self, error: &TablesError) -> StateReadError {
@@ -169,6 +180,7 @@ impl AppliedState for LocalState {
         origin: SnapshotOrigin,
         take: &mut dyn FnMut(Revision, Bytes) -> bool,
     ) -> Result<(), StateReadError> {
+        self.check_not_quarantined()?;
         let reader = self.present.reader(&|| true).map_err(|_| StateReadError::Stopping)?;
         let (client, chunks) = sync_channel(1);
         std::thread::scope(|scope| {
@@ -176,6 +188,7 @@ impl AppliedState for LocalState {
             let work = thread.spawn_scoped(scope, move || self.chunks(&reader, origin, &client));
             let work = work.map_err(|_| StateReadError::NoThread)?;
             for (revision, chunk) in chunks {
+                self.check_not_quarantined()?;
                 if !take(revision, chunk) {
                     break;
                 }

@@ -11,6 +11,7 @@
 //! * `POST /v1/reconfigure`: changes the configuration ([`reconfigure`]).
 //! * `/v1/backup`: downloads a backup of the log.
 //! * `/v1/hash`, `POST /v1/drill`: restore drills ([`drill`]).
+//! * `/v1/comparison`: compares the replicas ([`comparison`]).
 //! * `/v1/migration`: restores a backup, or migrates from etcd ([`import`]).
 //! * `/v1/rollback` and `/v1/tombstones`: return a keyspace to an earlier state ([`rollback`]).
 //! * `POST /v1/drain`: drains this node ([`drain`]).
@@ -28,6 +29,7 @@
 mod admin_auth;
 mod audit;
 mod authorization;
+mod comparison;
 mod console;
 mod dispatch;
 mod drain;
@@ -157,6 +159,7 @@ pub fn log_routes(pages: Arc<AdminState>) -> Router {
         .route("/metrics", get(metrics))
         .route("/health", get(health))
         .route("/v1/status", get(status))
+        .merge(comparison::router())
         .merge(drill::router())
         .merge(import::router())
         .merge(rollback::router())
@@ -292,6 +295,7 @@ async fn health(State(pages): State<Arc<AdminState>>, Query(query): Query<Health
         errors.extend(status.alarms.iter().map(|alarm| format!("ALARM {alarm}")));
     }
     errors.extend(status.state_incomplete.then(|| ProbeError::StateIncomplete.to_string()));
+    errors.extend(status.closed_reason().filter(|_| status.is_quarantined()));
     match errors.first() {
         None => Json(json!({ "health": "true", "reason": "" })).into_response(),
         Some(reason) => (
@@ -365,6 +369,7 @@ mod tests {
             backup: get(async || "keys"),
             drill: DrillRecord::default(),
             state: Arc::default(),
+            comparison: Arc::default(),
             callers: api::RecentClients::default(),
             largest_request: 1 << 20,
             throttle: KeyspaceThrottle::new(&Registry::new()),

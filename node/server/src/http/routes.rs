@@ -53,6 +53,7 @@ pub const ROUTES: &[Route] = &[
     public("GET", &["/v1/maintenance", "/v1/absence", "/v1/drain/intent", "/v1/links", "/v1/listeners"]),
     public("GET", &["/v1/migration", "/v1/copy", "/v1/migration/address/{name}", "/v1/copy/address/{name}"]),
     public("GET", &["/", "/console", "/console/", "/console/{name}", "/v1/cluster"]),
+    public("GET", &["/v1/comparison"]),
     public("POST", &["/v1/what-if"]),
 
     route(Viewer, "GET", &["/v1/log-level"], "log_level.show", Query),
@@ -70,6 +71,7 @@ pub const ROUTES: &[Route] = &[
     route(Maintainer, "POST", &["/v1/drain"], "node.drain", Cluster),
     route(Maintainer, "POST", &["/v1/drain/intent"], "node.announce_stop", Cluster),
     route(Maintainer, "POST", &["/v1/move-leader"], "leader.move", Cluster),
+    route(Maintainer, "POST", &["/v1/comparison"], "keyspace.compare", Keyspace),
     route(Maintainer, "POST", &["/v1/log-level"], "log_level.change", Cluster),
 
     route(Admin, "POST", &["/v1/reconfigure"], "configuration.change", KeyspaceOrDryRun(reconfigure::inspect)),

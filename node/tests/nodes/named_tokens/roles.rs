@@ -18,7 +18,7 @@ const ADMINS: &str = "admin file";
 #[rustfmt::skip]
 const EXPECTED: &[(&str, &str, &str)] = &[
     (ANYONE, "GET", "/livez /livez/{check} /readyz /readyz/{check} /health /version /metrics /v1/status /v1/verdict"),
-    (ANYONE, "GET", "/v1/links /v1/listeners"),
+    (ANYONE, "GET", "/v1/links /v1/comparison /v1/listeners"),
     (ANYONE, "GET", "/v1/keyspaces /v1/tombstones/{name} /v1/revocations /v1/maintenance /v1/absence /v1/drain/intent"),
     (ANYONE, "GET", "/v1/migration /v1/copy /v1/migration/address/{name} /v1/copy/address/{name}"),
     (ANYONE, "GET", "/ /console /console/ /console/{name} /v1/cluster"),
@@ -27,7 +27,7 @@ const EXPECTED: &[(&str, &str, &str)] = &[
     (VIEWERS, "POST", "/v1/migration/check /v1/copy/check"),
     (BACKUPS, "GET", "/v1/backup /v1/hash"),
     (BACKUPS, "POST", "/v1/drill /console/v3/{*call}"),
-    (MAINTAINERS, "POST", "/v1/maintenance /v1/absence /v1/drain /v1/drain/intent /v1/move-leader /v1/log-level"),
+    (MAINTAINERS, "POST", "/v1/maintenance /v1/absence /v1/drain /v1/drain/intent /v1/move-leader /v1/log-level /v1/comparison"),
     (MAINTAINERS, "DELETE", "/v1/maintenance/{node} /v1/absence/{node}"),
     (ADMINS, "POST", "/v1/reconfigure /v1/keyspaces /v1/rollback /v1/tokens /v1/revocations /v1/migration /v1/copy"),
     (ADMINS, "POST", "/v1/migration/page /v1/copy/page /v1/migration/rollback /v1/copy/back"),

@@ -4,6 +4,7 @@
 //! Each task has its own random stream. A seed reproduces the order of each task's actions, but not their timing.
 
 mod admin;
+pub(crate) mod compactions;
 mod directories;
 mod drills;
 mod goals;

@@ -112,7 +112,7 @@ impl Api {
                 self.inner.removed.send_replace(true);
                 break;
             }
-            if status.handed_back || status.revoked {
+            if status.handed_back || status.revoked || status.is_quarantined() {
                 watches.close_all(CloseReason::Stopping);
                 self.inner.out_of_service.notify_waiters();
             }

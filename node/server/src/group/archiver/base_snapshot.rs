@@ -53,6 +53,7 @@ pub(super) async fn upload(
     let mut upload = None;
     let work = async {
         let _permit = destination.limits.bases.acquire().await;
+        source.check_not_suspect()?;
         source.check_destination(destination)?;
         with_timeout(0, history.put_descriptor(descriptor)).await?;
         send(
@@ -113,6 +114,7 @@ async fn send(
             Some(ReaderMessage::Begin(_)) | None => return Err(ArchiverError::Interrupted),
         }
     }
+    source.check_not_suspect()?;
     // The records come first, so that a crash leaves no base without them.
     let size = with_timeout(bytes.min(MAX_PART_BYTES), open.end_content()).await?;
     with_timeout(0, Damage::record_size(history, StoredObject { name, bytes: size })).await?;

@@ -48,6 +48,8 @@ pub(super) enum ArchiverError {
         .0.as_secs()
     )]
     TakingOver(Duration),
+    #[error("the uploading node's state differs from another replica's: see docs/operating/replica-comparison.md")]
+    SuspectState,
     #[error("another node has extended the archive")]
     Behind,
     #[error("objects are missing from the archive, so it needs a new base: check what deletes or damages them")]

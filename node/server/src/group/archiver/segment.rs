@@ -6,7 +6,7 @@ use archive::{History, Mark, SegmentBuilder, SegmentName};
 use bytes::Bytes;
 use paxos::{Slot, Value};
 use storage::journal::LoadError;
-use storage::machine::Command;
+use storage::machine::{Command, HASH_COMMAND};
 
 use super::chain::Chain;
 use super::clock_check::ClockCheck;
@@ -41,7 +41,7 @@ fn is_idle(value: &Value) -> bool {
         Value::Commands(batch) => batch.iter().all(|command| match Command::decode(&command.payload) {
             Ok(Command::Txn(txn)) => txn.is_read_only(),
             Ok(Command::LeaseTerm(_)) => true,
-            _ => false,
+            _ => command.payload == HASH_COMMAND,
         }),
     }
 }

@@ -73,6 +73,14 @@ impl LogSource {
         Ok(())
     }
 
+    /// C14: fails while this replica's state may be wrong.
+    pub(super) fn check_not_suspect(&self) -> Result<(), ArchiverError> {
+        if self.replica.status().comparison.standing.is_suspect() {
+            return Err(ArchiverError::SuspectState);
+        }
+        Ok(())
+    }
+
     /// Returns whether this node is outside the adopted placement, as it is during a move.
     pub(super) fn is_outside_placement(&self) -> bool {
         self.progress.placement().is_some_and(|adopted| {

@@ -76,6 +76,11 @@ impl Archiver {
     /// Uploads the changes that this node has applied. Without any, it only checks the archive now and then.
     pub(super) async fn upload(&mut self) -> Result<(), ArchiverError> {
         self.source.check_destination(&self.destination)?;
+        // C14: a replica that is only disputed continues with segments, whose entries do not come from its state.
+        if self.source.replica.status().is_quarantined() {
+            self.lagging_since.get_or_insert_with(Instant::now);
+            return Err(ArchiverError::SuspectState);
+        }
         if self.destination.is_own() && self.source.is_outside_placement() {
             return self.wait_for_inside_leader();
         }
@@ -129,6 +134,7 @@ impl Archiver {
         // New recipients need a base even if the keyspace is idle.
         let checks_recipients = self.role == ArchiverRole::Leader && self.destination.settings.recipients.is_some();
         let must_list = self.uploader.is_position_distrusted
+            || self.is_base_distrusted()
             || checks_recipients
             || self
                 .report
@@ -369,8 +375,18 @@ impl Archiver {
         Ok(())
     }
 
+    /// C14: returns whether the newest base may come from a diverged replica, and this node can upload a later one.
+    fn is_base_distrusted(&self) -> bool {
+        let trusted = self.source.replica.status().comparison.trusted_slot;
+        let base = self.report.position.as_ref().and_then(Position::base);
+        self.role == ArchiverRole::Leader
+            && base.is_some_and(|base| base.slot < trusted)
+            && self.source.replica.applied().0 >= trusted
+    }
+
     /// Starts a base if one is needed. Segments continue while it is uploaded.
     fn start_base(&mut self, history: &History) {
+        self.uploader.is_base_wanted |= self.is_base_distrusted();
         let uploader = &mut self.uploader;
         let is_needed = uploader.is_base_wanted || self.report.position.as_ref().is_some_and(Position::lacks_base);
         if !is_needed {

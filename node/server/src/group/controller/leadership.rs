@@ -95,6 +95,7 @@ impl LeadershipExecutor {
                 TransferReason::Removed => "the leader is removed",
                 TransferReason::Drained => "the leader is drained",
                 TransferReason::DiskFull => "the leader's disk is full",
+                TransferReason::Diverged => "the leader's state has diverged",
                 TransferReason::NewHome => "the home region has changed",
                 TransferReason::Slow => "the leader is slow",
             };
@@ -104,6 +105,7 @@ impl LeadershipExecutor {
             (Ok(to), TransferReason::Removed) => info!(%to, "leadership transferred because this node is removed"),
             (Ok(to), TransferReason::Drained) => info!(%to, "leadership transferred because this node is drained"),
             (Ok(to), TransferReason::DiskFull) => info!(%to, "leadership transferred because this node's disk is full"),
+            (Ok(to), TransferReason::Diverged) => info!(%to, "leadership transferred because the state has diverged"),
             (Ok(to), TransferReason::NewHome) => info!(%to, "leadership transferred to new home region"),
             (Ok(to), TransferReason::Slow) => {
                 self.monitor.count_transfer();
@@ -151,6 +153,7 @@ impl LeadershipExecutor {
                     .newest()
                     .is_some_and(|newest| is_removed(default.disk, &newest.configuration.members, may_stop))
             }),
+            is_quarantined: status.is_quarantined(),
             is_disk_full: !status.disk.enough,
             has_permit: self.in_maintenance.borrow().contains(&node),
             is_draining: *self.draining.borrow(),

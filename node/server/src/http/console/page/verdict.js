@@ -97,6 +97,13 @@ function change(view) {
   return view.next_system && html("p", { class: "note" }, `The quorum system is being changed to ${view.next_system}.`);
 }
 
+function mismatchWarnings(view) {
+  return (view.verdict?.keyspaces ?? []).filter(({ mismatch }) => mismatch).map(({ name, mismatch }) => ({
+    title: "Replicas have different data.",
+    text: `In ${name}, ${mismatch}. Run: synod keyspace compare ${name}`,
+  }));
+}
+
 function zoneWarnings(view) {
   return (view.verdict?.zone_mismatches ?? []).map(({ name, advertised, recorded, reason }) => ({
     title: "The zone of a node is not recorded.",
@@ -106,7 +113,7 @@ function zoneWarnings(view) {
 
 export function showVerdict(root, view) {
   const health = assessHealth(view);
-  const warnings = [...linkWarnings(view), ...zoneWarnings(view), ...backupWarnings(view), ...goalWarnings(view), ...placementWarnings(view)];
+  const warnings = [...mismatchWarnings(view), ...linkWarnings(view), ...zoneWarnings(view), ...backupWarnings(view), ...goalWarnings(view), ...placementWarnings(view)];
   // A problem with writes or votes is more urgent, and keeps the headline.
   const { level, title, text } = health.level === "good" && warnings.length ? { ...health, level: "warn", title: warnings[0].title } : health;
   const notes = warnings.map((warning) => html("p", { class: "warn" }, warning.text));

@@ -1,0 +1,139 @@
+//! `synod keyspace compare`.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, bail, ensure};
+use clap::Args;
+use client::admin::calls;
+use client::survey::admin::in_keyspace;
+use control::comparison::{ComparisonStatus, Standing};
+use quorum::NodeId;
+use serde_json::json;
+
+use crate::keyspace_client::AdminTarget;
+use crate::output::print_step_with;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How long a replica may take to begin its hash after all others have finished theirs.
+const LAGGING_REPLICA_TIMEOUT: Duration = Duration::from_secs(10);
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Every replica hashes its keys, leases, users and settings at the same slot of the log, while it keeps serving clients. \
+The cluster also does this once a day. A replica that a majority contradicts is repaired automatically. The endpoints \
+must include a replica of each keyspace.
+
+With -o json, each keyspace is one line of JSON, whose step is `equal`, `diverged` or `incomplete`.
+
+Examples:
+  synod keyspace compare
+  synod keyspace compare orders default
+
+Exit codes: 0 all replicas are equal; 1 some differ, or were not compared; 2 invalid usage.")]
+pub(super) struct CompareArgs {
+    /// The keyspaces [default: all]
+    #[arg(value_name = "NAME")]
+    names: Vec<String>,
+    /// How long to wait for the hashes of one keyspace
+    #[arg(long, value_name = "DURATION", value_parser = settings::parse_duration, default_value = "1h")]
+    wait: Duration,
+    #[command(flatten)]
+    admin: AdminTarget,
+}
+
+enum Outcome {
+    Equal(ComparisonStatus),
+    Diverged(ComparisonStatus),
+}
+
+impl CompareArgs {
+    pub(super) fn run(&self) -> Result<()> {
+        let mut names = self.names.clone();
+        if names.is_empty() {
+            let all = self.admin.nodes().client().send(&calls::list_keyspaces())?;
+            names.extend(
+                all.into_iter()
+                    .filter(|keyspace| keyspace.deleted.is_none())
+                    .map(|keyspace| keyspace.name),
+            );
+        }
+        let mut failed = Vec::new();
+        for name in &names {
+            let outcome = self.compare(name);
+            if !matches!(outcome, Ok(Outcome::Equal(_))) {
+                failed.push(name.as_str());
+            }
+            let (step, text, status) = match outcome {
+                Ok(Outcome::Equal(status)) => (
+                    "equal",
+                    format!("all replicas are equal at slot {}", status.agreed_slot),
+                    Some(status),
+                ),
+                Ok(Outcome::Diverged(status)) => ("diverged", describe_mismatch(&status), Some(status)),
+                Err(error) => ("incomplete", format!("not compared: {error:#}"), None),
+            };
+            print_step_with(
+                step,
+                &format!("{name}: {text}"),
+                json!({ "keyspace": name, "comparison": status }),
+            );
+        }
+        ensure!(
+            failed.is_empty(),
+            "the replicas of {} are not known to be equal: see docs/operating/replica-comparison.md",
+            failed.join(", ")
+        );
+        Ok(())
+    }
+
+    fn compare(&self, name: &str) -> Result<Outcome> {
+        let nodes = self.admin.nodes();
+        let endpoints = nodes.admin.endpoints.iter().map(|endpoint| in_keyspace(endpoint, name));
+        let mut client = nodes.client().at(endpoints.collect::<Result<Vec<_>, _>>()?);
+        let slot = client.send(&calls::start_comparison())?.slot;
+        let (begun, mut last_active) = (Instant::now(), Instant::now());
+        loop {
+            let status = client.send(&calls::read_comparison())?;
+            if status.hashing_slot.is_some() {
+                last_active = Instant::now();
+            }
+            let is_over = last_active.elapsed() > LAGGING_REPLICA_TIMEOUT || begun.elapsed() > self.wait;
+            if status.mismatch_slot >= slot {
+                // The remaining replicas may still form a majority.
+                if is_over || status.standing != Standing::Disputed || status.uncompared.is_empty() {
+                    return Ok(Outcome::Diverged(status));
+                }
+            } else if status.agreed_slot >= slot {
+                return Ok(Outcome::Equal(status));
+            } else if is_over && !status.differing.is_empty() {
+                return Ok(Outcome::Diverged(status));
+            } else if is_over {
+                ensure!(
+                    status.hashed_slot >= slot && status.hashing_slot.is_none(),
+                    "the hashes have not finished"
+                );
+                bail!(
+                    "no hash from {}, which may be down, behind, or on another release",
+                    list_nodes(&status.uncompared)
+                );
+            }
+            std::thread::sleep(POLL_INTERVAL);
+        }
+    }
+}
+
+fn describe_mismatch(status: &ComparisonStatus) -> String {
+    let peers = list_nodes(&status.differing);
+    let finding = match status.standing {
+        Standing::Majority => format!("a majority contradicts {peers}"),
+        Standing::Outvoted => format!("the responding node is outvoted by {peers}"),
+        Standing::Disputed => format!("the responding node differs from {peers}, and no majority decides"),
+        Standing::Consistent | Standing::Repairing => "`synod status` shows whether the repair has finished".to_owned(),
+    };
+    format!("REPLICAS DIFFER at slot {}: {finding}", status.mismatch_slot)
+}
+
+fn list_nodes(nodes: &[NodeId]) -> String {
+    Vec::from_iter(nodes.iter().map(|node| format!("node {node}"))).join(", ")
+}

@@ -1,0 +1,71 @@
+//! The file in which a replica remembers the results of its comparisons.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+
+use control::comparison::ComparisonRecord;
+use serde::{Deserialize, Serialize};
+use storage::files::optional;
+use tracing::warn;
+
+use super::lock;
+
+const FILE_NAME: &str = "comparison.json";
+
+#[derive(Serialize, Deserialize)]
+struct Content {
+    /// The ID of the log, which changes when a cluster is recovered.
+    log: u64,
+    record: ComparisonRecord,
+}
+
+/// The stored record of one log. It has a single writer.
+#[derive(Default)]
+pub struct RecordFile {
+    dir: PathBuf,
+    log: u64,
+    saved: Mutex<ComparisonRecord>,
+}
+
+impl RecordFile {
+    pub(super) fn load(dir: &Path, log: u64) -> io::Result<(RecordFile, ComparisonRecord)> {
+        let content = optional(std::fs::read(dir.join(FILE_NAME)))?.and_then(|bytes| {
+            let decoded = serde_json::from_slice::<Content>(&bytes);
+            decoded
+                .inspect_err(
+                    |error| warn!(%error, file = FILE_NAME, "ignoring damaged file, comparing the replicas again"),
+                )
+                .ok()
+        });
+        let record = content
+            .filter(|content| content.log == log)
+            .map(|content| content.record)
+            .unwrap_or_default();
+        let (dir, saved) = (dir.to_owned(), Mutex::new(record.clone()));
+        Ok((RecordFile { dir, log, saved }, record))
+    }
+
+    /// Returns the log's directory.
+    #[must_use]
+    pub fn dir(&self) -> &Path {
+        &self.dir
+    }
+
+    /// Returns whether the file has this record.
+    #[must_use]
+    pub fn contains(&self, record: &ComparisonRecord) -> bool {
+        *lock(&self.saved) == *record
+    }
+
+    /// Replaces the record durably. Blocks.
+    ///
+    /// # Errors
+    /// Returns the I/O error.
+    pub fn save(&self, record: ComparisonRecord) -> io::Result<()> {
+        let content = Content { log: self.log, record };
+        settings::join::write_atomically(&self.dir, FILE_NAME, &serde_json::to_string(&content)?)?;
+        *lock(&self.saved) = content.record;
+        Ok(())
+    }
+}
