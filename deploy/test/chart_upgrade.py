@@ -112,6 +112,10 @@ def remove_new_defaults(new: Object, released: Object, values: Object) -> None:
 
 
 def apply_intended_changes(released: Object, values: Object) -> None:
+    for name, item in released.items():
+        # The Certificates of manifests are the user's own.
+        if re.fullmatch(r"Certificate/synod-\d+", name) and "renewBefore" not in values.get("manifests", ""):
+            del item["spec"]["renewBefore"]
     if "refused" in released or "manifests" in values:
         return
     del released["Service/synod"]["spec"]["trafficDistribution"]

@@ -26,7 +26,6 @@ spec:
   usages: [digital signature, server auth, client auth]
   privateKey: {algorithm: ECDSA, size: 256, encoding: PKCS8}
   duration: 2160h0m0s
-  renewBefore: 720h0m0s
 {{- end }}
 {{- if .certificates.createCA }}
 ---

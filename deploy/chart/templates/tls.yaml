@@ -24,7 +24,6 @@ spec:
   usages: [digital signature, server auth]
   privateKey: {algorithm: ECDSA, size: 256, encoding: PKCS8}
   duration: 2160h0m0s
-  renewBefore: 720h0m0s
 {{- end }}
 {{- end }}
 {{- include "synod.output" (list . "synod.tls") }}

@@ -22,4 +22,3 @@ spec:
   usages: [digital signature, server auth]
   privateKey: {algorithm: ECDSA, size: 256, encoding: PKCS8}
   duration: 2160h0m0s
-  renewBefore: 720h0m0s

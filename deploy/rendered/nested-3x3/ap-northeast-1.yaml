@@ -582,7 +582,6 @@ spec:
     algorithm: ECDSA
     encoding: PKCS8
     size: 256
-  renewBefore: 720h0m0s
   secretName: synod-0-certificate
   uris:
   - spiffe://example/region/ap-northeast-1/node/7
@@ -608,7 +607,6 @@ spec:
     algorithm: ECDSA
     encoding: PKCS8
     size: 256
-  renewBefore: 720h0m0s
   secretName: synod-1-certificate
   uris:
   - spiffe://example/region/ap-northeast-1/node/8
@@ -634,7 +632,6 @@ spec:
     algorithm: ECDSA
     encoding: PKCS8
     size: 256
-  renewBefore: 720h0m0s
   secretName: synod-2-certificate
   uris:
   - spiffe://example/region/ap-northeast-1/node/9

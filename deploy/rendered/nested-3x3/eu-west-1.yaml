@@ -467,7 +467,6 @@ spec:
     algorithm: ECDSA
     encoding: PKCS8
     size: 256
-  renewBefore: 720h0m0s
   secretName: synod-0-certificate
   uris:
   - spiffe://example/region/eu-west-1/node/4
@@ -493,7 +492,6 @@ spec:
     algorithm: ECDSA
     encoding: PKCS8
     size: 256
-  renewBefore: 720h0m0s
   secretName: synod-1-certificate
   uris:
   - spiffe://example/region/eu-west-1/node/5
@@ -519,7 +517,6 @@ spec:
     algorithm: ECDSA
     encoding: PKCS8
     size: 256
-  renewBefore: 720h0m0s
   secretName: synod-2-certificate
   uris:
   - spiffe://example/region/eu-west-1/node/6

@@ -467,7 +467,6 @@ spec:
     algorithm: ECDSA
     encoding: PKCS8
     size: 256
-  renewBefore: 720h0m0s
   secretName: synod-0-certificate
   uris:
   - spiffe://example/region/us-east-1/node/1
@@ -493,7 +492,6 @@ spec:
     algorithm: ECDSA
     encoding: PKCS8
     size: 256
-  renewBefore: 720h0m0s
   secretName: synod-1-certificate
   uris:
   - spiffe://example/region/us-east-1/node/2
@@ -519,7 +517,6 @@ spec:
     algorithm: ECDSA
     encoding: PKCS8
     size: 256
-  renewBefore: 720h0m0s
   secretName: synod-2-certificate
   uris:
   - spiffe://example/region/us-east-1/node/3

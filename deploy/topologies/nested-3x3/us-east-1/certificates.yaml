@@ -23,7 +23,6 @@ spec:
     size: 256
     encoding: PKCS8
   duration: 2160h0m0s
-  renewBefore: 720h0m0s
 ---
 apiVersion: cert-manager.io/v1
 kind: Certificate
@@ -49,7 +48,6 @@ spec:
     size: 256
     encoding: PKCS8
   duration: 2160h0m0s
-  renewBefore: 720h0m0s
 ---
 apiVersion: cert-manager.io/v1
 kind: Certificate
@@ -75,4 +73,3 @@ spec:
     size: 256
     encoding: PKCS8
   duration: 2160h0m0s
-  renewBefore: 720h0m0s
