@@ -63,6 +63,12 @@ storage:
 # secret: you create the Secret synod-certificates.
 # cert-manager: cert-manager issues and renews them. In one-cluster it also creates the CA.
 certificates: ""
+# Whenever this text changes, a Job renews the certificates in synod-certificates, also expired ones. No pod restarts.
+#     --set renewCertificates=$(date -u +%FT%TZ)
+renewCertificates: ""
+# For cert-manager in one-cluster: whether you provide the Secret synod-ca, and the trusted CAs in the ConfigMap synod-authority,
+# as in the other topologies. A rotation of the CA needs this.
+existingCA: false
 
 # TLS for the client port, the ports of keyspaces and the admin port.
 tls:
@@ -79,7 +85,7 @@ tls:
 adminToken:
   # On by default in a new cluster, and where another value needs the token.
   enabled: null
-  # At least 16 characters. By default random.
+  # At least 16 characters. By default random. Each value is applied once, so a replaced token does not return.
   value: ""
   # Whether you create the Secret, with the key `token`.
   existingSecret: false

@@ -303,10 +303,39 @@ def running_cluster_is_protected() -> Iterator[str]:
         if anew := {"Role/synod-certifier", "Certificate/synod-ca"} & set(by_name(template(values, running=[certificates, *objects]))):
             yield f"with {values}, {anew} would create another CA"
     token = {"apiVersion": "v1", "kind": "Secret", "data": {"token": "b2xk"}}
-    for annotations, wanted in (({}, None), ({"meta.helm.sh/release-name": "synod"}, token["data"])):
+    managed = {"meta.helm.sh/release-name": "synod", "helm.sh/hook": "pre-upgrade"}
+    patched = {"patches": {"Secret/synod-operators": {"metadata": {"labels": {"team": "db"}}}}}
+    for annotations, values, wanted in (({}, {}, None), (managed, {}, None), (managed, patched, token["data"])):
         secret = token | {"metadata": {"name": "synod-operators", "annotations": annotations}}
-        if at(template(BACKUP, running=[secret]), "Secret/synod-operators data") != wanted:
+        if at(template(BACKUP | values, running=[secret]), "Secret/synod-operators data") != wanted:
             yield f"the admin token with {annotations} is replaced"
+
+
+def certificates_are_renewed_on_request() -> Iterator[str]:
+    def stored(kind: str, name: str, data: Object) -> Object:
+        return {"apiVersion": "v1", "kind": kind, "metadata": {"name": name, "annotations": {"synod.dev/renewal": "first"}}, "data": data}
+
+    secrets = [stored("Secret", "synod-certificates", {}), stored("Secret", "synod-ca", {"tls.crt": "b2xk"})]
+    renew = {"renewCertificates": "second"}
+    cases: list[tuple[Object, object]] = [
+        (renew | {"addedNodes": [7]}, "--node=7"),
+        (renew | {"manifests": manifests.golden("one-cluster", "local").read_text()}, "--node=3"),
+        (renew | {"certificates": "cert-manager"}, None),
+        ({"renewCertificates": "first", "patches": {"Job/synod-renewal": {}}}, None),
+    ]
+    for values, wanted in cases:
+        if (found := at(template(values, running=secrets), "Job/synod-renewal spec template spec initContainers -1 args -1")) != wanted:
+            yield f"with {list(values)}, the renewal ends with {found}, not {wanted}"
+    yield from refused(renew, "create secret tls synod-ca", secrets[:1])
+    shared = {"cert_file": "/etc/synod/certificates/node-$(POD_INDEX).pem", "key_file": "key"}
+    yield from refused(renew | {"settings": {"client_tls": shared}}, "lose their host names", secrets)
+    rotating = {"certificates": "cert-manager", "existingCA": True}
+    yield from refused(rotating, "must contain tls.crt", [*secrets, stored("ConfigMap", "synod-authority", {"ca.pem": "new"})])
+    objects = template(rotating | {"tls": {"enabled": True}}, running=[*secrets, stored("ConfigMap", "synod-authority", {"ca.pem": "old\nnew"})])
+    if at(objects, f"{POD} volumes 0 projected sources 0 configMap name") != "synod-authority":
+        yield "with existingCA, the nodes do not read synod-authority"
+    if "renewBefore" in json.dumps(objects):
+        yield "a fixed renewBefore makes cert-manager renew in a loop if the issuer shortens the lifetime"
 
 
 def only_new_clusters_close_the_client_port() -> Iterator[str]:
@@ -322,7 +351,13 @@ def only_new_clusters_close_the_client_port() -> Iterator[str]:
     older = copy.deepcopy([item for item in installed if item["metadata"]["name"] != "synod-security"])
     del at(older, NODE)["envFrom"]
     at(older, NODE)["env"] = [variable for variable in at(older, NODE)["env"] if variable["name"] != CLIENT_PORT_VARIABLE]
+    waiting = at(installed, "StatefulSet/synod")
+    disk = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data-synod-1"}}
     cases: list[tuple[str, Object, list[Object], object]] = [
+        ("an installation after its deadline", expired, [disk | {"metadata": {"name": "other"}}], ["false"]),
+        ("a later deadline for waiting pods", new, [waiting, disk], ["false"]),
+        ("a deadline for ready pods", new, [waiting | {"status": {"readyReplicas": 3}}, disk], [None]),
+        ("an installation on the disks of an older cluster", expired, [disk], [None]),
         ("a new cluster", new, [], ["false"]),
         ("an added region", {"topology": "grid-3x3/d", "regions": list("abcd")} | RANGES, [], ["false"]),
         ("its upgrade", {}, installed, ["false"]),
@@ -354,6 +389,7 @@ def faults(synod: str, versions: list[str]) -> Iterator[str]:
         yield from refused(values, words, [])
     yield from old_names_work()
     yield from running_cluster_is_protected()
+    yield from certificates_are_renewed_on_request()
     yield from only_new_clusters_close_the_client_port()
     yield from bootstrap.faults(synod)
 

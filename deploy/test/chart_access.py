@@ -92,13 +92,57 @@ def components_match() -> Iterator[str]:
 
 
 def regions_derive_one_token() -> Iterator[str]:
-    def token(region: str, key: str) -> object:
+    def token(region: str, key: str, *others: Object) -> object:
         ca = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "synod-ca"}, "data": {"tls.key": key}}
-        objects = template(NEW | {"topology": f"nested-3x3/{region}", "monitoring": {"enabled": False}}, running=[ca])
+        objects = template(NEW | {"topology": f"nested-3x3/{region}", "monitoring": {"enabled": False}}, running=[ca, *others])
         return Region("nested-3x3", region, objects).one("Secret", "synod-operators")["data"]
 
     if not token("us-east-1", "b25l") == token("eu-west-1", "b25l") != token("eu-west-1", "dHdv"):
         yield "the token must depend on the CA's key, and not on the region"
+    security = {"apiVersion": "v1", "kind": "ConfigMap", "data": {"SYNOD_OPERATORS_TOKEN_FILE": "token"}}
+    security["metadata"] = {"name": "synod-security", "annotations": {"meta.helm.sh/release-name": "synod"}}
+    if token("eu-west-1", "b25l", security) == token("eu-west-1", "b25l"):
+        yield "a deleted token is derived again"
+
+
+def keyspace_ports_stay_limited() -> Iterator[str]:
+    def rule(**port: object) -> Object:
+        return {"from": [{"namespaceSelector": {"matchLabels": {"team": "orders"}}}], "ports": [{"protocol": "TCP"} | port]}
+
+    def patch(only: Object, name: str = "synod") -> Object:
+        return {"patches": {f"NetworkPolicy/{name}": {"spec": {"ingress": [only]}}}}
+
+    def policy(only: Object, name: str = "orders", app: str = "synod") -> Object:
+        spec = {"podSelector": {"matchLabels": {"app.kubernetes.io/name": app}}, "ingress": [only]}
+        return {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": name}, "spec": spec}
+
+    tenant = rule(port=2479)
+    clients = tenant | {"from": [{"namespaceSelector": {}, "podSelector": {"matchLabels": {"synod.dev/client": "true"}}}]}
+    cases: list[tuple[str, Object, list[Object], list[Object]]] = [
+        ("a limited client port", patch(rule(port=2379)), [], [tenant]),
+        ("a named client port", patch(rule(port="clients")), [], [tenant]),
+        ("a closed client port", patch(rule(port=7480)), [], []),
+        ("a range in a patch", patch(rule(port=2379, endPort=2500)), [], []),
+        ("a patch of the ports' policy", patch(tenant, "synod-keyspaces"), [policy(tenant)], [tenant]),
+        ("a policy in the manifests", {"manifests": f"{MANIFESTS}\n---\n{yaml.safe_dump(policy(tenant))}"}, [], []),
+        ("a policy in the namespace", {}, [policy(tenant)], []),
+        ("unrelated policies", {}, [policy(tenant, "mail", app="mail"), policy(rule(port=2479, protocol="UDP"))], [clients]),
+        ("generated policies", {}, [policy(clients, "synod-keyspaces"), policy(clients, "synod-keyspace-ports")], [clients]),
+    ]
+    for name, values, running, wanted in cases:
+        objects = template(values | {"keyspaces": {"orders": {"port": 2479}}}, running=running)
+        found = [entry for item in objects if item["metadata"]["name"] == "synod-keyspaces" for entry in item["spec"]["ingress"]]
+        if found != wanted:
+            yield f"with {name}, synod-keyspaces has the rules {found}"
+
+    own = Region.load("", "", MANIFESTS)
+    rules = own.one("NetworkPolicy", "synod")["spec"]["ingress"]
+    rules[0]["from"].append({"ipBlock": {"cidr": "10.7.0.0/16"}})
+    rules.insert(0, tenant)
+    objects = template({"manifests": yaml.safe_dump_all(own.objects), "peerRanges": ["10.8.0.0/16"], "monitoring": {"namespace": "watch"}})
+    found = Region("", "", objects).one("NetworkPolicy", "synod")["spec"]["ingress"]
+    if found[::2] != rules[::2] or found[1]["from"][1:] != [{"ipBlock": {"cidr": "10.8.0.0/16"}}]:
+        yield f"the values change the wrong rules of the manifests: {found}"
 
 
 def runbook_links_follow_the_value() -> Iterator[str]:
@@ -129,5 +173,6 @@ def any_regions_work(synod: str) -> Iterator[str]:
 def faults(synod: str) -> Iterator[str]:
     yield from components_match()
     yield from regions_derive_one_token()
+    yield from keyspace_ports_stay_limited()
     yield from runbook_links_follow_the_value()
     yield from any_regions_work(synod)

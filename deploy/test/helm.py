@@ -48,8 +48,11 @@ def pages(running: Sequence[Object]) -> dict[str, Object]:
         "/apis": {"kind": "APIGroupList", "apiVersion": "v1", "groups": groups},
     }
     for version, kinds in KINDS.items():
-        resources = [{"name": f"{kind.lower()}s", "kind": kind, "namespaced": True, "verbs": ["get"]} for kind in kinds]
+        resources = [{"name": f"{kind.lower()}s", "kind": kind, "namespaced": True, "verbs": ["get", "list"]} for kind in kinds]
         found[path_of(version)] = {"kind": "APIResourceList", "groupVersion": version, "resources": resources}
+        for kind in kinds:
+            items = [item for item in running if item["kind"] == kind]
+            found[f"{path_of(version)}/namespaces/synod/{kind.lower()}s"] = {"kind": f"{kind}List", "apiVersion": version, "items": items}
     for item in running:
         found[f"{path_of(item['apiVersion'])}/namespaces/synod/{item['kind'].lower()}s/{item['metadata']['name']}"] = item
     return found

@@ -73,16 +73,50 @@ deadline. .token puts the token into the pod template itself.
   {{- if and (or $config.token ($config.security).SYNOD_OPERATORS_TOKEN_FILE) (not $isOwn) }}
     {{- $token := randAlphaNum 32 }}
     {{- if and (ne $config.initialNodes (len $config.members)) (not (or $existing $given.value)) }}
+      {{- /* Deriving the token again would bring back one that was deleted. */}}
+      {{- $wasDeleted := list (lookup "apps/v1" "StatefulSet" $config.namespace "synod").spec (lookup "v1" "ConfigMap" $config.namespace "synod-security").data
+          | toJson | contains "SYNOD_OPERATORS_TOKEN_FILE" }}
       {{- /* The CA's key is the only secret that regions share. Whoever has it controls the cluster anyway. */}}
-      {{- with lookup "v1" "Secret" $config.namespace "synod-ca" | dig "data" "tls.key" "" }}
+      {{- with and (not $wasDeleted) (lookup "v1" "Secret" $config.namespace "synod-ca" | dig "data" "tls.key" "") }}
         {{- $token = printf "admin token of %s: %s" $config.cluster (b64dec . | nospace) | sha256sum }}
       {{- else }}
         {{- $_ := set $config "hasRegionalToken" true }}
       {{- end }}
     {{- end }}
-    {{- $data := $existing.data | default (dict "token" (b64enc $token)) }}
-    {{- with $given.value }}{{ $_ := set $data "token" (b64enc .) }}{{ end }}
-    {{- $_ := set $config "tokenData" $data }}
+    {{- $_ := set $config "hasTokenSecret" true }}
+    {{- $_ := set $config "tokenData" (dict "token" ($given.value | default $token | b64enc)) }}
+    {{- if $config.seesCluster }}{{ include "synod.config.tokenHook" (append . $existing) }}{{ end }}
+  {{- end }}
+{{- end }}
+
+{{- /*
+A rollback restores every object of a revision, so a hook writes the token's Secret, and only if it has to change. The Secret keeps
+the hashes of the values that it has had, because --reuse-values repeats a value after its token was replaced.
+Arguments: root context, configuration, the existing Secret.
+*/ -}}
+{{- define "synod.config.tokenHook" }}
+  {{- $root := first . }}
+  {{- $config := index . 1 }}
+  {{- $existing := last . }}
+  {{- $data := $existing.data | default $config.tokenData | deepCopy }}
+  {{- with ($root.Values.adminToken).value }}
+    {{- $used := get $data "used-values" | b64dec }}
+    {{- if not (contains (trim . | sha256sum) $used) }}
+      {{- $_ := set (set $data "token" (b64enc .)) "used-values" (print $used (trim . | sha256sum) "\n" | b64enc) }}
+    {{- end }}
+    {{- $_ := set $config "ignoresTokenValue" (ne (get $data "token" | b64dec | trim) (trim .)) }}
+  {{- end }}
+  {{- $_ := set $config "tokenData" $data }}
+  {{- if and $existing (not (dig "metadata" "annotations" "helm.sh/hook" "" $existing)) (semverCompare "<4.2.0-0" $root.Capabilities.HelmVersion.Version) }}
+    {{- /* Up to 0.4.0 the Secret was part of the release. Older Helm fails to roll back an upgrade that takes an object out and keeps it. */}}
+    {{- $_ := set $config "isTokenInRelease" true }}
+  {{- else if and (deepEqual $data $existing.data) (not (hasKey ($root.Values.patches | default dict) "Secret/synod-operators")) }}
+    {{- $_ := unset $config "tokenData" }}
+  {{- else }}
+    {{- $annotations := dict "helm.sh/hook" "pre-install,pre-upgrade" "helm.sh/resource-policy" "keep"
+        "meta.helm.sh/release-name" $root.Release.Name "meta.helm.sh/release-namespace" $config.namespace }}
+    {{- $metadata := dict "annotations" $annotations "labels" (dict "app.kubernetes.io/managed-by" "Helm") }}
+    {{- $_ := set $config "tokenHook" (merge $metadata (pick ($existing.metadata | default dict) "annotations" "labels")) }}
   {{- end }}
 {{- end }}
 

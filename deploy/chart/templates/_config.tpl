@@ -13,12 +13,15 @@ Computes .config once: the defaults of the topology (or of `manifests`), overrid
     {{- $config := include "synod.defaults" . | fromYaml }}
     {{- include (ternary "synod.config.topology" "synod.config.manifests" (empty .Values.manifests)) (list . $config) }}
     {{- $_ := set . "defaults" (deepCopy $config) }}
-    {{- range list "pods" "settings" "storage" "certificates" "backup" "bucket" "drill" "monitoring" "security" "running"
+    {{- /* Even an empty list has fields, unless there is no API server, as in `helm template` and Argo CD. Helm itself lists Secrets. */}}
+    {{- $_ := set $config "seesCluster" (not (empty (lookup "v1" "Secret" $config.namespace ""))) }}
+    {{- range list "pods" "settings" "storage" "certificates" "renewal" "backup" "bucket" "drill" "monitoring" "security" "running"
         "zones" "tls" "token" "ports" }}
       {{- include (print "synod.config." .) (list $ $config) }}
     {{- end }}
     {{- $_ := set .defaults "Files" .Files }}
     {{- $_ := set . "config" (set $config "Files" .Files) }}
+    {{- if and $config.networkPolicy $config.keyspacePorts }}{{ include "synod.config.keyspacePolicy" (list . $config) }}{{ end }}
   {{- end }}
 {{- end }}
 
@@ -214,9 +217,19 @@ system = "weighted {{ sub (len .members) 1 }}/4 of (1=2, 2=2{{ range slice .memb
       {{- if and $issued (not $ca) }}
         {{- fail "certificates: put the CA of the running nodes into a Secret first: kubectl create secret tls synod-ca --cert ca.pem --key ca.key" }}
       {{- end }}
-      {{- $_ := set $certificates "trustSecret" true }}
-      {{- /* A CA that cert-manager has not created stays: the running nodes trust no other. */}}
-      {{- $_ := set $certificates "createCA" (or (not $ca) (dig "metadata" "annotations" "cert-manager.io/certificate-name" "" $ca)) }}
+      {{- $running := lookup "apps/v1" "StatefulSet" $config.namespace "synod" }}
+      {{- if not $values.existingCA }}
+        {{- $_ := set $certificates "trustSecret" true }}
+        {{- /* A CA that cert-manager has not created stays: the running nodes trust no other. */}}
+        {{- $_ := set $certificates "createCA" (or (not $ca) (dig "metadata" "annotations" "cert-manager.io/certificate-name" "" $ca)) }}
+      {{- else if and $ca (not (contains "synod-authority" (toJson $running.spec))) }}
+        {{- $bundle := lookup "v1" "ConfigMap" $config.namespace "synod-authority" | dig "data" "ca.pem" "" }}
+        {{- if not (contains (dig "data" "tls.crt" "" $ca | b64dec | nospace) (nospace $bundle)) }}
+          {{- fail "existingCA: ca.pem in the ConfigMap synod-authority must contain tls.crt of the Secret synod-ca" }}
+        {{- else if and $ca.metadata.ownerReferences (dig "metadata" "annotations" "cert-manager.io/certificate-name" "" $ca) }}
+          {{- fail "existingCA: the Secret synod-ca would be deleted with its Certificate. First run: kubectl delete certificate synod-ca --cascade=orphan" }}
+        {{- end }}
+      {{- end }}
     {{- else if not (or $values.certificates $values.manifests $issued) }}
       {{- if $ca }}
         {{- fail "certificates: the Secret synod-ca exists, but not synod-certificates. Create the latter, or set certificates=cert-manager" }}
@@ -225,6 +238,40 @@ system = "weighted {{ sub (len .members) 1 }}/4 of (1=2, 2=2{{ range slice .memb
     {{- end }}
   {{- end }}
   {{- with $values.certificates }}{{ $_ := set $certificates "source" . }}{{ end }}
+{{- end }}
+
+{{- /* The Secret records the value of its last renewal, so that the value can stay. */ -}}
+{{- define "synod.config.renewal" }}
+  {{- $config := last . }}
+  {{- $wanted := (first .).Values.renewCertificates }}
+  {{- $issued := lookup "v1" "Secret" $config.namespace "synod-certificates" }}
+  {{- if contains "synod-certificates" (lookup "apps/v1" "StatefulSet" $config.namespace "synod" | dig "spec" dict | toJson) }}
+    {{- range $index, $_ := $config.nodes }}
+      {{- if dig "data" (printf "node-%d.pem" $index) "" $issued | b64dec | include "synod.hasExpired" }}{{ $_ := set $config.certificates "hasExpired" true }}{{ end }}
+    {{- end }}
+  {{- end }}
+  {{- if and $config.certificates.hasExpired (ne $config.certificates.source "secret") }}
+    {{- fail "certificates: the change restarts the pods, which get no maintenance permit with expired certificates. First upgrade with only --set renewCertificates=$(date -u +%FT%TZ)" }}
+  {{- end }}
+  {{- with and $wanted (eq $config.certificates.source "secret") $issued }}
+    {{- if ne $wanted (dig "metadata" "annotations" "synod.dev/renewal" "" .) }}
+      {{- if not (lookup "v1" "Secret" $config.namespace "synod-ca") }}
+        {{- fail "renewCertificates: put the CA of the running nodes into a Secret first: kubectl create secret tls synod-ca --cert ca.pem --key ca.key" }}
+      {{- end }}
+      {{- $_ := set $config.certificates "renewal" $wanted }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+
+{{- /*
+Prints something if a PEM certificate has expired. Helm has no parser for it, but until 2049 the validity is a DER sequence of two
+times in ASCII.
+*/ -}}
+{{- define "synod.hasExpired" }}
+  {{- $der := regexFind "BEGIN CERTIFICATE-----[^-]+" . | splitList "-" | last | nospace | b64dec }}
+  {{- with regexFind `\x30\x1e(\x17\x0d\d{12}Z){2}` $der }}
+    {{- if (trunc -13 . | toDate "060102150405Z07").Before now }}true{{ end }}
+  {{- end }}
 {{- end }}
 
 {{- define "synod.config.backup" }}
@@ -325,8 +372,8 @@ system = "weighted {{ sub (len .members) 1 }}/4 of (1=2, 2=2{{ range slice .memb
 {{- end }}
 
 {{- /*
-Closes cluster-wide operations on the client port of a new cluster. .Release.IsInstall cannot tell one, because it is always true
-in Argo CD, but a bootstrap deadline in the future can.
+Closes cluster-wide operations on the client port of a new installation. .Release.IsInstall cannot tell one, because it is always true
+in Argo CD, but a bootstrap deadline in the future can, and so can a namespace without disks.
 */ -}}
 {{- define "synod.config.security" }}
   {{- $config := last . }}
@@ -335,15 +382,23 @@ in Argo CD, but a bootstrap deadline in the future can.
   {{- $bootstraps := and $config.bootstrapUntil ((toDate "2006-01-02T15:04:05Z07:00" $config.bootstrapUntil).After now) }}
   {{- /* An added region has no deadline, but no older chart could install a fourth one. */}}
   {{- $isAdded := ge (int $config.reluctance) 3 }}
+  {{- $hasNoDisks := $config.seesCluster }}
+  {{- range $index, $_ := $config.nodes }}
+    {{- $hasNoDisks = and $hasNoDisks (not (lookup "v1" "PersistentVolumeClaim" $config.namespace (print "data-synod-" $index))) }}
+  {{- end }}
+  {{- $readsConfigMap := contains "synod-security" (toJson $running.spec) }}
+  {{- /* Pods that missed their deadline read the ConfigMap together with the next one. */}}
+  {{- $isWaiting := and $readsConfigMap (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $running) (not ($running.status).readyReplicas) }}
   {{- if $existing }}
     {{- if dig "metadata" "annotations" "meta.helm.sh/release-name" "" $existing }}{{ $_ := set $config "security" $existing.data }}{{ end }}
-  {{- else if and (not $running) (or $bootstraps $isAdded) }}
+  {{- else if or (and (not $running) (or $bootstraps $isAdded $hasNoDisks)) (and $isWaiting $bootstraps) }}
     {{- $_ := set $config "security" (dict "client_port_operations" "false") }}
     {{- $_ := set $config "isNew" true }}
   {{- else if $running }}
     {{- /* Adding the variable would only restart the pods. */}}
-    {{- $_ := set $config "omitSecurityVariable" (not (contains "synod-security" (toJson $running.spec))) }}
+    {{- $_ := set $config "omitSecurityVariable" (not $readsConfigMap) }}
   {{- end }}
+  {{- $_ := set $config "closesClientPort" (or $config.isNew (eq (dig "data" "client_port_operations" "" $existing) "false")) }}
 {{- end }}
 
 {{- /* Keeps the image and replica count that the operator has set, and the pod template of 0.2.0 during an adoption. */ -}}

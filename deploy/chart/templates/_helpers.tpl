@@ -22,10 +22,20 @@ configuration of _config.tpl: the values, with the topology's defaults for those
 {{- /* The objects of all templates, without patches. Argument: a configuration. */ -}}
 {{- define "synod.all" }}
   {{- range list "serviceaccount" "priorityclass" "storageclass" "configmaps" "token" "services" "statefulset" "poddisruptionbudget"
-      "networkpolicy" "certificates" "certifier" "tls" "zones" "backup" "drill" "restore" "monitoring" }}
+      "networkpolicy" "certificates" "certifier" "renewal" "tls" "zones" "backup" "drill" "restore" "monitoring" }}
 ---
     {{- include (print "synod." .) $ }}
   {{- end }}
+{{- end }}
+
+{{- /* Fills a dictionary with the objects as they are installed. Arguments: root context, dictionary. */ -}}
+{{- define "synod.objects" }}
+  {{- if (first .).Values.manifests }}
+    {{- include "synod.manifests" . }}
+  {{- else }}
+    {{- include "synod.parse" (list (last .) (include "synod.all" (first .).config)) }}
+  {{- end }}
+  {{- include "synod.applyPatches" . }}
 {{- end }}
 
 {{- define "synod.labels" -}}

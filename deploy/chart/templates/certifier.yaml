@@ -4,7 +4,7 @@ A Job that creates the Secrets synod-ca and synod-certificates: Helm's own funct
 It may only create Secrets, so it never replaces a CA. The next upgrade removes it with its role.
 */}}
 {{- if .certificates.job }}
-{{- $kubectl := "registry.k8s.io/kubectl:v1.33.0" }}
+{{- $kubectl := include "synod.kubectlImage" . }}
 {{- $pod := pick . "imagePullSecrets" "nodeSelector" "tolerations" }}
 apiVersion: v1
 kind: ServiceAccount
@@ -80,7 +80,9 @@ spec:
 {{- end }}
 {{- end }}
 
-{{- /* Argument: the image. */}}
+{{- define "synod.kubectlImage" }}{{ "registry.k8s.io/kubectl:v1.33.0" }}{{ end }}
+
+{{- /* Ends with the list of volume mounts. Argument: the image. */}}
 {{- define "synod.certifierContainer" -}}
 image: {{ quote . }}
 resources:

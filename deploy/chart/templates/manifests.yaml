@@ -23,7 +23,10 @@ twice, without and with the other values, and the difference is applied to these
   {{- $nodes := list }}
   {{- range $settings.member }}{{ if eq .region $region }}{{ $nodes = append $nodes (int .node) }}{{ end }}{{ end }}
   {{- $ranges := list }}
-  {{- range (dig "NetworkPolicy/synod" "spec" "ingress" (list dict) $objects | first).from }}
+  {{- $rules := dig "NetworkPolicy/synod" "spec" "ingress" (list dict) $objects }}
+  {{- $peerRule := first $rules }}
+  {{- range reverse $rules }}{{ if has (dict "port" 7400.0 "protocol" "UDP") (.ports | default list) }}{{ $peerRule = . }}{{ end }}{{ end }}
+  {{- range $peerRule.from }}
     {{- with .ipBlock }}{{ $ranges = append $ranges .cidr }}{{ end }}
   {{- end }}
   {{- $found := dict "origin" $set.metadata.namespace "classSuffix" "" "cluster" $settings.cluster "region" $region "members" $settings.member
@@ -67,7 +70,7 @@ twice, without and with the other values, and the difference is applied to these
   {{- end }}
 {{- end }}
 
-{{- /* Items are matched by name, or else by position or value. Arguments: target, key of the list, before, after. */ -}}
+{{- /* Items are matched by name or ports, or else by position or value. Arguments: target, key of the list, before, after. */ -}}
 {{- define "synod.applyListDifference" }}
   {{- $own := get (index . 0) (index . 1) }}
   {{- $before := index . 2 }}
@@ -88,7 +91,13 @@ twice, without and with the other values, and the difference is applied to these
     {{- end }}
     {{- range $own }}{{ if hasKey $old .name }}{{ $own = without $own . }}{{ end }}{{ end }}
   {{- else if and $hasMaps (eq (len $before) (len $after)) (ge (len $own) (len $after)) }}
-    {{- range $index, $new := $after }}{{ include "synod.applyDifference" (list (index $own $index) (index $before $index) $new) }}{{ end }}
+    {{- range $index, $new := $after }}
+      {{- $item := index $own $index }}
+      {{- $old := index $before $index }}
+      {{- /* The rule of a NetworkPolicy at this position may be for another port, which must not get these sources. */}}
+      {{- range $own }}{{ if and $old.ports (deepEqual .ports $old.ports) (not (deepEqual $item.ports $old.ports)) }}{{ $item = . }}{{ end }}{{ end }}
+      {{- include "synod.applyDifference" (list $item $old $new) }}
+    {{- end }}
   {{- else }}
     {{- range $before }}{{ if not (has . $after) }}{{ $own = without $own . }}{{ end }}{{ end }}
     {{- range $after }}{{ if not (or (has . $before) (has . $own)) }}{{ $own = append $own . }}{{ end }}{{ end }}
@@ -148,7 +157,6 @@ twice, without and with the other values, and the difference is applied to these
 {{- if .Values.manifests }}
   {{- $objects := dict }}
   {{- include "synod.configure" . }}
-  {{- include "synod.manifests" (list . $objects) }}
-  {{- include "synod.applyPatches" (list . $objects) }}
+  {{- include "synod.objects" (list . $objects) }}
   {{- include "synod.print" $objects }}
 {{- end }}

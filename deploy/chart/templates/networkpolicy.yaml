@@ -51,7 +51,7 @@ spec:
     - ports:
         - {port: 53, protocol: UDP}
         - {port: 53, protocol: TCP}
-{{- with .keyspacePorts }}
+{{- with .keyspacePolicy }}
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -63,16 +63,7 @@ spec:
     matchLabels:
       app.kubernetes.io/name: synod
   policyTypes: [Ingress]
-  ingress:
-    - from:
-        - namespaceSelector: {}
-          podSelector:
-            matchLabels:
-              synod.dev/client: "true"
-      ports:
-        {{- range . }}
-        - {port: {{ .port }}, protocol: TCP}
-        {{- end }}
+  {{- toYaml . | nindent 2 }}
 {{- end }}
 {{- with .bucket.egress }}
 ---

@@ -5,6 +5,9 @@ kind: Secret
 metadata:
   name: synod-operators
   namespace: {{ quote $.namespace }}
+  {{- with $.tokenHook }}
+  {{- toYaml . | nindent 2 }}
+  {{- else }}
   annotations:
     helm.sh/resource-policy: keep
     {{- if not $.token }}
@@ -12,6 +15,7 @@ metadata:
     argocd.argoproj.io/sync-options: Prune=false
     argocd.argoproj.io/compare-options: IgnoreExtraneous
     {{- end }}
+  {{- end }}
 data:
   {{- toYaml . | nindent 2 }}
 {{- end }}

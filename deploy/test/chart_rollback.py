@@ -1,0 +1,82 @@
+#!/usr/bin/env python3
+"""Checks with a real API server that no upgrade or rollback brings back a replaced admin token.
+
+    chart_rollback.py --synod PATH
+"""
+
+import argparse
+import os
+import subprocess
+import sys
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "operator/trial"))
+sys.path.insert(0, str(Path(__file__).resolve().parent / "kubernetes"))
+
+from harness import CHART_MANUAL, ROOT, UPGRADE, manual
+from kubernetes import Kubernetes, Store
+from last_release import released_deploy
+
+COMMIT_0_4_0 = "04ea1173"
+FIRST, SECOND, THIRD = (letter * 16 for letter in "abc")
+INSTALL = "helm -n synod install synod --create-namespace --set certificates=secret"
+ROLLBACK = "helm -n synod rollback synod"
+REPLACE = f"kubectl -n synod patch secret synod-operators -p 'stringData: {{token: {THIRD}}}'"
+READ = "kubectl -n synod get secret synod-operators -o jsonpath={.data.token} | base64 -d"
+REMOVE = "helm -n synod uninstall synod; kubectl -n synod delete secret/synod-operators configmap/synod-security --ignore-not-found"
+
+# Commands, and the token after them.
+Steps = list[tuple[str, str]]
+CURRENT: Steps = [
+    (f"{INSTALL} deploy/chart; {REPLACE}; {UPGRADE}; {ROLLBACK}", THIRD),
+    (f"{UPGRADE} --set adminToken.value={FIRST}", FIRST),
+    (f"{UPGRADE} --set adminToken.value={SECOND}; {ROLLBACK}", SECOND),
+    (f"{UPGRADE} | grep 'adminToken.value is ignored'", SECOND),
+]
+
+
+def steps_from_release(directory: Path) -> Steps:
+    try:
+        chart = released_deploy(directory, COMMIT_0_4_0) / "chart"
+    except subprocess.CalledProcessError:
+        print("LEFT OUT: this clone does not have the commit of the release", file=sys.stderr)
+        return []
+    return [
+        (f"{REMOVE}; {INSTALL} {chart} --set adminToken.value={FIRST}; {UPGRADE} | grep 'WARNING.*client port'", FIRST),
+        (ROLLBACK, FIRST),
+        (f"{manual(CHART_MANUAL, 'annotate secret')}{REPLACE}; {UPGRADE}; {ROLLBACK}", THIRD),
+        (f"{REMOVE}; {INSTALL} {chart} --set adminToken.enabled=true; token=$({READ}); {UPGRADE}; {ROLLBACK}; test $({READ}) = $token; {REPLACE}", THIRD),
+    ]
+
+
+def run_steps(kubernetes: Kubernetes, steps: Steps) -> None:
+    environment = {"PATH": os.environ["PATH"], "HOME": str(kubernetes.directory), "KUBECONFIG": str(kubernetes.kubeconfig)}
+    for commands, wanted in steps:
+        script = f"({commands}) >/dev/null; {READ}"
+        found = subprocess.check_output(["bash", "-e", "-o", "pipefail", "-c", script], cwd=ROOT, env=environment, text=True)
+        assert found == wanted, f"after {commands}, the token is {found}, not {wanted}"
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--synod", required=True, type=lambda path: Path(path).resolve())
+    synod = parser.parse_args().synod
+    with TemporaryDirectory(prefix="synod-rollback-") as directory:
+        steps = CURRENT + steps_from_release(Path(directory))
+        store = Store(Path(directory, "store"), synod)
+        processes = [store.process]
+        try:
+            kubernetes = Kubernetes(Path(directory, "kubernetes"), store)
+            processes += kubernetes.processes
+            kubernetes.wait()
+            run_steps(kubernetes, steps)
+        finally:
+            for process in processes:
+                process.kill()
+                process.wait()
+    print(f"chart rollback: {len(steps)} steps, 0 faults")
+
+
+if __name__ == "__main__":
+    main()
