@@ -47,6 +47,8 @@ paxos::mutants! {
     OutdatedTokenAccepted = "outdated-token-accepted", "U9";
     /// A node keeps serving clients although its peers reject its certificate as revoked.
     RevokedNodeServes = "revoked-node-serves", "U10";
+    /// A node serves a keyspace without the client CA that the keyspace's state requires.
+    RequiredCaIgnored = "required-ca-ignored", "U11";
     /// A node with an empty disk is admitted whatever the assessment finds.
     JoinUnassessed = "join-unassessed", "V7";
     /// A maintenance permit names no keyspace that it stops, except `default`.

@@ -4,6 +4,7 @@
 //! data. [`check_move`] refuses a move that would lose one of them. A node can also get a replica without a move, or be
 //! down during that check, so each node applies [`check_join`] itself.
 
+pub mod client_ca;
 #[cfg(test)]
 mod tests;
 
@@ -15,7 +16,7 @@ use crate::mutant::{ControlMutant, mutated};
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TenantCa {
-    /// The node knows of no such CA, and would accept the clients of all other keyspaces.
+    /// The node has no file for the keyspace.
     #[default]
     Absent,
     /// An administrator has told the node to use none.
@@ -75,8 +76,8 @@ pub enum ServingError {
     /// The present replicas have a client CA that the new ones lack.
     #[error(
         "the keyspace {keyspace} has its own client CA, which is not loaded on {nodes}. Copy {keyspace}.pem into \
-         client_tls.keyspace_ca_dir there, or create an empty file {keyspace}.none to accept the clients of all other \
-         keyspaces. A node loads these files within seconds"
+         client_tls.keyspace_ca_dir there, which takes effect within seconds, or drop the requirement: \
+         synod keyspace client-ca {keyspace} --shared"
     )]
     MissingCa {
         /// The name of the keyspace.
@@ -152,7 +153,12 @@ pub fn check_move(keyspace: &str, present: &[MoveMember], planned: &[MoveMember]
             .filter(is_new)
             .filter_map(|member| Some((member.name, member.report?)))
     };
-    let without_ca = added().filter(|(_, report)| !report.ca.is_configured());
+    // U11: a waiver takes effect only if every member has one.
+    let is_waived = planned
+        .iter()
+        .filter_map(|member| member.report)
+        .all(|report| report.ca == TenantCa::Waived);
+    let without_ca = added().filter(|(_, report)| report.ca != TenantCa::Loaded && !is_waived);
     let without_ca: Vec<&str> = without_ca.map(|(name, _)| name).collect();
     if provides(ServingReport::requires_ca) && !without_ca.is_empty() {
         return Err(ServingError::MissingCa {

@@ -53,6 +53,14 @@ fn only_a_replica_can_tell_that_there_is_no_ca() {
 }
 
 #[test]
+fn a_move_creates_no_replica_that_its_waiver_would_leave_closed() {
+    let (loaded, waived) = (report(true, Loaded), report(false, Waived));
+    let planned = [member("old", &loaded), member("new", &waived)];
+    assert!(check_move("orders", &planned[..1], &planned).is_err());
+    assert_eq!(check_move("orders", &planned[..1], &planned[1..]), Ok(()));
+}
+
+#[test]
 fn a_move_keeps_an_address_and_a_working_backup() {
     let complete = report(true, Absent);
     let (mut no_address, mut no_backup) = (complete.clone(), complete.clone());

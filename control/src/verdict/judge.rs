@@ -253,7 +253,9 @@ impl<'a> ObservedLog<'a> {
         let phrase = match reason {
             Reason::NoQuorum | Reason::NoLeader => self.describe_missing_votes(report.leader_fault),
             Reason::NoSpace if report.rejects.is_none() => DISKS_FULL,
-            Reason::NoSpace if report.has_quota => "alarm NOSPACE: a store has reached storage.quota_bytes",
+            Reason::NoSpace if report.has_quota => {
+                "alarm NOSPACE: a store has reached its size limit or storage.quota_bytes"
+            }
             Reason::NoSpace => "alarm NOSPACE, raised by an operator",
             Reason::Corrupt => "alarm CORRUPT: members hold different data",
             Reason::RolledBack => "its clients are sent back to etcd",

@@ -99,6 +99,11 @@ impl CliRunner<'_> {
         .await
     }
 
+    pub(crate) async fn limit_size(&self, name: &str, bytes: u64) -> Result<(), StatusNote> {
+        self.run(&["keyspace", "limit", name, &format!("--bytes={bytes}")], &[], "")
+            .await
+    }
+
     pub(crate) async fn delete_keyspace(&self, name: &str) -> Result<(), StatusNote> {
         self.run(&["keyspace", "delete", name], &[], "").await
     }

@@ -227,6 +227,7 @@ impl<'a> KeyspaceReconciler<'a> {
                 "setting the survival goal",
                 commands.set_goal(name, &goal, &spec.accept_risks).await,
             ),
+            Step::LimitSize(limit) => ("setting the size limit", commands.limit_size(name, limit.0).await),
             Step::Delete => ("deleting the keyspace", commands.delete_keyspace(name).await),
         };
         done.err().unwrap_or_else(|| StatusNote::new(Reason::Changing, doing))

@@ -1,6 +1,6 @@
 //! Changes of keyspaces.
 
-use std::num::NonZeroU32;
+use std::num::{NonZeroU32, NonZeroU64};
 
 use clap::ValueEnum;
 use control::assessment::Risk;
@@ -114,6 +114,21 @@ pub enum KeyspaceRequest {
         #[serde(default)]
         writes: Option<NonZeroU32>,
     },
+    /// Sets the size limit of a keyspace.
+    SizeLimit {
+        /// The name of the keyspace.
+        name: String,
+        /// The limit in bytes; `null` removes it. The field is required, so that no limit ends by an omission.
+        #[serde(deserialize_with = "Option::deserialize")]
+        bytes: Option<NonZeroU64>,
+    },
+    /// Sets whether a keyspace requires its own client CA.
+    ClientCa {
+        /// The name of the keyspace.
+        name: String,
+        /// Whether the CA is required.
+        own: bool,
+    },
     /// Deletes a keyspace. Each node closes it when it applies the deletion, and the data is erased a day later.
     Delete {
         /// The name of the keyspace.
@@ -153,6 +168,8 @@ impl KeyspaceRequest {
             KeyspaceRequest::Reads { name, dry_run, .. } => ("keyspace.reads", name, *dry_run),
             KeyspaceRequest::Goal { name, dry_run, .. } => ("keyspace.goal", name, *dry_run),
             KeyspaceRequest::Limit { name, .. } => ("keyspace.limit", name, false),
+            KeyspaceRequest::SizeLimit { name, .. } => ("keyspace.limit_size", name, false),
+            KeyspaceRequest::ClientCa { name, own } => (client_ca_action(*own), name, false),
             KeyspaceRequest::Delete { name, .. } => ("keyspace.delete", name, false),
             KeyspaceRequest::Undelete { name } => ("keyspace.undelete", name, false),
             KeyspaceRequest::Purge { name } => ("keyspace.purge", name, false),
@@ -170,6 +187,8 @@ impl KeyspaceRequest {
             | KeyspaceRequest::Reads { name, .. }
             | KeyspaceRequest::Goal { name, .. }
             | KeyspaceRequest::Limit { name, .. }
+            | KeyspaceRequest::SizeLimit { name, .. }
+            | KeyspaceRequest::ClientCa { name, .. }
             | KeyspaceRequest::Delete { name, .. }
             | KeyspaceRequest::Undelete { name } => Some(name),
         }
@@ -185,6 +204,12 @@ impl KeyspaceRequest {
             _ => None,
         }
     }
+}
+
+/// Returns the action in the audit log that requires a keyspace's own client CA, or drops that requirement.
+#[must_use]
+pub fn client_ca_action(own: bool) -> &'static str {
+    if own { "keyspace.require_ca" } else { "keyspace.drop_ca" }
 }
 
 /// The placement of a new keyspace.

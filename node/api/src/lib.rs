@@ -17,6 +17,7 @@
 //! | [`reads`] | schedules reads of the state |
 //! | [`request_memory`] | limits the memory of requests |
 //! | [`error`] | converts errors to those of etcd |
+//! | [`client_ca_gate`] | closes a keyspace whose own client CA is not loaded |
 //! | [`store`], [`context`], [`deadline`], [`descriptors`] | shared types and helpers |
 //!
 //! A write is validated, encoded and proposed, and the node's applier provides the result. A linearizable read first
@@ -28,6 +29,7 @@
 //! Every request completes within its client's deadline. Errors have etcd's code and text, because client libraries
 //! recognise errors by their text ([`error`]).
 
+mod client_ca_gate;
 mod context;
 mod deadline;
 mod descriptors;
@@ -48,6 +50,7 @@ use axum::Router;
 use storage::machine::{RequestLimits, Revision};
 use tokio::sync::{Notify, Semaphore};
 
+pub use client_ca_gate::{ClientCaGate, MissingCaError};
 pub use context::CertificateName;
 #[cfg(any(test, feature = "fuzzing"))]
 pub use edge::fast_path::fuzz;
@@ -111,6 +114,8 @@ pub struct Api {
     keyspace_urls: Option<Arc<KeyspaceUrls>>,
     /// The keyspace's name in the audit log.
     keyspace: Arc<str>,
+    /// Closes the keyspace while its own client CA is not loaded; `None` for `default`.
+    client_ca_gate: Option<Arc<ClientCaGate>>,
     /// Whether clients may change membership and leadership.
     cluster_operations: bool,
     /// The auth revision at which the current request was authorized; `None` while authentication is disabled.
@@ -221,6 +226,7 @@ impl Api {
             starting_keyspaces: None,
             origins: Arc::new(AllowedOrigins::none()),
             keyspace_urls: None,
+            client_ca_gate: None,
             keyspace: settings::keyspace::DEFAULT.into(),
             cluster_operations: true,
             auth_revision: None,
@@ -316,6 +322,13 @@ impl Api {
     pub fn with_keyspace_urls(self, keyspace_urls: KeyspaceUrls) -> Api {
         let keyspace_urls = Some(Arc::new(keyspace_urls));
         Api { keyspace_urls, ..self }
+    }
+
+    /// Serves clients only while this gate is open.
+    #[must_use]
+    pub fn with_client_ca_gate(mut self, gate: Arc<ClientCaGate>) -> Api {
+        self.client_ca_gate = Some(gate);
+        self
     }
 
     fn status(&self) -> Arc<NodeStatus> {

@@ -12,6 +12,7 @@ use tokio::sync::watch;
 use tracing::{debug, warn};
 
 use crate::Api;
+use crate::client_ca_gate::ConnectionGates;
 use crate::context::TlsHandshake;
 use crate::edge::fast_path::FastPathConnection;
 use crate::edge::http2::Http2Service;
@@ -53,6 +54,7 @@ impl PortOwner {
         names: Arc<dyn KeyspaceResolver>,
         handshake: Option<&TlsHandshake>,
         client: IpAddr,
+        gates: ConnectionGates,
     ) -> Result<ConnectionRouter, RequestRejection> {
         let port = match self {
             PortOwner::Default(_) => None,
@@ -63,13 +65,14 @@ impl PortOwner {
             (PortOwner::Default(default), DEFAULT) => default.clone(),
             (_, name) => {
                 entrance.wait_until_open().await;
-                entrance.services(name)?
+                entrance.services(name)?.admit(&gates)?
             }
         };
         Ok(ConnectionRouter {
             selector: entrance,
             fallback: own,
             client,
+            gates,
         })
     }
 }
@@ -85,7 +88,7 @@ async fn serve_connections(port: Port, owner: PortOwner, stop: watch::Receiver<b
             let client = guest.info.remote;
             let received = tokio::select! {
                 biased;
-                received = owner.router_for(names, guest.handshake.as_ref(), client.ip()) => received,
+                received = owner.router_for(names, guest.handshake.as_ref(), client.ip(), guest.socket.gates()) => received,
                 () = listen::stopped(stopping.clone()) => return,
             };
             let reception = match received {

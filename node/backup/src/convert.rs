@@ -4,7 +4,7 @@ use std::io::{self, ErrorKind, Write};
 use std::path::Path;
 
 use etcd_backup::{Backup, ChecksumMode, EtcdBackupError};
-use storage::machine::{ApplyProgress, BootstrapOptions, progress_row};
+use storage::machine::{ApplyProgress, BootstrapOptions, KeyspacePolicy, progress_row};
 use storage::snapshot::{SnapshotBuilder, SnapshotChunk, SnapshotHeader};
 use storage::tables::TablesError;
 
@@ -211,7 +211,11 @@ fn bump_snapshot(
         &mut |key, value| {
             // Only a state without rows lacks its progress row.
             added = None;
-            let row = bootstrap_options.row(key, value)?;
+            let row = match KeyspacePolicy::from_row(key, value)? {
+                // U11: the result may be restored into any keyspace, so it keeps the whole policy.
+                Some(_) => Some(value.into()),
+                None => bootstrap_options.row(key, value)?,
+            };
             row.and_then(|value| composer.push(key, &value))
                 .map_or(Ok(()), &mut write)
         },

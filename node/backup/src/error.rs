@@ -131,6 +131,12 @@ pub enum BackupFileError {
          old one. Give it another name (cluster = \"{0}-restored\")"
     )]
     SameClusterName(String),
+    /// The data would lose the protection of its client CA.
+    #[error(
+        "the saved keyspace requires its own client CA, which the keyspace default cannot have. Restore it into another \
+         keyspace with --keyspace, or pass --shared-ca to give all clients of default access to it"
+    )]
+    OwnClientCa,
     /// The restored store would exceed `storage.quota_bytes`.
     #[error("the store takes at least {}, and storage.quota_bytes is {}: the new cluster would reject every put. Raise the quota", ByteSize(*stored), ByteSize(*quota))]
     QuotaTooSmall {

@@ -7,8 +7,8 @@ use paxos::{ClusterId, Slot};
 use quorum::Epoch;
 use settings::{Settings, restored};
 use storage::journal::Identity;
-use storage::machine::BootstrapOptions;
-use storage::snapshot::{RocksSink, RocksSinkOptions, SnapshotStager};
+use storage::machine::{BootstrapOptions, KeyspacePolicy};
+use storage::snapshot::{RocksSink, RocksSinkOptions, SnapshotStager, SnapshotVerifier};
 use storage::tables::{StateSettings, TablesError};
 use storage::{DirectoryStatus, Store};
 
@@ -28,6 +28,8 @@ const MAX_RESTORED_REVISION: i64 = i64::MAX / 2;
 /// from those two, and `identity` builds the node's identity from that epoch. Nodes that were restored differently
 /// therefore reject each other.
 ///
+/// The backup of a keyspace with its own client CA is rejected, unless `shared_ca` is set.
+///
 /// The cluster must be a new one, because nodes of the old one may still run and have newer data than the file.
 ///
 /// A failed restore never leaves behind a directory on which a node could start, unless the directory was already
@@ -36,6 +38,7 @@ pub fn restore(
     file: &Path,
     settings: &Settings,
     bump: u64,
+    shared_ca: bool,
     identity: impl Fn(Epoch) -> Identity,
 ) -> Result<BackupSummary, BackupFileError> {
     let dir = &settings.data_dir;
@@ -50,10 +53,18 @@ pub fn restore(
     let reserve = DiskReserve::new(dir, settings.reserve_bytes);
     let saved = BackupFile::open_with(file, &reserve)?;
     let mut size = CompressedSizeEstimator::default();
+    let (mut verifier, mut policy) = (SnapshotVerifier::new(), KeyspacePolicy::default());
     let facts = saved.read(&mut |chunk| {
         size.add(chunk);
+        verifier.take(chunk, &mut |key, value| {
+            policy = KeyspacePolicy::from_row(key, value)?.unwrap_or(policy);
+            Ok(())
+        })?;
         Ok(())
     })?;
+    if policy.client_ca.is_required() && !shared_ca {
+        return Err(BackupFileError::OwnClientCa);
+    }
     let bump = check_bump(facts.revision, bump)?;
     // Builds up to b010ee19 ignore the bump of a file at slot 0, so their nodes must get a different epoch.
     let variant = if facts.slot == 0 && bump > 0 { " raised" } else { "" };

@@ -9,7 +9,8 @@ use quorum::NodeId;
 use ring::digest::{SHA256, digest};
 use storage::machine::auth::{Role, User};
 use storage::machine::{
-    AccessRecords, ApplyProgress, CompactionFilter, CopiedVersion, CopyStep, CopyTotals, Keyspaces, StateRow,
+    AccessRecords, ApplyProgress, CompactionFilter, CopiedVersion, CopyStep, CopyTotals, KeyspacePolicy, Keyspaces,
+    StateRow,
 };
 use storage::snapshot::{CHUNK_BYTES, SnapshotError, SnapshotVerifier};
 use storage::tables::TablesError;
@@ -57,6 +58,8 @@ pub struct OmittedSettings {
     pub write_limit: Option<u32>,
     /// Whether local reads were enabled.
     pub local_reads: bool,
+    /// The size limit, and the requirement of an own client CA.
+    pub policy: KeyspacePolicy,
 }
 
 impl OmittedSettings {
@@ -201,6 +204,7 @@ fn read<E: From<BackupFileError>>(
         let mut items = Vec::new();
         verifier.take(chunk, &mut |key, value| {
             omitted.add_row(key, value);
+            omitted.policy = KeyspacePolicy::from_row(key, value)?.unwrap_or(omitted.policy);
             if !leftovers.drops(key, value) {
                 items.extend(StateRow::read(key, value)?.and_then(StepItem::of));
             }

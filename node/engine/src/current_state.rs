@@ -15,8 +15,8 @@ use quorum::NodeId;
 use status::NodeStatus;
 use storage::machine::auth::AuthState;
 use storage::machine::{
-    AccessRecords, AdoptedPlacement, Alarms, CopyProgress, Keyspaces, MaintenancePermits, Reader, Revision,
-    ScrubResult, StillWanted,
+    AccessRecords, AdoptedPlacement, Alarms, CopyProgress, KeyspacePolicy, Keyspaces, MaintenancePermits, Reader,
+    Revision, ScrubResult, StillWanted,
 };
 use storage::tables::{RocksTables, TablesError};
 
@@ -37,11 +37,12 @@ struct StateCell {
     generation: u64,
     /// Whether the node is stopping, so that no further state will be opened.
     ended: bool,
-    /// This field and the next five cache the last values of the previous state, for use while no state is open.
+    /// This field and the next six cache the last values of the previous state, for use while no state is open.
     revision: i64,
     applied: Slot,
     auth: Arc<AuthState>,
     alarms: Arc<Alarms>,
+    policy: KeyspacePolicy,
     access: Option<Arc<AccessRecords>>,
     placement: Option<Arc<AdoptedPlacement>>,
     /// The highest slot that clients may have seen applied before the current state was opened.
@@ -102,6 +103,7 @@ impl StateHandle {
         (now.revision, now.applied) = (progress.revision.0, progress.applied);
         now.auth = reader.auth();
         now.alarms = reader.alarms();
+        now.policy = reader.policy();
         now.access = Some(reader.access());
         now.placement = reader.placement();
         drop(now);
@@ -171,6 +173,13 @@ impl StateHandle {
             Some(reader) => reader.auth(),
             None => Arc::clone(&now.auth),
         }
+    }
+
+    /// Returns the keyspace's policy.
+    #[must_use]
+    pub fn policy(&self) -> KeyspacePolicy {
+        let now = self.read();
+        now.reader.as_ref().map_or(now.policy, Reader::policy)
     }
 
     /// The alarms that are raised.

@@ -26,6 +26,7 @@
 pub mod auth_query;
 pub mod backup;
 pub mod capacity;
+pub mod client_ca_query;
 pub mod comparison;
 pub mod current_state;
 pub mod drain;

@@ -221,7 +221,7 @@ async fn serve(settings: Arc<Settings>, start: StartOptions, stop_signal: stop::
     let edges = ServiceBuilder {
         memory: api_memory,
         hashes: node.hashes.clone(),
-        serving_check: ServingCheck::new(&settings, ports.client_tls.clone(), &node, &logs),
+        serving_check: ServingCheck::new(&settings, ports.keyspace_cas.clone(), &node, &logs),
         drain: drain.clone(),
         transport: transport.clone(),
         renewals,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use api::listen::{self, Port, PortTls, RejectionMetrics, TrafficMetrics};
+use api::listen::{self, LocalCas, Port, PortTls, RejectionMetrics, TrafficMetrics};
 use api::{Api, KeyspaceResolver, KeyspaceServices};
 use base::failure::{FatalError, during};
 use engine::comparison::HashResources;
@@ -27,7 +27,7 @@ use crate::group::GroupHandles;
 use crate::http::{self, KeyspaceRouteSources};
 use crate::keyspaces::HostResolver;
 use crate::maintenance::MaintenanceManager;
-use crate::serving_check::ServingCheck;
+use crate::serving_check::{ServingCheck, client_ca};
 use crate::{call_server, self_join};
 
 /// The listening sockets of a node. They are bound before the node sends any message.
@@ -37,6 +37,7 @@ pub(super) struct BoundPorts {
     /// The dedicated ports of other keyspaces, by keyspace name.
     keyspaces: Vec<(String, TcpListener)>,
     pub(super) client_tls: Option<PortTls>,
+    pub(super) keyspace_cas: LocalCas,
     pub(super) http_tls: Option<PortTls>,
 }
 
@@ -50,11 +51,13 @@ pub(super) fn bind(settings: &Settings) -> Result<BoundPorts, FatalError> {
         keyspaces.push((name.clone(), listener));
     }
     let tls = |files: &Option<_>, protocols| PortTls::load_optional(files.as_ref(), protocols, &settings.data_dir);
+    let client_tls = tls(&settings.client_tls, &["h2", "http/1.1"]).map_err(during("client_tls"))?;
     Ok(BoundPorts {
         keyspaces,
         clients: listen::bind(clients).map_err(during(format!("cannot listen for clients on {clients}")))?,
         http: listen::bind(http).map_err(during(format!("cannot listen for HTTP on {http}")))?,
-        client_tls: tls(&settings.client_tls, &["h2", "http/1.1"]).map_err(during("client_tls"))?,
+        keyspace_cas: LocalCas::open(client_tls.clone(), &settings.data_dir).map_err(during("client_tls"))?,
+        client_tls,
         http_tls: tls(&settings.http_tls, &["http/1.1"]).map_err(during("http_tls"))?,
     })
 }
@@ -122,7 +125,7 @@ impl ServiceBuilder {
             present,
             requests,
         ));
-        self.watch_certificates(settings, &ports, &names, stopping);
+        self.watch_certificates(&ports, &names, stopping);
         let catalogue = KeyspaceRouteSources {
             directory: self.logs.directory.clone(),
             present: handles.current_state.clone(),
@@ -218,18 +221,10 @@ impl ServiceBuilder {
     /// Reloads the TLS certificates of the ports when their files change, until `stopping` becomes true.
     fn watch_certificates(
         &self,
-        settings: &Settings,
         ports: &BoundPorts,
         names: &Arc<dyn KeyspaceResolver>,
         stopping: &watch::Receiver<bool>,
     ) {
-        if settings
-            .client_tls
-            .as_ref()
-            .is_none_or(|files| files.keyspace_ca_dir.is_none())
-        {
-            listen::forget_keyspace_cas(&settings.data_dir);
-        }
         for (port, table, tls) in [
             ("clients", "client_tls", &ports.client_tls),
             ("http", "http_tls", &ports.http_tls),
@@ -256,8 +251,10 @@ impl ServiceBuilder {
         stop: &watch::Receiver<bool>,
     ) -> OpenKeyspace {
         let (requests, shut) = (handles.requests.clone(), handles.leases.stopping.clone());
+        let name = settings.keyspace_name().unwrap_or(settings::keyspace::DEFAULT);
+        let gate = client_ca::start(&self.serving_check, name, &handles, self.renewals.clone(), stop.clone());
         let (api, pages) = self.build_services(settings, handles, registry, None);
-        let api = api.with_keyspace_urls(api::KeyspaceUrls {
+        let api = api.with_client_ca_gate(gate).with_keyspace_urls(api::KeyspaceUrls {
             domain: settings.domain.clone(),
             url: settings.keyspace_url(),
         });

@@ -15,7 +15,7 @@ pub const KEYSPACE_BYTES: u64 = 13 << 20;
 pub struct LogCapacity {
     /// The name of the member with the least headroom, and that headroom.
     pub tightest: Option<(String, u64)>,
-    /// `storage.quota_bytes`; 0 if there is none.
+    /// `storage.quota_bytes`, or during a migration a lower size limit; 0 if there is none.
     pub quota_bytes: u64,
 }
 
@@ -35,7 +35,9 @@ pub enum CapacityError {
         needed: ByteSize,
     },
     /// The store would exceed its quota.
-    #[error("the store would have {needed}, and storage.quota_bytes is {quota}: raise it on every node")]
+    #[error(
+        "the store would have {needed}, and its quota is {quota}: raise storage.quota_bytes on every node, or the keyspace's size limit"
+    )]
     Quota {
         /// The size of the store after the write.
         needed: ByteSize,
@@ -58,7 +60,12 @@ impl LogCapacity {
         let known = members.filter_map(|member| Some((member.name.clone(), member.headroom_bytes?)));
         LogCapacity {
             tightest: known.min_by_key(|(_, headroom)| *headroom),
-            quota_bytes: status.store_quota_bytes,
+            // A migration must not switch its clients over to a keyspace that is above its size limit.
+            quota_bytes: if status.take_over.is_some() {
+                status.quota_bytes()
+            } else {
+                status.store_quota_bytes
+            },
         }
     }
 

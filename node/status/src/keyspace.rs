@@ -13,6 +13,9 @@ pub struct KeyspaceStatus {
     /// The number that names the keyspace's directory under `keyspaces/` in each data directory. It is 0 for `default`,
     /// which uses the data directory itself.
     pub number: u64,
+    /// The ID of the keyspace's log, which its backups have too; older builds omit it.
+    #[serde(default)]
+    pub id: Option<u64>,
     /// The home region; empty if the keyspace has none.
     pub home: String,
     /// The region of the leader, if this node knows one.
@@ -38,6 +41,21 @@ pub struct KeyspaceStatus {
     /// The write rate limit in writes per second, if any.
     #[serde(default)]
     pub write_limit: Option<u32>,
+    /// The keyspace's size limit in bytes, if any.
+    #[serde(default)]
+    pub size_limit: Option<u64>,
+    /// Whether the keyspace requires its own client CA.
+    #[serde(default)]
+    pub own_client_ca: bool,
+    /// Whether the reporting replica rejects all clients, because it has not loaded the keyspace's CA.
+    #[serde(default)]
+    pub client_ca_missing: bool,
+    /// The size of the reporting replica's store.
+    #[serde(default)]
+    pub store_bytes: u64,
+    /// The lower of the size limit and `storage.quota_bytes`; 0 if there is neither.
+    #[serde(default)]
+    pub quota_bytes: u64,
     /// The Unix time in seconds at which the keyspace was deleted, if it is deleted.
     pub deleted: Option<u64>,
     /// The reason why this node does not serve the keyspace, if it does not.
@@ -125,6 +143,11 @@ impl KeyspaceStatus {
             blocker: status.blocker.clone(),
             read_everywhere: status.reads.everywhere,
             write_limit: status.write_limit,
+            id: Some(status.cluster_id),
+            size_limit: status.size_limit,
+            own_client_ca: status.own_client_ca,
+            store_bytes: status.store_bytes,
+            quota_bytes: status.quota_bytes(),
             ..KeyspaceStatus::default()
         }
     }

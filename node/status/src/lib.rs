@@ -119,7 +119,7 @@ pub struct NodeStatus {
     /// The approximate part of `store_bytes` that is live data.
     #[serde(default)]
     pub store_live_bytes: u64,
-    /// The size of the store above which clients cannot add data; 0 if there is no quota.
+    /// `storage.quota_bytes`; 0 if there is none. See also [`NodeStatus::quota_bytes`].
     #[serde(default)]
     pub store_quota_bytes: u64,
     /// Whether clients without admin access or a login can change membership and leadership through this node.
@@ -185,6 +185,12 @@ pub struct NodeStatus {
     /// The write rate limit in writes per second, if any.
     #[serde(default)]
     pub write_limit: Option<u32>,
+    /// The keyspace's size limit in bytes, if any.
+    #[serde(default)]
+    pub size_limit: Option<u64>,
+    /// Whether the keyspace requires its own client CA.
+    #[serde(default)]
+    pub own_client_ca: bool,
     /// The node to which this node is transferring leadership.
     #[serde(default)]
     pub handing_over: Option<u64>,
@@ -516,6 +522,14 @@ impl NodeStatus {
     #[must_use]
     pub fn is_quarantined(&self) -> bool {
         self.comparison.standing.is_quarantined()
+    }
+
+    /// Returns the size of the store above which clients cannot add data, or 0 if there is none. It is the lower of the
+    /// node's quota and the keyspace's size limit.
+    #[must_use]
+    pub fn quota_bytes(&self) -> u64 {
+        let of_node = Some(self.store_quota_bytes).filter(|bytes| *bytes > 0);
+        of_node.into_iter().chain(self.size_limit).min().unwrap_or(0)
     }
 
     /// Whether this alarm is raised for the whole log.

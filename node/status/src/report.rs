@@ -64,7 +64,7 @@ impl NodeStatus {
             usable_reserves: reserves.map(|member| NodeId(member.node)).collect(),
             leader: self.leader.filter(|_| commits).map(NodeId),
             leader_fault: (self.leader.is_some() && !commits).then_some(fault),
-            has_quota: self.store_quota_bytes > 0,
+            has_quota: self.quota_bytes() > 0,
             rejects: rejections
                 .into_iter()
                 .find_map(|(holds, reason)| holds.then_some(reason)),

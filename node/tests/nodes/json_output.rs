@@ -44,6 +44,7 @@ const CASES: &str = "\
 0 /text             keyspace reads default
 1 /risks            keyspace compare missing
 1 /risks            keyspace limit missing --none
+1 /risks            keyspace client-ca missing --own
 1 /risks            keyspace delete missing
 1 /risks            keyspace undelete missing
 0 /step             keyspace purge missing

@@ -2,6 +2,7 @@
 
 mod administrators;
 mod outdated_nodes;
+mod tenants;
 mod users;
 
 use futures_util::future::LocalBoxFuture;
@@ -10,6 +11,7 @@ use crate::named_tokens::FILE_TOKEN;
 use crate::support::observe::eventually;
 use crate::support::{Cluster, Member};
 use administrators::{Administrator, TokenWithdrawal};
+use tenants::{CaWithdrawal, Tenant};
 use users::{User, UserWithdrawal};
 
 /// The indexes of the nodes. Only the first one votes, so the cluster works whatever happens to the others.
@@ -47,11 +49,12 @@ async fn restart(cluster: &mut Cluster, index: usize, is_full: bool) {
     if node.is_running() {
         node.stop();
     }
-    node.arguments.clear();
+    let arguments = node.arguments.clone();
     if is_full {
         node.set("storage.reserve_bytes=1024GiB");
     }
     node.start(false);
+    node.arguments = arguments;
     cluster
         .await_status(index, "the node knows the leader", |status| {
             status.has_healthy_leader() && !status.state_incomplete && status.disk.enough != is_full
@@ -109,13 +112,24 @@ async fn check_every_way_of_holding(mut cluster: Cluster, holder: impl Holder) {
     }
 }
 
+/// Starts a cluster, and gives a holder access to it.
+macro_rules! start {
+    (Tenant, $withdrawal:expr) => {
+        Tenant::start($withdrawal).await
+    };
+    ($holder:ident, $withdrawal:expr) => {{
+        let cluster = start_cluster().await;
+        let holder = $holder::create(&cluster, $withdrawal).await;
+        (cluster, holder)
+    }};
+}
+
 /// Defines one test for each row of the table.
 macro_rules! rows {
     ($($name:ident: $holder:ident, $withdrawal:expr;)*) => {$(
         #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
         async fn $name() {
-            let cluster = start_cluster().await;
-            let holder = $holder::create(&cluster, $withdrawal).await;
+            let (cluster, holder) = start!($holder, $withdrawal);
             check_every_way_of_holding(cluster, holder).await;
         }
     )*};
@@ -132,4 +146,9 @@ rows! {
     access_ends_when_the_token_is_revoked: Administrator, TokenWithdrawal::Revoke;
     access_ends_when_the_token_is_replaced_under_its_name: Administrator, TokenWithdrawal::Replace;
     access_ends_when_the_token_leaves_the_file: Administrator, TokenWithdrawal::EditFile;
+    access_ends_when_one_replica_gets_a_ca_for_the_keyspace: Tenant, CaWithdrawal::InstallOwn;
+    access_ends_when_a_ca_is_required_for_the_keyspace: Tenant, CaWithdrawal::RequireOwn;
+    access_ends_when_the_ca_of_the_keyspace_is_removed: Tenant, CaWithdrawal::RemoveOwn;
+    access_ends_when_the_ca_of_the_keyspace_expires: Tenant, CaWithdrawal::ExpireOwn;
+    access_ends_when_the_shared_ca_is_replaced: Tenant, CaWithdrawal::ReplaceShared;
 }

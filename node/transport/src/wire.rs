@@ -32,7 +32,7 @@ pub const MAGIC: [u8; 4] = *b"SYND";
 /// | 10 | vote status, and restores into a keyspace |
 /// | 11 | survival goals, placement, and the delay reports that detect slow nodes |
 /// | 12 | detours, rollbacks, lease queries that name their users (U3), and reports on how a keyspace is served (U5) and on its health (M7) |
-/// | 13 | the reports by which replicas compare their states (C13) |
+/// | 13 | the reports by which replicas compare their states (C13), and the policies of keyspaces (U11) |
 pub const VERSIONS: VersionRange = VersionRange { oldest: 5, newest: 13 };
 /// The first version with relayed messages.
 pub const RELAYS_SINCE: u16 = 7;
@@ -68,6 +68,8 @@ pub const VALUE_ROWS_SINCE: u16 = 12;
 pub const DETOURS_SINCE: u16 = 12;
 /// The first version whose replicas compare their states.
 pub const COMPARISON_SINCE: u16 = 13;
+/// The first version with size limits and replicated client CA requirements.
+pub const POLICIES_SINCE: u16 = 13;
 /// Length of a hello in bytes.
 pub const HELLO_LEN: usize = 36;
 /// The value of the `kind` byte in a welcome. For a stream of frames, that byte is the index of its class.

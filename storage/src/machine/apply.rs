@@ -30,6 +30,7 @@ use super::maintenance::PermitState;
 use super::metadata_cache::{KeyMetadata, KeyMetadataCache};
 use super::mutant::{StorageMutant, mutated};
 use super::pending::{LargeValue, PendingVersions};
+use super::policy::{PolicyCommand, PolicyState};
 use super::progress::{ApplyProgress, PROGRESS_ROW_LEN, SharedState, has_no_versions};
 use super::reader::{Flusher, Reader};
 use super::record::VersionRecord;
@@ -65,6 +66,7 @@ pub struct StateMachine<T: Tables> {
     pub(super) rollback: RollbackState,
     pub(super) tombstones: TombstoneState,
     pub(super) access: AccessState,
+    pub(super) policy: PolicyState,
     pub(super) recorder: ReadRecorder,
     pub(super) observer: Option<Arc<dyn ApplyObserver>>,
     /// Whether the slot that is being applied has a [`HASH_COMMAND`].
@@ -122,8 +124,11 @@ impl<T: Tables> StateMachine<T> {
         shared.publish_goal(goal_state.record.as_ref());
         let access = AccessState::load(&shared.tables)?;
         shared.publish_access(&access.records);
+        let policy = PolicyState::load(&shared.tables)?;
+        shared.publish_policy(policy.current);
         Ok(StateMachine {
             access,
+            policy,
             rollback: RollbackState::load(&shared.tables)?,
             tombstones: TombstoneState::load(&shared.tables)?,
             goal_state,
@@ -384,6 +389,9 @@ impl<T: Tables> StateMachine<T> {
         if let Some(command) = DeletionCommand::decode(payload) {
             return self.apply_deletion(command);
         }
+        if let Some(command) = PolicyCommand::decode(payload) {
+            return Ok(self.change_policy(command));
+        }
         if let Some(command) = AccessCommand::decode(payload) {
             return Ok(self.change_access(command));
         }
@@ -428,6 +436,7 @@ impl<T: Tables> StateMachine<T> {
         self.rollback.drain_into(&mut batch);
         self.tombstones.drain_into(&mut batch);
         self.access.drain_into(&mut batch);
+        self.policy.drain_into(&mut batch);
         batch.put(keys::META, &self.encode_progress(progress));
         reached(CrashPoint::TableWrite);
         self.shared.tables.write(batch)?;
@@ -444,6 +453,7 @@ impl<T: Tables> StateMachine<T> {
         self.shared.publish_permits(&self.permit_state.permits);
         self.shared.publish_goal(self.goal_state.record.as_ref());
         self.shared.publish_access(&self.access.records);
+        self.shared.publish_policy(self.policy.current);
         self.shared.publish(progress, bytes);
         // Publish the import's progress after the revision, so that a client that is admitted to the newly opened store
         // never sees it empty.
@@ -461,7 +471,9 @@ impl<T: Tables> StateMachine<T> {
 
     /// Encodes the progress row in the oldest format that supports everything in this state.
     fn encode_progress(&self, progress: ApplyProgress) -> [u8; PROGRESS_ROW_LEN] {
-        if self.rollback.was_ever_used() || self.tombstones.was_ever_used() || self.access.was_ever_used {
+        if self.policy.current.is_set() {
+            progress.encode_with_policy()
+        } else if self.rollback.was_ever_used() || self.tombstones.was_ever_used() || self.access.was_ever_used {
             progress.encode_with_rollback()
         } else if self.goal_state.was_ever_used || self.keyspace_state.has_placements {
             progress.encode_with_goal()

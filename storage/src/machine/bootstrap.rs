@@ -11,6 +11,7 @@ use super::copying::is_finished_copy;
 use super::goal::is_goal_row;
 use super::keyspaces::is_keyspaces_row;
 use super::maintenance::is_permits_row;
+use super::policy::KeyspacePolicy;
 use super::progress::ApplyProgress;
 use super::rollback::is_rollback_row;
 use super::{is_configurations_row, is_lease_term, is_session, keys};
@@ -54,6 +55,9 @@ impl BootstrapOptions {
         ];
         if cluster_specific.iter().any(|is_specific| is_specific(table_key)) || is_finished_copy(table_key, value)? {
             return Ok(None);
+        }
+        if let Some(policy) = KeyspacePolicy::from_row(table_key, value)? {
+            return Ok(policy.bootstrap_row().map(Cow::Owned));
         }
         if table_key == keys::META && self.bump > 0 {
             return Ok(Some(Cow::Owned(ApplyProgress::raise_row(value, self.bump)?)));

@@ -166,6 +166,9 @@ fn row(table_key: &[u8], value: &[u8], newest: i64, key: &mut Vec<u8>) -> Result
     if table_key == keys::ACCESS && super::AccessRecords::from_row(table_key, value).is_none() {
         return Err("does not hold admin tokens and revocations".to_owned());
     }
+    if super::KeyspacePolicy::from_row(table_key, value).is_err() {
+        return Err("does not hold the policy of a keyspace".to_owned());
+    }
     if table_key == keys::COPY && copying::decode(value).is_err() {
         return Err("does not hold the progress of a copy".to_owned());
     }

@@ -47,6 +47,8 @@ pub(super) const ROLLBACK: &[u8] = b"u";
 pub(super) const TOMBSTONES: &[u8] = b"w";
 /// The admin tokens and revoked certificates. The row is absent until their first change.
 pub(super) const ACCESS: &[u8] = b"x";
+/// The policy of the keyspace; no row if it is the default one.
+pub(super) const POLICY: &[u8] = b"y";
 /// The progress of this node's garbage collector. This row is local to the node.
 pub(crate) const GC_PROGRESS: &[u8] = b"i/swept";
 

@@ -43,6 +43,7 @@
 //!
 //! `keyspaces` lists the other keyspaces, each of which has its own state machine. `maintenance` lists the nodes that
 //! may stop. `goal` stores the log's survival goal, and `access` the admin tokens and revoked certificates.
+//! `policy` stores the keyspace's size limit, and whether it requires its own client CA.
 
 pub(crate) mod access;
 mod alarms;
@@ -75,6 +76,7 @@ mod metadata_cache;
 #[doc(hidden)]
 pub mod mutant;
 mod pending;
+mod policy;
 mod progress;
 mod published;
 mod range;
@@ -131,6 +133,7 @@ pub use leases::{Lease, LeaseEvent, is_lease_term};
 pub use maintenance::{
     LogAvailability, MaintenancePermit, MaintenancePermits, PermitChange, PermitKind, PermitRejection,
 };
+pub use policy::{ClientCaRequirement, KeyspacePolicy, PolicyCommand};
 pub use progress::ApplyProgress;
 pub use range::{Page, RangeSummary};
 pub use reader::{Flusher, ReadError, Reader};

@@ -17,6 +17,7 @@ use super::key_count_index::KeyCountIndex;
 use super::keys;
 use super::keyspaces::{AdoptedPlacement, Keyspaces};
 use super::maintenance::MaintenancePermits;
+use super::policy::KeyspacePolicy;
 use super::published::PublishedProgress;
 use super::read_cache::ReadCache;
 use super::reply::Revision;
@@ -52,6 +53,8 @@ const FORMAT_IMPORTS: u8 = 7;
 const FORMAT_GOALS: u8 = 8;
 /// The format from the first rollback, tombstone of a keyspace or access record on. Builds without these reject it.
 const FORMAT_ROLLBACKS: u8 = 9;
+/// The format while the keyspace has a policy. Builds that would not enforce the policy reject it.
+const FORMAT_POLICIES: u8 = 10;
 const ROW_LEN_FORMAT_1: usize = 1 + 8 + 8 + 8;
 pub(super) const PROGRESS_ROW_LEN: usize = ROW_LEN_FORMAT_1 + 8;
 
@@ -96,6 +99,11 @@ impl ApplyProgress {
         self.encode_as(FORMAT_ROLLBACKS)
     }
 
+    /// Like [`encode`](ApplyProgress::encode), for a state with a policy.
+    pub(super) fn encode_with_policy(self) -> [u8; PROGRESS_ROW_LEN] {
+        self.encode_as(FORMAT_POLICIES)
+    }
+
     fn encode_as(self, format: u8) -> [u8; PROGRESS_ROW_LEN] {
         let mut bytes = [format; PROGRESS_ROW_LEN];
         bytes[1..9].copy_from_slice(&self.applied.0.to_le_bytes());
@@ -135,8 +143,10 @@ impl ApplyProgress {
             });
         };
         // The new cluster's state has no keyspace data and no import progress, so it needs no format newer than
-        // `FORMAT_LEASES`.
-        let format = if row.first() >= Some(&FORMAT_LEASES) {
+        // `FORMAT_LEASES`, unless it has a policy.
+        let format = if row.first() == Some(&FORMAT_POLICIES) {
+            FORMAT_POLICIES
+        } else if row.first() >= Some(&FORMAT_LEASES) {
             FORMAT_LEASES
         } else {
             FORMAT_BASIC
@@ -168,7 +178,7 @@ impl ApplyProgress {
         let number = |at: usize| u64::from_le_bytes(std::array::from_fn(|index| bytes[at + index]));
         let compacted = match (bytes.first(), bytes.len()) {
             (Some(1), ROW_LEN_FORMAT_1) => NEVER_COMPACTED,
-            (Some(2..=FORMAT_ROLLBACKS), PROGRESS_ROW_LEN) => number(25).cast_signed(),
+            (Some(2..=FORMAT_POLICIES), PROGRESS_ROW_LEN) => number(25).cast_signed(),
             _ => return Err(decode_error(bytes)),
         };
         Ok(ApplyProgress {
@@ -199,9 +209,9 @@ pub(super) fn has_no_versions(tables: &impl Tables) -> Result<bool, TablesError>
 
 fn decode_error(bytes: &[u8]) -> TablesError {
     match bytes.first() {
-        Some(format) if *format > FORMAT_ROLLBACKS => TablesError::Newer {
+        Some(format) if *format > FORMAT_POLICIES => TablesError::Newer {
             found: *format,
-            known: FORMAT_ROLLBACKS,
+            known: FORMAT_POLICIES,
         },
         _ => TablesError::Damaged {
             what: format!("{bytes:?} is not a valid progress row"),
@@ -227,6 +237,7 @@ pub(super) struct SharedState<T> {
     copy_progress: RwLock<Option<Arc<CopyProgress>>>,
     permits: RwLock<Arc<MaintenancePermits>>,
     access: RwLock<Arc<AccessRecords>>,
+    policy: RwLock<KeyspacePolicy>,
     goal: RwLock<Option<Arc<GoalRecord>>>,
     placement: RwLock<Option<Arc<AdoptedPlacement>>>,
     flushed: RwLock<Slot>,
@@ -261,6 +272,7 @@ impl<T: Tables> SharedState<T> {
             copy_progress: RwLock::default(),
             permits: RwLock::default(),
             access: RwLock::default(),
+            policy: RwLock::default(),
             goal: RwLock::default(),
             placement: RwLock::default(),
             flushed: RwLock::new(progress.applied),
@@ -351,6 +363,18 @@ impl<T: Tables> SharedState<T> {
     pub(super) fn publish_access(&self, access: &Arc<AccessRecords>) {
         if !Arc::ptr_eq(&self.access(), access) {
             *self.access.write().expect("no thread panics while it holds the lock") = Arc::clone(access);
+        }
+    }
+
+    /// Returns the keyspace's policy.
+    pub(super) fn policy(&self) -> KeyspacePolicy {
+        *self.policy.read().expect("no thread panics while it holds the lock")
+    }
+
+    /// U11: publishes the policy. Must be called before the revisions that were applied under it are published.
+    pub(super) fn publish_policy(&self, policy: KeyspacePolicy) {
+        if self.policy() != policy {
+            *self.policy.write().expect("no thread panics while it holds the lock") = policy;
         }
     }
 

@@ -86,6 +86,11 @@ spec:
                 adapt:
                   description: Whether the weights change when nodes are lost, so that the next loss is survived too.
                   type: boolean
+                sizeLimit:
+                  description: The maximum size of each replica's store, such as 500Mi or 2Gi, or none. If unset, the current one is kept.
+                  type: string
+                  maxLength: 8
+                  pattern: ^(none|[1-9][0-9]{0,5}Mi|[1-9][0-9]{0,2}Gi)$
                 acceptRisks:
                   description: The risks that a change may introduce, as values of the flag --accept-risk.
                   type: array

@@ -17,6 +17,7 @@ use super::keyspace_services::KeyspaceServices;
 use super::rejection::RequestRejection;
 use super::{gateway, origin, reflection};
 use crate::Api;
+use crate::client_ca_gate::ConnectionGates;
 use crate::context::host::hosts;
 use crate::services::health_page;
 
@@ -39,6 +40,26 @@ impl KeyspaceServices {
             stop: stop.clone(),
         }
     }
+
+    /// Returns whether the keyspace is closed, because its own client CA is not loaded.
+    #[must_use]
+    pub fn lacks_client_ca(&self) -> bool {
+        self.grpc
+            .api
+            .client_ca_gate
+            .as_ref()
+            .is_some_and(|gate| gate.check().is_err())
+    }
+
+    /// U11: admits a connection, which ends if the keyspace is closed later.
+    pub(crate) fn admit(self: Arc<Self>, connection: &ConnectionGates) -> Result<Arc<Self>, RequestRejection> {
+        if let Some(gate) = &self.grpc.api.client_ca_gate {
+            connection
+                .admit(gate)
+                .map_err(|error| RequestRejection::unavailable(&error.to_string()))?;
+        }
+        Ok(self)
+    }
 }
 
 /// Routes the requests of one connection to their keyspaces. Cheap to clone.
@@ -48,6 +69,8 @@ pub(crate) struct ConnectionRouter {
     /// The keyspace for requests that do not name one.
     pub(crate) fallback: Arc<KeyspaceServices>,
     pub(crate) client: IpAddr,
+    /// The gates that the connection's socket checks.
+    pub(crate) gates: ConnectionGates,
 }
 
 impl ConnectionRouter {
@@ -58,7 +81,7 @@ impl ConnectionRouter {
     ) -> Result<Cow<'_, Arc<KeyspaceServices>>, RequestRejection> {
         let services = match self.selector.select(hosts)? {
             None => Cow::Borrowed(&self.fallback),
-            Some(name) => Cow::Owned(self.selector.services(&name)?),
+            Some(name) => Cow::Owned(self.selector.services(&name)?.admit(&self.gates)?),
         };
         services.grpc.api.record_client(self.client);
         Ok(services)

@@ -1,4 +1,4 @@
-//! Notices that the certificate of a connected client has expired or was revoked.
+//! Notices that the certificate of a connected client has expired, was revoked, or is no longer trusted.
 
 use std::future::pending;
 use std::io;
@@ -16,31 +16,34 @@ const RECONNECT_NOTICE_SECONDS: i64 = 10;
 
 /// Why a client's connection was closed.
 #[derive(Copy, Clone, Debug, thiserror::Error)]
-enum InvalidCertificateError {
+pub(super) enum InvalidCertificateError {
     #[error("the client's certificate has expired")]
     Expired,
     #[error("the client's certificate was revoked")]
     Revoked,
+    #[error("the client has no certificate from a CA that is still trusted")]
+    Untrusted,
 }
 
 /// The validity of the certificate with which a client has connected.
 pub(super) struct ClientValidity {
-    expires_at: i64,
+    expires_at: Option<i64>,
     state: Result<Pin<Box<dyn Future<Output = InvalidCertificateError> + Send>>, InvalidCertificateError>,
 }
 
 impl ClientValidity {
-    /// `name` is the certificate's common name, and `revoked` resolves when the certificate is revoked.
+    /// `name` is the certificate's common name, and `rejected` resolves when the port no longer accepts the client.
+    /// `expires_at` is `None` for a client without a certificate.
     pub(super) fn new(
         client: SocketAddr,
         name: String,
-        expires_at: i64,
-        revoked: impl Future<Output = ()> + Send + 'static,
+        expires_at: Option<i64>,
+        rejected: impl Future<Output = InvalidCertificateError> + Send + 'static,
     ) -> ClientValidity {
         let invalid = async move {
             let error = tokio::select! {
-                () = revoked => InvalidCertificateError::Revoked,
-                () = sleep_past(expires_at) => InvalidCertificateError::Expired,
+                error = rejected => error,
+                () = sleep_past(expires_at.unwrap_or_default()), if expires_at.is_some() => InvalidCertificateError::Expired,
             };
             let actor = Actor::new(format!("user:{name}"), Some(client));
             Event::new("client.connect", &actor)
@@ -71,7 +74,7 @@ impl ClientValidity {
 /// Resolves when the client should be asked to reconnect. A client that has connected after that time is not asked,
 /// because it has no newer certificate.
 pub(super) fn expiring(validity: Option<&ClientValidity>) -> impl Future<Output = ()> + use<> {
-    let notice_at = validity.map(|validity| validity.expires_at - RECONNECT_NOTICE_SECONDS);
+    let notice_at = validity.and_then(|validity| Some(validity.expires_at? - RECONNECT_NOTICE_SECONDS));
     let notice_at = notice_at.filter(|at| *at >= unix_time().as_secs().cast_signed());
     async move {
         match notice_at {

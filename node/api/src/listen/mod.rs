@@ -19,8 +19,10 @@
 mod client_validity;
 mod client_verifier;
 pub mod http;
+mod local_cas;
 mod rejection_metrics;
 mod socket;
+mod tenant_list;
 mod tenants;
 pub mod tls;
 mod traffic;
@@ -52,9 +54,9 @@ pub use crate::context::host::{Host, find_subdomain, hosts, strip_domain};
 pub use crate::context::{ConnectionInfo, stopped};
 pub use crate::edge::rejection::RequestRejection;
 pub use client_verifier::CrlError;
+pub use local_cas::LocalCas;
 pub use rejection_metrics::{RejectReason, RejectionCounter, RejectionMetrics};
 pub use socket::ClientSocket;
-pub use tenants::forget_keyspace_cas;
 pub use tls::{PortTls, TlsError, TlsLoadError};
 pub use traffic::{TrafficCounter, TrafficMetrics};
 
@@ -273,9 +275,8 @@ async fn negotiate(
     let (mut certificate_name, mut handshake) = (None, None);
     let mut socket = match (tls, encrypted) {
         (Some(tls), true) => {
-            let (stream, result) = tls.accept(stream).await.map_err(NegotiationError::Handshake)?;
+            let (stream, result, validity) = tls.accept(stream, from).await.map_err(NegotiationError::Handshake)?;
             certificate_name = tls::name(&stream);
-            let validity = tls.monitor(&stream, from, result.tenant.clone());
             handshake = Some(result);
             ClientSocket::tls(stream, validity)
         }

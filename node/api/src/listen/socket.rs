@@ -13,6 +13,7 @@ use tokio_rustls::server::TlsStream;
 
 use super::TrafficCounter;
 use super::client_validity::{self, ClientValidity};
+use crate::client_ca_gate::ConnectionGates;
 
 /// How long to wait for the client to close the connection after this side has shut down.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -26,9 +27,10 @@ pub struct ClientSocket {
     traffic: Option<TrafficCounter>,
     /// The linger timer, which starts when this side shuts down.
     linger: Option<Pin<Box<Sleep>>>,
-    /// Set if the client has presented a certificate. Reads and writes fail once that is invalid, which ends every
-    /// protocol on the socket.
+    /// Set for TLS. Reads and writes fail once the client is no longer trusted, which ends every protocol on the socket.
     validity: Option<ClientValidity>,
+    /// Reads and writes also fail once a keyspace that the client has used is closed.
+    gates: ConnectionGates,
 }
 
 enum Transport {
@@ -55,17 +57,19 @@ impl ClientSocket {
             traffic: None,
             linger: None,
             validity: None,
+            gates: ConnectionGates::default(),
         }
     }
 
     /// Wraps a TLS connection after its handshake.
-    pub(super) fn tls(stream: TlsStream<TcpStream>, validity: Option<ClientValidity>) -> ClientSocket {
+    pub(super) fn tls(stream: TlsStream<TcpStream>, validity: ClientValidity) -> ClientSocket {
         ClientSocket {
             stream: Transport::Tls(Box::new(stream)),
             unread: BytesMut::new(),
             traffic: None,
             linger: None,
-            validity,
+            validity: Some(validity),
+            gates: ConnectionGates::default(),
         }
     }
 
@@ -85,7 +89,12 @@ impl ClientSocket {
         client_validity::expiring(self.validity.as_ref())
     }
 
-    fn check_certificate(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
+    pub(crate) fn gates(&self) -> ConnectionGates {
+        self.gates.clone()
+    }
+
+    fn check_access(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
+        self.gates.check()?;
         self.validity.as_mut().map_or(Ok(()), |validity| validity.check(cx))
     }
 
@@ -99,7 +108,7 @@ impl ClientSocket {
 
 impl AsyncRead for ClientSocket {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        self.check_certificate(cx)?;
+        self.check_access(cx)?;
         if !self.unread.is_empty() {
             let length = self.unread.len().min(buffer.remaining());
             buffer.put_slice(&self.unread[..length]);
@@ -121,7 +130,7 @@ impl AsyncRead for ClientSocket {
 
 impl AsyncWrite for ClientSocket {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        self.check_certificate(cx)?;
+        self.check_access(cx)?;
         let written = either!(self.as_mut(), inner => Pin::new(inner).poll_write(cx, bytes));
         self.record_sent(written)
     }
@@ -131,7 +140,7 @@ impl AsyncWrite for ClientSocket {
         cx: &mut Context<'_>,
         bytes: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.check_certificate(cx)?;
+        self.check_access(cx)?;
         let written = either!(self.as_mut(), inner => Pin::new(inner).poll_write_vectored(cx, bytes));
         self.record_sent(written)
     }

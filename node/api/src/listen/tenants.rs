@@ -1,40 +1,29 @@
 //! Loads the CAs of individual keyspaces from `client_tls.keyspace_ca_dir`: `orders.pem` is the CA of `orders`.
 //!
-//! Without its CA file, a keyspace would accept the clients of all other keyspaces. The node therefore records in its
-//! data directory which keyspaces have had a CA, and rejects all clients of such a keyspace if the CA file is missing,
-//! unreadable or misnamed. To remove the CA of `orders` on purpose, an administrator must create the file
-//! `orders.none`.
+//! The port rejects all clients of a keyspace whose file is unreadable or misnamed, or is missing although the keyspace
+//! is in the [local list](super::tenant_list). The file `orders.none` takes `orders` off that list.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::io::{self, ErrorKind};
+use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Arc;
 
+use base::clock::unix_time;
+use rustls_pki_types::CertificateDer;
 use settings::CredentialDirectory;
-use settings::join::write_atomically;
 use settings::keyspace::DEFAULT;
-use tracing::warn;
+use transport::pem;
 
 use super::TlsError;
+use super::tenant_list::TenantList;
 use crate::edge::keyspace_selector::KeyspaceResolver;
-
-/// The file in the data directory that lists the keyspaces that have had a CA, one per line.
-const TENANTS_FILE: &str = "tenants.txt";
 
 /// The directory of keyspace CAs, and the record of which keyspaces require one.
 #[derive(Debug)]
 pub(super) struct KeyspaceCaDirectory {
     directory: CredentialDirectory,
-    data_dir: PathBuf,
-    record: Mutex<TenantRecord>,
-}
-
-#[derive(Debug)]
-struct TenantRecord {
-    required: BTreeSet<String>,
-    /// The keyspaces that are currently listed in [`TENANTS_FILE`].
-    persisted: BTreeSet<String>,
+    pub(super) list: Arc<TenantList>,
 }
 
 /// The contents of the CA directory at one point in time.
@@ -44,7 +33,7 @@ pub(super) struct KeyspaceCas {
     pub(super) by_keyspace: BTreeMap<String, Result<Vec<u8>, String>>,
     /// The keyspaces that have a file `NAME.none`.
     pub(super) waived: BTreeSet<String>,
-    /// Warnings to log: one for each file that applies to no keyspace, and one if [`TENANTS_FILE`] could not be
+    /// Warnings to log: one for each file that applies to no keyspace, and one if the local list could not be
     /// written.
     pub(super) warnings: Vec<String>,
 }
@@ -52,21 +41,10 @@ pub(super) struct KeyspaceCas {
 impl KeyspaceCaDirectory {
     /// Loads the list of keyspaces that require a CA from `data_dir`.
     pub(super) fn open(directory: &CredentialDirectory, data_dir: &Path) -> Result<KeyspaceCaDirectory, TlsError> {
-        let kept = read_tenants_file(data_dir)?;
         Ok(KeyspaceCaDirectory {
             directory: directory.to_owned(),
-            data_dir: data_dir.to_owned(),
-            record: Mutex::new(TenantRecord {
-                required: kept.clone(),
-                persisted: kept,
-            }),
+            list: Arc::new(TenantList::open(data_dir)?),
         })
-    }
-
-    /// Adds a keyspace to the record. The next [`KeyspaceCaDirectory::read`] stores it.
-    pub(super) fn require(&self, keyspace: &str) {
-        let mut record = self.record.lock().unwrap_or_else(PoisonError::into_inner);
-        record.required.insert(keyspace.to_owned());
     }
 
     /// Reads the CA directory and updates the record of keyspaces that require a CA. `names` is `None` until the node
@@ -76,17 +54,22 @@ impl KeyspaceCaDirectory {
             path: self.directory.path.clone(),
             error,
         })?;
-        // The sets stay valid after a panic.
-        let mut record = self.record.lock().unwrap_or_else(PoisonError::into_inner);
         let is_ca_removed = |name: &str| files.contains_key(&format!("{name}.none"));
         let is_erased = |name: &str| name == DEFAULT || names.is_some_and(|names| names.is_known_absent(name));
-        record.required.retain(|name| !is_ca_removed(name) && !is_erased(name));
+        for name in self
+            .list
+            .names()
+            .iter()
+            .filter(|name| is_ca_removed(name) || is_erased(name))
+        {
+            self.list.set(name, false);
+        }
         let waived = files.keys().filter_map(|file| file.strip_suffix(".none"));
         let mut found = KeyspaceCas {
             waived: waived.map(str::to_owned).collect(),
             ..KeyspaceCas::default()
         };
-        for name in &record.required {
+        for name in &self.list.names() {
             let reason = format!(
                 "{} is missing",
                 self.directory.path.join(format!("{name}.pem")).display()
@@ -102,7 +85,7 @@ impl KeyspaceCaDirectory {
             if *file == right {
                 let read = fs::read(readable).map_err(|error| format!("{shown}: {error}"));
                 found.by_keyspace.insert(name.to_owned(), read);
-                record.required.insert(name.to_owned());
+                self.list.set(name, true);
             } else if files.contains_key(&right) || is_ca_removed(name) {
                 continue;
             } else if is_keyspace && name != DEFAULT {
@@ -121,44 +104,42 @@ impl KeyspaceCaDirectory {
             }
         }
         if names.is_some() {
-            found.warnings.extend(record.persist(&self.data_dir).err());
+            found
+                .warnings
+                .extend(self.list.persist().err().map(|error| error.to_string()));
         }
         Ok(found)
     }
 }
 
-/// Handles a node without `client_tls.keyspace_ca_dir`: warns once about each keyspace that had its own CA before.
-pub fn forget_keyspace_cas(data_dir: &Path) {
-    for keyspace in read_tenants_file(data_dir).unwrap_or_default() {
-        warn!(
-            keyspace,
-            "client_tls.keyspace_ca_dir is no longer set: this keyspace has lost its own CA and now accepts the clients of all other keyspaces"
-        );
+impl KeyspaceCas {
+    /// Returns the number of CA certificates that have expired, which changes although the files do not.
+    pub(super) fn count_expired(&self) -> usize {
+        let files = self.by_keyspace.values().flatten();
+        let certificates = files
+            .flat_map(|file| pem::certificates("CA certificate", file))
+            .flatten();
+        certificates.filter(is_expired).count()
     }
-    // Most nodes have no such file.
-    let _ = fs::remove_file(data_dir.join(TENANTS_FILE));
 }
 
-impl TenantRecord {
-    fn persist(&mut self, data_dir: &Path) -> Result<(), String> {
-        if self.persisted != self.required {
-            let text: String = self.required.iter().flat_map(|name| [name, "\n"]).collect();
-            write_atomically(data_dir, TENANTS_FILE, &text).map_err(|error| {
-                let file = data_dir.join(TENANTS_FILE);
-                format!(
-                    "{}: {error}: a missing keyspace CA would not be detected after a restart",
-                    file.display()
-                )
-            })?;
-            self.persisted.clone_from(&self.required);
-        }
-        Ok(())
+/// Returns the certificates of a CA file that have not expired. rustls does not check the validity of a CA.
+pub(super) fn unexpired_certificates(file: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
+    let mut certificates = pem::certificates("CA certificate", file).map_err(|error| error.to_string())?;
+    certificates.retain(|certificate| !is_expired(certificate));
+    if certificates.is_empty() {
+        return Err("the keyspace's CA certificate has expired".to_owned());
     }
+    Ok(certificates)
+}
+
+fn is_expired(certificate: &CertificateDer<'_>) -> bool {
+    pem::expiry(certificate).is_ok_and(|at| at < unix_time().as_secs().cast_signed())
 }
 
 fn missing_ca_message(name: &str, reason: &str) -> String {
     format!(
-        "{reason}. Put the keyspace's CA certificate into {name}.pem, or create an empty file {name}.none to remove its CA"
+        "{reason}. Put the keyspace's CA certificate into {name}.pem, or create an empty file {name}.none on every member to remove its CA"
     )
 }
 
@@ -166,13 +147,4 @@ fn missing_ca_message(name: &str, reason: &str) -> String {
 fn files(directory: &CredentialDirectory) -> io::Result<BTreeMap<String, PathBuf>> {
     let files = directory.files()?.into_iter();
     Ok(files.filter(|(name, _)| !name.starts_with('.')).collect())
-}
-
-fn read_tenants_file(data_dir: &Path) -> Result<BTreeSet<String>, TlsError> {
-    let file = data_dir.join(TENANTS_FILE);
-    match fs::read_to_string(&file) {
-        Ok(text) => Ok(text.split_whitespace().map(str::to_owned).collect()),
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(BTreeSet::new()),
-        Err(error) => Err(TlsError::TenantList { path: file, error }),
-    }
 }

@@ -9,7 +9,6 @@ use std::{fmt, io};
 use base::clock::unix_time;
 use base::renewed;
 use control::serving::TenantCa;
-use futures_util::future::join;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{Acceptor, NoServerSessionStorage};
 use rustls::version::{TLS12, TLS13};
@@ -26,8 +25,9 @@ use transport::validity::{NodeCertificate, RevokedNodes, chain_expiry};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::{FromDer, GeneralName};
 
-use super::client_validity::ClientValidity;
-use super::tenants::{KeyspaceCaDirectory, KeyspaceCas};
+use super::client_validity::{ClientValidity, InvalidCertificateError};
+use super::tenant_list::TenantList;
+use super::tenants::{KeyspaceCaDirectory, KeyspaceCas, unexpired_certificates};
 use super::{CrlError, RejectReason, client_verifier, find_subdomain};
 use crate::context::{CertificateName, TlsHandshake};
 use crate::edge::keyspace_selector::KeyspaceResolver;
@@ -89,6 +89,14 @@ pub enum TlsError {
         /// The cause.
         error: io::Error,
     },
+    /// That list cannot be written.
+    #[error("{}: {error}: a missing keyspace CA might not be detected after a restart", path.display())]
+    TenantListWrite {
+        /// The file.
+        path: PathBuf,
+        /// The cause.
+        error: io::Error,
+    },
 }
 
 /// A [`TlsError`] at startup. Its message includes a suggested fix.
@@ -113,6 +121,14 @@ struct TlsFileContents {
 }
 
 impl TlsFileContents {
+    fn trust(&self) -> TrustFiles {
+        TrustFiles {
+            ca: Some(self.ca.clone()),
+            revoked: Some(self.revoked.clone()),
+            keyspaces: Some(self.keyspaces.clone()),
+        }
+    }
+
     fn read(
         files: &PortTlsSettings,
         tenants: Option<&KeyspaceCaDirectory>,
@@ -136,6 +152,23 @@ impl TlsFileContents {
     }
 }
 
+/// The files that decide which clients are trusted. Each takes effect even if another file is unusable, and is `None`
+/// if it cannot be read.
+#[derive(Clone, Default, PartialEq, Eq)]
+struct TrustFiles {
+    ca: Option<Vec<u8>>,
+    revoked: Option<Vec<u8>>,
+    keyspaces: Option<KeyspaceCas>,
+}
+
+/// The result of one poll of the files.
+#[derive(Clone, PartialEq, Eq)]
+struct PolledFiles {
+    /// All files, or else the error and the usable part. The error is text, so that two errors can be compared.
+    contents: Result<TlsFileContents, (String, Box<TrustFiles>)>,
+    expired_cas: usize,
+}
+
 /// The rustls configurations of a port: a default one, and one for each keyspace with its own CA.
 struct ServerConfigs {
     default_config: Arc<ServerConfig>,
@@ -147,25 +180,30 @@ struct ServerConfigs {
     certificate_hosts: Arc<[String]>,
     /// When the node's certificate expires, as a Unix timestamp.
     expires_at: i64,
-    /// The verifiers of the port (`None`) and of the keyspaces with their own CA; empty if no certificate is revoked.
-    crl_verifiers: BTreeMap<Option<String>, Arc<dyn ClientCertVerifier>>,
+    /// The verifiers of the port (`None`) and of the keyspaces with their own CA.
+    verifiers: BTreeMap<Option<String>, Arc<dyn ClientCertVerifier>>,
     /// The files from which all this was built.
     contents: TlsFileContents,
 }
 
 impl ServerConfigs {
-    /// Returns whether the CRL revokes a client's certificate or one of its issuers.
-    fn is_revoked(&self, tenant: Option<String>, chain: &[CertificateDer<'_>]) -> bool {
-        let verifier = self.crl_verifiers.get(&tenant).or(self.crl_verifiers.get(&None));
-        verifier
-            .zip(chain.split_first())
-            .is_some_and(|(verifier, (leaf, issuers))| {
-                let verified = verifier.verify_client_cert(leaf, issuers, UnixTime::now());
-                matches!(
-                    verified,
-                    Err(rustls::Error::InvalidCertificate(CertificateError::Revoked))
-                )
-            })
+    /// Verifies a connected client as if it connected now. `keyspace` is the one that its port or server name selects.
+    fn verify(&self, keyspace: Option<&String>, chain: &[CertificateDer<'_>]) -> Result<(), InvalidCertificateError> {
+        let tenant = keyspace.filter(|name| self.keyspaces.contains_key(*name)).cloned();
+        match (self.verifiers.get(&tenant), chain.split_first()) {
+            (None, _) if tenant.is_none() => Ok(()),
+            (Some(verifier), None) if !verifier.client_auth_mandatory() => Ok(()),
+            (Some(verifier), Some((leaf, issuers))) => {
+                match verifier.verify_client_cert(leaf, issuers, UnixTime::now()) {
+                    Ok(_) => Ok(()),
+                    Err(rustls::Error::InvalidCertificate(CertificateError::Revoked)) => {
+                        Err(InvalidCertificateError::Revoked)
+                    }
+                    Err(_) => Err(InvalidCertificateError::Untrusted),
+                }
+            }
+            _ => Err(InvalidCertificateError::Untrusted),
+        }
     }
 }
 
@@ -256,10 +294,9 @@ impl PortTls {
         }
     }
 
-    /// Returns the state of the keyspace's own CA, as it applies to new connections.
-    #[must_use]
-    pub fn tenant_ca(&self, keyspace: &str) -> TenantCa {
-        let configs = self.configs();
+    /// Returns the state of the keyspace's own CA.
+    pub(super) fn tenant_ca(&self, keyspace: &str) -> TenantCa {
+        let configs = self.configs.borrow();
         match configs.keyspaces.get(keyspace) {
             Some(Ok(_)) => TenantCa::Loaded,
             Some(Err(_)) => TenantCa::Unusable,
@@ -268,16 +305,16 @@ impl PortTls {
         }
     }
 
-    /// Records that a keyspace has its own CA on other nodes. From the next reload on, this port rejects its clients
-    /// until it has that CA too.
-    pub fn require_tenant_ca(&self, keyspace: &str) {
-        if let Some(tenants) = &self.tenants {
-            tenants.require(keyspace);
-        }
+    pub(super) fn has_waiver(&self, keyspace: &str) -> bool {
+        self.configs.borrow().waived.contains(keyspace)
     }
 
-    /// Reloads the files whenever they change, until `stop` becomes true. New connections use the new files. If the
-    /// files are invalid or do not match, the previous ones stay in use, but a valid CRL still takes effect.
+    pub(super) fn tenant_list(&self) -> Option<Arc<TenantList>> {
+        self.tenants.as_ref().map(|tenants| tenants.list.clone())
+    }
+
+    /// Reloads the files whenever they change, until `stop` becomes true. Connected clients are verified again. If the
+    /// files are invalid or do not match, the previous ones stay in use, but valid CAs and CRLs still take effect.
     ///
     /// `on_reload` receives the expiry of a newly loaded certificate as a Unix timestamp, and whether all files are
     /// valid.
@@ -302,9 +339,12 @@ impl PortTls {
         };
         let initial = self.configs().contents.clone();
         take(self.configs(), &initial);
-        let renew = |(content, crl): (Result<TlsFileContents, String>, Vec<u8>)| match content.and_then(|content| {
+        let renew = |polled: PolledFiles| match polled.contents.and_then(|content| {
             let configs = build_configs(&self.files, self.protocols, &content);
-            Ok((configs.map_err(|error| error.to_string())?, content))
+            Ok((
+                configs.map_err(|error| (error.to_string(), Box::new(content.trust())))?,
+                content,
+            ))
         }) {
             Ok((configs, content)) => {
                 take(Arc::new(configs), &content);
@@ -313,48 +353,70 @@ impl PortTls {
                     "TLS certificate or CA files reloaded, new connections use the new files"
                 );
             }
-            Err(reason) => {
-                self.replace_crl(crl);
+            Err((reason, trust)) => {
+                self.replace_trust(&trust);
                 on_reload(None, false);
                 warn!(port, %reason, "failed to reload TLS files, keeping the previous certificate");
             }
         };
         renewed::poll_for_changes(
-            (Ok(initial.clone()), initial.revoked),
-            || join(self.read(names.clone()), self.read_crl()),
+            PolledFiles {
+                contents: Ok(initial),
+                expired_cas: 0,
+            },
+            || self.poll(names.clone()),
             renew,
             stop,
         )
         .await;
     }
 
-    /// Reads the CRL, even if another file is missing. The result is empty if there is none.
-    async fn read_crl(&self) -> Vec<u8> {
-        match self.files.client_ca.as_ref().and_then(|ca| ca.crl_file.as_ref()) {
-            Some(file) => tokio::fs::read(file).await.unwrap_or_default(),
-            None => Vec::new(),
-        }
-    }
-
-    /// Combines a CRL with the other files that are in use, unless it is invalid.
-    fn replace_crl(&self, revoked: Vec<u8>) {
-        let contents = TlsFileContents {
-            revoked,
-            ..self.configs().contents.clone()
+    /// Combines each valid file of `trust` with the other files that are in use.
+    fn replace_trust(&self, trust: &TrustFiles) {
+        let mut configs = self.configs();
+        let mut try_change = |change: &dyn Fn(&mut TlsFileContents)| {
+            let mut contents = configs.contents.clone();
+            change(&mut contents);
+            if let Ok(changed) = build_configs(&self.files, self.protocols, &contents) {
+                configs = Arc::new(changed);
+            }
         };
-        if let Ok(configs) = build_configs(&self.files, self.protocols, &contents) {
-            self.configs.send_replace(Arc::new(configs));
+        // This runs even without new keyspace CAs, because one of the present ones may have expired.
+        try_change(&|contents| {
+            if let Some(keyspaces) = &trust.keyspaces {
+                contents.keyspaces.clone_from(keyspaces);
+            }
+        });
+        if let Some(ca) = &trust.ca {
+            try_change(&|contents| contents.ca.clone_from(ca));
         }
+        if let Some(revoked) = &trust.revoked {
+            try_change(&|contents| contents.revoked.clone_from(revoked));
+        }
+        self.configs.send_replace(configs);
     }
 
-    /// Reads the files on a blocking thread. Errors are converted to text, so that the caller can tell whether an error
-    /// differs from that of the previous attempt.
-    async fn read(&self, names: Arc<dyn KeyspaceResolver>) -> Result<TlsFileContents, String> {
-        let (files, tenants) = (self.files.clone(), self.tenants.clone());
-        let read =
-            tokio::task::spawn_blocking(move || TlsFileContents::read(&files, tenants.as_deref(), Some(&*names))).await;
-        read.map_err(|panic| panic.to_string())?
-            .map_err(|error| error.to_string())
+    /// Reads the files on a blocking thread.
+    async fn poll(&self, names: Arc<dyn KeyspaceResolver>) -> PolledFiles {
+        let port = self.clone();
+        let polled = tokio::task::spawn_blocking(move || PolledFiles {
+            contents: TlsFileContents::read(&port.files, port.tenants.as_deref(), Some(&*names))
+                .map_err(|error| (error.to_string(), Box::new(port.read_trust(&*names)))),
+            expired_cas: port.configs().contents.keyspaces.count_expired(),
+        });
+        polled.await.unwrap_or_else(|panic| PolledFiles {
+            contents: Err((panic.to_string(), Box::default())),
+            expired_cas: 0,
+        })
+    }
+
+    fn read_trust(&self, names: &dyn KeyspaceResolver) -> TrustFiles {
+        let ca = self.files.client_ca.as_ref();
+        TrustFiles {
+            ca: ca.and_then(|ca| std::fs::read(&ca.file).ok()),
+            revoked: ca.and_then(|ca| std::fs::read(ca.crl_file.as_ref()?).ok()),
+            keyspaces: self.tenants.as_ref().and_then(|tenants| tenants.read(Some(names)).ok()),
+        }
     }
 
     fn configs(&self) -> Arc<ServerConfigs> {
@@ -366,29 +428,42 @@ impl PortTls {
         self.revoked_nodes.send_replace(revoked);
     }
 
-    /// Starts to monitor the certificate of an accepted client, if it has one.
-    pub(super) fn monitor(
+    /// Starts to monitor an accepted client. `configs` has last seen the configuration of the client's handshake.
+    fn monitor(
         &self,
         stream: &TlsStream<TcpStream>,
         client: SocketAddr,
-        tenant: Option<String>,
-    ) -> Option<ClientValidity> {
-        let chain = stream.get_ref().1.peer_certificates()?.to_vec();
-        let (expires_at, node) = (chain_expiry(&chain)?, NodeCertificate::from_chain(&chain).ok());
-        let (configs, nodes) = (self.configs.clone(), self.revoked_nodes.clone());
-        let revoked = async move {
-            let (mut configs, mut nodes) = (configs.subscribe(), nodes.subscribe());
-            tokio::select! {
-                _ = configs.wait_for(|configs| configs.is_revoked(tenant.clone(), &chain)) => {}
-                _ = nodes.wait_for(|revoked| node.as_ref().is_some_and(|node| revoked.contains(node))) => {}
+        keyspace: Option<String>,
+        mut configs: watch::Receiver<Arc<ServerConfigs>>,
+    ) -> ClientValidity {
+        let chain = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
+        let (expires_at, node) = (chain_expiry(&chain), NodeCertificate::from_chain(&chain).ok());
+        let mut nodes = self.revoked_nodes.subscribe();
+        let rejected = async move {
+            let is_revoked = |revoked: &Arc<RevokedNodes>| node.as_ref().is_some_and(|node| revoked.contains(node));
+            loop {
+                tokio::select! {
+                    Ok(()) = configs.changed() => {}
+                    true = async { nodes.wait_for(is_revoked).await.is_ok() } => return InvalidCertificateError::Revoked,
+                    // The port has stopped.
+                    else => std::future::pending().await,
+                }
+                let current = configs.borrow_and_update().clone();
+                if let Err(error) = current.verify(keyspace.as_ref(), &chain) {
+                    return error;
+                }
             }
         };
         let name = name(stream).map(|name| name.0).unwrap_or_default();
-        Some(ClientValidity::new(client, name, expires_at, revoked))
+        ClientValidity::new(client, name, expires_at, rejected)
     }
 
-    /// Performs the TLS handshake with a client.
-    pub(super) async fn accept(&self, stream: TcpStream) -> io::Result<(TlsStream<TcpStream>, TlsHandshake)> {
+    /// Performs the TLS handshake with a client, and starts to monitor it.
+    pub(super) async fn accept(
+        &self,
+        stream: TcpStream,
+        client: SocketAddr,
+    ) -> io::Result<(TlsStream<TcpStream>, TlsHandshake, ClientValidity)> {
         let start = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
         let called = start.client_hello().server_name().map(str::to_owned);
         let keyspace = match &self.keyspace_source {
@@ -398,8 +473,9 @@ impl PortTls {
                 .zip(domain.as_ref())
                 .and_then(|(host, domain)| find_subdomain(host, domain)),
         };
-        let configs = self.configs();
-        let tenant = keyspace.filter(|name| configs.keyspaces.contains_key(name));
+        let mut reloads = self.configs.subscribe();
+        let configs = reloads.borrow_and_update().clone();
+        let tenant = keyspace.clone().filter(|name| configs.keyspaces.contains_key(name));
         let config = tenant
             .as_ref()
             .map_or(Ok(&configs.default_config), |name| configs.keyspaces[name].as_ref());
@@ -409,7 +485,9 @@ impl PortTls {
             tenant,
             certificate_hosts: configs.certificate_hosts.clone(),
         };
-        Ok((start.into_stream(config.clone()).await?, handshake))
+        let stream = start.into_stream(config.clone()).await?;
+        let validity = self.monitor(&stream, client, keyspace, reloads);
+        Ok((stream, handshake, validity))
     }
 }
 
@@ -431,18 +509,16 @@ fn build_configs(
         })?,
         None => client_verifier::RevokedCertificates::new(),
     };
-    let mut crl_verifiers = BTreeMap::new();
-    let mut build_verifier = |tenant: Option<&String>, authorities: &[u8], required| {
-        let authorities = pem::certificates("CA certificate", authorities)?;
+    let mut verifiers = BTreeMap::new();
+    let mut build_verifier = |tenant: Option<&String>, authorities, required| {
         let verifier = client_verifier::verifier(authorities, required, revoked.clone())?;
-        if !revoked.is_empty() {
-            crl_verifiers.insert(tenant.cloned(), verifier.clone());
-        }
+        verifiers.insert(tenant.cloned(), verifier.clone());
         Ok::<_, PemError>(verifier)
     };
     let default_config = match ca {
         Some(ca) => {
-            let verifier = build_verifier(None, &content.ca, ca.required);
+            let authorities = pem::certificates("CA certificate", &content.ca);
+            let verifier = authorities.and_then(|authorities| build_verifier(None, authorities, ca.required));
             configure(Some(verifier.map_err(in_file(&ca.file))?))?
         }
         None => configure(None)?,
@@ -450,7 +526,8 @@ fn build_configs(
     let keyspaces = content.keyspaces.by_keyspace.iter().map(|(name, authorities)| {
         let verifier = authorities
             .clone()
-            .and_then(|authorities| build_verifier(Some(name), &authorities, true).map_err(|error| error.to_string()));
+            .and_then(|file| unexpired_certificates(&file))
+            .and_then(|authorities| build_verifier(Some(name), authorities, true).map_err(|error| error.to_string()));
         let config = verifier.and_then(|verifier| configure(Some(verifier)).map_err(|error| error.to_string()));
         let config = config.inspect_err(|reason| {
             error!(keyspace = %name, %reason, "keyspace CA cannot be used, rejecting the keyspace's clients");
@@ -463,7 +540,7 @@ fn build_configs(
         waived: content.keyspaces.waived.clone(),
         certificate_hosts: host_names(&chain[0]).unwrap_or_default().into(),
         expires_at,
-        crl_verifiers,
+        verifiers,
         contents: content.clone(),
     })
 }

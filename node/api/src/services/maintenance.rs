@@ -64,7 +64,7 @@ impl Maintenance for Api {
             db_size_in_use: signed(status.store_live_bytes),
             is_learner: status.member(status.node).is_some_and(|member| !member.voter),
             storage_version: String::new(),
-            db_size_quota: signed(status.store_quota_bytes),
+            db_size_quota: signed(status.quota_bytes()),
         }))
     }
 

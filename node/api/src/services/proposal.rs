@@ -14,7 +14,7 @@ use storage::machine::{
 use tonic::Status;
 
 use crate::Api;
-use crate::error::{from_failure, from_kv_error};
+use crate::error::{from_failure, from_kv_error, from_read_failure};
 use crate::request_memory::RequestReservation;
 
 /// A client command that can be proposed to the log and has a typed reply.
@@ -76,6 +76,7 @@ impl Api {
         let command = proposal.command();
         validate(&command, self.inner.limits).map_err(from_kv_error)?;
         self.check_space_for(&command, deadline).await?;
+        let deadline = self.check_client_ca(deadline).await?;
         let payload = self.request_budget.memory.charge(self.encode(&command), reservation)?;
         // Drop the command, so that a large request is in memory only once while it waits.
         drop(command);
@@ -99,10 +100,22 @@ impl Api {
         let command = proposal.command();
         validate(&command, self.inner.limits).map_err(from_kv_error)?;
         self.check_space_for(&command, deadline).await?;
+        let deadline = self.check_client_ca(deadline).await?;
         let payload = self.request_budget.memory.charge(self.encode(&command), None)?;
         let mut timer = self.timer(P::METHOD, payload.len());
         timer.enter(RequestStage::Consensus);
         self.read_reply::<P>(self.inner.requests.propose(payload, deadline).await)
+    }
+
+    /// U11: rejects a command while the keyspace is closed on this node. Returns the rest of `deadline`.
+    async fn check_client_ca(&self, deadline: Duration) -> Result<Duration, Status> {
+        let Some(gate) = &self.client_ca_gate else {
+            return Ok(deadline);
+        };
+        let remaining = gate.refresh(deadline).await;
+        gate.check()
+            .map_err(|error| Status::unavailable(format!("synod: {error}")))?;
+        remaining.map_err(|failure| from_read_failure(failure, &self.status()))
     }
 
     fn read_reply<P: ProposableCommand>(

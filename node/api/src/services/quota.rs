@@ -1,4 +1,4 @@
-//! Enforces `storage.quota_bytes`, the maximum size of the store, like etcd's `--quota-backend-bytes`.
+//! Enforces `storage.quota_bytes` and the keyspace's size limit, like etcd's `--quota-backend-bytes`.
 //!
 //! The size of the store differs between nodes, so the result of applying a command must not depend on it. Instead, the
 //! node that receives a request checks its own store before it proposes anything. If the store is too large, the node
@@ -12,11 +12,25 @@ use std::time::Duration;
 use base::audit::{Event, Outcome};
 use base::space::DiskReserve;
 use status::capacity::commits_on_reserve;
+use storage::machine::auth::AuthChange;
 use storage::machine::{Alarm, AlarmChange, Command, KvError};
 use tonic::Status;
 
 use crate::Api;
 use crate::error::from_kv_error;
+
+/// Returns whether a command adds users, roles or permissions, with which a tenant could grow beyond its size limit.
+fn adds_accounts(command: &Command) -> bool {
+    matches!(
+        command,
+        Command::Auth(
+            AuthChange::AddUser { .. }
+                | AuthChange::AddRole { .. }
+                | AuthChange::GrantRole { .. }
+                | AuthChange::GrantPermission { .. }
+        )
+    )
+}
 
 impl Api {
     /// Rejects a command that adds data while disks are full or the store is at its quota. Exceeding the quota also
@@ -26,8 +40,9 @@ impl Api {
         if command.adds_data() && (!status.disk.enough || commits_on_reserve(&status)) {
             return Err(from_kv_error(KvError::NoSpace));
         }
-        let quota = status.store_quota_bytes;
-        if quota == 0 || !command.adds_data() || status.store_bytes.saturating_add(command.size() as u64) < quota {
+        let quota = status.quota_bytes();
+        let is_limited = command.adds_data() || (status.size_limit.is_some() && adds_accounts(command));
+        if quota == 0 || !is_limited || status.store_bytes.saturating_add(command.size() as u64) < quota {
             return Ok(());
         }
         self.raise_no_space(deadline).await;

@@ -7,7 +7,9 @@ use base::clock::unix_time;
 use paxos::{Ballot, Slot, Value};
 use quorum::NodeId;
 use storage::RecoveredDisk;
-use storage::machine::{AccessCommand, Command, DeletionCommand, GoalCommand, Op, PlacementCommand, RollbackCommand};
+use storage::machine::{
+    AccessCommand, Command, DeletionCommand, GoalCommand, Op, PlacementCommand, PolicyCommand, RollbackCommand,
+};
 
 use super::decide::SlotOutcome;
 use super::{ConfigurationHistory, LostCluster, format_nodes, member_index};
@@ -257,6 +259,9 @@ fn describe(value: &Value) -> String {
                         }
                         Err(_) if DeletionCommand::decode(&command.payload).is_some() => {
                             "the deletion or purge of a keyspace".to_owned()
+                        }
+                        Err(_) if PolicyCommand::decode(&command.payload).is_some() => {
+                            "a change of the size limit or the client CA requirement".to_owned()
                         }
                         Err(_) if AccessCommand::decode(&command.payload).is_some() => {
                             "a change of admin tokens or revoked certificates".to_owned()

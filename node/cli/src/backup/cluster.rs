@@ -16,7 +16,7 @@ use super::restore::{RestoreArgs, rebuild, restored_json};
 use super::source::choices;
 use crate::keyspace::PlacementChoice;
 use crate::output::{print_step, print_step_with};
-use crate::restore::{check_restore, placement_of, send_restore};
+use crate::restore::{RestorePolicy, check_restore, placement_of, send_restore};
 use crate::work_directory::work_directory;
 
 /// A keyspace whose state is in a file.
@@ -79,7 +79,8 @@ pub(super) fn restore(args: &RestoreArgs, live: &LiveCluster<'_>, reader: &Archi
             } else if state == DestinationState::New {
                 args.placement.create(&args.admin, name, settings, placement)?;
             }
-            send_restore(&args.admin, name, &steps)?;
+            let policy = RestorePolicy::plan(&args.admin, name, &steps, args.shared_ca)?;
+            send_restore(&args.admin, name, &steps, &policy)?;
         }
         one.restored.summary = steps.into_summary();
         print_restored(&one, "the cluster");

@@ -21,7 +21,9 @@ use crate::backup_summary::{format_summary, summary_json};
 use crate::keyspace::backup_text;
 use crate::keyspace_client::AdminTarget;
 use crate::output::print_result;
-use crate::restore::{RevisionBump, check_restore, fetch_tombstone, placement_of, protect_revisions, send_restore};
+use crate::restore::{
+    RestorePolicy, RevisionBump, check_restore, fetch_tombstone, placement_of, protect_revisions, send_restore,
+};
 use crate::work_directory::work_directory;
 
 #[derive(Debug, Args)]
@@ -31,7 +33,7 @@ use crate::work_directory::work_directory;
     after_help = "\
 A restore never overwrites data: each keyspace must be missing or empty. The state is first rebuilt and verified on \
 this machine, which needs disk space for two copies of it. A new keyspace gets the home region, quorum system, survival \
-goal, write limit and read mode that it had at that point, as far as the cluster's members allow. It also gets \
+goal, limits, client CA requirement and read mode that it had at that point, as far as the cluster's members allow. It also gets \
 its regions and its backup choice, unless options state others; with --all, those options apply only to keyspaces that \
 were placed.
 
@@ -76,6 +78,9 @@ pub(super) struct RestoreArgs {
     pub(super) placement: RestorePlacement,
     #[command(flatten)]
     pub(super) bump: RevisionBump,
+    /// Restores the data without the requirement of its own client CA, so that the clients of `default` can reach it
+    #[arg(long, conflicts_with = "to")]
+    pub(super) shared_ca: bool,
     #[command(flatten)]
     pub(super) admin: AdminTarget,
 }
@@ -216,6 +221,7 @@ impl RestoreArgs {
         }
         let bump = protect_revisions(name, served, restored.summary.revision, bump, is_own);
         let steps = check_restore(&self.admin, name, &file, bump, placement.regions())?;
+        let policy = RestorePolicy::plan(&self.admin, name, &steps, self.shared_ca)?;
         let state = self.placement.check_keyspace(&self.admin, name, Some(&steps))?;
         if state == (DestinationState::Restored { is_written: true }) {
             return Err(not_empty(name).context("this restore was completed earlier, and clients have written since"));
@@ -226,7 +232,7 @@ impl RestoreArgs {
             self.placement
                 .create(&self.admin, name, &restored.settings, placement)?;
         }
-        send_restore(&self.admin, name, &steps)?;
+        send_restore(&self.admin, name, &steps, &policy)?;
         let summary = steps.into_summary();
         Ok(RestoredKeyspace { summary, ..restored })
     }

@@ -229,6 +229,13 @@ impl<'a> KeyspaceSpec<'a> {
         if let Some(created) = nodes.find(name) {
             // The nodes may accept the request as a repetition, although a concurrent one had another placement.
             self.placement.check_same(&created)?;
+            if !self.for_restore && created.id.is_some() && created.unserved.is_none() && created.quota_bytes == 0 {
+                let advice = format!("synod keyspace limit {name} --bytes SIZE");
+                self.print(
+                    "info",
+                    &format!("{name} has no size limit, so it can fill the nodes' disks: {advice}"),
+                );
+            }
             if created.placement.is_some()
                 && let Some(warning) = backup_warning(&created, &ClusterStatus::fetch(&nodes.admin)?)
             {

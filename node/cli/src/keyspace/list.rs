@@ -1,6 +1,7 @@
 //! `synod keyspace list`.
 
 use anyhow::Result;
+use base::space::ByteSize;
 use clap::Args;
 use client::admin::{AdminClient, calls};
 use client::survey::cluster_status::Endpoints;
@@ -88,6 +89,22 @@ fn notes(shown: &KeyspaceStatus, judged: Option<&KeyspaceVerdict>) -> String {
         let heading = if lost.is_empty() { "" } else { "; LOST nodes: " };
         format!("goal: {goal}{state}{heading}{}", lost.join(", "))
     });
+    let usage = shown
+        .store_bytes
+        .saturating_mul(100)
+        .checked_div(shown.quota_bytes)
+        .map(|percent| {
+            format!(
+                "uses {} of {} ({percent} %)",
+                ByteSize(shown.store_bytes),
+                ByteSize(shown.quota_bytes)
+            )
+        });
+    let client_ca = if shown.client_ca_missing {
+        Some("CLOSED on this replica: its own client CA is not loaded".to_owned())
+    } else {
+        shown.own_client_ca.then(|| "own client CA".to_owned())
+    };
     let reads = shown.read_everywhere.then(|| "local reads".to_owned());
     fault
         .into_iter()
@@ -99,6 +116,8 @@ fn notes(shown: &KeyspaceStatus, judged: Option<&KeyspaceVerdict>) -> String {
                 .write_limit
                 .map(|writes| format!("at most {writes} writes per second")),
         )
+        .chain(usage)
+        .chain(client_ca)
         .chain(restoring)
         .chain(shown.handed_back.then(|| "rolled back to etcd".to_owned()))
         .chain(changes)

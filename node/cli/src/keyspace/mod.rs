@@ -1,5 +1,6 @@
 //! `synod keyspace`: manages keyspaces, which are independent etcd stores in one cluster, each with a home region.
 
+mod client_ca;
 mod compare;
 mod create;
 mod goal;
@@ -22,6 +23,7 @@ use settings::keyspace::check_name;
 
 use crate::keyspace_client::AdminTarget;
 use crate::output::{exit_code, invalid_usage, print_step};
+use client_ca::ClientCaArgs;
 use compare::CompareArgs;
 use create::CreateArgs;
 use goal::GoalArgs;
@@ -69,8 +71,10 @@ enum Command {
     Goal(GoalArgs),
     /// Shows the cost of local reads and of reads at the leader, and switches between the two
     Reads(ReadsArgs),
-    /// Sets or removes a keyspace's write rate limit
+    /// Sets or removes a keyspace's write rate limit and size limit
     Limit(LimitArgs),
+    /// Requires a keyspace's own client CA, or drops that requirement
+    ClientCa(ClientCaArgs),
     /// Checks that all replicas have the same data
     Compare(CompareArgs),
     /// Deletes a keyspace; each node closes it as soon as it has applied the deletion, and the data is erased after a day
@@ -131,6 +135,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
         Command::Goal(goal) => goal.run(),
         Command::Reads(reads) => reads.run(),
         Command::Limit(limit) => limit.run(),
+        Command::ClientCa(client_ca) => client_ca.run(),
         Command::Compare(compare) => compare.run(),
         Command::Delete(delete) => delete.run(),
         Command::Undelete(named) => named.undelete(),

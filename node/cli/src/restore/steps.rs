@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Instant;
 
 use admin_api::import::ImportInfo;
-use anyhow::{Result, anyhow};
+use anyhow::{Context, Result, anyhow};
 use backup::RestoreSteps;
 use client::admin::calls::{self, STEP_TIMEOUT};
 use client::admin::import::{CopyError, ImportStepSender, STEP_RETRY_TIMEOUT, retry_until};
@@ -14,6 +14,7 @@ use settings::keyspace::{DEFAULT, check_name};
 use status::capacity::{CapacityError, KEYSPACE_BYTES, LogCapacity};
 use storage::machine::{CopyProgress, CopyStep};
 
+use super::RestorePolicy;
 use crate::keyspace_client::AdminTarget;
 use crate::output::progress_bar;
 
@@ -91,7 +92,12 @@ fn report_access_records(steps: &RestoreSteps) {
 }
 
 /// Proposes all steps that the existing keyspace `name` lacks.
-pub(crate) fn send_restore(admin: &AdminTarget, name: &str, steps: &RestoreSteps) -> Result<()> {
+pub(crate) fn send_restore(
+    admin: &AdminTarget,
+    name: &str,
+    steps: &RestoreSteps,
+    policy: &RestorePolicy,
+) -> Result<()> {
     let mut sender = ImportStepSender::new(name, &admin.client())?;
     if name == DEFAULT {
         report_access_records(steps);
@@ -120,6 +126,9 @@ pub(crate) fn send_restore(admin: &AdminTarget, name: &str, steps: &RestoreSteps
         eprintln!("{name} was restored from this file already");
         return Ok(());
     }
+    policy
+        .apply(admin, name)
+        .with_context(|| format!("{name} is not restored yet, and running the command again resumes the restore"))?;
     let bar = progress_bar("{bar:24} {human_pos} of {human_len} versions");
     bar.set_length(steps.inventory.versions);
     let sent = steps.for_each_remaining(&mut |step| -> Result<()> {
@@ -135,5 +144,10 @@ pub(crate) fn send_restore(admin: &AdminTarget, name: &str, steps: &RestoreSteps
         Ok(())
     });
     bar.finish_and_clear();
-    sent.inspect(|()| eprintln!("{name} is restored, and serves clients"))
+    let clients = if policy.own_client_ca {
+        "only the clients of its own CA"
+    } else {
+        "clients"
+    };
+    sent.inspect(|()| eprintln!("{name} is restored, and serves {clients}"))
 }

@@ -12,7 +12,7 @@ use status::KeyspaceStatus;
 use crate::keyspace::{KeyspaceSpec, PlacementOptions};
 use crate::keyspace_client::AdminTarget;
 use crate::restore::{
-    check_restore, fetch_tombstone, inherit_placement, placement_of, protect_revisions, send_restore,
+    RestorePolicy, check_restore, fetch_tombstone, inherit_placement, placement_of, protect_revisions, send_restore,
 };
 use crate::risk::RiskKind;
 
@@ -37,7 +37,7 @@ pub(super) struct RestoreTarget {
 
 impl RestoreTarget {
     /// Restores `file` into the keyspace `name`, with its revision raised by `bump`.
-    pub(super) fn restore(&self, name: &str, file: &Path, bump: u64) -> Result<BackupSummary> {
+    pub(super) fn restore(&self, name: &str, file: &Path, bump: u64, shared_ca: bool) -> Result<BackupSummary> {
         let mut wanted = KeyspaceSpec {
             placement: self.placement.choice(),
             ..KeyspaceSpec::restore_target(name, self.home.as_deref(), self.system.as_deref(), &self.accept)
@@ -56,6 +56,7 @@ impl RestoreTarget {
         if raised != bump {
             steps = check_restore(&self.admin, name, file, raised, wanted.placement.regions())?;
         }
+        let policy = RestorePolicy::plan(&self.admin, name, &steps, shared_ca)?;
         if name == DEFAULT {
             wanted.placement.check_restore_target(name, &self.admin.nodes())?;
         } else {
@@ -64,12 +65,12 @@ impl RestoreTarget {
         if let Some(target) = self.admin.nodes().find(name) {
             report_omitted_settings(&steps.omitted, &target);
         }
-        send_restore(&self.admin, name, &steps)?;
+        send_restore(&self.admin, name, &steps, &policy)?;
         Ok(steps.into_summary())
     }
 }
 
-/// Warns of each saved setting that the `target` lacks. A file may come from any cluster, so it changes no settings.
+/// Warns of each saved setting that the `target` lacks. A file may come from any cluster, so it changes none of these.
 fn report_omitted_settings(saved: &OmittedSettings, target: &KeyspaceStatus) {
     let name = &target.name;
     let warn = |setting: &str, command: String| {

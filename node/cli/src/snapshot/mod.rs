@@ -103,6 +103,9 @@ struct RestoreArgs {
     node: Option<String>,
     #[command(flatten)]
     bump: RevisionBump,
+    /// Restores the data without the requirement of its own client CA, so that the clients of `default` can reach it
+    #[arg(long)]
+    shared_ca: bool,
     #[command(flatten)]
     bucket: BucketFlags,
     #[command(flatten, next_help_heading = "With --keyspace")]
@@ -146,7 +149,7 @@ fn restore(args: &RestoreArgs) -> Result<BackupSummary> {
     let bump = args.bump.amount()?;
     match (&args.keyspace, &args.settings) {
         (Some(name), _) => read_backup(&resolve_backup(&args.file)?, &args.bucket, |file| {
-            args.target.restore(name, file, bump)
+            args.target.restore(name, file, bump, args.shared_ca)
         }),
         (None, Some(settings)) => restore_node(args, settings, bump),
         (None, None) => Err(anyhow!(
@@ -182,7 +185,7 @@ fn restore_node(args: &RestoreArgs, settings: &Path, bump: u64) -> Result<Backup
         bail!("give the URL of one backup that ends with .snap, so that every node is restored from the same one");
     }
     let summary = read_backup(&args.file, &args.bucket, |file| {
-        Ok(backup::restore(file, &settings, bump, identity)?)
+        Ok(backup::restore(file, &settings, bump, args.shared_ca, identity)?)
     })?;
     eprintln!(
         "note: the new cluster has no named admin tokens and no revoked certificates. Use the token in admin.token_file, \

@@ -351,7 +351,7 @@ mod tests {
         };
         assert_eq!(
             told(full, &[]).state,
-            "WRITES DO NOT WORK (alarm NOSPACE: a store has reached storage.quota_bytes)"
+            "WRITES DO NOT WORK (alarm NOSPACE: a store has reached its size limit or storage.quota_bytes)"
         );
         let node = |node: u64| NodeStatus {
             node,

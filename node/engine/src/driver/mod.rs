@@ -304,6 +304,7 @@ impl Driver {
                 || self.publisher.has_state_become_complete()
                 || (applied.is_some()
                     && (self.publisher.is_goal_status_stale() || self.publisher.has_initial_sync_ended()))
+                || (applied.is_some() && self.publisher.is_policy_status_stale())
                 || (!is_default && self.publisher.is_import_status_stale())
             {
                 self.publish();
@@ -411,9 +412,10 @@ impl Driver {
         Ok(install)
     }
 
-    /// K2: answers a query to the leader, which is a lease query, a query about the backup or users, or a vote check.
+    /// K2: answers a query to the leader, which is about a lease, the backup, users or the client CA, or a vote check.
     fn answer(&mut self, question: &LeaderQuery) {
         let inquirer = question.inquirer;
+        let about_ca = || crate::client_ca_query::answer(&question.text, self.publisher.reader.policy());
         let about_backup = || self.publisher.backup.answer(&question.text);
         // C13: clients of other nodes must not get answers from a diverged state either.
         let about_leases = if self.publisher.status.borrow().is_quarantined() {
@@ -423,7 +425,7 @@ impl Driver {
                 self.leases.answer(query)
             })
         };
-        if let Some(answer) = about_leases.or_else(about_backup) {
+        if let Some(answer) = about_leases.or_else(about_ca).or_else(about_backup) {
             self.replica.step(self.clock.now(), Input::Told { inquirer, answer });
         } else if let Some(members) = decode_vote_check(&question.text) {
             self.vote_checks.accept(question, members, self.replica.status().chosen);

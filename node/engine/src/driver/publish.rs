@@ -161,6 +161,8 @@ impl StatusPublisher {
             stale_ms: status.stale.map(millis),
             reads: self.reads(&status, transport),
             write_limit: self.reader.keyspaces().write_limit.map(Into::into),
+            size_limit: self.reader.policy().size_limit.map(Into::into),
+            own_client_ca: self.reader.policy().client_ca.is_required(),
             handing_over: status.handing_over.map(|node| node.0),
             draining: *self.draining.borrow(),
             backup: self.backup.status(),
@@ -228,6 +230,14 @@ impl StatusPublisher {
         let published = self.status.borrow();
         let current = self.reader.goal().map(|record| goal_status(&record, &published.home));
         current != published.goal
+    }
+
+    /// Returns whether the policy has changed since the status was last published. Writes are checked against the size
+    /// limit in that status.
+    pub(super) fn is_policy_status_stale(&self) -> bool {
+        let (published, policy) = (self.status.borrow(), self.reader.policy());
+        published.size_limit != policy.size_limit.map(u64::from)
+            || published.own_client_ca != policy.client_ca.is_required()
     }
 
     /// Returns whether this node leads but cannot commit.

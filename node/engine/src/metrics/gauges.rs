@@ -179,7 +179,7 @@ impl NodeGauges {
         for (kind, bytes) in [("live", status.store_live_bytes), ("total", status.store_bytes)] {
             self.store_bytes.with_label_values(&[kind]).set(signed(bytes));
         }
-        self.store_quota.set(signed(status.store_quota_bytes));
+        self.store_quota.set(signed(status.quota_bytes()));
         let fetched = status
             .catching_up
             .as_ref()

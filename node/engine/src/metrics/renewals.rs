@@ -14,7 +14,7 @@ pub struct RenewalMetrics {
     failed: IntCounter,
     stale: IntGauge,
     /// The certificates whose files are currently unusable.
-    broken: Arc<Mutex<BTreeSet<&'static str>>>,
+    broken: Arc<Mutex<BTreeSet<String>>>,
 }
 
 impl RenewalMetrics {
@@ -46,13 +46,13 @@ impl RenewalMetrics {
     }
 
     /// Records whether the files of one of the node's certificates are usable.
-    pub fn usable(&self, certificate: &'static str, usable: bool) {
+    pub fn usable(&self, certificate: &str, usable: bool) {
         // The set stays valid after a panic.
         let mut broken = self.broken.lock().unwrap_or_else(PoisonError::into_inner);
         if usable {
             broken.remove(certificate);
         } else {
-            broken.insert(certificate);
+            broken.insert(certificate.to_owned());
         }
         self.stale.set(i64::from(!broken.is_empty()));
     }

@@ -39,7 +39,7 @@ pub(super) fn start(
 
 /// Returns whether there is more to do.
 fn step(tables: &RocksTables, status: &NodeStatus) -> Result<bool, TablesError> {
-    let is_near_quota = status.store_quota_bytes > 0 && status.store_bytes > status.store_quota_bytes / 4 * 3;
+    let is_near_quota = status.quota_bytes() > 0 && status.store_bytes > status.quota_bytes() / 4 * 3;
     tables.drain_value_log(is_near_quota && status.disk.enough);
     Ok(has_space(status) && tables.migrate_layout()?)
 }
@@ -47,7 +47,7 @@ fn step(tables: &RocksTables, status: &NodeStatus) -> Result<bool, TablesError> 
 /// Returns whether the migration's temporary copies fit into the quota, and its compactions onto the disk. A store
 /// without that space keeps working in the old layout.
 fn has_space(status: &NodeStatus) -> bool {
-    let (size, quota) = (status.store_bytes, status.store_quota_bytes);
+    let (size, quota) = (status.store_bytes, status.quota_bytes());
     let spare = status.disk.free_bytes.saturating_sub(status.disk.reserve_bytes);
     status.disk.enough && spare > size && (quota == 0 || size + size / 2 < quota)
 }

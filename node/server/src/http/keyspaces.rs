@@ -36,6 +36,7 @@ pub(super) fn inspect(body: &[u8], audit: &AuditEntry) -> bool {
     match &request {
         KeyspaceRequest::Place { regions, .. } => audit.detail("regions", regions.join(",")),
         KeyspaceRequest::Move { home, .. } => audit.detail("home", home),
+        KeyspaceRequest::SizeLimit { bytes, .. } => audit.detail("bytes", bytes.map_or(0, u64::from)),
         _ => {}
     }
     let (action, name, is_dry_run) = request.describe();

@@ -50,7 +50,7 @@ impl JoinGate {
         let initial = row
             .genesis()
             .and_then(|genesis| genesis.member(member.node).map(MemberId::of));
-        let ca = self.check.tenant_ca(&row.name);
+        let ca = self.check.cas.state(&row.name);
         let role = row.newest().and_then(|newest| Some(newest.member(member.node)?.role));
         if initial == Some(member)
             || check_join(&row.name, ca, &[]).is_ok()
@@ -62,8 +62,8 @@ impl JoinGate {
         let reason = match self.decisions.get(&row.number) {
             Some(Ok(())) => return Ok(()),
             Some(Err(error)) => {
-                if let (ServingError::MissingCa { .. }, Some(tls)) = (error, &self.check.client_tls) {
-                    tls.require_tenant_ca(&row.name);
+                if matches!(error, ServingError::MissingCa { .. }) {
+                    self.check.cas.set_listed(&row.name, true);
                 }
                 UnservedReason::Failed(error.to_string())
             }
@@ -76,6 +76,7 @@ impl JoinGate {
     /// Finishes and starts polls. Returns the numbers of the keyspaces whose decision has changed. A permission expires
     /// with the next call, because a keyspace can get a CA at any time.
     pub(crate) fn advance(&mut self, keyspaces: &Keyspaces) -> Vec<u64> {
+        self.check.prune_listed(keyspaces);
         let exists = |number| keyspaces.catalogue.values().any(|row| row.number == number);
         self.decisions
             .retain(|number, decision| decision.is_err() && exists(*number));
@@ -139,7 +140,7 @@ async fn poll(check: Arc<ServingCheck>, rows: Vec<Keyspace>) -> Decisions {
         {
             known.push(ServingReport::of_outdated_replica());
         }
-        (row.number, check_join(&row.name, check.tenant_ca(&row.name), &known))
+        (row.number, check_join(&row.name, check.cas.state(&row.name), &known))
     };
     rows.iter().map(decide).collect()
 }

@@ -1,17 +1,19 @@
 //! Reports how this node serves a keyspace, and collects the reports of other nodes for [`control::serving`].
 
+pub(crate) mod client_ca;
 mod join_gate;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::listen::PortTls;
+use api::listen::LocalCas;
 use control::serving::{MoveMember, ServingError, ServingReport, TenantCa, check_move};
 use quorum::{Configuration, Member, NodeId};
 use settings::Settings;
 use settings::keyspace::KeyspaceRecord;
-use storage::machine::{Keyspace, PlacementBackup};
+use status::NodeStatus;
+use storage::machine::{Keyspace, Keyspaces, PlacementBackup};
 use tokio::task::block_in_place;
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -29,7 +31,7 @@ const BUCKET_TIMEOUT: Duration = Duration::from_secs(3);
 /// The parts of a node that determine how it serves a keyspace.
 pub(crate) struct ServingCheck {
     settings: Arc<Settings>,
-    client_tls: Option<PortTls>,
+    pub(crate) cas: LocalCas,
     archivers: Arc<ArchiverRuntime>,
     logs: ClusterLogs,
 }
@@ -37,13 +39,13 @@ pub(crate) struct ServingCheck {
 impl ServingCheck {
     pub(crate) fn new(
         settings: &Arc<Settings>,
-        client_tls: Option<PortTls>,
+        cas: LocalCas,
         node: &NodeParts,
         logs: &ClusterLogs,
     ) -> Arc<ServingCheck> {
         Arc::new(ServingCheck {
             settings: settings.clone(),
-            client_tls,
+            cas,
             archivers: node.archivers.clone(),
             logs: logs.clone(),
         })
@@ -55,7 +57,7 @@ impl ServingCheck {
         for (number, name) in &query.keyspaces {
             let mut report = ServingReport {
                 has_replica: block_in_place(|| KeyspaceRecord::find(&settings.data_dir, *number)).is_some(),
-                ca: self.tenant_ca(name),
+                ca: self.cas.state(name),
                 has_address: settings.domain.is_some() || settings.keyspace_ports.iter().any(|(own, _)| own == name),
                 backup_error: None,
             };
@@ -67,10 +69,63 @@ impl ServingCheck {
         reports
     }
 
-    fn tenant_ca(&self, name: &str) -> TenantCa {
-        self.client_tls
-            .as_ref()
-            .map_or(TenantCa::Absent, |tls| tls.tenant_ca(name))
+    /// Returns the reports of this node, and of those `members` that respond.
+    async fn collect_reports(
+        &self,
+        query: &ServingQuery,
+        mut members: BTreeMap<NodeId, Member>,
+    ) -> BTreeMap<NodeId, BTreeMap<u64, ServingReport>> {
+        let (status, caller) = (self.logs.default.status(), &self.logs.caller);
+        members.retain(|node, _| status.member(node.0).is_some_and(|member| member.connected));
+        let mut calls = caller.call_all(&caller.peers(members.values()), &CallRequest::Serving(query.clone()));
+        let deadline = Instant::now() + REPORT_TIMEOUT;
+        let mut reports = BTreeMap::from([(self.settings.node, self.report(query).await)]);
+        while let Ok(Some(joined)) = timeout_at(deadline, calls.join_next()).await {
+            if let Ok((peer, Ok(CallResponse::Serving(theirs)))) = joined {
+                reports.insert(peer.node, theirs);
+            }
+        }
+        reports
+    }
+
+    /// Returns what each member of the keyspace with this `status` has of its CA, by the member's name. The value is
+    /// `None` for a member that does not respond.
+    pub(crate) async fn collect_cas(&self, name: &str, status: &NodeStatus) -> BTreeMap<String, Option<TenantCa>> {
+        // A CA belongs to a name, so the keyspace's number does not matter.
+        let query = ServingQuery {
+            keyspaces: BTreeMap::from([(0, name.to_owned())]),
+            checks_backup: false,
+        };
+        let members = by_node(
+            status
+                .configurations
+                .iter()
+                .flat_map(|known| known.configuration.members.clone()),
+        );
+        let reports = self.collect_reports(&query, members.clone()).await;
+        let ca_of = |node| Some(reports.get(&node)?.get(&0)?.ca);
+        members
+            .into_iter()
+            .map(|(node, member)| (member.name, ca_of(node)))
+            .collect()
+    }
+
+    /// Unlists the keyspaces that are purged or placed elsewhere. The join gate asks again before it creates a replica.
+    fn prune_listed(&self, keyspaces: &Keyspaces) {
+        let status = self.logs.default.status();
+        if !status.is_current() || status.may_be_behind() {
+            return;
+        }
+        for name in self.cas.listed_without_ca() {
+            let is_needed = keyspaces.catalogue.get(&name).is_some_and(|row| {
+                row.newest()
+                    .is_none_or(|newest| newest.member(self.settings.node).is_some())
+                    || block_in_place(|| KeyspaceRecord::find(&self.settings.data_dir, row.number)).is_some()
+            });
+            if !is_needed {
+                block_in_place(|| self.cas.set_listed(&name, false));
+            }
+        }
     }
 
     async fn find_backup_error(&self, name: &str) -> Option<String> {
@@ -98,21 +153,8 @@ impl ServingCheck {
             keyspaces: BTreeMap::from([(row.number, row.name.clone())]),
             checks_backup: *backup == backup_of(row),
         };
-        let status = self.logs.default.status();
-        let mut members = by_node(present.members().iter().chain(planned.members()).cloned());
-        members.retain(|node, _| status.member(node.0).is_some_and(|member| member.connected));
-        let request = CallRequest::Serving(query.clone());
-        let mut calls = self
-            .logs
-            .caller
-            .call_all(&self.logs.caller.peers(members.values()), &request);
-        let deadline = Instant::now() + REPORT_TIMEOUT;
-        let mut reports = BTreeMap::from([(self.settings.node, self.report(&query).await)]);
-        while let Ok(Some(joined)) = timeout_at(deadline, calls.join_next()).await {
-            if let Ok((peer, Ok(CallResponse::Serving(theirs)))) = joined {
-                reports.insert(peer.node, theirs);
-            }
-        }
+        let members = by_node(present.members().iter().chain(planned.members()).cloned());
+        let reports = self.collect_reports(&query, members).await;
         let [present, planned] = [present, planned].map(|configuration| {
             Vec::from_iter(configuration.members().iter().map(|member| MoveMember {
                 name: &member.name,

@@ -1,8 +1,11 @@
-//! `synod keyspace limit`: every node enforces the rate limit, only for that keyspace's writes, until it is removed.
+//! `synod keyspace limit`: every node enforces a limit, only for that keyspace's writes, until it is removed.
+
+use std::hash::{BuildHasher, RandomState};
 
 use futures_util::future::join_all;
-use proto::etcdserverpb::LeaseGrantRequest;
+use proto::etcdserverpb::auth_client::AuthClient;
 use proto::etcdserverpb::lease_client::LeaseClient;
+use proto::etcdserverpb::{AuthRoleAddRequest, LeaseGrantRequest};
 use proto::v3lockpb::LockRequest;
 use proto::v3lockpb::lock_client::LockClient;
 use tonic::{Code, Status};
@@ -10,7 +13,7 @@ use tonic::{Code, Status};
 use super::{
     get_with_retry, keyspace_status, prepare, put_at, put_with_retry, retry_until_ok, start_mixed, upgrade_third,
 };
-use crate::support::admin::{run_failing, run_ok, synod};
+use crate::support::admin::{run_failing, run_ok, run_until, synod, words};
 use crate::support::{Cluster, put};
 
 /// Sends twenty concurrent writes, and returns how many the rate limit rejects.
@@ -101,4 +104,58 @@ async fn no_node_counts_leases_and_every_node_counts_locks() {
     let answers = join_all((0..20).map(lock)).await;
     let mut refusals = answers.iter().filter_map(|answer| answer.as_ref().err());
     assert!(refusals.any(|status| status.code() == Code::ResourceExhausted));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_size_limit_stops_one_keyspace_and_its_restored_copy_until_it_is_removed() {
+    let (mut cluster, ports) = prepare();
+    cluster.bootstrap().await;
+    let created = run_ok(&cluster, &words("keyspace create orders --home region-1")).await;
+    assert!(created.contains("no size limit"), "{created}");
+    run_ok(&cluster, &words("keyspace limit orders --bytes 2MiB --writes 500")).await;
+    run_ok(&cluster, &words("keyspace limit orders --none")).await;
+    let is_full = |status: Status| status.message().contains("database space exceeded");
+    let fill = async || {
+        let (mut request, random) = (put("large", ""), RandomState::new());
+        request.value = (0..1 << 14)
+            .flat_map(|index| random.hash_one(index).to_le_bytes())
+            .collect();
+        put_at(ports[1], request).await.is_err_and(is_full).then_some(())
+    };
+    cluster.until("the keyspace is full", fill).await;
+    for (member, port) in cluster.members.iter().zip(&ports) {
+        get_with_retry(&cluster, *port, "k").await;
+        assert!(put_at(*port, put("k", "v")).await.is_err_and(is_full));
+        put_with_retry(&cluster, member.clients, put("k", "v")).await;
+    }
+    run_until(&cluster, &words("keyspace list"), "of 2.0 MiB (").await;
+
+    // Neither the saved limit nor that of `default` keeps a backup from being restored.
+    for line in [
+        "keyspace limit orders --bytes 1KiB",
+        "keyspace limit default --bytes 1",
+        "snapshot save orders.snap --keyspace orders",
+        "keyspace limit orders --bytes 0",
+        "snapshot restore orders.snap --keyspace copy",
+    ] {
+        run_ok(&cluster, &words(line)).await;
+    }
+    assert_eq!(keyspace_status(&cluster, "copy").await.size_limit, Some(1024));
+    put_with_retry(&cluster, ports[1], put("k", "v")).await;
+    let mut auth = AuthClient::new(cluster.members[0].connect().await);
+    let name = "r".repeat(2000);
+    assert!(
+        auth.role_add(AuthRoleAddRequest { name }).await.is_err_and(is_full),
+        "roles count too"
+    );
+    run_ok(&cluster, &words("keyspace limit default --bytes 0")).await;
+    get_with_retry(&cluster, cluster.members[0].clients, "k").await;
+    let is_removed = async || {
+        keyspace_status(&cluster, "default")
+            .await
+            .size_limit
+            .is_none()
+            .then_some(())
+    };
+    cluster.until("the limit is removed", is_removed).await;
 }

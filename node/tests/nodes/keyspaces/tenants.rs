@@ -9,7 +9,7 @@ use tonic::Status;
 
 use super::raw_client::{CallOutcome, Protocol, RawClient, tls_client_config, with_tls};
 use super::retry_until_ok;
-use crate::support::admin::{run_failing, run_ok};
+use crate::support::admin::{output_text, run_failing, run_ok, run_until, synod, words};
 use crate::support::{Cluster, free_port};
 
 /// A node, a client certified by the cluster's CA, and a client certified by the tenant's CA.
@@ -24,6 +24,9 @@ struct TenantFixture {
 const CLUSTER_CLIENT_ONLY: [bool; 2] = [true, false];
 const TENANT_CLIENT_ONLY: [bool; 2] = [false, true];
 const NO_CLIENT: [bool; 2] = [false, false];
+
+/// Makes a node act like a build that cannot store the requirement.
+const OLDER_BUILD: &str = "--wire-versions=5-12";
 
 impl TenantFixture {
     async fn served(&self, port: u16, called: &str, host: &str) -> [bool; 2] {
@@ -181,12 +184,80 @@ async fn a_tenant_ca_opens_no_other_keyspace_and_its_loss_opens_none() {
     fs::rename(file("odrers.pem"), file("orders.pem")).expect("renamed");
     scene.await_served("orders", TENANT_CLIENT_ONLY).await;
 
-    // Without the setting, the keyspace accepts the cluster's CA again, and the node logs a warning.
+    // Without the setting, the keyspace is closed until an administrator drops the requirement.
     let arguments = &mut scene.cluster.members[0].arguments;
     arguments.truncate(arguments.len() - 2);
     scene.restart().await;
+    assert_eq!(scene.by_name("orders").await, NO_CLIENT);
+    scene.await_line("/metrics", "synod_tls_certificate_stale 1").await;
+    run_ok(&scene.cluster, &words("keyspace client-ca orders --shared")).await;
     scene.await_served("orders", CLUSTER_CLIENT_ONLY).await;
-    scene.cluster.await_message(0, "keyspace_ca_dir is no longer set").await;
+    for name in ["lifted", "orders"] {
+        let is_drop = |line: &str| line.contains("keyspace.drop_ca") && line.contains(name);
+        let is_audited = async || scene.cluster.members[0].read_log().lines().any(is_drop).then_some(());
+        scene.cluster.until("the change is audited", is_audited).await;
+    }
+}
+
+/// U11.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restored_copy_requires_its_own_ca_unless_the_restore_waives_it() {
+    let mut fixture = prepare(1);
+    let tenants = fixture.cluster.directory.path().join("tenants");
+    // A waiver that has not replaced a CA must not open the copy.
+    fs::write(tenants.join("copy.none"), "").expect("written");
+    fixture.cluster.bootstrap().await;
+    let cluster = &fixture.cluster;
+    for line in [
+        "keyspace create bills --home region-1",
+        "snapshot save early.snap --keyspace bills",
+        "keyspace client-ca bills --own",
+        "snapshot save late.snap --keyspace bills",
+        "snapshot restore early.snap --keyspace early",
+        "keyspace client-ca bills --shared",
+        "snapshot convert late.snap bumped.snap --bump-revision 5",
+        "snapshot restore late.snap --keyspace public --shared-ca",
+    ] {
+        run_ok(cluster, &words(line)).await;
+    }
+    let text = output_text(&synod(cluster, &words("snapshot restore bumped.snap --keyspace copy")).await);
+    assert!(text.contains("copy.pem") && text.contains("copy is restored"), "{text}");
+    fixture.await_served("public", CLUSTER_CLIENT_ONLY).await;
+
+    let other = Cluster::prepare_as("other", 1, "majority");
+    let new_cluster = format!("--settings {}", other.members[0].settings().display());
+    for destination in ["--keyspace default", &new_cluster] {
+        let line = format!("snapshot restore late.snap {destination}");
+        assert!(run_failing(cluster, &words(&line)).await.contains("--shared-ca"));
+        run_ok(cluster, &words(&format!("{line} --shared-ca"))).await;
+    }
+    for name in ["early", "copy"] {
+        assert_eq!(fixture.by_name(name).await, NO_CLIENT, "{name}");
+    }
+    run_until(cluster, &words("keyspace list"), "CLOSED").await;
+    fs::copy(tenants.join("orders.pem"), tenants.join("copy.pem")).expect("copied");
+    fixture.await_served("copy", TENANT_CLIENT_ONLY).await;
+}
+
+/// U11.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_requirement_is_replicated_once_the_last_node_is_upgraded() {
+    let mut fixture = prepare_first_without_cas();
+    fixture.cluster.members[2].arguments.push(OLDER_BUILD.to_owned());
+    fixture.cluster.bootstrap().await;
+    run_ok(&fixture.cluster, &words("keyspace create orders --home region-3")).await;
+    for line in ["keyspace client-ca orders --own", "keyspace limit orders --bytes 1GiB"] {
+        let refusal = run_failing(&fixture.cluster, &words(line)).await;
+        assert!(refusal.contains("Upgrade every node first"), "{refusal}");
+    }
+    fixture.await_served("orders", CLUSTER_CLIENT_ONLY).await;
+
+    let last = &mut fixture.cluster.members[2];
+    last.stop();
+    last.arguments.pop();
+    last.start(false);
+    run_until(&fixture.cluster, &words("keyspace list"), "CLOSED").await;
+    assert_eq!(fixture.by_name("orders").await, NO_CLIENT);
 }
 
 /// Prepares three nodes. The first has no keyspace CAs, and the others read theirs from `others`.
@@ -211,6 +282,8 @@ fn prepare_first_without_cas() -> TenantFixture {
 async fn a_replaced_voter_without_the_ca_votes_but_accepts_no_client() {
     let mut fixture = prepare_first_without_cas();
     let cluster = &mut fixture.cluster;
+    // The requirement cannot be replicated, so only the reports of the other replicas protect the keyspace.
+    cluster.members[2].arguments.push(OLDER_BUILD.to_owned());
     cluster.bootstrap().await;
     run_ok(cluster, &["keyspace", "create", "orders", "--home", "region-2"]).await;
     fixture.await_served("orders", CLUSTER_CLIENT_ONLY).await;

@@ -200,3 +200,31 @@ async fn restores_are_finished_by_their_printed_commands_although_leases_end() {
     new.await_archived("orders", 1003).await;
     new.run(all).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_size_limit_and_the_ca_requirement_survive_a_rollback_and_the_loss_of_the_cluster() {
+    let archive = tempfile::tempdir().expect("a directory");
+    let node = Node::start(archive.path()).await;
+    node.create_orders().await;
+    etcdctl(node.orders, "put key good");
+    etcdctl(node.orders, "put key mistake");
+    node.run("keyspace limit orders --bytes 1").await;
+    node.run("keyspace client-ca orders --own").await;
+    node.await_archived("orders", 3).await;
+    let rollback = "backup rollback orders --revision 2 --yes";
+    node.assert_refused(rollback, "size limit").await;
+    node.run("keyspace limit orders --bytes 1GiB").await;
+    node.run(rollback).await;
+    node.await_archived("orders", 5).await;
+    drop(node);
+
+    let new = Node::start(archive.path()).await;
+    new.run("backup restore orders --keyspace orders").await;
+    let orders = &new.json("keyspace list").await[1];
+    assert_eq!(orders["size_limit"], 1 << 30);
+    assert_eq!(orders["client_ca_missing"], true);
+    assert!(
+        try_etcdctl(new.orders, "--command-timeout=1s get key").is_err(),
+        "a port without TLS is closed too"
+    );
+}

@@ -6,6 +6,7 @@
 //! only with its last resource.
 
 mod change;
+mod size_limit;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use crate::goal::CurrentGoal;
 use crate::health::{self, Condition};
 use crate::{ClusterState, GoalState, KeyspaceState, PlacementSpec, PlacementState, Reason, StatusNote};
+pub use size_limit::{SizeLimit, SizeLimitError};
 
 /// The desired state of a keyspace.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -37,6 +39,8 @@ pub struct Spec {
     pub survive: Option<Survive>,
     /// Whether the goal adapts to lost nodes.
     pub adapt: bool,
+    /// The size limit. If unset, the current one is kept.
+    pub size_limit: Option<SizeLimit>,
     /// Values for `synod keyspace create --accept-risk`.
     pub accept_risks: Vec<String>,
     /// What happens to the data when the resource is deleted.
@@ -129,6 +133,8 @@ pub struct KeyspaceListing {
     pub quorum_system: String,
     /// The survival goal, if any.
     pub goal: Option<GoalState>,
+    /// The size limit in bytes, if any.
+    pub size_limit: Option<u64>,
 }
 
 /// The part of a resource's status that depends on whether this region has a replica.
@@ -171,6 +177,12 @@ pub struct Owner {
     /// The placement that all regions request, once the keyspace has had it.
     #[serde(skip_serializing_if = "Option::is_none")]
     applied_placement: Option<PlacementSpec>,
+    /// The requested size limit, for each region whose resource has one.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    size_limits: BTreeMap<String, u64>,
+    /// The size limit that all regions request, once the keyspace has had it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    applied_size_limit: Option<u64>,
 }
 
 impl Owner {
@@ -181,6 +193,7 @@ impl Owner {
                 self.requests.get(region),
                 self.goals.get(region),
                 self.placements.get(region),
+                self.size_limits.get(region),
             )
         };
         self.requests.keys().find(|region| request(region) != request(here))
@@ -204,6 +217,8 @@ pub enum Step {
     Reconfigure,
     /// Sets the survival goal.
     SetGoal(SurvivalGoal),
+    /// Sets or removes the size limit.
+    LimitSize(SizeLimit),
     /// Deletes the keyspace.
     Delete,
 }
@@ -237,11 +252,15 @@ pub fn plan(resource: &Resource, store: KeyspaceContext<'_>) -> Result<Option<St
         store.keep(resource)?
     };
     match step {
-        Some(Step::Create | Step::Move | Step::Place(_) | Step::Reconfigure | Step::SetGoal(_) | Step::Delete)
-            if !store.synod.has_admin_token =>
-        {
-            Err(StatusNote::without_token())
-        }
+        Some(
+            Step::Create
+            | Step::Move
+            | Step::Place(_)
+            | Step::Reconfigure
+            | Step::SetGoal(_)
+            | Step::LimitSize(_)
+            | Step::Delete,
+        ) if !store.synod.has_admin_token => Err(StatusNote::without_token()),
         step => Ok(step),
     }
 }
@@ -275,6 +294,7 @@ impl KeyspaceContext<'_> {
             requests.retain(|region, _| self.has_region(region) && (region != self.region || is_here));
             owner.goals.retain(|region, _| requests.contains_key(region));
             owner.placements.retain(|region, _| requests.contains_key(region));
+            owner.size_limits.retain(|region, _| requests.contains_key(region));
         }
         owners.retain(|name, owner| !owner.requests.is_empty() || self.find(name).is_some());
         owners
@@ -378,7 +398,7 @@ impl KeyspaceContext<'_> {
         }
         if let Some(region) = owner.differing_region(self.region) {
             let message = format!(
-                "the resource in {region} has another home, system, goal, regions or backup: apply the same one everywhere"
+                "the resource in {region} has another home, system, goal, size limit, regions or backup: apply the same one everywhere"
             );
             return Err(StatusNote::new(Reason::WaitsForRegion, message));
         }
@@ -407,7 +427,13 @@ impl KeyspaceContext<'_> {
             let message = unanswered.unwrap_or("the keyspace is being opened or restored");
             return Err(StatusNote::new(Reason::WaitsForSynod, message));
         };
-        self.change(resource, &owner, listed, current)
+        // The limit and the other settings do not wait for each other.
+        match size_limit::plan(spec, &owner, listed) {
+            step @ Ok(Some(_)) => step,
+            settled => self
+                .change(resource, &owner, listed, current)?
+                .map_or(settled, |step| Ok(Some(step))),
+        }
     }
 
     /// Returns the keyspace's owner, updated with this resource's request.
@@ -427,6 +453,9 @@ impl KeyspaceContext<'_> {
         let (goal, placement) = (resource.spec.goal(), resource.spec.placement());
         let had_goal = !owner.requests.is_empty() && owner.applied_goal == goal;
         let had_placement = !owner.requests.is_empty() && owner.applied_placement == placement;
+        let limit = resource.spec.size_limit.map(|limit| limit.0);
+        let had_limit = !owner.requests.is_empty() && owner.applied_size_limit == limit;
+        set_request(&mut owner.size_limits, self.region, limit);
         owner.requests.insert(self.region.to_owned(), request);
         set_request(&mut owner.goals, self.region, goal.clone());
         set_request(&mut owner.placements, self.region, placement.clone());
@@ -435,6 +464,8 @@ impl KeyspaceContext<'_> {
             owner.applied_placement = placement.filter(|wanted| had_placement || wanted.matches(listed));
             if let Some(current) = self.current_goal(listed) {
                 owner.applied_goal = current.applied(goal, had_goal);
+                owner.applied_size_limit =
+                    limit.filter(|wanted| had_limit || *wanted == listed.size_limit.unwrap_or(0));
             }
         }
         Ok(owner)

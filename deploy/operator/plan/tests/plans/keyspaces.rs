@@ -69,6 +69,7 @@ impl Cluster {
             }
             Some(Step::SetGoal(goal)) => set_goal(&mut self.synod.others[0], &goal),
             Some(Step::Place(placement)) => panic!("no resource here requests {placement:?}"),
+            Some(Step::LimitSize(limit)) => self.listed[0].size_limit = Some(limit.0).filter(|bytes| *bytes > 0),
             Some(Step::Delete) => self.listed[0].deleted = Some(1),
         }
         Ok(true)
@@ -254,4 +255,26 @@ fn a_goal_outlives_its_field_and_is_not_ended_by_a_system() {
     cluster.synod.others[0].goal = None;
     cluster.settle("eu", &mut resource).unwrap();
     assert_eq!(cluster.synod.others[0].newest.spec().to_string(), "counts 5/2");
+}
+
+#[test]
+fn a_size_limit_is_set_when_the_regions_agree_and_a_manual_change_is_kept() {
+    let (mut cluster, mut here) = (Cluster::new(), resource("shop", WhenDeleted::Keep));
+    let parse = |text: &str| {
+        serde_json::from_value::<Spec>(serde_json::json!({ "sizeLimit": text })).map(|spec| spec.size_limit)
+    };
+    assert!(parse("2GB").is_err() && parse("99999999999999Gi").is_err());
+    here.spec.size_limit = parse("2Gi").unwrap();
+    cluster.settle("eu", &mut here).unwrap();
+    cluster.settle("us", &mut here).unwrap();
+    assert_eq!(cluster.listed[0].size_limit, Some(2 << 30));
+
+    cluster.listed[0].size_limit = Some(1);
+    assert!(cluster.rejection("eu", &mut here).contains("changed manually"));
+    for (wanted, expected) in [(None, Some(1)), (Some("5Mi"), Some(5 << 20)), (Some("none"), None)] {
+        here.spec.size_limit = wanted.and_then(|text| parse(text).unwrap());
+        assert!(cluster.rejection("eu", &mut here).contains("the resource in us"));
+        cluster.settle("us", &mut here).unwrap();
+        assert_eq!(cluster.listed[0].size_limit, expected);
+    }
 }

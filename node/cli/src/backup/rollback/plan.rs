@@ -3,6 +3,7 @@
 use anyhow::{Context, Result, bail};
 use archive::{ArchiveReader, BucketUrl, History, RestoredKeyspace, Target};
 use backup::RestoreSteps;
+use base::space::ByteSize;
 use settings::keyspace::DEFAULT;
 use tempfile::TempDir;
 
@@ -118,7 +119,13 @@ impl RollbackPlan {
         } else {
             (2 * self.steps.stored_bytes, self.steps.raw_bytes.min(MAX_JOURNAL_BYTES))
         };
-        let total = keyspace.read_status()?.store_bytes + stored;
+        let status = keyspace.read_status()?;
+        let total = status.store_bytes + stored;
+        // Above the limit, the next write of a client would raise the alarm in the middle of the rollback.
+        if let Some(limit) = status.size_limit.filter(|limit| *limit < total) {
+            let (total, limit) = (ByteSize(total), ByteSize(limit));
+            bail!("the store would have {total}, and its size limit is {limit}: raise it with synod keyspace limit");
+        }
         Ok(keyspace.read_limits()?.capacity.check(journal + stored, total)?)
     }
 }

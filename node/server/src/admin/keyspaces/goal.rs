@@ -1,7 +1,6 @@
 //! Sets and ends the survival goal of a keyspace.
 
 use control::assessment::Change;
-use engine::requests::RequestHandle;
 use quorum::goal::{SurvivalGoal, Survive};
 use storage::machine::{GoalCommand, KeyspaceChange};
 use transport::wire::GOALS_SINCE;
@@ -65,7 +64,8 @@ impl KeyspaceAdmin {
         if let Some(region) = goal.home {
             self.write(name, &log, KeyspaceChange::Home { region }).await?;
         }
-        self.write_goal(name, &log, &GoalCommand::Set { survive, adapt }).await
+        self.write_payload(name, &log, GoalCommand::Set { survive, adapt }.encode())
+            .await
     }
 
     /// Ends the goal, if there is one. The quorum system stays as it is.
@@ -84,12 +84,6 @@ impl KeyspaceAdmin {
         if dry_run || log.status().goal.is_none() {
             return Ok(());
         }
-        self.write_goal(name, &log, &GoalCommand::End).await
-    }
-
-    async fn write_goal(&self, name: &str, log: &RequestHandle, command: &GoalCommand) -> Result<(), KeyspaceError> {
-        let applied = log.propose(command.encode(), self.pages.request_timeout).await;
-        let applied = applied.map_err(|failure| KeyspaceError::request_failed(name, failure))?;
-        Ok(applied.result.map(drop)?)
+        self.write_payload(name, &log, GoalCommand::End.encode()).await
     }
 }

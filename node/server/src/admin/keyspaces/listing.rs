@@ -68,6 +68,13 @@ impl KeyspaceAdmin {
                 ..KeyspaceStatus::default()
             },
         };
+        let open = self.catalogue.directory.open(&row.name);
+        // The local list also covers a keyspace that is not served, or whose requirement is not replicated yet.
+        let is_listed = self
+            .catalogue
+            .serving_check
+            .as_ref()
+            .is_some_and(|check| check.cas.is_listed(&row.name));
         let mut shown = KeyspaceStatus {
             name: row.name.clone(),
             number: row.number,
@@ -75,6 +82,9 @@ impl KeyspaceAdmin {
             epoch: newest.as_ref().map_or(0, |newest| newest.epoch().0),
             members: names(newest.as_ref().map_or(&[][..], Configuration::members)),
             remote,
+            id: Some(row.id),
+            own_client_ca: here.own_client_ca || is_listed,
+            client_ca_missing: open.is_ok_and(|open| open.clients.lacks_client_ca()),
             placement: placement_status(row, cluster),
             ..here
         };

@@ -2,6 +2,7 @@
 //!
 //! * `home` creates and moves, `reads` switches local reads, `goal` sets survival goals, `limit` sets write rate limits,
 //!   `placement` and `move_plan` set placements, and `deletion` deletes, undeletes and purges.
+//! * `policy` sets size limits and client CA requirements.
 //! * `remote` calls a replica if the keyspace is placed on other nodes.
 //! * `error` builds the errors.
 
@@ -13,6 +14,7 @@ mod limit;
 mod listing;
 mod move_plan;
 mod placement;
+mod policy;
 mod reads;
 mod remote;
 
@@ -21,6 +23,7 @@ use std::time::Duration;
 
 use admin_api::keyspaces::KeyspaceRequest;
 use base::audit::Actor;
+use bytes::Bytes;
 use quorum::NodeId;
 use serde_json::{Value, json};
 use storage::machine::{Command, Keyspace, KeyspaceChange, Keyspaces, KvError};
@@ -165,6 +168,8 @@ impl KeyspaceAdmin {
                 .await
                 .map(|()| None),
             KeyspaceRequest::Limit { name, writes } => self.limit(&name, writes).await.map(|()| None),
+            KeyspaceRequest::SizeLimit { name, bytes } => self.limit_size(&name, bytes).await,
+            KeyspaceRequest::ClientCa { name, own } => self.set_client_ca(&name, own).await,
             KeyspaceRequest::Delete { name, accept } => self.delete(&name, &accept).await,
             KeyspaceRequest::Undelete { name } => self.undelete(&name).await.map(|()| None),
             KeyspaceRequest::Purge { name } => self.purge(&name).await,
@@ -251,6 +256,13 @@ impl KeyspaceAdmin {
     async fn write(&self, name: &str, log: &RequestHandle, change: KeyspaceChange) -> Result<(), KeyspaceError> {
         let answer = self.propose(log, change).await;
         Ok(answer.map_err(|failure| KeyspaceError::request_failed(name, failure))??)
+    }
+
+    /// Proposes an encoded command to `log`, the log of the keyspace `name`.
+    async fn write_payload(&self, name: &str, log: &RequestHandle, payload: Bytes) -> Result<(), KeyspaceError> {
+        let applied = log.propose(payload, self.pages.request_timeout).await;
+        let applied = applied.map_err(|failure| KeyspaceError::request_failed(name, failure))?;
+        Ok(applied.result.map(drop)?)
     }
 
     /// Proposes a change to the catalogue.

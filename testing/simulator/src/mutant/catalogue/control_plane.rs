@@ -229,6 +229,13 @@ pub(super) const CONTROL_PLANE: Chapter = Chapter {
             expected: Elsewhere(Replies),
         },
         CatalogueEntry {
+            name: "required-ca-ignored",
+            title: "Only local files require a CA",
+            change: "A node serves a keyspace without the client CA that the keyspace's state requires.",
+            outcome: "Other tenants can read a restored copy of the keyspace.",
+            expected: Elsewhere(Replies),
+        },
+        CatalogueEntry {
             name: "catalogue-barrier-skipped",
             title: "A step towards outdated members",
             change: "A leader changes the members of its keyspace without first catching up in `default`.",

@@ -8,10 +8,11 @@ const HEADS = ["keyspace", "state", "tolerates losing", "goal", "placement", "le
 const SEVERITIES = ["bad", "warn", "good"];
 
 /** Returns the severity, the state in a word or two, and the details. */
-function stateOf(verdict, local, simulated) {
+function stateOf(verdict, local, listed, simulated) {
   if (verdict.state === "stopped") return ["bad", "stopped", verdict.cause];
   if (simulated?.state === "stopped") return ["bad", "would stop", "in the simulation"];
   if (verdict.state !== "working") return ["warn", "unknown", verdict.cause];
+  if (listed?.client_ca_missing) return ["bad", "closed to clients", "this replica has not loaded the keyspace's client CA"];
   const remarks = [local?.failed && local.unserved, local?.take_over, ...(local?.abstentions ?? [])].filter(Boolean);
   return [remarks.length ? "warn" : "good", "writes work", remarks.join("; ")];
 }
@@ -43,12 +44,20 @@ function leaderOf(view, { state }, local, listed) {
   return home && home !== leader.region ? ["warn", leader.name, `home: ${home}`] : [null, leader.name, leader.region];
 }
 
+/** Returns the size of a replica's store, and its share of the keyspace's quota. */
+function dataOf(replica, listed) {
+  if (!replica || replica.unserved || (replica.remote && !replica.store_bytes)) return [null, "–"];
+  if (!listed?.quota_bytes) return [null, size(replica.store_bytes)];
+  const percent = Math.floor((100 * replica.store_bytes) / listed.quota_bytes);
+  return [percent >= 100 ? "bad" : percent >= 80 ? "warn" : null, size(replica.store_bytes), `${percent} % of ${size(listed.quota_bytes)}`];
+}
+
 /** Returns the contents of a keyspace's row. `local` is this node's view of it, and `listed` its entry in `/v1/keyspaces`. */
 function describe(view, verdict, [local, listed, simulated]) {
   const served = local && !local.unserved;
   const cells = [
-    stateOf(verdict, local, simulated), toleranceOf(verdict), goalOf(verdict, listed), placementOf(verdict, listed), leaderOf(view, verdict, local, listed),
-    [null, served ? rate(local.writes_per_second) : "–"], [null, served ? size(local.store_bytes) : "–"],
+    stateOf(verdict, local, listed, simulated), toleranceOf(verdict), goalOf(verdict, listed), placementOf(verdict, listed), leaderOf(view, verdict, local, listed),
+    [null, served ? rate(local.writes_per_second) : "–"], dataOf(served ? local : listed?.remote && listed, listed),
   ];
   const worst = SEVERITIES.findIndex((severity) => cells.some(([own]) => own === severity));
   const rank = verdict.state === "stopped" ? -1 : SEVERITIES.indexOf(cells[0][0]) * SEVERITIES.length + worst;

@@ -1,0 +1,39 @@
+//! U11: the query with which a node that is behind asks the leader whether the keyspace requires its own client CA.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use status::{MemberStatus, NodeStatus};
+use storage::machine::KeyspacePolicy;
+use transport::wire::POLICIES_SINCE;
+
+use crate::requests::{RequestError, RequestHandle};
+
+const QUERY: &[u8] = b"p-ca";
+const REQUIRED: Bytes = Bytes::from_static(b"+");
+const NOT_REQUIRED: Bytes = Bytes::from_static(b"-");
+
+/// Returns whether the leader's state has the requirement.
+///
+/// # Errors
+/// Fails if no leader responds.
+pub async fn send(requests: &RequestHandle, timeout: Duration) -> Result<bool, RequestError> {
+    tokio::select! {
+        biased;
+        // An older build does not respond, and cannot lead a log that has the requirement.
+        () = requests.wait_for_status(has_outdated_leader) => Ok(false),
+        response = requests.query_leader(Bytes::from_static(QUERY), timeout) => Ok(response? != NOT_REQUIRED),
+    }
+}
+
+fn has_outdated_leader(status: &NodeStatus) -> bool {
+    let is_outdated = |leader: &MemberStatus| leader.spoke.is_some_and(|version| version < POLICIES_SINCE);
+    let leader = status.leader.and_then(|leader| status.member(leader));
+    leader.is_some_and(is_outdated)
+}
+
+/// At the leader: returns the response, or `None` for another query.
+pub(crate) fn answer(query: &[u8], policy: KeyspacePolicy) -> Option<Bytes> {
+    let is_required = policy.client_ca.is_required();
+    (query == QUERY).then_some(if is_required { REQUIRED } else { NOT_REQUIRED })
+}

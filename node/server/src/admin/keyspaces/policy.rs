@@ -1,0 +1,116 @@
+//! Sets the size limit of a keyspace, and whether it requires its own client CA.
+
+use std::num::NonZeroU64;
+
+use control::serving::TenantCa;
+use engine::requests::RequestHandle;
+use settings::keyspace::DEFAULT;
+use storage::machine::{Alarm, AlarmChange, Command, PolicyCommand};
+use transport::wire::POLICIES_SINCE;
+
+use super::{KeyspaceAdmin, KeyspaceError};
+
+impl KeyspaceAdmin {
+    /// Sets the limit, or removes it if `bytes` is `None`. Returns a remark on the effect, if there is one.
+    pub(super) async fn limit_size(
+        &self,
+        name: &str,
+        bytes: Option<NonZeroU64>,
+    ) -> Result<Option<String>, KeyspaceError> {
+        let log = self.log_named(name)?;
+        self.write_policy(name, &log, PolicyCommand::LimitSize(bytes), "size limits")
+            .await?;
+        let mut status = (*log.status()).clone();
+        status.size_limit = bytes.map(NonZeroU64::get);
+        if (1..=status.store_bytes).contains(&status.quota_bytes()) {
+            return Ok(Some(format!(
+                "{name} has reached its quota, so clients cannot add data"
+            )));
+        }
+        self.disarm_quota_alarms(name, &log).await?;
+        let is_capped = status.size_limit.is_some_and(|limit| limit > status.quota_bytes());
+        Ok(is_capped.then(|| "storage.quota_bytes is lower, and still applies".to_owned()))
+    }
+
+    /// Disarms the members' `NOSPACE` alarms, because an administrator may have no credentials for the keyspace's
+    /// client port. A member whose store is still too large raises its alarm again.
+    async fn disarm_quota_alarms(&self, name: &str, log: &RequestHandle) -> Result<(), KeyspaceError> {
+        let alarms = if name == DEFAULT {
+            self.pages.state.alarms()
+        } else {
+            let open = self.catalogue.directory.open(name).map_err(KeyspaceError::temporary)?;
+            open.admin_state.state.alarms()
+        };
+        for &(alarm, member) in &alarms.0 {
+            // Only an administrator raises an alarm for no particular member.
+            if alarm == Alarm::NoSpace && member != 0 {
+                let raise = false;
+                self.write_payload(name, log, Command::Alarm(AlarmChange { raise, alarm, member }).encode())
+                    .await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Requires an own client CA, or drops that requirement. Returns a remark on the members that may not follow.
+    pub(super) async fn set_client_ca(&self, name: &str, own: bool) -> Result<Option<String>, KeyspaceError> {
+        const FEATURE: &str = "a replicated client CA requirement";
+        if name == DEFAULT {
+            return Err(KeyspaceError::permanent(
+                "the keyspace default cannot have its own client CA: it uses client_tls.trusted_ca_file",
+            ));
+        }
+        let log = self.log_named(name)?;
+        let members = match &self.catalogue.serving_check {
+            Some(check) => check.collect_cas(name, &log.status()).await,
+            None => Default::default(),
+        };
+        let list = |selects: fn(Option<TenantCa>) -> bool| {
+            let names = Vec::from_iter(
+                members
+                    .iter()
+                    .filter(|(_, ca)| selects(**ca))
+                    .map(|(name, _)| name.as_str()),
+            );
+            (!names.is_empty()).then(|| names.join(", "))
+        };
+        if own {
+            // During an upgrade, the files suffice if every member has one. The replicas record the requirement later.
+            let has_files = !members.is_empty() && list(|ca| ca != Some(TenantCa::Loaded)).is_none();
+            if !has_files || self.check_all_versions(&log, POLICIES_SINCE, FEATURE).is_ok() {
+                self.write_policy(name, &log, PolicyCommand::RequireClientCa, FEATURE)
+                    .await?;
+            }
+            return Ok(list(|ca| ca.is_some_and(|ca| ca != TenantCa::Loaded)).map(|nodes| {
+                format!("{name} accepts no client on {nodes} until {name}.pem is in client_tls.keyspace_ca_dir there")
+            }));
+        }
+        // Such a member would record the requirement again.
+        if let Some(nodes) = list(|ca| ca == Some(TenantCa::Loaded)) {
+            return Err(KeyspaceError::temporary(format!(
+                "the CA of {name} is still loaded on {nodes}: remove {name}.pem from client_tls.keyspace_ca_dir there"
+            )));
+        }
+        self.write_policy(name, &log, PolicyCommand::DropClientCa, FEATURE)
+            .await?;
+        Ok(list(|ca| ca.is_none()).map(|nodes| {
+            format!("no response from {nodes}: a member that returns with {name}.pem requires that CA again")
+        }))
+    }
+
+    async fn write_policy(
+        &self,
+        name: &str,
+        log: &RequestHandle,
+        command: PolicyCommand,
+        feature: &str,
+    ) -> Result<(), KeyspaceError> {
+        let status = log.status();
+        // If the log has a policy, the check would protect no member.
+        if status.size_limit.is_none() && !status.own_client_ca {
+            self.check_all_versions(log, POLICIES_SINCE, feature)
+                .map_err(KeyspaceError::temporary)?;
+        }
+        self.write_payload(name, log, command.encode()).await
+    }
+}
