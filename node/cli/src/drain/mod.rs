@@ -96,7 +96,6 @@ fn parse_single_endpoint(text: &str) -> Result<String> {
 }
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
-    arguments.trust.install();
     exit_code(
         "drain",
         prepare_stop(arguments).map(|message| print_step("done", message)),
@@ -105,7 +104,20 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
 
 fn prepare_stop(arguments: &Arguments) -> Result<&'static str> {
     let settings = arguments.settings.as_deref().and_then(load_settings);
-    let (endpoint, operator) = resolve_target(arguments, settings.as_ref());
+    let (mut endpoint, operator) = resolve_target(arguments, settings.as_ref());
+    let mut trust = arguments.trust.clone().or_environment();
+    let has_options = trust.cacert.is_some() || trust.cert.is_some() || trust.insecure_transport.is_some();
+    if let Some(settings) = settings.filter(|settings| settings.http_tls.is_some() && !has_options)
+        && arguments.endpoint.is_none()
+    {
+        // Detecting a shutdown of the cluster needs the admin ports of the other nodes.
+        trust.cacert = Some(settings.certificates.ca);
+        if local_address(settings.listen.http).ip().is_loopback() {
+            // On loopback, the client then switches to TLS by itself, and accepts even an expired certificate.
+            endpoint = format!("http://{endpoint}");
+        }
+    }
+    trust.install();
     let departure = DrainingNode {
         endpoint: &endpoint,
         operator: &operator,
