@@ -365,6 +365,8 @@ fn extra_entries(dir: &Path) -> Result<Vec<ExtraEntry>, InspectError> {
                 "the results of comparisons with other replicas"
             } else if name == crate::store::DIVERGED_STATE_DIR {
                 "a state that a majority of replicas contradicted; move it away to allow another automatic repair"
+            } else if name == "renewals.json" {
+"the short-lived certificates that the node has used last"
             } else if name == "tenants.txt" {
                 "the keyspaces that have had their own client CA"
             } else if name == "keyspaces" {

@@ -57,6 +57,8 @@ pub fn judge(observation: &Observation, cache: &mut ToleranceCache) -> Verdict {
             .filter_map(|link| LinkVerdict::of(link, &observation.members))
             .collect(),
         zone_mismatches: observation.find_zone_mismatches(),
+        expiring_certificates: observation.tls.find_expiring(&observation.members),
+        url_mismatches: observation.tls.find_url_mismatches(&observation.members),
         keyspaces,
     }
 }

@@ -7,12 +7,14 @@
 mod absence;
 mod cause;
 mod consistency;
+mod expiry;
 mod judge;
 mod links;
 mod observation;
 mod residency;
 #[cfg(test)]
 mod tests;
+mod tls;
 mod tolerance;
 mod zones;
 
@@ -23,10 +25,12 @@ use serde::{Deserialize, Serialize};
 
 pub use absence::AbsentMember;
 pub use consistency::Consistency;
+pub use expiry::{CertificateInfo, CertificateKind, ExpiryLevel};
 pub use judge::judge;
 pub use links::LinkVerdict;
 pub use observation::{LeaderFault, LogObservation, Observation, ReplicaReport};
 pub use residency::Residency;
+pub use tls::{ExpiringCertificate, TlsObservation, TlsReport, UrlMismatch};
 pub use tolerance::{Tolerance, ToleranceCache};
 pub use zones::{ZoneMismatch, ZoneReport};
 
@@ -49,6 +53,12 @@ pub struct Verdict {
     /// The members that run in another zone than the recorded one.
     #[serde(default)]
     pub zone_mismatches: Vec<ZoneMismatch>,
+    /// The certificates whose renewal is due, the most urgent first.
+    #[serde(default)]
+    pub expiring_certificates: Vec<ExpiringCertificate>,
+    /// The members that advertise `http://` for a port that requires TLS.
+    #[serde(default)]
+    pub url_mismatches: Vec<UrlMismatch>,
     /// All keyspaces that are not deleted, starting with `default`.
     pub keyspaces: Vec<KeyspaceVerdict>,
 }
@@ -166,6 +176,8 @@ impl Verdict {
             down: self.down.clone(),
             failed_links: self.failed_links.clone(),
             zone_mismatches: self.zone_mismatches.clone(),
+            expiring_certificates: self.expiring_certificates.clone(),
+            url_mismatches: self.url_mismatches.clone(),
             keyspaces: vec![keyspace.clone()],
         })
     }

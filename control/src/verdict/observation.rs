@@ -7,7 +7,7 @@ use quorum::{Member, NodeId, Proposal};
 use serde::{Deserialize, Serialize};
 use storage::machine::Keyspace;
 
-use super::{Consistency, Reason, ZoneMismatch, ZoneReport};
+use super::{Consistency, Reason, TlsObservation, ZoneMismatch, ZoneReport};
 use crate::abstention::Abstention;
 use crate::links::FailedLink;
 use crate::mutant::{ControlMutant, mutated};
@@ -27,6 +27,8 @@ pub struct Observation {
     pub failed_links: Vec<FailedLink>,
     /// The zones that nodes advertise but have not recorded.
     pub zone_reports: BTreeMap<NodeId, ZoneReport>,
+    /// What the nodes report about their certificates.
+    pub tls: TlsObservation,
     /// All logs that are not deleted, starting with `default`.
     pub logs: Vec<LogObservation>,
 }

@@ -66,6 +66,7 @@ fn cluster(count: u64) -> Observation {
         assumed_down: BTreeSet::new(),
         failed_links: Vec::new(),
         zone_reports: BTreeMap::new(),
+        tls: TlsObservation::default(),
         logs,
     }
 }

@@ -2619,7 +2619,7 @@ tests:
         values: "1000000x90"
     promql_expr_test:
       - expr: 'count(ALERTS{alertname="SynodCertificateExpiring",alertstate="firing"}) > bool 0 or vector(0)'
-        eval_time: 76m
+        eval_time: 21m
         exp_samples:
           - value: 1
             labels: '{}'
@@ -2629,10 +2629,12 @@ tests:
       - series: "synod_tls_certificate_expiry_timestamp_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",cert=\"node\"}"
         values: "5000000x90"
       - series: "synod_tls_certificate_expiry_timestamp_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",cert=\"client_tls\"}"
-        values: "5000000x90"
+        values: "80000x90"
+      - series: "synod_tls_certificate_expiry_level{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",cert=\"client_tls\"}"
+        values: "0x90"
     promql_expr_test:
       - expr: 'count(ALERTS{alertname="SynodCertificateExpiring",alertstate="firing"}) > bool 0 or vector(0)'
-        eval_time: 76m
+        eval_time: 21m
         exp_samples:
           - value: 0
             labels: '{}'
@@ -2641,9 +2643,11 @@ tests:
     input_series:
       - series: "synod_tls_certificate_expiry_timestamp_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",cert=\"ca\"}"
         values: "200000x90"
+      - series: "synod_tls_certificate_expiry_level{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",cert=\"ca\"}"
+        values: "2x90"
     promql_expr_test:
       - expr: 'count(ALERTS{alertname="SynodCertificateExpiringSoon",alertstate="firing"}) > bool 0 or vector(0)'
-        eval_time: 26m
+        eval_time: 18m
         exp_samples:
           - value: 1
             labels: '{}'
@@ -2652,9 +2656,15 @@ tests:
     input_series:
       - series: "synod_tls_certificate_expiry_timestamp_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",cert=\"ca\"}"
         values: "1000000x90"
+      - series: "synod_tls_certificate_expiry_timestamp_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",cert=\"node\"}"
+        values: "15000x90"
+      - series: "synod_tls_certificate_expiry_level{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",cert=\"node\"}"
+        values: "1x90"
+      - series: "synod_tls_certificate_expiry_level{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",cert=\"client\"}"
+        values: "3x90"
     promql_expr_test:
       - expr: 'count(ALERTS{alertname="SynodCertificateExpiringSoon",alertstate="firing"}) > bool 0 or vector(0)'
-        eval_time: 26m
+        eval_time: 18m
         exp_samples:
           - value: 0
             labels: '{}'

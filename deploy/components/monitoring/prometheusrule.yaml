@@ -484,20 +484,20 @@ spec:
             summary: "{{ $value }} requests wait at {{ $labels.node }}{{ with $labels.keyspace }} in keyspace {{ . }}{{ end }}; the queue is nearly full."
             runbook_url: dashboards/runbooks/SynodRequestsWait.md
         - alert: SynodCertificateExpiring
-          expr: "synod_tls_certificate_expiry_timestamp_seconds - time() < 21 * 86400"
-          for: 1h
+          expr: "synod_tls_certificate_expiry_level >= 1 or (synod_tls_certificate_expiry_timestamp_seconds - time() < 21 * 86400 unless synod_tls_certificate_expiry_level)"
+          for: 5m
           labels:
             severity: warning
           annotations:
-            summary: "The certificate ({{ $labels.cert }}) of {{ $labels.node }} expires in {{ $value | humanizeDuration }}."
+            summary: "A certificate ({{ $labels.cert }}) of {{ $labels.node }} is due for renewal. `synod status` shows when it expires."
             runbook_url: dashboards/runbooks/SynodCertificateExpiring.md
         - alert: SynodCertificateExpiringSoon
-          expr: "synod_tls_certificate_expiry_timestamp_seconds - time() < 3 * 86400"
-          for: 10m
+          expr: "synod_tls_certificate_expiry_level{cert!=\"client\"} >= 2 or (synod_tls_certificate_expiry_timestamp_seconds - time() < 3 * 86400 unless synod_tls_certificate_expiry_level)"
+          for: 2m
           labels:
             severity: critical
           annotations:
-            summary: "The certificate ({{ $labels.cert }}) of {{ $labels.node }} expires in {{ $value | humanizeDuration }}. Without it the node is cut off from peers (node, ca), clients (client_tls) or administrators (http_tls)."
+            summary: "A certificate ({{ $labels.cert }}) of {{ $labels.node }} is about to expire, or has expired. Without it the node is cut off from peers, clients or administrators."
             runbook_url: dashboards/runbooks/SynodCertificateExpiringSoon.md
         - alert: SynodCertificateStale
           expr: "synod_tls_certificate_stale == 1"

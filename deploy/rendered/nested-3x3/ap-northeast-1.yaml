@@ -1306,20 +1306,22 @@ spec:
     - alert: SynodCertificateExpiring
       annotations:
         runbook_url: dashboards/runbooks/SynodCertificateExpiring.md
-        summary: The certificate ({{ $labels.cert }}) of {{ $labels.node }} expires
-          in {{ $value | humanizeDuration }}.
-      expr: synod_tls_certificate_expiry_timestamp_seconds - time() < 21 * 86400
-      for: 1h
+        summary: A certificate ({{ $labels.cert }}) of {{ $labels.node }} is due for
+          renewal. `synod status` shows when it expires.
+      expr: synod_tls_certificate_expiry_level >= 1 or (synod_tls_certificate_expiry_timestamp_seconds
+        - time() < 21 * 86400 unless synod_tls_certificate_expiry_level)
+      for: 5m
       labels:
         severity: warning
     - alert: SynodCertificateExpiringSoon
       annotations:
         runbook_url: dashboards/runbooks/SynodCertificateExpiringSoon.md
-        summary: The certificate ({{ $labels.cert }}) of {{ $labels.node }} expires
-          in {{ $value | humanizeDuration }}. Without it the node is cut off from
-          peers (node, ca), clients (client_tls) or administrators (http_tls).
-      expr: synod_tls_certificate_expiry_timestamp_seconds - time() < 3 * 86400
-      for: 10m
+        summary: A certificate ({{ $labels.cert }}) of {{ $labels.node }} is about
+          to expire, or has expired. Without it the node is cut off from peers, clients
+          or administrators.
+      expr: synod_tls_certificate_expiry_level{cert!="client"} >= 2 or (synod_tls_certificate_expiry_timestamp_seconds
+        - time() < 3 * 86400 unless synod_tls_certificate_expiry_level)
+      for: 2m
       labels:
         severity: critical
     - alert: SynodCertificateStale

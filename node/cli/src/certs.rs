@@ -3,17 +3,22 @@
 //! Peers trust every certificate that the cluster's CA has signed, so the CA key is the most important secret. It is
 //! needed only to issue certificates, never on the nodes.
 
+mod renew;
+
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
+use anyhow::Result;
 use clap::Subcommand;
 use layout::certs::{CertificateAuthority, CertificateFiles, CertsError};
+use layout::find_previous_certificates;
 use quorum::NodeId;
 use serde_json::json;
 use transport::Identity;
 
-use crate::output::print_result;
+use crate::output::{format_warnings, print_result};
 
-/// Creates a CA, and certificates for nodes and clients
+/// Creates a CA, and issues and renews certificates for nodes and clients
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -21,6 +26,7 @@ Examples:
   synod certs node --dir certs --cluster orders --node 1 --region us-east-1
   synod certs node --dir certs --cluster orders --node 2 --region eu-west-1 --host db2.example.com --host 10.0.2.5
   synod certs client --dir certs --cluster orders --name billing
+  synod certs renew --dir certs
 
 Each node needs ca.pem, its own node-<n>.pem and node-<n>.key. Keep ca.key away from the nodes.")]
 pub(super) struct Args {
@@ -36,6 +42,8 @@ enum Command {
     Node(NodeArgs),
     /// Issues a client certificate: client-NAME.pem and client-NAME.key
     Client(ClientArgs),
+    /// Renews the certificates of all nodes in a directory, with the same names
+    Renew(renew::RenewArgs),
 }
 
 #[derive(Debug, clap::Args)]
@@ -72,7 +80,8 @@ struct NodeArgs {
     /// Region of the node
     #[arg(long, value_name = "REGION")]
     region: String,
-    /// An additional DNS name or IP address under which TLS clients reach the node; may be repeated
+    /// An additional DNS name or IP address under which TLS clients reach the node; may be repeated [default: those in the
+    /// node's previous certificate]
     #[arg(long, value_name = "HOST")]
     host: Vec<String>,
     /// Days until the certificate expires
@@ -107,39 +116,62 @@ struct ClientArgs {
 }
 
 /// Runs `synod certs` and prints what it wrote.
-pub(super) fn run(args: Args) -> Result<(), CertsError> {
+pub(super) fn run(args: Args) -> Result<()> {
     match args.command {
         Command::Ca(args) => {
             let files = CertificateFiles::for_ca(&args.dir);
             CertificateAuthority::create(&args.cluster, args.days)?.write(&args.dir, args.force)?;
             let (certificate, key) = (files.certificate.display(), files.key.display());
-            print_written(&files, &format!("\nEvery node needs {certificate}. Keep {key} secret."));
+            print_written(
+                &files,
+                &format!("\nEvery node needs {certificate}. Keep {key} secret."),
+                &[],
+            );
         }
-        Command::Node(args) => {
-            let identity = Identity::new(&args.cluster, NodeId(args.node), &args.region)
-                .map_err(|error| CertsError::InvalidName(error.to_string()))?;
-            let authority = CertificateAuthority::load(&args.dir, &args.cluster)?;
-            let files = authority
-                .issue(&identity, &args.host, args.days)?
-                .write(&args.dir, &identity, args.force)?;
-            print_written(&files, &format!(" for {identity}"));
-        }
+        Command::Node(args) => issue_node(&args)?,
+        Command::Renew(args) => renew::run(args)?,
         Command::Client(args) => {
             let authority = CertificateAuthority::load(&args.dir, &args.cluster)?;
             let issued = authority.issue_client(&args.name, args.days)?;
             let files = CertificateFiles::for_client(&args.dir, &args.name);
             issued.write_to(&files, args.force)?;
-            print_written(&files, &format!(" for client {}", args.name));
+            let warning = authority.expiry_warning(args.days);
+            print_written(&files, &format!(" for client {}", args.name), warning.as_slice());
         }
     }
     Ok(())
 }
 
-fn print_written(files: &CertificateFiles, suffix: &str) {
+fn issue_node(args: &NodeArgs) -> Result<(), CertsError> {
+    let identity = Identity::new(&args.cluster, NodeId(args.node), &args.region)
+        .map_err(|error| CertsError::InvalidName(error.to_string()))?;
+    let authority = CertificateAuthority::load(&args.dir, &args.cluster)?;
+    let previous = find_previous_certificates(&args.dir, &identity);
+    let known: BTreeSet<String> = previous.iter().flat_map(|old| old.hosts.clone()).collect();
+    let hosts = if args.host.is_empty() {
+        Vec::from_iter(known.clone())
+    } else {
+        args.host.clone()
+    };
+    let issued = authority.reissue(&identity, &hosts, args.days, &previous)?;
+    let files = issued.write(&args.dir, &identity, args.force)?;
+    let mut warnings = Vec::from_iter(authority.expiry_warning(args.days));
+    let dropped = Vec::from_iter(known.into_iter().filter(|host| !hosts.contains(host)));
+    if !dropped.is_empty() {
+        warnings.push(format!(
+            "the previous certificate also had the host names {}; clients that use them will reject the new one",
+            dropped.join(", ")
+        ));
+    }
+    print_written(&files, &format!(" for {identity}"), &warnings);
+    Ok(())
+}
+
+fn print_written(files: &CertificateFiles, suffix: &str, warnings: &[String]) {
     let (certificate, key) = (files.certificate.to_string_lossy(), files.key.to_string_lossy());
     print_result(
-        format!("Wrote {certificate} and {key}{suffix}"),
-        json!({ "certificate": certificate, "key": key }),
+        format!("Wrote {certificate} and {key}{suffix}{}", format_warnings(warnings)),
+        json!({ "certificate": certificate, "key": key, "warnings": warnings }),
     );
 }
 
@@ -165,6 +197,7 @@ mod tests {
         run(Cli::try_parse_from(words.split_whitespace())
             .expect("a good command line")
             .args)
+        .map_err(|error| error.downcast().expect("an error of the CA"))
     }
 
     #[test]

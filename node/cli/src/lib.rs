@@ -144,7 +144,7 @@ fn execute(line: CommandLine, release_memory: fn()) -> ExitCode {
         Command::LogLevel(arguments) => log_level::run(&arguments),
         Command::Token(arguments) => token::run(&arguments),
         Command::Disk(arguments) => disk::run(&arguments),
-        Command::Certs(arguments) => output::exit_code("certs", certs::run(arguments).map_err(Into::into)),
+        Command::Certs(arguments) => output::exit_code("certs", certs::run(arguments)),
         Command::Demo(arguments) => demo::run(&arguments),
         Command::Backup(arguments) => backup::run(&arguments),
         Command::Snapshot(arguments) => snapshot::run(&arguments),

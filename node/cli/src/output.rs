@@ -57,6 +57,14 @@ pub(crate) fn print_result(text: impl Display, json: impl Serialize) {
     }
 }
 
+/// Returns the warnings as lines to append to a result.
+pub(crate) fn format_warnings(warnings: &[String]) -> String {
+    warnings
+        .iter()
+        .flat_map(|warning| ["\nWARNING: ", warning.as_str()])
+        .collect()
+}
+
 /// Prints the only result of a command, for callers that have checked [`is_json`].
 pub(crate) fn print_json(json: impl Serialize) {
     HAS_RESULT.store(true, Ordering::Relaxed);

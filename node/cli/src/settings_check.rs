@@ -8,7 +8,7 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 use settings::{SettingError, Settings, SettingsErrors, SettingsLayers};
 
-use crate::output::{exit_code, invalid_usage, is_json, print_json, print_result};
+use crate::output::{exit_code, format_warnings, invalid_usage, is_json, print_json, print_result};
 use crate::start::SettingsOverrides;
 
 const COMMAND: &str = "settings check";
@@ -57,13 +57,13 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
 impl CheckArgs {
     fn report(&self, layers: &SettingsLayers) -> Result<()> {
         let settings = self.validate(layers).map_err(report_errors)?;
-        let (node, cluster, warnings) = (settings.node, &settings.cluster, settings.warnings());
-        let mut text = format!("{} is valid for node {node} of cluster {cluster}", self.file.display());
-        for warning in &warnings {
-            text += &format!("\nWARNING: {warning}");
+        let (node, cluster, mut warnings) = (settings.node, &settings.cluster, settings.warnings());
+        if !self.skip_certificates {
+            warnings.extend(server::certificate_warnings(&settings));
         }
+        let text = format!("{} is valid for node {node} of cluster {cluster}", self.file.display());
         print_result(
-            text,
+            text + &format_warnings(&warnings),
             json!({ "valid": true, "cluster": cluster, "node": node, "warnings": warnings }),
         );
         Ok(())

@@ -2,9 +2,7 @@
 
 use std::{
     fs, io,
-    io::Write,
     net::IpAddr,
-    os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -18,11 +16,19 @@ use rcgen::{
 };
 use rustls_pki_types::{CertificateDer, DnsName};
 use transport::{Identity, identity, pem};
-use x509_parser::parse_x509_certificate;
+
+use crate::CERTIFICATES_DIR;
+use crate::inspect::CertificateSummary;
+use crate::staged_file::StagedFile;
 
 /// New certificates are backdated by this much, so that machines with slow clocks accept them.
-const CLOCK_SKEW_ALLOWANCE: Duration = Duration::from_secs(3600);
-const DAY: Duration = Duration::from_secs(24 * 3600);
+pub(crate) const CLOCK_SKEW_ALLOWANCE: Duration = Duration::from_secs(3600);
+pub(crate) const DAY: Duration = Duration::from_secs(24 * 3600);
+
+/// The common name of a CA, before the name of its cluster.
+pub(crate) const CA_NAME_PREFIX: &str = "synod cluster ";
+
+const PEM_END: &str = "-----END CERTIFICATE-----";
 
 /// An error while creating certificates. No file has been written, unless the message says so.
 #[derive(Debug, thiserror::Error)]
@@ -61,10 +67,13 @@ pub enum CertsError {
         /// The requested cluster.
         cluster: String,
     },
+    /// Nodes and clients would reject the new certificate.
+    #[error("the CA's certificate has expired: renew it with `synod certs renew --dir DIR --ca`")]
+    CaExpired,
     /// A file cannot be read or written.
     #[error("cannot {action} {}: {cause}", path.display())]
     File {
-        /// "read", "write" or "create".
+        /// A verb, such as "read".
         action: &'static str,
         /// The path of the file.
         path: PathBuf,
@@ -110,6 +119,14 @@ impl CertificateFiles {
         }
     }
 
+    /// Returns the paths of a node's files in its own directory.
+    pub(crate) fn in_node_dir(dir: &Path) -> Self {
+        Self {
+            certificate: dir.join(CERTIFICATES_DIR).join("node.pem"),
+            key: dir.join(CERTIFICATES_DIR).join("node.key"),
+        }
+    }
+
     /// Returns the paths of a client's files in `dir`.
     pub fn for_client(dir: &Path, name: &str) -> Self {
         Self {
@@ -121,8 +138,8 @@ impl CertificateFiles {
 
 /// A PEM certificate and its key that have not been written to disk yet.
 pub struct IssuedCertificate {
-    certificate: String,
-    key: String,
+    pub(crate) certificate: String,
+    pub(crate) key: String,
 }
 
 impl IssuedCertificate {
@@ -154,13 +171,7 @@ impl CertificateAuthority {
     pub fn create(cluster: &str, days: u32) -> Result<Self, CertsError> {
         identity::check_label("cluster name", cluster).map_err(|error| CertsError::InvalidName(error.to_string()))?;
         let key = KeyPair::generate()?;
-        let mut params = CertificateParams::default();
-        params.distinguished_name = common_name(&ca_common_name(cluster));
-        // The CA may issue only end-entity certificates, so a stolen node certificate cannot sign others.
-        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-        params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        set_validity(&mut params, days);
-        let certificate = params.self_signed(&key)?;
+        let certificate = ca_params(cluster, days).self_signed(&key)?;
         Ok(Self {
             cluster: cluster.to_owned(),
             certificates: certificate.pem(),
@@ -171,6 +182,15 @@ impl CertificateAuthority {
 
     /// Loads the CA of `cluster` from ca.pem and ca.key in `dir`.
     pub fn load(dir: &Path, cluster: &str) -> Result<Self, CertsError> {
+        Self::read(dir, Some(cluster))
+    }
+
+    /// Loads the CA in `dir`, whichever cluster it belongs to.
+    pub(crate) fn load_any(dir: &Path) -> Result<Self, CertsError> {
+        Self::read(dir, None)
+    }
+
+    fn read(dir: &Path, cluster: Option<&str>) -> Result<Self, CertsError> {
         let files = CertificateFiles::for_ca(dir);
         let read = |path: &Path, other: &Path| {
             fs::read_to_string(path).map_err(|cause| match cause.kind() {
@@ -181,7 +201,7 @@ impl CertificateAuthority {
                 io::ErrorKind::NotFound => CertsError::MissingCa {
                     path: path.into(),
                     dir: dir.into(),
-                    cluster: cluster.into(),
+                    cluster: cluster.unwrap_or("NAME").into(),
                 },
                 _ => CertsError::File {
                     action: "read",
@@ -196,18 +216,80 @@ impl CertificateAuthority {
             reason: error.to_string(),
         })?;
         let (issuer, found) = find_certificate(&key, &certificates, &files.certificate)?;
-        if found != ca_common_name(cluster) {
+        let Some(cluster) = cluster.or(found.strip_prefix(CA_NAME_PREFIX)).map(str::to_owned) else {
+            return Err(CertsError::Content {
+                path: files.certificate,
+                reason: format!("{found:?} is not a CA from `synod init` or `synod certs ca`"),
+            });
+        };
+        if found != ca_common_name(&cluster) {
             return Err(CertsError::OtherCluster {
                 path: files.certificate,
                 found,
-                cluster: cluster.into(),
+                cluster,
             });
         }
         Ok(Self {
-            cluster: cluster.to_owned(),
+            cluster,
             certificates,
             issuer,
             key,
+        })
+    }
+
+    /// Returns the name of the CA's cluster.
+    pub fn cluster(&self) -> &str {
+        &self.cluster
+    }
+
+    /// Returns the number of whole days until the CA expires.
+    pub fn remaining_days(&self) -> u64 {
+        self.remaining().as_secs() / DAY.as_secs()
+    }
+
+    /// Returns a warning if the CA expires before a new certificate that is valid for `days` days.
+    pub fn expiry_warning(&self, days: u32) -> Option<String> {
+        (self.remaining() < DAY * days).then(|| {
+            format!(
+                "the CA expires in {} days, and its certificates stop working then: renew it with `synod certs renew --dir DIR --ca`",
+                self.remaining_days()
+            )
+        })
+    }
+
+    fn remaining(&self) -> Duration {
+        let expiry = pem::expiry(&self.issuer).unwrap_or_default();
+        Duration::from_secs(expiry.max(0).cast_unsigned()).saturating_sub(unix_time())
+    }
+
+    /// Replaces the CA's certificate in memory, and returns the new content of ca.pem. The name and the key stay the
+    /// same, so both certificates verify everything that the CA issues.
+    pub(crate) fn extend(&mut self, days: u32) -> Result<&str, CertsError> {
+        let remaining = u32::try_from(self.remaining_days()).unwrap_or_default();
+        let mut params = ca_params(&self.cluster, days.max(remaining));
+        // The default is derived from the key, and browsers reject two certificates with one serial number.
+        params.serial_number = Some(unix_time().as_secs().into());
+        let certificate = params.self_signed(&self.key)?;
+        self.certificates = certificate.pem() + &self.split_bundle(&self.certificates).1;
+        self.issuer = certificate.der().clone();
+        Ok(&self.certificates)
+    }
+
+    /// Replaces this CA's certificate in a PEM bundle with the current one. Returns `None` if the bundle lacks this CA.
+    pub(crate) fn update_bundle(&self, bundle: &str) -> Option<String> {
+        let (own, others) = self.split_bundle(bundle);
+        (!own.is_empty()).then(|| self.split_bundle(&self.certificates).0 + &others)
+    }
+
+    /// Splits a PEM bundle into the certificates with this CA's key, and the rest.
+    fn split_bundle(&self, bundle: &str) -> (String, String) {
+        let blocks = bundle
+            .trim_start_matches('\u{feff}')
+            .trim_end()
+            .split_inclusive(PEM_END);
+        blocks.map(|block| format!("{}\n", block.trim())).partition(|block| {
+            let found = CertificateSummary::from_pem(block.as_bytes());
+            found.iter().any(|ca| ca.public_key == self.key.public_key_raw())
         })
     }
 
@@ -225,12 +307,24 @@ impl CertificateAuthority {
 
     /// Writes the CA's certificate without its key, and replaces an existing file.
     pub fn write_certificate(&self, path: &Path) -> Result<(), CertsError> {
-        write_file(path, &self.certificates, 0o644)
+        StagedFile::commit(&[StagedFile::new(path, &self.certificates, 0o644)?])
     }
 
     /// Issues a certificate for `identity` that is valid for `days` days. The node can use it at both ends of a peer
     /// connection, and to serve clients under the names in `hosts` (DNS names or IP addresses).
     pub fn issue(&self, identity: &Identity, hosts: &[String], days: u32) -> Result<IssuedCertificate, CertsError> {
+        self.reissue(identity, hosts, days, &[])
+    }
+
+    /// Like [`CertificateAuthority::issue`], but the validity starts later than that of the `previous` certificates,
+    /// because revocations tell certificates apart by that time.
+    pub fn reissue(
+        &self,
+        identity: &Identity,
+        hosts: &[String],
+        days: u32,
+        previous: &[CertificateSummary],
+    ) -> Result<IssuedCertificate, CertsError> {
         if identity.cluster != self.cluster {
             let text = format!(
                 "the CA of cluster {} cannot sign a certificate for {identity}",
@@ -248,7 +342,9 @@ impl CertificateAuthority {
         params.subject_alt_names.push(SanType::URI(uri));
         params.distinguished_name = common_name(&identity.server_name());
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-        self.sign(params, days)
+        let earliest = previous.iter().map(|old| old.not_before + 1).fold(0, i64::max);
+        set_validity(&mut params, days, Duration::from_secs(earliest.cast_unsigned()));
+        self.sign(params)
     }
 
     /// Issues a client certificate for `name`. Peers reject it, because it identifies no node.
@@ -257,14 +353,17 @@ impl CertificateAuthority {
         let mut params = CertificateParams::default();
         params.distinguished_name = common_name(name);
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-        self.sign(params, days)
+        set_validity(&mut params, days, Duration::ZERO);
+        self.sign(params)
     }
 
-    fn sign(&self, mut params: CertificateParams, days: u32) -> Result<IssuedCertificate, CertsError> {
+    fn sign(&self, mut params: CertificateParams) -> Result<IssuedCertificate, CertsError> {
+        if self.remaining().is_zero() {
+            return Err(CertsError::CaExpired);
+        }
         params.is_ca = IsCa::ExplicitNoCa;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.use_authority_key_identifier_extension = true;
-        set_validity(&mut params, days);
         let key = KeyPair::generate()?;
         let issuer = Issuer::from_ca_cert_der(&self.issuer, &self.key)?;
         let certificate = params.signed_by(&key, &issuer)?.pem();
@@ -275,8 +374,18 @@ impl CertificateAuthority {
     }
 }
 
+fn ca_params(cluster: &str, days: u32) -> CertificateParams {
+    let mut params = CertificateParams::default();
+    params.distinguished_name = common_name(&ca_common_name(cluster));
+    // The CA may issue only end-entity certificates, so a stolen node certificate cannot sign others.
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    set_validity(&mut params, days, Duration::ZERO);
+    params
+}
+
 fn ca_common_name(cluster: &str) -> String {
-    format!("synod cluster {cluster}")
+    format!("{CA_NAME_PREFIX}{cluster}")
 }
 
 fn common_name(name: &str) -> DistinguishedName {
@@ -285,11 +394,12 @@ fn common_name(name: &str) -> DistinguishedName {
     distinguished
 }
 
-fn set_validity(params: &mut CertificateParams, days: u32) {
+/// Backdates the validity, but not to before the Unix time `earliest`.
+fn set_validity(params: &mut CertificateParams, days: u32, earliest: Duration) {
     let now = unix_time();
-    let epoch = rcgen::date_time_ymd(1970, 1, 1);
-    params.not_before = epoch + now.saturating_sub(CLOCK_SKEW_ALLOWANCE);
-    params.not_after = epoch + now + DAY * days;
+    let start = earliest.clamp(now.saturating_sub(CLOCK_SKEW_ALLOWANCE), now);
+    params.not_before = rcgen::date_time_ymd(1970, 1, 1) + start;
+    params.not_after = params.not_before + CLOCK_SKEW_ALLOWANCE + DAY * days;
 }
 
 /// Rejects a host that no client could match against the certificate.
@@ -312,16 +422,18 @@ fn find_certificate(key: &KeyPair, bundle: &str, path: &Path) -> Result<(Certifi
         reason,
     };
     let certificates = pem::certificates("certificate", bundle.as_bytes());
+    let mut own = Vec::new();
     for certificate in certificates.map_err(|error| invalid(with_causes(&error)))? {
-        let (_, parsed) = parse_x509_certificate(&certificate)
-            .map_err(|error| invalid(format!("cannot parse the certificate: {error}")))?;
-        if *parsed.public_key().subject_public_key.data == *key.public_key_raw() {
-            let name = parsed.subject().iter_common_name().next();
-            let name = name.and_then(|name| name.as_str().ok()).unwrap_or_default();
-            return Ok((certificate.clone(), name.to_owned()));
+        let summary = CertificateSummary::from_der(&certificate);
+        let summary = summary.ok_or_else(|| invalid("cannot parse the certificate".to_owned()))?;
+        if summary.public_key == key.public_key_raw() {
+            own.push((certificate, summary));
         }
     }
-    Err(invalid("ca.key next to it is the key of another CA".to_owned()))
+    let latest = own.into_iter().max_by_key(|(_, summary)| summary.not_after);
+    latest
+        .map(|(certificate, summary)| (certificate, summary.name))
+        .ok_or_else(|| invalid("ca.key next to it is the key of another CA".to_owned()))
 }
 
 /// Writes the certificate and the key. Without `force`, writes nothing if either file already exists.
@@ -336,28 +448,16 @@ fn write_pair(files: &CertificateFiles, certificate: &str, key: &str, force: boo
             return Err(CertsError::Exists(path.clone()));
         }
     }
-    write_file(&files.key, key, 0o600)?;
-    write_file(&files.certificate, certificate, 0o644)
+    StagedFile::commit(&[
+        StagedFile::new(&files.key, key, 0o600)?,
+        StagedFile::new(&files.certificate, certificate, 0o644)?,
+    ])
 }
 
-/// Deletes any existing file and creates a new one, so that a key never inherits wider permissions from the old file.
-fn write_file(path: &Path, content: &str, mode: u32) -> Result<(), CertsError> {
-    let error = |cause| CertsError::File {
-        action: "write",
+pub(crate) fn file_error(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> CertsError {
+    move |cause| CertsError::File {
+        action,
         path: path.into(),
         cause,
-    };
-    match fs::remove_file(path) {
-        Err(missing) if missing.kind() == io::ErrorKind::NotFound => {}
-        other => other.map_err(error)?,
     }
-    let mut file = fs::OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(mode)
-        .open(path)
-        .map_err(error)?;
-    file.write_all(content.as_bytes())
-        .and_then(|()| file.sync_all())
-        .map_err(error)
 }

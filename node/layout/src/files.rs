@@ -1,11 +1,12 @@
 //! Writes the certificates, tokens and settings of a new cluster.
 
-use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Read, Write};
+use std::net::SocketAddr;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
+use quorum::NodeId;
 use storage::{DirectoryStatus, Store};
 use transport::identity::IdentityError;
 
@@ -19,9 +20,10 @@ pub const SETTINGS_FILE: &str = "synod.toml";
 /// The name of the admin token file.
 pub const TOKEN_FILE: &str = "admin.token";
 
-/// The lifetimes of the CA and of a node's certificate, as with `synod certs`.
-const CA_DAYS: u32 = 3650;
-const NODE_DAYS: u32 = 730;
+/// The default lifetime of a CA.
+pub(crate) const CA_DAYS: u32 = 3650;
+/// The default lifetime of a node's certificate.
+pub const NODE_DAYS: u32 = 730;
 
 /// A layout is invalid, or its files cannot be written.
 #[derive(Debug, thiserror::Error)]
@@ -38,8 +40,41 @@ pub enum LayoutError {
         reason: String,
     },
     /// The directory for the cluster has files.
-    #[error("{} is not empty, and nothing is overwritten: choose another directory", .0.display())]
+    #[error("{} is not empty, and nothing is overwritten: choose another directory, or extend its cluster with --add-node", .0.display())]
     NotEmpty(PathBuf),
+    /// The directory has no CA.
+    #[error("there is no CA in {}: give the directory that `synod init` wrote, with its subdirectory ca/", .0.display())]
+    NoCluster(PathBuf),
+    /// The directory has no node.
+    #[error("there is no node in {}: copy the directories n1, n2, ... back from their machines, without data/", .0.display())]
+    NoNodes(PathBuf),
+    /// The directory lacks this node.
+    #[error("there is no node {node} in {dir}", dir = .0.display(), node = .1)]
+    UnknownNode(PathBuf, NodeId),
+    /// A node does not trust the CA that would issue the certificate.
+    #[error(
+        "{} lacks the CA in ca/, so nodes would reject its certificates: put the cluster's CA back, or first add the new \
+         one to that file (docs/operating/certificates.md)",
+        .0.display()
+    )]
+    UntrustedCa(PathBuf),
+    /// The nodes admit no new node.
+    #[error("self_join.role is not enabled in {}, so a node cannot join by itself: use `synod member add`", .0.display())]
+    NoSelfJoin(PathBuf),
+    /// The hosts of an existing and a new node are of different kinds.
+    #[error(
+        "nodes at {0} and {1} cannot reach each other: use the same IP version, and loopback addresses for all nodes or for none"
+    )]
+    Unreachable(String, String),
+    /// The command was probably repeated.
+    #[error("{dir} was already added for {host}: start that node, or give --base-port to add another on that machine", dir = .0.display(), host = .1)]
+    AlreadyAdded(PathBuf, String),
+    /// The new node's ports are taken or out of range.
+    #[error("another node on that machine uses these ports: choose another --base-port")]
+    NoFreePorts,
+    /// The new node's listen address cannot be derived from a DNS name.
+    #[error("the first node listens only on {0}, so give the new node's IP address instead of its name")]
+    NeedsAddress(SocketAddr),
     /// A certificate cannot be issued or written.
     #[error(transparent)]
     Certificates(#[from] CertsError),
@@ -104,8 +139,7 @@ impl ClusterLayout {
             certificate: dir.join(&node.certificates.certificate),
             key: dir.join(&node.certificates.key),
         };
-        let hosts = BTreeSet::from([node.host.as_str(), "localhost", "127.0.0.1", "::1"].map(str::to_owned));
-        let issued = ca.issue(&self.identity(node)?, &Vec::from_iter(hosts), NODE_DAYS)?;
+        let issued = ca.issue(&self.identity(node)?, &node.certificate_hosts(), NODE_DAYS)?;
         let parent = files.key.parent().unwrap_or(dir);
         DirBuilder::new()
             .recursive(true)

@@ -1,4 +1,4 @@
-//! # `layout`: the members of a new cluster, and the certificates, settings and admin token of each node
+//! # `layout`: the members of a cluster, and the certificates, settings and admin token of each node
 //!
 //! `synod dev`, `init` and `demo` describe their clusters with these types. The crate starts no process and prints
 //! nothing, so tests can use it too.
@@ -6,23 +6,37 @@
 //! * [`certs`]: the certificate authority
 //! * `files`: writes certificates, tokens and directories
 //! * `settings_file`: formats a node's settings
+//! * [`inspect`]: reads a certificate
+//! * `directory`, `addition`, `renewal`: read the directory of an existing cluster, add a node, and renew certificates
+//! * `staged_file`: replaces files atomically
 
+mod addition;
 pub mod certs;
+mod directory;
 mod files;
+pub mod inspect;
+mod renewal;
 mod settings_file;
+mod staged_file;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
-pub use files::{CA_DIR, LayoutError, SETTINGS_FILE, TOKEN_FILE};
+pub use addition::{AddedNode, NewNode};
+pub use directory::{ClusterDirectory, find_previous_certificates};
+pub use files::{CA_DIR, LayoutError, NODE_DAYS, SETTINGS_FILE, TOKEN_FILE};
 use quorum::{Configuration, Incarnation, Member, NodeId, Proposal, Role};
+pub use renewal::{RenewalRequest, RenewedCertificate};
 use settings::{ListenAddresses, PeerCertificateFiles};
 use settings_file::Setting;
 use transport::Identity;
 
 /// The distance between the ports of two nodes on one machine.
 pub const PORTS_PER_NODE: u16 = 10;
+
+/// The reluctance of the nodes outside the home region.
+pub const REMOTE_RELUCTANCE: u32 = 6;
 
 /// The directory with a node's secrets. The systemd unit expects this name, and those of the files in it.
 const CERTIFICATES_DIR: &str = "certificates";
@@ -150,16 +164,49 @@ impl NodeLayout {
         );
     }
 
-    /// Returns the `host:port` of the client port.
-    #[must_use]
-    pub fn client_endpoint(&self) -> String {
-        join_host_port(&self.host, self.listen.clients.port())
+    /// Serves clients over TLS with the node's certificate, and advertises an `https` URL.
+    pub fn enable_client_tls(&mut self) {
+        self.set_server_certificate("client_tls.cert_file", "client_tls.key_file");
+        self.member.client_url = self.client_endpoint();
     }
 
-    /// Returns the `host:port` of the admin port.
+    /// Serves the admin port over TLS with the node's certificate.
+    pub fn enable_admin_tls(&mut self) {
+        self.set_server_certificate("http_tls.cert_file", "http_tls.key_file");
+    }
+
+    /// Returns the `host:port` of the client port, after `https://` if it has TLS.
+    #[must_use]
+    pub fn client_endpoint(&self) -> String {
+        self.format_endpoint("client_tls.cert_file", self.listen.clients)
+    }
+
+    /// Returns the `host:port` of the admin port, after `https://` if it has TLS.
     #[must_use]
     pub fn admin_endpoint(&self) -> String {
-        join_host_port(&self.host, self.listen.http.port())
+        self.format_endpoint("http_tls.cert_file", self.listen.http)
+    }
+
+    fn set_server_certificate(&mut self, certificate_setting: &'static str, key_setting: &'static str) {
+        let [certificate, key] =
+            [&self.certificates.certificate, &self.certificates.key].map(|path| path.display().to_string());
+        self.set(
+            certificate_setting,
+            certificate,
+            "The port accepts only TLS, with this certificate. `synod certs renew` renews it.",
+        );
+        self.set(key_setting, key, "The private key of that certificate.");
+    }
+
+    fn format_endpoint(&self, tls_setting: &str, listen: SocketAddr) -> String {
+        let has_tls = self.settings.iter().any(|setting| setting.key == tls_setting);
+        let scheme = if has_tls { "https://" } else { "" };
+        format!("{scheme}{}", join_host_port(&self.host, listen.port()))
+    }
+
+    fn certificate_hosts(&self) -> Vec<String> {
+        let hosts = BTreeSet::from([self.host.as_str(), "localhost", "127.0.0.1", "::1"]);
+        hosts.into_iter().map(str::to_owned).collect()
     }
 }
 

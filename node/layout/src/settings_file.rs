@@ -7,7 +7,7 @@ use toml::Value;
 
 use super::{ClusterLayout, NodeLayout};
 
-const HEADER: &str = "\
+pub(super) const HEADER: &str = "\
 # The settings of one Synod node. Relative paths start from the directory of this file.
 # docs/reference/settings.md lists all keys, and `synod settings check FILE` validates your changes.
 ";

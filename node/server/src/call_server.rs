@@ -112,6 +112,10 @@ impl CallServer {
                 logs.zone_reports.insert(node, report);
                 CallResponse::ZoneReported
             }
+            CallRequest::ReportTls(report) => {
+                logs.tls_reports.insert(node, report);
+                CallResponse::TlsReported
+            }
             CallRequest::Purges(query) => {
                 let is_trusted = !logs.default.status().is_quarantined();
                 let keyspaces = logs.state.keyspaces().filter(|_| is_trusted).unwrap_or_default();

@@ -15,7 +15,7 @@ use control::comparison::StateReport;
 use control::node_access::{CallKind, TokenReport};
 use control::replicas::PurgeQuery;
 use control::serving::ServingReport;
-use control::verdict::{ReplicaReport, ZoneReport};
+use control::verdict::{ReplicaReport, TlsReport, ZoneReport};
 use quorum::{Incarnation, Member, NodeId, Proposal};
 use serde::{Deserialize, Serialize};
 use settings::{PeerCertificateFiles, Settings};
@@ -61,6 +61,8 @@ pub(crate) enum CallRequest {
     MoveLeader(ForwardedTransfer),
     /// Reports the caller's zone. Sent repeatedly by a member whose entry has another one.
     ReportZone(ZoneReport),
+    /// Reports the caller's expiring certificates or wrong client URL. Sent repeatedly by a member that has any.
+    ReportTls(TlsReport),
     /// Asks which keyspaces are purged. Sent repeatedly by a node with a full disk.
     Purges(PurgeQuery),
     /// Asks whether a named token exists. Sent by a node that cannot catch up in `default`.
@@ -115,6 +117,7 @@ impl CallRequest {
             | Self::Serving(_)
             | Self::Announcements
             | Self::ReportZone(_)
+            | Self::ReportTls(_)
             | Self::Purges(_)
             | Self::Token(_)
             | Self::States(_)
@@ -179,6 +182,8 @@ pub(crate) enum CallResponse {
     LeaderMoved(NodeId),
     /// The responder's verdict uses the reported zone.
     ZoneReported,
+    /// The responder's verdict uses the report about TLS.
+    TlsReported,
     /// The numbers of those requested keyspaces that the responder knows to be purged.
     Purges(BTreeSet<u64>),
     /// What the responder's state says about a token; `None` if it is incomplete or belongs to another cluster.

@@ -22,6 +22,7 @@ use crate::announcements::Announcements;
 use crate::calls::{CallClient, CallRequest, CallResponse, KeyspaceVoters};
 use crate::directory::KeyspaceDirectory;
 use crate::links::to_reports;
+use crate::tls_reports::TlsReports;
 use crate::zone_reports::ZoneReports;
 
 /// The timeout for each step that needs a leader.
@@ -53,6 +54,7 @@ pub(crate) struct ClusterLogs {
     pub(crate) caller: CallClient,
     pub(crate) announcements: Announcements,
     pub(crate) zone_reports: ZoneReports,
+    pub(crate) tls_reports: TlsReports,
 }
 
 /// This node has no complete state of `default`.

@@ -15,7 +15,7 @@ mod audit;
 mod call_access;
 mod call_server;
 mod calls;
-mod certificate_check;
+mod certificates;
 mod cluster_logs;
 mod comparison;
 pub mod directory;
@@ -28,12 +28,12 @@ mod maintenance;
 mod number_file;
 mod options;
 mod peer_port;
-mod renewal;
 mod revoked_nodes;
 mod self_join;
 mod serving_check;
 mod stop;
 mod superseded;
+mod tls_reports;
 mod zone_reports;
 
 use std::sync::Arc;
@@ -55,6 +55,8 @@ use transport::wire::VersionRange;
 
 use crate::admin::assessor::ClusterAssessor;
 use crate::calls::CallClient;
+use crate::certificates::monitor::ExpiryMonitor;
+use crate::certificates::renewal;
 use crate::cluster_logs::ClusterLogs;
 use crate::directory::KeyspaceDirectory;
 use crate::group::{
@@ -66,7 +68,7 @@ use crate::serving_check::{JoinGate, ServingCheck};
 use listeners::ServiceBuilder;
 
 pub use base::failure::FatalError;
-pub use certificate_check::check_certificates;
+pub use certificates::check::{certificate_warnings, check_certificates};
 
 /// How long a stopping node waits for its clients after the leadership transfer, and then for the tasks of its runtime.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -184,9 +186,11 @@ async fn serve(settings: Arc<Settings>, start: StartOptions, stop_signal: stop::
         ports.client_tls.iter().chain(&ports.http_tls).cloned().collect(),
     ));
     let renewals = RenewalMetrics::new(&registry);
+    let (loaded, peer_files) = watch::channel(certified.clone().unwrap_or_default());
     tokio::spawn(renewal::run(
         settings.certificates.clone(),
         certified,
+        loaded,
         transport.clone(),
         renewals.clone(),
         stopping.clone(),
@@ -200,7 +204,16 @@ async fn serve(settings: Arc<Settings>, start: StartOptions, stop_signal: stop::
         caller: CallClient::new(&settings, transport.clone()),
         announcements: announcements::Announcements::default(),
         zone_reports: zone_reports::ZoneReports::default(),
+        tls_reports: tls_reports::TlsReports::default(),
     };
+    let expiry_monitor = ExpiryMonitor {
+        peer: peer_files,
+        ports: [ports.client_tls.clone(), ports.http_tls.clone()],
+        data_dir: settings.data_dir.clone(),
+        metrics: renewals.clone(),
+        logs: logs.clone(),
+    };
+    tokio::spawn(expiry_monitor.run(stopping.clone()));
     tokio::spawn(admin::removal::log_until_dispensable(
         logs.default.clone(),
         logs.directory.clone(),

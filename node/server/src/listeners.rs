@@ -139,7 +139,11 @@ impl ServiceBuilder {
             present: handles.current_state.clone(),
             node: settings.node,
             names: names.clone(),
-            observer: Observer::new(self.logs.caller.clone(), self.logs.zone_reports.clone()),
+            observer: Observer::new(
+                self.logs.caller.clone(),
+                self.logs.zone_reports.clone(),
+                self.logs.tls_reports.clone(),
+            ),
         };
         crate::advertise::start(&settings.advertise, &self.logs, &others);
         let sponsor = self_join::start(settings, &self.logs, &others);

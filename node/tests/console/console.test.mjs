@@ -92,6 +92,21 @@ test("failed links are named and drawn until they work again", async () => {
   await page.context().close();
 });
 
+test("an expiring certificate is named until it is renewed", async () => {
+  const page = await open(demo.page(0));
+  let expiring = [{ level: "warning", nodes: ["eu-west-1-1"], summary: "the peer certificate expires in 9 days" }];
+  const view = await until("the node has a verdict", async () => {
+    const response = await (await fetch(new URL("/v1/cluster", demo.page(0)))).json();
+    return response.verdict?.tolerance?.nodes === 2 && response.members.every(({ up, abstains }) => up && !abstains) && response;
+  });
+  await page.route("**/v1/cluster", (route) => route.fulfill({ json: { ...view, verdict: { ...view.verdict, expiring_certificates: expiring } } }));
+  await says(page, "A certificate expires soon.");
+  await says(page, "On eu-west-1-1, the peer certificate expires in 9 days.");
+  expiring = [];
+  await says(page, "The cluster is healthy.");
+  await page.context().close();
+});
+
 test("a region that is clicked away shows what stops, and the keyboard brings it back", async () => {
   const page = await open(demo.page(2));
   await region(page, "eu-west-1").click({ position: { x: 40, y: 8 } });

@@ -1,5 +1,8 @@
 //! `synod dev`, `synod init` and `synod settings check`, as a new user runs them.
 
+mod directory;
+mod tls_cluster;
+
 use std::fs::{self, File};
 use std::net::TcpListener;
 use std::path::Path;
@@ -70,6 +73,12 @@ fn run_json(dir: &Path, line: &str, code: i32) -> Value {
 fn assert_fails(dir: &Path, line: &str, code: i32, part: &str) {
     let error = run(dir, line, code).read("stderr");
     assert!(error.contains(part), "{line}: {error}");
+}
+
+/// Returns a loopback address that only this process uses, on which the nodes' ranges of ports are free.
+fn private_host() -> String {
+    let [_, high, middle, low] = std::process::id().to_be_bytes();
+    format!("127.{}.{middle}.{low}", 128 + high)
 }
 
 fn dev_command() -> String {
@@ -153,9 +162,7 @@ fn a_refused_start_says_what_to_do_and_writes_nothing() {
 fn the_printed_commands_bootstrap_restart_and_replace_a_lost_disk() {
     let temporary = tempfile::tempdir().expect("a directory");
     let dir = temporary.path();
-    // The nodes need a range of ports, which is free on a loopback address that only this process uses.
-    let [_, high, middle, low] = std::process::id().to_be_bytes();
-    let host = format!("127.{}.{middle}.{low}", 128 + high);
+    let host = private_host();
     let init =
         format!("synod init shop --base-port 9700 --survive region --node {host},us --node {host},eu --node {host},ap");
     let report = run_json(dir, &init, 0);

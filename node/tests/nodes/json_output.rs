@@ -61,6 +61,7 @@ const CASES: &str = "\
 1 /risks            certs ca --dir other --cluster shop
 0 /key              certs node --dir other --cluster shop --node 1 --region a
 0 /key              certs client --dir other --cluster shop --name app
+0 /nodes/0/key      certs renew --dir other
 0 /recipient        backup keygen --out backup.key
 1 /risks            backup list
 1 /risks            backup verify

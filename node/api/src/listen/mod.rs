@@ -26,6 +26,7 @@ mod tenant_list;
 mod tenants;
 pub mod tls;
 mod traffic;
+mod used_certificates;
 
 use std::future::Future;
 use std::io;
@@ -59,6 +60,7 @@ pub use rejection_metrics::{RejectReason, RejectionCounter, RejectionMetrics};
 pub use socket::ClientSocket;
 pub use tls::{PortTls, TlsError, TlsLoadError};
 pub use traffic::{TrafficCounter, TrafficMetrics};
+pub use used_certificates::PortCertificates;
 
 /// The length of the accept queue. It is long because all clients of a cluster may reconnect at once. The kernel may
 /// cap it (`net.core.somaxconn`).

@@ -28,6 +28,7 @@ use x509_parser::prelude::{FromDer, GeneralName};
 use super::client_validity::{ClientValidity, InvalidCertificateError};
 use super::tenant_list::TenantList;
 use super::tenants::{KeyspaceCaDirectory, KeyspaceCas, unexpired_certificates};
+use super::used_certificates::{ClientCertificates, PortCertificates};
 use super::{CrlError, RejectReason, client_verifier, find_subdomain};
 use crate::context::{CertificateName, TlsHandshake};
 use crate::edge::keyspace_selector::KeyspaceResolver;
@@ -222,6 +223,7 @@ pub struct PortTls {
     files: PortTlsSettings,
     protocols: Protocols,
     keyspace_source: KeyspaceSource,
+    clients: ClientCertificates,
     tenants: Option<Arc<KeyspaceCaDirectory>>,
     configs: watch::Sender<Arc<ServerConfigs>>,
     revoked_nodes: watch::Sender<Arc<RevokedNodes>>,
@@ -268,6 +270,7 @@ impl PortTls {
             files,
             protocols,
             keyspace_source: KeyspaceSource::Domain(None),
+            clients: ClientCertificates::default(),
             tenants,
             configs: watch::Sender::new(Arc::new(configs)),
             revoked_nodes: watch::Sender::default(),
@@ -419,6 +422,19 @@ impl PortTls {
         }
     }
 
+    /// Returns the certificates that are in use, which may be older than the files.
+    #[must_use]
+    pub fn certificates(&self) -> PortCertificates {
+        let contents = self.configs().contents.clone();
+        let keyspaces = contents.keyspaces.by_keyspace.into_iter();
+        PortCertificates {
+            chain: contents.certificate,
+            trusted: contents.ca,
+            keyspaces: keyspaces.filter_map(|(name, ca)| Some((name, ca.ok()?))).collect(),
+            clients: self.clients.list(),
+        }
+    }
+
     fn configs(&self) -> Arc<ServerConfigs> {
         self.configs.borrow().clone()
     }
@@ -439,7 +455,16 @@ impl PortTls {
         let chain = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
         let (expires_at, node) = (chain_expiry(&chain), NodeCertificate::from_chain(&chain).ok());
         let mut nodes = self.revoked_nodes.subscribe();
+        let name = name(stream).map(|name| name.0).unwrap_or_default();
+        let tenant = keyspace
+            .clone()
+            .filter(|name| configs.borrow().keyspaces.contains_key(name));
+        let connection = chain
+            .first()
+            .zip(expires_at)
+            .map(|(leaf, expires_at)| self.clients.record(tenant, name.clone(), leaf, expires_at));
         let rejected = async move {
+            let _connection = connection;
             let is_revoked = |revoked: &Arc<RevokedNodes>| node.as_ref().is_some_and(|node| revoked.contains(node));
             loop {
                 tokio::select! {
@@ -454,7 +479,6 @@ impl PortTls {
                 }
             }
         };
-        let name = name(stream).map(|name| name.0).unwrap_or_default();
         ClientValidity::new(client, name, expires_at, rejected)
     }
 

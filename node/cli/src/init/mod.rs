@@ -1,8 +1,10 @@
 //! `synod init`: writes a directory for each node of a new cluster.
 //!
+//! * [`add_node`]: one more node for an existing cluster
 //! * [`node_spec`]: the value of `--node`
 //! * [`report`]: what the cluster survives, and how to start it
 
+mod add_node;
 mod node_spec;
 mod report;
 #[cfg(test)]
@@ -15,7 +17,7 @@ use std::process::ExitCode;
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser, TypedValueParser};
-use layout::{ClusterLayout, NodeLayout, Ports};
+use layout::{ClusterLayout, NodeLayout, Ports, REMOTE_RELUCTANCE};
 use quorum::NodeId;
 use quorum::goal::{SurvivalGoal, Survive};
 use quorum::latency::RoundTrips;
@@ -25,10 +27,7 @@ use crate::output::{exit_code, invalid_usage, print_result};
 use node_spec::NodeSpec;
 use report::InitReport;
 
-/// The reluctance of the nodes outside the home region.
-const REMOTE_RELUCTANCE: u32 = 6;
-
-/// Writes the certificates and settings of a new cluster
+/// Writes the certificates and settings of a new cluster, or of one more node
 ///
 /// Each node gets a directory with its certificate, its settings and the admin token. The CA's key is kept apart. The
 /// command prints what the cluster will survive and how to start each node. It overwrites nothing, and contacts no
@@ -36,17 +35,25 @@ const REMOTE_RELUCTANCE: u32 = 6;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  synod init shop --node 10.1.0.1,us-east-1 --node 10.2.0.1,eu-west-1 --node 10.3.0.1,ap-northeast-1
+  synod init shop --tls --node 10.1.0.1,us-east-1 --node 10.2.0.1,eu-west-1 --node 10.3.0.1,ap-northeast-1
+  synod init shop --add-node 10.4.0.1,us-west-2
   synod init shop --survive zone --node db1,eu-west-1,a --node db2,eu-west-1,b --node db3,eu-west-1,c
   synod init test --base-port 23790 --node localhost,us --node localhost,eu --node localhost,ap
 
-Exit codes: 0 success; 1 the directory is not empty or cannot be written; 2 invalid usage.")]
+Exit codes: 0 success; 1 the directory is not empty or cannot be written, or the node cannot be added; 2 invalid usage.")]
 pub(super) struct Arguments {
     /// The name of the cluster
     cluster: String,
     /// A node: the host name or IP address at which the others reach it, its region, and its zone; repeat for each node
-    #[arg(long = "node", value_name = "HOST,REGION[,ZONE]", required = true, value_parser = NodeSpec::parse)]
+    #[arg(long = "node", value_name = "HOST,REGION[,ZONE]", required_unless_present = "add_node", value_parser = NodeSpec::parse)]
     nodes: Vec<NodeSpec>,
+    /// Enables TLS on the client port and the admin port, and advertises https URLs
+    #[arg(long)]
+    tls: bool,
+    /// Adds a node to the directory of an existing cluster, with the settings of the others. It joins when it starts
+    #[arg(long, value_name = "HOST,REGION[,ZONE]", value_parser = NodeSpec::parse)]
+    #[arg(conflicts_with_all = ["nodes", "tls", "survive", "home", "ipv6"])]
+    add_node: Option<NodeSpec>,
     /// Derives a quorum system that survives the loss of any one zone, or of any one region [default: majority quorums]
     #[arg(long, value_name = "DOMAIN")]
     #[arg(value_parser = PossibleValuesParser::new(["zone", "region"]).try_map(|text| text.parse::<Survive>()))]
@@ -54,7 +61,7 @@ pub(super) struct Arguments {
     /// The preferred region of the leader [default: with --survive, that of the first node]
     #[arg(long, value_name = "REGION")]
     home: Option<String>,
-    /// The output directory, which must be new or empty [default: the name of the cluster]
+    /// The output directory, which must be new or empty except with --add-node [default: the name of the cluster]
     #[arg(long, value_name = "DIR", value_parser = NonEmptyStringValueParser::new())]
     dir: Option<String>,
     /// The client port; the admin port and the peer port follow it. Each further node on a host adds 10 to its ports
@@ -67,6 +74,9 @@ pub(super) struct Arguments {
 }
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
+    if let Some(spec) = &arguments.add_node {
+        return exit_code("init", add_node::run(arguments, spec));
+    }
     match arguments.plan() {
         Ok(layout) => exit_code("init", write(arguments, &layout)),
         Err(error) => invalid_usage("init", error),
@@ -138,6 +148,10 @@ impl Arguments {
         let mut node = NodeLayout::new(NodeId(index as u64 + 1), &spec.region, &spec.host, ports.on(ip));
         node.member.zone.clone_from(&spec.zone);
         node.require_token();
+        if self.tls {
+            node.enable_client_tls();
+            node.enable_admin_tls();
+        }
         node.set(
             "self_join.role",
             "voter",

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use layout::certs::CertificateFiles;
-use layout::{CA_DIR, ClusterLayout, SETTINGS_FILE, TOKEN_FILE};
+use layout::{CA_DIR, ClusterLayout, NodeLayout, SETTINGS_FILE, TOKEN_FILE};
 use quorum::goal::Survive;
 use quorum::resilience::FailureDomain;
 use quorum::{Configuration, Phase};
@@ -25,6 +25,8 @@ pub(super) struct InitReport {
     system: String,
     survives: Tolerance,
     warnings: Vec<String>,
+    tls: bool,
+    ca_file: PathBuf,
     ca_key_file: PathBuf,
     token_file: PathBuf,
     bootstrap_until: String,
@@ -45,7 +47,7 @@ struct Tolerance {
 }
 
 #[derive(Debug, Serialize)]
-struct NodeReport {
+pub(super) struct NodeReport {
     name: String,
     host: String,
     region: String,
@@ -57,25 +59,44 @@ struct NodeReport {
     command: String,
 }
 
+impl NodeReport {
+    /// `flags` are appended to the start command.
+    pub(super) fn new(node: &NodeLayout, directory: PathBuf, flags: &str) -> NodeReport {
+        NodeReport {
+            name: node.member.name.clone(),
+            host: node.host.clone(),
+            region: node.member.region.clone(),
+            zone: node.member.zone.clone(),
+            peer_address: node.member.address.clone(),
+            client_endpoint: node.client_endpoint(),
+            admin_endpoint: node.admin_endpoint(),
+            command: format!(
+                "synod start --settings {}{flags}",
+                quote(&directory.join(SETTINGS_FILE))
+            ),
+            directory,
+        }
+    }
+}
+
+impl fmt::Display for NodeReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (directory, region, address) = (self.directory.display(), &self.region, &self.peer_address);
+        writeln!(f, "  # {directory} in {region}; peers connect to {address} (UDP)")?;
+        write!(f, "  {}", self.command)
+    }
+}
+
 impl InitReport {
     pub(super) fn new(arguments: &Arguments, layout: &ClusterLayout, now: OffsetDateTime) -> Result<InitReport> {
         let (configuration, root) = (layout.validate()?, arguments.directory());
         let bootstrap_until = format_timestamp(now + BOOTSTRAP_WINDOW);
-        let nodes = layout.nodes.iter().map(|node| {
-            let directory = root.join(&node.member.name);
-            let settings = quote(&directory.join(SETTINGS_FILE));
-            NodeReport {
-                name: node.member.name.clone(),
-                host: node.host.clone(),
-                region: node.member.region.clone(),
-                zone: node.member.zone.clone(),
-                directory,
-                peer_address: node.member.address.clone(),
-                client_endpoint: node.client_endpoint(),
-                admin_endpoint: node.admin_endpoint(),
-                command: format!("synod start --settings {settings} --bootstrap={bootstrap_until}"),
-            }
-        });
+        let flags = format!(" --bootstrap={bootstrap_until}");
+        let nodes = layout
+            .nodes
+            .iter()
+            .map(|node| NodeReport::new(node, root.join(&node.member.name), &flags));
+        let ca = CertificateFiles::for_ca(&root.join(CA_DIR));
         let goal_command = arguments.survive.zip(arguments.home()).map(|(survive, home)| {
             let risk = if survive == Survive::Zone {
                 " --accept-risk one-region"
@@ -90,7 +111,9 @@ impl InitReport {
             system: layout.system.clone(),
             survives: Tolerance::of(&configuration)?,
             warnings: list_warnings(arguments, &configuration, is_local),
-            ca_key_file: CertificateFiles::for_ca(&root.join(CA_DIR)).key,
+            tls: arguments.tls,
+            ca_file: ca.certificate,
+            ca_key_file: ca.key,
             token_file: root.join(TOKEN_FILE),
             nodes: nodes.collect(),
             bootstrap_until,
@@ -125,13 +148,7 @@ impl fmt::Display for InitReport {
             )?;
         }
         for node in &self.nodes {
-            let directory = node.directory.display();
-            writeln!(
-                f,
-                "  # {directory} in {}; peers connect to {} (UDP)",
-                node.region, node.peer_address
-            )?;
-            writeln!(f, "  {}", node.command)?;
+            writeln!(f, "{node}")?;
         }
         writeln!(
             f,
@@ -139,13 +156,22 @@ impl fmt::Display for InitReport {
              give a later deadline.",
             BOOTSTRAP_WINDOW.whole_hours()
         )?;
+        self.write_usage(f)
+    }
+}
+
+impl InitReport {
+    /// Writes the commands that use the running cluster.
+    fn write_usage(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let admin: Vec<&str> = self.nodes.iter().map(|node| node.admin_endpoint.as_str()).collect();
         let clients: Vec<&str> = self.nodes.iter().map(|node| node.client_endpoint.as_str()).collect();
         let first = &self.nodes[0];
-        let token = std::path::absolute(&self.token_file).unwrap_or_else(|_| self.token_file.clone());
+        let [token, ca] =
+            [&self.token_file, &self.ca_file].map(|file| std::path::absolute(file).unwrap_or_else(|_| file.clone()));
+        let scheme = if self.tls { "" } else { "http://" };
         writeln!(
             f,
-            "\nThen open the console at http://{}/, or run:",
+            "\nThen open the console at {scheme}{}/, or run:",
             first.admin_endpoint
         )?;
         writeln!(
@@ -155,12 +181,21 @@ impl fmt::Display for InitReport {
             quote(&token)
         )?;
         writeln!(f, "  export SYNOD_CLIENT_ENDPOINTS={}", quote(&clients.join(",")))?;
+        if self.tls {
+            writeln!(f, "  export ETCDCTL_CACERT={}", quote(&ca))?;
+        }
         writeln!(f, "  synod status")?;
         write!(
             f,
             "  etcdctl --endpoints {} put hello world",
             quote(&first.client_endpoint)
         )?;
+        if self.tls {
+            write!(f, "\n\nTo make clients log in:")?;
+            for command in ["user add root", "user grant-role root root", "auth enable"] {
+                write!(f, "\n  etcdctl --endpoints {} {command}", quote(&first.client_endpoint))?;
+            }
+        }
         if let Some(command) = &self.goal_command {
             write!(
                 f,
@@ -233,10 +268,12 @@ fn list_warnings(arguments: &Arguments, configuration: &Configuration, is_local:
             Vec::from_iter(names).join(" and ")
         ));
     }
-    if !is_local {
+    if !is_local && arguments.tls {
+        warnings.push("clients need no login until you enable authentication (docs/operating/security.md)".to_owned());
+    } else if !is_local {
         warnings.push(
             "the client port and the admin port are plaintext on all interfaces, and clients need no login: \
-             restrict them (docs/operating/security.md)"
+             use --tls, and restrict them (docs/operating/security.md)"
                 .to_owned(),
         );
     }

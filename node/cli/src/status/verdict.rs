@@ -4,10 +4,10 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use client::survey::availability::Availability;
 use client::survey::keyspaces::{GOAL_UNMET, KeyspaceHealth, KeyspaceSummary};
 use client::survey::verdict::VerdictError;
-use control::verdict::{Compliance, LinkVerdict, State, Verdict};
+use control::verdict::{Compliance, ExpiryLevel, LinkVerdict, State, Verdict};
 use quorum::{Member, NodeId};
 
-/// Returns the first line, and the lines on links and zones. `availability` must describe the same verdict.
+/// Returns the first line, and the lines on links, certificates and zones. `availability` must describe the same verdict.
 pub(super) fn summary(
     availability: &Availability,
     verdict: Result<&Verdict, &VerdictError>,
@@ -29,6 +29,7 @@ pub(super) fn summary(
     };
     let text = line + &describe_links(&verdict.failed_links);
     let text = describe_diverged(verdict).fold(text, |text, line| format!("{text}\n{line}"));
+    let text = text + &describe_tls(verdict);
     let mismatches = verdict.zone_mismatches.iter();
     mismatches.fold(text, |text, mismatch| format!("{text}\nZONE MISMATCH: {mismatch}"))
 }
@@ -42,6 +43,33 @@ fn describe_diverged(verdict: &Verdict) -> impl Iterator<Item = String> {
             keyspace.mismatch.as_ref()?
         ))
     })
+}
+
+/// Returns an extra line for each expiring certificate and each wrong client URL.
+fn describe_tls(verdict: &Verdict) -> String {
+    let mut text = String::new();
+    for certificate in &verdict.expiring_certificates {
+        let state = if certificate.level == ExpiryLevel::Expired {
+            "EXPIRED"
+        } else {
+            "EXPIRING"
+        };
+        text += &format!(
+            "\nCERTIFICATE {state} on {}: {}",
+            certificate.nodes.join(", "),
+            certificate.summary
+        );
+    }
+    if !text.is_empty() {
+        text += "\nTo renew certificates, see `synod certs renew --help` and docs/operating/certificates.md";
+    }
+    for url in &verdict.url_mismatches {
+        text += &format!(
+            "\nWARNING: {0} advertises {1}, but its port requires TLS. Run: synod member update {0} --client-url {2}",
+            url.name, url.advertised, url.expected
+        );
+    }
+    text
 }
 
 /// Returns the end of the first line, and one more line for each failed link.

@@ -1,11 +1,11 @@
-//! Metrics for certificate reloads.
+//! Metrics for certificate reloads and expiry.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use prometheus::{IntCounter, IntGauge, Registry};
+use prometheus::{IntCounter, IntGauge, IntGaugeVec, Registry};
 
-use super::{counters, gauge};
+use super::{counters, gauge, gauges};
 
 /// Counts changes of the certificate files. Cheap to clone.
 #[derive(Clone)]
@@ -13,6 +13,9 @@ pub struct RenewalMetrics {
     ok: IntCounter,
     failed: IntCounter,
     stale: IntGauge,
+    levels: IntGaugeVec,
+    /// The labels that `levels` has had.
+    kinds: Arc<Mutex<BTreeSet<&'static str>>>,
     /// The certificates whose files are currently unusable.
     broken: Arc<Mutex<BTreeSet<String>>>,
 }
@@ -35,7 +38,25 @@ impl RenewalMetrics {
                 "synod_tls_certificate_stale",
                 "Whether certificate files have changed and are unusable, so that a restart would fail.",
             ),
+            levels: gauges(
+                registry,
+                "synod_tls_certificate_expiry_level",
+                "How urgent a renewal is: 0 not due, 1 warning, 2 critical, 3 expired.",
+                &["cert"],
+            ),
+            kinds: Arc::default(),
             broken: Arc::default(),
+        }
+    }
+
+    /// Exports the expiry level of each kind of certificate. A kind that is no longer in use returns to 0.
+    pub fn set_expiry_levels(&self, levels: &BTreeMap<&'static str, i64>) {
+        let mut kinds = self.kinds.lock().unwrap_or_else(PoisonError::into_inner);
+        kinds.extend(levels.keys().copied());
+        for kind in kinds.iter() {
+            self.levels
+                .with_label_values(&[*kind])
+                .set(levels.get(kind).copied().unwrap_or(0));
         }
     }
 

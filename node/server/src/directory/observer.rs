@@ -19,6 +19,7 @@ use transport::{Link, PeerAddress};
 use super::{AdminState, KeyspaceDirectory};
 use crate::calls::{CallClient, CallRequest, CallResponse};
 use crate::links::to_reports;
+use crate::tls_reports::TlsReports;
 use crate::zone_reports::ZoneReports;
 
 /// The first wire version that answers [`CallRequest::Reports`].
@@ -48,6 +49,7 @@ pub(crate) struct Observer {
     /// `None` in tests without a transport.
     caller: Option<CallClient>,
     zone_reports: ZoneReports,
+    tls_reports: TlsReports,
     fetched: tokio::sync::Mutex<Option<(Instant, RemoteLogs)>>,
     tolerances: Mutex<ToleranceCache>,
 }
@@ -110,6 +112,7 @@ impl AdminState {
             assumed_down: BTreeSet::new(),
             failed_links: find_failed(&to_reports(&self.links())),
             zone_reports: others.observer.zone_reports.list(),
+            tls: others.observer.tls_reports.observe(),
             logs,
         })
     }
@@ -144,10 +147,11 @@ impl AdminState {
 }
 
 impl Observer {
-    pub(crate) fn new(caller: CallClient, zone_reports: ZoneReports) -> Arc<Observer> {
+    pub(crate) fn new(caller: CallClient, zone_reports: ZoneReports, tls_reports: TlsReports) -> Arc<Observer> {
         Arc::new(Observer {
             caller: Some(caller),
             zone_reports,
+            tls_reports,
             ..Observer::default()
         })
     }

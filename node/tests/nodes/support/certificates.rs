@@ -69,3 +69,18 @@ pub(crate) fn issue_intermediate(parent: &Path, directory: &Path, seconds: i64) 
     fs::write(&files.key, key.serialize_pem()).expect("written");
     files
 }
+
+/// Writes a client's certificate that has been valid for years, and expires in `days`, into the CA's `directory`.
+pub(crate) fn issue_old_client(directory: &Path, name: &str, days: i64) {
+    let mut params = CertificateParams::default();
+    params.distinguished_name.push(rcgen::DnType::CommonName, name);
+    params.is_ca = IsCa::ExplicitNoCa;
+    params.not_after = OffsetDateTime::now_utc() + Duration::days(days);
+    let (key, files) = (
+        KeyPair::generate().expect("a key"),
+        CertificateFiles::for_client(directory, name),
+    );
+    let certificate = params.signed_by(&key, &issuer(directory)).expect("signed");
+    fs::write(&files.certificate, certificate.pem()).expect("written");
+    fs::write(&files.key, key.serialize_pem()).expect("written");
+}

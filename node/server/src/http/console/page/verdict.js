@@ -111,9 +111,21 @@ function zoneWarnings(view) {
   }));
 }
 
+function tlsWarnings({ verdict }) {
+  const expiring = (verdict?.expiring_certificates ?? []).map(({ level, nodes, summary }) => ({
+    title: level === "expired" ? "A certificate has expired." : "A certificate expires soon.",
+    text: `On ${list(nodes)}, ${summary}. Renew it.`,
+  }));
+  const urls = (verdict?.url_mismatches ?? []).map(({ name, advertised, expected }) => ({
+    title: "A node advertises a wrong client URL.",
+    text: `${name} advertises ${advertised}, but its port requires TLS. Run: synod member update ${name} --client-url ${expected}`,
+  }));
+  return [...expiring, ...urls];
+}
+
 export function showVerdict(root, view) {
   const health = assessHealth(view);
-  const warnings = [...mismatchWarnings(view), ...linkWarnings(view), ...zoneWarnings(view), ...backupWarnings(view), ...goalWarnings(view), ...placementWarnings(view)];
+  const warnings = [...mismatchWarnings(view), ...tlsWarnings(view), ...linkWarnings(view), ...zoneWarnings(view), ...backupWarnings(view), ...goalWarnings(view), ...placementWarnings(view)];
   // A problem with writes or votes is more urgent, and keeps the headline.
   const { level, title, text } = health.level === "good" && warnings.length ? { ...health, level: "warn", title: warnings[0].title } : health;
   const notes = warnings.map((warning) => html("p", { class: "warn" }, warning.text));

@@ -14,12 +14,12 @@ use tracing::{info, warn};
 use transport::{Credentials, Transport, TransportError};
 
 /// The contents of the CA certificate, certificate and key files.
-pub(super) type CertificateContents = Result<[Vec<u8>; 3], ReadError>;
+pub(crate) type CertificateContents = Result<[Vec<u8>; 3], ReadError>;
 
 /// A certificate file that cannot be read. The I/O error is stored as text, so that two results can be compared.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{path}: {reason}")]
-pub(super) struct ReadError {
+pub(crate) struct ReadError {
     path: PathBuf,
     reason: String,
 }
@@ -34,10 +34,11 @@ enum ReloadError {
 }
 
 /// Watches the files until `stop` becomes true. `seen` is the content that the files had just before the current
-/// certificate was loaded.
-pub(super) async fn run(
+/// certificate was loaded. `loaded` receives the content that is in use after each renewal.
+pub(crate) async fn run(
     files: PeerCertificateFiles,
     seen: CertificateContents,
+    loaded: watch::Sender<[Vec<u8>; 3]>,
     transport: Transport,
     metrics: RenewalMetrics,
     stop: watch::Receiver<bool>,
@@ -49,7 +50,9 @@ pub(super) async fn run(
             .and_then(|[authority, certificate, key]| {
                 let [ca, leaf, secret] = &paths;
                 let credentials = Credentials::read((ca, &authority), (leaf, &certificate), (secret, &key));
-                Ok(transport.renew(credentials?)?)
+                let expiry = transport.renew(credentials?)?;
+                loaded.send_replace([authority, certificate, key]);
+                Ok(expiry)
             });
         metrics.changed(renewed.is_ok());
         match renewed {
@@ -77,7 +80,7 @@ fn format_date(seconds: i64) -> String {
 }
 
 /// Reads the current contents of the files.
-pub(super) async fn content(files: &PeerCertificateFiles) -> CertificateContents {
+pub(crate) async fn content(files: &PeerCertificateFiles) -> CertificateContents {
     let mut read = [Vec::new(), Vec::new(), Vec::new()];
     for (path, bytes) in paths(files).iter().zip(&mut read) {
         let there = tokio::fs::read(path).await;

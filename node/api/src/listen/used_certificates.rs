@@ -1,0 +1,87 @@
+//! The certificates that a port and its clients use, so that the node can warn before they expire.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use rustls_pki_types::CertificateDer;
+use tokio::time::Instant;
+
+/// A port remembers at most this many clients.
+const MAX_CLIENTS: usize = 1024;
+
+/// How long a client is remembered without a connection. This covers a daily job.
+const CLIENT_MAX_AGE: Duration = Duration::from_secs(25 * 3600);
+
+/// The certificates that a port has loaded or accepted.
+pub struct PortCertificates {
+    /// The server's chain, in PEM.
+    pub chain: Vec<u8>,
+    /// The CAs of clients, in PEM; empty if there are none.
+    pub trusted: Vec<u8>,
+    /// The keyspaces with their own CAs, in PEM.
+    pub keyspaces: Vec<(String, Vec<u8>)>,
+    /// The newest certificate of each recent client.
+    pub clients: Vec<Arc<CertificateDer<'static>>>,
+}
+
+/// The newest certificate of each recent client. Clones share the same data.
+#[derive(Clone, Default)]
+pub(super) struct ClientCertificates(Arc<Mutex<Clients>>);
+
+/// The clients by tenant and common name.
+type Clients = BTreeMap<(Option<String>, String), Client>;
+
+struct Client {
+    certificate: Arc<CertificateDer<'static>>,
+    expires_at: i64,
+    last_seen: Instant,
+    /// Each open connection holds a clone.
+    connections: Arc<()>,
+}
+
+impl ClientCertificates {
+    /// Records a connection, which counts as open until the result is dropped.
+    pub(super) fn record(
+        &self,
+        tenant: Option<String>,
+        name: String,
+        certificate: &CertificateDer<'static>,
+        expires_at: i64,
+    ) -> Arc<()> {
+        let mut clients = self.lock();
+        let client = clients.entry((tenant, name)).or_insert_with(|| Client {
+            certificate: Arc::new(certificate.clone()),
+            expires_at,
+            last_seen: Instant::now(),
+            connections: Arc::default(),
+        });
+        if expires_at > client.expires_at {
+            (client.certificate, client.expires_at) = (Arc::new(certificate.clone()), expires_at);
+        }
+        client.last_seen = Instant::now();
+        let connection = client.connections.clone();
+        if clients.len() > MAX_CLIENTS {
+            let oldest = clients.iter().min_by_key(|(_, client)| client.last_seen);
+            if let Some(key) = oldest.map(|(key, _)| key.clone()) {
+                clients.remove(&key);
+            }
+        }
+        connection
+    }
+
+    pub(super) fn list(&self) -> Vec<Arc<CertificateDer<'static>>> {
+        let mut clients = self.lock();
+        clients.retain(|_, client| {
+            if Arc::strong_count(&client.connections) > 1 {
+                client.last_seen = Instant::now();
+            }
+            client.last_seen.elapsed() < CLIENT_MAX_AGE
+        });
+        clients.values().map(|client| client.certificate.clone()).collect()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Clients> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

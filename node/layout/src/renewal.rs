@@ -1,0 +1,121 @@
+//! Renews the certificates in a cluster's directory.
+
+use std::collections::BTreeSet;
+
+use quorum::NodeId;
+
+use crate::certs::CertificateFiles;
+use crate::directory::read_certificate;
+use crate::files::CA_DAYS;
+use crate::staged_file::StagedFile;
+use crate::{ClusterDirectory, LayoutError};
+
+/// How many of the last added nodes are looked for.
+const MAX_MISSING_NODES: usize = 64;
+
+/// What to renew.
+#[derive(Clone, Debug)]
+pub struct RenewalRequest {
+    /// The nodes; all if this is empty.
+    pub nodes: BTreeSet<NodeId>,
+    /// Host names and IP addresses in addition to the present ones.
+    pub hosts: Vec<String>,
+    /// The lifetime of the nodes' certificates.
+    pub days: u32,
+    /// Whether to extend the CA's certificate too.
+    pub extends_ca: bool,
+}
+
+/// A certificate and key that were replaced.
+#[derive(Clone, Debug)]
+pub struct RenewedCertificate {
+    /// The node.
+    pub node: NodeId,
+    /// The files.
+    pub files: CertificateFiles,
+    /// The host names and IP addresses in the certificate.
+    pub hosts: Vec<String>,
+}
+
+impl ClusterDirectory {
+    /// Gives nodes new keys, and certificates with their present names. No file is replaced until all new ones are
+    /// written. The old keys are not read, so repeating an interrupted renewal completes it.
+    pub fn renew(&mut self, request: &RenewalRequest) -> Result<Vec<RenewedCertificate>, LayoutError> {
+        let known = self.nodes_with_certificates();
+        if known.is_empty() {
+            return Err(LayoutError::NoNodes(self.root.clone()));
+        }
+        if let Some(node) = request.nodes.difference(&known).next() {
+            return Err(LayoutError::UnknownNode(self.root.clone(), *node));
+        }
+        let (mut staged, mut renewed) = (Vec::new(), Vec::new());
+        if request.extends_ca {
+            let bundle = self.ca.extend(CA_DAYS.max(request.days + 1))?;
+            staged.push(StagedFile::replacing(
+                &CertificateFiles::for_ca(&self.ca_dir).certificate,
+                bundle,
+                0o644,
+            )?);
+        }
+        let nodes = if request.nodes.is_empty() {
+            &known
+        } else {
+            &request.nodes
+        };
+        for node in nodes {
+            renewed.extend(self.stage_renewal(*node, request, &mut staged)?);
+        }
+        StagedFile::commit(&staged)?;
+        Ok(renewed)
+    }
+
+    /// Returns the nodes that `synod init` has written, and whose directories were moved away or deleted.
+    pub fn find_missing_nodes(&self) -> Result<BTreeSet<NodeId>, LayoutError> {
+        let mut nodes = self.initial_nodes();
+        if let Some((initial, added)) = nodes.last().copied().zip(self.last_added_node()?) {
+            // Numbers that were assigned by hand may leave a large gap.
+            nodes.extend((initial.0..=added.0).rev().take(MAX_MISSING_NODES).map(NodeId));
+        }
+        Ok(&nodes - &self.nodes_with_certificates())
+    }
+
+    pub(crate) fn nodes_with_certificates(&self) -> BTreeSet<NodeId> {
+        self.node_dirs.keys().chain(&self.issued).copied().collect()
+    }
+
+    fn stage_renewal(
+        &self,
+        node: NodeId,
+        request: &RenewalRequest,
+        staged: &mut Vec<StagedFile>,
+    ) -> Result<Vec<RenewedCertificate>, LayoutError> {
+        let mut places = Vec::new();
+        if let Some(dir) = self.node_dirs.get(&node) {
+            let (path, bundle) = self.updated_trust(dir)?;
+            staged.push(StagedFile::replacing(&path, &bundle, 0o644)?);
+            places.push(CertificateFiles::in_node_dir(dir));
+        }
+        if self.issued.contains(&node) {
+            places.push(CertificateFiles::for_node(&self.ca_dir, node));
+        }
+        let read = places
+            .iter()
+            .map(|files| read_certificate(&files.certificate, self.ca.cluster(), node));
+        let (identities, previous): (Vec<_>, Vec<_>) = read.collect::<Result<Vec<_>, _>>()?.into_iter().unzip();
+        // The node may be using either certificate.
+        let hosts = previous.iter().flat_map(|old| &old.hosts).chain(&request.hosts);
+        let hosts = Vec::from_iter(BTreeSet::from_iter(hosts.cloned()));
+        let issued = self.ca.reissue(&identities[0], &hosts, request.days, &previous)?;
+        let mut renewed = Vec::new();
+        for files in places {
+            staged.push(StagedFile::replacing(&files.key, &issued.key, 0o600)?);
+            staged.push(StagedFile::replacing(&files.certificate, &issued.certificate, 0o644)?);
+            renewed.push(RenewedCertificate {
+                node,
+                files,
+                hosts: hosts.clone(),
+            });
+        }
+        Ok(renewed)
+    }
+}

@@ -1,0 +1,158 @@
+//! `synod init --add-node` and `synod certs renew` on a directory, without running nodes.
+
+use std::os::unix::fs::PermissionsExt;
+
+use layout::certs::CertificateAuthority;
+use layout::inspect::CertificateSummary;
+use serde_json::json;
+
+use super::*;
+
+const RENEW: &str = "synod certs renew --dir shop";
+const FIRST: &str = "shop/n1/certificates/node.pem";
+
+fn init() -> tempfile::TempDir {
+    let dir = tempfile::tempdir().expect("a directory");
+    run(
+        dir.path(),
+        "synod init shop --tls --home us --node a.example,us --node b.example,eu",
+        0,
+    );
+    dir
+}
+
+fn read(dir: &Path, file: &str) -> String {
+    fs::read_to_string(dir.join(file)).expect(file)
+}
+
+fn inspect(dir: &Path, file: &str) -> CertificateSummary {
+    CertificateSummary::from_pem(read(dir, file).as_bytes()).remove(0)
+}
+
+fn assert_usable(dir: &Path, node: &str) {
+    let report = run_json(dir, &format!("synod settings check shop/{node}/synod.toml"), 0);
+    assert_eq!(report["warnings"], json!([]));
+}
+
+#[test]
+fn a_new_certificate_keeps_the_names_and_is_later_for_revocations() {
+    let temporary = init();
+    let dir = temporary.path();
+    let old = inspect(dir, FIRST);
+    let issue = "synod certs node --force --dir shop/ca --cluster shop --node 1 --region us";
+    run(dir, issue, 0);
+    assert_eq!(inspect(dir, "shop/ca/node-1.pem").hosts, old.hosts);
+    assert!(
+        run(dir, &format!("{issue} --host lb.example"), 0)
+            .read("stdout")
+            .contains("a.example")
+    );
+    let check = "synod settings check shop/n1/synod.toml --set client_tls.cert_file=shop/ca/node-1.pem --set client_tls.key_file=shop/ca/node-1.key";
+    assert!(
+        run(dir, check, 0)
+            .read("stdout")
+            .contains("lacks the host name a.example")
+    );
+
+    let between = inspect(dir, "shop/ca/node-1.pem");
+    run(dir, &format!("{RENEW} --node n1 --host *.shop.example"), 0);
+    let new = inspect(dir, FIRST);
+    assert!(new.hosts.is_superset(&old.hosts) && new.covers("lb.example") && new.covers("x.shop.example"));
+    assert!(old.not_before < between.not_before && between.not_before < new.not_before);
+    assert_usable(dir, "n1");
+}
+
+#[test]
+fn a_failed_renewal_changes_nothing_and_an_interrupted_one_can_be_repeated() {
+    let temporary = init();
+    let dir = temporary.path();
+    let key = dir.join("shop/n1/certificates/node.key");
+    fs::write(&key, "the key of an interrupted renewal").expect("written");
+    fs::write(key.with_file_name(".node.pem.new"), "partial").expect("written");
+    fs::set_permissions(&key, fs::Permissions::from_mode(0o640)).expect("changed");
+    run(dir, RENEW, 0);
+    assert_usable(dir, "n1");
+    assert_eq!(fs::metadata(&key).expect("a key").permissions().mode() & 0o777, 0o640);
+
+    let before = read(dir, FIRST);
+    assert_fails(dir, "synod certs renew --dir none", 1, "there is no CA");
+    assert_fails(dir, &format!("{RENEW} --node 7"), 1, "there is no node 7");
+    assert_fails(dir, &format!("{RENEW} --host a:2379"), 1, "without port");
+    fs::write(dir.join("shop/n2/certificates/node.pem"), &before).expect("written");
+    assert_fails(dir, RENEW, 1, "not a certificate of node 2");
+    run(dir, "synod certs ca --dir shop/ca --cluster shop --force", 0);
+    assert_fails(dir, RENEW, 1, "lacks the CA");
+    assert_eq!(read(dir, FIRST), before);
+    assert_eq!(
+        fs::read_dir(dir.join("shop/n1/certificates"))
+            .expect("a directory")
+            .count(),
+        4
+    );
+}
+
+#[test]
+fn an_expiring_ca_is_reported_and_renewed_beside_other_trusted_ones() {
+    for (days, code, stream) in [(0, 1, "stderr"), (100, 0, "stdout")] {
+        let temporary = init();
+        let dir = temporary.path();
+        let other = read(dir, "shop/ca/ca.pem");
+        let ca = CertificateAuthority::create("shop", days).expect("a CA");
+        ca.write(&dir.join("shop/ca"), true).expect("written");
+        let old = read(dir, "shop/ca/ca.pem");
+        for file in ["shop/n1/certificates/ca.pem", "shop/n2/certificates/ca.pem", "old.pem"] {
+            fs::write(dir.join(file), format!("{other}{old}")).expect("written");
+        }
+        assert!(run(dir, RENEW, code).read(stream).contains("--ca"));
+        run(dir, &format!("{RENEW} --ca"), 0);
+        assert_usable(dir, "n2");
+        assert_eq!(
+            read(dir, "shop/n2/certificates/ca.pem"),
+            read(dir, "shop/ca/ca.pem") + &other
+        );
+        run(
+            dir,
+            "synod settings check shop/n2/synod.toml --set certificates.ca_file=old.pem",
+            0,
+        );
+    }
+}
+
+#[test]
+fn an_added_node_shares_edited_settings_and_never_reuses_a_number() {
+    let temporary = init();
+    let dir = temporary.path();
+    let edited =
+        read(dir, "shop/n1/synod.toml").replace("\n[listen]\n", "\n[listen]\nkeyspaces = \"orders=0.0.0.0:2479\"\n");
+    fs::write(dir.join("shop/n1/synod.toml"), edited).expect("written");
+    fs::create_dir_all(dir.join("shop/.new-node/certificates")).expect("created");
+    let add = "synod init shop --add-node a.example,ap";
+    assert_eq!(
+        run_json(dir, add, 0)["nodes"][0]["client_endpoint"],
+        "https://a.example:2389"
+    );
+    assert_usable(dir, "n3");
+    let settings = read(dir, "shop/n3/synod.toml");
+    assert!(
+        settings.contains("orders=0.0.0.0:2489") && settings.contains("reluctance = 6"),
+        "{settings}"
+    );
+
+    assert_fails(dir, add, 1, "already added");
+    assert_fails(dir, &format!("{add} --tls"), 2, "cannot be used with");
+    assert_fails(
+        dir,
+        "synod init shop --add-node localhost,us",
+        1,
+        "cannot reach each other",
+    );
+    assert_fails(
+        dir,
+        "synod init other --dir shop --add-node c.example,us",
+        1,
+        "belongs to the cluster shop",
+    );
+    fs::remove_dir_all(dir.join("shop/n3")).expect("removed");
+    assert_eq!(run_json(dir, add, 0)["nodes"][0]["name"], "n4");
+    assert!(run(dir, RENEW, 0).read("stdout").contains("n3 is not in shop"));
+}
