@@ -12,17 +12,17 @@ keyspaces=(orders=eu-west-1 carts=eu-west-1 users=us-east-1 games=ap-northeast-1
     mail=eu-west-1 bills=us-east-1 jobs=us-east-1 locks=us-east-1 maps=ap-northeast-1 news=ap-northeast-1)
 declare -A port=([default]=2379)
 # Adapts the commands for five machines to six.
-names=(-e 's/10\.3\.0\.1; do/10.3.0.1 10.3.0.2; do/' -e '/install .* 5 apne1-a/{p; s/5 apne1-a/6 apne1-b/; s/10\.3\.0\.1/10.3.0.2/}')
+names=(-e 's/10\.3\.0\.1; do/10.3.0.1 10.3.0.2; do/' -e '/install example.n5/{p; s/n5/n6/; s/10\.3\.0\.1/10.3.0.2/}')
 
-# Pastes the first block of PAGE that contains TEXT, here or on a node, as the block is marked. Further arguments are passed to sed.
+# Pastes the first block of PAGE that contains TEXT. Further arguments are passed to sed.
 follow() { # PAGE TEXT [-e SUBSTITUTION …]
     local block
     place="$1, $2"
     echo "=== $SECONDS s: $place" >&2
     block=$(awk -v text="$2" '/^```/ && inside && index(block, text) { print block; found = 1; exit }
         /^```/ { inside = /^```sh/; block = $0; next } { block = block "\n" $0 } END { exit !found }' "$1")
-    block=$(sed "${names[@]}" "${@:3}" <<<"$block")
-    if [[ $block == '```sh node'* ]]; then ssh root@10.1.0.1 <<<"${block#*$'\n'}"; else eval "${block#*$'\n'}"; fi
+    block=$(sed "${names[@]}" <<<"$block" | sed -e '' "${@:3}")
+    eval "${block#*$'\n'}"
 }
 
 client() { # KEYSPACE ARGUMENT …
@@ -77,11 +77,9 @@ found() {
     done
     mkdir acknowledged earlier
     ln -s "$(realpath "$earlier")" earlier/synod
-    local PATH=$PWD/earlier:$PATH
-    sed -i -e 's/^system = .*/system = "majority"/' -e "/^\[listen\]/a keyspaces = \"$(IFS=,; echo "${ports[*]}")\"" deploy/synod.toml
-    printf '%s\n' '[[member]]' 'node = 6' 'name = "apne1-b"' 'region = "ap-northeast-1"' 'zone = "ap-northeast-1b"' \
-        'address = "10.3.0.2:7400"' 'client_url = "http://10.3.0.2:2379"' >>deploy/synod.toml
-    follow deploy/README.md 'synod quorum check'
+    follow deploy/README.md 'synod init' -e '/install/d' -e 's/ --survive zone//' -e 's/ap-northeast-1a$/& --node 10.3.0.2,ap-northeast-1,ap-northeast-1b/'
+    sed -i "/^\[listen\]/a keyspaces = \"$(IFS=,; echo "${ports[*]}")\"" example/n?/synod.toml
+    PATH=$PWD/earlier:$PATH follow deploy/README.md 'synod init' -e '/synod init/d' -e '/--node/d'
     follow deploy/README.md SYNOD_BOOTSTRAP
     follow deploy/README.md 'etcdctl put'
     follow docs/operating/administration.md 'export SYNOD_ENDPOINTS'
@@ -96,18 +94,17 @@ found() {
 replace_a_machine() {
     lose 10.3.0.2
     follow docs/operating/join.md 'start_with_document()'
-    follow docs/operating/replace-node.md 'replace apne1-b --address'
-    follow docs/operating/replace-node.md 'rm certs/node-6'
+    follow docs/operating/replace-node.md 'replace n6 --address'
+    follow docs/operating/replace-node.md 'certs renew'
     names+=(-e 's/10\.3\.0\.2/10.3.0.3/')
 }
 
-expiry() { curl --silent --fail http://10.3.0.3:7480/metrics | grep '^synod_tls_certificate_expiry.*"node"'; }
+expiry() { curl --silent --fail --cacert example/ca/ca.pem https://10.3.0.3:7480/metrics | grep '^synod_tls_certificate_expiry_timestamp.*"node"'; }
 
 renew_certificates() {
     local old
     old=$(expiry)
-    follow docs/operating/certificates.md 'rm certs/node-'
-    follow docs/operating/certificates.md 'synod_tls_certificate_expiry' -e s/https:/http:/
+    follow docs/operating/certificates.md 'certs renew'
     [[ $(expiry) > $old ]]
 }
 

@@ -4,8 +4,8 @@
     handbook.py --synod PATH [--keep] [--debian FOLDER] [PAGE … | --script FILE [ARGUMENT …]]
 
 The machines are those of deploy/synod.toml, each with its own address, loopback, processes and files, in namespaces that end with this
-program and reach nothing outside. The administrator has a machine too, with `ssh` and `scp` to the others. A block marked ```sh node is pasted
-into a shell on the first of them. Unlike on real machines, a small `systemctl` replaces systemd, and confines the node as the unit does.
+program and reach nothing outside. The administrator has a machine too, with `ssh` and `scp` to the others.
+Unlike on real machines, a small `systemctl` replaces systemd, and confines the node as the unit does.
 With --debian the machines are bare Debian with the real systemd: see booted.py. With --script the operator runs that file, such as day.sh.
 """
 
@@ -61,11 +61,11 @@ cp -rL "${words[@]}"
 """
 
 
-def blocks(page: str) -> Iterator[tuple[int, bool, str]]:
-    """The blocks to paste: the line of each, whether it is for a node, and its commands."""
+def blocks(page: str) -> Iterator[tuple[int, str]]:
+    """The blocks to paste: the line of each, and its commands."""
     text = (ROOT / page).read_text()
-    for found in re.finditer(r"^```sh( node)?\n(.*?)^```$", text, re.MULTILINE | re.DOTALL):
-        yield text.count("\n", 0, found.start()) + 2, bool(found[1]), found[2]
+    for found in re.finditer(r"^```sh\n(.*?)^```$", text, re.MULTILINE | re.DOTALL):
+        yield text.count("\n", 0, found.start()) + 2, found[1]
 
 
 def asleep(own: Path) -> int:
@@ -89,8 +89,8 @@ def machine(folder: Path, host: str, number: int, debian: Path | None) -> None:
     run("nsenter", "--target", process, "--net", "sh", "-c", inside)
 
 
-def build(folder: Path, synod: str, debian: Path | None) -> str:
-    """Sets up the network, the machines and the administrator's tools, and returns the first node's address."""
+def build(folder: Path, synod: str, debian: Path | None) -> None:
+    """Sets up the network, the machines and the administrator's tools."""
     members = tomllib.loads((ROOT / "deploy" / "synod.toml").read_text())["member"]
     hosts = [str(member["address"]).rsplit(":", 1)[0] for member in members]
     run("mount", "--make-rprivate", "/")
@@ -107,16 +107,15 @@ def build(folder: Path, synod: str, debian: Path | None) -> str:
         (tools / name).write_text(text)
         (tools / name).chmod(0o755)
     (tools / "synod").symlink_to(synod)
-    return hosts[0]
 
 
-def pasted(pages: list[str], first: str) -> list[str]:
+def pasted(pages: list[str]) -> list[str]:
     """The commands of every block, one after the other."""
     lines = []
     for page in pages:
-        for line, on_node, commands in blocks(page):
+        for line, commands in blocks(page):
             lines.append(f"echo; echo '=== {page}, line {line}' >&2; place='{page}, line {line}'")
-            lines.append(f"ssh root@{first} <<'PASTED'\n{commands}PASTED" if on_node else commands)
+            lines.append(commands)
     return lines
 
 
@@ -152,8 +151,8 @@ def main() -> int:
     folder = Path(tempfile.mkdtemp(prefix="synod-handbook-"))
     try:
         namespaces = booted.NAMESPACES if arguments.debian else ("--net", "--mount")
-        first = build(folder, arguments.synod, arguments.debian)
-        commands = [shlex.join(["source", *arguments.script])] if arguments.script else pasted(arguments.page, first)
+        build(folder, arguments.synod, arguments.debian)
+        commands = [shlex.join(["source", *arguments.script])] if arguments.script else pasted(arguments.page)
         code = follow(folder, commands, namespaces)
         if arguments.keep:
             print(f"the machines' files are in {folder}/*/changes")
