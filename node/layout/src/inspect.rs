@@ -25,7 +25,8 @@ pub struct CertificateSummary {
     pub not_after: i64,
     /// Whether this crate has issued it. Other issuers may use the same CA, but do not backdate by the same time.
     pub is_issued_by_synod: bool,
-    pub(crate) public_key: Vec<u8>,
+    /// The public key.
+    pub public_key: Vec<u8>,
 }
 
 impl CertificateSummary {

@@ -21,20 +21,19 @@ pub struct PortCertificates {
     pub trusted: Vec<u8>,
     /// The keyspaces with their own CAs, in PEM.
     pub keyspaces: Vec<(String, Vec<u8>)>,
-    /// The newest certificate of each recent client.
+    /// The certificates of recent clients.
     pub clients: Vec<Arc<CertificateDer<'static>>>,
 }
 
-/// The newest certificate of each recent client. Clones share the same data.
+/// The certificates of recent clients. Clones share the same data.
 #[derive(Clone, Default)]
 pub(super) struct ClientCertificates(Arc<Mutex<Clients>>);
 
-/// The clients by tenant and common name.
-type Clients = BTreeMap<(Option<String>, String), Client>;
+/// The clients by tenant, common name and expiry. Several processes may share a name, and be renewed one by one.
+type Clients = BTreeMap<(Option<String>, String, i64), Client>;
 
 struct Client {
     certificate: Arc<CertificateDer<'static>>,
-    expires_at: i64,
     last_seen: Instant,
     /// Each open connection holds a clone.
     connections: Arc<()>,
@@ -50,15 +49,11 @@ impl ClientCertificates {
         expires_at: i64,
     ) -> Arc<()> {
         let mut clients = self.lock();
-        let client = clients.entry((tenant, name)).or_insert_with(|| Client {
+        let client = clients.entry((tenant, name, expires_at)).or_insert_with(|| Client {
             certificate: Arc::new(certificate.clone()),
-            expires_at,
             last_seen: Instant::now(),
             connections: Arc::default(),
         });
-        if expires_at > client.expires_at {
-            (client.certificate, client.expires_at) = (Arc::new(certificate.clone()), expires_at);
-        }
         client.last_seen = Instant::now();
         let connection = client.connections.clone();
         if clients.len() > MAX_CLIENTS {
@@ -78,6 +73,16 @@ impl ClientCertificates {
             }
             client.last_seen.elapsed() < CLIENT_MAX_AGE
         });
+        let mut replaced = Vec::new();
+        for ((key, old), (next, new)) in clients.iter().zip(clients.iter().skip(1)) {
+            let is_unused = Arc::strong_count(&old.connections) == 1 && old.last_seen <= new.last_seen;
+            if is_unused && key.0 == next.0 && key.1 == next.1 {
+                replaced.push(key.clone());
+            }
+        }
+        for key in &replaced {
+            clients.remove(key);
+        }
         clients.values().map(|client| client.certificate.clone()).collect()
     }
 

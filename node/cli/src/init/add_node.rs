@@ -47,7 +47,7 @@ pub(super) fn run(arguments: &Arguments, spec: &NodeSpec) -> Result<()> {
         None => "Copy the directory to its machine, and start the node there",
     };
     let text = format!(
-        "Wrote {}, with the settings of {}.{}\n\n{instruction}:\n{node}\n\
+        "Wrote {}, with the settings of {}. Repeat any changes that you made only on the machines.{}\n\n{instruction}:\n{node}\n\
          It joins as a learner, and becomes a voter once it has caught up. If that would add a risk, it stays a learner,\n\
          and `synod member promote {name}` explains why.",
         added.directory.display(),

@@ -45,7 +45,7 @@ pub(super) fn list_ports([clients, http]: &[Option<PortTls>; 2], now: i64) -> Ve
                 .map(|ca| to_info(ca_kind, &ca.name, ca)),
         );
         for (keyspace, bundle) in &used.keyspaces {
-            let cas = list_current_cas(bundle, now).into_iter();
+            let cas = list_keyspace_cas(bundle).into_iter();
             all.extend(cas.map(|ca| to_info(CertificateKind::KeyspaceCa, keyspace, &ca)));
         }
         let recent = used.clients.iter().filter_map(|der| CertificateSummary::from_der(der));
@@ -75,6 +75,16 @@ fn list_current_cas(bundle: &[u8], now: i64) -> Vec<CertificateSummary> {
             .any(|new| new.not_after > old.not_after && (new.name == old.name || old.not_after < now))
     };
     all.iter().filter(|ca| !has_successor(ca)).cloned().collect()
+}
+
+/// Returns the CAs of a keyspace that were not renewed. Each one's clients are rejected when it expires.
+fn list_keyspace_cas(bundle: &[u8]) -> Vec<CertificateSummary> {
+    let all = CertificateSummary::from_pem(bundle);
+    let is_renewed = |old: &CertificateSummary| {
+        all.iter()
+            .any(|new| new.not_after > old.not_after && new.name == old.name && new.public_key == old.public_key)
+    };
+    all.iter().filter(|ca| !is_renewed(ca)).cloned().collect()
 }
 
 fn to_info(kind: CertificateKind, name: &str, summary: &CertificateSummary) -> CertificateInfo {
