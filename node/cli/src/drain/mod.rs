@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 use admin_api::drain::{DrainRequest, StopIntent};
 use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
-use client::connection::{ClientCertificate, TlsOptions};
+use client::connection::{ClientCertificate, Connector, TlsOptions};
 use client::survey::admin::{AdminCredentials, post};
 use settings::{Settings, SettingsLayers, parse_duration};
 use status::DrainResult;
@@ -104,20 +104,8 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
 
 fn prepare_stop(arguments: &Arguments) -> Result<&'static str> {
     let settings = arguments.settings.as_deref().and_then(load_settings);
-    let (mut endpoint, operator) = resolve_target(arguments, settings.as_ref());
-    let mut trust = arguments.trust.clone().or_environment();
-    let has_options = trust.cacert.is_some() || trust.cert.is_some() || trust.insecure_transport.is_some();
-    if let Some(settings) = settings.filter(|settings| settings.http_tls.is_some() && !has_options)
-        && arguments.endpoint.is_none()
-    {
-        // Detecting a shutdown of the cluster needs the admin ports of the other nodes.
-        trust.cacert = Some(settings.certificates.ca);
-        if local_address(settings.listen.http).ip().is_loopback() {
-            // On loopback, the client then switches to TLS by itself, and accepts even an expired certificate.
-            endpoint = format!("http://{endpoint}");
-        }
-    }
-    trust.install();
+    let (endpoint, operator) = resolve_target(arguments, settings.as_ref());
+    choose_trust(arguments, settings.as_ref(), &endpoint).install();
     let departure = DrainingNode {
         endpoint: &endpoint,
         operator: &operator,
@@ -178,6 +166,28 @@ fn drain(arguments: &Arguments, endpoint: &str, operator: &AdminCredentials) -> 
         )),
         DrainResult { .. } => Ok("drained: no client is left; the node still votes until it is stopped"),
     }
+}
+
+/// Adds the cluster's CA to the TLS options if the node's admin port works with it. Detecting a shutdown of the cluster
+/// needs the admin ports of the other nodes, whereas the local one needs no CA, even if its certificate has expired.
+fn choose_trust(arguments: &Arguments, settings: Option<&Settings>, endpoint: &str) -> TlsOptions {
+    let given = arguments.trust.clone().or_environment();
+    let Some(settings) = settings.filter(|settings| settings.http_tls.is_some() && given.cacert.is_none()) else {
+        return given;
+    };
+    let with_ca = TlsOptions {
+        cacert: Some(settings.certificates.ca.clone()),
+        ..given.clone()
+    };
+    let probe = || {
+        let connector = Connector::new(endpoint, &with_ca, RESPONSE_GRACE_PERIOD).ok()?;
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .ok()?;
+        runtime.block_on(connector.get("/livez")).ok()
+    };
+    if probe().is_some() { with_ca } else { given }
 }
 
 /// Loads the node's settings. Errors are only printed, because a node with invalid settings must be stoppable too.

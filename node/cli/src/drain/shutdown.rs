@@ -122,11 +122,9 @@ impl ShutdownDetector {
         }
         announce(node, StopIntent::Stop).ok()?;
         let status = node.status("").ok()?;
-        // The other nodes need TLS if this process has a CA, even if the local request starts without it.
-        let address = node.endpoint.trim_start_matches("http://");
-        let mut live = ClusterStatus::from_statuses(vec![(address.to_owned(), status.clone())], Vec::new()).ok()?;
+        let mut live =
+            ClusterStatus::from_statuses(vec![(node.endpoint.to_owned(), status.clone())], Vec::new()).ok()?;
         live.discover_members(PEER_TIMEOUT);
-        node.endpoint.clone_into(&mut live.nodes[0].0);
         let intents = live.nodes.iter();
         let intents = intents.map(|(endpoint, other)| (other.node, fetch_intent(endpoint)));
         self.observe(&status, &intents.collect(), Instant::now(), resolves)
