@@ -33,8 +33,10 @@ async fn renew(member: &Member) -> Result<i64, Status> {
 #[track_caller]
 fn assert_no_state<T: std::fmt::Debug>(result: Result<T, Status>) {
     let status = result.expect_err("the node does not know its users");
+    // The second cause is reported once the node has compared its users with the leader's, which it does periodically.
+    let causes = ["no state to read", "has not applied a change of users"];
     assert!(
-        status.code() == Code::Unavailable && status.message().contains("no state to read"),
+        status.code() == Code::Unavailable && causes.iter().any(|cause| status.message().contains(cause)),
         "{status}"
     );
 }
