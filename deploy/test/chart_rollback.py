@@ -47,6 +47,9 @@ def steps_from_release(directory: Path) -> Steps:
         (ROLLBACK, FIRST),
         (f"{manual(CHART_MANUAL, 'annotate secret')}{REPLACE}; {UPGRADE}; {ROLLBACK}", THIRD),
         (f"{REMOVE}; {INSTALL} {chart} --set adminToken.enabled=true; token=$({READ}); {UPGRADE}; {ROLLBACK}; test $({READ}) = $token; {REPLACE}", THIRD),
+        (f"{REMOVE}; {INSTALL} {chart} --set adminToken.value={FIRST}; {REPLACE}; ({UPGRADE} 2>&1 || true) | grep 'has replaced'", THIRD),
+        (f"{UPGRADE} --set adminToken.value={THIRD}; {UPGRADE} --set adminToken.value={SECOND}", SECOND),
+        (f"{REMOVE}; {INSTALL} {chart} --set adminToken.value={FIRST}; {UPGRADE} --set adminToken.value={SECOND}", SECOND),
     ]
 
 

@@ -101,6 +101,15 @@ Arguments: root context, configuration, the existing Secret.
   {{- $data := $existing.data | default $config.tokenData | deepCopy }}
   {{- with ($root.Values.adminToken).value }}
     {{- $used := get $data "used-values" | b64dec }}
+    {{- /* An older chart has kept no hashes, so the value may be the token that somebody else has replaced. */}}
+    {{- $isFromOlderChart := not (or $used (dig "metadata" "annotations" "helm.sh/hook" "" $existing | contains "pre-install")) }}
+    {{- if and $isFromOlderChart (ne (get $data "token" | b64dec | trim) (trim .)) }}
+      {{- range dig "metadata" "managedFields" list $existing }}
+        {{- if and (not (contains "helm" .manager)) (hasKey (dig "fieldsV1" "f:data" dict .) "f:token") }}
+          {{- fail (printf "adminToken.value: %s has replaced the token in the Secret synod-operators; upgrade once with the current token as the value" .manager) }}
+        {{- end }}
+      {{- end }}
+    {{- end }}
     {{- if not (contains (trim . | sha256sum) $used) }}
       {{- $_ := set (set $data "token" (b64enc .)) "used-values" (print $used (trim . | sha256sum) "\n" | b64enc) }}
     {{- end }}
