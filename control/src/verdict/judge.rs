@@ -108,7 +108,7 @@ impl<'a> ObservedLog<'a> {
         let reason = self
             .reason(|node| self.can_use_reserve(node))
             .or_else(|| self.reason(|_| false).map(|_| Reason::NoSpace))
-            .or_else(|| self.is_drained().then_some(Reason::Drained));
+            .or_else(|| self.find_rejection_of_clients());
         let causes = reason.map(|reason| self.causes(reason, &voters)).unwrap_or_default();
         let confirmed = self.confirmed_voters();
         let tolerances = confirmed.iter().filter(|_| reason.is_none_or(Reason::is_planned));
@@ -288,9 +288,17 @@ impl<'a> ObservedLog<'a> {
         }
     }
 
-    fn is_drained(&self) -> bool {
-        let mut members = self.configurations.iter().flat_map(Configuration::members);
-        members.all(|member| !self.is_connected(member.node) || self.observation.draining.contains(&member.node))
+    /// Returns the reason why no running replica accepts clients.
+    fn find_rejection_of_clients(&self) -> Option<Reason> {
+        let members = self.configurations.iter().flat_map(Configuration::members);
+        let mut serving = Vec::from_iter(members.map(|member| member.node));
+        serving.retain(|node| self.is_connected(*node) && !self.observation.draining.contains(node));
+        if serving.is_empty() {
+            return Some(Reason::Drained);
+        }
+        let (id, reports) = (self.log.row.as_ref()?.id, &self.observation.tls.reports);
+        let lacks_ca = |node| reports.get(node).is_some_and(|report| report.closed_logs.contains(&id));
+        serving.iter().all(lacks_ca).then_some(Reason::ClientCaMissing)
     }
 
     fn causes(&self, reason: Reason, voters: &Voters) -> Causes {

@@ -139,6 +139,9 @@ pub enum Reason {
     /// The log commits, but no replica accepts clients.
     #[error("all running replicas are drained")]
     Drained,
+    /// The log commits, but no replica that is not drained has loaded the CA that its clients need.
+    #[error("no replica has loaded the keyspace's client CA")]
+    ClientCaMissing,
     /// A restore has not finished.
     #[error("a backup is being restored")]
     Restoring,
@@ -205,6 +208,7 @@ impl Reason {
             Reason::NoSpace => "no_space",
             Reason::Corrupt => "corrupt",
             Reason::Drained => "drained",
+            Reason::ClientCaMissing => "client_ca_missing",
             Reason::Restoring => "restoring",
             Reason::RolledBack => "rolled_back",
             Reason::NoReport => "no_report",

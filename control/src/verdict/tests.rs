@@ -335,6 +335,23 @@ fn a_keyspace_has_stopped_once_no_replica_accepts_clients() {
 }
 
 #[test]
+fn a_keyspace_has_stopped_once_no_replica_has_its_client_ca() {
+    let mut observation = cluster(1);
+    let id = observation.logs[1].row.as_ref().expect("a keyspace").id;
+    for (node, expected) in [(3, None), (4, None), (5, Some(Reason::ClientCaMissing))] {
+        observation
+            .tls
+            .reports
+            .entry(NodeId(node))
+            .or_default()
+            .closed_logs
+            .insert(id);
+        assert_eq!(verdict(&observation).keyspaces[1].reason, expected);
+    }
+    assert_eq!(verdict(&observation).state, State::Stopped);
+}
+
+#[test]
 fn the_loss_of_a_node_that_all_paths_need_is_not_survivable() {
     let mut observation = cluster(1);
     let healthy = verdict(&observation);

@@ -1,7 +1,7 @@
 //! The members' expiring certificates, and client URLs that do not match their ports.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorum::{Member, NodeId};
 use serde::{Deserialize, Serialize};
@@ -19,6 +19,8 @@ pub struct TlsReport {
     pub expiring: Vec<CertificateInfo>,
     /// The node's client URL, if it has `http://` although the port requires TLS.
     pub plaintext_url: Option<String>,
+    /// U11: the IDs of the logs whose clients the node rejects, because it has not loaded their CA.
+    pub closed_logs: BTreeSet<u64>,
 }
 
 impl TlsReport {
@@ -33,6 +35,7 @@ impl TlsReport {
         let has_tls = certificates.iter().any(|one| one.kind == CertificateKind::ClientTls);
         TlsReport {
             expiring,
+            closed_logs: BTreeSet::new(),
             plaintext_url: (has_tls && client_url.starts_with("http://")).then(|| client_url.to_owned()),
         }
     }

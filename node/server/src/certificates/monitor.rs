@@ -66,7 +66,12 @@ impl ExpiryMonitor {
             let status = self.logs.default.status();
             let members = status.newest().map_or(&[][..], |newest| &newest.configuration.members);
             let me = members.iter().find(|member| member.node == self.logs.me);
-            let report = TlsReport::new(&certificates, me.map_or("", |me| me.client_url.as_str()), now);
+            let mut report = TlsReport::new(&certificates, me.map_or("", |me| me.client_url.as_str()), now);
+            let replicas = self.logs.directory.all().into_values().flatten();
+            report.closed_logs = replicas
+                .filter(|open| open.clients.lacks_client_ca())
+                .map(|open| open.requests.status().cluster_id)
+                .collect();
             logged = log_warnings(&report, &logged, now);
             self.logs.tls_reports.insert(self.logs.me, report.clone());
             let connected = status.connected_nodes();
