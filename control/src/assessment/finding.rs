@@ -67,6 +67,8 @@ pub enum Problem {
     QuorumLost(MissingQuorum),
     /// Too few disks would hold a deleted keyspace to undelete it.
     UndeleteLost(MissingQuorum),
+    /// A deleted keyspace could be undeleted only if nodes that are down return with their disks.
+    UndeleteUncertain(MissingQuorum),
     /// The log would tolerate fewer failures.
     Weakened(AddedRisk),
     /// The keyspace could not adopt the new members.
@@ -177,6 +179,7 @@ impl Finding {
         match &self.problem {
             Problem::MemberNotReady(_)
             | Problem::Unavailable(_)
+            | Problem::UndeleteUncertain(_)
             | Problem::LinkDown(_)
             | Problem::Unconfirmed
             | Problem::VotesUnknown => Some(Risk::Behind),
@@ -198,7 +201,9 @@ impl Finding {
     /// Returns whether one of the `accepted` risks covers this finding.
     #[must_use]
     pub fn is_accepted(&self, accepted: &[Risk]) -> bool {
-        self.risk().is_some_and(|risk| risk.is_accepted(accepted))
+        // Whoever accepts that a deleted keyspace is lost also accepts that it may be.
+        let is_given_up = matches!(self.problem, Problem::UndeleteUncertain(_)) && Risk::NoQuorum.is_accepted(accepted);
+        is_given_up || self.risk().is_some_and(|risk| risk.is_accepted(accepted))
     }
 
     /// Returns whether the finding depends on which nodes run now, so that waiting may resolve it.
@@ -213,6 +218,7 @@ impl Finding {
                 | Problem::NeededNow(_)
                 | Problem::MemberNotReady(_)
                 | Problem::Unavailable(_)
+                | Problem::UndeleteUncertain(_)
                 | Problem::LinkDown(_)
         )
     }
@@ -237,7 +243,7 @@ impl fmt::Display for Finding {
             Problem::MemberNotReady(node) => {
                 format!("{log} would need node {node}, which has not caught up with the leader, or does not vote")
             }
-            Problem::Unavailable(missing) => format!("{log} has {missing}"),
+            Problem::Unavailable(missing) | Problem::UndeleteUncertain(missing) => format!("{log} has {missing}"),
             Problem::LinkDown([one, other]) => {
                 format!("{log} would have no quorum, because the link between {one} and {other} is down")
             }

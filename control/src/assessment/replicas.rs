@@ -147,7 +147,7 @@ impl<'a> Subject<'a> {
         }
         self.quorum_needing(&(&self.voting() | lost), lost)
             .or_else(|| self.uncertain_quorum(&(lost & &self.holders())))
-            .map(Problem::Unavailable)
+            .map(Problem::UndeleteUncertain)
     }
 
     /// M2: returns whether the log has no leader, and too few disks to ever elect one. No change makes that worse.

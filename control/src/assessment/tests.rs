@@ -462,6 +462,24 @@ fn a_change_that_the_leader_would_undo_is_refused() {
 }
 
 #[test]
+fn giving_up_a_deleted_keyspace_does_not_wait_for_its_lost_region() {
+    let cluster = Cluster::new("aaabbcc").with_orders("a").deleted().down(1).down(2);
+    let assessment = cluster.assess(remove(1));
+    let finding = assessment.findings.iter().find(|finding| finding.log == "orders");
+    let finding = finding.expect("node 2 may not return");
+    assert!(finding.is_temporary() && !finding.is_accepted(&[]));
+    assert!(finding.is_accepted(&[Risk::NoQuorum]) && finding.is_accepted(&[Risk::Behind]));
+}
+
+#[test]
+fn a_replaced_disk_cannot_lead_the_changes_of_its_keyspace() {
+    let cluster = Cluster::new("aaabbcc").with_orders("a");
+    let findings = cluster.after(replace(1)).after(remove(2)).assess(remove(3)).findings;
+    let expected = Problem::CannotFollow(super::FollowError::NoPossibleLeader);
+    assert!(findings.iter().any(|one| one.problem == expected), "{findings:?}");
+}
+
+#[test]
 fn new_labels_are_assessed_for_a_deleted_keyspace() {
     let cluster = Cluster::new("aaabc").with_orders("a").deleted();
     let relabel = update(3, |member| member.zone = "z2".to_owned());
