@@ -509,10 +509,10 @@ mod tests {
         assert_eq!(load(&progress.encode_with_copy()), Ok(progress));
         assert_eq!(load(&progress.encode_with_goal()), Ok(progress));
         let mut newer = progress.encode();
-        newer[0] = FORMAT_ROLLBACKS + 1;
+        newer[0] = FORMAT_POLICIES + 1;
         let error = load(&newer).expect_err("a newer format").to_string();
         assert!(
-            error.contains("format 10, and this build reads formats up to 9"),
+            error.contains("format 11, and this build reads formats up to 10"),
             "{error}"
         );
         assert!(

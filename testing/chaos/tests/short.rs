@@ -67,7 +67,8 @@ fn writes_resume_after_a_kill_during_each_quorum_change() {
     let (output, report) = run(&["--quorum-changes", "3", "--seed", "2"]);
     assert!(output.status.success(), "{report:#}");
     let changes = report["changes"].as_object().expect("a map");
-    let done: u64 = changes.values().filter_map(|counts| counts["done"].as_u64()).sum();
+    let with_kill = changes.iter().filter(|(name, _)| name.ends_with("with a kill"));
+    let done: u64 = with_kill.filter_map(|(_, counts)| counts["done"].as_u64()).sum();
     assert_eq!(done, 3, "{report:#}");
 }
 
