@@ -371,6 +371,7 @@ impl TlaTrace {
             Value::Reconfigure(change) => Some((number, tla_configuration(&change.configuration))),
             _ => None,
         });
+        // The commands include the no-op, 0, because a new leader also proposes it in free slots (L13).
         // Writing to a string cannot fail.
         let _ = write!(
             text,
