@@ -208,8 +208,10 @@ async fn no_token_can_be_signed_with_what_a_backup_holds() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_revision_of_an_empty_backup_is_raised_on_every_member() {
-    let old = Cluster::start(1, "majority").await;
-    let (file, raised) = (save(&old), old.directory.path().join("raised.snap"));
+    // Only an earlier release saves slot 0, because an election now fills a window of slots.
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/nodes/released/empty-0.4.0.snap");
+    let directory = tempfile::tempdir().expect("a directory");
+    let raised = directory.path().join("raised.snap");
     let status = |file: &Path| json_output(&run_synod(&["snapshot", "status", text(file), "-o", "json"]));
     assert_eq!(status(&file)["slot"], 0);
     let converted = run_synod(&[

@@ -113,7 +113,8 @@ fn a_seed_is_deterministic() {
 
 #[test]
 fn a_shrunk_failure_is_reproduced_from_its_reduction() {
-    let plan = Plan::new(1).with_mutant(Some(Mutant::ForgetVotes));
+    let (seed, ..) = kill(Mutant::ForgetVotes, None).expect("a seed kills the mutant");
+    let plan = Plan::new(seed).with_mutant(Some(Mutant::ForgetVotes));
     let failure = run(&plan).expect_err("the mutant is killed");
     let mut tries = 200;
     let shrunk = shrink(&plan, &failure, || {
