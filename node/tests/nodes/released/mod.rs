@@ -8,6 +8,8 @@
 //! | `3a7ed714-keyspaces.tar.xz` | build 3a7ed714, on those directories: a moved keyspace and a deleted one | state 6, commands 4, no roster |
 //! | `82ca8084.tar.xz` | build 82ca8084: large values, a maintenance permit, and keyspaces that are rate-limited, have local reads, were restored or were deleted | journal 4, state 7, commands 5 |
 //! | `b010ee19.tar.xz` | build b010ee19: likewise, with a survival goal, a placement, and the archive of a continuous backup | state 8, commands 6, archive 1 |
+//! | `04ea1173.tar.xz` | build 04ea1173: likewise, with a rollback, tokens and a revoked certificate | state 9, state owner 5, commands 7 |
+//! | `empty-0.4.0.snap` | build 04ea1173: a backup of slot 0 | backups 1 |
 //!
 //! The first log contains a change of the quorum system and a change of a role, and its store is compacted at revision 77.
 //! The others contain leases, users, a role and a change of the quorum system. The `*.json` files are the responses
@@ -26,7 +28,7 @@ use serde_json::Value;
 use status::KeyspaceStatus;
 
 use crate::backup::{json_output, keys};
-use crate::support::admin::run_ok;
+use crate::support::admin::{run_ok, run_until};
 use crate::support::{Cluster, Member, free_port, grpc, put, run_synod};
 
 type Keys = BTreeMap<Vec<u8>, (Vec<u8>, i64, i64, i64)>;
@@ -125,6 +127,7 @@ async fn leases_and_users_of_a_release_are_there() {
     assert_leases_and_users("3a7ed714", [0x175b_186f_5873_0151, 0x6747_3a92_26df_bb2c]).await;
     assert_leases_and_users("82ca8084", [0x0470_f224_aa35_255e, 0x6f18_4bb6_f5f8_c2be]).await;
     assert_leases_and_users("b010ee19", [0x6291_5c15_b8a1_c78b, 0x7910_15b9_fa68_60d8]).await;
+    assert_leases_and_users("04ea1173", [0x1ebc_aad1_36fa_d56f, 0x5ec9_9fc6_a6bc_aa19]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
@@ -157,21 +160,28 @@ async fn keyspaces_of_a_release_keep_their_large_values_rate_limit_and_read_mode
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn keyspaces_of_a_release_keep_their_goal_and_placement() {
-    let listed = assert_keyspaces("b010ee19", ["orders", "flags", "restored", "goal", "placed"]).await;
-    assert!(listed["orders"].write_limit.is_some());
-    assert!(listed["flags"].read_everywhere);
-    let goal = listed["goal"].goal.as_ref().expect("it has a goal");
-    assert_eq!((goal.survive, goal.adapt), (Survive::Region, true));
-    let placement = listed["placed"].placement.as_ref().expect("it has a placement");
-    assert_eq!(placement.regions, ["r1", "r2"]);
-    assert_eq!(listed["placed"].members, ["n1", "n2"]);
+    for release in ["b010ee19", "04ea1173"] {
+        let listed = assert_keyspaces(release, ["orders", "flags", "restored", "goal", "placed"]).await;
+        assert!(listed["orders"].write_limit.is_some());
+        assert!(listed["flags"].read_everywhere);
+        let goal = listed["goal"].goal.as_ref().expect("it has a goal");
+        assert_eq!((goal.survive, goal.adapt), (Survive::Region, true));
+        let placement = listed["placed"].placement.as_ref().expect("it has a placement");
+        assert_eq!(placement.regions, ["r1", "r2"]);
+        assert_eq!(listed["placed"].members, ["n1", "n2"]);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn the_continuous_backup_of_a_release_is_verified_and_restored() {
+    assert_archive_restores("b010ee19").await;
+    assert_archive_restores("04ea1173").await;
+}
+
+async fn assert_archive_restores(release: &str) {
     let directory = tempfile::tempdir().expect("a directory");
-    unpack("b010ee19", directory.path());
-    let released = directory.path().join("b010ee19");
+    unpack(release, directory.path());
+    let released = directory.path().join(release);
     let url = format!("file://{}/archive", released.display());
     // These archives have changes of quorums and members, a goal, and a base snapshot with large values.
     for (name, response) in [
@@ -227,6 +237,8 @@ async fn assert_keyspaces<const N: usize>(release: &str, names: [&str; N]) -> BT
             assert_eq!(hash_long_values(keys(member, 0).await), expected, "{what}");
         }
     }
+    // No migration may make the replicas differ.
+    run_until(&cluster, &["keyspace", "compare"], "all replicas are equal").await;
     let listed = run_ok(&cluster, &["keyspace", "list", "-o", "json"]).await;
     let listed: Vec<KeyspaceStatus> = serde_json::from_str(&listed).expect("a list of keyspaces");
     listed.into_iter().map(|status| (status.name.clone(), status)).collect()
