@@ -28,7 +28,7 @@ use serde_json::Value;
 use status::KeyspaceStatus;
 
 use crate::backup::{json_output, keys};
-use crate::support::admin::{run_ok, run_until};
+use crate::support::admin::{run_ok, synod};
 use crate::support::{Cluster, Member, free_port, grpc, put, run_synod};
 
 type Keys = BTreeMap<Vec<u8>, (Vec<u8>, i64, i64, i64)>;
@@ -238,7 +238,14 @@ async fn assert_keyspaces<const N: usize>(release: &str, names: [&str; N]) -> BT
         }
     }
     // No migration may make the replicas differ.
-    run_until(&cluster, &["keyspace", "compare"], "all replicas are equal").await;
+    let compare = async || {
+        synod(&cluster, &["keyspace", "compare"])
+            .await
+            .status
+            .success()
+            .then_some(())
+    };
+    cluster.until("all replicas are equal", compare).await;
     let listed = run_ok(&cluster, &["keyspace", "list", "-o", "json"]).await;
     let listed: Vec<KeyspaceStatus> = serde_json::from_str(&listed).expect("a list of keyspaces");
     listed.into_iter().map(|status| (status.name.clone(), status)).collect()
