@@ -1,5 +1,6 @@
 //! Applying chosen entries.
 
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -68,7 +69,8 @@ pub struct StateMachine<T: Tables> {
     pub(super) access: AccessState,
     pub(super) policy: PolicyState,
     pub(super) recorder: ReadRecorder,
-    pub(super) observer: Option<Arc<dyn ApplyObserver>>,
+    /// No invariant of the state depends on the observer, so the state machine stays unwind safe.
+    pub(super) observer: Option<AssertUnwindSafe<Arc<dyn ApplyObserver>>>,
     /// Whether the slot that is being applied has a [`HASH_COMMAND`].
     is_hash_due: bool,
     /// The batch of the slot that is being applied.

@@ -25,7 +25,7 @@ pub trait ApplyObserver: Send + Sync {
 impl<T: Tables> StateMachine<T> {
     /// Sets the observer of the entries that are applied from now on.
     pub fn set_observer(&mut self, observer: Arc<dyn ApplyObserver>) {
-        self.observer = Some(observer);
+        self.observer = Some(std::panic::AssertUnwindSafe(observer));
     }
 }
 

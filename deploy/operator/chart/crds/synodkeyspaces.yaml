@@ -87,7 +87,7 @@ spec:
                   description: Whether the weights change when nodes are lost, so that the next loss is survived too.
                   type: boolean
                 sizeLimit:
-                  description: The maximum size of each replica's store, such as 500Mi or 2Gi, or none. If unset, the current one is kept.
+                  description: The maximum size of each replica's store, such as 2Gi, or none. If unset, the current one is kept.
                   type: string
                   maxLength: 8
                   pattern: ^(none|[1-9][0-9]{0,5}Mi|[1-9][0-9]{0,2}Gi)$
