@@ -26,7 +26,7 @@ pub(crate) struct DriverPlan {
     pub(crate) refreshes_catalogue: bool,
     pub(crate) heartbeats_together: bool,
     /// The node that campaigns as soon as the log is created.
-    pub(crate) founder: Option<NodeIndex>,
+    pub(crate) bootstrap_leader: Option<NodeIndex>,
     /// The mean time between two optional inputs at one node.
     pub(crate) input_interval: Option<Duration>,
     /// A node that supplies no snapshot while another node could, even after the faults.
@@ -44,7 +44,7 @@ impl DriverPlan {
             upgraded: NodeSet::from_bits(random.next_u64() & random.next_u64()),
             refreshes_catalogue: true,
             heartbeats_together: random.chance(750),
-            founder: random.chance(500).then(|| NodeIndex(random.below(3) as u8)),
+            bootstrap_leader: random.chance(500).then(|| NodeIndex(random.below(3) as u8)),
             input_interval: (random.chance(400)).then(|| election_timeout * random.magnitude(1, 16) as u32),
             failing_source: random.chance(200).then(|| NodeIndex(random.below(3) as u8)),
             has_two_administrators: random.chance(300),

@@ -212,7 +212,7 @@ impl Cluster {
             introduced: None,
             heartbeat_interval: tuning.heartbeat_interval,
             heartbeats_together: self.plan.driver.heartbeats_together,
-            founds: self.plan.driver.founder == Some(host) && self.nodes[host.index()].introduced.is_none(),
+            founds: self.plan.driver.bootstrap_leader == Some(host) && self.nodes[host.index()].introduced.is_none(),
             election_timeout: tuning.election_timeout,
             reluctance: if tuning.reluctant { u32::from(host.0) } else { 0 },
             lease: self.plan.leader_leases.lease.filter(|_| !brings_leases),
