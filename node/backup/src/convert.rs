@@ -37,7 +37,7 @@ pub enum ConvertTarget {
 pub struct ConvertOptions {
     /// The format of the output.
     pub target: ConvertTarget,
-    /// The amount to add to the revision. If it is above 0, the store is also compacted at the new revision.
+    /// The amount to add to the revision. If it is above 0, no watch can begin below the new revision.
     pub bump: u64,
     /// Whether an etcd backup with a missing or wrong checksum is accepted.
     pub skip_checksum: bool,
@@ -148,9 +148,10 @@ fn to_etcd(
         &mut |key, value| exporter.row(key, value),
     )?;
     let raised_alarms = exporter.alarms;
-    let (laid, facts) = exporter
-        .finish(bumped_progress(header.progress, bump)?)
-        .map_err(failed)?;
+    let mut progress = bumped_progress(header.progress, bump)?;
+    // etcd lets a watch begin at the compacted revision of a backup.
+    progress.compacted += i64::from(bump > 0);
+    let (laid, facts) = exporter.finish(progress).map_err(failed)?;
     part.require_space(laid.len())?;
     let mut counting = ProgressWriter {
         file: &mut file,

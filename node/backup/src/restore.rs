@@ -22,7 +22,7 @@ const MAX_RESTORED_REVISION: i64 = i64::MAX / 2;
 
 /// Creates the data directory of the node with these `settings` from a snapshot or an etcd backup. The file's state
 /// becomes the applied state, nothing is promised, and the journal begins after that state. If `bump` is above 0, the
-/// revision is raised by it and the store is compacted at the new revision.
+/// revision is raised by it and the store is compacted below the new revision.
 ///
 /// All nodes of the new cluster must be restored with the same file and `bump`. The cluster's first epoch is derived
 /// from those two, and `identity` builds the node's identity from that epoch. Nodes that were restored differently
@@ -66,8 +66,8 @@ pub fn restore(
         return Err(BackupFileError::OwnClientCa);
     }
     let bump = check_bump(facts.revision, bump)?;
-    // Builds up to b010ee19 ignore the bump of a file at slot 0, so their nodes must get a different epoch.
-    let variant = if facts.slot == 0 && bump > 0 { " raised" } else { "" };
+    // Builds up to 0.4.0 compact a raised state at another revision, so their nodes must get a different epoch.
+    let variant = if bump > 0 { " watchable" } else { "" };
     let began = format!("{} {bump}{variant}", facts.checksum);
     let epoch = restored::epoch(crc32c::crc32c(began.as_bytes()));
     let identity = identity(epoch);
@@ -92,7 +92,7 @@ pub fn restore(
     let revision = facts.revision + bump;
     Ok(BackupSummary {
         revision,
-        compacted: if bump > 0 { revision } else { facts.compacted },
+        compacted: if bump > 0 { revision - 1 } else { facts.compacted },
         ..facts
     })
 }

@@ -96,7 +96,7 @@ impl RestoreSteps {
         let mut size = CompressedSizeEstimator::default();
         let (mut inventory, mut chunks) = (CopyTotals::default(), Vec::new());
         let (mut leases, mut last_key) = (BTreeSet::from([0]), Default::default());
-        let (facts, mut progress, omitted) = read(&saved, bump, &mut |checksum, items, progress| {
+        let (facts, progress, omitted) = read(&saved, bump, &mut |checksum, items, progress| {
             chunks.push(checksum);
             for item in items {
                 item.check_size(largest, file)?;
@@ -123,8 +123,6 @@ impl RestoreSteps {
             }
             Ok(())
         })?;
-        // W2: a watch cannot begin at the compacted revision of an import, but clients begin theirs at the new revision.
-        progress.compacted -= i64::from(bump > 0);
         let name = digest(&SHA256, format!("{} {bump}", facts.checksum).as_bytes());
         Ok(RestoreSteps {
             saved,
@@ -189,7 +187,7 @@ impl RestoreSteps {
 /// A callback that receives the checksum and the items of each chunk, and the progress of the restored store.
 type ChunkCallback<'t, E> = dyn FnMut([u8; 4], Vec<StepItem>, ApplyProgress) -> Result<(), E> + 't;
 
-/// Reads the file, and passes its items to `take`. If `bump` is above 0, the store will be compacted at its new
+/// Reads the file, and passes its items to `take`. If `bump` is above 0, the store will be compacted below its new
 /// revision, so the versions that this compaction would remove are skipped. Also returns the omitted settings.
 fn read<E: From<BackupFileError>>(
     saved: &BackupFile,

@@ -78,7 +78,7 @@ async fn revision_bump_cancels_watches_from_lost_revisions() {
     let bumped = saved + 1000;
     assert_eq!(
         (&restored["revision"], &restored["compacted"]),
-        (&bumped.into(), &bumped.into())
+        (&bumped.into(), &(bumped - 1).into())
     );
     new.members[0].start(false);
     new.leader().await;
@@ -231,7 +231,30 @@ async fn the_revision_of_an_empty_backup_is_raised_on_every_member() {
     // The raised revision is in no log entry, so a member without a state must fetch it.
     std::fs::remove_dir_all(new.members[2].data().join("state")).expect("a state");
     new.members.iter_mut().for_each(|member| member.start(false));
-    let leader = new.leader().await;
-    assert_eq!(write(&new.members[leader], "1").await, 1002);
+    assert_watches_begin_at(&new, 1001).await;
     assert_eq!(new.await_agreement().await, [(b"a".to_vec(), b"1".to_vec(), 1002)]);
+
+    let mut converted = Cluster::prepare_as("third", 1, "majority");
+    restore(&converted.members[0], &raised, &[]);
+    converted.members[0].start(false);
+    assert_watches_begin_at(&converted, 1001).await;
+}
+
+/// Checks that a watch can begin at the current `revision` on every member, and at no earlier one.
+async fn assert_watches_begin_at(cluster: &Cluster, revision: i64) {
+    cluster.await_agreement().await;
+    let mut watchers = Vec::new();
+    for member in &cluster.members {
+        let mut watcher = Watcher::open(&member.endpoint(), false).await;
+        watcher.watch_from("a", "", revision - 1).await;
+        assert!(watcher.next().await.expect("it begins").created);
+        assert_eq!(watcher.next().await.expect("it ends").compact_revision, revision);
+        watcher.watch_from("a", "", revision).await;
+        assert!(watcher.next().await.expect("it begins").created);
+        watchers.push(watcher);
+    }
+    assert_eq!(write(&cluster.members[cluster.leader().await], "1").await, revision + 1);
+    for mut watcher in watchers {
+        assert_eq!(watcher.next().await.expect("the change").events.len(), 1);
+    }
 }

@@ -21,8 +21,8 @@ use crate::tables::TablesError;
 #[derive(Copy, Clone, Debug)]
 pub struct BootstrapOptions {
     /// The amount by which to raise the revision. This is needed if clients have seen later revisions than the state
-    /// contains. If the amount is above 0, the store is also compacted at the new revision, so that clients that resume
-    /// from an earlier revision get an error.
+    /// contains. If the amount is above 0, the store is also compacted below the new revision, so that clients that
+    /// resume from an earlier revision get an error.
     pub bump: i64,
     /// The function that hashes the signing secret. The new cluster creates its own secret.
     pub seal: SecretHasher,

@@ -27,9 +27,10 @@ use self::index_scan::IndexScan;
 use self::key_scan::KeyScan;
 use super::change_index::ChangePosition;
 use super::key_counter::KeyCounter;
-use super::keys;
 use super::progress::SharedState;
+use super::rollback::RollbackProgress;
 use super::watch::mutant::{StorageMutant, mutated};
+use super::{keys, tagged};
 use crate::tables::{LARGE_VALUE_BYTES, TableBatch, Tables, TablesError};
 
 /// Removes compacted versions from the tables. Each call of [`step`](GarbageCollector::step) does a bounded amount of
@@ -131,15 +132,6 @@ struct GcCheckpoint {
 }
 
 impl GcCheckpoint {
-    fn first(bared: i64) -> GcCheckpoint {
-        GcCheckpoint {
-            done: -1,
-            sweep: None,
-            needs_key_scan: false,
-            bared,
-        }
-    }
-
     fn encode(&self) -> Vec<u8> {
         let mut row = postcard::to_extend(self, vec![FORMAT]).expect("writing to a vector does not fail");
         row.extend((!self.needs_key_scan).then_some(COMPLETE_SUFFIX));
@@ -170,15 +162,6 @@ impl GcCheckpoint {
     }
 }
 
-#[cfg(feature = "rocks")]
-impl super::BootstrapOptions {
-    /// Returns the first checkpoint of a state whose revision is raised. Nothing was deleted in its compacted revision, so
-    /// a watch can begin there (W2).
-    pub(crate) fn gc_checkpoint_row(self) -> Option<(&'static [u8], Vec<u8>)> {
-        (self.bump > 0).then(|| (keys::GC_PROGRESS, GcCheckpoint::first(-1).encode()))
-    }
-}
-
 impl GcCycle {
     /// Returns a cycle that scans the keys, from the table key `group` on.
     fn over_keys(target: i64, group: Vec<u8>) -> GcCycle {
@@ -197,8 +180,16 @@ impl<T: Tables> GarbageCollector<T> {
                 let target = checkpoint.sweep.as_ref().map_or(checkpoint.done, |(target, _)| *target);
                 checkpoint.done <= target && target <= compacted
             });
+        // A rollback compacts the store at a revision that has no changes.
+        let rollback: RollbackProgress = tagged::load_row(&shared.tables, keys::ROLLBACK)?;
+        let has_no_deletions = rollback.outcome.is_some_and(|outcome| outcome.revision == compacted);
         // A state without a checkpoint may have come from a peer, which may or may not have collected its garbage.
-        let checkpoint = checkpoint.unwrap_or_else(|| GcCheckpoint::first(compacted));
+        let checkpoint = checkpoint.unwrap_or(GcCheckpoint {
+            done: -1,
+            sweep: None,
+            needs_key_scan: false,
+            bared: if has_no_deletions { -1 } else { compacted },
+        });
         shared.set_collected(checkpoint.done);
         shared.set_deletions_missing_at(checkpoint.bared);
         let sweeper = GarbageCollector {

@@ -113,8 +113,11 @@ impl ApplyProgress {
         bytes
     }
 
-    /// Returns the progress with the revision raised by `by`, and compacted at the new revision. Nothing changes if
-    /// `by` is 0. Returns `None` on overflow.
+    /// Returns the progress with the revision raised by `by`, and compacted just below the new revision. Nothing
+    /// changes if `by` is 0. Returns `None` on overflow.
+    ///
+    /// Every replica gets a raised state from a snapshot, so its watches begin above the compacted revision (W2). The
+    /// new revision is thus the first at which they can.
     ///
     /// A raised state is at slot 1 or later. Slot 0 stands for the empty state, on which a new member would replay the
     /// log instead of fetching a snapshot.
@@ -129,12 +132,12 @@ impl ApplyProgress {
         Some(ApplyProgress {
             revision: Revision(revision),
             digest: digest.0,
-            compacted: revision,
+            compacted: revision - 1,
             applied: self.applied.max(Slot(1)),
         })
     }
 
-    /// Returns the row at [`keys::META`] with the revision raised by `by`, and compacted at the new revision.
+    /// Returns the row at [`keys::META`] with its progress [raised](ApplyProgress::raised) by `by`.
     pub(super) fn raise_row(row: &[u8], by: i64) -> Result<Vec<u8>, TablesError> {
         let progress = ApplyProgress::decode(row)?;
         let Some(progress) = progress.raised(by) else {

@@ -127,9 +127,6 @@ impl<'o> RocksSink<'o> {
         if let Some((key, row)) = added.map(|progress| progress_row(progress, true)) {
             batch.put(&key, &row);
         }
-        if let Some((key, row)) = self.bootstrap.and_then(BootstrapOptions::gc_checkpoint_row) {
-            batch.put(key, &row);
-        }
         tables.write(batch)?;
         if !self.value_rows.paths.is_empty() {
             tables.mark_value_rows()?;

@@ -175,7 +175,7 @@ proptest! {
 }
 
 #[test]
-fn a_bump_raises_the_revision_and_compacts_there_in_each_direction() {
+fn a_bump_raises_the_revision_and_compacts_the_history_in_each_direction() {
     let dir = tempfile::tempdir().expect("a directory");
     let at = |name: &str| dir.path().join(name);
     let rows = Rows::from([((b"a".to_vec(), 5), Some((b"v".to_vec(), 1)))]);
@@ -187,7 +187,7 @@ fn a_bump_raises_the_revision_and_compacts_there_in_each_direction() {
     };
     for (from, into) in [("a.db", "b.snap"), ("a.snap", "c.snap")] {
         let (facts, _) = snapshot(&at(from), &at(into), raised(TO_SYNOD));
-        assert_eq!((facts.revision, facts.compacted, facts.keys), (1005, 1005, 1), "{into}");
+        assert_eq!((facts.revision, facts.compacted, facts.keys), (1005, 1004, 1), "{into}");
         assert_eq!(content(&at(into)).0, rows);
     }
     converted(&at("a.snap"), &at("d.db"), raised(TO_ETCD));

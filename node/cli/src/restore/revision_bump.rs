@@ -10,7 +10,7 @@ pub(crate) struct RevisionBump {
     /// clients do not wait for revisions that they have already seen
     #[arg(long, value_name = "NUMBER", default_value_t = 0)]
     bump_revision: u64,
-    /// Marks the new revision as compacted, so that clients that resume from an earlier one get an error and read
+    /// Marks all earlier revisions as compacted, so that clients that resume from one get an error and read
     /// again; must be used with --bump-revision
     #[arg(long)]
     mark_compacted: bool,

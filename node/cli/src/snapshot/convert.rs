@@ -23,7 +23,7 @@ pub(super) struct ConvertArgs {
     #[arg(long, value_enum, default_value = "synod")]
     to: TargetFormat,
     /// Raises the revision of the result by this number; use more than the old cluster can have written since the
-    /// backup. The store is compacted at the new revision, so that clients with older revisions get an error and read
+    /// backup. All earlier revisions are compacted, so that clients with older revisions get an error and read
     /// again
     #[arg(long, value_name = "NUMBER", default_value_t = 0)]
     bump_revision: u64,

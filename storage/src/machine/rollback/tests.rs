@@ -170,6 +170,18 @@ fn a_replaced_closed_or_sealed_rollback_does_not_switch() {
     assert_eq!(content(&store), before);
 }
 
+#[test]
+fn a_watch_begins_at_the_new_revision_on_a_replica_without_a_gc_checkpoint() {
+    let (target, mut store) = earlier_and_later();
+    assert_eq!(send(&mut store, 1, &steps(&target, 2)), Ok(()));
+    apply_idle_entry(&mut store);
+    assert_eq!(send(&mut store, 1, &[RollbackStep::Close]), Ok(()));
+    let replica = reopened(&store);
+    assert_eq!(replica.tables().get(keys::GC_PROGRESS), Ok(None));
+    crate::machine::GarbageCollector::open(replica.shared.clone()).expect("memory");
+    assert_eq!(replica.shared.oldest_watchable_revision(), store.progress().revision.0);
+}
+
 fn a_page_is_lost() {
     let (target, mut store) = earlier_and_later();
     let (before, mut steps) = (content(&store), steps(&target, 1));
