@@ -152,9 +152,14 @@ async fn warn_if_auth_disabled(api: Api, at: SocketAddr, stop: watch::Receiver<b
         () = listen::stopped(stop) => return,
     }
     if !api.is_auth_enabled() {
+        let scope = if api.cluster_operations {
+            "everything, including cluster membership"
+        } else {
+            "all keys and users"
+        };
         warn!(
             clients = %at,
-            "authentication is disabled: any client that can reach this port can read and change everything, including cluster membership. \
+            "authentication is disabled: any client that can reach this port can read and change {scope}. \
              To enable it: etcdctl auth enable"
         );
     }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use base::format::pluralize;
 use control::verdict::{
     AbsentMember, KeyspaceVerdict, Observation, Reason, State, Tolerance, ToleranceCache, Verdict, judge,
 };
@@ -315,13 +316,6 @@ pub(super) fn describe_tolerance(tolerance: Option<Tolerance>) -> String {
         Some((0, _)) => "nothing".to_owned(),
         Some((nodes, 0)) => format!("any {}", pluralize(nodes, "node")),
         Some((nodes, regions)) => format!("any {}, any {}", pluralize(nodes, "node"), pluralize(regions, "region")),
-    }
-}
-
-fn pluralize(count: u32, what: &str) -> String {
-    match count {
-        1 => format!("1 {what}"),
-        _ => format!("{count} {what}s"),
     }
 }
 

@@ -137,9 +137,13 @@ async fn status_warns_until_the_client_port_is_closed_even_for_root() {
     )
     .await;
 
+    cluster.await_message(0, "including cluster membership").await;
     cluster.members[0].kill();
     cluster.members[0].arguments = vec![format!("--set={SETTING}=false")];
     start(&mut cluster, false).await;
+    cluster
+        .await_message(0, "can read and change all keys and users.")
+        .await;
     assert!(!run_ok(&cluster, &["status"]).await.contains(SETTING));
     let node = &cluster.members[0];
     for path in [

@@ -13,6 +13,7 @@ use std::time::Duration;
 use admin_api::rollback::RollbackStatus;
 use anyhow::{Context, Result, bail};
 use archive::Target;
+use base::format::pluralize;
 use clap::{ArgGroup, Args};
 use paxos::Slot;
 use serde_json::json;
@@ -133,8 +134,10 @@ impl RollbackArgs {
         let dated = time.map(|time| format!(" of {time}")).unwrap_or_default();
         let (revision, keys) = (plan.restored.summary.revision, plan.restored.summary.keys);
         let text = format!(
-            "{name} is at revision {current}, and returns to revision {revision}{dated}, with {keys} keys and \
-             {leases} leases.\nAll later writes are discarded. Users, roles and settings stay as they are now."
+            "{name} is at revision {current}, and returns to revision {revision}{dated}, with {} and {}.\n\
+             All later writes are discarded. Users, roles and settings stay as they are now.",
+            pluralize(keys, "key"),
+            pluralize(leases, "lease")
         );
         let fields = json!({
             "current_revision": current, "target_revision": revision, "time": time, "keys": keys, "leases": leases,
@@ -190,8 +193,11 @@ impl RollbackArgs {
             .context("nothing is changed, because the rollback was aborted meanwhile")?;
         let (name, replaced) = (&self.name, outcome.replaced_revision);
         let text = format!(
-            "{name} is rolled back, and continues at revision {}: {} keys are restored, and {} deleted",
-            outcome.revision, outcome.restored_keys, outcome.deleted_keys
+            "{name} is rolled back, and continues at revision {}: {} {} restored, and {} deleted",
+            outcome.revision,
+            pluralize(outcome.restored_keys, "key"),
+            if outcome.restored_keys == 1 { "is" } else { "are" },
+            outcome.deleted_keys
         );
         print_step_with("switched", &text, json!(outcome));
         let unfinished = || {
