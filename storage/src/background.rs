@@ -50,7 +50,7 @@ const RATE_LIMITER_FAIRNESS: i32 = 10;
 const FILE_BUFFER_BYTES: u64 = 64 << 10;
 
 /// How often a manual compaction that waits for its turn checks whether its database is closing.
-const INTERRUPT_CHECK_INTERVAL: Duration = Duration::from_millis(50);
+pub(crate) const INTERRUPT_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The disk space that RocksDB preallocates at a time for a `MANIFEST`, which grows by some hundred bytes per flush.
 /// The default of 4 MiB would be most of the disk space of an empty store.
@@ -95,6 +95,37 @@ impl BackgroundLimits {
     /// One busy state and all manual compactions together leave a thread for the journal.
     fn pool_threads(&self) -> i32 {
         self.jobs + self.manual_compactions
+    }
+}
+
+/// Returns how many compactions the process runs at once.
+pub(crate) fn compaction_threads() -> u64 {
+    LIMITS.pool_threads().unsigned_abs().into()
+}
+
+/// Returns how many compactions a database runs at once. RocksDB keeps a quarter of the jobs for flushes.
+pub(crate) fn compactions_per_database() -> u64 {
+    (LIMITS.jobs - (LIMITS.jobs / 4).max(1)).unsigned_abs().into()
+}
+
+/// The number of [`SerialCompactions`] that exist.
+static SERIAL_HOLDERS: Mutex<usize> = Mutex::new(0);
+
+/// Makes the process start one compaction at a time until it is dropped. The limit of an open database is fixed.
+pub(crate) struct SerialCompactions(());
+
+impl SerialCompactions {
+    pub(crate) fn begin() -> SerialCompactions {
+        *SERIAL_HOLDERS.lock().unwrap_or_else(PoisonError::into_inner) += 1;
+        resize_pools();
+        SerialCompactions(())
+    }
+}
+
+impl Drop for SerialCompactions {
+    fn drop(&mut self) {
+        *SERIAL_HOLDERS.lock().unwrap_or_else(PoisonError::into_inner) -= 1;
+        resize_pools();
     }
 }
 
@@ -161,9 +192,15 @@ fn limit_writes(options: &mut Options) {
     options.set_ratelimiter(LIMITS.bytes_per_second, REFILL_INTERVAL_MICROS, RATE_LIMITER_FAIRNESS);
     options.set_writable_file_max_buffer_size(FILE_BUFFER_BYTES);
     options.set_avoid_unnecessary_blocking_io(true);
+    resize_pools();
+}
+
+/// Sets the sizes of the thread pools of the process.
+pub(crate) fn resize_pools() {
+    let holders = SERIAL_HOLDERS.lock().unwrap_or_else(PoisonError::into_inner);
     // Getting the default environment does not fail.
     if let Ok(mut environment) = Env::new() {
-        environment.set_background_threads(LIMITS.pool_threads());
+        environment.set_background_threads(if *holders > 0 { 1 } else { LIMITS.pool_threads() });
         environment.set_high_priority_background_threads(LIMITS.pool_threads());
     }
 }

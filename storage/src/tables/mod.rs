@@ -28,7 +28,7 @@ mod write_buffer;
 
 pub use memory::{MemorySnapshot, MemoryTables};
 #[cfg(feature = "rocks")]
-pub use rocks::{RocksBatch, RocksSnapshot, RocksTables, StateSettings};
+pub use rocks::{CompactionSpace, RocksBatch, RocksSnapshot, RocksTables, StateSettings};
 
 pub use crate::deprecated::tables::*;
 

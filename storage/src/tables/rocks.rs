@@ -2,6 +2,7 @@
 
 mod batch;
 mod collector;
+mod compaction_size;
 mod error;
 mod failed_commit;
 mod frozen;
@@ -13,6 +14,7 @@ mod reference_cache;
 mod references;
 mod resolver;
 mod space;
+mod space_claim;
 mod spill;
 pub(crate) mod value_rows;
 mod walk;
@@ -23,6 +25,7 @@ pub use frozen::RocksSnapshot;
 pub use options::StateSettings;
 pub(super) use options::group;
 pub(crate) use options::options;
+pub use space::CompactionSpace;
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -40,7 +43,7 @@ use self::lookup::GroupFinder;
 use self::migration::LayoutMigration;
 use self::options::filter_bytes;
 use self::resolver::scan_whole;
-use self::space::{RewriteLimits, scarce_bytes};
+use self::space::{RewriteLimits, may_compact_unclaimed};
 use self::value_rows::ValueRowStatus;
 use super::write_buffer::{BufferFillLevel, WriteBuffer};
 use super::{CachePolicy, RowFinder, ScanStep, StoredRow, Tables, TablesError};
@@ -49,8 +52,8 @@ use crate::memory::{MemoryAccount, MemoryBudget, MemoryKind};
 use crate::{background, manifest};
 
 /// While blob garbage collection is on, compactions rewrite the live values in the oldest blob files. This is the
-/// fraction of the blob files that counts as oldest.
-const BLOB_GC_AGE_CUTOFF: f64 = 0.5;
+/// share of the blob files that counts as oldest, in thousandths, if the disk has space for their values.
+const BLOB_GC_AGE_CUTOFF: u64 = 500;
 
 /// Garbage collection starts at this percentage of garbage in the blob files.
 const BLOB_GC_START_PERCENT: u64 = 25;
@@ -70,6 +73,7 @@ pub struct RocksTables {
     /// The size of a memtable's Bloom filter, in bytes.
     filter: u64,
     min_blob_bytes: usize,
+    blob_file_bytes: u64,
     rewrite_limits: RewriteLimits,
     buffer: WriteBuffer,
     /// The memory of the memtables and of `buffer`.
@@ -78,8 +82,8 @@ pub struct RocksTables {
     /// nothing more is written.
     writing: Mutex<Result<(), TablesError>>,
     interrupted: AtomicBool,
-    /// Whether compactions collect garbage in the blob files. Locked during a reclaim.
-    collecting: Mutex<bool>,
+    /// The thousandths of the blob files in which compactions collect garbage. Locked during a reclaim.
+    collecting: Mutex<u64>,
     writes: OnceLock<Histogram>,
     links: ValueLogLinks,
     value_rows: ValueRowStatus,
@@ -117,7 +121,7 @@ impl RocksTables {
             budget.register_database(&memory, &mut options, settings.block_cache_bytes);
         }
         // A postponed compaction would start at once. The tables of a node wait for its garbage collector's decision.
-        let lacks_space = budget.is_some() && !create && scarce_bytes(dir).is_some();
+        let lacks_space = budget.is_some() && !create && !may_compact_unclaimed(dir);
         options.set_disable_auto_compactions(lacks_space);
         options.create_if_missing(create);
         options.set_error_if_exists(create);
@@ -155,6 +159,8 @@ impl RocksTables {
         settings: StateSettings,
         memory: Arc<MemoryAccount>,
     ) -> Result<RocksTables, TablesError> {
+        // Opening a database enlarges the thread pool.
+        background::resize_pools();
         let mut unlogged = WriteOptions::default();
         unlogged.disable_wal(true);
         let tables = RocksTables {
@@ -164,12 +170,13 @@ impl RocksTables {
             unlogged,
             filter: filter_bytes(settings),
             min_blob_bytes: settings.large_value_bytes,
+            blob_file_bytes: settings.memtable_bytes as u64,
             rewrite_limits: RewriteLimits::default(),
             buffer: WriteBuffer::new(Arc::clone(&memory)),
             memory,
             writing: Mutex::new(Ok(())),
             interrupted: AtomicBool::new(false),
-            collecting: Mutex::new(false),
+            collecting: Mutex::new(0),
             writes: OnceLock::new(),
             links: ValueLogLinks::default(),
             value_rows: ValueRowStatus::default(),
@@ -282,23 +289,42 @@ impl RocksTables {
         };
         let files = self.property("rocksdb.live-blob-file-size");
         let garbage = self.property("rocksdb.live-blob-file-garbage-size");
-        let bound = if *collecting {
+        let bound = if *collecting > 0 {
             BLOB_GC_STOP_PERCENT
         } else {
             BLOB_GC_START_PERCENT
         };
-        let much = garbage * 100 > files * bound && self.may_copy_values(files.saturating_sub(garbage));
-        if much != *collecting {
-            self.set_blob_gc_cutoff(if much { BLOB_GC_AGE_CUTOFF } else { 0.0 })?;
-            *collecting = much;
+        let (affordable, _) = self.plan_blob_gc(self.rewrite_limits.blob_bytes.load(Ordering::Relaxed));
+        let cutoff = if garbage * 100 > files * bound { affordable } else { 0 };
+        if cutoff != *collecting {
+            self.set_blob_gc_cutoff(cutoff as f64 / 1000.0)?;
+            *collecting = cutoff;
         }
         Ok(())
+    }
+
+    /// Returns the highest age cutoff at which the copied values fit into `room` bytes, and their maximum size.
+    fn plan_blob_gc(&self, room: u64) -> (u64, u64) {
+        let total = self.property("rocksdb.live-blob-file-size");
+        let garbage = self.property("rocksdb.live-blob-file-garbage-size");
+        let live = total.saturating_sub(garbage);
+        if garbage * 100 <= total * BLOB_GC_STOP_PERCENT {
+            return (0, 0);
+        }
+        if live <= room {
+            return (BLOB_GC_AGE_CUTOFF, live);
+        }
+        let files = room / self.blob_file_bytes.max(1);
+        // RocksDB rounds the number of files down.
+        let cutoff = (files * 1000 + 500) / self.property("rocksdb.num-blob-files").max(1);
+        (cutoff.min(BLOB_GC_AGE_CUTOFF), files * self.blob_file_bytes)
     }
 
     /// Rewrites the files with keys between `from` and `to` without their garbage.
     fn compact_range(&self, from: Option<&[u8]>, to: Option<&[u8]>) -> Result<(), TablesError> {
         let turn = background::MANUAL_COMPACTIONS.wait(&self.interrupted);
         let _turn = turn.ok_or(TablesError::Closing)?;
+        let _space = self.claim_manual_compaction_space()?;
         let mut options = CompactOptions::default();
         options.set_exclusive_manual_compaction(false);
         options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
@@ -311,7 +337,7 @@ impl RocksTables {
         // RocksDB's API reports no error for a manual compaction.
         self.db.compact_range_opt(from, to, &options);
         self.set_blob_gc_cutoff(0.0)?;
-        *collecting = false;
+        *collecting = 0;
         if self.interrupted.load(Ordering::Relaxed) {
             return Err(TablesError::Closing);
         }

@@ -76,6 +76,8 @@ pub(crate) fn open(
     if settings.keyspace.is_some() {
         store_settings.journal.log_block_bytes = KEYSPACE_LOG_BYTES;
     }
+    // The garbage collector makes the claims.
+    storage::tables::RocksTables::require_space_claims();
     let store = Store::open_with_budget(dir, &identity, store_settings, hooks, registry, Some(memory))
         .map_err(|error| open_failure(settings, &identity, &error))?;
     // The order matters. Save the configuration after creating the directory, so that its files have a recorded owner,

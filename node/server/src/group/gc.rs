@@ -83,12 +83,13 @@ pub(super) fn start(
 impl GcTask {
     /// Runs one step, and returns whether there was any work.
     fn run_step(&mut self) -> Result<bool, TablesError> {
-        let has_space = self.space.apply(self.sweeper.tables(), self.begun.is_some())?;
         let is_large = self
             .begun
             .is_some_and(|(_, removed)| removed >= LARGE_COLLECTION_VERSIONS);
-        self.sweeper.tables().defer_compactions(is_large)?;
-        if !has_space {
+        if !self
+            .space
+            .apply(self.sweeper.tables(), self.begun.is_some(), is_large)?
+        {
             return Ok(false);
         }
         // Each deletion of files costs a flush, so the files that a cycle empties are deleted together after it.

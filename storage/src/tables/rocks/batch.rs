@@ -105,7 +105,7 @@ impl RocksTables {
     /// Returns a [`TablesError`] if RocksDB cannot store its options.
     pub fn defer_compactions(&self, more_follow: bool) -> Result<(), TablesError> {
         let defers = more_follow && self.property("rocksdb.estimate-pending-compaction-bytes") == 0;
-        let defers = defers || !self.may_compact();
+        let defers = defers || !self.rewrite_limits.may_compact.load(Ordering::Relaxed);
         if self.deletions.defers_compactions.swap(defers, Ordering::Relaxed) == defers {
             return Ok(());
         }

@@ -66,6 +66,7 @@ impl RocksTables {
         self.remove_retired()?;
         // While a long reader keeps emptied files from being deleted, moving more values would only double their space.
         if !self.links.files().retired.is_empty() {
+            self.release_value_space();
             self.links.open.close();
             return Ok(false);
         }
@@ -129,26 +130,28 @@ impl RocksTables {
     /// collection, or the disk has no space for its values.
     fn empty_files(&self) -> Result<Option<Vec<u64>>, TablesError> {
         let _rewriting = self.lock_rewrites();
-        let mut due = self.links.files().moving();
-        due.retain(|number| {
-            let live = self.links.files().linked[number].live;
-            self.may_copy_values(live)
-        });
-        if due.is_empty() {
-            return Ok(None);
-        }
-        let mut emptied = Vec::new();
+        let due = self.links.files().moving();
+        let (mut emptied, mut is_partly_moved) = (Vec::new(), false);
         let mut budget = MAX_STEP_BYTES;
         for number in due {
-            if !self.move_values(number, &mut budget)? {
+            let live = self.links.files().linked[&number].live;
+            if !self.claim_value_space(live) {
+                break;
+            }
+            is_partly_moved = !self.move_values(number, &mut budget)?;
+            if is_partly_moved {
                 break;
             }
             emptied.push(number);
         }
+        // A partly moved file keeps its claim, so that two states do not each fill half of the space.
+        if !is_partly_moved {
+            self.release_value_space();
+        }
         let mut files = self.links.files();
         files.linked.retain(|number, _| !emptied.contains(number));
         self.links.update_totals(&files);
-        Ok(Some(emptied))
+        Ok((is_partly_moved || !emptied.is_empty()).then_some(emptied))
     }
 
     /// Replaces references to a file with whole rows, until `budget` bytes are used up. Returns whether no

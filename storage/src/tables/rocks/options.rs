@@ -2,6 +2,7 @@
 
 use rocksdb::{BlockBasedIndexType, BlockBasedOptions, DBCompressionType, Options, SliceTransform};
 
+use super::compaction_size::TARGET_COMPACTION_BYTES;
 use crate::background;
 use crate::memory::MemoryBudget;
 use crate::tables::SUFFIX_LEN;
@@ -65,9 +66,12 @@ pub(crate) fn options(settings: StateSettings, budget: Option<&MemoryBudget>) ->
     blocks.set_partition_filters(true);
 
     // Keep one insert hint for each kind of row, which speeds up inserting rows in key order. Erase the cached blocks
-    // of deleted files, which would otherwise fill a block cache of any size.
+    // of deleted files, which would otherwise fill a block cache of any size. Do not preallocate files, because even
+    // a small one would briefly take 70 MiB of a full disk.
     let mut options = Options::default()
-        .get_options_from_string("memtable_insert_with_hint_prefix_extractor=fixed:1;uncache_aggressiveness=300")
+        .get_options_from_string(
+            "memtable_insert_with_hint_prefix_extractor=fixed:1;uncache_aggressiveness=300;allow_fallocate=false",
+        )
         .expect("RocksDB has these options");
     background::set_common_options(&mut options);
     options.set_block_based_table_factory(&blocks);
@@ -81,6 +85,8 @@ pub(crate) fn options(settings: StateSettings, budget: Option<&MemoryBudget>) ->
     // Garbage collection leaves files that consist mostly of deletions. Compact such a file even if its level is not
     // full.
     options.add_compact_on_deletion_collector_factory(DELETION_WINDOW, DELETION_WINDOW / 2, 0.25);
+    // A compaction frees its input only at its end, so it should fit into the reserve of a full disk.
+    options.set_max_compaction_bytes(TARGET_COMPACTION_BYTES);
     options.set_compression_type(DBCompressionType::Lz4);
     options.set_enable_blob_files(true);
     options.set_min_blob_size(settings.large_value_bytes as u64);

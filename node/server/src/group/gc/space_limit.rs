@@ -1,19 +1,16 @@
 //! Keeps garbage collection within the free disk space. It writes the live rows of a file before it deletes the file.
 
 use base::space::CompressedSizeEstimator;
-use storage::tables::{RocksTables, ScanStep, Tables as _, TablesError};
+use storage::tables::{CompactionSpace, RocksTables, ScanStep, Tables as _, TablesError};
 use tracing::warn;
 
 /// The space of a row in the index and the filter of its file.
 const ROW_OVERHEAD_BYTES: u64 = 4;
 
-/// The journal keeps this much of the free space, and an eighth of the rest.
-const MARGIN_BYTES: u64 = 1 << 20;
-
 /// An estimate stops after this many bytes of rows, which are unlikely to fit even when they are compressed.
-const MAX_SCAN_BYTES: u64 = 4 * RocksTables::AMPLE_SPACE_BYTES;
+const MAX_SCAN_BYTES: u64 = 1 << 30;
 
-/// Decides which files of one state may be rewritten.
+/// Claims the disk space for the rewrites of one state, and estimates their size if space is lacking.
 #[derive(Default)]
 pub(super) struct SpaceLimit {
     /// The last size of the input of a full compaction, and the estimated size of its output.
@@ -28,47 +25,36 @@ impl SpaceLimit {
     }
 
     /// Limits the rewrites of `tables` to the free space. Returns whether there is space to remove more rows.
-    pub(super) fn apply(&mut self, tables: &RocksTables, is_collecting: bool) -> Result<bool, TablesError> {
-        let Some(free) = tables.scarce_disk_bytes() else {
-            self.invalidate();
-            self.report(None);
-            return tables.limit_rewrites(u64::MAX, true).map(|()| true);
-        };
-        let available = free.saturating_sub(MARGIN_BYTES) / 8 * 7;
-        let can_flush = tables.in_memory() < available;
-        if self.estimate.is_none() && !is_collecting && can_flush && tables.compaction_input_bytes() > available {
-            // A compaction drops only the rows whose deletions are flushed, and must not start before the estimate.
-            tables.limit_rewrites(available, false)?;
-            tables.defer_compactions(false)?;
-            tables.flush()?;
-            self.estimate = Some((tables.compaction_input_bytes(), estimate_output(tables)?));
-            // The warning is repeated with the new estimate.
-            self.is_postponed = false;
-            return self.apply(tables, is_collecting);
-        }
-        let input = tables.compaction_input_bytes();
+    pub(super) fn apply(
+        &mut self,
+        tables: &RocksTables,
+        is_collecting: bool,
+        is_large: bool,
+    ) -> Result<bool, TablesError> {
+        let can_flush = tables.claim_flush_space()?;
         // All rows that were added since the estimate count as live.
-        self.estimate = self
-            .estimate
-            .map(|(before, output)| (input, output + input.saturating_sub(before)));
-        let needed = self.estimate.map_or(input, |(_, output)| output.min(input));
-        let remaining = available.checked_sub(needed);
-        if !is_collecting || !can_flush {
-            self.report(
-                remaining
-                    .is_none()
-                    .then_some((needed / 7 * 8 + MARGIN_BYTES).min(RocksTables::AMPLE_SPACE_BYTES)),
-            );
+        self.estimate = self.estimate.map(|(before, output)| {
+            let input = tables.compaction_input_bytes();
+            (input, output.saturating_add(input.saturating_sub(before)))
+        });
+        match tables.claim_compaction_space(self.estimate.map(|(_, output)| output), is_large)? {
+            CompactionSpace::Sufficient => *self = SpaceLimit::default(),
+            CompactionSpace::InUse => self.is_postponed = false,
+            CompactionSpace::Lacking { .. } if can_flush && is_collecting => {}
+            CompactionSpace::Lacking { .. } if can_flush && self.estimate.is_none() => {
+                // A compaction drops only the rows whose deletions are flushed.
+                tables.flush()?;
+                self.estimate = Some((tables.compaction_input_bytes(), estimate_output(tables)?));
+                // The warning is repeated with the new estimate.
+                self.is_postponed = false;
+            }
+            CompactionSpace::Lacking { needed } => self.report(needed),
         }
-        // The tables count the unflushed rows themselves.
-        let for_values = remaining.map_or(available, |bytes| available.min(bytes + tables.in_memory()));
-        tables.limit_rewrites(for_values, remaining.is_some())?;
         Ok(can_flush)
     }
 
-    fn report(&mut self, needed: Option<u64>) {
-        let was_postponed = std::mem::replace(&mut self.is_postponed, needed.is_some());
-        if let Some(needed) = needed.filter(|_| !was_postponed) {
+    fn report(&mut self, needed: u64) {
+        if !std::mem::replace(&mut self.is_postponed, true) {
             warn!(
                 needed,
                 "file compaction postponed for lack of disk space: delete more keys, or add space"
@@ -91,7 +77,7 @@ fn estimate_output(tables: &RocksTables) -> Result<u64, TablesError> {
         }
     })?;
     if size.raw() >= MAX_SCAN_BYTES {
-        return Ok(size.raw());
+        return Ok(u64::MAX);
     }
     // The blocks of a file are smaller than the estimator's samples, and compress less well.
     Ok(size.raw().min(size.compressed() * 2) + overhead)
