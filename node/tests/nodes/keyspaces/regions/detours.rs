@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use quorum::NodeId;
+use status::NodeStatus;
 
 use super::super::{add_keyspace_listeners, get_with_retry, put_with_retry};
 use super::Regions;
-use crate::support::admin::{run_ok, synod};
+use crate::support::admin::{run_ok, run_until, synod, words};
 use crate::support::{Cluster, put};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -60,4 +61,41 @@ async fn a_placed_keyspace_takes_detours_only_within_its_regions() {
     put_with_retry(&cluster, cluster.members[3].clients, put("default", "moved")).await;
     cluster.members[0].kill();
     await_metric(&cluster, 1, r#"synod_peer_port_closed_total{peer="1"}"#).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn keyspaces_without_a_common_forwarder_both_keep_working() {
+    let mut cluster = Cluster::prepare_in_regions(&["eu", "uk", "ch", "us"], "majority");
+    let relay = cluster.add_latency(&[], |_, _| Duration::from_millis(2));
+    let ports = cluster.members[1].serve_keyspaces(["orders", "bills"]);
+    cluster.set("timing.slow_node_threshold=0");
+    cluster.bootstrap().await;
+    for (name, forwarder, port) in [("orders", "ch", ports[0]), ("bills", "us", ports[1])] {
+        let line = format!("keyspace create {name} --home eu --system majority --regions eu,uk,{forwarder}");
+        run_ok(&cluster, &words(&line)).await;
+        put_with_retry(&cluster, port, put("key", "direct")).await;
+    }
+
+    relay.cut(NodeId(1), NodeId(2));
+    relay.cut(NodeId(2), NodeId(1));
+    run_until(&cluster, &["status"], "detour through").await;
+    for (name, port) in ["orders", "bills"].into_iter().zip(ports) {
+        // A write alone would also succeed if the forwarder had become the leader.
+        let path = format!("/keyspaces/{name}/v1/status");
+        for (index, peer) in [(0, 2), (1, 1)] {
+            let is_connected = async || {
+                put_with_retry(&cluster, port, put("key", "detour")).await;
+                let status: NodeStatus = serde_json::from_str(&cluster.members[index].get(&path).await?).ok()?;
+                (status.leader == Some(1) && status.member(peer)?.connected).then_some(())
+            };
+            cluster.until("node 2 follows node 1", is_connected).await;
+        }
+        assert_eq!(get_with_retry(&cluster, port, "key").await, "detour");
+    }
+    for forwarder in &cluster.members[2..] {
+        let forwards = async || (forwarder.metric_sum("synod_peer_forwarded_bytes_total").await > 0.0).then_some(());
+        cluster.until("both other nodes forward", forwards).await;
+    }
+    let verdict = "writes work; a new leader can be elected; no further node may be lost (limited by bills, orders)";
+    run_until(&cluster, &["status"], verdict).await;
 }
