@@ -9,7 +9,7 @@ use testkit::http_request;
 use transport::wire::{COMPARISON_SINCE, VERSIONS};
 
 use crate::keyspaces::put_with_retry;
-use crate::support::admin::{move_leader, run_failing, run_ok, run_until, words};
+use crate::support::admin::{run_failing, run_ok, run_until, synod, words};
 use crate::support::{Cluster, Member, put};
 
 const EQUAL: &str = "all replicas are equal";
@@ -70,9 +70,13 @@ async fn a_diverged_leader_is_repaired_once_and_the_archive_gets_a_new_base() {
     run_until(&cluster, &compare, EQUAL).await;
 
     diverge(&mut cluster.members[2], "");
-    if cluster.leader().await != 2 {
-        move_leader(&cluster, 3).await;
-    }
+    // A transfer to a node that has just started can time out.
+    let leads = async || {
+        let leader = &cluster.members[cluster.leader().await];
+        let transfer = format!("move-leader --to 3 --endpoints 127.0.0.1:{}", leader.clients);
+        (leader.node == 3 || synod(&cluster, &words(&transfer)).await.status.success()).then_some(())
+    };
+    cluster.until("node 3 leads", leads).await;
     run_until(&cluster, &compare, "REPLICAS DIFFER").await;
     cluster.await_message(2, "resumed from installed snapshot").await;
     run_until(&cluster, &compare, EQUAL).await;

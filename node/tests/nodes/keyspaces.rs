@@ -132,7 +132,7 @@ pub(crate) async fn put_with_retry(cluster: &Cluster, port: u16, request: PutReq
     retry_until_ok(cluster, async || put_at(port, request.clone()).await).await
 }
 
-async fn get_with_retry(cluster: &Cluster, port: u16, key: &str) -> String {
+pub(crate) async fn get_with_retry(cluster: &Cluster, port: u16, key: &str) -> String {
     retry_until_ok(cluster, async || value(port, key).await).await
 }
 

@@ -14,6 +14,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 use tonic::Status;
 
+use crate::keyspaces::get_with_retry;
 use crate::support::observe::eventually;
 use crate::support::{Cluster, Signal, put, read_prefix};
 
@@ -89,8 +90,10 @@ async fn read_queues(cluster: &Cluster, node: usize) -> Vec<Vec<i64>> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_late_cleanup_does_not_release_what_a_retry_has_acquired() {
-    let cluster = Cluster::start(3, "majority").await;
-    let leader = cluster.leader().await;
+    // On a busy machine, the leadership must not move to the node that is paused.
+    let timing = "[timing]\nslow_node_threshold = \"0\"\nelection_timeout = \"4s\"\nrequest_timeout = \"30s\"";
+    let mut cluster = Cluster::prepare_with(3, "majority", &[], timing);
+    let leader = cluster.bootstrap().await;
     let paused = (leader + 1) % 3;
     prepare_queues(&cluster, leader).await;
     for (lease, compacts) in [(2, false), (3, true)] {
@@ -156,7 +159,10 @@ async fn check_cancelled_put(offset: usize) {
 
     write(&cluster, isolated, "other", "v").await;
     sleep(SETTLING_TIME).await;
-    assert_eq!(read_prefix(&mut client, "key").await.kvs[0].value, "new");
+    assert_eq!(
+        get_with_retry(&cluster, cluster.members[isolated].clients, "key").await,
+        "new"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -120,7 +120,9 @@ async fn a_size_limit_stops_one_keyspace_and_its_restored_copy_until_it_is_remov
         request.value = (0..1 << 14)
             .flat_map(|index| random.hash_one(index).to_le_bytes())
             .collect();
-        put_at(ports[1], request).await.is_err_and(is_full).then_some(())
+        // The alarm, which stops small writes too, can be lost in a change of leader.
+        let is_rejected = async |request| put_at(ports[1], request).await.is_err_and(is_full);
+        (is_rejected(request).await && is_rejected(put("k", "v")).await).then_some(())
     };
     cluster.until("the keyspace is full", fill).await;
     for (member, port) in cluster.members.iter().zip(&ports) {
@@ -140,7 +142,12 @@ async fn a_size_limit_stops_one_keyspace_and_its_restored_copy_until_it_is_remov
     ] {
         run_ok(&cluster, &words(line)).await;
     }
-    assert_eq!(keyspace_status(&cluster, "copy").await.size_limit, Some(1024));
+    let has_limit = async || keyspace_status(&cluster, "copy").await.size_limit;
+    assert_eq!(cluster.until("the copy has a limit", has_limit).await, 1024);
+    // Each node checks writes against the limit that it has applied.
+    for port in [ports[1], cluster.members[0].clients] {
+        get_with_retry(&cluster, port, "k").await;
+    }
     put_with_retry(&cluster, ports[1], put("k", "v")).await;
     let mut auth = AuthClient::new(cluster.members[0].connect().await);
     let name = "r".repeat(2000);

@@ -246,6 +246,7 @@ async fn the_requirement_is_replicated_once_the_last_node_is_upgraded() {
     fixture.cluster.members[2].arguments.push(OLDER_BUILD.to_owned());
     fixture.cluster.bootstrap().await;
     run_ok(&fixture.cluster, &words("keyspace create orders --home region-3")).await;
+    fixture.await_served("orders", CLUSTER_CLIENT_ONLY).await;
     for line in ["keyspace client-ca orders --own", "keyspace limit orders --bytes 1GiB"] {
         let refusal = run_failing(&fixture.cluster, &words(line)).await;
         assert!(refusal.contains("Upgrade every node first"), "{refusal}");
