@@ -66,6 +66,8 @@ pub(super) fn start(
         let begin = Instant::now();
         rest = match work.run_step() {
             Ok(true) => begin.elapsed() * PAUSE_FACTOR,
+            // A reader can keep the input of a compaction on the disk, so that the next one no longer fits.
+            Ok(false) if work.space.is_in_use() => MIN_POLL_INTERVAL,
             Ok(false) => (rest * 2).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL),
             Err(error) => {
                 guard.report("garbage collection failed", &error);

@@ -16,9 +16,15 @@ pub(super) struct SpaceLimit {
     /// The last size of the input of a full compaction, and the estimated size of its output.
     estimate: Option<(u64, u64)>,
     is_postponed: bool,
+    is_in_use: bool,
 }
 
 impl SpaceLimit {
+    /// Returns whether compactions are using scarce space.
+    pub(super) fn is_in_use(&self) -> bool {
+        self.is_in_use
+    }
+
     /// Discards the estimate, after rows were removed.
     pub(super) fn invalidate(&mut self) {
         self.estimate = None;
@@ -37,7 +43,9 @@ impl SpaceLimit {
             let input = tables.compaction_input_bytes();
             (input, output.saturating_add(input.saturating_sub(before)))
         });
-        match tables.claim_compaction_space(self.estimate.map(|(_, output)| output), is_large)? {
+        let space = tables.claim_compaction_space(self.estimate.map(|(_, output)| output), is_large)?;
+        self.is_in_use = space == CompactionSpace::InUse;
+        match space {
             CompactionSpace::Sufficient => *self = SpaceLimit::default(),
             CompactionSpace::InUse => self.is_postponed = false,
             CompactionSpace::Lacking { .. } if can_flush && is_collecting => {}
