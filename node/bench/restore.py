@@ -145,7 +145,7 @@ def large(arguments: argparse.Namespace, server: SeaweedFS) -> bool:
     (listed,) = json.loads(old.synod("backup", "list", "-o", "json"))
     # A newer base would spare the restore a part of the log.
     bases = f"synod/{listed['cluster']}-{listed['cluster_id']}/default-{listed['id']}/bases"
-    for name in server.names(bases)[1:]:
+    for name in [name for name in server.names(bases) if name.endswith(".snap")][1:]:
         server.request("DELETE", f"{bases}/{name}")
     print(old.synod("backup", "list") + f"writing took {filling:.0f} s for the base, and {putting:.0f} s for the puts", flush=True)
     writing = filling + putting

@@ -19,6 +19,7 @@ from tempfile import TemporaryDirectory
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
 import certificates
+import continuous_backup
 import production
 from harness import CHART_MANUAL, CLUSTER, IMAGE, NODES, OLD_IMAGE, ROLLOUT, ROOT, UPGRADE, Harness, Step, manual, wait_for
 from last_release import released_deploy
@@ -167,7 +168,7 @@ FULL: list[Step] = [
     install_release, upgrade, rolling_restart, drain, delete_all_pods, hang, lose_machine, lose_claim, scale, restore, scale_to_zero, reinstall,
     delete_namespace,
 ]
-SCENARIOS: dict[str, list[Step]] = production.SCENARIOS | {"certificates": [install, *certificates.STEPS]}
+SCENARIOS: dict[str, list[Step]] = production.SCENARIOS | {"certificates": [install, *certificates.STEPS], "drill": [install, *continuous_backup.STEPS]}
 
 
 def run_steps(harness: Harness, steps: list[Step]) -> None:
@@ -187,7 +188,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--synod", required=True, type=Path)
     parser.add_argument("--quick", action="store_true", help="only install, rolling restart and uninstall")
-    parser.add_argument("--scenario", choices=SCENARIOS, help="other steps: with TLS, tokens and zones, the upgrade from 0.3.0, or expiring certificates")
+    parser.add_argument("--scenario", choices=SCENARIOS, help="other steps: TLS, tokens and zones; the upgrade from 0.3.0; certificates; the restore drill")
     parser.add_argument("--old", type=Path, help="the binary before the upgrade; by default the same")
     parser.add_argument("--only", nargs="+", choices=[step.__name__ for step in FULL[2:-1]], help="the steps after the upgrade")
     arguments = parser.parse_args()

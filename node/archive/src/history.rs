@@ -1,11 +1,11 @@
 //! The objects of one keyspace.
 
+use backup::encryption::is_encrypted;
 use bytes::Bytes;
 use paxos::Slot;
 
 use crate::{
-    Bucket, BucketError, BucketErrorKind, Descriptor, HistoryId, Import, Point, SegmentName, StoredObject, Timeline,
-    Upload,
+    Bucket, BucketError, Content, HistoryId, Import, Point, Segment, SegmentName, StoredObject, Timeline, Upload,
 };
 
 /// The directory of one keyspace in an archive.
@@ -60,12 +60,6 @@ impl History {
         &self.bucket
     }
 
-    /// Returns the key of the descriptor.
-    #[must_use]
-    pub fn descriptor_key(&self) -> String {
-        format!("{}/keyspace.json", self.id)
-    }
-
     /// Returns the key of a base.
     #[must_use]
     pub fn base_key(&self, point: Point) -> String {
@@ -84,25 +78,26 @@ impl History {
         format!("{}/log/{}", self.id, name.file_name())
     }
 
-    /// Writes the descriptor, unless the bucket has it. Some buckets refuse to overwrite an object.
-    pub async fn put_descriptor(&self, descriptor: &Descriptor) -> Result<(), BucketError> {
-        let key = self.descriptor_key();
-        match self.bucket.get(&key).await {
-            Ok(bytes) if Descriptor::decode(&self.id, &bytes).as_ref() == Ok(descriptor) => Ok(()),
-            Err(error) if error.kind != BucketErrorKind::NotFound => Err(error),
-            _ => self.bucket.put(&key, descriptor.encode()).await,
-        }
-    }
-
-    /// Writes a segment, and returns its stored size.
-    pub async fn put_segment(&self, name: SegmentName, bytes: Bytes) -> Result<u64, BucketError> {
+    /// Writes a segment. Returns `false` if an unusable object has its name, and could not be replaced.
+    pub async fn put_segment(&self, name: SegmentName, bytes: Bytes) -> Result<bool, BucketError> {
         let key = self.segment_key(name);
         let (payload, checksum) = self.bucket.encrypt(bytes);
         if let Some(checksum) = checksum {
             self.record_checksum(&key, checksum).await?;
         }
-        let size = payload.content_length() as u64;
-        self.bucket.put_payload(&key, payload).await.map(|()| size)
+        let error = match self.bucket.put_payload(&key, payload).await {
+            Err(error) if self.bucket.may_be_stored(&error) => error,
+            written => return written.map(|()| true),
+        };
+        // H10: an earlier attempt, or another node, may have stored the same entries with other marks or another ciphertext.
+        Ok(match self.read_content(&key, None).await {
+            Ok(Content::Readable(stored)) if is_encrypted(&stored) => {
+                self.matches_checksum(&key, crc32c::crc32c(&stored)).await? == Some(true)
+            }
+            Ok(Content::Readable(stored)) => Segment::decode(&self.id, name, &stored).is_ok(),
+            Ok(Content::Cold | Content::Refused) => false,
+            Ok(Content::Missing) | Err(_) => return Err(error),
+        })
     }
 
     /// Begins to write a base, which is a backup file of the state at `point`.

@@ -8,6 +8,8 @@
 //! | `bucket` | access to S3, Google Cloud Storage, Azure Blob Storage and directories |
 //! | `format` | the names and contents of objects |
 //! | `history` | the objects of one keyspace |
+//! | `descriptors` | the copies of its descriptor |
+//! | `content` | telling an unreadable object from an unreadable store |
 //! | `records` | checksums, and the markers of forks and of clock skew |
 //! | `damage` | the records that identify damaged objects |
 //! | `timeline` | what can be restored, computed from the names of objects |
@@ -16,7 +18,9 @@
 //! The node's uploader is in the crate `server`. `docs/reference/archive-format.md` specifies the format.
 
 mod bucket;
+mod content;
 mod damage;
+mod descriptors;
 mod format;
 mod history;
 mod recipients;
@@ -29,6 +33,7 @@ mod timeline;
 mod timestamp;
 
 pub use bucket::{Bucket, BucketError, BucketErrorKind, BucketOptions, BucketUrl, OutagePolicy, Upload, UrlError};
+pub use content::Content;
 pub use damage::Damage;
 pub use format::{Descriptor, FORMAT, FormatError, HistoryId, Mark, Point, Segment, SegmentBuilder, SegmentName};
 pub use history::History;

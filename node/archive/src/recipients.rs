@@ -2,11 +2,11 @@
 
 use backup::encryption::{PREFIX_BYTES, recipient_ids};
 
-use crate::{BucketError, BucketErrorKind, History, Timeline};
+use crate::{BucketError, Content, History, Timeline};
 
 impl History {
     /// Returns the key IDs of the newest base in `timeline`, and of the newest segment if it ends after that base. An
-    /// entry is `None` if its object is not encrypted.
+    /// entry is `None` if its object is not encrypted, and empty if its keys cannot be read.
     pub async fn newest_recipients(&self, timeline: &Timeline) -> Result<Vec<Option<Vec<String>>>, BucketError> {
         let base = timeline.bases.last();
         let segment = timeline.segments.iter().max_by_key(|segment| segment.name.last);
@@ -18,11 +18,11 @@ impl History {
         let mut found = Vec::new();
         for object in objects {
             let Some((key, bytes @ 1..)) = object else { continue };
-            match self.bucket().get_range(&key, 0..bytes.min(PREFIX_BYTES)).await {
-                Ok(start) => found.push(recipient_ids(&start)),
-                // A lifecycle rule that has moved the base of an idle keyspace must not stop its archive.
-                Err(error) if error.kind == BucketErrorKind::ColdStorage => {}
-                Err(error) => return Err(error),
+            if let Content::Readable(start) = self.read_content(&key, Some(0..bytes.min(PREFIX_BYTES))).await? {
+                found.push(recipient_ids(&start));
+            } else {
+                // Only an encrypted object has this record.
+                found.push(self.bucket().size(&self.checksum_key(&key)).await?.map(|_| Vec::new()));
             }
         }
         Ok(found)

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use bytes::Bytes;
 use paxos::Slot;
 
-use crate::{BucketError, BucketErrorKind, History};
+use crate::{BucketError, Content, History, Timestamp};
 
 impl History {
     /// Returns whether two clusters with copies of the same disks have tried to extend this history.
@@ -20,6 +20,35 @@ impl History {
 
     fn fork_key(&self) -> String {
         format!("{}/chain/forked", self.id())
+    }
+
+    /// Records that the objects up to `end` may belong to another history, so that nobody fills the gap after them.
+    pub async fn record_unproven_end(&self, end: Slot) -> Result<(), BucketError> {
+        self.bucket()
+            .create(&self.unproven_key(end), Bytes::new())
+            .await
+            .map(drop)
+    }
+
+    /// Returns whether [`History::record_unproven_end`] was called for this slot.
+    pub async fn is_unproven_end(&self, end: Slot) -> Result<bool, BucketError> {
+        Ok(self.bucket().size(&self.unproven_key(end)).await?.is_some())
+    }
+
+    fn unproven_key(&self, end: Slot) -> String {
+        format!("{}/sizes/{:020}.unproven", self.id(), end.0)
+    }
+
+    /// Reads the store's clock, which it reveals only in the time of an object. The caller's `slot` and `time` give each
+    /// probe a new name, because some buckets refuse to overwrite or delete a young object.
+    pub async fn read_store_clock(&self, slot: Slot, time: Timestamp) -> Result<Timestamp, BucketError> {
+        let key = self.probe_key(slot, time);
+        self.bucket().create(&key, Bytes::new()).await?;
+        self.bucket().modified(&key).await
+    }
+
+    pub(crate) fn probe_key(&self, slot: Slot, time: Timestamp) -> String {
+        format!("{}/clocks/{:020}-{}.probe", self.id(), slot.0, time.0)
     }
 
     /// Records that the times of `slots` are from a clock that other clocks contradict.
@@ -51,18 +80,17 @@ impl History {
         Ok(())
     }
 
-    /// Returns whether `checksum` was recorded for the object `key`, or `None` if none was.
+    /// Returns whether `checksum` was recorded for the object `key`, or `None` if there is no readable record.
     pub async fn matches_checksum(&self, key: &str, checksum: u32) -> Result<Option<bool>, BucketError> {
         let (record, text) = (self.checksum_key(key), format!("{checksum:08x}"));
-        match self.bucket().get(&record).await {
-            Ok(first) if first == text => Ok(Some(true)),
-            Ok(_) => Ok(Some(self.bucket().size(&format!("{record}-{text}")).await?.is_some())),
-            Err(error) if error.kind == BucketErrorKind::NotFound => Ok(None),
-            Err(error) => Err(error),
+        match self.read_content(&record, None).await? {
+            Content::Readable(first) if first == text => Ok(Some(true)),
+            Content::Readable(_) => Ok(Some(self.bucket().size(&format!("{record}-{text}")).await?.is_some())),
+            Content::Missing | Content::Cold | Content::Refused => Ok(None),
         }
     }
 
-    fn checksum_key(&self, key: &str) -> String {
+    pub(crate) fn checksum_key(&self, key: &str) -> String {
         let name = key.rsplit('/').next().unwrap_or(key);
         format!("{}/checksums/{name}.crc", self.id())
     }

@@ -54,6 +54,8 @@ struct ProgressState {
     samples: VecDeque<ProgressSample>,
     /// The slot of the newest sample that was dropped. An archive that ends before it lacks some times.
     dropped: Slot,
+    /// The previous destination, and the newest sample when the placement changed it.
+    superseded: Option<(PlacementBackup, ProgressSample)>,
     clock: SteadyClock,
     /// Whether the clock was in doubt at any time since the newest sample.
     has_clock_jumped: bool,
@@ -73,6 +75,7 @@ impl BackupProgress {
         let state = ProgressState {
             samples: VecDeque::new(),
             dropped: Slot::ZERO,
+            superseded: None,
             clock: SteadyClock::default(),
             has_clock_jumped: false,
             retained_after: status.is_some().then_some(Slot::ZERO),
@@ -98,7 +101,21 @@ impl BackupProgress {
             // After a restart, the journal must not be trimmed before the archiver has learned of the URL.
             state.retained_after.get_or_insert(Slot::ZERO);
         }
+        let previous = self
+            .placement()
+            .map(|known| known.rule.backup.clone())
+            .unwrap_or_default();
+        if previous != adopted.rule.backup {
+            state.superseded = state.samples.back().map(|sample| (previous, *sample));
+        }
         self.placement.send_replace(Some(adopted));
+    }
+
+    /// Returns the last sample that may be archived to `choice`, if that is the previous destination.
+    #[must_use]
+    pub fn last_sample_for(&self, choice: &PlacementBackup) -> Option<ProgressSample> {
+        let (previous, sample) = self.lock().superseded.clone()?;
+        (previous == *choice).then_some(sample)
     }
 
     /// Returns the newest placement that was recorded.
@@ -151,7 +168,9 @@ impl BackupProgress {
 
     /// Drops all samples, because their state has diverged.
     pub fn discard_samples(&self) {
-        self.lock().samples.clear();
+        let mut state = self.lock();
+        state.samples.clear();
+        state.superseded = None;
     }
 
     /// Returns the newest sample.

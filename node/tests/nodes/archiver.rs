@@ -417,10 +417,13 @@ async fn retention_survives_refused_deletions_and_removes_a_purged_keyspace() {
     cluster.until("the purge is recorded", is_recorded).await;
     let revision = write(&cluster, 0, 1, 1).await;
     await_archived(&cluster, 0, revision).await;
-    assert!(bucket.count(&["default-", "bases"]) > 1);
+    assert!(bucket.count(&["default-", ".snap"]) > 1);
 
     bucket.set(Behaviour::Working);
-    let is_clean = async || (bucket.count(&["orders-"]) == 0 && bucket.count(&["bases"]) == 1).then_some(());
+    let is_clean = async || {
+        (bucket.count(&["orders-"]) == 0 && [".snap", ".descriptor"].map(|kind| bucket.count(&[kind])) == [1, 1])
+            .then_some(())
+    };
     cluster.until("only the newest base of default remains", is_clean).await;
     await_backup(&cluster, 0, "the error ends", |backup| backup.retention_error.is_none()).await;
     assert_eq!(window_ends(&bucket.client()).await, [revision]);

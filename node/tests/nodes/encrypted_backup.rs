@@ -204,9 +204,11 @@ async fn every_snapshot_command_handles_an_encrypted_file() {
 async fn sigterm_removes_the_temporary_files_of_a_command() {
     let (mut node, key, _) = Node::prepare().await;
     node.restart(&key).await;
-    let descriptor = node.await_base(1).await.with_file_name("../keyspace.json");
+    let descriptor = node.await_base(1).await.with_extension("descriptor");
     node.0.members[0].kill();
     // A pipe without a writer blocks each command in its replay.
+    std::fs::remove_file(&descriptor).expect("a descriptor");
+    let descriptor = descriptor.with_file_name("../keyspace.json");
     std::fs::remove_file(&descriptor).expect("a descriptor");
     assert!(
         Command::new("mkfifo")

@@ -14,13 +14,12 @@ use object_store::local::LocalFileSystem;
 use object_store::multipart::MultipartStore;
 use object_store::{ClientOptions, ObjectStore, RetryConfig};
 
+use super::connector::ProgressConnector;
 use super::error::{BucketError, BucketErrorKind, root_cause};
 use super::mount::MountCheck;
 use super::outage::{OutagePolicy, OutageRetry};
 use super::url::{BucketUrl, Provider};
 
-/// The timeout of one request. It lets one part of an upload pass a link of 3 Mbit/s.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// No retry starts later than this after the first attempt.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 const DEFAULT_RETRIES: usize = 5;
@@ -106,9 +105,7 @@ pub(super) fn create(url: &BucketUrl, options: &BucketOptions) -> Result<Client,
     // An error means that a provider is installed already.
     let _ = provider.install_default();
     let plain = endpoint.is_some_and(|endpoint| endpoint.starts_with("http://"));
-    let client = ClientOptions::new()
-        .with_timeout(REQUEST_TIMEOUT)
-        .with_allow_http(plain);
+    let client = ClientOptions::new().with_timeout_disabled().with_allow_http(plain);
     let mut store = build(url, options, &variables, client.clone());
     // An image without CA certificates can still reach a server that has no TLS.
     if store.is_err() && plain {
@@ -155,7 +152,10 @@ fn build(
             if !checksums.is_some_and(|when| when.eq_ignore_ascii_case("when_required")) {
                 builder = builder.with_checksum_algorithm(Checksum::SHA256);
             }
-            let builder = builder.with_client_options(client).with_retry(retry);
+            let builder = builder
+                .with_client_options(client)
+                .with_retry(retry)
+                .with_http_connector(ProgressConnector);
             let config = variables.aws_profile().into_iter().chain(variables.config("AWS_"));
             let mut builder = config.fold(builder, |builder, (key, value)| builder.with_config(key, value));
             if let Some(endpoint) = &options.endpoint {
@@ -168,7 +168,10 @@ fn build(
         }
         Provider::Google => {
             let builder = GoogleCloudStorageBuilder::new();
-            let builder = builder.with_client_options(client).with_retry(retry);
+            let builder = builder
+                .with_client_options(client)
+                .with_retry(retry)
+                .with_http_connector(ProgressConnector);
             let config = variables.config("GOOGLE_");
             let mut builder = config.fold(builder, |builder, (key, value)| builder.with_config(key, value));
             if let Some(endpoint) = &options.endpoint {
@@ -178,7 +181,10 @@ fn build(
         }
         Provider::Azure => {
             let builder = MicrosoftAzureBuilder::new();
-            let builder = builder.with_client_options(client).with_retry(retry);
+            let builder = builder
+                .with_client_options(client)
+                .with_retry(retry)
+                .with_http_connector(ProgressConnector);
             let config = variables.config("AZURE_");
             let mut builder = config.fold(builder, |builder, (key, value)| builder.with_config(key, value));
             if let Some(endpoint) = variables.get("IDENTITY_ENDPOINT") {

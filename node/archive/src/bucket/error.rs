@@ -51,7 +51,7 @@ pub enum BucketErrorKind {
 
 impl BucketErrorKind {
     /// Returns whether the same request may succeed later without any change.
-    pub(super) fn is_transient(self) -> bool {
+    pub(crate) fn is_transient(self) -> bool {
         matches!(self, Self::Throttled | Self::ServerError | Self::Unreachable)
     }
 
@@ -185,7 +185,7 @@ fn redact(text: &str, secrets: &[String]) -> String {
 fn classify(status: u16, code: &str) -> BucketErrorKind {
     match (status, code) {
         (_, "NoSuchBucket" | "ContainerNotFound") => BucketErrorKind::NoSuchBucket,
-        (_, "InvalidObjectState" | "BlobArchived") => BucketErrorKind::ColdStorage,
+        (_, "InvalidObjectState" | "BlobArchived" | "BlobBeingRehydrated") => BucketErrorKind::ColdStorage,
         (401 | 403, _) | (_, "ExpiredToken" | "InvalidToken") => BucketErrorKind::Denied,
         (404, _) => BucketErrorKind::NotFound,
         (429, _) | (_, "SlowDown" | "ServerBusy") => BucketErrorKind::Throttled,

@@ -1,24 +1,28 @@
 //! Access to object storage.
 
 mod client;
+mod connector;
+mod download;
 mod error;
 mod local_listing;
 mod mount;
 mod multipart;
 mod outage;
+mod stall;
 mod upload;
 mod url;
+mod write;
 
+use std::collections::BTreeMap;
 use std::fs::Metadata;
-use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use backup::encryption::{Encryptor, Identities};
 use bytes::Bytes;
-use futures_util::{Stream, StreamExt, TryFutureExt, TryStreamExt, stream};
+use futures_util::{TryFutureExt, TryStreamExt};
 use object_store::path::Path;
-use object_store::{ObjectStore, ObjectStoreExt, PutMode, PutPayload};
+use object_store::{ObjectStore, ObjectStoreExt, PutPayload};
 use settings::recipients::Recipients;
 
 pub use client::BucketOptions;
@@ -27,14 +31,12 @@ pub use outage::OutagePolicy;
 pub use upload::Upload;
 pub use url::{BucketUrl, UrlError};
 
-use crate::{StoredObject, Timestamp};
+use crate::StoredObject;
 use client::Client;
 
-/// A large object is read in ranges of this size, so that the timeout and the retries apply to each range.
-const RANGE_BYTES: u64 = 4 << 20;
-/// The number of ranges that are read at once.
-const PARALLEL_RANGES: usize = 4;
-/// The timeout for each page of a listing. A whole listing has none, because it may have any number of pages.
+/// How long a request may make no progress, unless [`Bucket::with_stall_timeout`] changes that.
+const DEFAULT_STALL_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a page of a listing may make no progress.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// The objects below a URL. Keys are relative to that URL. An object appears atomically, and is durable once its write
@@ -45,28 +47,45 @@ pub struct Bucket {
     url: Arc<BucketUrl>,
     recipients: Arc<Recipients>,
     identities: Arc<Identities>,
+    stall_timeout: Duration,
+    previous: Option<Arc<Bucket>>,
 }
 
 impl Bucket {
     /// Creates a client, without sending a request.
     pub fn open(url: &BucketUrl, options: &BucketOptions) -> Result<Bucket, BucketError> {
-        Ok(Bucket {
-            client: Arc::new(client::create(url, options)?),
-            url: Arc::new(url.clone()),
-            recipients: Arc::default(),
-            identities: Arc::default(),
-        })
+        Ok(Bucket::new(url, client::create(url, options)?))
     }
 
     /// Returns the objects below the path of `url` in any store.
     #[must_use]
     pub fn with_store(url: &BucketUrl, store: Arc<dyn ObjectStore>) -> Bucket {
+        Bucket::new(url, Client::new(store))
+    }
+
+    fn new(url: &BucketUrl, client: Client) -> Bucket {
         Bucket {
-            client: Arc::new(Client::new(store)),
+            client: Arc::new(client),
             url: Arc::new(url.clone()),
             recipients: Arc::default(),
             identities: Arc::default(),
+            stall_timeout: DEFAULT_STALL_TIMEOUT,
+            previous: None,
         }
+    }
+
+    /// Sets how long a request may make no progress. Its total duration has no limit.
+    #[must_use]
+    pub fn with_stall_timeout(mut self, timeout: Duration) -> Bucket {
+        self.stall_timeout = timeout;
+        self
+    }
+
+    /// Adds the objects at the archive's previous URL to those that are listed and read.
+    #[must_use]
+    pub fn with_previous(mut self, previous: Bucket) -> Bucket {
+        self.previous = Some(Arc::new(previous));
+        self
     }
 
     /// Sets the public keys to which uploads are encrypted.
@@ -106,36 +125,6 @@ impl Bucket {
             .to_owned()
     }
 
-    /// Writes an object, without encryption.
-    pub async fn put(&self, key: &str, bytes: Bytes) -> Result<(), BucketError> {
-        self.put_payload(key, bytes.into()).await
-    }
-
-    /// Writes an object unless it exists, and returns whether it did not exist. That is atomic if the store has
-    /// conditional writes. After a lost response, the existing object may be this call's own.
-    pub async fn create(&self, key: &str, bytes: Bytes) -> Result<bool, BucketError> {
-        self.prepare_directory().await?;
-        let (path, payload) = (self.path(key)?, PutPayload::from(bytes));
-        let error = match self
-            .client
-            .store
-            .put_opts(&path, payload.clone(), PutMode::Create.into())
-            .await
-        {
-            Ok(_) => return Ok(true),
-            Err(object_store::Error::AlreadyExists { .. }) => return Ok(false),
-            Err(error) => self.failure(key)(error),
-        };
-        // In a directory, a conditional write needs hard links. File systems without them return various errors.
-        if error.kind != BucketErrorKind::Unsupported && self.client.mount.is_none() {
-            return Err(error);
-        }
-        if self.size(key).await?.is_some() {
-            return Ok(false);
-        }
-        self.put_payload(key, payload).await.map(|()| true)
-    }
-
     /// Returns the content to store and, if the bucket has recipients, the CRC-32C of that ciphertext.
     pub(crate) fn encrypt(&self, plaintext: Bytes) -> (PutPayload, Option<u32>) {
         let mut encryptor = Encryptor::new(&self.recipients);
@@ -152,56 +141,10 @@ impl Bucket {
         Upload::new(self.clone(), key)
     }
 
-    /// Reads a whole object.
-    pub async fn get(&self, key: &str) -> Result<Bytes, BucketError> {
-        let path = self.path(key)?;
-        self.read(key, || async { self.client.store.get(&path).await?.bytes().await })
-            .await
-    }
-
-    /// Reads a part of an object.
-    pub async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes, BucketError> {
-        let path = self.path(key)?;
-        self.read(key, || self.client.store.get_range(&path, range.clone()))
-            .await
-    }
-
-    /// Returns the size of an object, or `None` if it does not exist.
-    pub async fn size(&self, key: &str) -> Result<Option<u64>, BucketError> {
-        let path = self.path(key)?;
-        match self.read(key, || self.client.store.head(&path)).await {
-            Ok(object) => Ok(Some(object.size)),
-            Err(error) if error.kind == BucketErrorKind::NotFound => Ok(None),
-            Err(error) => Err(error),
-        }
-    }
-
-    /// Returns when an object was written, by the store's clock.
-    pub async fn modified(&self, key: &str) -> Result<Timestamp, BucketError> {
-        let path = self.path(key)?;
-        let object = self.read(key, || self.client.store.head(&path)).await?;
-        Ok(Timestamp(object.last_modified.timestamp_millis()))
-    }
-
-    /// Reads an object of `size` bytes in pieces.
-    pub fn download(&self, key: &str, size: u64) -> impl Stream<Item = Result<Bytes, BucketError>> + Send + use<> {
-        let (bucket, key) = (self.clone(), key.to_owned());
-        let requests = (0..size.div_ceil(RANGE_BYTES)).map(move |number| {
-            let (bucket, key, start) = (bucket.clone(), key.clone(), number * RANGE_BYTES);
-            in_background(async move { bucket.get_range(&key, start..size.min(start + RANGE_BYTES)).await })
-        });
-        stream::iter(requests).buffered(PARALLEL_RANGES)
-    }
-
     /// Deletes an object, if it exists.
     pub async fn delete(&self, key: &str) -> Result<(), BucketError> {
-        match self
-            .client
-            .store
-            .delete(&self.path(key)?)
-            .await
-            .map_err(self.failure(key))
-        {
+        let path = self.path(key)?;
+        match self.request(key, 0, self.client.store.delete(&path)).await {
             Err(error) if error.kind == BucketErrorKind::NotFound => Ok(()),
             deleted => deleted,
         }
@@ -234,6 +177,24 @@ impl Bucket {
         after: &str,
         parse: fn(&str) -> Option<N>,
     ) -> Result<Vec<StoredObject<N>>, BucketError> {
+        let Some(previous) = &self.previous else {
+            return self.list_own(directory, after, parse).await;
+        };
+        let mut sizes = BTreeMap::new();
+        for bucket in [&**previous, self] {
+            let listed = bucket.list_own(directory, after, |name| Some(name.to_owned())).await?;
+            sizes.extend(listed.into_iter().map(|object| (object.name, object.bytes)));
+        }
+        let object = |(name, bytes): (String, u64)| parse(&name).map(|name| StoredObject { name, bytes });
+        Ok(sizes.into_iter().filter_map(object).collect())
+    }
+
+    async fn list_own<N>(
+        &self,
+        directory: &str,
+        after: &str,
+        parse: fn(&str) -> Option<N>,
+    ) -> Result<Vec<StoredObject<N>>, BucketError> {
         if let Some(entries) = self.list_locally(directory, after).await? {
             let files = entries.iter().filter(|(_, metadata)| metadata.is_file());
             let object = |(name, metadata): &(String, Metadata)| {
@@ -252,10 +213,7 @@ impl Bucket {
         };
         let list = || {
             let (mount, path, after) = (mount.clone(), self.url.local_path().join(directory), after.to_owned());
-            self.wait_for_page(
-                directory,
-                self.run_locally(move || mount.run().and_then(|()| local_listing::list(&path, &after))),
-            )
+            self.run_locally(move || mount.run().and_then(|()| local_listing::list(&path, &after)))
         };
         self.client.retry.run(list).await.map(Some)
     }
@@ -292,33 +250,7 @@ impl Bucket {
         directory: &str,
         page: impl Future<Output = Result<T, BucketError>>,
     ) -> Result<T, BucketError> {
-        let Ok(response) = tokio::time::timeout(PAGE_TIMEOUT, page).await else {
-            let cause = format!("the bucket did not respond within {} s", PAGE_TIMEOUT.as_secs());
-            return Err(BucketError::new(
-                BucketErrorKind::Unreachable,
-                self.url_of(directory),
-                cause,
-            ));
-        };
-        response
-    }
-
-    /// Runs a request that reads an object. An object on an unmounted share does not count as missing.
-    async fn read<T, F>(&self, key: &str, request: impl Fn() -> F) -> Result<T, BucketError>
-    where
-        F: Future<Output = object_store::Result<T>>,
-    {
-        let response = self.client.retry.run(|| request().map_err(self.failure(key))).await;
-        if response.is_err() {
-            self.check_mount().await?;
-        }
-        response
-    }
-
-    pub(crate) async fn put_payload(&self, key: &str, payload: PutPayload) -> Result<(), BucketError> {
-        self.prepare_directory().await?;
-        let written = self.client.store.put(&self.path(key)?, payload).await;
-        written.map(drop).map_err(self.failure(key))
+        self.run_until_stalled(directory, PAGE_TIMEOUT, page).await?
     }
 
     /// Creates the directory of a `file://` URL, which the library would make readable for everyone.
@@ -343,7 +275,13 @@ impl Bucket {
         &self,
         work: impl FnOnce() -> std::io::Result<T> + Send + 'static,
     ) -> Result<T, BucketError> {
-        let finished = tokio::task::spawn_blocking(work).await;
+        let finished = self
+            .run_until_stalled(
+                "",
+                self.stall_timeout.max(PAGE_TIMEOUT),
+                tokio::task::spawn_blocking(work),
+            )
+            .await?;
         finished.unwrap_or_else(|error| Err(error.into())).map_err(|error| {
             let kind = match error.kind() {
                 std::io::ErrorKind::PermissionDenied => BucketErrorKind::Denied,

@@ -32,10 +32,10 @@ impl Multipart {
         bucket.prepare_directory().await?;
         let path = bucket.path(key)?;
         let Some(store) = bucket.client.multipart.clone() else {
-            let started = bucket.client.store.put_multipart(&path).await;
-            return started.map(Multipart::Anonymous).map_err(bucket.failure(key));
+            let started = bucket.request(key, 0, bucket.client.store.put_multipart(&path)).await;
+            return started.map(Multipart::Anonymous);
         };
-        let id = store.create_multipart(&path).await.map_err(bucket.failure(key))?;
+        let id = bucket.request(key, 0, store.create_multipart(&path)).await?;
         // A policy may allow only the object's own name, which must not prevent a backup.
         let _ = bucket.put(&record_key(key), id.clone().into()).await;
         Ok(Multipart::Recorded {
@@ -57,12 +57,14 @@ impl Multipart {
         }
     }
 
-    pub(super) async fn complete(&mut self, bucket: &Bucket, key: &str) -> Result<(), BucketError> {
+    /// Makes the object visible, which may take longer the larger its `size` is.
+    pub(super) async fn complete(&mut self, bucket: &Bucket, key: &str, size: u64) -> Result<(), BucketError> {
         match self {
-            Multipart::Anonymous(upload) => upload.complete().await.map(drop).map_err(bucket.failure(key)),
+            Multipart::Anonymous(upload) => bucket.request(key, size, upload.complete()).await.map(drop),
             Multipart::Recorded { store, path, id, parts } => {
-                let completed = store.complete_multipart(path, id, std::mem::take(parts)).await;
-                completed.map_err(bucket.failure(key))?;
+                bucket
+                    .request(key, size, store.complete_multipart(path, id, std::mem::take(parts)))
+                    .await?;
                 // The object is complete even if the bucket refuses deletions.
                 let _ = bucket.delete(&record_key(key)).await;
                 Ok(())
@@ -72,9 +74,9 @@ impl Multipart {
 
     pub(super) async fn abort(self, bucket: &Bucket, key: &str) -> Result<(), BucketError> {
         match self {
-            Multipart::Anonymous(mut upload) => upload.abort().await.map_err(bucket.failure(key)),
+            Multipart::Anonymous(mut upload) => bucket.request(key, 0, upload.abort()).await,
             Multipart::Recorded { store, path, id, .. } => {
-                match store.abort_multipart(&path, &id).await.map_err(bucket.failure(key)) {
+                match bucket.request(key, 0, store.abort_multipart(&path, &id)).await {
                     Err(error) if error.kind != BucketErrorKind::NotFound => Err(error),
                     _ => bucket.delete(&record_key(key)).await,
                 }
@@ -111,7 +113,14 @@ impl Bucket {
         for record in records.iter().rev() {
             let key = format!("{directory}/{}", record.name);
             let key = key.trim_start_matches('/');
-            let id = String::from_utf8_lossy(&self.get(&record_key(key)).await?).into_owned();
+            let id = match self.get(&record_key(key)).await {
+                // Only the bucket's lifecycle rule can abort this upload.
+                Err(error) if error.kind == BucketErrorKind::ColdStorage => {
+                    self.delete(&record_key(key)).await?;
+                    continue;
+                }
+                id => String::from_utf8_lossy(&id?).into_owned(),
+            };
             // Without an ID, the request would be one that deletes the object.
             if !id.is_empty() {
                 let (store, path, parts) = (store.clone(), self.path(key)?, Vec::new());

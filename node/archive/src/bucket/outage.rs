@@ -48,24 +48,42 @@ impl OutageRetry {
     {
         let mut first_failure = None;
         loop {
-            let error = match request().await {
-                Err(error) if error.kind.is_transient() => error,
-                response => {
-                    self.enable();
-                    self.is_reported.store(false, Ordering::Relaxed);
-                    return response;
+            match request().await {
+                Ok(response) => {
+                    self.record_response();
+                    return Ok(response);
                 }
-            };
-            let waited = first_failure.get_or_insert_with(Instant::now).elapsed();
-            let policy = self.policy.filter(|_| self.is_enabled.load(Ordering::Relaxed));
-            let Some(policy) = policy.filter(|policy| waited < policy.timeout) else {
-                return Err(error);
-            };
-            if !self.is_reported.swap(true, Ordering::Relaxed) {
-                (policy.report)(&error, policy.timeout);
+                Err(error) => self.wait_to_retry(error, &mut first_failure).await?,
             }
-            tokio::time::sleep(RETRY_DELAY).await;
         }
+    }
+
+    /// Notes that the store is available.
+    pub(super) fn record_response(&self) {
+        self.enable();
+        self.is_reported.store(false, Ordering::Relaxed);
+    }
+
+    /// Waits until a failed request may be repeated, or returns its error.
+    pub(super) async fn wait_to_retry(
+        &self,
+        error: BucketError,
+        first_failure: &mut Option<Instant>,
+    ) -> Result<(), BucketError> {
+        if !error.kind.is_transient() {
+            self.record_response();
+            return Err(error);
+        }
+        let waited = first_failure.get_or_insert_with(Instant::now).elapsed();
+        let policy = self.policy.filter(|_| self.is_enabled.load(Ordering::Relaxed));
+        let Some(policy) = policy.filter(|policy| waited < policy.timeout) else {
+            return Err(error);
+        };
+        if !self.is_reported.swap(true, Ordering::Relaxed) {
+            (policy.report)(&error, policy.timeout);
+        }
+        tokio::time::sleep(RETRY_DELAY).await;
+        Ok(())
     }
 }
 

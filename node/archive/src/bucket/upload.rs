@@ -9,6 +9,8 @@ use super::{Bucket, BucketError};
 
 /// The size of each part except the last. Some servers require equal parts, and S3 accepts 10,000 of them.
 const PART_BYTES: usize = 16 << 20;
+/// This many bytes at the end identify a backup file, because they contain its hash or its authentication tag.
+const TAIL_BYTES: usize = 64;
 
 /// An object that is being written. It is invisible until [`Upload::finish`] succeeds. After an error, the parts are
 /// removed, and the upload must not be used again.
@@ -21,6 +23,7 @@ pub struct Upload {
     checksum: Option<u32>,
     buffer: Vec<Bytes>,
     buffered: usize,
+    tail: Vec<u8>,
     /// `None` while the object fits into one request.
     multipart: Option<Multipart>,
 }
@@ -35,6 +38,7 @@ impl Upload {
             key: key.to_owned(),
             buffer: Vec::new(),
             buffered: 0,
+            tail: Vec::new(),
             multipart: None,
         }
     }
@@ -48,6 +52,9 @@ impl Upload {
     async fn append(&mut self, mut bytes: Bytes) -> Result<(), BucketError> {
         self.size += bytes.len() as u64;
         self.checksum = self.checksum.map(|sum| crc32c::crc32c_append(sum, &bytes));
+        self.tail
+            .extend_from_slice(&bytes[bytes.len().saturating_sub(TAIL_BYTES)..]);
+        self.tail.drain(..self.tail.len().saturating_sub(TAIL_BYTES));
         while !bytes.is_empty() {
             if self.buffered == PART_BYTES {
                 let sent = self.send_part().await;
@@ -75,15 +82,33 @@ impl Upload {
     /// Sends the rest, and makes the object visible. Returns its stored size.
     pub async fn finish(mut self) -> Result<u64, BucketError> {
         self.end_content().await?;
+        match self.send_rest().await {
+            Err(error) if !(self.bucket.may_be_stored(&error) && self.is_stored().await) => Err(error),
+            _ => Ok(self.size),
+        }
+    }
+
+    /// H10: returns whether the bucket has this object, although the response was lost.
+    async fn is_stored(&mut self) -> bool {
+        let tail = self.size - self.tail.len() as u64..self.size;
+        self.bucket.size(&self.key).await == Ok(Some(self.size))
+            && self
+                .bucket
+                .get_range(&self.key, tail)
+                .await
+                .is_ok_and(|tail| tail == self.tail)
+    }
+
+    async fn send_rest(&mut self) -> Result<(), BucketError> {
         if self.multipart.is_none() {
             let payload = self.take_buffer();
-            return self.bucket.put_payload(&self.key, payload).await.map(|()| self.size);
+            return self.bucket.put_payload(&self.key, payload).await;
         }
         let mut sent = self.send_part().await;
         if let (Ok(()), Some(multipart)) = (&sent, &mut self.multipart) {
-            sent = multipart.complete(&self.bucket, &self.key).await;
+            sent = multipart.complete(&self.bucket, &self.key, self.size).await;
         }
-        self.abort_on_error(sent).await.map(|()| self.size)
+        self.abort_on_error(sent).await
     }
 
     /// Removes the parts that were sent.
@@ -103,8 +128,10 @@ impl Upload {
             Some(multipart) => multipart,
             None => Multipart::start(bucket, key).await?,
         };
-        let sent = self.multipart.insert(multipart).put_part(payload).await;
-        sent.map_err(bucket.failure(key))
+        let size = payload.content_length() as u64;
+        bucket
+            .request(key, size, self.multipart.insert(multipart).put_part(payload))
+            .await
     }
 
     async fn abort_on_error(&mut self, result: Result<(), BucketError>) -> Result<(), BucketError> {

@@ -31,6 +31,10 @@ struct Document {
     genesis: Proposal,
 }
 
+fn checksum_line(document: &[u8]) -> String {
+    format!("\n{:08x}\n", crc32c::crc32c(document))
+}
+
 impl Descriptor {
     pub(crate) fn encode(&self) -> Bytes {
         let document = Document {
@@ -41,6 +45,23 @@ impl Descriptor {
         };
         let text = serde_json::to_vec_pretty(&document);
         text.expect("texts and numbers are JSON").into()
+    }
+
+    /// Appends a line with the CRC-32C, because a damaged document may still be valid JSON.
+    pub(crate) fn encode_with_checksum(&self) -> Bytes {
+        let document = self.encode();
+        [&document[..], checksum_line(&document).as_bytes()].concat().into()
+    }
+
+    /// Decodes the result of [`Descriptor::encode_with_checksum`].
+    pub(crate) fn decode_with_checksum(history: &HistoryId, bytes: &[u8]) -> Result<Descriptor, FormatError> {
+        let (document, line) = bytes.split_at(bytes.len().saturating_sub(checksum_line(&[]).len()));
+        if line != checksum_line(document).as_bytes() {
+            return Err(FormatError::Damaged(
+                "its checksum does not match its content".to_owned(),
+            ));
+        }
+        Descriptor::decode(history, document)
     }
 
     /// Decodes the descriptor that is stored in the directory of `history`.

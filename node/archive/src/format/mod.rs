@@ -3,6 +3,7 @@
 //! ```text
 //! CLUSTER-ID/KEYSPACE-ID/keyspace.json                                the descriptor
 //!                        bases/SLOT-REVISION-TIME.snap                a backup file
+//!                        bases/SLOT-REVISION-TIME.descriptor          a copy of the descriptor
 //!                        bases/importing, SLOT-REVISION-TIME.imported the start and end of an import
 //!                        chain/SLOT.json                              a link, which only uploaders read
 //!                        log/LAST-FIRST[-SLOT-REVISION-TIME].seg      a segment, and its last mark

@@ -71,6 +71,16 @@ impl Point {
         format!("{}.snap", self.encode())
     }
 
+    /// Returns the file name of the descriptor that belongs to that base.
+    pub(crate) fn descriptor_name(self) -> String {
+        format!("{}.descriptor", self.encode())
+    }
+
+    /// Parses the result of [`Point::descriptor_name`].
+    pub(crate) fn parse_descriptor_name(text: &str) -> Option<Point> {
+        Point::parse(text.strip_suffix(".descriptor")?).filter(|point| point.descriptor_name() == text)
+    }
+
     /// Parses the result of [`Point::base_name`].
     pub(crate) fn parse_base_name(text: &str) -> Option<Point> {
         Point::parse(text.strip_suffix(".snap")?).filter(|point| point.base_name() == text)

@@ -20,6 +20,14 @@ pub enum RestoreError {
         /// The object.
         url: String,
     },
+    /// An object must be retrieved from cold storage first.
+    #[error("{cause}")]
+    ColdObject {
+        /// The object.
+        url: String,
+        /// The store's response.
+        cause: BucketError,
+    },
     /// An object is damaged, truncated or foreign.
     #[error("{url} cannot be used: {cause}")]
     InvalidObject {
@@ -40,7 +48,10 @@ pub enum RestoreError {
     #[error("its archive has no base snapshot yet; `synod status` shows whether the upload is failing")]
     NoBase,
     /// The target is before the first window.
-    #[error("{target} is before the archive, which begins with {}", describe(*.start))]
+    #[error(
+        "{target} is before the archive, which begins with {}. If the backup URL has changed, add --previous-url",
+        describe(*.start)
+    )]
     BeforeStart {
         /// The target.
         target: Target,
@@ -170,11 +181,13 @@ pub enum RestoreError {
 }
 
 impl RestoreError {
-    /// Returns the URL of the missing or invalid object, if the error is about one.
+    /// Returns the URL of the missing, cold or invalid object, if the error is about one.
     #[must_use]
     pub fn unusable_object(&self) -> Option<&str> {
         match self {
-            RestoreError::MissingObject { url } | RestoreError::InvalidObject { url, .. } => Some(url),
+            RestoreError::MissingObject { url }
+            | RestoreError::ColdObject { url, .. }
+            | RestoreError::InvalidObject { url, .. } => Some(url),
             _ => None,
         }
     }

@@ -197,7 +197,7 @@ impl ArchiveReader {
             // Another attempt must not end earlier.
             target = Target::Slot(plan.last_slot());
         }
-        let mut usable = None;
+        let (mut usable, mut first_cold) = (None, None);
         loop {
             let error = match self.replay_plan(history, &plan, target, work_dir, report) {
                 Ok(replayed) => return Ok(replayed),
@@ -221,9 +221,13 @@ impl ArchiveReader {
             let timeline = without(history, listed, url);
             match Plan::new(&timeline, target) {
                 Some(other) if other != plan => plan = other,
-                _ => return Err(error),
+                // The first plan needs the fewest objects to be retrieved.
+                _ => return Err(first_cold.unwrap_or(error)),
             }
             report(Progress::Avoiding(&error));
+            if matches!(error, RestoreError::ColdObject { .. }) {
+                first_cold.get_or_insert(error);
+            }
             usable = Some(timeline);
         }
     }

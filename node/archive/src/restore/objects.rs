@@ -12,7 +12,8 @@ use storage::tables::TablesError;
 use super::{ArchiveReader, RestoreError};
 use crate::bucket::in_background;
 use crate::{
-    BucketError, BucketErrorKind, Descriptor, FormatError, History, Point, Segment, SegmentName, StoredObject,
+    BucketError, BucketErrorKind, Descriptor, FormatError, History, HistoryId, Point, Segment, SegmentName,
+    StoredObject,
 };
 
 /// The number of segments that are downloaded ahead of the replay.
@@ -20,12 +21,28 @@ const PARALLEL_SEGMENTS: usize = 16;
 const READ_BUFFER_BYTES: u64 = 4 << 20;
 
 impl ArchiveReader {
-    /// Reads the descriptor of a history.
+    /// Reads the newest usable copy of the descriptor. If there is none, returns the error of the newest.
     pub(super) fn read_descriptor(&self, history: &History) -> Result<Descriptor, RestoreError> {
-        let key = history.descriptor_key();
-        let url = self.bucket.url_of(&key);
-        let bytes = self.block_on(self.bucket.get(&key)).map_err(unreadable(&url))?;
-        Descriptor::decode(history.id(), &bytes).map_err(invalid(&url))
+        let read = |key: String, decode: fn(&HistoryId, &[u8]) -> Result<Descriptor, FormatError>| {
+            let url = self.bucket.url_of(&key);
+            let bytes = self.block_on(self.bucket.get(&key)).map_err(unreadable(&url))?;
+            decode(history.id(), &bytes).map_err(invalid(&url))
+        };
+        let mut first_error = None;
+        for base in self.block_on(history.list_base_descriptors())?.into_iter().rev() {
+            match read(history.base_descriptor_key(base), Descriptor::decode_with_checksum) {
+                Err(RestoreError::Bucket(error)) if error.kind.is_transient() => return Err(error.into()),
+                Err(
+                    error @ RestoreError::InvalidObject {
+                        cause: FormatError::Newer(_),
+                        ..
+                    },
+                ) => return Err(error),
+                Err(error) => first_error = first_error.or(Some(error)),
+                Ok(descriptor) => return Ok(descriptor),
+            }
+        }
+        read(history.descriptor_key(), Descriptor::decode).map_err(|error| first_error.unwrap_or(error))
     }
 
     /// Reads segments in the given order.
@@ -138,6 +155,10 @@ fn check_header(history: &History, name: Point, header: &SnapshotHeader) -> Resu
 fn unreadable(url: &str) -> impl Fn(BucketError) -> RestoreError {
     move |error| match error.kind {
         BucketErrorKind::NotFound => RestoreError::MissingObject { url: url.to_owned() },
+        BucketErrorKind::ColdStorage => RestoreError::ColdObject {
+            url: url.to_owned(),
+            cause: error,
+        },
         _ => error.into(),
     }
 }

@@ -72,7 +72,7 @@ impl ArchiveReader {
         Ok(self.replay(history, Target::Latest, work_dir, &mut |_| {})?.settings())
     }
 
-    /// Checks the descriptor, which every restore needs and no listing shows.
+    /// Checks that a copy of the descriptor is usable, which every restore needs.
     pub fn check_descriptor(&self, history: &History) -> Result<(), RestoreError> {
         self.read_descriptor(history).map(drop)
     }

@@ -100,10 +100,75 @@ async fn a_wrong_region_names_the_option() {
 #[tokio::test]
 async fn a_read_is_repeated_after_a_server_error_and_a_broken_response() {
     let whole = response(200, "value");
-    let mut responses = [response(502, ""), whole.replace("value", "va"), whole].into_iter();
+    // This server ignores the range with which the download is resumed.
+    let mut responses = [response(502, ""), whole.replace("value", "va"), whole.clone(), whole].into_iter();
     let bucket = scripted(&[], move |_| responses.next().unwrap());
     bucket.wait_for_first_response();
     assert_eq!(bucket.get("k").await.unwrap(), "value");
+}
+
+/// Returns the response with the bytes of `object` from `start` on.
+fn partial_response(object: &str, start: usize) -> String {
+    let range = format!(
+        "Content-Range: bytes {start}-{}/{}\r\nETag",
+        object.len() - 1,
+        object.len()
+    );
+    response(206, &object[start..]).replace("ETag", &range)
+}
+
+fn range_start(head: &str) -> Option<usize> {
+    head.split_once("range: bytes=")?.1.split_once('-')?.0.parse().ok()
+}
+
+#[tokio::test]
+async fn a_download_continues_where_it_broke_off() {
+    let bucket = scripted(&[], |head| {
+        let start = range_start(head);
+        let whole = start.map_or(response(200, "value"), |start| partial_response("value", start));
+        // Each connection delivers one byte.
+        whole[..whole.len() - 4 + start.unwrap_or(0)].to_owned()
+    });
+    assert_eq!(bucket.get("k").await.unwrap(), "value");
+    assert_eq!(bucket.get_range("k", 1..5).await.unwrap(), "alue");
+}
+
+#[tokio::test]
+async fn a_download_does_not_join_two_versions_of_an_object() {
+    let old = response(200, "value")
+        .replace("value", "va")
+        .replace("\"e\"", "\"old\"");
+    let mut responses = [old, partial_response("other", 2), response(200, "other")].into_iter();
+    assert_eq!(
+        scripted(&[], move |_| responses.next().unwrap())
+            .get("k")
+            .await
+            .unwrap(),
+        "other"
+    );
+}
+
+#[tokio::test]
+async fn a_refused_write_succeeds_only_if_the_bucket_has_its_content() {
+    for refusal in [
+        response(403, "<Code>RetentionPolicyNotMet</Code>"),
+        response(409, "<Code>BlobImmutableDueToPolicy</Code>"),
+    ] {
+        let bucket = scripted(&[], move |head| match range_start(head) {
+            _ if head.starts_with("put") => refusal.clone(),
+            _ if head.contains("/missing") => response(404, ""),
+            Some(start) => partial_response("value", start),
+            None => response(200, "value"),
+        });
+        for (key, content, is_stored) in [("k", "value", true), ("k", "other", false), ("missing", "value", false)] {
+            assert_eq!(bucket.put(key, content.into()).await.is_ok(), is_stored);
+            let mut upload = bucket.upload(key);
+            upload.write(content.into()).await.unwrap();
+            assert_eq!(upload.finish().await.is_ok(), is_stored);
+        }
+        assert_eq!(bucket.create("k", "value".into()).await, Ok(false));
+        bucket.create("missing", "value".into()).await.unwrap_err();
+    }
 }
 
 #[tokio::test]

@@ -1,8 +1,12 @@
 //! The options that select a point in an archive.
 
-use archive::{Target, TimeError, Timestamp};
+use anyhow::Result;
+use archive::{ArchiveReader, Target, TimeError, Timestamp};
 use clap::Args;
 use paxos::Slot;
+
+use super::live::LiveCluster;
+use super::source::SourceArgs;
 
 #[derive(Debug, Args)]
 pub(super) struct PointArgs {
@@ -18,9 +22,31 @@ pub(super) struct PointArgs {
     /// The end of the archive; the default of a restore
     #[arg(long)]
     latest: bool,
+    /// Also reads the archive from before a change of the backup URL, for a point before the new archive's first base
+    #[arg(long, value_name = "URL")]
+    previous_url: Option<String>,
+    /// The URL of the object storage with --previous-url; empty for the provider's own [default: as for the archive]
+    #[arg(long, value_name = "URL", requires = "previous_url")]
+    previous_endpoint: Option<String>,
 }
 
 impl PointArgs {
+    /// Adds the objects at `--previous-url` to an archive.
+    pub(super) fn add_previous(
+        &self,
+        reader: ArchiveReader,
+        source: &SourceArgs,
+        live: &LiveCluster<'_>,
+    ) -> Result<ArchiveReader> {
+        let Some(url) = &self.previous_url else {
+            return Ok(reader);
+        };
+        let mut flags = source.flags_for(live, url)?;
+        flags.bucket_endpoint = self.previous_endpoint.clone().or(flags.bucket_endpoint);
+        let previous = flags.open(&url.parse()?)?.bucket().clone();
+        Ok(ArchiveReader::new(reader.bucket().clone().with_previous(previous))?)
+    }
+
     pub(super) fn target(&self) -> Target {
         let point = self.at.map(Target::Time).or(self.revision.map(Target::Revision));
         point

@@ -91,6 +91,7 @@ impl RestoreArgs {
         let mut live = LiveCluster::fetch(&self.admin.nodes);
         self.add_purged_placement(&mut live)?;
         let reader = self.source.open(&live, self.name.as_deref())?;
+        let reader = self.point.add_previous(reader, &self.source, &live)?;
         reader.bucket().wait_for_first_response();
         let Some(name) = &self.name else {
             return super::cluster::restore(self, &live, &reader);

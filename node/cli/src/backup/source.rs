@@ -98,9 +98,14 @@ impl SourceArgs {
 
     /// Opens a keyspace's own URL, with the endpoint and region that the nodes use for it.
     pub(super) fn open_own(&self, live: &LiveCluster<'_>, url: &str) -> Result<ArchiveReader> {
+        self.flags_for(live, url)?.open(&url.parse()?)
+    }
+
+    /// Returns the endpoint and region for another URL than the cluster's.
+    pub(super) fn flags_for(&self, live: &LiveCluster<'_>, url: &str) -> Result<BucketFlags> {
         let main = self.main_location(live)?;
         if let Some(main) = main.filter(|main| shares_provider(Some(&main.url), url)) {
-            return main.flags.open(&url.parse()?);
+            return Ok(main.flags);
         }
         let mut flags = self.bucket.clone();
         if let Ok(cluster) = &live.default {
@@ -116,7 +121,7 @@ impl SourceArgs {
         let mut names = names.filter(|name| live.own_url(name).as_deref() == Some(url));
         let status = names.find_map(|name| live.fetch_replicas(name).ok()?.most_current().backup.clone());
         let status = status.unwrap_or_default();
-        flags.with_defaults(status.endpoint, status.region).open(&url.parse()?)
+        Ok(flags.with_defaults(status.endpoint, status.region))
     }
 
     /// Returns the URL that [`SourceArgs::open`] uses without a keyspace, if there is one.

@@ -148,6 +148,12 @@ async fn the_archived_catalogue_says_which_keyspaces_must_be_restorable() {
     }
     let orders = directories(&archive, "orders").remove(0);
     fs::rename(orders.join("keyspace.json"), &hidden).expect("moved");
+    node.run(&format!("{verify} orders")).await;
+    for file in fs::read_dir(orders.join("bases")).expect("a directory").flatten() {
+        if file.path().extension().is_some_and(|end| end == "descriptor") {
+            fs::remove_file(file.path()).expect("removed");
+        }
+    }
     node.assert_fails(&format!("backup list --url {url}"), "orders CANNOT BE RESTORED")
         .await;
     fs::remove_dir_all(&orders).expect("removed");

@@ -41,6 +41,7 @@ impl RollbackPlan {
         let (name, command) = (&args.name, PrintedCommand::current("rollback"));
         let cluster = LiveCluster::fetch(&args.admin.nodes);
         let reader = args.source.open(&cluster, Some(name))?;
+        let reader = args.point.add_previous(reader, &args.source, &cluster)?;
         reader.bucket().wait_for_first_response();
         let is_live = match_live_history(args, keyspace)?;
         let histories = args.source.select(&reader, Some(name))?;

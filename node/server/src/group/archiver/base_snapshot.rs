@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use archive::{Damage, Descriptor, History, Mark, Point, StoredObject, Upload};
+use archive::{Damage, History, Mark, Point, StoredObject, Upload};
 use backup::{Encoder, seal};
 use base::worker::lower_thread_priority;
 use bytes::Bytes;
@@ -16,13 +16,10 @@ use tokio::sync::{mpsc, watch};
 
 use super::chain::Chain;
 use super::clock_check::ClockCheck;
-use super::destination::{Destination, with_timeout};
+use super::destination::Destination;
 use super::error::ArchiverError;
 use super::routing::wait_for_stop;
 use super::source::LogSource;
-
-/// The most that one call of an [`Upload`] sends.
-const MAX_PART_BYTES: usize = 16 << 20;
 
 /// How long aborting an upload may take.
 const ABORT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -47,7 +44,6 @@ pub(super) async fn upload(
     history: &History,
     chain: &Chain,
     clock: &ClockCheck,
-    descriptor: &Descriptor,
     mut stopping: watch::Receiver<bool>,
 ) -> Result<StoredObject<Point>, ArchiverError> {
     let mut upload = None;
@@ -55,7 +51,7 @@ pub(super) async fn upload(
         let _permit = destination.limits.bases.acquire().await;
         source.check_not_suspect()?;
         source.check_destination(destination)?;
-        with_timeout(0, history.put_descriptor(descriptor)).await?;
+        history.put_descriptor(&source.descriptor(history.id())).await?;
         send(
             source,
             destination,
@@ -101,13 +97,11 @@ async fn send(
     chain.extend(source, history, name.slot).await?;
     clock.check(source, history, name.slot..=name.slot).await?;
     let open = upload.insert(history.upload_base(name));
-    let mut bytes = 0;
     loop {
         match messages.recv().await {
             Some(ReaderMessage::Data(data)) => {
-                bytes += data.len();
                 destination.throttle(data.len()).await;
-                with_timeout(bytes.min(MAX_PART_BYTES), open.write(data)).await?;
+                open.write(data).await?;
             }
             Some(ReaderMessage::End) => break,
             Some(ReaderMessage::Failed(error)) => return Err(error),
@@ -116,13 +110,20 @@ async fn send(
     }
     source.check_not_suspect()?;
     // The records come first, so that a crash leaves no base without them.
-    let size = with_timeout(bytes.min(MAX_PART_BYTES), open.end_content()).await?;
-    with_timeout(0, Damage::record_size(history, StoredObject { name, bytes: size })).await?;
+    let size = open.end_content().await?;
+    Damage::record_size(history, StoredObject { name, bytes: size }).await?;
     if let Some(checksum) = open.checksum() {
-        with_timeout(0, history.record_checksum(&history.base_key(name), checksum)).await?;
+        history.record_checksum(&history.base_key(name), checksum).await?;
     }
+    history
+        .put_base_descriptor(name, &source.descriptor(history.id()))
+        .await?;
     let complete = upload.take().ok_or(ArchiverError::Interrupted)?;
-    let bytes = with_timeout(bytes.min(MAX_PART_BYTES), complete.finish()).await?;
+    let bytes = complete.finish().await?;
+    // If new objects cannot be read either, the delay after a failure limits the number of bases.
+    if history.is_unreadable(&history.base_key(name)).await == Ok(true) {
+        return Err(ArchiverError::Unreadable);
+    }
     Ok(StoredObject { name, bytes })
 }
 

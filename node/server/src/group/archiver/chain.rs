@@ -8,15 +8,15 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use archive::{BucketErrorKind, History};
+use archive::{Content, History};
 use bytes::Bytes;
 use paxos::{Slot, Value};
 use serde::{Deserialize, Serialize};
 use status::Role;
 use tokio::time::Instant;
-use tracing::warn;
+use tracing::debug;
 
-use super::destination::{Destination, exists, with_timeout};
+use super::destination::{Destination, exists};
 use super::error::ArchiverError;
 use super::mutant::{ArchiverMutant, mutated};
 use super::source::LogSource;
@@ -35,6 +35,23 @@ pub(super) struct Link {
     last_command: Option<LastCommand>,
     /// The CRC-32C of the uploader's `backup.url`.
     cluster_url: u32,
+}
+
+impl Link {
+    /// Returns what all nodes use in place of a link that is damaged or cannot be read, so that they compete for the same
+    /// next name (H9).
+    fn placeholder(after: u64) -> Link {
+        Link {
+            after,
+            slot: after.saturating_add(1),
+            last_command: None,
+            cluster_url: 0,
+        }
+    }
+
+    fn is_placeholder(self) -> bool {
+        self == Link::placeholder(self.after)
+    }
 }
 
 /// The slot and the ID of a command. No other process uses that ID (X4), and it reveals no data.
@@ -75,10 +92,16 @@ impl Chain {
         state.head.filter(|_| !state.is_unproven)
     }
 
-    /// Returns the slot of the head, if the objects up to it may belong to another history.
+    /// Returns the last slot that the head allows to upload.
+    pub(super) fn last_slot(&self) -> Slot {
+        Slot(self.head().map_or(0, |head| head.slot))
+    }
+
+    /// Returns the slot up to which the objects may belong to another history.
     pub(super) fn unproven_until(&self) -> Option<Slot> {
         let state = self.lock();
-        state.head.filter(|_| state.is_unproven).map(|head| Slot(head.slot))
+        let head = state.head.filter(|_| state.is_unproven)?;
+        Some(Slot(if head.is_placeholder() { u64::MAX } else { head.slot }))
     }
 
     /// Makes a link of this log the head.
@@ -115,7 +138,11 @@ impl Chain {
             }
         }
         let mut is_proven = true;
-        if let Some(link) = newest.filter(|link| Some(*link) != self.proven_head()) {
+        let is_known = |link: &Link| {
+            self.proven_head()
+                .is_some_and(|head| *link == head || *link == Link::placeholder(head.after))
+        };
+        if let Some(link) = newest.filter(|link| !is_known(link)) {
             is_proven = verify(source, history, link).await?;
             if destination.is_own() && self.head().is_none() && link.cluster_url != cluster_url(source) {
                 self.claim(destination, history, link).await?;
@@ -135,6 +162,9 @@ impl Chain {
         {
             return Err(ArchiverError::ObjectsMissing);
         }
+        if self.unproven_until().is_some() && history.is_forked().await? {
+            return Err(ArchiverError::Behind);
+        }
         loop {
             let after = self.head().map_or(0, |head| head.slot);
             if after >= to.0 {
@@ -149,7 +179,7 @@ impl Chain {
             let json = serde_json::to_vec(&link).expect("numbers always serialize");
             let (bucket, key) = (history.bucket(), link_key(history, after));
             // A store that ignores the condition of a put would overwrite the link of another history.
-            if exists(bucket, &key).await? || !with_timeout(0, bucket.create(&key, json.into())).await? {
+            if exists(bucket, &key).await? || !bucket.create(&key, json.into()).await? {
                 link = read(history, after).await?;
                 if !verify(source, history, link).await? {
                     return Err(ArchiverError::Behind);
@@ -182,7 +212,7 @@ impl Chain {
             Some((_, at)) if at.elapsed() >= delay => return Ok(()),
             Some(_) => {}
             None => {
-                with_timeout(0, history.bucket().create(&claim_key(history, link), Bytes::new())).await?;
+                history.bucket().create(&claim_key(history, link), Bytes::new()).await?;
                 self.lock().claim = Some((link, Instant::now()));
             }
         }
@@ -209,7 +239,7 @@ impl Chain {
 /// Returns whether the bucket has this link. After a deletion, another history may have taken its name.
 async fn is_stored(history: &History, link: Link) -> Result<bool, ArchiverError> {
     match read(history, link.after).await {
-        Err(ArchiverError::Bucket(error)) if error.kind == BucketErrorKind::NotFound => Ok(false),
+        Err(ArchiverError::ObjectsMissing) => Ok(false),
         stored => Ok(stored? == link),
     }
 }
@@ -229,12 +259,12 @@ async fn verify(source: &LogSource, history: &History, link: Link) -> Result<boo
     if source.replica.applied() >= slot {
         match link.last_command.zip(find_last_command(source, slot).await?) {
             Some((linked, own)) if linked == own => return Ok(true),
-            // The journal was trimmed during a long outage. The same happens in time to a cluster that was refused.
-            None if !with_timeout(0, history.is_forked()).await? => return Ok(false),
-            _ => {}
+            // The journal was trimmed, or the link cannot be read.
+            None => return Ok(false),
+            Some(_) => {}
         }
     }
-    with_timeout(0, history.record_fork()).await?;
+    history.record_fork().await?;
     Err(ArchiverError::Diverged(slot))
 }
 
@@ -259,21 +289,19 @@ async fn find_last_command(source: &LogSource, to: Slot) -> Result<Option<LastCo
     Ok(Some(LastCommand::default()))
 }
 
-/// Reads a link. A damaged one counts as a link to the next slot that proves nothing, so that the chain can go on.
+/// Reads a link, or returns its placeholder.
 async fn read(history: &History, after: u64) -> Result<Link, ArchiverError> {
     let key = link_key(history, after);
-    let json = with_timeout(0, history.bucket().get(&key)).await?;
-    let link = serde_json::from_slice::<Link>(&json).ok();
+    let link = match history.read_content(&key, None).await? {
+        Content::Readable(json) => serde_json::from_slice::<Link>(&json).ok(),
+        Content::Cold | Content::Refused => None,
+        Content::Missing => return Err(ArchiverError::ObjectsMissing),
+    };
     Ok(link
         .filter(|link| link.after == after && link.slot > after)
         .unwrap_or_else(|| {
-            warn!(object = key, "cannot decode a link of the archive");
-            Link {
-                after,
-                slot: after.saturating_add(1),
-                last_command: None,
-                cluster_url: 0,
-            }
+            debug!(object = key, "cannot read a link of the archive");
+            Link::placeholder(after)
         }))
 }
 

@@ -5,16 +5,15 @@
 
 use std::time::Duration;
 
-use archive::History;
+use archive::{History, Point};
 use tokio::time::Instant;
 use tracing::{Instrument, warn};
 
-use super::destination::{exists, with_timeout};
 use super::error::ArchiverError;
 use super::mutant::{ArchiverMutant, mutated};
 use super::position::Position;
 use super::retention::{self, Listing, purged};
-use super::scrub::{ScrubObject, ScrubPass, Scrubber};
+use super::scrub::{ScrubObject, ScrubOutcome, ScrubPass, Scrubber};
 use super::task::{Archiver, ArchiverRole, JobResult};
 
 /// The number of objects that one request lists.
@@ -58,7 +57,7 @@ impl CheckSchedule {
 }
 
 impl Archiver {
-    /// Returns `false` if a check is due, and finds that the descriptor, the newest base or the chain has changed.
+    /// Returns `false` if a check is due, and finds that the newest base or the chain has changed.
     pub(super) async fn check(&mut self, history: &History) -> Result<bool, ArchiverError> {
         let is_recent = |at: Instant| at.elapsed() < self.destination.check_interval();
         if self.role != ArchiverRole::Leader || self.schedule.checked.is_some_and(is_recent) {
@@ -66,16 +65,32 @@ impl Archiver {
         }
         let mut is_intact = self.chain.is_current(history).await?;
         if let Some(window) = self.report.position.as_ref().and_then(|position| position.window) {
-            let (bucket, base) = (history.bucket(), history.base_key(window.base.into()));
-            is_intact = is_intact
-                && exists(bucket, &history.descriptor_key()).await?
-                && with_timeout(0, bucket.size(&base)).await? == Some(window.base_bytes);
+            is_intact = is_intact && self.check_base(history, window.base.into(), window.base_bytes).await?;
         }
         if is_intact && self.destination.is_own() {
             self.chain.answer_claim(&self.source, history).await?;
         }
         self.schedule.checked = Some(Instant::now());
         Ok(is_intact)
+    }
+
+    /// Returns whether the newest base has its size. H9: also finds out whether it can be read, and repairs its descriptors.
+    async fn check_base(&mut self, history: &History, base: Point, bytes: u64) -> Result<bool, ArchiverError> {
+        let (key, descriptor) = (history.base_key(base), self.source.descriptor(history.id()));
+        if history.bucket().size(&key).await? != Some(bytes) {
+            return Ok(false);
+        }
+        if history.is_unreadable(&key).await? || !history.put_base_descriptor(base, &descriptor).await? {
+            self.record_unreadable(base);
+        }
+        history.put_descriptor(&descriptor).await?;
+        Ok(true)
+    }
+
+    fn record_unreadable(&mut self, base: Point) {
+        if self.uploader.unreadable_base.replace(base) != Some(base) {
+            warn!(slot = %base.slot, "the newest base or an object that it needs cannot be read, uploading a new base");
+        }
     }
 
     /// Starts a listing, or the retention of purged keyspaces, if one is due.
@@ -85,7 +100,7 @@ impl Archiver {
             return;
         };
         let schedule = &mut self.schedule;
-        if self.role != ArchiverRole::Leader || schedule.is_job_running {
+        if self.role != ArchiverRole::Leader || schedule.is_job_running || self.uploader.entry_wait.is_some() {
             return;
         }
         let (source, destination, history) = (self.source.clone(), self.destination.clone(), history.clone());
@@ -164,11 +179,15 @@ impl Archiver {
             .spawn(async move { JobResult::Scrub(scrubber.run(pass).await) }.in_current_span());
     }
 
-    pub(super) fn finish_scrub(&mut self, has_changed: bool) {
+    pub(super) fn finish_scrub(&mut self, outcome: ScrubOutcome) {
         self.schedule.is_scrub_running = false;
-        if has_changed {
-            self.uploader.distrust_position();
-            self.schedule.record_change();
+        match outcome {
+            ScrubOutcome::Unchanged => {}
+            ScrubOutcome::MarkerChanged => {
+                self.uploader.distrust_position();
+                self.schedule.record_change();
+            }
+            ScrubOutcome::Cold(base) => self.record_unreadable(base),
         }
     }
 

@@ -5,11 +5,9 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use archive::{History, Timestamp};
-use bytes::Bytes;
 use paxos::Slot;
 use tracing::warn;
 
-use super::destination::with_timeout;
 use super::error::ArchiverError;
 use super::mutant::{ArchiverMutant, mutated};
 use super::source::LogSource;
@@ -122,7 +120,7 @@ impl ClockCheck {
         let is_unreliable = error.is_some() || self.lock().corrected_at >= Some(*slots.start());
         if is_unreliable && !mutated(ArchiverMutant::ClockSkewIgnored) {
             source.count_error("clock");
-            with_timeout(0, history.record_clock_skew(slots)).await?;
+            history.record_clock_skew(slots).await?;
         }
         Ok(())
     }
@@ -148,12 +146,9 @@ impl ClockCheck {
         if let Some(sample) = self.lock().store.filter(is_current) {
             return Ok(Some(sample).filter(has_time));
         }
-        // Each probe has a new name, because some buckets refuse to overwrite or delete an object.
-        let key = format!("{}/clocks/{:020}-{}.probe", history.id(), slot.0, own.time.0);
-        with_timeout(0, history.bucket().create(&key, Bytes::new())).await?;
         let sample = ClockSample {
             earliest: own.earliest.saturating_sub(STORE_RESOLUTION),
-            time: with_timeout(0, history.bucket().modified(&key)).await?,
+            time: history.read_store_clock(slot, own.time).await?,
             latest: source.replica.clocks().monotonic,
         };
         self.lock().store = Some(sample);

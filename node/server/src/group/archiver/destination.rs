@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
-use archive::{Bucket, BucketError, BucketOptions, BucketUrl, UrlError};
+use archive::{Bucket, BucketOptions, BucketUrl, UrlError};
 use settings::BackupSettings;
 use storage::machine::PlacementBackup;
 use tokio::sync::{OnceCell, Semaphore, SemaphorePermit};
@@ -22,10 +22,8 @@ const MAX_RETENTIONS: usize = 2;
 /// The maximum number of objects that are read back at a time.
 const MAX_SCRUBS: usize = 2;
 
-/// The timeout of a request without content, including the client's retries.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
-/// The timeout of a request grows with its size, so that it does not fail at this rate.
-const MIN_BYTES_PER_SECOND: usize = 128 << 10;
+/// How long a request may make no progress.
+pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(15);
 /// The client retries only briefly, because the archiver retries too, and reports the error meanwhile.
 const MAX_RETRIES: usize = 2;
 
@@ -119,7 +117,7 @@ impl Destination {
     #[cfg(test)]
     pub(super) fn with_bucket(settings: BackupSettings, choice: PlacementBackup, bucket: &Bucket) -> Destination {
         Destination {
-            bucket: bucket.clone().into(),
+            bucket: bucket.clone().with_stall_timeout(STALL_TIMEOUT).into(),
             ..Destination::new(settings, choice, &bucket.url().to_string(), Arc::default())
         }
     }
@@ -146,7 +144,8 @@ impl Destination {
                 ..BucketOptions::default()
             };
             let recipients = self.settings.recipients.clone().unwrap_or_default();
-            Ok::<_, ArchiverError>(Bucket::open(&self.url.parse()?, &options)?.with_recipients(recipients))
+            let bucket = Bucket::open(&self.url.parse()?, &options)?.with_stall_timeout(STALL_TIMEOUT);
+            Ok::<_, ArchiverError>(bucket.with_recipients(recipients))
         };
         self.bucket.get_or_try_init(open).await.cloned()
     }
@@ -171,15 +170,5 @@ impl Permits {
 }
 
 pub(super) async fn exists(bucket: &Bucket, key: &str) -> Result<bool, ArchiverError> {
-    Ok(with_timeout(0, bucket.size(key)).await?.is_some())
-}
-
-/// Runs a request that transfers at most `bytes`, with a timeout. A listing needs none: each of its pages has one.
-pub(super) async fn with_timeout<T>(
-    bytes: usize,
-    request: impl Future<Output = Result<T, BucketError>>,
-) -> Result<T, ArchiverError> {
-    let timeout = REQUEST_TIMEOUT + Duration::from_secs((bytes / MIN_BYTES_PER_SECOND) as u64);
-    let response = tokio::time::timeout(timeout, request).await;
-    Ok(response.map_err(|_elapsed| ArchiverError::Timeout(timeout))??)
+    Ok(bucket.size(key).await?.is_some())
 }

@@ -3,7 +3,7 @@
 use archive::{History, Timeline};
 use settings::keyspace::DEFAULT;
 
-use super::destination::{Destination, with_timeout};
+use super::destination::Destination;
 use super::error::ArchiverError;
 use super::mutant::{ArchiverMutant, mutated};
 
@@ -16,7 +16,7 @@ pub(super) async fn have_recipients_changed(
     history: &History,
     recent: &Timeline,
 ) -> Result<bool, ArchiverError> {
-    let mut found = with_timeout(0, history.newest_recipients(recent)).await?;
+    let mut found = history.newest_recipients(recent).await?;
     if let Some(recipients) = &destination.settings.recipients {
         let wanted = (!recipients.is_empty()).then(|| recipients.key_ids());
         return Ok(found.iter().any(|ids| *ids != wanted));
@@ -37,5 +37,5 @@ async fn recipients_of_default(own: &History) -> Result<Vec<Option<Vec<String>>>
         return Ok(Vec::new());
     };
     let bases = Timeline::new(default.bases().await?, Vec::new());
-    with_timeout(0, default.newest_recipients(&bases)).await
+    Ok(default.newest_recipients(&bases).await?)
 }

@@ -23,8 +23,6 @@ pub(super) enum ArchiverError {
          keyspace list` shows what the move waits for"
     )]
     LeaderOutsidePlacement,
-    #[error("the bucket did not respond within {} s: check backup.endpoint and the network", .0.as_secs())]
-    Timeout(Duration),
     #[error("cannot read the journal: {0}")]
     Journal(#[from] LoadError),
     #[error("cannot read the state: {0}")]
@@ -54,6 +52,11 @@ pub(super) enum ArchiverError {
     Behind,
     #[error("objects are missing from the archive, so it needs a new base: check what deletes or damages them")]
     ObjectsMissing,
+    #[error(
+        "the newest state needs an object that cannot be read, so the archive needs a new base: check the bucket's \
+         lifecycle rules and encryption keys"
+    )]
+    Unreadable,
     #[error("the leader does not archive to this URL: give all nodes the same version and the same backup.url")]
     LeaderDoesNotArchive,
     #[error(

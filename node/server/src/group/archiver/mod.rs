@@ -23,6 +23,8 @@
 //! | `task` | the archiver's loop, and a follower's part in it |
 //! | `upload` | the uploader's part: extending the archive |
 //! | `resume` | finding the place at which to extend it |
+//! | `handover` | uploading the entries that a new leader lacks |
+//! | `url_change` | uploading the entries between two archives |
 //! | `chain` | keeping a copied or rolled-back cluster from extending it |
 //! | `check` | comparing what the archiver knows with the bucket |
 //! | `scrub` | finding damaged objects, and recording them |
@@ -39,6 +41,7 @@ mod default_log;
 mod destination;
 mod encryption;
 mod error;
+mod handover;
 mod mutant;
 mod position;
 mod replica;
@@ -52,6 +55,7 @@ mod task;
 #[cfg(test)]
 mod tests;
 mod upload;
+mod url_change;
 
 use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::Duration;
@@ -74,9 +78,12 @@ use destination::Destinations;
 use error::ArchiverError;
 use replica::NodeReplica;
 use source::{LazyMetrics, LogSource};
+use url_change::Backfill;
 
 /// How long a stopping log may take to upload its last entries.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(3);
+/// The same for a replica that a move has removed. Its journal is erased next, and no client waits for it.
+const REMOVAL_FINISH_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The maximum number of threads for compression and for `file://` URLs.
 const MAX_BLOCKING_THREADS: usize = 16;
@@ -151,9 +158,15 @@ impl ArchiverRuntime {
             default: self.default.get()?.clone(),
         };
         let (stop, stopping) = watch::channel(false);
-        let archiver = routing::run(source, self.destinations.clone(), stopping);
+        let archiver = routing::run(
+            source.clone(),
+            self.destinations.clone(),
+            Backfill::at_start(&source),
+            stopping,
+        );
         let task = self.runtime.as_ref()?.spawn(archiver.in_current_span());
         Some(ArchiverHandle {
+            source,
             stop,
             task,
             _runtime: self.clone(),
@@ -172,6 +185,7 @@ impl Drop for ArchiverRuntime {
 
 /// The archiver of one log. Dropping the handle cancels it.
 pub(crate) struct ArchiverHandle {
+    source: LogSource,
     stop: watch::Sender<bool>,
     task: JoinHandle<()>,
     /// Keeps the runtime running until the last log has stopped.
@@ -182,7 +196,12 @@ impl ArchiverHandle {
     /// Uploads the last entries, so that a clean shutdown or the deletion of a keyspace loses none, and stops.
     pub(crate) async fn finish(mut self) {
         self.stop.send_replace(true);
-        if tokio::time::timeout(FINISH_TIMEOUT, &mut self.task).await.is_err() {
+        let timeout = if self.source.is_outside_placement() {
+            REMOVAL_FINISH_TIMEOUT
+        } else {
+            FINISH_TIMEOUT
+        };
+        if tokio::time::timeout(timeout, &mut self.task).await.is_err() {
             warn!("timed out archiving the last log entries, stopping anyway");
         }
     }

@@ -20,6 +20,16 @@ pub(super) enum ArchiverMutant {
     HistoryIdKept,
     /// H8: a node without `backup.recipients` adds plaintext to an encrypted archive.
     PlaintextUploaded,
+    /// H9: an object that exists counts as readable.
+    ColdObjectsIgnored,
+    /// H10: the upload of a segment fails if an earlier attempt has stored it.
+    UploadNotRepeatable,
+    /// H11: a download has a fixed time limit.
+    FixedTimeout,
+    /// H12: a leader that lacks entries leaves a gap at once.
+    EntriesNotAwaited,
+    /// H13: a new archive gets no entries from before its first base.
+    NothingBackfilled,
 }
 
 #[cfg(test)]

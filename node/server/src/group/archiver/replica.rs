@@ -11,7 +11,7 @@ use engine::requests::RequestHandle;
 use engine::steady_clock::ClockReading;
 use paxos::{Slot, Value};
 use quorum::Member;
-use status::NodeStatus;
+use status::{NodeStatus, Role};
 use storage::journal::{Journal, LoadError};
 use storage::machine::Keyspaces;
 use tokio::sync::mpsc;
@@ -55,6 +55,9 @@ pub(super) trait Replica: Send + Sync {
     fn read_state(&self, source: &LogSource) -> Result<mpsc::Receiver<ReaderMessage>, ArchiverError>;
 
     fn wait_for_recovery(&self) -> BoxFuture<'_, ()>;
+
+    /// Waits until this node does not lead.
+    fn wait_for_step_down(&self) -> BoxFuture<'_, ()>;
 
     /// Waits until this node has applied every slot that any node had applied before the call.
     fn catch_up(&self) -> BoxFuture<'_, Result<(), ArchiverError>>;
@@ -128,6 +131,10 @@ impl Replica for NodeReplica {
 
     fn wait_for_recovery(&self) -> BoxFuture<'_, ()> {
         Box::pin(self.requests.wait_for_status(|status| status.recovered))
+    }
+
+    fn wait_for_step_down(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.requests.wait_for_status(|status| status.role != Role::Leader))
     }
 
     fn catch_up(&self) -> BoxFuture<'_, Result<(), ArchiverError>> {

@@ -1,12 +1,14 @@
 //! Finds the place at which a new uploader continues an archive.
 
-use archive::{History, Segment, SegmentName, StoredObject, Timeline};
+use archive::{Content, History, Segment, SegmentName, StoredObject, Timeline};
 use paxos::{CommandId, Slot, Value};
+use tokio::time::Instant;
 use tracing::warn;
 
 use super::chain::Chain;
-use super::destination::{Destination, with_timeout};
+use super::destination::{Destination, STALL_TIMEOUT};
 use super::error::ArchiverError;
+use super::mutant::{ArchiverMutant, mutated};
 use super::position::Position;
 use super::source::LogSource;
 
@@ -16,11 +18,40 @@ pub(super) enum Resumption {
     Continue(Position),
     /// It has nothing to add, because another node has uploaded more than this follower has applied.
     Behind(Position),
-    /// The archive needs a base, which only the leader uploads.
-    NeedsLeader,
+    /// It cannot continue at this end of the archive. Only the leader can leave a gap, because that needs a base.
+    Blocked { position: Position, obstacle: Obstacle },
 }
 
-/// Finds the end of the archive in a recent `timeline`. If the journal does not have the next slot, the leader leaves a gap.
+/// The reason why a node cannot continue an archive.
+#[derive(Copy, Clone, PartialEq, Eq)]
+pub(super) enum Obstacle {
+    /// The archive has no base, its last segment is damaged, or a leader has already left a gap after its end.
+    NeedsBase,
+    /// The journal lacks the next entry.
+    EntryMissing,
+    /// This node cannot tell whether the archive belongs to its log.
+    Unproven,
+    /// The same, and two clusters have used the archive.
+    Forked,
+}
+
+impl Obstacle {
+    /// Returns whether another member may be able to continue.
+    pub(super) fn is_local(self) -> bool {
+        self != Obstacle::NeedsBase
+    }
+}
+
+/// The result of comparing the last segment with the journal.
+#[derive(PartialEq, Eq)]
+enum LastSegment {
+    /// It ends with a command of this log.
+    Own,
+    Unknown,
+    Damaged,
+}
+
+/// Finds the end of the archive in a recent `timeline`.
 pub(super) async fn find_position(
     source: &LogSource,
     destination: &Destination,
@@ -43,30 +74,55 @@ pub(super) async fn find_position(
             Ok(Resumption::Behind(position))
         };
     }
+    let last = timeline.segments.iter().find(|segment| segment.name.last == end);
+    let compared = match last {
+        Some(last) => check_last_segment(source, destination, history, last).await?,
+        None => LastSegment::Unknown,
+    };
     // H1: no window joins this log to objects that may belong to another history.
-    let is_unproven = chain.unproven_until() >= Some(end);
-    let mut is_intact = position.window.is_some() && !is_unproven;
-    if let Some(last) = timeline.segments.iter().find(|segment| segment.name.last == end) {
-        is_intact &= check_last_segment(source, destination, history, last).await?;
-    } else if let Some(slot) = end_before_newest_base(history, timeline).await?
-        && source.load_one(slot.next()).await?.is_some()
-    {
-        position.rewind_to(slot);
-    }
-    if is_intact && (end == applied || source.load_one(end.next()).await?.is_some()) {
+    let obstacle = if chain.unproven_until().is_some() && history.is_forked().await? {
+        Obstacle::Forked
+    } else if position.window.is_none() || compared == LastSegment::Damaged || history.is_unproven_end(end).await? {
+        Obstacle::NeedsBase
+    } else if chain.unproven_until() >= Some(end) && compared != LastSegment::Own {
+        Obstacle::Unproven
+    } else if end < applied && source.load_one(end.next()).await?.is_none() {
+        Obstacle::EntryMissing
+    } else {
+        if last.is_none()
+            && let Some(slot) = end_before_newest_base(history, timeline).await?
+            && source.load_one(slot.next()).await?.is_some()
+            && !history.is_unproven_end(slot).await?
+        {
+            position.rewind_to(slot);
+        }
         return Ok(Resumption::Continue(position));
-    }
-    if !is_leader {
-        return Ok(Resumption::NeedsLeader);
+    };
+    Ok(Resumption::Blocked { position, obstacle })
+}
+
+/// Returns the position from which a blocked leader continues, with a new base.
+pub(super) async fn leave_gap(
+    source: &LogSource,
+    history: &History,
+    mut position: Position,
+    obstacle: Obstacle,
+) -> Result<Position, ArchiverError> {
+    let (end, applied) = (position.archived(), source.replica.applied());
+    match obstacle {
+        // In time, a cluster that was refused trims its journal, too.
+        Obstacle::Forked => return Err(ArchiverError::Diverged(end)),
+        Obstacle::Unproven => history.record_unproven_end(end).await?,
+        Obstacle::NeedsBase | Obstacle::EntryMissing => {}
     }
     if position.window.is_some() {
         warn!(archived = %end, %applied, "cannot continue the archive from the journal, leaving a gap and uploading a new base");
-    }
-    if is_unproven && end == applied {
-        source.append_empty_command().await?;
+        if end == applied {
+            source.append_empty_command().await?;
+        }
     }
     position.skip_to(source.replica.applied());
-    Ok(Resumption::Continue(position))
+    Ok(position)
 }
 
 /// Returns the end of the segments if they do not reach the newest base. That happens if an uploader stops right after
@@ -84,22 +140,27 @@ async fn end_before_newest_base(history: &History, recent: &Timeline) -> Result<
 
 /// Compares the archive's last entry with the journal's, if the journal still has it. They differ if the disks of all
 /// nodes were copied or rolled back, which also copies the history ID. The chain does not show that for the segments
-/// of builds that write no links. Returns `false` if the segment is damaged.
+/// of builds that write no links.
 async fn check_last_segment(
     source: &LogSource,
     destination: &Destination,
     history: &History,
     last: &StoredObject<SegmentName>,
-) -> Result<bool, ArchiverError> {
+) -> Result<LastSegment, ArchiverError> {
     let _permit = destination.limits.segments.acquire().await;
     let Some(own) = source.load_one(last.name.last).await? else {
-        return Ok(true);
+        return Ok(LastSegment::Unknown);
     };
-    let size = usize::try_from(last.bytes).unwrap_or(usize::MAX);
-    let bytes = with_timeout(size, history.bucket().get(&history.segment_key(last.name))).await?;
+    let begun = Instant::now();
+    let Content::Readable(bytes) = history.read_content(&history.segment_key(last.name), None).await? else {
+        return Ok(LastSegment::Unknown);
+    };
+    if mutated(ArchiverMutant::FixedTimeout) && begun.elapsed() > STALL_TIMEOUT {
+        return Err(ArchiverError::Interrupted);
+    }
     if backup::encryption::is_encrypted(&bytes) {
         // Nodes have no private key, and every build that encrypts also writes links.
-        return Ok(true);
+        return Ok(LastSegment::Unknown);
     }
     let (id, name) = (history.id().clone(), last.name);
     let decoded = source
@@ -109,10 +170,11 @@ async fn check_last_segment(
         Ok(segment) if segment.entries.last().map(|entry| command_ids(&entry.value)) != Some(command_ids(&own)) => {
             Err(ArchiverError::Diverged(name.last))
         }
-        Ok(_) => Ok(true),
+        Ok(_) if command_ids(&own).is_empty() => Ok(LastSegment::Unknown),
+        Ok(_) => Ok(LastSegment::Own),
         Err(error) => {
             warn!(object = history.segment_key(name), %error, "cannot decode the last segment of the archive");
-            Ok(false)
+            Ok(LastSegment::Damaged)
         }
     }
 }

@@ -7,7 +7,7 @@
 //! * The driver records the adopted placement before the slots that follow it. So whoever first selects the slots of
 //!   an object, and then calls [`LogSource::check_destination`], sees every placement that was adopted in those slots.
 //!   That holds without a leader, during a replay, and after the state is closed.
-//! * A node outside the placement does not write to the keyspace's own URL.
+//! * A node outside the placement does not write to the keyspace's own URL, unless it did so before a move.
 
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -18,12 +18,18 @@ use tracing::info;
 use super::destination::{Destination, Destinations};
 use super::source::LogSource;
 use super::task::Archiver;
+use super::url_change::Backfill;
 
 /// How often a keyspace checks whether it may be archived to the cluster's bucket.
 const CATALOGUE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Archives a log until `stopping` becomes true.
-pub(super) async fn run(source: LogSource, destinations: Arc<Destinations>, mut stopping: watch::Receiver<bool>) {
+pub(super) async fn run(
+    source: LogSource,
+    destinations: Arc<Destinations>,
+    mut backfill: Option<Backfill>,
+    mut stopping: watch::Receiver<bool>,
+) {
     let mut placements = source.progress.watch_placement();
     loop {
         let choice = source.backup_choice();
@@ -31,8 +37,11 @@ pub(super) async fn run(source: LogSource, destinations: Arc<Destinations>, mut 
         let work = async {
             match destinations.find(&choice) {
                 // The future is large, and many logs never need it.
-                Some(destination) => Box::pin(archive(&source, destination, halting)).await,
-                None => stay_disabled(&source, halting).await,
+                Some(destination) => Box::pin(archive(&source, destination, backfill, halting)).await,
+                None => {
+                    stay_disabled(&source, halting).await;
+                    None
+                }
             }
         };
         let changed = async { while source.backup_choice() == choice && placements.changed().await.is_ok() {} };
@@ -44,25 +53,34 @@ pub(super) async fn run(source: LogSource, destinations: Arc<Destinations>, mut 
             halt.send_replace(true);
             is_stopping
         };
-        let ((), is_stopping) = tokio::join!(work, end);
+        let (next, is_stopping) = tokio::join!(work, end);
+        backfill = next;
         if is_stopping {
             return;
         }
     }
 }
 
-async fn archive(source: &LogSource, destination: Arc<Destination>, mut halting: watch::Receiver<bool>) {
+/// Returns the backfill for the next destination.
+async fn archive(
+    source: &LogSource,
+    destination: Arc<Destination>,
+    backfill: Option<Backfill>,
+    mut halting: watch::Receiver<bool>,
+) -> Option<Backfill> {
     LazyLock::force(&*source.metrics);
     while !source.is_placement_known() {
         tokio::select! {
-            () = wait_for_stop(&mut halting) => return,
+            () = wait_for_stop(&mut halting) => return backfill,
             () = tokio::time::sleep(CATALOGUE_POLL_INTERVAL) => {}
         }
     }
     if destination.is_own() {
         info!(url = %destination.url, "archiving to the keyspace's own URL");
     }
-    Archiver::new(source.clone(), destination, halting).run().await;
+    Archiver::new(source.clone(), destination, backfill, halting)
+        .run()
+        .await
 }
 
 async fn stay_disabled(source: &LogSource, mut halting: watch::Receiver<bool>) {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use archive::{BucketErrorKind, Damage, FormatError, History, Point, Segment, SegmentName, StoredObject, Timeline};
+use archive::{Content, Damage, FormatError, History, Point, Segment, SegmentName, StoredObject, Timeline};
 use backup::encryption::is_encrypted;
 use backup::{DecodeError, Decoder};
 use bytes::Bytes;
@@ -10,7 +10,7 @@ use paxos::Slot;
 use status::Role;
 use tracing::warn;
 
-use super::destination::{Destination, with_timeout};
+use super::destination::Destination;
 use super::error::ArchiverError;
 use super::source::LogSource;
 
@@ -87,6 +87,47 @@ impl ScrubPass {
     }
 }
 
+/// The result of a pass.
+#[derive(Copy, Clone)]
+pub(super) enum ScrubOutcome {
+    Unchanged,
+    /// An object was found to be damaged or repaired.
+    MarkerChanged,
+    /// This base, which was the newest, or one of its later segments is in cold storage.
+    Cold(Point),
+}
+
+/// What reading an object has shown.
+#[derive(Copy, Clone, PartialEq, Eq)]
+enum Condition {
+    Intact,
+    Damaged,
+    /// It gets no marker, because it can be retrieved, and must expire like any other.
+    Cold,
+    /// This build cannot check it, or it is missing. The next listing tells whether it has expired.
+    Unknown,
+}
+
+impl Condition {
+    fn of_check(is_intact: Option<bool>) -> Condition {
+        match is_intact {
+            Some(true) => Condition::Intact,
+            Some(false) => Condition::Damaged,
+            None => Condition::Unknown,
+        }
+    }
+
+    /// Returns the bytes to check, or else the condition of an object without any.
+    fn extract_bytes(content: Content) -> Result<Bytes, Condition> {
+        match content {
+            Content::Readable(bytes) => Ok(bytes),
+            Content::Missing => Err(Condition::Unknown),
+            Content::Cold => Err(Condition::Cold),
+            Content::Refused => Err(Condition::Damaged),
+        }
+    }
+}
+
 /// Reads the objects of one history.
 pub(super) struct Scrubber {
     pub(super) source: LogSource,
@@ -95,17 +136,20 @@ pub(super) struct Scrubber {
 }
 
 impl Scrubber {
-    /// Returns whether it has changed a marker. Damage to the newest state ends the pass, so that the repair begins.
-    pub(super) async fn run(&self, pass: ScrubPass) -> bool {
-        let mut has_changed = false;
+    /// A problem with the newest state ends the pass, so that the repair begins.
+    pub(super) async fn run(&self, pass: ScrubPass) -> ScrubOutcome {
+        let mut outcome = ScrubOutcome::Unchanged;
         for (index, object) in pass.newest.iter().chain(&pass.older).enumerate() {
             match self.update_marker(*object).await {
-                Ok(true) if index < pass.newest.len() => return true,
-                Ok(is_changed) => has_changed |= is_changed,
+                Ok((_, true)) if index < pass.newest.len() => return ScrubOutcome::MarkerChanged,
+                Ok((_, true)) => outcome = ScrubOutcome::MarkerChanged,
+                Ok((Condition::Cold, _)) if index < pass.newest.len() => {
+                    if let ObjectName::Base(base) = pass.newest[0].name {
+                        return ScrubOutcome::Cold(base);
+                    }
+                }
+                Ok(_) => {}
                 Err(ArchiverError::Interrupted) => break,
-                // The next listing tells whether a missing object has expired.
-                Err(ArchiverError::Bucket(error))
-                    if matches!(error.kind, BucketErrorKind::NotFound | BucketErrorKind::ColdStorage) => {}
                 Err(error) => {
                     warn!(%error, "failed to read back an object of the archive");
                     self.source.count_error("scrub");
@@ -113,66 +157,75 @@ impl Scrubber {
                 }
             }
         }
-        has_changed
+        outcome
     }
 
-    /// Reads an object, and returns whether that has changed its marker.
-    async fn update_marker(&self, object: ScrubObject) -> Result<bool, ArchiverError> {
+    /// Reads an object, and returns its condition and whether that has changed its marker.
+    async fn update_marker(&self, object: ScrubObject) -> Result<(Condition, bool), ArchiverError> {
         let (history, bucket) = (&self.history, self.history.bucket());
-        let (key, is_intact) = match object.name {
+        let (key, condition) = match object.name {
             ObjectName::Base(name) => (history.base_key(name), self.check_base(name, object.bytes).await?),
             ObjectName::Segment(name) => (history.segment_key(name), self.check_segment(name, object.bytes).await?),
         };
         let marker = Damage::marker_key(history, &key);
-        match (is_intact, object.is_damaged) {
-            (Some(false), false) => {
+        match (condition, object.is_damaged) {
+            (Condition::Damaged, false) => {
                 warn!(object = key, "an object of the archive is damaged");
-                with_timeout(0, bucket.create(&marker, Bytes::new())).await?;
+                bucket.create(&marker, Bytes::new()).await?;
             }
-            (Some(true), true) => with_timeout(0, bucket.delete(&marker)).await?,
-            _ => return Ok(false),
+            (Condition::Intact, true) => bucket.delete(&marker).await?,
+            _ => return Ok((condition, false)),
         }
-        Ok(true)
+        Ok((condition, true))
     }
 
-    /// Returns whether a segment is intact, or `None` if this build cannot tell.
-    async fn check_segment(&self, name: SegmentName, size: u64) -> Result<Option<bool>, ArchiverError> {
+    async fn check_segment(&self, name: SegmentName, size: u64) -> Result<Condition, ArchiverError> {
         self.wait_for_budget(size).await?;
         let _permit = self.destination.limits.scrubs.acquire().await;
         let (history, key) = (&self.history, self.history.segment_key(name));
-        let bytes = with_timeout(usize::try_from(size).unwrap_or(usize::MAX), history.bucket().get(&key)).await?;
+        let bytes = match Condition::extract_bytes(history.read_content(&key, None).await?) {
+            Ok(bytes) => bytes,
+            Err(condition) => return Ok(condition),
+        };
         if is_encrypted(&bytes) {
-            return with_timeout(0, history.matches_checksum(&key, crc32c::crc32c(&bytes))).await;
+            return Ok(Condition::of_check(
+                history.matches_checksum(&key, crc32c::crc32c(&bytes)).await?,
+            ));
         }
         Ok(match Segment::decode(history.id(), name, &bytes) {
-            Err(FormatError::Newer(_)) => None,
-            decoded => Some(decoded.is_ok()),
+            Err(FormatError::Newer(_)) => Condition::Unknown,
+            Err(_) => Condition::Damaged,
+            Ok(_) => Condition::Intact,
         })
     }
 
-    /// Returns whether a base is intact, or `None` if this build cannot tell.
-    async fn check_base(&self, name: Point, size: u64) -> Result<Option<bool>, ArchiverError> {
+    async fn check_base(&self, name: Point, size: u64) -> Result<Condition, ArchiverError> {
         let (history, key) = (&self.history, self.history.base_key(name));
         let (mut decoder, mut checksum) = (Decoder::default(), None);
         for start in (0..size).step_by(BYTES_PER_CHECK as usize) {
             let end = size.min(start + u64::from(BYTES_PER_CHECK));
             self.wait_for_budget(end - start).await?;
             let _permit = self.destination.limits.scrubs.acquire().await;
-            let bytes = with_timeout(BYTES_PER_CHECK as usize, history.bucket().get_range(&key, start..end)).await?;
+            let bytes = match Condition::extract_bytes(history.read_content(&key, Some(start..end)).await?) {
+                Ok(bytes) => bytes,
+                Err(condition) => return Ok(condition),
+            };
             if checksum.is_some() || (start == 0 && is_encrypted(&bytes)) {
                 checksum = Some(crc32c::crc32c_append(checksum.unwrap_or(0), &bytes));
                 continue;
             }
             match decoder.feed(&bytes, &mut |_| Ok(()), &mut |_, _| Ok(())) {
                 Ok(()) => {}
-                Err(DecodeError::UnsupportedVersion { found }) if found.is_ascii_digit() => return Ok(None),
-                Err(_) => return Ok(Some(false)),
+                Err(DecodeError::UnsupportedVersion { found }) if found.is_ascii_digit() => {
+                    return Ok(Condition::Unknown);
+                }
+                Err(_) => return Ok(Condition::Damaged),
             }
         }
-        match checksum {
-            Some(checksum) => with_timeout(0, history.matches_checksum(&key, checksum)).await,
-            None => Ok(Some(decoder.finish().is_ok())),
-        }
+        Ok(Condition::of_check(match checksum {
+            Some(checksum) => history.matches_checksum(&key, checksum).await?,
+            None => Some(decoder.finish().is_ok()),
+        }))
     }
 
     /// Waits until `bytes` more may be read. Fails if this node no longer leads.

@@ -8,11 +8,11 @@ use paxos::{Slot, Value};
 use storage::journal::LoadError;
 use storage::machine::{Command, HASH_COMMAND};
 
-use super::chain::Chain;
-use super::clock_check::ClockCheck;
-use super::destination::{Destination, with_timeout};
+use super::destination::exists;
 use super::error::ArchiverError;
+use super::mutant::{ArchiverMutant, mutated};
 use super::source::LogSource;
+use super::task::Archiver;
 
 /// Returns the last slot up to `to` before which nothing has changed since `after`. A slot that is no longer in the
 /// journal counts as a change. Blocks.
@@ -51,41 +51,55 @@ pub(super) struct UploadedSegment {
     pub(super) name: SegmentName,
     /// The size of its entries before compression.
     pub(super) raw_bytes: u64,
+    /// `false` if the bucket has a damaged or unreadable object with this name instead, which it does not replace.
+    pub(super) is_usable: bool,
 }
 
-/// Uploads one segment that starts after `after`, and ends at the last of the `marks` unless it is full earlier.
-pub(super) async fn upload(
-    source: &LogSource,
-    destination: &Destination,
-    history: &History,
-    chain: &Chain,
-    clock: &ClockCheck,
-    after: Slot,
-    marks: Arc<[Mark]>,
-) -> Result<UploadedSegment, ArchiverError> {
-    let _permit = destination.limits.segments.acquire().await;
-    let to = marks.last().map_or(Slot::ZERO, |mark| mark.point.slot);
-    let builder = SegmentBuilder::new(history.id(), after.next());
-    let (segment, bytes) = source
-        .run_blocking(move |source| build(source, builder, &marks, to))
-        .await?;
-    let size = bytes.len();
-    destination.throttle(size).await;
-    chain.extend(source, history, to).await?;
-    clock
-        .check(source, history, segment.name.first..=segment.name.last)
-        .await?;
-    with_timeout(size, history.put_segment(segment.name, bytes)).await?;
-    source.count_upload("segment", size as u64);
-    Ok(segment)
+impl Archiver {
+    /// Uploads one segment that starts after `after`, and ends at `to` unless it is full earlier.
+    pub(super) async fn upload_segment(
+        &self,
+        history: &History,
+        after: Slot,
+        to: Slot,
+        marks: Arc<[Mark]>,
+    ) -> Result<UploadedSegment, ArchiverError> {
+        let Archiver {
+            source,
+            destination,
+            chain,
+            clock,
+            ..
+        } = self;
+        let _permit = destination.limits.segments.acquire().await;
+        let builder = SegmentBuilder::new(history.id(), after.next());
+        let (name, raw_bytes, bytes) = source
+            .run_blocking(move |source| build(source, builder, &marks, to))
+            .await?;
+        let size = bytes.len();
+        destination.throttle(size).await;
+        chain.extend(source, history, to).await?;
+        clock.check(source, history, name.first..=name.last).await?;
+        if mutated(ArchiverMutant::UploadNotRepeatable) && exists(history.bucket(), &history.segment_key(name)).await? {
+            return Err(ArchiverError::Interrupted);
+        }
+        let is_usable = history.put_segment(name, bytes).await?;
+        source.count_upload("segment", size as u64);
+        Ok(UploadedSegment {
+            name,
+            raw_bytes,
+            is_usable,
+        })
+    }
 }
 
+/// Returns the name of a segment, the size of its entries, and its content.
 fn build(
     source: &LogSource,
     mut builder: SegmentBuilder,
     marks: &[Mark],
     to: Slot,
-) -> Result<(UploadedSegment, Bytes), ArchiverError> {
+) -> Result<(SegmentName, u64, Bytes), ArchiverError> {
     while builder.next_slot() <= to && !builder.is_full() {
         for value in source.replica.load(builder.next_slot(), to)? {
             builder.push(&value);
@@ -94,7 +108,7 @@ fn build(
     marks.iter().for_each(|mark| builder.mark(*mark));
     let raw_bytes = builder.raw_bytes() as u64;
     let (name, bytes) = builder.finish().ok_or(ArchiverError::Interrupted)?;
-    Ok((UploadedSegment { name, raw_bytes }, bytes))
+    Ok((name, raw_bytes, bytes))
 }
 
 #[cfg(test)]

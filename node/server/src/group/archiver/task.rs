@@ -22,8 +22,10 @@ use super::position::Position;
 use super::retention::Listing;
 use super::retention::ages::ObjectAges;
 use super::routing::wait_for_stop;
+use super::scrub::ScrubOutcome;
 use super::source::{LogSource, instant_before};
 use super::upload::UploaderState;
+use super::url_change::{Backfill, BackfillState};
 
 /// Two nodes whose times for one slot differ by more than this do not date the log alike.
 const MAX_CLOCK_SKEW: Duration = Duration::from_secs(4);
@@ -42,6 +44,9 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(10);
 pub(super) struct Report {
     /// The URL of the archive.
     url: String,
+    /// Has the URL in place of `url` while the leader lacks entries. So followers of older builds upload them, too.
+    awaits_entries_at: Option<String>,
+    pub(super) backfill: Option<BackfillState>,
     /// The end of the archive; `None` until the bucket was listed.
     pub(super) position: Option<Position>,
     /// The newest link of the chain.
@@ -58,9 +63,18 @@ pub(super) enum JobResult {
     /// A base for this history ID.
     Base(u64, Result<StoredObject<Point>, ArchiverError>),
     Listing(History, Result<Listing, ArchiverError>),
-    /// Whether an object was found to be damaged or repaired.
-    Scrub(bool),
+    Scrub(ScrubOutcome),
     PurgedRetention(Result<bool, ArchiverError>),
+}
+
+/// What a follower learns from a query.
+enum LeaderAnswer {
+    /// The leader archives to this node's URL.
+    Archives,
+    /// It would, but lacks the next entries.
+    AwaitsEntries,
+    /// It does not respond, or has another URL.
+    None,
 }
 
 /// How this node took part in the last round.
@@ -99,12 +113,22 @@ pub(super) struct Archiver {
     unanswered_since: Option<Instant>,
     /// Whether this follower has been able to list the bucket.
     has_access: bool,
+    /// Whether this node has been inside the placement while the keyspace had this destination.
+    was_inside: bool,
+    /// Whether this node has uploaded its last entries after its removal.
+    has_left: bool,
+    pub(super) backfill: Option<Backfill>,
     /// The error of the last round.
     pub(super) error: Option<String>,
 }
 
 impl Archiver {
-    pub(super) fn new(source: LogSource, destination: Arc<Destination>, stopping: watch::Receiver<bool>) -> Archiver {
+    pub(super) fn new(
+        source: LogSource,
+        destination: Arc<Destination>,
+        backfill: Option<Backfill>,
+        stopping: watch::Receiver<bool>,
+    ) -> Archiver {
         Archiver {
             report: Report::default(),
             // `default` checks the cluster's bucket for all logs.
@@ -113,7 +137,10 @@ impl Archiver {
             clock: Arc::new(ClockCheck::new(destination.check_interval())),
             schedule: CheckSchedule::default(),
             ages: Arc::new(ObjectAges::new(source.replica.clone(), destination.settings.keep)),
-            is_next_mark_late: true,
+            is_next_mark_late: false,
+            was_inside: !source.is_outside_placement(),
+            has_left: false,
+            backfill,
             source,
             destination,
             stopping,
@@ -127,19 +154,25 @@ impl Archiver {
         }
     }
 
-    /// Runs until the log stops, or gets another destination.
-    pub(super) async fn run(mut self) {
+    /// Runs until the log stops, or gets another destination. Returns the backfill for that destination.
+    pub(super) async fn run(mut self) -> Option<Backfill> {
         let mut stopping = self.stopping.clone();
         tokio::select! {
             () = wait_for_stop(&mut stopping) => {}
             () = self.run_rounds() => {}
         }
         let was_uploading = matches!(self.role, ArchiverRole::Leader | ArchiverRole::Substitute);
-        if (was_uploading || self.source.replica.status().role == Role::Leader) && self.error.is_none() {
-            self.role = ArchiverRole::Substitute;
-            if let Some(error) = failure(self.upload().await) {
-                warn!(%error, "failed to archive the last log entries");
-            }
+        let status = self.source.replica.status();
+        let is_uploader = was_uploading || self.uploader.has_listed() || status.role == Role::Leader;
+        let is_leaving = status.may_stop.is_some() || self.source.is_outside_placement();
+        let mut backfill = None;
+        if self.source.check_destination(&self.destination).is_err() {
+            backfill = self.close_archive(is_uploader && self.error.is_none()).await;
+        } else if (is_uploader || is_leaving)
+            && self.error.is_none()
+            && let Some(error) = failure(self.upload_last_entries(&status, is_leaving).await)
+        {
+            warn!(%error, "failed to archive the last log entries");
         }
         // A base in progress aborts its upload when it sees the stop signal.
         while self.uploader.is_base_running()
@@ -147,6 +180,14 @@ impl Archiver {
         {
             self.finish_job(result);
         }
+        backfill
+    }
+
+    async fn upload_last_entries(&mut self, status: &NodeStatus, flush: bool) -> Result<(), ArchiverError> {
+        self.upload_for_leader(status, flush).await?;
+        // A stopping node cannot wait for the leader, which it may have been itself.
+        self.report.backfill.take_if(|state| *state == BackfillState::Pending);
+        self.continue_backfill().await
     }
 
     async fn run_rounds(&mut self) {
@@ -160,7 +201,12 @@ impl Archiver {
             let previous = std::mem::replace(&mut history, self.source.default.history_id());
             if previous.is_some() && previous != history {
                 // Nothing that is known or in progress applies to the new directory.
-                *self = Archiver::new(self.source.clone(), self.destination.clone(), self.stopping.clone());
+                *self = Archiver::new(
+                    self.source.clone(),
+                    self.destination.clone(),
+                    None,
+                    self.stopping.clone(),
+                );
             }
             // Reading the clock in each round lets a correction settle in an idle keyspace, too.
             self.clock.observe(&self.source);
@@ -175,12 +221,14 @@ impl Archiver {
                 _ => {}
             }
             self.error = error;
+            let replica = self.source.replica.clone();
             loop {
                 self.publish();
                 tokio::select! {
                     biased;
                     Some(Ok(result)) = self.jobs.join_next() => self.finish_job(result),
                     () = sleep_until(begun + delay) => break,
+                    () = replica.wait_for_step_down(), if self.role == ArchiverRole::Leader => break,
                 }
             }
         }
@@ -188,19 +236,49 @@ impl Archiver {
 
     async fn run_round(&mut self) -> Result<(), ArchiverError> {
         let status = self.source.replica.status();
+        self.was_inside |= !self.source.is_outside_placement();
         if status.role == Role::Leader {
             (self.role, self.unanswered_since) = (ArchiverRole::Leader, None);
             if self.source.is_default() && self.source.history_id().is_none() {
                 self.source.default.create_history_id().await?;
             }
-            return self.upload().await;
+            self.upload(self.source.progress.take_flush_request()).await?;
+            return self.continue_backfill().await;
         }
         if self.role == ArchiverRole::Leader {
-            (self.role, self.reported) = (ArchiverRole::Follower, None);
+            (self.role, self.reported, self.uploader.entry_wait) = (ArchiverRole::Follower, None, None);
+            // H12: the next leader may lack these entries, or their times.
+            if self.error.is_none() {
+                self.upload_for_leader(&status, false).await?;
+            }
         }
-        if status.may_stop.is_some() || self.is_report_current(&status) || self.fetch_report(&status).await {
+        if status.may_stop.is_some() {
+            if !self.has_left {
+                self.upload_for_leader(&status, true).await?;
+                self.has_left = true;
+            }
+            return Ok(());
+        }
+        if self.is_report_current(&status) {
             return self.check_access().await;
         }
+        match self.fetch_report(&status).await {
+            LeaderAnswer::Archives => {
+                self.check_access().await?;
+                self.continue_backfill().await
+            }
+            LeaderAnswer::AwaitsEntries => self.upload_for_leader(&status, true).await,
+            LeaderAnswer::None => self.substitute_for_leader(&status).await,
+        }
+    }
+
+    /// Returns whether this node may write to the destination. During a move that keeps a keyspace's own URL, the
+    /// replicas that leave are the only ones with some of the entries.
+    pub(super) fn may_use_url(&self) -> bool {
+        !self.destination.is_own() || self.was_inside || !self.source.is_outside_placement()
+    }
+
+    async fn substitute_for_leader(&mut self, status: &NodeStatus) -> Result<(), ArchiverError> {
         let unanswered = self.unanswered_since.get_or_insert_with(Instant::now).elapsed();
         if unanswered < TAKEOVER_DELAY {
             return Ok(());
@@ -209,7 +287,7 @@ impl Archiver {
             self.role = ArchiverRole::Substitute;
         }
         if self.role == ArchiverRole::Substitute {
-            self.upload().await?;
+            self.upload(false).await?;
         }
         let now = self.source.replica.status();
         if unanswered >= UNANSWERED_ERROR_DELAY && now.has_healthy_leader() && now.ballot == status.ballot {
@@ -224,6 +302,7 @@ impl Archiver {
             |(at, ballot): &(Instant, String)| at.elapsed() < IDLE_QUERY_INTERVAL && *ballot == status.ballot;
         self.reported.as_ref().is_some_and(is_recent)
             && self.current_position().is_some()
+            && self.backfill.is_none()
             && self.lagging_since.is_none()
             && self.report.error.is_none()
             && !self.lacks_unarchived_slots(status)
@@ -231,19 +310,19 @@ impl Archiver {
     }
 
     /// Returns the end of the archive, unless it is that of another history ID than this node knows.
-    fn current_position(&self) -> Option<&Position> {
+    pub(super) fn current_position(&self) -> Option<&Position> {
         let (id, position) = (self.source.default.history_id(), self.report.position.as_ref());
         position.filter(|position| id.is_none_or(|id| id == position.history))
     }
 
     /// Returns whether this node could not continue the archive from its journal.
-    fn lacks_unarchived_slots(&self, status: &NodeStatus) -> bool {
+    pub(super) fn lacks_unarchived_slots(&self, status: &NodeStatus) -> bool {
         let position = self.report.position.as_ref();
         position.is_some_and(|position| position.archived().0 < status.trimmed)
     }
 
-    /// Asks the leader for its report. Returns whether the leader archives to the same URL as this node.
-    async fn fetch_report(&mut self, status: &NodeStatus) -> bool {
+    /// Asks the leader for its report.
+    async fn fetch_report(&mut self, status: &NodeStatus) -> LeaderAnswer {
         let asked = Instant::now();
         let query = if self.lacks_unarchived_slots(status) {
             FLUSH_QUERY
@@ -253,10 +332,23 @@ impl Archiver {
         let answer = self.source.replica.query_leader(query).await;
         let parsed = answer.as_deref().and_then(BackupProgress::parse_answer);
         let parsed = parsed.and_then(|(lag, json)| Some((lag, serde_json::from_slice::<Report>(json).ok()?)));
-        let Some((lag, report)) = parsed.filter(|(_, report)| report.url == self.destination.url) else {
-            self.reported = None;
-            self.unanswered_since.get_or_insert(asked);
-            return false;
+        let url = &self.destination.url;
+        let (lag, report) = match parsed {
+            Some((lag, report)) if report.url == *url => (lag, report),
+            Some((_, report)) if report.awaits_entries_at.as_ref() == Some(url) => {
+                (self.reported, self.unanswered_since) = (None, None);
+                return LeaderAnswer::AwaitsEntries;
+            }
+            other => {
+                // During a rolling change of `backup.url`, the leader still extends the previous archive.
+                let window = other.and_then(|(_, report)| report.position?.window);
+                if let (Some(backfill), Some(window)) = (&mut self.backfill, window) {
+                    backfill.after = backfill.after.max(Some(Slot(window.end.slot)));
+                }
+                self.reported = None;
+                self.unanswered_since.get_or_insert(asked);
+                return LeaderAnswer::None;
+            }
         };
         if let Some(differs) = report
             .position
@@ -275,16 +367,19 @@ impl Archiver {
         (self.reported, self.unanswered_since) = (Some((asked, status.ballot.clone())), None);
         self.role = ArchiverRole::Follower;
         self.uploader.resign();
-        true
+        LeaderAnswer::Archives
     }
 
-    /// H4: returns whether this node dates the end of the archive differently, or `None` if it knew that end already.
+    /// H4: returns whether this node dates the end of the archive differently, or `None` if it knew that end already, or
+    /// cannot date it. The samples themselves show a restart.
     pub(super) fn has_other_time(&self, position: &Position) -> Option<bool> {
         let known = self.report.position.as_ref().and_then(|known| Some(known.window?.end));
         let end = Point::from(Some(position.window?.end).filter(|end| Some(*end) != known)?);
         let marks = self.source.marks_after(Slot(end.slot.0.saturating_sub(1)));
-        let own = marks.first()?.point.time;
-        Some(own.since(end.time).max(end.time.since(own)) > MAX_CLOCK_SKEW)
+        let own = marks.first().filter(|mark| !mark.late)?.point.time;
+        // A base may have been taken long after its last entry.
+        let is_base = position.base() == Some(end.into());
+        Some(own.since(end.time) > MAX_CLOCK_SKEW || (!is_base && end.time.since(own) > MAX_CLOCK_SKEW))
     }
 
     /// Lists the bucket once, so that wrong credentials show before this node becomes the leader.
@@ -303,16 +398,32 @@ impl Archiver {
     pub(super) fn publish(&mut self) {
         let (settings, progress) = (&self.destination.settings, &self.source.progress);
         if self.role != ArchiverRole::Follower {
-            self.report.error = self.error.clone().or_else(|| self.uploader.error());
+            self.report.error = self.error.clone().or_else(|| self.base_problem());
             self.report.clock_error = self.clock.error().map(|error| error.to_string());
         }
         self.report.head = self.chain.proven_head();
-        self.report.url.clone_from(&self.destination.url);
+        let url = self.destination.url.clone();
+        (self.report.url, self.report.awaits_entries_at) = match self.uploader.entry_wait {
+            Some(_) => (String::new(), Some(url)),
+            None => (url, None),
+        };
+        if self.role == ArchiverRole::Leader && self.report.backfill != Some(BackfillState::Done) {
+            self.report.backfill = self.backfill.map(|_| BackfillState::Pending);
+        }
         let position = self.current_position();
         let archived = position.map_or(Slot::ZERO, Position::archived);
         let needed = self.chain.needs_slots_after(archived);
-        progress.retain_after((self.role != ArchiverRole::Waiting).then_some(needed));
-        progress.drop_samples_up_to(archived);
+        let backfilled = self
+            .backfill
+            .map_or(Slot(u64::MAX), |backfill| backfill.after.unwrap_or(Slot::ZERO));
+        progress.retain_after(match self.role {
+            ArchiverRole::Waiting => self
+                .backfill
+                .and_then(|backfill| backfill.after)
+                .filter(|_| self.may_use_url()),
+            _ => Some(needed.min(backfilled)),
+        });
+        progress.drop_samples_up_to(archived.min(backfilled));
         let window = position.and_then(Position::restorable_window);
         let status = BackupStatus {
             url: self.destination.url.clone(),

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use archive::{Damage, History, Import, Mark, Point, StoredObject, Timeline};
+use archive::{Damage, History, Import, Mark, Point, StoredObject};
 use paxos::Slot;
 use storage::journal::LoadError;
 use tokio::time::Instant;
 use tracing::{Instrument, info, warn};
 
-use super::destination::{exists, with_timeout};
 use super::error::ArchiverError;
+use super::handover::EntryWait;
 use super::mutant::{ArchiverMutant, mutated};
 use super::position::Position;
 use super::resume::Resumption;
@@ -42,6 +42,9 @@ pub(super) struct UploaderState {
     is_repairing: bool,
     /// Whether a follower needs the idle slots to be uploaded.
     is_flush_wanted: bool,
+    /// A base that cannot be restored from, because it or one of its later segments cannot be read.
+    pub(super) unreadable_base: Option<Point>,
+    pub(super) entry_wait: Option<EntryWait>,
     is_base_wanted: bool,
     is_base_running: bool,
     /// The earliest time for the next base after a failure, and the delay that led to it.
@@ -54,6 +57,7 @@ impl UploaderState {
     pub(super) fn resign(&mut self) {
         (self.has_listed, self.base_retry, self.base_error) = (false, None, None);
         (self.is_base_wanted, self.is_repairing) = (false, false);
+        (self.unreadable_base, self.entry_wait) = (None, None);
     }
 
     /// Makes the next round find the position in the bucket.
@@ -61,10 +65,8 @@ impl UploaderState {
         (self.has_listed, self.is_position_distrusted) = (false, true);
     }
 
-    /// Returns the problem that lasts until a base is uploaded.
-    pub(super) fn error(&self) -> Option<String> {
-        let missing = || self.is_repairing.then(|| ArchiverError::ObjectsMissing.to_string());
-        self.base_error.clone().or_else(missing)
+    pub(super) fn has_listed(&self) -> bool {
+        self.has_listed
     }
 
     pub(super) fn is_base_running(&self) -> bool {
@@ -74,14 +76,15 @@ impl UploaderState {
 
 impl Archiver {
     /// Uploads the changes that this node has applied. Without any, it only checks the archive now and then.
-    pub(super) async fn upload(&mut self) -> Result<(), ArchiverError> {
+    /// With `flush`, idle entries count as changes.
+    pub(super) async fn upload(&mut self, flush: bool) -> Result<(), ArchiverError> {
         self.source.check_destination(&self.destination)?;
         // C14: a replica that is only disputed continues with segments, whose entries do not come from its state.
         if self.source.replica.status().is_quarantined() {
             self.lagging_since.get_or_insert_with(Instant::now);
             return Err(ArchiverError::SuspectState);
         }
-        if self.destination.is_own() && self.source.is_outside_placement() {
+        if !self.may_use_url() {
             return self.wait_for_inside_leader();
         }
         let (Some(id), Some(newest)) = (self.source.history_id(), self.source.newest_slot()) else {
@@ -100,9 +103,9 @@ impl Archiver {
             self.chain = Arc::default();
         }
         let history = History::new(self.destination.bucket().await?, id);
-        self.uploader.is_flush_wanted = self.source.progress.take_flush_request();
+        self.uploader.is_flush_wanted = flush;
         self.extend_or_fork(&history, newest).await?;
-        if mutated(ArchiverMutant::BucketNotChecked) {
+        if self.uploader.entry_wait.is_some() || mutated(ArchiverMutant::BucketNotChecked) {
             return Ok(());
         }
         let checked = self.check(&history).await;
@@ -122,7 +125,7 @@ impl Archiver {
         };
         self.note_failure(&error);
         if matches!(error, ArchiverError::Diverged(_)) && !mutated(ArchiverMutant::HistoryIdKept) {
-            with_timeout(0, history.record_fork()).await?;
+            history.record_fork().await?;
             self.source.default.replace_history_id(history.id().cluster_id).await?;
             warn!(history = %history.id(), "the archive has another history, continuing under a new cluster ID");
             self.source.metrics.gaps.inc();
@@ -135,6 +138,9 @@ impl Archiver {
         let checks_recipients = self.role == ArchiverRole::Leader && self.destination.settings.recipients.is_some();
         let must_list = self.uploader.is_position_distrusted
             || self.is_base_distrusted()
+            || self.uploader.entry_wait.is_some()
+            || self.is_base_unreadable()
+            || self.lacks_unarchived_slots(&self.source.replica.status())
             || checks_recipients
             || self
                 .report
@@ -149,9 +155,18 @@ impl Archiver {
         }
         if self.uploader.has_listed {
             self.record_import(history).await?;
+            if self.is_base_unreadable()
+                && self.uploader.unreadable_base.map(|base| base.slot) == Some(self.source.replica.applied())
+            {
+                // The next base must sort after this one, whatever the clocks say. It also gets a new link.
+                self.source.append_empty_command().await?;
+            }
             self.start_base(history);
             if self.has_backlog(newest).await? {
-                self.upload_segments(history).await?;
+                let marks = self.source.marks_after(self.archived());
+                // This must follow the choice of the slots, which may include a new placement.
+                self.source.check_destination(&self.destination)?;
+                self.upload_segments(history, marks).await?;
                 self.start_base(history);
             }
         }
@@ -163,6 +178,7 @@ impl Archiver {
     fn note_failure(&mut self, error: &ArchiverError) {
         match error {
             ArchiverError::Diverged(_) => {
+                self.uploader.entry_wait = None;
                 self.uploader.distrust_position();
                 if let Some(position) = &mut self.report.position {
                     position.window = None;
@@ -194,7 +210,7 @@ impl Archiver {
         self.chain
             .extend(&self.source, history, newest.progress.applied)
             .await?;
-        with_timeout(0, history.put_import(import)).await?;
+        history.put_import(import).await?;
         position.set_import(import);
         Ok(())
     }
@@ -211,7 +227,7 @@ impl Archiver {
         Ok(())
     }
 
-    async fn resume(&mut self, history: &History) -> Result<(), ArchiverError> {
+    pub(super) async fn resume(&mut self, history: &History) -> Result<(), ArchiverError> {
         let mut timeline = history.recent_timeline().await?;
         let damage = Damage::exclude(history, &mut timeline).await?;
         let intact = timeline.bases.last().map(|base| base.name.slot);
@@ -235,8 +251,10 @@ impl Archiver {
             .attach(&self.source, &self.destination, history, offsets)
             .await?;
         let is_leader = self.role == ArchiverRole::Leader;
-        let has_lost_objects = damaged.is_some() || self.has_lost_objects(history, &timeline).await?;
         let known = self.report.position.as_ref();
+        let has_lost_objects = damaged.is_some() || known.is_some_and(|known| known.has_lost_objects(&timeline));
+        // A new base is needed anyway after a loss, or after a decision to leave a gap.
+        let may_wait = !has_lost_objects && !self.uploader.is_repairing && !known.is_some_and(Position::lacks_base);
         let found = resume::find_position(
             &self.source,
             &self.destination,
@@ -247,8 +265,28 @@ impl Archiver {
             is_leader,
         )
         .await?;
-        let has_gap =
-            matches!(&found, Resumption::Continue(position) if position.lacks_base() && position.window.is_some());
+        let (position, has_gap) = match found {
+            Resumption::Continue(position) => (position, false),
+            Resumption::Behind(position) => {
+                self.report.position = Some(position);
+                return Ok(());
+            }
+            Resumption::Blocked { .. } if !is_leader => {
+                self.role = ArchiverRole::Waiting;
+                return Ok(());
+            }
+            Resumption::Blocked { position, obstacle } => {
+                if may_wait && obstacle.is_local() && self.wait_for_entries(position.archived()).await? {
+                    self.report.position = Some(position);
+                    return Ok(());
+                }
+                let has_gap = position.window.is_some();
+                (
+                    resume::leave_gap(&self.source, history, position, obstacle).await?,
+                    has_gap,
+                )
+            }
+        };
         if (has_lost_objects && !self.uploader.is_repairing) || has_gap {
             self.source.metrics.gaps.inc();
         }
@@ -257,35 +295,26 @@ impl Archiver {
             self.uploader.is_repairing = true;
         }
         self.uploader.is_base_wanted |= has_new_recipients || has_lost_objects || timeline.first_detached().is_some();
-        match found {
-            Resumption::Continue(position) => {
-                self.is_next_mark_late |= self.has_other_time(&position) == Some(true);
-                self.is_next_mark_late = position
-                    .window
-                    .is_some_and(|window| self.is_next_mark_late || window.end.slot < position.archived().0);
-                // This listing does not show how far back the window reaches.
-                if timeline.bases.len() > 1 && position.window.is_some_and(|window| window.start == window.base) {
-                    self.schedule.request_listing();
-                }
-                (self.report.position, self.report.idle_until) = (Some(position), 0);
-                (self.uploader.has_listed, self.uploader.is_position_distrusted) = (true, false);
-            }
-            Resumption::Behind(position) => self.report.position = Some(position),
-            Resumption::NeedsLeader => self.role = ArchiverRole::Waiting,
-        }
+        self.continue_at(position, timeline.bases.len());
         Ok(())
     }
 
-    async fn has_lost_objects(&self, history: &History, listed: &Timeline) -> Result<bool, ArchiverError> {
-        Ok(self
-            .report
-            .position
-            .as_ref()
-            .is_some_and(|known| known.has_lost_objects(listed))
-            || (!listed.bases.is_empty() && !exists(history.bucket(), &history.descriptor_key()).await?))
+    /// Takes the position from a listing with this many bases.
+    fn continue_at(&mut self, position: Position, bases: usize) {
+        self.uploader.entry_wait = None;
+        self.is_next_mark_late |= self.has_other_time(&position) == Some(true);
+        self.is_next_mark_late = position
+            .window
+            .is_some_and(|window| self.is_next_mark_late || window.end.slot < position.archived().0);
+        // This listing does not show how far back the window reaches.
+        if bases > 1 && position.window.is_some_and(|window| window.start == window.base) {
+            self.schedule.request_listing();
+        }
+        (self.report.position, self.report.idle_until) = (Some(position), 0);
+        (self.uploader.has_listed, self.uploader.is_position_distrusted) = (true, false);
     }
 
-    fn archived(&self) -> Slot {
+    pub(super) fn archived(&self) -> Slot {
         self.report.position.as_ref().map_or(Slot::ZERO, Position::archived)
     }
 
@@ -328,14 +357,18 @@ impl Archiver {
     /// Ends the lag if every known change can be restored.
     fn update_lag(&mut self) {
         let position = self.report.position.as_ref();
-        if self.role != ArchiverRole::Waiting && position.is_some_and(|position| !position.lacks_base()) {
+        let is_waiting = self.role == ArchiverRole::Waiting || self.uploader.entry_wait.is_some();
+        if !is_waiting && position.is_some_and(|position| !position.lacks_base()) {
             self.lagging_since = None;
         }
     }
 
-    /// Uploads all slots up to the newest mark.
-    async fn upload_segments(&mut self, history: &History) -> Result<(), ArchiverError> {
-        let mut marks = self.source.marks_after(self.archived());
+    /// Uploads all slots up to the last of the `marks`.
+    pub(super) async fn upload_segments(
+        &mut self,
+        history: &History,
+        mut marks: Vec<Mark>,
+    ) -> Result<(), ArchiverError> {
         if let Some(first) = marks.first_mut() {
             first.late |= self.is_next_mark_late;
         }
@@ -343,27 +376,25 @@ impl Archiver {
             marks.iter_mut().for_each(|mark| mark.late = false);
         }
         let marks: Arc<[Mark]> = marks.into();
-        // This must follow the choice of the slots, which may include a new placement.
-        self.source.check_destination(&self.destination)?;
         let to = marks.last().map_or(Slot::ZERO, |mark| mark.point.slot);
         let has_changed = self.lagging_since.is_some();
         while self.archived() < to {
             self.publish();
-            let upload = segment::upload(
-                &self.source,
-                &self.destination,
-                history,
-                &self.chain,
-                &self.clock,
-                self.archived(),
-                marks.clone(),
-            );
+            let upload = self.upload_segment(history, self.archived(), to, marks.clone());
             let segment = upload.await.inspect_err(|_| self.source.count_error("segment"))?;
             self.is_next_mark_late &= segment.name.point.is_none();
             self.schedule.record_change();
             let Some(position) = &mut self.report.position else {
                 break;
             };
+            if !segment.is_usable {
+                warn!(
+                    object = history.segment_key(segment.name),
+                    "cannot replace an unusable segment, uploading a new base"
+                );
+                position.skip_to(segment.name.last);
+                continue;
+            }
             position.add_segment(segment.name.last, segment.name.point, segment.raw_bytes);
             if !position.lacks_base() {
                 self.lagging_since = Some(self.source.time_of_next(segment.name.last));
@@ -384,9 +415,27 @@ impl Archiver {
             && self.source.replica.applied().0 >= trusted
     }
 
+    /// H9: returns whether the leader knows that the newest state needs an object that cannot be read.
+    fn is_base_unreadable(&self) -> bool {
+        let base = self.report.position.as_ref().and_then(Position::base);
+        self.role == ArchiverRole::Leader
+            && base.is_some_and(|base| Some(base.into()) == self.uploader.unreadable_base)
+            && !mutated(ArchiverMutant::ColdObjectsIgnored)
+    }
+
+    /// Returns the problem that lasts until a base is uploaded.
+    pub(super) fn base_problem(&self) -> Option<String> {
+        let missing = self.uploader.is_repairing.then_some(ArchiverError::ObjectsMissing);
+        let problem = missing.or(self.is_base_unreadable().then_some(ArchiverError::Unreadable));
+        self.uploader
+            .base_error
+            .clone()
+            .or(problem.map(|problem| problem.to_string()))
+    }
+
     /// Starts a base if one is needed. Segments continue while it is uploaded.
     fn start_base(&mut self, history: &History) {
-        self.uploader.is_base_wanted |= self.is_base_distrusted();
+        self.uploader.is_base_wanted |= self.is_base_distrusted() || self.is_base_unreadable();
         let uploader = &mut self.uploader;
         let is_needed = uploader.is_base_wanted || self.report.position.as_ref().is_some_and(Position::lacks_base);
         if !is_needed {
@@ -397,14 +446,12 @@ impl Archiver {
         if self.role != ArchiverRole::Leader || !is_needed || must_wait {
             return;
         }
-        let descriptor = self.source.descriptor(history.id());
         uploader.is_base_running = true;
         let (source, destination) = (self.source.clone(), self.destination.clone());
         let (history, stopping) = (history.clone(), self.stopping.clone());
         let (chain, clock, ages) = (self.chain.clone(), self.clock.clone(), self.ages.clone());
         let job = async move {
-            let uploaded =
-                base_snapshot::upload(&source, &destination, &history, &chain, &clock, &descriptor, stopping).await;
+            let uploaded = base_snapshot::upload(&source, &destination, &history, &chain, &clock, stopping).await;
             if let Ok(base) = &uploaded {
                 ages.record_write(history.base_key(base.name));
             }
@@ -418,7 +465,7 @@ impl Archiver {
         match result {
             JobResult::Base(history, result) => self.finish_base(history, result),
             JobResult::Listing(history, result) => self.finish_listing(history, result),
-            JobResult::Scrub(has_changed) => self.finish_scrub(has_changed),
+            JobResult::Scrub(outcome) => self.finish_scrub(outcome),
             JobResult::PurgedRetention(result) => self.finish_purges(result),
         }
     }

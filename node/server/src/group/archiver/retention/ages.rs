@@ -10,19 +10,17 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use archive::{BucketErrorKind, History, Timestamp};
-use bytes::Bytes;
+use archive::{Content, History, Timestamp};
 use engine::steady_clock::ClockReading;
 use tokio::time::Instant;
 use tracing::warn;
 
-use crate::group::archiver::destination::with_timeout;
 use crate::group::archiver::error::ArchiverError;
 use crate::group::archiver::mutant::{ArchiverMutant, mutated};
 use crate::group::archiver::replica::Replica;
 use crate::group::archiver::source::timestamp;
 
-/// Returns the key of the empty object that is written to read the store's clock.
+/// Returns the key of the empty object that older builds write to read the store's clock.
 pub(super) fn probe_key(history: &History) -> String {
     format!("{}/clock", history.id())
 }
@@ -106,9 +104,9 @@ impl ObjectAges {
     /// Adopts the stored ages, and stores the current ones. A lost or outdated object only delays retention.
     async fn merge_stored(&self, history: &History, keys: &[String]) -> Result<(), ArchiverError> {
         let (bucket, object) = (history.bucket(), ages_key(history));
-        let stored: BTreeMap<String, u64> = match with_timeout(0, bucket.get(&object)).await {
-            Err(ArchiverError::Bucket(error)) if error.kind == BucketErrorKind::NotFound => BTreeMap::new(),
-            json => serde_json::from_slice(&json?).unwrap_or_default(),
+        let stored: BTreeMap<String, u64> = match history.read_content(&object, None).await? {
+            Content::Readable(json) => serde_json::from_slice(&json).unwrap_or_default(),
+            _ => BTreeMap::new(),
         };
         let mut current = BTreeMap::new();
         for key in keys {
@@ -116,7 +114,7 @@ impl ObjectAges {
             current.insert(key.clone(), self.raise(key, age).as_secs());
         }
         let json = serde_json::to_vec(&current).expect("texts and numbers always serialize");
-        with_timeout(0, bucket.put(&object, json.into())).await
+        Ok(bucket.put(&object, json.into()).await?)
     }
 
     /// Returns whether `time` is older than `backup.keep` according to this node alone.
@@ -126,6 +124,7 @@ impl ObjectAges {
     }
 
     /// Returns whether the object `key`, which its writer has dated `time`, is certainly older than `backup.keep`.
+    /// `history` is that of this log.
     pub(super) async fn is_expired(
         &self,
         history: &History,
@@ -142,12 +141,15 @@ impl ObjectAges {
             Some(age) if !age.is_exact && has_own_clock && self.seems_expired(time) => {}
             _ => return Ok(false),
         }
-        // A store reveals its clock only in the time of an object. Some buckets refuse to overwrite one.
-        let (bucket, probe) = (history.bucket(), probe_key(history));
-        with_timeout(0, bucket.delete(&probe)).await?;
-        with_timeout(0, bucket.put(&probe, Bytes::new())).await?;
-        let now = with_timeout(0, bucket.modified(&probe)).await?;
-        Ok(now.since(with_timeout(0, bucket.modified(key)).await?) >= self.keep)
+        let now = history
+            .read_store_clock(self.replica.applied(), timestamp(self.replica.clocks().wall))
+            .await?;
+        let is_expired = now.since(history.bucket().modified(key).await?) >= self.keep;
+        if is_expired {
+            // The base that stays needs no further probe.
+            self.raise(key, self.keep);
+        }
+        Ok(is_expired)
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, KnownAge>> {

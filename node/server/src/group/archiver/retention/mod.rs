@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use tracing::info;
 
 use super::chain;
-use super::destination::{Destination, with_timeout};
+use super::destination::Destination;
 use super::error::ArchiverError;
 use super::position::Position;
 use super::scrub::{self, ScrubObject};
@@ -102,7 +102,7 @@ async fn count_old_bases(
 
 async fn execute(history: &History, plan: &RetentionPlan, damage: &Damage) -> Result<(), ArchiverError> {
     for base in damage.unrecorded.iter().filter(|base| plan.kept.bases.contains(base)) {
-        with_timeout(0, Damage::record_size(history, *base)).await?;
+        Damage::record_size(history, *base).await?;
     }
     if let Some(oldest) = plan.kept.bases.first().filter(|_| !plan.bases.is_empty()) {
         // The links go first, so that an interrupted run is continued.
@@ -128,9 +128,16 @@ async fn execute(history: &History, plan: &RetentionPlan, damage: &Damage) -> Re
     }
 }
 
-/// Deletes the checksums and clock records of the slots before `base`.
+/// Deletes the descriptors, checksums and clock records of the slots before `base`.
 async fn delete_records_before(history: &History, base: Point) -> Result<(), ArchiverError> {
     let (bucket, end) = (history.bucket(), format!("{:020}", base.slot.0));
+    let expired = history
+        .list_base_descriptors()
+        .await?
+        .into_iter()
+        .filter(|copy| *copy < base);
+    let keys: Vec<_> = expired.map(|copy| history.base_descriptor_key(copy)).collect();
+    delete_all(bucket, &keys).await?;
     for directory in ["checksums", "clocks"] {
         let directory = format!("{}/{directory}", history.id());
         let mut records = bucket.list(&directory, "", |name| Some(name.to_owned())).await?;
@@ -166,7 +173,7 @@ async fn remove_partial_uploads(history: &History, base: Point) -> Result<(), Ar
 /// Deletes the bases, and only then the segments.
 async fn delete(history: &History, bases: &[Point], segments: &[SegmentName]) -> Result<(), ArchiverError> {
     for base in bases {
-        with_timeout(0, history.bucket().delete(&history.base_key(*base))).await?;
+        history.bucket().delete(&history.base_key(*base)).await?;
     }
     let keys: Vec<_> = segments.iter().map(|segment| history.segment_key(*segment)).collect();
     delete_all(history.bucket(), &keys).await?;
@@ -188,7 +195,7 @@ async fn delete_concurrently(bucket: &Bucket, keys: Vec<String>) -> Result<(), A
     let mut deletions = JoinSet::new();
     for key in keys {
         let bucket = bucket.clone();
-        deletions.spawn(async move { with_timeout(0, bucket.delete(&key)).await });
+        deletions.spawn(async move { bucket.delete(&key).await });
     }
     while let Some(deleted) = deletions.join_next().await {
         deleted.map_err(|_cancelled| ArchiverError::Interrupted)??;

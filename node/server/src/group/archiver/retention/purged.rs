@@ -8,7 +8,7 @@
 //! Only the catalogue decides what is purged, not the replicas on this node. The earlier archive of a keyspace that has
 //! got another destination stays: it may be the only one that can be restored.
 
-use archive::{BucketErrorKind, History, Timestamp};
+use archive::{Content, History, Timestamp};
 use base::audit::{Event, Outcome};
 use serde::{Deserialize, Serialize};
 use settings::keyspace::DEFAULT;
@@ -17,7 +17,7 @@ use tracing::info;
 use super::ages::{ObjectAges, ages_key, probe_key};
 use super::{DIRECTORIES, delete_all};
 use crate::group::archiver::default_log::backup_choice;
-use crate::group::archiver::destination::{Destination, with_timeout};
+use crate::group::archiver::destination::Destination;
 use crate::group::archiver::error::ArchiverError;
 use crate::group::archiver::source::LogSource;
 
@@ -58,7 +58,7 @@ pub(in crate::group::archiver) async fn apply(
     let _permit = destination.limits.retentions.acquire().await;
     let mut outcome = Ok(true);
     for history in list_absent(source, own).await? {
-        let next = remove_if_expired(source, &history, ages).await;
+        let next = remove_if_expired(source, own, &history, ages).await;
         outcome = outcome.and_then(|are_removed| Ok(next? && are_removed));
     }
     outcome
@@ -82,12 +82,17 @@ async fn list_absent(source: &LogSource, own: &History) -> Result<Vec<History>, 
 }
 
 /// Returns whether the archive is removed.
-async fn remove_if_expired(source: &LogSource, history: &History, ages: &ObjectAges) -> Result<bool, ArchiverError> {
+async fn remove_if_expired(
+    source: &LogSource,
+    own: &History,
+    history: &History,
+    ages: &ObjectAges,
+) -> Result<bool, ArchiverError> {
     let Some(purged) = time_of_purge(source, history, ages).await? else {
         return Ok(true);
     };
     ages.record_listing(history, &[record_key(history)]).await;
-    if !ages.is_expired(history, &record_key(history), purged).await? {
+    if !ages.is_expired(own, &record_key(history), purged).await? {
         return Ok(false);
     }
     let bucket = history.bucket();
@@ -108,7 +113,7 @@ async fn remove_if_expired(source: &LogSource, history: &History, ages: &ObjectA
         history.descriptor_key(),
         record_key(history),
     ] {
-        with_timeout(0, bucket.delete(&key)).await?;
+        bucket.delete(&key).await?;
     }
     ages.record_listing(history, &[]).await;
     info!(keyspace = %history.id().keyspace, "removed the archive of a purged keyspace");
@@ -126,20 +131,23 @@ async fn time_of_purge(
     ages: &ObjectAges,
 ) -> Result<Option<Timestamp>, ArchiverError> {
     let (bucket, key) = (history.bucket(), record_key(history));
-    let stored = match with_timeout(0, bucket.get(&key)).await {
-        Err(ArchiverError::Bucket(error)) if error.kind == BucketErrorKind::NotFound => None,
-        stored => Some(stored?),
-    };
-    if let Some(record) = stored.and_then(|json| serde_json::from_slice::<PurgeRecord>(&json).ok()) {
+    let stored = history.read_content(&key, None).await?;
+    if let Content::Readable(json) = &stored
+        && let Ok(record) = serde_json::from_slice::<PurgeRecord>(json)
+    {
         return Ok(Some(Timestamp(record.unix_millis)));
     }
-    if with_timeout(0, bucket.size(&history.descriptor_key())).await?.is_none() {
+    if stored != Content::Missing {
+        // The bucket may refuse to replace the record, but still tells its age.
+        return Ok(Some(bucket.modified(&key).await?));
+    }
+    if bucket.size(&history.descriptor_key()).await?.is_none() && history.bases().await?.is_empty() {
         return Ok(None);
     }
     let now = source.now();
     let record = PurgeRecord { unix_millis: now.0 };
     let json = serde_json::to_vec(&record).expect("numbers always serialize");
-    with_timeout(0, bucket.put(&key, json.into())).await?;
+    bucket.put(&key, json.into()).await?;
     ages.record_write(key);
     Ok(Some(now))
 }

@@ -34,6 +34,7 @@ use super::super::error::ArchiverError;
 use super::super::replica::{BoxFuture, Replica};
 use super::super::source::{LazyMetrics, LogSource, timestamp};
 use super::super::task::Archiver;
+use super::super::url_change::Backfill;
 use super::store::FaultyStore;
 use super::{KEEP, TrueClock};
 
@@ -50,7 +51,8 @@ pub(super) struct Log {
     pub(super) is_leader_silent: bool,
     /// The error of each node's wall clock, in seconds.
     pub(super) clock_errors: [i64; 2],
-    pub(super) trimmed: u64,
+    trimmed: [u64; 2],
+    leader_changes: watch::Sender<usize>,
     machine: StateMachine<MemoryTables>,
     progress: [Arc<BackupProgress>; 2],
     process: u64,
@@ -157,11 +159,14 @@ impl Replica for SimulatedReplica {
                 Role::Follower
             },
             ballot: log.leader.to_string(),
-            trimmed: log.trimmed,
-            members: vec![MemberStatus {
-                wire_version: Some(u16::MAX),
-                ..MemberStatus::default()
-            }],
+            trimmed: log.trimmed[self.node],
+            members: vec![
+                MemberStatus {
+                    wire_version: Some(u16::MAX),
+                    ..MemberStatus::default()
+                };
+                2
+            ],
             ..NodeStatus::default()
         })
     }
@@ -179,7 +184,7 @@ impl Replica for SimulatedReplica {
 
     fn load(&self, from: Slot, to: Slot) -> Result<Vec<Value>, ArchiverError> {
         let log = self.log();
-        if from.0 <= log.trimmed {
+        if from.0 <= log.trimmed[self.node] {
             return Err(LoadError::Missing { slot: from }.into());
         }
         Ok((from.0..=to.0)
@@ -196,6 +201,11 @@ impl Replica for SimulatedReplica {
 
     fn wait_for_recovery(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {})
+    }
+
+    fn wait_for_step_down(&self) -> BoxFuture<'_, ()> {
+        let mut changes = self.log().leader_changes.subscribe();
+        Box::pin(async move { drop(changes.wait_for(|leader| *leader != self.node).await) })
     }
 
     fn catch_up(&self) -> BoxFuture<'_, Result<(), ArchiverError>> {
@@ -225,7 +235,7 @@ impl Replica for SimulatedReplica {
 /// A running archiver. Dropping it is a crash.
 struct Process {
     source: LogSource,
-    task: JoinHandle<()>,
+    task: JoinHandle<Option<Backfill>>,
     _stop: watch::Sender<bool>,
 }
 
@@ -276,7 +286,8 @@ impl Cluster {
             leader: 0,
             is_leader_silent: false,
             clock_errors: [0; 2],
-            trimmed: 0,
+            trimmed: [0; 2],
+            leader_changes: watch::Sender::new(0),
             machine: StateMachine::open(MemoryTables::new(), 1 << 10).unwrap(),
             progress: [(); 2].map(|()| Arc::new(BackupProgress::new(None))),
             process,
@@ -337,7 +348,15 @@ impl Cluster {
             .with_recipients(settings.recipients.clone().unwrap_or_default());
         let destination = Destination::with_bucket(settings, choice, &bucket);
         let (stop, stopping) = watch::channel(false);
-        let task = tokio::spawn(Archiver::new(source.clone(), Arc::new(destination), stopping).run());
+        let task = tokio::spawn(
+            Archiver::new(
+                source.clone(),
+                Arc::new(destination),
+                Backfill::at_start(&source),
+                stopping,
+            )
+            .run(),
+        );
         self.processes[node] = Some(Process {
             source,
             task,
@@ -364,13 +383,25 @@ impl Cluster {
     pub(super) fn fail_over(&self) {
         let mut log = self.log();
         log.leader ^= 1;
+        log.leader_changes.send_replace(log.leader);
         log.apply(Value::Noop, self.store.clock.now());
     }
 
     /// Trims the whole journal, as its limits eventually do.
     pub(super) fn trim(&self) {
         let mut log = self.log();
-        log.trimmed = log.entries.len() as u64;
+        log.trimmed = [log.entries.len() as u64; 2];
+    }
+
+    /// Makes the follower install a snapshot, and lead at once.
+    pub(super) fn transfer_after_snapshot(&self) {
+        let mut log = self.log();
+        let follower = log.leader ^ 1;
+        log.trimmed[follower] = log.entries.len() as u64;
+        log.progress[follower].discard_samples();
+        log.sample(follower, true);
+        drop(log);
+        self.fail_over();
     }
 
     pub(super) fn leader(&self) -> &LogSource {
@@ -420,26 +451,8 @@ impl Cluster {
         )
     }
 
-    /// Restores a target to a file, and hashes that. No simulated time passes.
     pub(super) fn restore(&self, target: Target) -> Result<StateHash, RestoreError> {
-        let history = self.history();
-        let restore = move || {
-            let dir = tempfile::tempdir().unwrap();
-            let file = dir.path().join("restored.snap");
-            let restored =
-                ArchiveReader::new(history.bucket().clone())?.restore(&history, target, &file, &mut |_| {})?;
-            let mut stager = SnapshotStager::new(
-                ClusterId(history.id().id),
-                Slot(restored.summary.slot),
-                MemorySink::new(),
-            );
-            backup::read(&file, &mut |chunk| stager.take(chunk).map(drop)).unwrap();
-            let state = StateMachine::open(stager.finish().unwrap().0, 1 << 10)
-                .unwrap()
-                .reader();
-            Ok((state.progress(), state.hash(0).unwrap().hash))
-        };
-        std::thread::spawn(restore).join().unwrap()
+        restore(self.history(), target)
     }
 
     /// Asserts that the status shows everything as archived, and that this is true.
@@ -481,4 +494,24 @@ fn settings(bucket: &str) -> Settings {
     let record = serde_json::json!({ "name": "orders", "number": 1, "log": "1d", "home": "r", "genesis": genesis });
     node.for_keyspace(&serde_json::from_value::<KeyspaceRecord>(record).unwrap())
         .unwrap()
+}
+
+/// Restores a target to a file, and hashes that. No simulated time passes.
+pub(super) fn restore(history: History, target: Target) -> Result<StateHash, RestoreError> {
+    let restore = move || {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("restored.snap");
+        let restored = ArchiveReader::new(history.bucket().clone())?.restore(&history, target, &file, &mut |_| {})?;
+        let mut stager = SnapshotStager::new(
+            ClusterId(history.id().id),
+            Slot(restored.summary.slot),
+            MemorySink::new(),
+        );
+        backup::read(&file, &mut |chunk| stager.take(chunk).map(drop)).unwrap();
+        let state = StateMachine::open(stager.finish().unwrap().0, 1 << 10)
+            .unwrap()
+            .reader();
+        Ok((state.progress(), state.hash(0).unwrap().hash))
+    };
+    std::thread::spawn(restore).join().unwrap()
 }

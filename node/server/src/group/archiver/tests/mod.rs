@@ -1,6 +1,8 @@
 //! Runs the real archiver against a faulty store in memory, in simulated time.
 
+mod buckets;
 mod cluster;
+mod planned;
 mod scenarios;
 mod seeded;
 mod store;

@@ -12,20 +12,20 @@ use super::store::{DIRECTORY_URL, FaultyStore, URL};
 use super::{KEEP, MONTH_SECONDS, wait};
 
 /// One check, and the rounds that act on it.
-const CHECK_SECONDS: u64 = 25;
+pub(super) const CHECK_SECONDS: u64 = 25;
 
-async fn write_segments(cluster: &Cluster, count: usize) {
+pub(super) async fn write_segments(cluster: &Cluster, count: usize) {
     for _ in 0..count {
         cluster.write();
         wait(2).await;
     }
 }
 
-async fn start() -> Cluster {
+pub(super) async fn start() -> Cluster {
     start_with(URL, false, [0; 2]).await
 }
 
-async fn start_with(url: &'static str, is_encrypted: bool, clock_errors: [i64; 2]) -> Cluster {
+pub(super) async fn start_with(url: &'static str, is_encrypted: bool, clock_errors: [i64; 2]) -> Cluster {
     let cluster = Cluster::start(FaultyStore::new(0, url), is_encrypted, clock_errors);
     wait(2).await;
     write_segments(&cluster, 4).await;
@@ -34,13 +34,7 @@ async fn start_with(url: &'static str, is_encrypted: bool, clock_errors: [i64; 2
 
 #[tokio::test(start_paused = true)]
 async fn lost_objects_are_reported_and_replaced_in_an_idle_keyspace() {
-    for part in [
-        "",
-        ".snap",
-        "keyspace.json",
-        "log/00000000000000000003",
-        "log/00000000000000000005",
-    ] {
+    for part in ["", ".snap", "log/00000000000000000003", "log/00000000000000000005"] {
         let cluster = start().await;
         cluster.store.lose(&cluster.store.keys(part).await).await;
         wait(CHECK_SECONDS).await;
@@ -61,7 +55,7 @@ async fn an_idle_keyspace_needs_few_requests() {
     assert!(
         state.listings <= 3
             && state.downloads <= 5
-            && state.requests - state.listings - state.downloads <= 5 * KEEP.as_secs() / 20,
+            && state.requests - state.listings - state.downloads <= 7 * KEEP.as_secs() / 20,
         "{state:?}"
     );
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use archive::{Segment, Target};
 use backup::encryption::decrypt;
 use base::random::Random;
+use object_store::path::Path;
 
 use super::super::mutant::{ACTIVE, ArchiverMutant};
 use super::super::source::timestamp;
@@ -46,6 +47,10 @@ fn each_mutant_is_detected() {
         (ArchiverMutant::ClockSkewIgnored, 3, "is restored as"),
         (ArchiverMutant::ContentNotChecked, 7, "false status"),
         (ArchiverMutant::HistoryIdKept, 0, "not archived"),
+        (ArchiverMutant::ColdObjectsIgnored, 0, "false status"),
+        (ArchiverMutant::UploadNotRepeatable, 0, "not archived"),
+        (ArchiverMutant::FixedTimeout, 0, "not archived"),
+        (ArchiverMutant::EntriesNotAwaited, 0, "has left a gap"),
     ] {
         ACTIVE.set(Some(mutant));
         let detects = |seed: &u64| find_failure(*seed).is_some_and(|failure| failure.contains(message));
@@ -108,7 +113,7 @@ async fn run(seed: u64) {
     for step in 1..=STEPS {
         wait(simulation.random.below(7)).await;
         let cluster = simulation.random.index(simulation.clusters.len());
-        match faults.get(simulation.random.index(4 * FAULTS.len())) {
+        match faults.get(simulation.random.index(3 * FAULTS.len())) {
             Some(fault) => simulation.inject(*fault, cluster).await,
             None => simulation.clusters[cluster].write(),
         }
@@ -117,6 +122,7 @@ async fn run(seed: u64) {
         }
     }
     store.state().fault_percent = 0;
+    store.state().is_slow = false;
     simulation
         .clusters
         .iter()
@@ -124,6 +130,12 @@ async fn run(seed: u64) {
     wait(RECOVERY_SECONDS).await;
     simulation.check_retention();
     simulation.check_status().await;
+    simulation.check_planned_operations().await;
+}
+
+/// Returns whether `key` is `object` or one of its records.
+fn belongs_to(key: &Path, object: &Path) -> bool {
+    key.filename().unwrap().starts_with(object.filename().unwrap())
 }
 
 /// Returns an error in seconds. Those of the two nodes differ, because nothing shows an error that all clocks share.
@@ -144,9 +156,13 @@ enum Fault {
     RestartWithOtherClock,
     TrimmedJournal,
     CopiedDisks,
+    ColdObjects,
+    ImmutableObjects,
+    SlowDownloads,
+    LeaderFromSnapshot,
 }
 
-const FAULTS: [Fault; 11] = [
+const FAULTS: [Fault; 15] = [
     Fault::Requests,
     Fault::LostObject,
     Fault::DamagedObject,
@@ -158,6 +174,10 @@ const FAULTS: [Fault; 11] = [
     Fault::RestartWithOtherClock,
     Fault::TrimmedJournal,
     Fault::CopiedDisks,
+    Fault::ColdObjects,
+    Fault::ImmutableObjects,
+    Fault::SlowDownloads,
+    Fault::LeaderFromSnapshot,
 ];
 
 impl Simulation {
@@ -174,7 +194,7 @@ impl Simulation {
             Fault::Requests => store.state().fault_percent = [0, 5, 30, 100][random.index(4)],
             Fault::LostObject => {
                 let keys = store
-                    .keys(["/log/", "/bases/", "chain/", "keyspace.json"][random.index(4)])
+                    .keys(["/log/", ".snap", ".descriptor", "chain/", "keyspace.json"][random.index(5)])
                     .await;
                 store
                     .lose(keys.get(random.index(keys.len().max(1))).cloned().as_slice())
@@ -192,18 +212,79 @@ impl Simulation {
                 }
             }
             Fault::DamagedObject => {
-                let keys = store.keys(["/log/", "/bases/"][random.index(2)]).await;
+                let mut keys = store.keys(["/log/", ".snap", ".descriptor"][random.index(3)]).await;
+                keys.retain(|key| !store.state().cold.iter().any(|cold| belongs_to(cold, key)));
                 if let Some(key) = keys.get(random.index(keys.len().max(1))) {
                     println!("{key}");
                     store.damage(key).await;
                 }
             }
+            Fault::ColdObjects => {
+                let (age, state) = (Duration::from_secs(random.below(60)), &mut *store.state());
+                let old = state
+                    .written
+                    .iter()
+                    .filter(|(_, at)| **at + age < store.clock.now())
+                    .map(|(key, _)| key.clone());
+                // Nothing shows the damage of a cold object.
+                state
+                    .cold
+                    .extend(old.filter(|key| !state.damaged.iter().any(|damaged| belongs_to(key, damaged))));
+            }
+            // A directory needs to rewrite the ages of its objects.
+            Fault::ImmutableObjects => store.state().is_immutable = store.url == URL,
+            Fault::SlowDownloads => store.state().is_slow ^= true,
+            Fault::LeaderFromSnapshot => cluster.transfer_after_snapshot(),
             Fault::TrimmedJournal => cluster.trim(),
             Fault::CopiedDisks if has_copy => {}
             Fault::CopiedDisks => {
                 let copy = cluster.start_copy(random.index(3), ["production", "staging"][random.index(2)]);
                 self.clusters.push(copy);
             }
+        }
+    }
+
+    /// Restarts and transfers leave no gap, also with lost responses, slow downloads and brief outages.
+    async fn check_planned_operations(&mut self) {
+        self.clusters.truncate(1);
+        let (cluster, random) = (&mut self.clusters[0], &mut self.random);
+        cluster.write();
+        wait(RECOVERY_SECONDS / 3).await;
+        let first = cluster.status().archived_slot;
+        for _ in 0..2 {
+            cluster.store.state().is_slow = random.below(3) == 0;
+            cluster.store.state().loses_next_segment = random.below(2) == 0;
+            cluster.store.state().is_down = true;
+            cluster.write();
+            match random.below(3) {
+                0 => cluster.restart_all(),
+                1 => cluster.fail_over(),
+                _ => cluster.transfer_after_snapshot(),
+            }
+            wait(random.below(2) * 60).await;
+            cluster.store.state().is_down = false;
+            wait(RECOVERY_SECONDS).await;
+            let status = cluster.status();
+            assert!(
+                status.error.is_none() && status.archived_revision == cluster.log().revision(),
+                "not archived: {status:?}"
+            );
+        }
+        // Retention may have deleted segments by now, so this looks at all that were ever written.
+        let (directory, last) = (
+            format!("{}/log/", cluster.history().id()),
+            cluster.status().archived_slot,
+        );
+        let state = cluster.store.state();
+        for slot in (first + 1..=last).map(|slot| format!("{slot:020}")) {
+            let mut names = state
+                .written
+                .keys()
+                .filter_map(|key| Some(key.as_ref().split_once(&directory)?.1));
+            assert!(
+                names.any(|name| (&name[21..41]..=&name[..20]).contains(&slot.as_str())),
+                "a planned operation has left a gap at slot {slot}"
+            );
         }
     }
 
@@ -261,6 +342,7 @@ impl Simulation {
         for cluster in &self.clusters {
             assert!(self.clusters.len() > 1 || !cluster.has_new_history());
             cluster.assert_archived().await;
+            let cold = std::mem::take(&mut cluster.store.state().cold);
             let history = cluster.history();
             let timeline = cluster.intact_timeline().await;
             for stored in timeline.chain_after(timeline.windows().pop().unwrap().from.slot) {
@@ -284,6 +366,7 @@ impl Simulation {
                     );
                 }
             }
+            cluster.store.state().cold = cold;
         }
     }
 }

@@ -1,4 +1,4 @@
-//! An object store in memory that loses and delays requests.
+//! An object store in memory that loses and delays requests, and has cold, immutable and slow objects.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
@@ -9,16 +9,17 @@ use async_trait::async_trait;
 use base::random::Random;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};
+use object_store::client::{HttpError, HttpErrorKind};
 use object_store::memory::InMemory;
 use object_store::path::Path;
 use object_store::{
-    CopyOptions, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore, ObjectStoreExt,
-    PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
+    CopyOptions, GetOptions, GetRange, GetResult, GetResultPayload, ListResult, MultipartUpload, ObjectMeta,
+    ObjectStore, ObjectStoreExt, PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
 };
 use tokio::time::sleep;
 
-use super::TrueClock;
 use super::cluster::Log;
+use super::{KEEP, TrueClock};
 
 pub(super) const URL: &str = "s3://bucket";
 /// A store with this URL dates each object by the clock of its writer, as a local directory does.
@@ -43,6 +44,20 @@ pub(super) struct StoreState {
     pub(super) listing_delay: Duration,
     /// Whether a conditional put overwrites an existing object.
     pub(super) ignores_conditions: bool,
+    /// Whether no request arrives.
+    pub(super) is_down: bool,
+    /// Whether no object can be replaced, and none deleted within a quarter of `KEEP`.
+    pub(super) is_immutable: bool,
+    /// Whether the response to the next upload of a segment is lost, and the request after it, too.
+    pub(super) loses_next_segment: bool,
+    loses_next_request: bool,
+    /// Whether the download of a segment is slower than any timeout, and breaks off once.
+    pub(super) is_slow: bool,
+    /// The objects in cold storage.
+    pub(super) cold: BTreeSet<Path>,
+    /// The objects whose encryption key is disabled.
+    pub(super) refused: BTreeSet<Path>,
+    pub(super) refuses_reads: bool,
     pub(super) requests: u64,
     pub(super) listings: u64,
     /// The bases and segments that archivers have deleted, and when.
@@ -53,7 +68,7 @@ pub(super) struct StoreState {
     modified: BTreeMap<Path, Duration>,
     /// The objects that were damaged after their last write.
     pub(super) damaged: BTreeSet<Path>,
-    /// How many of the requests have read the content of a base or segment.
+    /// How many of the requests have read more than the first byte of a base or segment.
     pub(super) downloads: u64,
     random: Random,
 }
@@ -71,6 +86,14 @@ impl FaultyStore {
             is_reliable: false,
             objects: Arc::default(),
             state: Arc::new(Mutex::new(state)),
+        }
+    }
+
+    /// Returns an empty store with the same clock.
+    pub(super) fn another(&self, url: &'static str) -> FaultyStore {
+        FaultyStore {
+            clock: self.clock,
+            ..FaultyStore::new(0, url)
         }
     }
 
@@ -132,12 +155,11 @@ impl FaultyStore {
         let (fault, delay) = {
             let mut state = self.state();
             state.requests += 1;
+            if state.is_down || std::mem::take(&mut state.loses_next_request) {
+                return Err(lost());
+            }
             let fault = (state.random.below(100) < state.fault_percent).then(|| state.random.below(3));
             (fault, state.random.below(if fault == Some(0) { 40_000 } else { 30 }))
-        };
-        let lost = || object_store::Error::Generic {
-            store: "faulty",
-            source: "connection reset".into(),
         };
         let served = tokio::spawn(async move {
             sleep(Duration::from_millis(delay)).await;
@@ -149,6 +171,50 @@ impl FaultyStore {
         });
         served.await.unwrap()
     }
+}
+
+fn lost() -> object_store::Error {
+    let reset = std::io::Error::from(std::io::ErrorKind::ConnectionReset);
+    object_store::Error::Generic {
+        store: "faulty",
+        source: HttpError::new(HttpErrorKind::Interrupted, reset).into(),
+    }
+}
+
+fn forbidden(code: &str) -> object_store::Error {
+    object_store::Error::Generic {
+        store: "faulty",
+        source: format!("status code: 403 Forbidden: <Code>{code}</Code>").into(),
+    }
+}
+
+/// Sends a third of an object every ten seconds. A download from the first byte breaks off after one of them.
+async fn slow_down(result: GetResult) -> Result<GetResult> {
+    let (meta, range, attributes, extensions) = (
+        result.meta.clone(),
+        result.range.clone(),
+        result.attributes.clone(),
+        result.extensions.clone(),
+    );
+    let bytes = result.bytes().await?;
+    let mut pieces: Vec<_> = bytes
+        .chunks(meta.size.div_ceil(3) as usize)
+        .map(|piece| Ok(bytes.slice_ref(piece)))
+        .collect();
+    if range.start == 0 && pieces.len() > 1 {
+        pieces[1] = Err(lost());
+    }
+    let paced = stream::iter(pieces).then(|piece| async {
+        sleep(Duration::from_secs(10)).await;
+        piece
+    });
+    Ok(GetResult {
+        payload: GetResultPayload::Stream(paced.boxed()),
+        meta,
+        range,
+        attributes,
+        extensions,
+    })
 }
 
 impl std::fmt::Display for FaultyStore {
@@ -165,13 +231,22 @@ impl ObjectStore for FaultyStore {
         }
         let (store, key) = (self.clone(), key.clone());
         self.serve(async move {
+            if store.objects.head(&key).await.is_ok() && store.state().is_immutable {
+                return Err(forbidden("RetentionPolicyNotMet"));
+            }
             let result = store.objects.put_opts(&key, payload, options).await?;
             let writer = store.writer.as_ref();
             let time = writer.and_then(|(log, node)| Some(log.upgrade()?.lock().unwrap().clocks(*node).wall));
             let mut state = store.state();
             state.damaged.remove(&key);
+            state.cold.remove(&key);
+            state.refused.remove(&key);
             state.modified.insert(key.clone(), time.unwrap_or(store.clock.now()));
-            state.written.insert(key, store.clock.now());
+            state.written.insert(key.clone(), store.clock.now());
+            if key.extension() == Some("seg") && std::mem::take(&mut state.loses_next_segment) {
+                state.loses_next_request = true;
+                return Err(lost());
+            }
             Ok(result)
         })
         .await
@@ -182,12 +257,19 @@ impl ObjectStore for FaultyStore {
     }
 
     async fn get_opts(&self, key: &Path, options: GetOptions) -> Result<GetResult> {
-        self.state().downloads += u64::from(!options.head && matches!(key.extension(), Some("snap" | "seg")));
+        let (is_head, is_probe) = (options.head, options.range == Some(GetRange::Bounded(0..1)));
+        self.state().downloads += u64::from(!is_head && !is_probe && matches!(key.extension(), Some("snap" | "seg")));
         let (store, key) = (self.clone(), key.clone());
         self.serve(async move {
             let mut result = store.objects.get_opts(&key, options).await?;
             result.meta.last_modified = (UNIX_EPOCH + store.state().modified[&key]).into();
-            Ok(result)
+            let is_slow = match &*store.state() {
+                _ if is_head => false,
+                state if state.cold.contains(&key) => return Err(forbidden("InvalidObjectState")),
+                state if state.refuses_reads || state.refused.contains(&key) => return Err(forbidden("AccessDenied")),
+                state => state.is_slow && !store.is_reliable && key.extension() == Some("seg"),
+            };
+            if is_slow { slow_down(result).await } else { Ok(result) }
         })
         .await
     }
@@ -197,6 +279,14 @@ impl ObjectStore for FaultyStore {
         let delete = move |key: Path| {
             let (client, store) = (store.clone(), store.clone());
             let request = async move {
+                let is_young = store
+                    .state()
+                    .written
+                    .get(&key)
+                    .is_some_and(|at| *at + KEEP / 4 > store.clock.now());
+                if is_young && store.state().is_immutable {
+                    return Err(forbidden("RetentionPolicyNotMet"));
+                }
                 if matches!(key.extension(), Some("snap" | "seg")) {
                     store.state().deleted.push((key.clone(), store.clock.now()));
                 }

@@ -1,0 +1,61 @@
+//! Tells an object that cannot be read from a store that cannot be read (H9).
+
+use std::ops::Range;
+
+use bytes::Bytes;
+
+use crate::{BucketError, BucketErrorKind, History, Timestamp};
+
+/// While all reads fail, at most one probe is written in this period.
+const PROBE_PERIOD_MILLIS: i64 = 600_000;
+
+/// The result of reading an object from a store that works.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Content {
+    /// The bytes that were asked for.
+    Readable(Bytes),
+    /// The object does not exist.
+    Missing,
+    /// The object must be retrieved from cold storage first.
+    Cold,
+    /// The store refuses this object, for example because its encryption key is disabled or its disk has a bad sector.
+    Refused,
+}
+
+impl History {
+    /// Reads an object or a part of it, for an uploader. Fails unless a problem concerns only existing objects, so that
+    /// a new one would solve it.
+    pub async fn read_content(&self, key: &str, range: Option<Range<u64>>) -> Result<Content, BucketError> {
+        let mut is_store_readable = false;
+        loop {
+            let error = match self.bucket().read(key, range.clone()).await {
+                Ok(bytes) => return Ok(Content::Readable(bytes)),
+                Err(error) => error,
+            };
+            match error.kind {
+                BucketErrorKind::NotFound => return Ok(Content::Missing),
+                BucketErrorKind::ColdStorage => return Ok(Content::Cold),
+                BucketErrorKind::Denied | BucketErrorKind::Other if is_store_readable => return Ok(Content::Refused),
+                BucketErrorKind::Denied | BucketErrorKind::Other if self.read_new_object().await.is_ok() => {
+                    is_store_readable = true;
+                }
+                _ => return Err(error),
+            }
+        }
+    }
+
+    /// Returns whether an object that is not empty exists, but cannot be read. Its metadata does not show that.
+    pub async fn is_unreadable(&self, key: &str) -> Result<bool, BucketError> {
+        Ok(matches!(
+            self.read_content(key, Some(0..1)).await?,
+            Content::Cold | Content::Refused
+        ))
+    }
+
+    async fn read_new_object(&self) -> Result<Bytes, BucketError> {
+        let now = Timestamp::now().0;
+        let key = self.probe_key(paxos::Slot::ZERO, Timestamp(now - now % PROBE_PERIOD_MILLIS));
+        self.bucket().create(&key, Bytes::from_static(b"\n")).await?;
+        self.bucket().get(&key).await
+    }
+}

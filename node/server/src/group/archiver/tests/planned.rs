@@ -1,0 +1,105 @@
+//! Planned operations leave every revision and every time restorable.
+
+use archive::{History, Target};
+
+use super::super::mutant::{ACTIVE, ArchiverMutant};
+use super::super::source::timestamp;
+use super::cluster::{Cluster, restore};
+use super::scenarios::{start, write_segments};
+use super::wait;
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_starts_from_a_snapshot_leaves_no_gap_even_during_an_outage() {
+    for outage_seconds in [0, 100] {
+        let cluster = start().await;
+        cluster.store.state().is_down = true;
+        cluster.write();
+        cluster.transfer_after_snapshot();
+        cluster.write();
+        wait(outage_seconds).await;
+        cluster.store.state().is_down = false;
+        wait(30).await;
+        cluster.assert_archived().await;
+        assert_eq!(cluster.store.keys(".snap").await.len(), 1);
+        assert_eq!(cluster.leader().metrics.gaps.get(), 0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_shows_its_lag_and_then_leaves_a_gap_if_no_member_has_the_entries() {
+    let cluster = start().await;
+    cluster.write();
+    cluster.trim();
+    wait(30).await;
+    assert!(cluster.status().lag_seconds > 20.0);
+    wait(30).await;
+    cluster.assert_archived().await;
+    assert_eq!(cluster.leader().metrics.gaps.get(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_times_around_a_restart_or_a_transfer_of_an_idle_keyspace_can_be_restored() {
+    let events: [fn(&mut Cluster); 3] = [
+        Cluster::restart_all,
+        |cluster| cluster.fail_over(),
+        |cluster| {
+            cluster.restart(1);
+            cluster.fail_over();
+        },
+    ];
+    for event in events {
+        let mut cluster = start().await;
+        wait(10).await;
+        let (before, revision) = (cluster.store.clock.now(), cluster.log().revision());
+        wait(10).await;
+        event(&mut cluster);
+        wait(10).await;
+        let after = cluster.store.clock.now();
+        wait(10).await;
+        write_segments(&cluster, 1).await;
+        for time in [before, after] {
+            assert_eq!(
+                cluster.restore(Target::Time(timestamp(time))).unwrap().0.revision.0,
+                revision
+            );
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_changes_before_the_first_base_at_a_new_url_are_restored_with_the_previous_archive() {
+    for (mutant, has_snapshot) in [
+        (None, false),
+        (None, true),
+        (Some(ArchiverMutant::NothingBackfilled), false),
+    ] {
+        ACTIVE.set(mutant);
+        let mut cluster = start().await;
+        let previous = cluster.history();
+        cluster.store = cluster.store.another("s3://another");
+        cluster.store.state().is_down = true;
+        cluster.restart_all();
+        write_segments(&cluster, 2).await;
+        let (time, revision) = (timestamp(cluster.store.clock.now()), cluster.log().revision());
+        wait(1).await;
+        write_segments(&cluster, 2).await;
+        if has_snapshot {
+            cluster.transfer_after_snapshot();
+        }
+        cluster.store.state().is_down = false;
+        wait(30).await;
+        cluster.assert_archived().await;
+        let both = cluster
+            .history()
+            .bucket()
+            .clone()
+            .with_previous(previous.bucket().clone());
+        for target in [Target::Revision(revision), Target::Time(time)] {
+            let restored = restore(History::new(both.clone(), previous.id().clone()), target);
+            assert_eq!(
+                restored.ok().map(|state| state.0.revision.0),
+                mutant.is_none().then_some(revision)
+            );
+        }
+    }
+}

@@ -1,0 +1,201 @@
+//! Keeps every point restorable when a log gets another URL (H13).
+//!
+//! The previous archive must get no write after the change, and the new one begins with a base of a later state. So the
+//! entries in between are *backfilled*: uploaded to the new URL as segments, which continue a base at the previous one.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use archive::{History, Mark, Point, Timeline, Timestamp};
+use paxos::Slot;
+use serde::{Deserialize, Serialize};
+use storage::journal::LoadError;
+use tokio::time::Instant;
+use tracing::info;
+
+use super::error::ArchiverError;
+use super::mutant::{ArchiverMutant, mutated};
+use super::position::Position;
+use super::source::{LogSource, mark_of};
+use super::task::{Archiver, ArchiverRole};
+
+/// How long the previous URL may delay the new archive. What is not uploaded by then is backfilled.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Another node's base may be dated this much earlier than this node's change of the URL, although it is later.
+const MAX_CLOCK_SKEW: Duration = Duration::from_secs(4);
+
+/// The entries that a node keeps until it knows whether the archive needs them.
+#[derive(Copy, Clone, Debug)]
+pub(super) struct Backfill {
+    /// The last slot that needs no upload. `None` after a restart, when the journal still has all unarchived slots.
+    pub(super) after: Option<Slot>,
+    /// A window that begins at this slot or before this time is not the result of the change.
+    changed: (Slot, Timestamp),
+    /// The slot of the first base, once a listing has shown that the entries before it are missing.
+    until: Option<Slot>,
+}
+
+/// What a leader reports about its backfill. Without one, its followers upload the entries.
+#[derive(Copy, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum BackfillState {
+    Pending,
+    Done,
+}
+
+impl Backfill {
+    /// Returns the backfill of a log that starts, because `backup.url` may have changed with the restart.
+    pub(super) fn at_start(source: &LogSource) -> Option<Backfill> {
+        let applied = source.replica.applied();
+        let was_archived = applied > Slot::ZERO && source.default.history_id().is_some();
+        was_archived.then(|| Backfill {
+            after: None,
+            changed: (applied, source.now()),
+            until: None,
+        })
+    }
+}
+
+impl Archiver {
+    /// Uploads the entries from before the new placement. Returns the backfill for the next destination.
+    pub(super) async fn close_archive(&mut self, is_uploader: bool) -> Option<Backfill> {
+        let now = self.source.now();
+        if is_uploader && self.report.position.is_some() {
+            self.role = ArchiverRole::Substitute;
+            if let Ok(Err(error)) = tokio::time::timeout(CLOSE_TIMEOUT, self.upload_before_placement()).await {
+                info!(%error, "failed to archive the last log entries to the previous URL");
+            }
+        }
+        let end = self
+            .report
+            .position
+            .as_ref()
+            .filter(|position| position.window.is_some())
+            .map(Position::archived);
+        // An archive without a base leaves its own backfill to the next one.
+        end.map(|end| Backfill {
+            after: Some(end),
+            changed: (end, now),
+            until: None,
+        })
+        .or(self.backfill)
+    }
+
+    async fn upload_before_placement(&mut self) -> Result<(), ArchiverError> {
+        let last = self
+            .source
+            .progress
+            .last_sample_for(&self.destination.choice)
+            .map(mark_of);
+        let last = last.filter(|last| last.point.slot > self.archived() && self.may_use_url());
+        let (Some(last), Some(history)) = (last, self.open_known_history().await?) else {
+            return Ok(());
+        };
+        if !self.uploader.has_listed() {
+            self.resume(&history).await?;
+        }
+        if self.uploader.has_listed() {
+            let mut marks = self.source.marks_after(self.archived());
+            // The sample may have been merged with a later one, which must not reach this URL.
+            let before = marks.partition_point(|mark| mark.point.slot < last.point.slot);
+            let late = marks.get(before).is_none_or(|merged| merged.late);
+            marks.truncate(before);
+            marks.push(Mark { late, ..last });
+            self.upload_segments(&history, marks).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the history that the position describes, unless the cluster has left it or the marks may be wrong.
+    async fn open_known_history(&self) -> Result<Option<History>, ArchiverError> {
+        let is_known = self.current_position().is_some() && !self.source.replica.status().is_quarantined();
+        match self.source.history_id().filter(|_| is_known) {
+            Some(id) => Ok(Some(History::new(self.destination.bucket().await?, id))),
+            None => Ok(None),
+        }
+    }
+
+    /// Uploads a part of the backfill, once the archive has its first base.
+    pub(super) async fn continue_backfill(&mut self) -> Result<(), ArchiverError> {
+        let position = self.current_position().filter(|position| !position.lacks_base());
+        let window = position
+            .and_then(|position| position.window)
+            .filter(|_| self.uploader.entry_wait.is_none());
+        let (Some(backfill), Some(window)) = (self.backfill, window) else {
+            return Ok(());
+        };
+        let (start, trimmed) = (Point::from(window.start), Slot(self.source.replica.status().trimmed));
+        let after = backfill.after.unwrap_or(trimmed);
+        let is_new =
+            start.slot > backfill.changed.0.max(after) && backfill.changed.1.since(start.time) <= MAX_CLOCK_SKEW;
+        let is_needed = is_new && self.report.backfill != Some(BackfillState::Done);
+        if !is_needed || after < trimmed || !self.may_use_url() || mutated(ArchiverMutant::NothingBackfilled) {
+            self.backfill = None;
+            return Ok(());
+        }
+        let is_left_to_leader = self.role != ArchiverRole::Leader && self.report.backfill.is_some();
+        let is_ready = self.source.newest_slot() >= Some(start.slot) && self.chain.last_slot() >= start.slot;
+        let Some(history) = self
+            .open_known_history()
+            .await?
+            .filter(|_| is_ready && !is_left_to_leader)
+        else {
+            return Ok(());
+        };
+        if backfill.until.is_none() && reaches(&history, after, start.slot).await? {
+            self.backfill = None;
+            return Ok(());
+        }
+        let until = backfill.until.unwrap_or(start.slot);
+        match self.upload_backfill(&history, backfill, after, until).await {
+            // The next round finds the journal trimmed.
+            Err(ArchiverError::Journal(LoadError::Missing { .. })) => Ok(()),
+            uploaded => uploaded,
+        }
+    }
+
+    /// Stops after one interval, so that new changes do not wait.
+    async fn upload_backfill(
+        &mut self,
+        history: &History,
+        mut backfill: Backfill,
+        mut after: Slot,
+        until: Slot,
+    ) -> Result<(), ArchiverError> {
+        let marks: Arc<[Mark]> = self.source.marks_after(after).into();
+        self.source.check_destination(&self.destination)?;
+        self.check_recipients(history).await?;
+        let deadline = Instant::now() + self.destination.settings.interval;
+        while after < until {
+            if Instant::now() > deadline {
+                return Ok(());
+            }
+            after = self
+                .upload_segment(history, after, until, marks.clone())
+                .await?
+                .name
+                .last;
+            (backfill.after, backfill.until) = (Some(after), Some(until));
+            self.backfill = Some(backfill);
+        }
+        info!(%until, "archived the log entries between the previous archive and the first base");
+        (self.backfill, self.report.backfill) = (None, Some(BackfillState::Done));
+        Ok(())
+    }
+
+    /// H8: a follower has not compared its keys with the archive yet.
+    async fn check_recipients(&self, history: &History) -> Result<(), ArchiverError> {
+        let bases = Timeline::new(history.bases().await?, Vec::new());
+        super::encryption::have_recipients_changed(&self.destination, history, &bases)
+            .await
+            .map(drop)
+    }
+}
+
+/// Returns whether a window that begins before `start` reaches `slot`. Then the log has been archived to this URL all
+/// along, and the objects before a gap may belong to another history (H1).
+async fn reaches(history: &History, slot: Slot, start: Slot) -> Result<bool, ArchiverError> {
+    let windows = history.timeline().await?.archived_ranges();
+    Ok(windows
+        .iter()
+        .any(|window| window.from.slot < start && window.last_slot >= slot))
+}
