@@ -124,7 +124,8 @@ impl Archiver {
             return Ok(());
         };
         let (start, trimmed) = (Point::from(window.start), Slot(self.source.replica.status().trimmed));
-        let after = backfill.after.unwrap_or(trimmed);
+        // A snapshot that was installed after the restart may have replaced some of the entries.
+        let after = backfill.after.unwrap_or(trimmed.min(backfill.changed.0));
         let is_new =
             start.slot > backfill.changed.0.max(after) && backfill.changed.1.since(start.time) <= MAX_CLOCK_SKEW;
         let is_needed = is_new && self.report.backfill != Some(BackfillState::Done);

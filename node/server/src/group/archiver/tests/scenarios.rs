@@ -166,7 +166,7 @@ async fn a_slow_listing_only_delays_a_new_leader() {
     let mut cluster = start().await;
     cluster.store.state().listing_delay = Duration::from_secs(10);
     cluster.restart_all();
-    write_segments(&cluster, 40).await;
+    write_segments(&cluster, 45).await;
     cluster.store.state().listing_delay = Duration::ZERO;
     cluster.assert_archived().await;
 }
@@ -280,7 +280,7 @@ async fn times_from_before_a_correction_of_the_clock_are_refused_although_they_a
 
 #[tokio::test(start_paused = true)]
 async fn damage_that_keeps_the_size_is_reported_and_repaired_also_by_a_new_process() {
-    for (part, is_encrypted) in [("/bases/", false), ("/bases/", true), ("/log/", false), ("/log/", true)] {
+    for (part, is_encrypted) in [(".snap", false), (".snap", true), ("/log/", false), ("/log/", true)] {
         let mut cluster = start_with(URL, is_encrypted, [0; 2]).await;
         wait(2 * CHECK_SECONDS).await;
         assert_eq!(cluster.store.keys(".damaged").await, []);

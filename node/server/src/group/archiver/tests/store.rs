@@ -120,7 +120,7 @@ impl FaultyStore {
         .bucket()
     }
 
-    /// Returns the keys that contain `part`, in order.
+    /// Returns the keys that contain `part`, or end with it if it is an extension, in order.
     pub(super) async fn keys(&self, part: &str) -> Vec<Path> {
         let keys: Vec<Path> = self
             .objects
@@ -129,7 +129,8 @@ impl FaultyStore {
             .try_collect()
             .await
             .unwrap();
-        keys.into_iter().filter(|key| key.as_ref().contains(part)).collect()
+        let matches = |key: &str| key.contains(part) && (!part.starts_with('.') || key.ends_with(part));
+        keys.into_iter().filter(|key| matches(key.as_ref())).collect()
     }
 
     pub(super) async fn lose(&self, keys: &[Path]) {
