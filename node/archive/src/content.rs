@@ -8,6 +8,8 @@ use crate::{BucketError, BucketErrorKind, History, Timestamp};
 
 /// While all reads fail, at most one probe is written in this period.
 const PROBE_PERIOD_MILLIS: i64 = 600_000;
+/// A server error is usually transient. It concerns the object if this many reads of a probe succeed between failures.
+const SERVER_ERROR_PROBES: u32 = 8;
 
 /// The result of reading an object from a store that works.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,21 +28,24 @@ impl History {
     /// Reads an object or a part of it, for an uploader. Fails unless a problem concerns only existing objects, so that
     /// a new one would solve it.
     pub async fn read_content(&self, key: &str, range: Option<Range<u64>>) -> Result<Content, BucketError> {
-        let mut is_store_readable = false;
+        let mut probes = 0;
         loop {
             let error = match self.bucket().read(key, range.clone()).await {
                 Ok(bytes) => return Ok(Content::Readable(bytes)),
                 Err(error) => error,
             };
-            match error.kind {
+            let needed = match error.kind {
                 BucketErrorKind::NotFound => return Ok(Content::Missing),
                 BucketErrorKind::ColdStorage => return Ok(Content::Cold),
-                BucketErrorKind::Denied | BucketErrorKind::Other if is_store_readable => return Ok(Content::Refused),
-                BucketErrorKind::Denied | BucketErrorKind::Other if self.read_new_object().await.is_ok() => {
-                    is_store_readable = true;
-                }
+                BucketErrorKind::Denied | BucketErrorKind::Other => 1,
+                BucketErrorKind::ServerError => SERVER_ERROR_PROBES,
                 _ => return Err(error),
+            };
+            if probes >= needed {
+                return Ok(Content::Refused);
             }
+            self.read_new_object().await.map_err(|_| error)?;
+            probes += 1;
         }
     }
 

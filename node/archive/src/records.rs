@@ -39,6 +39,27 @@ impl History {
         format!("{}/sizes/{:020}.unproven", self.id(), end.0)
     }
 
+    /// Records that the entries between `after` and the next base are to be uploaded, because the URL has changed.
+    pub async fn record_backfill(&self, after: Slot) -> Result<(), BucketError> {
+        self.bucket()
+            .create(&self.backfill_key(after), Bytes::new())
+            .await
+            .map(drop)
+    }
+
+    /// Lists the slots for which [`History::record_backfill`] was called.
+    pub async fn list_backfills(&self) -> Result<Vec<Slot>, BucketError> {
+        let parse = |name: &str| name.strip_suffix(".backfill")?.parse().ok().map(Slot);
+        let records = self.bucket().list(&format!("{}/bases", self.id()), "", parse).await?;
+        Ok(records.into_iter().map(|record| record.name).collect())
+    }
+
+    /// Returns the key of such a record.
+    #[must_use]
+    pub fn backfill_key(&self, after: Slot) -> String {
+        format!("{}/bases/{:020}.backfill", self.id(), after.0)
+    }
+
     /// Reads the store's clock, which it reveals only in the time of an object. The caller's `slot` and `time` give each
     /// probe a new name, because some buckets refuse to overwrite or delete a young object.
     pub async fn read_store_clock(&self, slot: Slot, time: Timestamp) -> Result<Timestamp, BucketError> {

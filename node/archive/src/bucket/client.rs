@@ -44,7 +44,7 @@ pub struct BucketOptions {
 /// The connection to a store.
 pub(super) struct Client {
     pub(super) store: Arc<dyn ObjectStore>,
-    /// The same store, if it keeps incomplete uploads until they are aborted by their IDs.
+    /// The same store, if it can repeat a part of an upload, and abort an upload by its ID.
     pub(super) multipart: Option<Arc<dyn MultipartStore>>,
     /// Set if the store is a directory.
     pub(super) mount: Option<Arc<MountCheck>>,
@@ -193,8 +193,7 @@ fn build(
             if let Some(endpoint) = &options.endpoint {
                 builder = builder.with_endpoint(endpoint.clone());
             }
-            // Azure removes the blocks of an incomplete upload after a week.
-            Client::new(Arc::new(builder.with_container_name(&url.bucket).build()?))
+            Client::with_upload_ids(builder.with_container_name(&url.bucket).build()?)
         }
     })
 }

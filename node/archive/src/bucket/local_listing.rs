@@ -9,11 +9,14 @@ use std::path::Path;
 
 use storage::files::optional;
 
+use super::stall::StallTimer;
+
 /// Returns the entries whose names sort after `after`, in order. A missing directory has none.
-pub(super) fn list(directory: &Path, after: &str) -> io::Result<Vec<(String, Metadata)>> {
+pub(super) fn list(directory: &Path, after: &str, timer: &StallTimer) -> io::Result<Vec<(String, Metadata)>> {
     let mut found = Vec::new();
     for entry in optional(fs::read_dir(directory))?.into_iter().flatten() {
         let entry = entry?;
+        timer.restart();
         let name = entry.file_name().to_string_lossy().into_owned();
         // The entry may be a broken link, or deleted by now.
         if name.as_str() > after

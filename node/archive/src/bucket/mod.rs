@@ -33,6 +33,7 @@ pub use url::{BucketUrl, UrlError};
 
 use crate::StoredObject;
 use client::Client;
+use stall::StallTimer;
 
 /// How long a request may make no progress, unless [`Bucket::with_stall_timeout`] changes that.
 const DEFAULT_STALL_TIMEOUT: Duration = Duration::from_secs(60);
@@ -86,6 +87,14 @@ impl Bucket {
     pub fn with_previous(mut self, previous: Bucket) -> Bucket {
         self.previous = Some(Arc::new(previous));
         self
+    }
+
+    /// Returns the objects at this URL alone, if there is a previous one.
+    pub(crate) fn without_previous(&self) -> Option<Bucket> {
+        self.previous.is_some().then(|| Bucket {
+            previous: None,
+            ..self.clone()
+        })
     }
 
     /// Sets the public keys to which uploads are encrypted.
@@ -213,7 +222,7 @@ impl Bucket {
         };
         let list = || {
             let (mount, path, after) = (mount.clone(), self.url.local_path().join(directory), after.to_owned());
-            self.run_locally(move || mount.run().and_then(|()| local_listing::list(&path, &after)))
+            self.run_locally(move |timer| mount.run().and_then(|()| local_listing::list(&path, &after, timer)))
         };
         self.client.retry.run(list).await.map(Some)
     }
@@ -259,13 +268,13 @@ impl Bucket {
             return Ok(());
         };
         let path = self.url.local_path();
-        self.run_locally(move || mount.run().and_then(|()| client::create_private_directory(&path)))
+        self.run_locally(move |_| mount.run().and_then(|()| client::create_private_directory(&path)))
             .await
     }
 
     async fn check_mount(&self) -> Result<(), BucketError> {
         match self.client.mount.clone() {
-            Some(mount) => self.run_locally(move || mount.run()).await,
+            Some(mount) => self.run_locally(move |_| mount.run()).await,
             None => Ok(()),
         }
     }
@@ -273,14 +282,14 @@ impl Bucket {
     /// Runs blocking work on the directory of a `file://` URL.
     async fn run_locally<T: Send + 'static>(
         &self,
-        work: impl FnOnce() -> std::io::Result<T> + Send + 'static,
+        work: impl FnOnce(&StallTimer) -> std::io::Result<T> + Send + 'static,
     ) -> Result<T, BucketError> {
+        let blocking = async {
+            let timer = StallTimer::current();
+            tokio::task::spawn_blocking(move || work(&timer)).await
+        };
         let finished = self
-            .run_until_stalled(
-                "",
-                self.stall_timeout.max(PAGE_TIMEOUT),
-                tokio::task::spawn_blocking(work),
-            )
+            .run_until_stalled("", self.stall_timeout.max(PAGE_TIMEOUT), blocking)
             .await?;
         finished.unwrap_or_else(|error| Err(error.into())).map_err(|error| {
             let kind = match error.kind() {

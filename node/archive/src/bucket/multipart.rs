@@ -5,14 +5,19 @@
 
 use std::io::ErrorKind;
 use std::sync::Arc;
+use std::time::Duration;
 
 use object_store::multipart::{MultipartStore, PartId};
 use object_store::path::Path;
 use object_store::{MultipartUpload, ObjectStoreExt, PutPayload};
 
+use super::stall::StallTimer;
 use super::{Bucket, BucketError, BucketErrorKind};
 
 const RECORD_SUFFIX: &str = ".upload";
+/// How often a part is repeated. The library does not repeat a slow request, and a failure discards all earlier parts.
+const PART_RETRIES: u32 = 4;
+const PART_RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// An upload in several parts.
 pub(super) enum Multipart {
@@ -36,8 +41,11 @@ impl Multipart {
             return started.map(Multipart::Anonymous);
         };
         let id = bucket.request(key, 0, store.create_multipart(&path)).await?;
-        // A policy may allow only the object's own name, which must not prevent a backup.
-        let _ = bucket.put(&record_key(key), id.clone().into()).await;
+        // Azure has no IDs, and removes the blocks of an incomplete upload after a week.
+        if !id.is_empty() {
+            // A policy may allow only the object's own name, which must not prevent a backup.
+            let _ = bucket.put(&record_key(key), id.clone().into()).await;
+        }
         Ok(Multipart::Recorded {
             store,
             path,
@@ -46,14 +54,25 @@ impl Multipart {
         })
     }
 
-    pub(super) async fn put_part(&mut self, payload: PutPayload) -> object_store::Result<()> {
+    pub(super) async fn put_part(
+        &mut self,
+        bucket: &Bucket,
+        key: &str,
+        payload: PutPayload,
+    ) -> Result<(), BucketError> {
+        let (size, mut retries) = (payload.content_length() as u64, 0);
         match self {
-            Multipart::Anonymous(upload) => upload.put_part(payload).await,
-            Multipart::Recorded { store, path, id, parts } => {
-                let part = store.put_part(path, id, parts.len(), payload).await?;
-                parts.push(part);
-                Ok(())
-            }
+            Multipart::Anonymous(upload) => bucket.request(key, size, upload.put_part(payload)).await,
+            Multipart::Recorded { store, path, id, parts } => loop {
+                match bucket
+                    .request(key, size, store.put_part(path, id, parts.len(), payload.clone()))
+                    .await
+                {
+                    Err(error) if error.kind.is_transient() && retries < PART_RETRIES => retries += 1,
+                    sent => return sent.map(|part| parts.push(part)),
+                }
+                tokio::time::sleep(PART_RETRY_DELAY * retries).await;
+            },
         }
     }
 
@@ -100,7 +119,7 @@ impl Bucket {
         if self.client.mount.is_some() {
             let path = self.url.local_path().join(directory);
             return self
-                .run_locally(move || remove_partial_files(&path, is_abandoned))
+                .run_locally(move |timer| remove_partial_files(&path, is_abandoned, timer))
                 .await;
         }
         let Some(store) = &self.client.multipart else {
@@ -131,13 +150,18 @@ impl Bucket {
     }
 }
 
-fn remove_partial_files(directory: &std::path::Path, is_abandoned: impl Fn(&str) -> bool) -> std::io::Result<()> {
+fn remove_partial_files(
+    directory: &std::path::Path,
+    is_abandoned: impl Fn(&str) -> bool,
+    timer: &StallTimer,
+) -> std::io::Result<()> {
     let entries = match std::fs::read_dir(directory) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
         entries => entries?,
     };
     for entry in entries {
         let path = entry?.path();
+        timer.restart();
         let object = path
             .file_name()
             .and_then(|name| super::local_listing::upload_target(name.to_str()?));

@@ -128,10 +128,7 @@ impl Upload {
             Some(multipart) => multipart,
             None => Multipart::start(bucket, key).await?,
         };
-        let size = payload.content_length() as u64;
-        bucket
-            .request(key, size, self.multipart.insert(multipart).put_part(payload))
-            .await
+        self.multipart.insert(multipart).put_part(bucket, key, payload).await
     }
 
     async fn abort_on_error(&mut self, result: Result<(), BucketError>) -> Result<(), BucketError> {

@@ -20,9 +20,9 @@ pub enum RestoreError {
         /// The object.
         url: String,
     },
-    /// An object must be retrieved from cold storage first.
+    /// The store does not return an object, for example because it is in cold storage.
     #[error("{cause}")]
-    ColdObject {
+    UnreadableObject {
         /// The object.
         url: String,
         /// The store's response.
@@ -156,6 +156,12 @@ pub enum RestoreError {
         /// The slot of the mark.
         slot: Slot,
     },
+    /// The objects at the previous URL do not lead to the archive's first base.
+    #[error(
+        "the archive at --previous-url has another history, because the cluster's disks were copied or rolled back. \
+         To restore from that history, pass it with --url"
+    )]
+    UnrelatedPrevious,
     /// An entry cannot be applied.
     #[error("{url} has a command that only a newer build can apply, in slot {slot}: use the cluster's build")]
     NewerCommand {
@@ -181,12 +187,12 @@ pub enum RestoreError {
 }
 
 impl RestoreError {
-    /// Returns the URL of the missing, cold or invalid object, if the error is about one.
+    /// Returns the URL of the missing, unreadable or invalid object, if the error is about one.
     #[must_use]
     pub fn unusable_object(&self) -> Option<&str> {
         match self {
             RestoreError::MissingObject { url }
-            | RestoreError::ColdObject { url, .. }
+            | RestoreError::UnreadableObject { url, .. }
             | RestoreError::InvalidObject { url, .. } => Some(url),
             _ => None,
         }

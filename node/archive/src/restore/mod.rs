@@ -10,6 +10,7 @@ mod drill;
 mod error;
 mod objects;
 mod plan;
+mod previous;
 mod replay;
 mod verify;
 
@@ -151,7 +152,7 @@ impl ArchiveReader {
         temporary::register_file(to.with_added_extension("part"));
         let mut found = None;
         let summary = backup::save_from(to, |write| {
-            let replayed = self.replay(history, target, work_dir.unwrap_or(Path::new(".")), report)?;
+            let replayed = self.replay_with_previous(history, target, work_dir.unwrap_or(Path::new(".")), report)?;
             if replayed.replay.is_importing() {
                 return Err(RestoreError::Importing);
             }
@@ -197,7 +198,7 @@ impl ArchiveReader {
             // Another attempt must not end earlier.
             target = Target::Slot(plan.last_slot());
         }
-        let (mut usable, mut first_cold) = (None, None);
+        let (mut usable, mut first_unreadable) = (None, None);
         loop {
             let error = match self.replay_plan(history, &plan, target, work_dir, report) {
                 Ok(replayed) => return Ok(replayed),
@@ -222,11 +223,11 @@ impl ArchiveReader {
             match Plan::new(&timeline, target) {
                 Some(other) if other != plan => plan = other,
                 // The first plan needs the fewest objects to be retrieved.
-                _ => return Err(first_cold.unwrap_or(error)),
+                _ => return Err(first_unreadable.unwrap_or(error)),
             }
             report(Progress::Avoiding(&error));
-            if matches!(error, RestoreError::ColdObject { .. }) {
-                first_cold.get_or_insert(error);
+            if matches!(error, RestoreError::UnreadableObject { .. }) {
+                first_unreadable.get_or_insert(error);
             }
             usable = Some(timeline);
         }

@@ -31,7 +31,7 @@ impl ArchiveReader {
         let mut first_error = None;
         for base in self.block_on(history.list_base_descriptors())?.into_iter().rev() {
             match read(history.base_descriptor_key(base), Descriptor::decode_with_checksum) {
-                Err(RestoreError::Bucket(error)) if error.kind.is_transient() => return Err(error.into()),
+                Err(RestoreError::Bucket(error)) => return Err(error.into()),
                 Err(
                     error @ RestoreError::InvalidObject {
                         cause: FormatError::Newer(_),
@@ -155,7 +155,10 @@ fn check_header(history: &History, name: Point, header: &SnapshotHeader) -> Resu
 fn unreadable(url: &str) -> impl Fn(BucketError) -> RestoreError {
     move |error| match error.kind {
         BucketErrorKind::NotFound => RestoreError::MissingObject { url: url.to_owned() },
-        BucketErrorKind::ColdStorage => RestoreError::ColdObject {
+        BucketErrorKind::ColdStorage
+        | BucketErrorKind::Denied
+        | BucketErrorKind::ServerError
+        | BucketErrorKind::Other => RestoreError::UnreadableObject {
             url: url.to_owned(),
             cause: error,
         },

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::plan::Plan;
 use super::{ArchiveReader, ArchivedSettings, Progress, RestoreError, Target};
-use crate::{History, Timeline};
+use crate::{BucketErrorKind, History, Timeline};
 
 /// The result of [`ArchiveReader::verify`].
 #[derive(Debug)]
@@ -94,6 +94,10 @@ impl ArchiveReader {
         let (mut problems, mut done, total) = (Vec::new(), 0, timeline.bytes());
         for (bytes, error) in bases.chain(segments) {
             match error {
+                // Unlike cold storage, such a failure usually concerns all objects.
+                Some(RestoreError::UnreadableObject { cause, .. }) if cause.kind != BucketErrorKind::ColdStorage => {
+                    return Err(cause.into());
+                }
                 Some(error) if error.unusable_object().is_none() => return Err(error),
                 error => problems.extend(error),
             }

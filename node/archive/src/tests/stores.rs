@@ -172,6 +172,22 @@ async fn a_refused_write_succeeds_only_if_the_bucket_has_its_content() {
 }
 
 #[tokio::test]
+async fn a_failed_part_is_repeated_without_the_earlier_ones() {
+    let mut parts = [(1, 200), (2, 500), (2, 200)].into_iter();
+    let bucket = scripted(&[], move |head| {
+        if !head.contains("partnumber=") {
+            return response(200, "<Result><UploadId>1</UploadId><ETag>e</ETag></Result>");
+        }
+        let (number, status) = parts.next().unwrap();
+        assert!(head.contains(&format!("partnumber={number}")), "{head}");
+        response(status, "")
+    });
+    let mut upload = bucket.upload("k");
+    upload.write(vec![1; 17 << 20].into()).await.unwrap();
+    assert_eq!(upload.finish().await, Ok(17 << 20));
+}
+
+#[tokio::test]
 async fn a_store_without_conditional_writes_does_not_overwrite_either() {
     let mut exists = false;
     let bucket = scripted(&[], move |head| match head {

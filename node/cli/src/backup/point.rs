@@ -23,7 +23,7 @@ pub(super) struct PointArgs {
     #[arg(long)]
     latest: bool,
     /// Also reads the archive from before a change of the backup URL, for a point before the new archive's first base
-    #[arg(long, value_name = "URL")]
+    #[arg(long, value_name = "URL", requires = "point", conflicts_with = "latest")]
     previous_url: Option<String>,
     /// The URL of the object storage with --previous-url; empty for the provider's own [default: as for the archive]
     #[arg(long, value_name = "URL", requires = "previous_url")]

@@ -13,6 +13,7 @@ use storage::snapshot::{CHUNK_BYTES, SnapshotOrigin, SnapshotSource};
 use storage::tables::Tables;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, watch};
+use tracing::warn;
 
 use super::chain::Chain;
 use super::clock_check::ClockCheck;
@@ -51,7 +52,7 @@ pub(super) async fn upload(
         let _permit = destination.limits.bases.acquire().await;
         source.check_not_suspect()?;
         source.check_destination(destination)?;
-        history.put_descriptor(&source.descriptor(history.id())).await?;
+        put_descriptor_for_older_builds(source, history).await;
         send(
             source,
             destination,
@@ -72,6 +73,13 @@ pub(super) async fn upload(
         let _ = tokio::time::timeout(ABORT_TIMEOUT, incomplete.abort()).await;
     }
     result.inspect(|base| source.count_upload("base", base.bytes))
+}
+
+/// Writes or repairs `keyspace.json`. H9: no base needs it, so a failure stops nothing.
+pub(super) async fn put_descriptor_for_older_builds(source: &LogSource, history: &History) {
+    if let Err(error) = history.put_descriptor(&source.descriptor(history.id())).await {
+        warn!(%error, "failed to check the descriptor that older builds need, will retry");
+    }
 }
 
 /// Uploads what the reader sends. After an error, `upload` holds the upload that must be aborted.

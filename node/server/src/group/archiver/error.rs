@@ -41,8 +41,8 @@ pub(super) enum ArchiverError {
     )]
     Diverged(Slot),
     #[error(
-        "a cluster with another backup.url wrote this archive: archiving continues after {} s, unless that cluster is \
-         still running",
+        "a cluster with another backup.url wrote this archive, or its writer cannot be determined: archiving continues \
+         after {} s, unless that cluster is still running",
         .0.as_secs()
     )]
     TakingOver(Duration),

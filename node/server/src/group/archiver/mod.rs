@@ -82,7 +82,7 @@ use url_change::Backfill;
 
 /// How long a stopping log may take to upload its last entries.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(3);
-/// The same for a replica that a move has removed. Its journal is erased next, and no client waits for it.
+/// How long a replica that has moved away may take for each segment. Its journal is erased next, and no client waits.
 const REMOVAL_FINISH_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The maximum number of threads for compression and for `file://` URLs.
@@ -196,13 +196,20 @@ impl ArchiverHandle {
     /// Uploads the last entries, so that a clean shutdown or the deletion of a keyspace loses none, and stops.
     pub(crate) async fn finish(mut self) {
         self.stop.send_replace(true);
-        let timeout = if self.source.is_outside_placement() {
+        let is_removed = self.source.is_outside_placement();
+        let timeout = if is_removed {
             REMOVAL_FINISH_TIMEOUT
         } else {
             FINISH_TIMEOUT
         };
-        if tokio::time::timeout(timeout, &mut self.task).await.is_err() {
-            warn!("timed out archiving the last log entries, stopping anyway");
+        let archived = || self.source.progress.status().map(|status| status.archived_slot);
+        let mut before = archived();
+        while tokio::time::timeout(timeout, &mut self.task).await.is_err() {
+            if !is_removed || archived() <= before {
+                warn!("timed out archiving the last log entries, stopping anyway");
+                return;
+            }
+            before = archived();
         }
     }
 }

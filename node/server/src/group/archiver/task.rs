@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use archive::{History, Point, StoredObject};
+use archive::{BucketUrl, History, Point, StoredObject};
 use engine::backup::{BackupProgress, FLUSH_QUERY, REPORT_QUERY};
 use paxos::Slot;
 use serde::{Deserialize, Serialize};
@@ -37,6 +37,7 @@ const UNANSWERED_ERROR_DELAY: Duration = Duration::from_secs(15);
 const IDLE_QUERY_INTERVAL: Duration = Duration::from_secs(30);
 /// The longest delay between two rounds that fail, unless `backup.interval` is longer.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(10);
+const LAST_UPLOAD_RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// What the leader tells its followers. Nodes of different builds exchange it as JSON.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -168,9 +169,15 @@ impl Archiver {
         let mut backfill = None;
         if self.source.check_destination(&self.destination).is_err() {
             backfill = self.close_archive(is_uploader && self.error.is_none()).await;
-        } else if (is_uploader || is_leaving)
+        } else if is_leaving {
+            // H12: this journal is erased next. The caller limits the time.
+            while let Some(error) = failure(self.upload_last_entries(&status, true).await) {
+                warn!(%error, "failed to archive the last log entries, will retry");
+                tokio::time::sleep(LAST_UPLOAD_RETRY_DELAY).await;
+            }
+        } else if is_uploader
             && self.error.is_none()
-            && let Some(error) = failure(self.upload_last_entries(&status, is_leaving).await)
+            && let Some(error) = failure(self.upload_last_entries(&status, false).await)
         {
             warn!(%error, "failed to archive the last log entries");
         }
@@ -222,6 +229,10 @@ impl Archiver {
             }
             self.error = error;
             let replica = self.source.replica.clone();
+            if self.role == ArchiverRole::Leader && replica.status().role != Role::Leader {
+                // H8: the round may have taken so long that the next leader has begun to encrypt.
+                self.uploader.distrust_position();
+            }
             loop {
                 self.publish();
                 tokio::select! {
@@ -273,9 +284,12 @@ impl Archiver {
     }
 
     /// Returns whether this node may write to the destination. During a move that keeps a keyspace's own URL, the
-    /// replicas that leave are the only ones with some of the entries.
+    /// replicas that leave are the only ones with some of the entries. A directory may be outside the new regions, so
+    /// they write there only to hand over.
     pub(super) fn may_use_url(&self) -> bool {
-        !self.destination.is_own() || self.was_inside || !self.source.is_outside_placement()
+        let is_directory = self.destination.url.parse().is_ok_and(|url: BucketUrl| url.is_local());
+        let continues = self.was_inside && !(is_directory && self.role == ArchiverRole::Leader);
+        !self.destination.is_own() || continues || !self.source.is_outside_placement()
     }
 
     async fn substitute_for_leader(&mut self, status: &NodeStatus) -> Result<(), ArchiverError> {

@@ -281,6 +281,7 @@ impl Archiver {
                     return Ok(());
                 }
                 let has_gap = position.window.is_some();
+                self.record_backfill(history, position.archived()).await?;
                 (
                     resume::leave_gap(&self.source, history, position, obstacle).await?,
                     has_gap,

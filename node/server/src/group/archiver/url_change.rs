@@ -11,7 +11,7 @@ use paxos::Slot;
 use serde::{Deserialize, Serialize};
 use storage::journal::LoadError;
 use tokio::time::Instant;
-use tracing::info;
+use tracing::{info, warn};
 
 use super::error::ArchiverError;
 use super::mutant::{ArchiverMutant, mutated};
@@ -43,6 +43,11 @@ pub(super) enum BackfillState {
 }
 
 impl Backfill {
+    /// Returns the slot after which entries are missing. A snapshot since the restart may have replaced some of them.
+    fn start(self, trimmed: Slot) -> Slot {
+        self.after.unwrap_or(trimmed.min(self.changed.0))
+    }
+
     /// Returns the backfill of a log that starts, because `backup.url` may have changed with the restart.
     pub(super) fn at_start(source: &LogSource) -> Option<Backfill> {
         let applied = source.replica.applied();
@@ -71,13 +76,16 @@ impl Archiver {
             .as_ref()
             .filter(|position| position.window.is_some())
             .map(Position::archived);
-        // An archive without a base leaves its own backfill to the next one.
-        end.map(|end| Backfill {
+        // An unfinished backfill is left to the next archive.
+        let unfinished = self
+            .backfill
+            .filter(|backfill| backfill.after.is_some() || end.is_none());
+        let next = unfinished.or(end.map(|end| Backfill {
             after: Some(end),
             changed: (end, now),
             until: None,
-        })
-        .or(self.backfill)
+        }));
+        next.map(|next| Backfill { until: None, ..next })
     }
 
     async fn upload_before_placement(&mut self) -> Result<(), ArchiverError> {
@@ -114,6 +122,36 @@ impl Archiver {
         }
     }
 
+    /// Records the backfill before the base that follows `archived`, so that a restart does not forget it.
+    pub(super) async fn record_backfill(&self, history: &History, archived: Slot) -> Result<(), ArchiverError> {
+        let trimmed = Slot(self.source.replica.status().trimmed);
+        if let Some(backfill) = self
+            .backfill
+            .filter(|backfill| archived == Slot::ZERO || backfill.after > Some(archived))
+        {
+            history.record_backfill(backfill.start(trimmed)).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the rest of a backfill that an earlier process has recorded for the window that begins at `start`.
+    async fn find_recorded_backfill(&self, start: Point) -> Result<Option<Backfill>, ArchiverError> {
+        let Some(history) = self.open_known_history().await? else {
+            return Ok(None);
+        };
+        let recorded = history.list_backfills().await?.into_iter();
+        let Some(recorded) = recorded.filter(|after| *after < start.slot).max() else {
+            return Ok(None);
+        };
+        let uploaded = Timeline::new(Vec::new(), history.segments_after(recorded).await?).chain_after(recorded);
+        let after = uploaded.last().map_or(recorded, |segment| segment.name.last);
+        Ok((after < start.slot).then_some(Backfill {
+            after: Some(after),
+            changed: (after, start.time),
+            until: None,
+        }))
+    }
+
     /// Uploads a part of the backfill, once the archive has its first base.
     pub(super) async fn continue_backfill(&mut self) -> Result<(), ArchiverError> {
         let position = self.current_position().filter(|position| !position.lacks_base());
@@ -124,11 +162,17 @@ impl Archiver {
             return Ok(());
         };
         let (start, trimmed) = (Point::from(window.start), Slot(self.source.replica.status().trimmed));
-        // A snapshot that was installed after the restart may have replaced some of the entries.
-        let after = backfill.after.unwrap_or(trimmed.min(backfill.changed.0));
+        let after = backfill.start(trimmed);
         let is_new =
             start.slot > backfill.changed.0.max(after) && backfill.changed.1.since(start.time) <= MAX_CLOCK_SKEW;
+        if !is_new && backfill.after.is_none() && trimmed < start.slot && self.may_use_url() {
+            self.backfill = self.find_recorded_backfill(start).await?;
+            return Ok(());
+        }
         let is_needed = is_new && self.report.backfill != Some(BackfillState::Done);
+        if is_needed && after < trimmed && backfill.after.is_some() {
+            warn!(%after, %trimmed, "the journal no longer has the entries between the previous archive and the first base");
+        }
         if !is_needed || after < trimmed || !self.may_use_url() || mutated(ArchiverMutant::NothingBackfilled) {
             self.backfill = None;
             return Ok(());

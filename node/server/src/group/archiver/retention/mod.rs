@@ -128,7 +128,7 @@ async fn execute(history: &History, plan: &RetentionPlan, damage: &Damage) -> Re
     }
 }
 
-/// Deletes the descriptors, checksums and clock records of the slots before `base`.
+/// Deletes the descriptors, checksums and other records of the slots before `base`.
 async fn delete_records_before(history: &History, base: Point) -> Result<(), ArchiverError> {
     let (bucket, end) = (history.bucket(), format!("{:020}", base.slot.0));
     let expired = history
@@ -136,7 +136,13 @@ async fn delete_records_before(history: &History, base: Point) -> Result<(), Arc
         .await?
         .into_iter()
         .filter(|copy| *copy < base);
-    let keys: Vec<_> = expired.map(|copy| history.base_descriptor_key(copy)).collect();
+    let mut keys: Vec<_> = expired.map(|copy| history.base_descriptor_key(copy)).collect();
+    let backfills = history
+        .list_backfills()
+        .await?
+        .into_iter()
+        .filter(|after| *after < base.slot);
+    keys.extend(backfills.map(|after| history.backfill_key(after)));
     delete_all(bucket, &keys).await?;
     for directory in ["checksums", "clocks"] {
         let directory = format!("{}/{directory}", history.id());

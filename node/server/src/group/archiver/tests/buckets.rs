@@ -37,7 +37,7 @@ async fn a_restarted_cluster_gets_past_an_archive_of_which_it_can_read_nothing()
             cluster.store.state().cold.extend(keys);
             assert!(matches!(
                 cluster.restore(Target::Latest),
-                Err(RestoreError::ColdObject { .. })
+                Err(RestoreError::UnreadableObject { .. })
             ));
         } else {
             cluster.store.state().refused.extend(keys);
@@ -103,5 +103,15 @@ async fn a_damaged_last_segment_that_cannot_be_replaced_does_not_stop_the_archiv
         .damage(cluster.store.keys("/log/").await.last().unwrap())
         .await;
     wait(3 * CHECK_SECONDS).await;
+    cluster.assert_archived().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restore_avoids_a_base_that_the_store_refuses() {
+    let cluster = start().await;
+    wait(KEEP.as_secs()).await;
+    write_segments(&cluster, 2).await;
+    let second = cluster.store.keys(".snap").await.remove(1);
+    cluster.store.state().refused.insert(second);
     cluster.assert_archived().await;
 }

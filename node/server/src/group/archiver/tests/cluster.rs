@@ -347,16 +347,9 @@ impl Cluster {
             .bucket_of(&self.log, node)
             .with_recipients(settings.recipients.clone().unwrap_or_default());
         let destination = Destination::with_bucket(settings, choice, &bucket);
+        let backfill = self.processes[node].as_ref().and_then(|_| Backfill::at_start(&source));
         let (stop, stopping) = watch::channel(false);
-        let task = tokio::spawn(
-            Archiver::new(
-                source.clone(),
-                Arc::new(destination),
-                Backfill::at_start(&source),
-                stopping,
-            )
-            .run(),
-        );
+        let task = tokio::spawn(Archiver::new(source.clone(), Arc::new(destination), backfill, stopping).run());
         self.processes[node] = Some(Process {
             source,
             task,

@@ -1,6 +1,8 @@
 //! Planned operations leave every revision and every time restorable.
 
-use archive::{History, Target};
+use std::time::Duration;
+
+use archive::{History, RestoreError, Target};
 
 use super::super::mutant::{ACTIVE, ArchiverMutant};
 use super::super::source::timestamp;
@@ -68,10 +70,11 @@ async fn the_times_around_a_restart_or_a_transfer_of_an_idle_keyspace_can_be_res
 
 #[tokio::test(start_paused = true)]
 async fn the_changes_before_the_first_base_at_a_new_url_are_restored_with_the_previous_archive() {
-    for (mutant, has_snapshot) in [
-        (None, false),
-        (None, true),
-        (Some(ArchiverMutant::NothingBackfilled), false),
+    for (mutant, has_snapshot, restarts) in [
+        (None, false, false),
+        (None, true, false),
+        (None, false, true),
+        (Some(ArchiverMutant::NothingBackfilled), false, false),
     ] {
         ACTIVE.set(mutant);
         let mut cluster = start().await;
@@ -87,6 +90,12 @@ async fn the_changes_before_the_first_base_at_a_new_url_are_restored_with_the_pr
             cluster.transfer_after_snapshot();
         }
         cluster.store.state().is_down = false;
+        if restarts {
+            while cluster.status().last_base.is_none() {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+            cluster.restart_all();
+        }
         wait(30).await;
         cluster.assert_archived().await;
         let both = cluster
@@ -94,7 +103,11 @@ async fn the_changes_before_the_first_base_at_a_new_url_are_restored_with_the_pr
             .bucket()
             .clone()
             .with_previous(previous.bucket().clone());
-        for target in [Target::Revision(revision), Target::Time(time)] {
+        // A restart loses the times of the entries.
+        for target in [Target::Revision(revision)]
+            .into_iter()
+            .chain((!restarts).then_some(Target::Time(time)))
+        {
             let restored = restore(History::new(both.clone(), previous.id().clone()), target);
             assert_eq!(
                 restored.ok().map(|state| state.0.revision.0),
@@ -102,4 +115,28 @@ async fn the_changes_before_the_first_base_at_a_new_url_are_restored_with_the_pr
             );
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_previous_archive_with_another_history_is_not_restored() {
+    let original = start().await;
+    let mut copy = original.start_copy(0, "staging");
+    copy.store = original.store.another("s3://another");
+    copy.store.state().is_down = true;
+    copy.restart_all();
+    write_segments(&copy, 3).await;
+    let revision = copy.log().revision();
+    (0..9).for_each(|_| original.write());
+    copy.trim();
+    copy.store.state().is_down = false;
+    wait(30).await;
+    let both = copy
+        .history()
+        .bucket()
+        .clone()
+        .with_previous(original.store.reliable_bucket());
+    let both = History::new(both, copy.history().id().clone());
+    let refusal = restore(both.clone(), Target::Revision(revision - 1));
+    assert!(matches!(refusal, Err(RestoreError::UnrelatedPrevious)), "{refusal:?}");
+    assert_eq!(restore(both, Target::Latest).unwrap().0.revision.0, revision);
 }

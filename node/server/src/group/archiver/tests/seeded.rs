@@ -256,6 +256,9 @@ impl Simulation {
             cluster.store.state().loses_next_segment = random.below(2) == 0;
             cluster.store.state().is_down = true;
             cluster.write();
+            wait(3).await;
+            let (time, revision) = (timestamp(cluster.store.clock.now()), cluster.log().revision());
+            wait(3).await;
             match random.below(3) {
                 0 => cluster.restart_all(),
                 1 => cluster.fail_over(),
@@ -263,7 +266,11 @@ impl Simulation {
             }
             wait(random.below(2) * 60).await;
             cluster.store.state().is_down = false;
-            wait(RECOVERY_SECONDS).await;
+            wait(RECOVERY_SECONDS / 3).await;
+            if let Ok(state) = cluster.restore(Target::Time(time)) {
+                assert_eq!(state.0.revision.0, revision, "{time} is restored as another revision");
+            }
+            wait(RECOVERY_SECONDS / 3).await;
             let status = cluster.status();
             assert!(
                 status.error.is_none() && status.archived_revision == cluster.log().revision(),

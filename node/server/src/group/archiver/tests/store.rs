@@ -55,7 +55,7 @@ pub(super) struct StoreState {
     pub(super) is_slow: bool,
     /// The objects in cold storage.
     pub(super) cold: BTreeSet<Path>,
-    /// The objects whose encryption key is disabled.
+    /// The objects whose encryption key is disabled or, for JSON objects, whose data the server has lost.
     pub(super) refused: BTreeSet<Path>,
     pub(super) refuses_reads: bool,
     pub(super) requests: u64,
@@ -182,10 +182,10 @@ fn lost() -> object_store::Error {
     }
 }
 
-fn forbidden(code: &str) -> object_store::Error {
+fn error_response(status: u16, code: &str) -> object_store::Error {
     object_store::Error::Generic {
         store: "faulty",
-        source: format!("status code: 403 Forbidden: <Code>{code}</Code>").into(),
+        source: format!("status code: {status} Error: <Code>{code}</Code>").into(),
     }
 }
 
@@ -233,7 +233,7 @@ impl ObjectStore for FaultyStore {
         let (store, key) = (self.clone(), key.clone());
         self.serve(async move {
             if store.objects.head(&key).await.is_ok() && store.state().is_immutable {
-                return Err(forbidden("RetentionPolicyNotMet"));
+                return Err(error_response(403, "RetentionPolicyNotMet"));
             }
             let result = store.objects.put_opts(&key, payload, options).await?;
             let writer = store.writer.as_ref();
@@ -266,8 +266,13 @@ impl ObjectStore for FaultyStore {
             result.meta.last_modified = (UNIX_EPOCH + store.state().modified[&key]).into();
             let is_slow = match &*store.state() {
                 _ if is_head => false,
-                state if state.cold.contains(&key) => return Err(forbidden("InvalidObjectState")),
-                state if state.refuses_reads || state.refused.contains(&key) => return Err(forbidden("AccessDenied")),
+                state if state.cold.contains(&key) => return Err(error_response(403, "InvalidObjectState")),
+                state if state.refused.contains(&key) && key.extension() == Some("json") => {
+                    return Err(error_response(500, "InternalError"));
+                }
+                state if state.refuses_reads || state.refused.contains(&key) => {
+                    return Err(error_response(403, "AccessDenied"));
+                }
                 state => state.is_slow && !store.is_reliable && key.extension() == Some("seg"),
             };
             if is_slow { slow_down(result).await } else { Ok(result) }
@@ -286,7 +291,7 @@ impl ObjectStore for FaultyStore {
                     .get(&key)
                     .is_some_and(|at| *at + KEEP / 4 > store.clock.now());
                 if is_young && store.state().is_immutable {
-                    return Err(forbidden("RetentionPolicyNotMet"));
+                    return Err(error_response(403, "RetentionPolicyNotMet"));
                 }
                 if matches!(key.extension(), Some("snap" | "seg")) {
                     store.state().deleted.push((key.clone(), store.clock.now()));
