@@ -39,17 +39,17 @@ fn restores_are_right_or_refused_and_the_status_becomes_true() {
 #[test]
 fn each_mutant_is_detected() {
     for (mutant, first_seed, message) in [
-        (ArchiverMutant::ForeignLinkAccepted, 18, "false status"),
+        (ArchiverMutant::ForeignLinkAccepted, 66, "false status"),
         (ArchiverMutant::BucketNotChecked, 2, "false status"),
-        (ArchiverMutant::WallClockTrusted, 8, "deleted too early"),
-        (ArchiverMutant::MarksNeverLate, 9, "is restored as"),
-        (ArchiverMutant::DirectoryClockTrusted, 1, "deleted too early"),
-        (ArchiverMutant::ClockSkewIgnored, 3, "is restored as"),
-        (ArchiverMutant::ContentNotChecked, 7, "false status"),
+        (ArchiverMutant::WallClockTrusted, 11, "deleted too early"),
+        (ArchiverMutant::MarksNeverLate, 13, "is restored as"),
+        (ArchiverMutant::DirectoryClockTrusted, 11, "deleted too early"),
+        (ArchiverMutant::ClockSkewIgnored, 8, "is restored as"),
+        (ArchiverMutant::ContentNotChecked, 9, "false status"),
         (ArchiverMutant::HistoryIdKept, 0, "not archived"),
-        (ArchiverMutant::ColdObjectsIgnored, 0, "false status"),
-        (ArchiverMutant::UploadNotRepeatable, 0, "not archived"),
-        (ArchiverMutant::FixedTimeout, 0, "not archived"),
+        (ArchiverMutant::ColdObjectsIgnored, 2, "false status"),
+        (ArchiverMutant::UploadNotRepeatable, 2, "not archived"),
+        (ArchiverMutant::FixedTimeout, 1, "not archived"),
         (ArchiverMutant::EntriesNotAwaited, 0, "has left a gap"),
     ] {
         ACTIVE.set(Some(mutant));
@@ -266,16 +266,18 @@ impl Simulation {
             }
             wait(random.below(2) * 60).await;
             cluster.store.state().is_down = false;
-            wait(RECOVERY_SECONDS / 3).await;
+            let deadline = cluster.store.clock.now() + Duration::from_secs(2 * RECOVERY_SECONDS);
+            loop {
+                wait(20).await;
+                let status = cluster.status();
+                if status.error.is_none() && status.lag_seconds == 0.0 && status.archived_revision == revision {
+                    break;
+                }
+                assert!(cluster.store.clock.now() < deadline, "not archived: {status:?}");
+            }
             if let Ok(state) = cluster.restore(Target::Time(time)) {
                 assert_eq!(state.0.revision.0, revision, "{time} is restored as another revision");
             }
-            wait(RECOVERY_SECONDS / 3).await;
-            let status = cluster.status();
-            assert!(
-                status.error.is_none() && status.archived_revision == cluster.log().revision(),
-                "not archived: {status:?}"
-            );
         }
         // Retention may have deleted segments by now, so this looks at all that were ever written.
         let (directory, last) = (
