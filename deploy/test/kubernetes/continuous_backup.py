@@ -26,7 +26,11 @@ def start_s3_server(harness: Harness) -> None:
         "name": "s3", "image": S3_IMAGE, "command": S3_COMMAND, "workingDir": "/tmp", "readinessProbe": {"tcpSocket": {"port": 8333}},
         "env": [{"name": name, "value": value} for name, value in CREDENTIALS.items()], "volumeMounts": [{"name": "data", "mountPath": "/tmp"}],
     }
-    spec = {"nodeName": f"machine-{harness.machines}", "containers": [container], "volumes": [{"name": "data", "emptyDir": {}}]}
+    spec = {
+        "nodeName": f"machine-{harness.machines}", "containers": [container], "volumes": [{"name": "data", "emptyDir": {}}],
+        # SeaweedFS would take the Service's variable S3_PORT for its own option.
+        "enableServiceLinks": False,
+    }
     pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "s3", "labels": {"app": "s3"}}, "spec": spec}
     (harness.directory / "s3.json").write_text(json.dumps(pod))
     harness.shell("kubectl create -f s3.json; kubectl expose pod s3 --port 8333; kubectl wait pod s3 --for condition=Ready --timeout 3m")

@@ -15,7 +15,7 @@ use super::store::{DIRECTORY_URL, FaultyStore, URL};
 use super::{KEEP, MONTH_SECONDS, wait};
 
 /// Seeds in which a damaged segment, and a damaged base, are older than the first intact base.
-const RARE_CASES: [u64; 2] = [24, 67];
+const RARE_CASES: [u64; 2] = [15, 19];
 const STEPS: usize = 120;
 /// The longest time that the store delays a request, the archiver's retries, and then one listing of an idle archive.
 const RECOVERY_SECONDS: u64 = 100 + KEEP.as_secs();
@@ -44,7 +44,7 @@ fn each_mutant_is_detected() {
         (ArchiverMutant::WallClockTrusted, 11, "deleted too early"),
         (ArchiverMutant::MarksNeverLate, 13, "is restored as"),
         (ArchiverMutant::DirectoryClockTrusted, 11, "deleted too early"),
-        (ArchiverMutant::ClockSkewIgnored, 8, "is restored as"),
+        (ArchiverMutant::ClockSkewIgnored, 12, "is restored as"),
         (ArchiverMutant::ContentNotChecked, 9, "false status"),
         (ArchiverMutant::HistoryIdKept, 0, "not archived"),
         (ArchiverMutant::ColdObjectsIgnored, 2, "false status"),
