@@ -166,7 +166,7 @@ async fn a_slow_listing_only_delays_a_new_leader() {
     let mut cluster = start().await;
     cluster.store.state().listing_delay = Duration::from_secs(10);
     cluster.restart_all();
-    write_segments(&cluster, 45).await;
+    write_segments(&cluster, 60).await;
     cluster.store.state().listing_delay = Duration::ZERO;
     cluster.assert_archived().await;
 }
