@@ -46,6 +46,13 @@ async fn check_cli_decides_in_mixed_version_cluster(cluster: &mut Cluster) {
     cluster.members[4].stop();
     let endpoint = format!("--endpoints=127.0.0.1:{}", cluster.members[3].http);
     run_until(cluster, &["status", "--keyspace=orders", &endpoint], "down: n5").await;
+    // The command can notice that before the node does.
+    let has_noticed = async || {
+        let page = cluster.members[3].get("/keyspaces/orders/v1/status").await?;
+        let status: status::NodeStatus = serde_json::from_str(&page).ok()?;
+        (status.votes(4) && !status.votes(5)).then_some(())
+    };
+    cluster.until("n4 votes, and has lost n5", has_noticed).await;
     let said = stderr_text(&drain(&cluster.members[3], "3s")());
     assert!(
         said.contains("without a maintenance permit: orders has no quorum of phase 1 without it while n5"),

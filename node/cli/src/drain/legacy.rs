@@ -2,8 +2,8 @@
 //! permit fail.
 //!
 //! In both cases, no permit can be recorded in the log, so the command applies the rules for permits (V2, V3)
-//! itself. It considers a member available if the member is ready and the keyspace's leader is in contact with it. If a
-//! leader's status is unavailable, the draining node's own connections are used instead.
+//! itself. It considers a member available if the member is ready, and both the keyspace's leader and the draining
+//! node are in contact with it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -52,9 +52,9 @@ pub(super) fn decide(departure: &DrainingNode<'_>, own: NodeStatus, kind: Permit
             format!("/keyspaces/{log}")
         };
         let own = departure.status(&pages)?;
-        let view = leader_status(&live, &own, &pages).unwrap_or(own);
-        let members = view.members.iter().map(|member| member.node);
-        let heard = members.filter(|node| view.votes(*node) && !away.contains(node));
+        let leader = leader_status(&live, &own, &pages);
+        let view = leader.as_ref().unwrap_or(&own);
+        let heard = voting_members(&own, view).filter(|node| !away.contains(node));
         availabilities.push(LogAvailability {
             log: log.to_owned(),
             configurations: view.active_configurations(),
@@ -67,9 +67,54 @@ pub(super) fn decide(departure: &DrainingNode<'_>, own: NodeStatus, kind: Permit
     })
 }
 
+/// Returns the members that vote. Either status may be outdated, so the one that makes the draining node more necessary
+/// counts: a node that does not vote may always stop (V2).
+fn voting_members(own: &NodeStatus, leader: &NodeStatus) -> impl Iterator<Item = u64> {
+    let members = leader.members.iter().map(|member| member.node);
+    members.filter(|node| {
+        if *node == own.node {
+            own.votes(*node) || leader.votes(*node)
+        } else {
+            leader.votes(*node) && (own.votes(*node) || own.member(*node).is_none())
+        }
+    })
+}
+
 /// Returns the status of the draining node's leader in one keyspace. `pages` is the URL prefix of that keyspace.
 fn leader_status(live: &ClusterStatus, own: &NodeStatus, pages: &str) -> Option<NodeStatus> {
     let mut others = live.nodes[1..].iter();
     let (endpoint, _) = others.find(|(_, other)| Some(other.node) == own.leader)?;
     serde_json::from_str(&get(endpoint, &format!("{pages}/v1/status"), PEER_TIMEOUT).ok()?).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use status::MemberStatus;
+
+    use super::*;
+
+    fn status(node: u64, disconnected: u64) -> NodeStatus {
+        let member = |node| MemberStatus {
+            node,
+            connected: node != disconnected,
+            ..MemberStatus::default()
+        };
+        let mut status = NodeStatus {
+            node,
+            members: (1..=3).map(member).collect(),
+            ..NodeStatus::default()
+        };
+        status.disk.enough = true;
+        status
+    }
+
+    #[test]
+    fn an_outdated_status_does_not_let_a_needed_node_stop() {
+        for (own, leader) in [(3, 0), (0, 3), (3, 2)] {
+            assert_eq!(
+                Vec::from_iter(voting_members(&status(2, own), &status(1, leader))),
+                [1, 2]
+            );
+        }
+    }
 }
