@@ -211,7 +211,10 @@ impl Api {
                     admit(&assessed).map_err(|refusal| refusal_error(&refusal, kind, &self.status()))?;
                     self.check_auth_unchanged()?;
                     let deadline = give_up_at.saturating_duration_since(Instant::now());
-                    requests.reconfigure(next.clone(), RiskWaivers::NONE, deadline).await
+                    assessed
+                        .lock
+                        .hold_during(requests.reconfigure(next.clone(), RiskWaivers::NONE, deadline))
+                        .await
                 }
                 Err(failure) => Err(failure),
             };

@@ -9,13 +9,10 @@ use control::assessment::{Assessment, AssessmentReport, Change, Reconfiguration,
 use paxos::RejectionReason;
 use quorum::Configuration;
 
-use super::{RequestError, RequestHandle};
+use super::{ChangeLock, RequestError, RequestHandle};
 
 /// The result of [`ChangeAssessor::assess`].
 pub type AssessmentFuture<'a> = Pin<Box<dyn Future<Output = Result<Assessment, RequestError>> + Send + 'a>>;
-
-/// Keeps conflicting changes waiting until it is dropped.
-pub type ChangeLock = Box<dyn Send + Sync>;
 
 /// The result of [`ChangeAssessor::lock`].
 pub type LockFuture<'a> = Pin<Box<dyn Future<Output = Result<ChangeLock, RequestError>> + Send + 'a>>;
@@ -42,7 +39,8 @@ pub(super) struct AssessorLink {
 pub struct AssessedChange {
     log: String,
     assessment: Assessment,
-    _lock: ChangeLock,
+    /// The lock under which the change must be proposed.
+    pub lock: ChangeLock,
 }
 
 impl RequestHandle {
@@ -103,11 +101,7 @@ impl RequestHandle {
             unreachable: BTreeSet::new(),
         });
         let assessment = assessor.assess(change).await?;
-        Ok(AssessedChange {
-            log,
-            assessment,
-            _lock: lock,
-        })
+        Ok(AssessedChange { log, assessment, lock })
     }
 }
 

@@ -21,6 +21,7 @@
 mod advice;
 mod assessor;
 mod change_filter;
+mod change_lock;
 mod error;
 mod readiness;
 mod request;
@@ -38,8 +39,9 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::{Instant, timeout_at};
 
 use assessor::AssessorLink;
-pub use assessor::{AssessedChange, AssessmentFuture, ChangeAssessor, ChangeLock, LockFuture};
+pub use assessor::{AssessedChange, AssessmentFuture, ChangeAssessor, LockFuture};
 pub use change_filter::ChangeFilter;
+pub use change_lock::ChangeLock;
 pub use error::RequestError;
 pub(crate) use readiness::decode_vote_check;
 use request::{CoreRequest, LeaderQuery, ProposeRequest, ReadBarrier, ReconfigureRequest};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use control::assessment::{Assessment, Change, Reconfiguration, assess, may_affect};
 use control::view::{ClusterView, DEFAULT_KEYSPACE, LogView};
-use engine::requests::{AssessmentFuture, ChangeAssessor, ChangeLock, LockFuture, RequestError};
+use engine::requests::{AssessmentFuture, ChangeAssessor, LockFuture, RequestError};
 use paxos::{ChangeRejection, RejectionReason};
 use quorum::{Configuration, Member, NodeId};
 use tokio::task::spawn_blocking;
@@ -28,7 +28,7 @@ impl ChangeAssessor for ClusterAssessor {
     }
 
     fn lock(&self, log: String) -> LockFuture<'_> {
-        Box::pin(async move { Ok(Box::new(change_lock::acquire(&self.0, &log).await?) as ChangeLock) })
+        Box::pin(async move { change_lock::acquire(&self.0, &log).await })
     }
 
     fn assess(&self, change: Change) -> AssessmentFuture<'_> {

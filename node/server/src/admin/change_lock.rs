@@ -7,12 +7,11 @@ use std::time::Duration;
 
 use control::change_lock::{Announcement, LockDecision};
 use control::view::{ClusterView, DEFAULT_KEYSPACE};
-use engine::requests::RequestError;
+use engine::requests::{ChangeLock, RequestError};
 use quorum::{Member, NodeId};
 use tokio::time::{Instant, sleep, timeout_at};
 use tracing::{info, warn};
 
-use crate::announcements::AnnouncementGuard;
 use crate::calls::{CallRequest, CallResponse};
 use crate::cluster_logs::{ClusterLogs, LEADER_TIMEOUT};
 
@@ -28,7 +27,7 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Waits until no other change conflicts with one of the keyspace `log`.
-pub(crate) async fn acquire(logs: &ClusterLogs, log: &str) -> Result<AnnouncementGuard, RequestError> {
+pub(crate) async fn acquire(logs: &ClusterLogs, log: &str) -> Result<ChangeLock, RequestError> {
     let own = Announcement::new(log, RandomState::new().hash_one(logs.me));
     let (deadline, mut kept) = (Instant::now() + LOCK_TIMEOUT, None);
     while Instant::now() < deadline {
@@ -36,7 +35,7 @@ pub(crate) async fn acquire(logs: &ClusterLogs, log: &str) -> Result<Announcemen
         match own.decide(&collect(logs).await) {
             LockDecision::Proceed => {
                 info!(keyspace = log, "change lock acquired");
-                return Ok(guard);
+                return Ok(ChangeLock::new(guard));
             }
             LockDecision::Wait => kept = Some(guard),
             LockDecision::Yield => drop(guard),
@@ -47,7 +46,7 @@ pub(crate) async fn acquire(logs: &ClusterLogs, log: &str) -> Result<Announcemen
 }
 
 /// Locks `default` for an automatic change that was assessed with `view`. Fails if the permits have changed since then.
-pub(crate) async fn acquire_for(logs: &ClusterLogs, view: &ClusterView) -> Result<AnnouncementGuard, RequestError> {
+pub(crate) async fn acquire_for(logs: &ClusterLogs, view: &ClusterView) -> Result<ChangeLock, RequestError> {
     let guard = acquire(logs, DEFAULT_KEYSPACE).await?;
     logs.default.read_barrier(LEADER_TIMEOUT).await?;
     let is_current = logs

@@ -167,7 +167,10 @@ async fn assess_and_change(state: &AdminState, request: ChangeRequest) -> Change
             again: refusal.is_temporary(),
         };
     }
-    let outcome = make_change(state, next, &accepted, request.end_goal).await;
+    let outcome = assessed
+        .lock
+        .hold_during(make_change(state, next, &accepted, request.end_goal))
+        .await;
     to_response(outcome, &requests.status())
 }
 

@@ -58,7 +58,7 @@ impl RevocationAdmin {
     pub(crate) async fn execute(&self, request: RevocationRequest) -> Result<(), RevocationRequestError> {
         let default = &self.logs.default;
         // Neither the members nor the revocations may change between the check and the proposal.
-        let _lock = change_lock::acquire(&self.logs, DEFAULT_KEYSPACE).await?;
+        let lock = change_lock::acquire(&self.logs, DEFAULT_KEYSPACE).await?;
         default.read_barrier(LEADER_TIMEOUT).await?;
         let records = self.logs.state.access().ok_or(RequestError::StateIncomplete)?;
         let Some(command) = plan(request, &records, unix_time().as_secs().cast_signed()) else {
@@ -80,7 +80,9 @@ impl RevocationAdmin {
             };
             check_revocation(&view, &revocation)?;
         }
-        let applied = default.propose(command.encode(), COMMIT_TIMEOUT).await?;
+        let applied = lock
+            .hold_during(default.propose(command.encode(), COMMIT_TIMEOUT))
+            .await?;
         let took_effect = applied.result.is_ok_and(|reply| AccessCommand::took_effect(&reply));
         if !took_effect && matches!(command, AccessCommand::RevokeNode { .. }) {
             return Err(RevocationRequestError::TooMany);

@@ -193,7 +193,11 @@ impl MaintenanceManager {
                     lock = Some(acquired.map_err(|_timeout| PermitError::Contended)?);
                 }
                 PermitDecision::Grant(change) => {
-                    if !self.propose(change).await? {
+                    let is_granted = match &lock {
+                        Some(lock) => lock.hold_during(self.propose(change)).await?,
+                        None => self.propose(change).await?,
+                    };
+                    if !is_granted {
                         continue;
                     }
                     match kind {

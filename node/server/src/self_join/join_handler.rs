@@ -150,8 +150,8 @@ impl JoinHandler {
             return Err(JoinRequestError::HostNameTaken(reason));
         }
         let introduced = next.proposal().clone();
-        let _lock = crate::admin::change_lock::acquire_for(&self.logs, &view).await?;
-        let change = self.logs.default.reconfigure(next, RiskWaivers::NONE, CHANGE_TIMEOUT);
+        let lock = crate::admin::change_lock::acquire_for(&self.logs, &view).await?;
+        let change = lock.hold_during(self.logs.default.reconfigure(next, RiskWaivers::NONE, CHANGE_TIMEOUT));
         let epoch = record_change(event.reason("self-join with an empty disk"), change)
             .await?
             .epoch;

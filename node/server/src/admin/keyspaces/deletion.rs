@@ -40,7 +40,7 @@ enum SealOutcome {
 impl KeyspaceAdmin {
     /// Deletes a keyspace. Returns a warning if its log could not be sealed.
     pub(super) async fn delete(&self, name: &str, accept: &[DeletionRisk]) -> Result<Option<String>, KeyspaceError> {
-        let _lock = self.lock_changes(name).await?;
+        let lock = self.lock_changes(name).await?;
         let known = self.read_catalogue().await?;
         let row = catalogue_entry(&known, name)?;
         if row.deleted.is_some() {
@@ -64,8 +64,8 @@ impl KeyspaceAdmin {
         };
         let (number, at) = (row.number, unix_time().as_secs());
         let command = DeletionCommand::Delete { number, at, revision };
-        let entered = self
-            .propose_deletion(command, KeyspaceChange::Delete { number, at })
+        let entered = lock
+            .hold_during(self.propose_deletion(command, KeyspaceChange::Delete { number, at }))
             .await;
         entered.map_err(|refused| KeyspaceError {
             reason: format!(

@@ -54,7 +54,7 @@ impl KeyspaceAdmin {
             log: name.to_owned(),
             goal: goal.clone(),
         };
-        let _lock = self.lock_changes(name).await?;
+        let lock = self.lock_changes(name).await?;
         let assessment = log.assess(change).await.map_err(KeyspaceError::temporary)?;
         assessment.admit(&[]).map_err(KeyspaceError::permanent)?;
         if dry_run {
@@ -62,9 +62,10 @@ impl KeyspaceAdmin {
         }
         // The home is set first, so that a new goal is never derived for the old home.
         if let Some(region) = goal.home {
-            self.write(name, &log, KeyspaceChange::Home { region }).await?;
+            lock.hold_during(self.write(name, &log, KeyspaceChange::Home { region }))
+                .await?;
         }
-        self.write_payload(name, &log, GoalCommand::Set { survive, adapt }.encode())
+        lock.hold_during(self.write_payload(name, &log, GoalCommand::Set { survive, adapt }.encode()))
             .await
     }
 

@@ -27,11 +27,14 @@ impl KeyspaceAdmin {
         for_restore: bool,
         placement: Option<InitialPlacement>,
     ) -> Result<(), KeyspaceError> {
-        let _lock = self.lock_changes(&name).await?;
+        let lock = self.lock_changes(&name).await?;
         match self.plan_creation(name, home, proposal, for_restore, placement).await? {
-            Some((keyspace, None)) => self.update_catalogue(KeyspaceChange::Create(keyspace)).await,
-            Some((keyspace, Some(rule))) => self
-                .change_placement(&PlacementCommand::Create { keyspace, rule })
+            Some((keyspace, None)) => {
+                lock.hold_during(self.update_catalogue(KeyspaceChange::Create(keyspace)))
+                    .await
+            }
+            Some((keyspace, Some(rule))) => lock
+                .hold_during(self.change_placement(&PlacementCommand::Create { keyspace, rule }))
                 .await
                 .map(drop),
             None => Ok(()),

@@ -37,7 +37,7 @@ impl KeyspaceAdmin {
                  Keep regional data in another keyspace: synod keyspace create NAME --home REGION --regions REGIONS",
             ));
         }
-        let _lock = self.lock_changes(name).await?;
+        let lock = self.lock_changes(name).await?;
         let known = self.read_catalogue().await?;
         let row = catalogue_entry(&known, name)?;
         let log = self.log_named(name)?;
@@ -85,7 +85,9 @@ impl KeyspaceAdmin {
         let mut version = row.placement.as_ref().map_or(0, |placed| placed.version);
         if !request.dry_run && !is_in_place(row, &rule) {
             let number = row.number;
-            let placed = self.change_placement(&PlacementCommand::Place { number, rule }).await?;
+            let placed = lock
+                .hold_during(self.change_placement(&PlacementCommand::Place { number, rule }))
+                .await?;
             version = placed
                 .and_then(|row| row.placement)
                 .map_or(version, |placed| placed.version);
