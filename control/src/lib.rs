@@ -12,6 +12,7 @@
 //! | [`comparison`] | whether the replicas of a log are equal, and which one is repaired |
 //! | [`controller`] | how a leader moves its log to the right members and quorum system |
 //! | [`leadership`] | how reluctant a node is to lead, and when a leader gives way |
+//! | [`full_disks`] | when members vote on their disk reserves, and when puts are rejected |
 //! | [`permits`] | when a node may stop, and which keyspaces stop with it |
 //! | [`join`] | whether an empty disk is admitted, and whether a new member becomes a voter |
 //! | [`node_access`] | which calls a node may make, and whether its certificates may be revoked |
@@ -31,6 +32,7 @@ pub mod auth_version;
 pub mod change_lock;
 pub mod comparison;
 pub mod controller;
+pub mod full_disks;
 pub mod join;
 pub mod leadership;
 pub mod links;

@@ -69,6 +69,10 @@ paxos::mutants! {
     CatalogueBarrierSkipped = "catalogue-barrier-skipped", "M9";
     /// A change that deposes the leader is admitted although no successor can be elected.
     ElectionUnassessed = "election-unassessed", "M10";
+    /// A leader changes the members of its log without regard to failed links.
+    StepIgnoresLinks = "step-ignores-links", "M10";
+    /// Puts are admitted under a leader that writes them to its disk reserve.
+    FullLeaderTakesPuts = "full-leader-takes-puts", "M11";
     /// A leader does not check its change again after the vote check.
     LatePermitIgnored = "late-permit-ignored", "V6";
     /// Conflicting changes of two administrators proceed at the same time.

@@ -7,7 +7,7 @@ use quorum::resilience::FailureDomain;
 use quorum::{ChangeObstacle, Configuration, Member, NodeId, Phase, Voters};
 use storage::machine::Keyspace;
 
-use super::readiness::{MemberVotes, find_step_problem, is_new};
+use super::readiness::{MemberVotes, is_new};
 use super::{FollowError, MissingQuorum, Subject};
 use crate::mutant::{ControlMutant, mutated};
 use crate::system_chooser::SystemChooser;
@@ -120,7 +120,9 @@ impl<'a> Transition<'a> {
                 voting: &voting,
                 in_maintenance: &BTreeSet::new(),
             };
-            if find_step_problem(present, next, &votes, started, &[]).is_some() {
+            if votes.find_missing_quorum(present, next, started).is_some()
+                || votes.find_unready(present, next).is_some()
+            {
                 return false;
             }
             voting.extend(started.iter().filter(|node| is_new(present, next, **node)));

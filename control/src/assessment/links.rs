@@ -27,6 +27,7 @@ impl Subject<'_> {
                 lost.insert(node);
                 find_separation(before, &paths, &voters, &lost)
             })
+            .map(Problem::LinkDown)
     }
 
     /// Checks whether failed links would stop the log under `after`, at once or with one more failure.
@@ -48,7 +49,7 @@ impl Subject<'_> {
                 && survives(&Reachability::default(), &voters)
                 && !survives(&paths, &voters)
         };
-        separation.or_else(|| {
+        separation.map(Problem::LinkDown).or_else(|| {
             let domain = FailureDomain::ALL.into_iter().find(is_newly_fatal)?;
             Some(Problem::Weakened(AddedRisk {
                 description: format!(
@@ -77,13 +78,13 @@ impl Subject<'_> {
     }
 }
 
-/// Checks whether failed links would stop a log after a change, at once or when the nodes in maintenance stop.
-pub(super) fn find_separation_by(
+/// Names a failed link that would stop a log after a change, at once or when the nodes in maintenance stop.
+pub(crate) fn find_separation_by(
     links: &[FailedLink],
     [before, after]: [&Configuration; 2],
     votes: impl Fn(NodeId) -> bool + Copy,
     in_maintenance: &BTreeSet<NodeId>,
-) -> Option<Problem> {
+) -> Option<[String; 2]> {
     if links.is_empty() {
         return None;
     }
@@ -117,7 +118,7 @@ fn find_separation(
     paths: &Reachability,
     voters: &Voters,
     lost: &BTreeSet<NodeId>,
-) -> Option<Problem> {
+) -> Option<[String; 2]> {
     if paths.capability(voters, lost) >= before.min(Reachability::default().capability(voters, lost)) {
         return None;
     }
@@ -125,5 +126,5 @@ fn find_separation(
         let member = voters.iter().filter_map(|(known, _)| known.member(node)).last();
         member.map_or_else(|| format!("node {node}"), |member| member.name.clone())
     };
-    Some(Problem::LinkDown(paths.separated(lost).first()?.map(name)))
+    Some(paths.separated(lost).first()?.map(name))
 }

@@ -10,9 +10,7 @@ use std::slice;
 
 use quorum::{Configuration, Member, NodeId, Phase, Voters};
 
-use super::links::find_separation_by;
 use super::{Assessment, MissingQuorum, Problem};
-use crate::links::FailedLink;
 use crate::mutant::{ControlMutant, mutated};
 
 /// The result of a leader's vote check, and the nodes that may stop at any moment.
@@ -25,9 +23,30 @@ pub(crate) struct MemberVotes<'a> {
 
 impl MemberVotes<'_> {
     /// Returns a member that the change from `present` to `next` needs, and that is not ready.
-    pub(super) fn find_unready(&self, present: &Configuration, next: &Configuration) -> Option<NodeId> {
+    pub(crate) fn find_unready(&self, present: &Configuration, next: &Configuration) -> Option<NodeId> {
         self.find_late(present, next)
             .or_else(|| self.find_needed(present, next))
+    }
+
+    /// V7: returns a quorum of `next` that the members cannot form now. An automatic change needs both.
+    ///
+    /// A new disk starts in a keyspace only after the change. It counts if its node is in `started`, which has the
+    /// nodes that vote in `default` with their current disks.
+    pub(crate) fn find_missing_quorum(
+        &self,
+        present: &Configuration,
+        next: &Configuration,
+        started: &BTreeSet<NodeId>,
+    ) -> Option<MissingQuorum> {
+        let votes = |node| {
+            if is_new(present, next, node) {
+                started
+            } else {
+                self.voting
+            }
+            .contains(&node)
+        };
+        MissingQuorum::of(&Voters::new(slice::from_ref(next), votes))
     }
 
     fn is_available(&self, node: NodeId) -> bool {
@@ -76,36 +95,6 @@ impl MemberVotes<'_> {
         let mut known = voters(next).filter_map(|member| present.member(member.node));
         known.find(is_late).map(|member| member.node)
     }
-}
-
-/// V7: assesses a change that a log's leader makes by itself. The members that vote now must form both quorums of
-/// `next`, over the links that work. This reads no other log, so it works while `default` has no quorum.
-///
-/// A new disk starts in a keyspace only after the change. It counts for elections if its node is in `started`, which
-/// has the nodes that vote in `default` with their current disks.
-pub(crate) fn find_step_problem(
-    present: &Configuration,
-    next: &Configuration,
-    members: &MemberVotes<'_>,
-    started: &BTreeSet<NodeId>,
-    failed_links: &[FailedLink],
-) -> Option<Problem> {
-    let MemberVotes {
-        voting, in_maintenance, ..
-    } = *members;
-    let votes = |node| if is_new(present, next, node) { started } else { voting }.contains(&node);
-    let missing = MissingQuorum::of(&Voters::new(slice::from_ref(next), votes));
-    missing
-        .map(Problem::Unavailable)
-        .or_else(|| members.find_unready(present, next).map(Problem::MemberNotReady))
-        .or_else(|| {
-            find_separation_by(
-                failed_links,
-                [present, next],
-                |node| voting.contains(&node) || present.member(node).is_none(),
-                in_maintenance,
-            )
-        })
 }
 
 /// V6: assesses a new keyspace. The permits that exist have promised nothing about it, so it must not need their nodes.

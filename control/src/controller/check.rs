@@ -1,12 +1,15 @@
-//! V7, G2: assesses a controller's change against the result of its vote check.
+//! V7, G2: assesses a controller's change against the result of its vote check. This reads no other log, so it works
+//! while `default` has no quorum.
 
 use std::collections::BTreeSet;
 
 use quorum::NodeId;
 
 use super::{Blocker, LeaderView, MemberSource, Purpose, Reconfiguration};
-use crate::assessment::{MemberVotes, Problem, find_step_problem};
+use crate::assessment::{MemberVotes, find_separation_by};
+use crate::mutant::{ControlMutant, mutated};
 
+/// The members that vote now must form both quorums of the new configuration, over the links that work.
 pub(super) fn check_change(
     view: &LeaderView,
     change: &Reconfiguration,
@@ -20,31 +23,31 @@ pub(super) fn check_change(
         MemberSource::Catalogue(catalogue) => &catalogue.cluster_voting,
         MemberSource::Administrator | MemberSource::Unknown => &BTreeSet::new(),
     };
+    let (present, next) = (view.present, &change.next);
     let votes = MemberVotes {
         leader: Some(view.node),
         voting: &voting,
         in_maintenance: &view.in_maintenance,
     };
-    let Some(problem) = find_step_problem(view.present, &change.next, &votes, started, &view.failed_links) else {
-        return Ok(());
-    };
-    Err(match &problem {
-        Problem::MemberNotReady(node) => Blocker::MembersNotReady { nodes: vec![*node] },
-        Problem::Unavailable(missing) => {
-            let members = change.next.members().iter();
-            let members = members.filter(|member| missing.unavailable.contains(&member.name));
-            let nodes: Vec<NodeId> = members.map(|member| member.node).collect();
-            // Waiting for learners is a normal part of a move.
-            let is_learner = |node: &NodeId| view.present.member(*node).is_some_and(|member| !member.role.votes());
-            if nodes.iter().all(is_learner) {
-                Blocker::MembersNotReady { nodes }
-            } else {
-                Blocker::NoQuorum { unavailable: nodes }
-            }
-        }
-        Problem::LinkDown(between) => Blocker::LinkDown {
-            between: between.clone(),
-        },
-        other => unreachable!("a step cannot have the problem {other:?}"),
-    })
+    if let Some(missing) = votes.find_missing_quorum(present, next, started) {
+        let members = next
+            .members()
+            .iter()
+            .filter(|member| missing.unavailable.contains(&member.name));
+        let nodes: Vec<NodeId> = members.map(|member| member.node).collect();
+        // Waiting for learners is a normal part of a move.
+        let is_learner = |node: &NodeId| present.member(*node).is_some_and(|member| !member.role.votes());
+        return Err(if nodes.iter().all(is_learner) {
+            Blocker::MembersNotReady { nodes }
+        } else {
+            Blocker::NoQuorum { unavailable: nodes }
+        });
+    }
+    if let Some(node) = votes.find_unready(present, next) {
+        return Err(Blocker::MembersNotReady { nodes: vec![node] });
+    }
+    let will_vote = |node| voting.contains(&node) || present.member(node).is_none();
+    find_separation_by(&view.failed_links, [present, next], will_vote, &view.in_maintenance)
+        .filter(|_| !mutated(ControlMutant::StepIgnoresLinks))
+        .map_or(Ok(()), |between| Err(Blocker::LinkDown { between }))
 }

@@ -210,6 +210,7 @@ impl LogController {
     fn take_outcome(&mut self, now: Duration, view: &LeaderView) -> Option<Attempt> {
         let outcome = self.attempt.as_mut()?.outcome.take()?;
         let attempt = self.attempt.take()?;
+        let reconfigures_next = matches!(attempt.remaining.last(), Some(Action::Reconfigure(_)));
         let result = match (outcome, &attempt.procedure.change) {
             (Outcome::Done, Some(change)) if attempt.remaining.is_empty() => {
                 self.on_chosen(change, &attempt.system, view);
@@ -219,15 +220,13 @@ impl LogController {
             // Another change has come first.
             (_, Some(change)) if change.next.epoch() <= view.present.epoch() => return None,
             (Outcome::Voters(voting), Some(change)) => check::check_change(view, change, &voting),
-            // The configuration comes next, and a permit may have been granted since the vote check.
-            (Outcome::Done, Some(change))
-                if attempt.remaining.len() == 1 && !mutated(ControlMutant::LatePermitIgnored) =>
-            {
+            // A permit may have been granted since the vote check.
+            (Outcome::Done, Some(change)) if reconfigures_next && !mutated(ControlMutant::LatePermitIgnored) => {
                 check::check_change(view, change, &view.voting)
             }
             (Outcome::Done | Outcome::Voters(_), _) => Ok(()),
             (Outcome::NotReady, change) => Err(lagging_members(view, change.as_ref())),
-            (Outcome::Failed(cause), _) if attempt.procedure.task == Task::Members && attempt.remaining.len() == 1 => {
+            (Outcome::Failed(cause), _) if attempt.procedure.task == Task::Members && reconfigures_next => {
                 Err(Blocker::CatalogueUnavailable { cause })
             }
             (Outcome::Failed(cause), _) => Err(Blocker::RequestFailed { cause }),

@@ -1,10 +1,11 @@
 //! The disk space and the quota that a log has left, according to its status.
 
 use base::space::ByteSize;
-use quorum::{Member, Phase};
+use control::full_disks::FullDisks;
+use quorum::NodeId;
 use serde::{Deserialize, Serialize};
 
-use crate::{Abstention, NodeStatus, short_of_votes};
+use crate::{Abstention, NodeStatus};
 
 /// The disk space that each member must have for a new keyspace. An empty keyspace takes much less, but its journal
 /// grows by several mebibytes before it is first trimmed.
@@ -89,33 +90,37 @@ impl LogCapacity {
     }
 }
 
-/// Returns whether commits use the reserve of a full disk: a commit quorum needs such a member, or one is the leader
-/// because its election needed them. All nodes then reject requests that add data.
+/// See [`FullDisks::commits_on_reserve`].
 #[must_use]
 pub fn commits_on_reserve(status: &NodeStatus) -> bool {
-    let is_full = |node| status.abstention(node) == Some(Abstention::DiskFull);
-    needs_full_disks(status, Phase::Two) || (needs_full_disks(status, Phase::One) && status.leader.is_some_and(is_full))
+    full_disks(status).is_some_and(|disks| disks.commits_on_reserve())
 }
 
-/// Returns whether members with full disks must vote on their reserve. Those that only an election needs stop as soon
-/// as a node with free space leads.
+/// See [`FullDisks::needs_reserve`].
 #[must_use]
 pub fn needs_reserve(status: &NodeStatus) -> bool {
-    commits_on_reserve(status) || (status.leader.is_none() && needs_full_disks(status, Phase::One))
+    full_disks(status).is_some_and(|disks| disks.needs_reserve())
 }
 
-/// Returns whether the log can form a quorum of `phase` only by including members whose disks are full.
-fn needs_full_disks(status: &NodeStatus, phase: Phase) -> bool {
+/// Returns `None` if no disk is full. That case must be cheap, because every put asks.
+fn full_disks(status: &NodeStatus) -> Option<FullDisks> {
     if status.disk.enough && !status.abstaining.values().any(|reason| *reason == Abstention::DiskFull) {
-        return false;
+        return None;
     }
-    let reason = |member: &Member| status.abstention(member.node.0);
-    let is_full = |member: &Member| reason(member) == Some(Abstention::DiskFull);
-    // Count a node that has just started as available: it votes as soon as a peer has confirmed that its disk is not
-    // outdated.
-    let answers = |member: &Member| {
-        status.votes(member.node.0) || is_full(member) || reason(member) == Some(Abstention::Untrusted)
+    let configurations = status.active_configurations();
+    let nodes = || {
+        configurations
+            .iter()
+            .flat_map(|known| known.members())
+            .map(|member| member.node)
     };
-    let mut configurations = status.active_configurations().into_iter();
-    configurations.any(|configuration| short_of_votes(&configuration, phase, answers, is_full))
+    let abstains = |node: &NodeId, reason| status.abstention(node.0) == Some(reason);
+    // A node that has just started votes as soon as a peer has confirmed that its disk is not outdated.
+    let votes = |node: &NodeId| status.votes(node.0) || abstains(node, Abstention::Untrusted);
+    Some(FullDisks {
+        leader: status.leader.map(NodeId),
+        voting: nodes().filter(votes).collect(),
+        full: nodes().filter(|node| abstains(node, Abstention::DiskFull)).collect(),
+        configurations,
+    })
 }

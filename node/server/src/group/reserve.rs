@@ -1,9 +1,5 @@
 //! Reports the free disk space to the core. If the log would otherwise have no quorum, lets the node keep voting by
-//! using its disk reserve.
-//!
-//! Deleting keys or a keyspace is a write. If every node with a full disk stopped voting, a cluster whose disks are all
-//! full could never free space. So a node that is needed for a quorum keeps voting until half of its reserve is used.
-//! Its alarm stays raised, and all nodes reject requests that add data.
+//! using up to half of its disk reserve, as [`control::full_disks`] decides. Its alarm stays raised.
 
 use std::time::Duration;
 

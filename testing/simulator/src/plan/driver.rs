@@ -34,6 +34,10 @@ pub(crate) struct DriverPlan {
     pub(crate) has_two_administrators: bool,
     /// Whether the run ends with faults that are never healed.
     pub(crate) has_lasting_faults: bool,
+    /// Whether those are full disks that a quorum may need, in a run without keyspaces.
+    pub(crate) fills_any_disks: bool,
+    /// Whether those are failed links, in a run with keyspaces.
+    pub(crate) fails_links: bool,
 }
 
 impl DriverPlan {
@@ -49,12 +53,14 @@ impl DriverPlan {
             failing_source: random.chance(200).then(|| NodeIndex(random.below(3) as u8)),
             has_two_administrators: random.chance(300),
             has_lasting_faults: random.chance(400),
+            fills_any_disks: random.chance(300),
+            fails_links: random.chance(400),
         }
     }
 
     /// Returns whether a mutant shows only in runs that have a drawn plan.
     pub(super) fn is_needed_by(mutant: Mutant) -> bool {
-        matches!(mutant.rule(), "L13" | "X6" | "E15" | "E16" | "M9" | "M10")
+        matches!(mutant.rule(), "L13" | "X6" | "E15" | "E16" | "M9" | "M10" | "M11")
             || matches!(
                 mutant,
                 Mutant::Core(CoreMutant::SnapshotSourcePinned)

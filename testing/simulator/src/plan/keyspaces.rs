@@ -66,6 +66,8 @@ impl ControlFeature {
         use ControlFeature::{Deletion, Goals, Labels, Members, Permits, Placements, Systems};
         match mutant.rule() {
             _ if mutant == Mutant::Control(ControlMutant::ChangeLockIgnored) => Some(&[Members, Systems]),
+            _ if mutant == Mutant::Control(ControlMutant::StepIgnoresLinks) => Some(&[Placements]),
+            "M11" => None,
             "M9" | "M10" => Some(&[Members, Systems]),
             "V6" if matches!(mutant, Mutant::Control(_)) => Some(&[Members, Placements, Permits]),
             "S3" => Some(&[]),

@@ -225,6 +225,10 @@ counted! {
         PartialLiveSet = "a core smaller than the cluster went on",
         /// Lasting faults left a leader with a phase-2 quorum, but no phase-1 quorum.
         CommitQuorumOnly = "a leader had only a phase-2 quorum",
+        /// A node with a full disk voted, because a quorum needed it.
+        ReserveUsed = "a full node voted on its reserve",
+        /// Links failed for good, and the logs took detours.
+        DetourUsed = "links failed for good",
         /// The driver paused or resumed a replica's values.
         ValuesPaused = "values were paused or resumed",
         /// An administrator was told that a configuration change succeeded.
@@ -372,6 +376,7 @@ counted! {
 impl CoveragePoint {
     /// The coverage points that only runs with several keyspaces can hit.
     pub const OF_KEYSPACES: &[CoveragePoint] = &[
+        CoveragePoint::DetourUsed,
         CoveragePoint::GoalApplied,
         CoveragePoint::AdaptedToLoss,
         CoveragePoint::AdaptedToReturn,

@@ -3,8 +3,8 @@
 use super::ExpectedResult::{Elsewhere, Killed};
 use super::{CatalogueEntry, Chapter};
 use crate::verification::checker::Property::{
-    ErasedRetired, KeepsCommitting, Liveness, PlacementHolds, QuorumKept, RefusalJustified, Replies, Stable,
-    TargetReached,
+    ErasedRetired, KeepsCommitting, Liveness, PlacementHolds, QuorumKept, RefusalJustified, Replies, ReserveKept,
+    Stable, TargetReached,
 };
 
 pub(super) const CONTROL_PLANE: Chapter = Chapter {
@@ -248,6 +248,20 @@ pub(super) const CONTROL_PLANE: Chapter = Chapter {
             change: "A change that deposes the leader is admitted although no successor can be elected.",
             outcome: "The core counts a member with a full disk as reachable, so it accepts the change too, and the log stops.",
             expected: Killed(KeepsCommitting),
+        },
+        CatalogueEntry {
+            name: "step-ignores-links",
+            title: "A move that drops the forwarder",
+            change: "A leader changes the members of its log without regard to failed links.",
+            outcome: "A link fails during a move, which then removes the only member that may forward. The log stops.",
+            expected: Killed(KeepsCommitting),
+        },
+        CatalogueEntry {
+            name: "full-leader-takes-puts",
+            title: "Puts on the leader's reserve",
+            change: "Puts are admitted under a leader that writes them to its disk reserve.",
+            outcome: "They use up the reserve, and then not even a deletion can be committed.",
+            expected: Killed(ReserveKept),
         },
         CatalogueEntry {
             name: "late-permit-ignored",

@@ -129,6 +129,8 @@ counted! {
         LateWrites = "L13 no abandoned write returns",
         /// M10: no automatic or admitted action stops a log that commits.
         KeepsCommitting = "M10 a log that commits keeps committing",
+        /// M11: no put is admitted while members keep voting on their disk reserves.
+        ReserveKept = "M11 no put uses a disk reserve",
     }
 }
 

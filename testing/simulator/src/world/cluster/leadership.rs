@@ -164,6 +164,7 @@ impl Cluster {
             && let Some(leader) = self.await_lasting_leader()?
         {
             match self.plan.driver.has_lasting_faults {
+                true if self.plan.driver.fills_any_disks => self.check_full_disks(leader)?,
                 true if self.random.driver.chance(700) => self.check_commit_quorum_suffices(leader)?,
                 true => self.check_stalled_leader_replaced(leader)?,
                 false => self.drain_leader_under_faults(leader)?,

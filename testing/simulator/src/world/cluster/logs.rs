@@ -101,6 +101,11 @@ impl Cluster {
         })
     }
 
+    /// Returns the newest configuration that a node knows, if its process runs.
+    pub(crate) fn known_configuration(&self, host: NodeIndex) -> Option<&Configuration> {
+        Some(self.nodes[host.index()].process.as_ref()?.replica.configuration())
+    }
+
     /// Returns the nodes that believe that they lead.
     pub(crate) fn leaders(&self) -> impl Iterator<Item = NodeIndex> {
         NodeIndex::all(self.nodes.len()).filter(|host| self.nodes[host.index()].leads())

@@ -25,6 +25,7 @@ mod driver;
 mod driver_inputs;
 pub(crate) mod event;
 mod faults;
+mod full_disks;
 mod lasting_faults;
 mod leader_leases;
 mod leadership;

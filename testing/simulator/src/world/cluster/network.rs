@@ -130,6 +130,16 @@ impl Cluster {
         }
     }
 
+    /// Opens or closes the path from one node to another, after the fault phase.
+    pub(crate) fn set_path(&mut self, from: NodeIndex, to: NodeIndex, is_open: bool) {
+        match (self.network.is_open(from, to), is_open) {
+            (true, false) => self.network.cut(from, to),
+            (false, true) => self.network.heal(from, to),
+            _ => return,
+        }
+        self.report_loss(from, to);
+    }
+
     /// Starts or ends a fault on some links.
     pub(super) fn change_links(&mut self, change: &LinkChange) {
         if self.phase != RunPhase::Faults {

@@ -141,7 +141,7 @@ impl MultiLogCluster {
             is_changing: own.is_changing(),
             voting,
             in_maintenance: published.in_maintenance.clone(),
-            failed_links: Vec::new(),
+            failed_links: self.failed_links(),
             goal: own.goal.as_deref(),
             home: &own.keyspaces.home,
             round_trips: self.round_trips(host, own.newest()),

@@ -1,5 +1,6 @@
 //! M10: the last phase of some runs. Machines stop or fill their disks for good, so that leaders may have only their
-//! phase-2 quorums. The controllers and the administrator continue, and afterwards those logs must still commit.
+//! phase-2 quorums, or links fail during changes. The controllers and the administrator continue, and afterwards
+//! those logs must still commit.
 
 use quorum::Role;
 use storage::machine::{Command, KeyspaceChange};
@@ -22,14 +23,17 @@ impl MultiLogCluster {
     pub(super) fn run_lasting_faults(&mut self, served: &[usize]) -> CheckResult {
         // Few machines could fail if all logs had to keep their quorums.
         let mut logs = served.to_vec();
-        logs.retain(|log| *log == DEFAULT_LOG || self.random.chance(600));
+        logs.retain(|log| *log == DEFAULT_LOG || self.plan.driver.fails_links || self.random.chance(600));
         // E11 assumes that no fault interrupts a transfer.
         let resting_leader = |log: &usize| self.leader(*log).filter(|(_, own)| own.status.handing_over.is_none());
         let leaders = Vec::from_iter(logs.iter().filter_map(resting_leader).map(|(host, _)| host));
         if leaders.len() < logs.len() || !self.operations.is_empty() {
             return Ok(());
         }
-        let mut followers = Vec::from_iter(self.hosts().filter(|host| !leaders.contains(host)));
+        let mut followers = Vec::from_iter(
+            self.hosts()
+                .filter(|host| !leaders.contains(host) && !self.plan.driver.fails_links),
+        );
         self.random.shuffle(&mut followers);
         let mut healthy = self.all_hosts();
         for host in followers {

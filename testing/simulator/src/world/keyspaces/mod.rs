@@ -9,7 +9,7 @@
 //! | `controllers`, `replicas`, `maintenance`, `self_join` | the executors |
 //! | `admin`, `commands`, `placements` | the administrator |
 //! | `operations`, `polling` | requests that need a view of all logs |
-//! | `machines`, `faults`, `offline_removal` | what the logs of a node share, and the faults of that |
+//! | `machines`, `faults`, `links`, `offline_removal` | what the logs of a node share, and the faults of that |
 //! | `damage`, `recovery`, `lasting_faults` | the checks that quorums are kept, and that all logs settle and keep committing |
 
 mod admin;
@@ -18,6 +18,7 @@ mod controllers;
 mod damage;
 mod faults;
 mod lasting_faults;
+mod links;
 mod machines;
 mod maintenance;
 mod offline_removal;
@@ -28,7 +29,7 @@ mod recovery;
 mod replicas;
 mod self_join;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use quorum::latency::RoundTrips;
@@ -93,6 +94,8 @@ pub(crate) struct MultiLogCluster {
     queued_command: Option<AdminCommand>,
     delayed_changes: BTreeMap<usize, DelayedChange>,
     offline_removal: Option<OfflineRemoval>,
+    /// The links that have failed for good, in both directions.
+    cut_links: BTreeSet<(NodeIndex, NodeIndex)>,
     random: Random,
     now: TrueTime,
     /// The time at which the controllers and the administrator next run.
@@ -125,6 +128,7 @@ impl MultiLogCluster {
             queued_command: None,
             delayed_changes: BTreeMap::new(),
             offline_removal: None,
+            cut_links: BTreeSet::new(),
             random: Random::new(!plan.seed, RandomStream::Faults),
             now: TrueTime::START,
             next_round: TrueTime::START,
@@ -157,6 +161,11 @@ impl MultiLogCluster {
         if !self.is_recovering {
             self.inject_machine_faults()?;
         }
+        if self.plan.driver.fails_links && self.last_commands_end.is_some_and(|end| self.now < end) && self.is_moving()
+        {
+            self.fail_links();
+        }
+        self.update_detours();
         self.administer()?;
         self.hosts().try_for_each(|host| self.run_machine(host))?;
         self.continue_operations()?;

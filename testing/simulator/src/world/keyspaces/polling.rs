@@ -87,7 +87,7 @@ impl MultiLogCluster {
             keyspaces: poll.logs.into_iter().map(|log| log.view).collect(),
             permits: poll.permits,
             round_trips: self.round_trips(poll.host, default.newest()),
-            failed_links: Vec::new(),
+            failed_links: self.failed_links(),
         })))
     }
 
