@@ -4,9 +4,8 @@
 //! therefore vote on their disk reserves, and all nodes meanwhile reject requests that add data.
 
 use std::collections::BTreeSet;
-use std::slice;
 
-use quorum::{Configuration, NodeId, Phase, Voters};
+use quorum::{Configuration, NodeId, Phase, QuorumSystem as _, Voters};
 
 use crate::mutant::{ControlMutant, mutated};
 
@@ -25,7 +24,7 @@ pub struct FullDisks {
 
 impl FullDisks {
     /// Returns whether commits use a reserve, so that no data may be added: a commit quorum needs a full member, or one
-    /// is the leader because its election needed them.
+    /// leads and cannot be replaced.
     #[must_use]
     pub fn commits_on_reserve(&self) -> bool {
         self.are_needed_for(Phase::Two) || (self.has_full_leader() && !mutated(ControlMutant::FullLeaderTakesPuts))
@@ -42,17 +41,57 @@ impl FullDisks {
 
     /// Returns whether the leader's disk is full, and the members with free space cannot replace it by themselves.
     fn has_full_leader(&self) -> bool {
-        self.leader.is_some_and(|leader| self.full.contains(&leader)) && self.are_needed_for(Phase::One)
+        self.leader.is_some_and(|leader| self.full.contains(&leader)) && !self.suffice(&self.voting, Phase::One)
     }
 
     /// Returns whether the log can form a quorum of `phase` only with its full members.
     fn are_needed_for(&self, phase: Phase) -> bool {
-        let responding = &self.voting | &self.full;
-        self.configurations.iter().any(|configuration| {
-            let suffice = |nodes: &BTreeSet<NodeId>| {
-                Voters::new(slice::from_ref(configuration), |node| nodes.contains(&node)).has_quorum(phase)
-            };
-            suffice(&responding) && !suffice(&self.voting)
+        self.suffice(&(&self.voting | &self.full), phase) && !self.suffice(&self.voting, phase)
+    }
+
+    /// Returns whether these nodes are a quorum. An election also needs one that may lead.
+    fn suffice(&self, nodes: &BTreeSet<NodeId>, phase: Phase) -> bool {
+        let voters = Voters::new(&self.configurations, |node| nodes.contains(&node));
+        voters.iter().all(|(known, voting)| {
+            known.is_quorum(phase, voting) && (phase == Phase::Two || !voting.is_disjoint(known.leaders()))
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorum::Role;
+
+    use super::*;
+    use crate::permits::testing::cluster;
+
+    /// Returns whether reserves are used, and whether puts are rejected. Nodes 4 and 5 may not lead.
+    fn decide(system: &str, leader: Option<u64>, voting: &[u64], full: &[u64]) -> (bool, bool) {
+        let mut proposal = cluster(system, "aabbc").default.configurations[0].proposal().clone();
+        proposal.members[3..]
+            .iter_mut()
+            .for_each(|member| member.role = Role::Acceptor);
+        let [voting, full] = [voting, full].map(|nodes| nodes.iter().copied().map(NodeId).collect());
+        let disks = FullDisks {
+            configurations: vec![Configuration::new(proposal).unwrap()],
+            leader: leader.map(NodeId),
+            voting,
+            full,
+        };
+        (disks.needs_reserve(), disks.commits_on_reserve())
+    }
+
+    #[test]
+    fn a_full_leader_stays_only_if_the_others_cannot_replace_it() {
+        assert_eq!(decide("counts 4/2", Some(1), &[2, 3, 4, 5], &[1]), (false, false));
+        assert_eq!(decide("counts 4/2", Some(1), &[2, 3], &[1]), (true, true));
+        assert_eq!(decide("counts 4/2", Some(3), &[3, 4, 5], &[1, 2]), (false, false));
+    }
+
+    #[test]
+    fn an_election_gets_the_reserves_of_the_only_nodes_that_may_lead() {
+        let system = "weighted 5 of (1, 2, 3, 4=3, 5=3)";
+        assert_eq!(decide(system, None, &[4, 5], &[1, 2, 3]), (true, false));
+        assert_eq!(decide(system, None, &[3, 4, 5], &[1, 2]), (false, false));
     }
 }

@@ -14,7 +14,7 @@ pub(crate) mod testing;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use paxos::Slot;
 use quorum::NodeId;
@@ -48,6 +48,8 @@ pub struct NodeObservations {
     pub failed_in: BTreeSet<String>,
     /// The logs in which the node is connected to the deciding node, and reports no reason for not voting.
     pub voting_in: BTreeSet<String>,
+    /// For each log that commits on disk reserves (M11), the full members that vote. Leaders do not report them.
+    pub on_reserve: BTreeMap<String, BTreeSet<NodeId>>,
 }
 
 /// What to do about a request.
@@ -82,6 +84,16 @@ impl PermitRequest {
         for log in logs_mut(&mut view).filter(|log| observations.voting_in.contains(log.name())) {
             if let Some(voting) = &mut log.voting {
                 voting.insert(self.node);
+            }
+        }
+        // Neither must one that votes on its reserve. The others that do can stand in for it.
+        for log in logs_mut(&mut view) {
+            let full = observations
+                .on_reserve
+                .get(log.name())
+                .filter(|full| full.contains(&self.node));
+            if let (Some(voting), Some(full)) = (&mut log.voting, full) {
+                voting.extend(full);
             }
         }
         // V2: if a log needs the node although all other voters run, a refusal would block upgrades forever.

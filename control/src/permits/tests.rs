@@ -47,6 +47,23 @@ fn a_permit_for_which_waiting_would_not_help_is_granted_and_names_what_stops() {
     assert_eq!([ask(&view, 2), ask(&view, 3)], ["stops [orders]", "stops []"]);
 }
 
+#[test]
+fn a_node_whose_reserve_the_log_needs_gets_no_permit() {
+    let mut view = cluster("majority", "abc");
+    view.default.voting = Some([NodeId(1)].into());
+    let is_refused = |full: &[u64]| {
+        let observations = NodeObservations {
+            on_reserve: [("default".to_owned(), full.iter().copied().map(NodeId).collect())].into(),
+            ..NodeObservations::default()
+        };
+        outcome(&view, 2, &observations).starts_with("refused")
+    };
+    assert_eq!(
+        [is_refused(&[2]), is_refused(&[2, 3]), is_refused(&[3])],
+        [true, false, false]
+    );
+}
+
 /// Tries every combination of running, failed and permitted nodes, and compares the names with a count of the voters.
 fn find_wrong_names() -> Option<String> {
     for (system, regions, voters, needed) in [

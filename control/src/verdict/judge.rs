@@ -13,6 +13,7 @@ use super::{
     ReplicaReport, Residency, State, Tolerance, ToleranceCache, Verdict,
 };
 use crate::abstention::Abstention;
+use crate::full_disks::FullDisks;
 use crate::links::{Capability, Reachability};
 use crate::mutant::{ControlMutant, mutated};
 use crate::view::DEFAULT_KEYSPACE;
@@ -104,10 +105,9 @@ impl<'a> ObservedLog<'a> {
     fn judge(&self, cluster: &[Member], cache: &mut ToleranceCache) -> (KeyspaceVerdict, Causes) {
         let row = self.log.row.as_ref();
         let voters = self.voters(|node, _| !self.can_use_reserve(node));
-        // A log that commits only on disk reserves rejects writes that add data.
         let reason = self
             .reason(|node| self.can_use_reserve(node))
-            .or_else(|| self.reason(|_| false).map(|_| Reason::NoSpace))
+            .or_else(|| self.commits_on_reserve().then_some(Reason::NoSpace))
             .or_else(|| self.find_rejection_of_clients());
         let causes = reason.map(|reason| self.causes(reason, &voters)).unwrap_or_default();
         let confirmed = self.confirmed_voters();
@@ -190,6 +190,22 @@ impl<'a> ObservedLog<'a> {
     fn can_use_reserve(&self, node: NodeId) -> bool {
         let is_full = self.abstention(node) == Some(Abstention::DiskFull) && !self.has_lost_disk(node);
         is_full && self.report.is_some_and(|report| report.usable_reserves.contains(&node))
+    }
+
+    /// M11: returns whether the log commits only with full members, so that it takes no writes that add data.
+    fn commits_on_reserve(&self) -> bool {
+        let Some(report) = self.report.filter(|report| !report.usable_reserves.is_empty()) else {
+            return false;
+        };
+        let connected = || report.connected.iter().copied().filter(|node| self.is_connected(*node));
+        let disks = FullDisks {
+            configurations: self.configurations.clone(),
+            leader: report.leader,
+            voting: connected().filter(|node| self.abstention(*node).is_none()).collect(),
+            full: connected().filter(|node| self.can_use_reserve(*node)).collect(),
+        };
+        // Failed links can also leave the leader with only full members.
+        disks.commits_on_reserve() || self.reason(|_| false).is_some()
     }
 
     /// Returns the connected voters, without those whose abstention `excludes` them.

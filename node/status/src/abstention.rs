@@ -57,13 +57,17 @@ impl NodeStatus {
         self.leader.is_some() && self.healthy && !self.short_of_votes
     }
 
+    /// Returns whether this member's disk is full, and it would vote on its reserve.
+    #[must_use]
+    pub fn can_use_reserve(&self, node: u64) -> bool {
+        self.abstention(node) == Some(Abstention::DiskFull)
+            && self.member(node).is_some_and(|member| member.can_use_reserve)
+    }
+
     /// Returns whether the leader gets enough votes only because full nodes use their disk reserves.
     #[must_use]
     pub fn commits_only_deletions(&self) -> bool {
-        let votes = |NodeId(node)| match self.abstention(node) {
-            Some(Abstention::DiskFull) => self.member(node).is_some_and(|member| member.can_use_reserve),
-            _ => self.votes(node),
-        };
+        let votes = |NodeId(node)| self.votes(node) || self.can_use_reserve(node);
         let needs_votes = self.has_healthy_leader() && self.short_of_votes && !self.stalled;
         needs_votes
             && commits_on_reserve(self)

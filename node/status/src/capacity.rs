@@ -93,20 +93,22 @@ impl LogCapacity {
 /// See [`FullDisks::commits_on_reserve`].
 #[must_use]
 pub fn commits_on_reserve(status: &NodeStatus) -> bool {
-    full_disks(status).is_some_and(|disks| disks.commits_on_reserve())
+    // Every put asks, so the usual case must be cheap.
+    let is_any_full = !status.disk.enough || status.abstaining.values().any(|reason| *reason == Abstention::DiskFull);
+    is_any_full && full_disks(status).commits_on_reserve()
 }
 
-/// See [`FullDisks::needs_reserve`].
+/// Returns whether this node must [use its reserve](FullDisks::needs_reserve). Its disk is full, which the status may
+/// not show yet.
 #[must_use]
 pub fn needs_reserve(status: &NodeStatus) -> bool {
-    full_disks(status).is_some_and(|disks| disks.needs_reserve())
+    let mut disks = full_disks(status);
+    disks.voting.remove(&NodeId(status.node));
+    disks.full.insert(NodeId(status.node));
+    disks.needs_reserve()
 }
 
-/// Returns `None` if no disk is full. That case must be cheap, because every put asks.
-fn full_disks(status: &NodeStatus) -> Option<FullDisks> {
-    if status.disk.enough && !status.abstaining.values().any(|reason| *reason == Abstention::DiskFull) {
-        return None;
-    }
+fn full_disks(status: &NodeStatus) -> FullDisks {
     let configurations = status.active_configurations();
     let nodes = || {
         configurations
@@ -117,10 +119,10 @@ fn full_disks(status: &NodeStatus) -> Option<FullDisks> {
     let abstains = |node: &NodeId, reason| status.abstention(node.0) == Some(reason);
     // A node that has just started votes as soon as a peer has confirmed that its disk is not outdated.
     let votes = |node: &NodeId| status.votes(node.0) || abstains(node, Abstention::Untrusted);
-    Some(FullDisks {
+    FullDisks {
         leader: status.leader.map(NodeId),
         voting: nodes().filter(votes).collect(),
         full: nodes().filter(|node| abstains(node, Abstention::DiskFull)).collect(),
         configurations,
-    })
+    }
 }

@@ -29,7 +29,8 @@ use engine::peer_versions::{self, VersionError};
 use engine::requests::RequestError;
 use paxos::{Slot, Time};
 use quorum::NodeId;
-use status::MemberStatus;
+use status::capacity::commits_on_reserve;
+use status::{MemberStatus, NodeStatus};
 use storage::machine::{Command, MaintenancePermits, PermitChange, PermitKind, Reply};
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -235,14 +236,12 @@ impl MaintenanceManager {
             start_slot: self.start_slot.get().copied().filter(|_| is_me),
             ..NodeObservations::default()
         };
-        if self.logs.default.status().votes(node.0) {
-            observations.voting_in.insert(DEFAULT_KEYSPACE.to_owned());
-        }
+        observe_log(&mut observations, node, DEFAULT_KEYSPACE, &self.logs.default.status());
         for (name, entry) in self.logs.directory.all() {
             match entry {
-                Ok(open) if open.requests.status().votes(node.0) => _ = observations.voting_in.insert(name),
+                Ok(open) => observe_log(&mut observations, node, &name, &open.requests.status()),
                 Err(UnservedReason::Failed(_)) if is_me => _ = observations.failed_in.insert(name),
-                _ => {}
+                Err(_) => {}
             }
         }
         observations
@@ -279,5 +278,16 @@ impl MaintenanceManager {
         self.start_slot.get_or_init(|| slot);
         self.publish();
         self.cached_permits()
+    }
+}
+
+/// Adds what this node's status in one log says about `node`.
+fn observe_log(observations: &mut NodeObservations, node: NodeId, log: &str, status: &NodeStatus) {
+    if status.votes(node.0) {
+        observations.voting_in.insert(log.to_owned());
+    } else if commits_on_reserve(status) {
+        let members = status.members.iter().map(|member| member.node);
+        let full = members.filter(|node| status.can_use_reserve(*node)).map(NodeId);
+        observations.on_reserve.insert(log.to_owned(), full.collect());
     }
 }
