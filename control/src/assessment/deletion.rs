@@ -1,6 +1,7 @@
 //! Decides whether a keyspace that is deleted now can be undeleted later (M1).
 
-use quorum::{Configuration, Member, Voters};
+use quorum::{Configuration, Member, NodeId, Voters};
+use storage::machine::Keyspace;
 
 use super::MissingQuorum;
 
@@ -15,14 +16,30 @@ pub enum DeletionError {
     NeedsRemoved(MissingQuorum),
 }
 
-/// Checks a keyspace with these unretired configurations. `cluster` has the members of `default`.
+/// Checks a keyspace with these unretired configurations. `cluster` has the members of `default`, and `votes` tells
+/// which nodes vote in the keyspace.
 ///
 /// # Errors
 /// Returns the reason why the deletion should wait.
-pub fn check_deletion(configurations: &[Configuration], cluster: &[Member]) -> Result<(), DeletionError> {
+pub fn check_deletion(
+    row: &Keyspace,
+    configurations: &[Configuration],
+    cluster: &[Member],
+    votes: impl Fn(NodeId) -> bool,
+) -> Result<(), DeletionError> {
     if configurations.len() > 1 {
         return Err(DeletionError::Changing);
     }
-    let remaining = Voters::new(configurations, |node| cluster.iter().any(|member| member.node == node));
+    let members = || configurations.iter().flat_map(Configuration::members);
+    let current = |member: &Member| cluster.iter().find(|known| known.node == member.node);
+    if members().all(|member| !member.role.votes() || current(member).is_some()) {
+        return Ok(());
+    }
+    // M3: a removed voter may stand in for one whose disk is lost or replaced.
+    let has_disk =
+        |member| current(member).is_some_and(|known| row.disk_of(member).is_none_or(|disk| disk >= known.incarnation));
+    let remaining = Voters::new(configurations, |node| {
+        votes(node) && members().any(|member| member.node == node && has_disk(member))
+    });
     MissingQuorum::of(&remaining).map_or(Ok(()), |missing| Err(DeletionError::NeedsRemoved(missing)))
 }

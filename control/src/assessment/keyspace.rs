@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use quorum::goal::SurvivalGoal;
 use quorum::{Configuration, NodeId};
-use storage::machine::PlacementRule;
+use storage::machine::{Keyspace, PlacementRule};
 
 use super::following::Transition;
 use super::readiness::is_new;
@@ -135,11 +135,14 @@ fn find_quorum_loss(
     let given_up = losses.replaced.iter().chain(losses.removed.intersection(&voting));
     let mut voters = given_up.filter(|node| subject.has_voter(**node));
     let is_unconfirmed = voters.any(|node| subject.log.voting.is_none() || !is_member(node));
+    // Without a leader, the view may lack an unretired configuration that has such a node.
+    let mut copies = subject.log.row.iter().flat_map(Keyspace::copies);
+    let may_be_needed = subject.log.voting.is_none() && copies.any(|node| !is_member(&node) && all.contains(&node));
     subject
         .current_quorum_needing(&lost(follows_now))
         .or_else(|| subject.uncertain_quorum(&losses.replaced))
         .map(Problem::Unavailable)
-        .or(is_unconfirmed.then_some(Problem::Unconfirmed))
+        .or((is_unconfirmed || may_be_needed).then_some(Problem::Unconfirmed))
 }
 
 /// Assesses a new placement. The old members vote until the move is complete (S7), so it takes no quorum away.

@@ -25,7 +25,7 @@ impl Subject<'_> {
                 lost.remove(&node);
                 let before = paths.capability(&voters, &lost);
                 lost.insert(node);
-                find_separation(before, &paths, &voters, &lost)
+                find_separation(before, &paths, &voters, &lost, self.log.leader)
             })
             .map(Problem::LinkDown)
     }
@@ -39,7 +39,7 @@ impl Subject<'_> {
         // Other checks wait for a new member to vote.
         let votes = |node| voting.contains(&node) || self.present.member(node).is_none();
         let links = &self.view.failed_links;
-        let separation = find_separation_by(links, [before, after], votes, &self.in_maintenance());
+        let separation = find_separation_by(links, [before, after], votes, &self.in_maintenance(), self.log.leader);
         let [(old_paths, old_voters), (paths, voters)] = [before, after].map(|one| connectivity(links, one, votes));
         let mut outsiders = self.cluster.members().to_vec();
         outsiders.retain(|member| after.member(member.node).is_none());
@@ -84,6 +84,7 @@ pub(crate) fn find_separation_by(
     [before, after]: [&Configuration; 2],
     votes: impl Fn(NodeId) -> bool + Copy,
     in_maintenance: &BTreeSet<NodeId>,
+    leader: Option<NodeId>,
 ) -> Option<[String; 2]> {
     if links.is_empty() {
         return None;
@@ -94,9 +95,14 @@ pub(crate) fn find_separation_by(
     let replaced: BTreeSet<NodeId> = nodes
         .filter(|node| votes(*node) && is_new(before, after, *node))
         .collect();
+    // R1: the old configuration still decides a window of slots, while only the new members may forward.
+    let both = (after.epoch().0 == before.epoch().0 + 1).then(|| [before.clone(), after.clone()]);
+    let transition = both.map(|both| (Reachability::new(links, &both), Voters::new(&both, votes)));
+    let stages = [Some((paths, voters)), transition];
     [&BTreeSet::new(), in_maintenance].into_iter().find_map(|lost| {
         let now = old_paths.capability(&old_voters, lost);
-        find_separation(now, &paths, &voters, &(lost | &replaced))
+        let mut stages = stages.iter().flatten();
+        stages.find_map(|(paths, voters)| find_separation(now, paths, voters, &(lost | &replaced), leader))
     })
 }
 
@@ -118,8 +124,17 @@ fn find_separation(
     paths: &Reachability,
     voters: &Voters,
     lost: &BTreeSet<NodeId>,
+    leader: Option<NodeId>,
 ) -> Option<[String; 2]> {
-    if paths.capability(voters, lost) >= before.min(Reachability::default().capability(voters, lost)) {
+    let after = match (
+        paths.capability(voters, lost),
+        leader.filter(|leader| !lost.contains(leader)),
+    ) {
+        // M10: without an election, a better connected node cannot take over.
+        (Capability::Commit, Some(leader)) => paths.capability_of(leader, voters, lost).min(Capability::Commit),
+        (best, _) => best,
+    };
+    if after >= before.min(Reachability::default().capability(voters, lost)) {
         return None;
     }
     let name = |node: NodeId| {

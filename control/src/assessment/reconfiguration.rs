@@ -10,6 +10,7 @@ use storage::machine::{AdoptedPlacement, Keyspace};
 use super::readiness::{MemberVotes, is_new};
 use super::{Assessment, MissingQuorum, Problem, Reconfiguration, Subject, keyspace};
 use crate::mutant::{ControlMutant, mutated};
+use crate::permits::may_hold;
 use crate::system_chooser::SystemChooser;
 
 pub(super) fn assess(subject: &Subject<'_>, change: &Reconfiguration, assessment: &mut Assessment) {
@@ -51,7 +52,7 @@ pub(super) fn assess(subject: &Subject<'_>, change: &Reconfiguration, assessment
 #[must_use]
 pub fn may_affect(row: &Keyspace, present: &Configuration, next: &Configuration) -> bool {
     let listed = row.newest();
-    // The catalogue does not list the members that a move has yet to retire.
+    // The catalogue does not list the members that a move or a removal has yet to retire.
     let is_moving = row.placement.as_ref().is_some_and(|placement| !placement.met);
     let may_vote = |member: &Member| member.role.votes() && (is_moving || row.allows(&member.region));
     next.member_changes(present).iter().any(|(member, _)| {
@@ -59,6 +60,7 @@ pub fn may_affect(row: &Keyspace, present: &Configuration, next: &Configuration)
             .as_ref()
             .is_none_or(|listed| listed.member(member.node).is_some())
             || may_vote(member)
+            || (present.member(member.node).is_none() && may_hold(row, member.node))
             || present.member(member.node).is_some_and(may_vote)
     })
 }

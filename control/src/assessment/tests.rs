@@ -538,14 +538,23 @@ fn a_disk_that_votes_in_default_has_not_failed() {
 
 #[test]
 fn a_deletion_waits_until_the_keyspace_has_updated_its_members() {
-    for (regions, expected) in [("a", true), ("ab", false)] {
-        let cluster = Cluster::new("aabcd").with_orders(regions).after(remove(1));
-        let result = check_deletion(&cluster.0.keyspaces[0].configurations, cluster.present().members());
-        assert_eq!(result.is_err(), expected, "{regions}");
-    }
-    let cluster = Cluster::new("abc");
-    let both = [cluster.present().clone(), cluster.next(replace(1))];
-    assert_eq!(check_deletion(&both, both[1].members()), Err(DeletionError::Changing));
+    let check = |cluster: Cluster| {
+        let log = &cluster.0.keyspaces[0];
+        let row = log.row.as_ref().expect("a keyspace");
+        check_deletion(row, &log.configurations, cluster.present().members(), |node| {
+            log.votes(node)
+        })
+    };
+    let placed = |regions| Cluster::new("aabcd").with_orders(regions);
+    assert!(check(placed("a").after(remove(1))).is_err());
+    assert!(check(placed("ab").after(remove(1))).is_ok());
+    assert!(check(placed("ab").down(2)).is_ok());
+    assert!(check(placed("ab").after(remove(1)).down(2)).is_err());
+    assert!(check(placed("ab").after(replace(2)).after(remove(1))).is_err());
+    let mut changing = placed("");
+    let next = changing.next(replace(1));
+    changing.0.keyspaces[0].configurations.push(next);
+    assert_eq!(check(changing), Err(DeletionError::Changing));
 }
 
 #[test]
@@ -558,4 +567,26 @@ fn a_permit_does_not_hide_that_elections_would_need_a_failed_node() {
         in_maintenance: &[NodeId(3)].into(),
     };
     assert_eq!(votes.find_unready(cluster.present(), &next), Some(NodeId(2)));
+}
+
+#[test]
+fn a_removed_node_returns_only_once_its_keyspaces_are_known_to_have_retired_it() {
+    let whole = Cluster::new("aaaa").present().clone();
+    let mut cluster = Cluster::new("aaaa")
+        .after(|proposal| proposal.members.truncate(3))
+        .with_orders("a");
+    cluster.0.keyspaces[0]
+        .row
+        .as_mut()
+        .expect("a keyspace")
+        .record_disks(&whole, &whole);
+    let add = |proposal: &mut Proposal| {
+        proposal.members.push(Member {
+            incarnation: Incarnation(3),
+            role: Role::Learner,
+            ..whole.members()[3].clone()
+        });
+    };
+    assert_eq!(cluster.risks(add), "");
+    assert!(cluster.leaderless().risks(add).starts_with("orders "));
 }

@@ -47,7 +47,13 @@ pub(super) fn check_change(
         return Err(Blocker::MembersNotReady { nodes: vec![node] });
     }
     let will_vote = |node| voting.contains(&node) || present.member(node).is_none();
-    find_separation_by(&view.failed_links, [present, next], will_vote, &view.in_maintenance)
-        .filter(|_| !mutated(ControlMutant::StepIgnoresLinks))
-        .map_or(Ok(()), |between| Err(Blocker::LinkDown { between }))
+    find_separation_by(
+        &view.failed_links,
+        [present, next],
+        will_vote,
+        &view.in_maintenance,
+        Some(view.node),
+    )
+    .filter(|_| !mutated(ControlMutant::StepIgnoresLinks))
+    .map_or(Ok(()), |between| Err(Blocker::LinkDown { between }))
 }

@@ -85,9 +85,11 @@ impl KeyspaceAdmin {
         let Ok(log) = self.log_of(row) else { return Ok(()) };
         let cluster = self.pages.requests.status();
         let members = members_of(&cluster)?;
-        let check = |status: &NodeStatus| match check_deletion(&status.active_configurations(), members) {
-            Err(error) if status.can_commit() => Err(error),
-            _ => Ok(()),
+        let check = |status: &NodeStatus| {
+            let result = check_deletion(row, &status.active_configurations(), members, |node| {
+                status.votes(node.0)
+            });
+            if status.can_commit() { result } else { Ok(()) }
         };
         let reversible = log.wait_for_status(|status| check(status).is_ok());
         if timeout(self.pages.request_timeout, reversible).await.is_ok() {

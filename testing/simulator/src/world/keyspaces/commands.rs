@@ -71,7 +71,8 @@ impl MultiLogCluster {
         let (change, target, request) = match command.kind.clone() {
             CommandKind::Delete => {
                 let cluster = view.default.newest().map_or(&[][..], Configuration::members);
-                if check_deletion(&subject.configurations, cluster).is_err() {
+                let Some(row) = &subject.row else { return Ok(None) };
+                if check_deletion(row, &subject.configurations, cluster, |node| subject.votes(node)).is_err() {
                     if !is_forced && self.has_intact_quorums(log) {
                         return Ok(None);
                     }
@@ -220,10 +221,12 @@ fn deletion_request(command: DeletionCommand) -> (usize, LogRequest) {
 /// replica on it, or may get one.
 fn is_affected(view: &ClusterView, command: &AdminCommand, change: &Change, log: &LogView) -> bool {
     match (&command.kind, change, &log.row) {
-        (CommandKind::Member(host, _), Change::Reconfigure(change), Some(row)) if command.log == DEFAULT_LOG => {
+        (CommandKind::Member(host, edit), Change::Reconfigure(change), Some(row)) if command.log == DEFAULT_LOG => {
             let configurations = view.default.newest().into_iter().chain([&change.next]);
             let mut entries = configurations.filter_map(|cluster| cluster.member(host.node()));
-            assessment::has_replica(log, host.node()) || entries.any(|member| row.allows(&member.region))
+            // A removed node keeps its replica until the keyspace has retired it, which the view may not show.
+            let returns = matches!(edit, MemberEdit::Add) && row.copies().any(|node| node == host.node());
+            assessment::has_replica(log, host.node()) || returns || entries.any(|member| row.allows(&member.region))
         }
         _ => log.name() == keyspace_name(command.log),
     }

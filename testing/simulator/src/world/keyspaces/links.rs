@@ -69,6 +69,9 @@ impl MultiLogCluster {
 
     /// Opens each failed link for the logs that have a detour, and closes it for the others.
     pub(super) fn update_detours(&mut self) {
+        if !self.cut_links.is_empty() {
+            self.update_link_reports();
+        }
         for (from, to) in self.cut_links.clone() {
             for log in 0..self.logs.len() {
                 let members = self.logs[log].known_configuration(from).filter(|_| log != DEFAULT_LOG);
@@ -78,31 +81,43 @@ impl MultiLogCluster {
         }
     }
 
-    /// Returns the failed links as the control plane derives them from the reports of all running nodes.
-    pub(super) fn failed_links(&self) -> Vec<FailedLink> {
-        if self.cut_links.is_empty() {
-            return Vec::new();
-        }
-        let running = self
-            .hosts()
-            .filter(|host| self.logs[DEFAULT_LOG].known_configuration(*host).is_some());
-        let links = running.flat_map(|from| self.hosts().filter(move |to| *to != from).map(move |to| (from, to)));
-        find_unusable(&Vec::from_iter(links.map(|(from, to)| {
-            let is_direct = self.is_direct(from, to);
-            LinkReport {
-                from: from.node(),
-                to: to.node(),
-                is_direct,
-                via: self
-                    .find_forwarder(from, to, None)
-                    .filter(|_| !is_direct)
-                    .map(NodeIndex::node),
-                age: LINK_AGE,
-                report_age: Duration::ZERO,
-                forwards: true,
-                allows_any_forwarder: false,
-                extra_detours: true,
+    /// Replaces the reports of the nodes that have a working link. The last report of an isolated node stays.
+    fn update_link_reports(&mut self) {
+        for from in self.hosts() {
+            if self.logs[DEFAULT_LOG].known_configuration(from).is_none() {
+                self.link_reports.retain(|report| report.from != from.node());
+            } else if self.hosts().any(|to| self.is_direct(from, to)) {
+                let reports = Vec::from_iter(
+                    self.hosts()
+                        .filter(|to| *to != from)
+                        .map(|to| self.report_link(from, to)),
+                );
+                self.link_reports.retain(|report| report.from != from.node());
+                self.link_reports.extend(reports);
             }
-        })))
+        }
+    }
+
+    fn report_link(&self, from: NodeIndex, to: NodeIndex) -> LinkReport {
+        let is_direct = self.is_direct(from, to);
+        LinkReport {
+            from: from.node(),
+            to: to.node(),
+            is_direct,
+            via: self
+                .find_forwarder(from, to, None)
+                .filter(|_| !is_direct)
+                .map(NodeIndex::node),
+            age: LINK_AGE,
+            report_age: Duration::ZERO,
+            forwards: true,
+            allows_any_forwarder: false,
+            extra_detours: true,
+        }
+    }
+
+    /// Returns the failed links as the control plane derives them.
+    pub(super) fn failed_links(&self) -> Vec<FailedLink> {
+        find_unusable(&self.link_reports)
     }
 }

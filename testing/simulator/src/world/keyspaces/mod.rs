@@ -32,6 +32,7 @@ mod self_join;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use control::links::LinkReport;
 use quorum::latency::RoundTrips;
 use quorum::{Configuration, NodeSet};
 use storage::machine::{Keyspace, Keyspaces};
@@ -96,6 +97,7 @@ pub(crate) struct MultiLogCluster {
     offline_removal: Option<OfflineRemoval>,
     /// The links that have failed for good, in both directions.
     cut_links: BTreeSet<(NodeIndex, NodeIndex)>,
+    link_reports: Vec<LinkReport>,
     random: Random,
     now: TrueTime,
     /// The time at which the controllers and the administrator next run.
@@ -129,6 +131,7 @@ impl MultiLogCluster {
             delayed_changes: BTreeMap::new(),
             offline_removal: None,
             cut_links: BTreeSet::new(),
+            link_reports: Vec::new(),
             random: Random::new(!plan.seed, RandomStream::Faults),
             now: TrueTime::START,
             next_round: TrueTime::START,
