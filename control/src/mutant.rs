@@ -77,4 +77,14 @@ paxos::mutants! {
     LatePermitIgnored = "late-permit-ignored", "V6";
     /// Conflicting changes of two administrators proceed at the same time.
     ChangeLockIgnored = "change-lock-ignored", "M1";
+    /// A recovery reports no loss if the lost members form no phase-1 quorum.
+    RecoveryCountsPhaseOne = "recovery-counts-phase-one", "R11";
+    /// A recovery relies on a survivor's vote although the lost members form a phase-2 quorum.
+    RecoveryTrustsVotes = "recovery-trusts-votes", "R11";
+    /// A recovery takes the absence of a vote in a damaged journal as evidence.
+    RecoveryTrustsDamage = "recovery-trusts-damage", "R11";
+    /// A recovery ignores a configuration change that no survivor has recorded as chosen.
+    RecoveryIgnoresChange = "recovery-ignores-change", "R11";
+    /// A recovery keeps the vote with the lowest ballot.
+    RecoveryAdoptsLowest = "recovery-adopts-lowest", "R12";
 }

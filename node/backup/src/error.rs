@@ -221,7 +221,7 @@ pub enum RecoverError {
     /// The remaining disks form both a phase-1 and a phase-2 quorum, so the cluster can continue without a recovery.
     #[error(
         "these disks hold a phase-1 quorum and a phase-2 quorum, and their journals are intact: nothing is lost. Start their nodes, \
-         and the cluster resumes. To restore a deleted keyspace, use synod keyspace undelete"
+         and the cluster resumes"
     )]
     NothingLost,
     /// A data directory cannot be opened.

@@ -92,6 +92,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
                 "report": report.to_string_lossy(),
                 "snapshot": summary_json(&recovered.facts),
                 "slots": { "certain": slots.certain, "adopted": slots.adopted, "lost": slots.lost, "unknown": slots.unknown },
+                "possible_loss_after_revision": slots.possible_loss_after,
                 "next": next,
             });
             print_result(format!("{}{next}", slots.text()), json);

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use proto::etcdserverpb::RangeRequest;
 
-use crate::support::admin::output_text;
+use crate::support::admin::{output_text, run_ok, run_until, words};
 use crate::support::{Cluster, Member, put, run_synod, synod_command};
 
 fn text(path: &Path) -> &str {
@@ -112,7 +112,7 @@ async fn recovery_from_one_disk_of_three_reports_possible_losses() {
     assert!(done.status.success(), "{}", output_text(&done));
     assert_eq!(content(&data), before, "no disk is changed");
     let report = std::fs::read_to_string(cluster.directory.path().join("rescued.snap.report")).expect("a report");
-    for part in ["UNSAFE", "They hold no phase-1 quorum", "may be lost", "certain"] {
+    for part in ["UNSAFE", "Writes after revision 301 may be lost", "certain"] {
         assert!(report.contains(part), "{part}: {report}");
     }
     assert!(output_text(&done).contains("UNSAFE") && output_text(&done).contains(&report));
@@ -180,7 +180,7 @@ async fn phase_1_quorum_of_disks_loses_nothing_and_a_viable_cluster_is_rejected(
         let done = recover(&pair, &file);
         assert!(done.status.success(), "{}", output_text(&done));
         assert!(
-            output_text(&done).contains("They hold a phase-1 quorum"),
+            output_text(&done).contains("No acknowledged write is lost"),
             "{}",
             output_text(&done)
         );
@@ -188,6 +188,41 @@ async fn phase_1_quorum_of_disks_loses_nothing_and_a_viable_cluster_is_rejected(
         let (_other, found) = restore_cluster(&file).await;
         assert_eq!(found, expected, "{}", output_text(&done));
     }
+}
+
+/// Two of four nodes have no quorum, but every commit needs one of them.
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn half_of_a_majority_loses_nothing_and_a_keyspace_with_its_quorums_is_exported() {
+    let mut cluster = Cluster::start(4, "majority").await;
+    run_until(
+        &cluster,
+        &words("keyspace create orders --home=region-1 --system=majority"),
+        "is led from",
+    )
+    .await;
+    for member in &cluster.members {
+        let has_replica = async || {
+            member
+                .get("/keyspaces/orders/v1/status")
+                .await
+                .filter(|page| page.contains("\"healthy\""))
+        };
+        cluster.until("the node serves orders", has_replica).await;
+    }
+    let expected = write_and_kill_all(&mut cluster).await;
+    let recover = "recover --unsafe --settings n1.toml --from data-3 --from data-4";
+    let report = run_ok(&cluster, &words(&format!("{recover} --to default.snap"))).await;
+    assert!(report.contains("No acknowledged write is lost"), "{report}");
+    let (_other, found) = restore_cluster(&cluster.directory.path().join("default.snap")).await;
+    assert_eq!(found, expected, "{report}");
+
+    let report = run_ok(
+        &cluster,
+        &words(&format!("{recover} --from data-1 --keyspace orders --to orders.snap")),
+    )
+    .await;
+    assert!(report.contains("has both of its quorums"), "{report}");
+    run_ok(&cluster, &words("snapshot status orders.snap")).await;
 }
 
 /// The settings hold only the initial configuration, so the current quorums must be read from the disks.
@@ -231,7 +266,7 @@ async fn recovery_uses_the_quorums_recorded_on_disk() {
         for part in [
             "Configurations found on the disks",
             "epoch 2",
-            "They hold a phase-1 quorum",
+            "No acknowledged write is lost",
         ] {
             assert!(output_text(&done).contains(part), "{part}: {}", output_text(&done));
         }

@@ -1,38 +1,33 @@
 //! Disaster recovery: builds a new cluster's state from the remaining disks of a lost cluster. This is the last resort
 //! when a quorum of disks is destroyed.
 //!
-//! Without a phase-1 quorum of disks, some chosen values may be unknown, because they may have been chosen on lost
-//! disks. Recovery is therefore not part of the protocol, and no running node takes part. It reads all remaining disks,
+//! Values may have been chosen on the lost disks alone, so no running node takes part. This reads all remaining disks,
 //! changes none, and produces:
 //!
 //! * the most advanced state, with all known chosen values applied, followed by the remaining votes as in phase 1
-//!   (`decide`);
+//!   ([`control::recovery`]);
 //! * a file with that state in the format of `synod snapshot save`, from which `synod snapshot restore` creates a
 //!   cluster with a new name and ID, so that nodes of the old cluster are rejected;
 //! * a report of certain, guessed and lost slots ([`RecoveryReport`]).
 //!
 //! | module | content |
 //! |---|---|
-//! | `history` | the configuration of each slot |
-//! | `decide` | the value of one slot |
 //! | `rebuild` | copies the best state, applies the slots, writes the file |
 //! | `report` | the report as text |
 
-mod decide;
-mod history;
 mod rebuild;
 mod report;
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use paxos::Slot;
-use quorum::{Configuration, NodeId, Phase};
+use control::recovery::{LogMerge, Survivor};
+use paxos::MemberId;
+use quorum::{Configuration, NodeId};
 use storage::journal::Identity;
 use storage::{InspectError, InspectionProgress, RecoveredDisk, RecoveredDiskError};
 
 use crate::{BackupFileError, BackupSummary, RecoverError};
-use history::ConfigurationHistory;
 pub use report::RecoveryReport;
 
 /// How long to wait for a node to close the directory of a deleted keyspace, and how often to check.
@@ -72,22 +67,27 @@ pub fn recover(
         return Err(BackupFileError::AlreadyExists(to.to_owned()).into());
     }
     let survivors = open_all(lost, on_progress)?;
-    let mut governing = ConfigurationHistory::new(lost.genesis);
-    for survivor in &survivors {
-        let known = survivor.configurations()?;
-        known.iter().for_each(|known| governing.learn(known));
-    }
-    let chosen = survivors.iter().map(RecoveredDisk::chosen).max().unwrap_or_default();
-    let whole = survivors.iter().filter(|survivor| survivor.is_journal_intact());
-    let hold = |governing: &ConfigurationHistory, phase| governing.have_quorum(phase, chosen.next(), whole.clone());
-    if hold(&governing, Phase::One) && hold(&governing, Phase::Two) {
+    let described = survivors.iter().map(describe).collect::<Result<_, _>>()?;
+    let applied = survivors.iter().map(RecoveredDisk::applied).max().unwrap_or_default();
+    let mut merge = LogMerge::new(lost.genesis, described, applied);
+    // Another keyspace cannot resume without `default`, so it is exported even if it has its quorums.
+    if merge.is_unaffected() && lost.keyspace.is_none() {
         return Err(RecoverError::NothingLost);
     }
-    let mut report = RecoveryReport::begin(lost, &survivors, &governing, chosen);
-    let facts = rebuild::rebuild(lost, &survivors, &mut governing, to, &mut report)?;
-    // The quorum is checked again, because a reconfiguration among the votes may have been chosen.
-    report.end(&facts, hold(&governing, Phase::One), to);
+    let mut report = RecoveryReport::begin(lost, &survivors, &merge);
+    let facts = rebuild::rebuild(lost, &survivors, &mut merge, to, &mut report)?;
+    report.end(&facts, to);
     Ok(RecoveryResult { facts, report })
+}
+
+fn describe(disk: &RecoveredDisk) -> Result<Survivor, RecoverError> {
+    let Identity { node, incarnation, .. } = *disk.identity();
+    Ok(Survivor {
+        member: MemberId { node, incarnation },
+        chosen: disk.chosen(),
+        configurations: disk.configurations()?,
+        is_intact: disk.is_journal_intact(),
+    })
 }
 
 fn open_all(
@@ -155,23 +155,6 @@ fn check_cluster(lost: &LostCluster<'_>, identity: &Identity, dir: &Path) -> Res
 /// such a disk are still used.
 fn member_index(configuration: &Configuration, identity: &Identity) -> Option<u8> {
     configuration.index_of(identity.node, identity.incarnation)
-}
-
-/// Returns the entry of `slot` on each disk.
-fn disk_entries(
-    configuration: Option<&Configuration>,
-    survivors: &[RecoveredDisk],
-    slot: Slot,
-) -> Result<Vec<decide::DiskEntry>, RecoveredDiskError> {
-    let say = |survivor: &RecoveredDisk| {
-        Ok(decide::DiskEntry {
-            node: survivor.identity().node,
-            index: configuration.and_then(|configuration| member_index(configuration, survivor.identity())),
-            knows_chosen: slot <= survivor.chosen(),
-            logged: survivor.try_entry(slot)?,
-        })
-    };
-    survivors.iter().map(say).collect()
 }
 
 /// Formats a list of node numbers.

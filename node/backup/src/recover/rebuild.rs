@@ -4,6 +4,7 @@ use std::fs;
 use std::io::{BufWriter, Write as _};
 use std::path::{Path, PathBuf};
 
+use control::recovery::{ContradictionError, LogMerge, LossVerdict};
 use paxos::{ClusterId, Entry, Slot, Value};
 use storage::RecoveredDisk;
 use storage::journal::Identity;
@@ -11,8 +12,7 @@ use storage::machine::StateMachine;
 use storage::snapshot::{CHUNK_BYTES, RocksSink, RocksSinkOptions, SnapshotOrigin, SnapshotSource, SnapshotStager};
 use storage::tables::{RocksTables, StateSettings, Tables};
 
-use super::decide::{ContradictionError, SlotOutcome, decide};
-use super::{ConfigurationHistory, LostCluster, RecoveryReport, disk_entries};
+use super::{LostCluster, RecoveryReport};
 use crate::partial_file::{PartialFile, PartialFileWriter, directory};
 use crate::{BackupFileError, BackupSummary, Encoder, RecoverError, read, seal};
 
@@ -23,7 +23,7 @@ const APPLY_BATCH_SLOTS: usize = 64;
 pub(super) fn rebuild(
     lost: &LostCluster<'_>,
     survivors: &[RecoveredDisk],
-    governing: &mut ConfigurationHistory,
+    merge: &mut LogMerge,
     to: &Path,
     report: &mut RecoveryReport,
 ) -> Result<BackupSummary, RecoverError> {
@@ -36,12 +36,12 @@ pub(super) fn rebuild(
     let states = lost.directories.iter().map(|dir| size_of_files(&dir.join("state")));
     part.require_space(states.min().unwrap_or_default())?;
     fs::create_dir_all(&building).map_err(named)?;
-    let written = copy_best(lost, survivors, governing, &building, &part, report).and_then(|tables| {
+    let written = copy_best(lost, survivors, merge, &building, &part, report).and_then(|tables| {
         let mut machine = StateMachine::open(tables, 1 << 20).map_err(state_error(&building))?;
         machine.set_genesis(lost.genesis.clone());
-        apply_remaining_slots(survivors, governing, &mut machine, &part, report)?;
+        apply_remaining_slots(survivors, merge, &mut machine, &part, report)?;
         machine.flusher().flush().map_err(state_error(&building))?;
-        save(origin(lost, governing), machine.tables(), part, file)
+        save(origin(lost, merge), machine.tables(), part, file)
     });
     fs::remove_dir_all(&building).map_err(named)?;
     written
@@ -66,11 +66,11 @@ fn with_suffix(path: &Path, end: &str) -> PathBuf {
     name.into()
 }
 
-fn origin(lost: &LostCluster<'_>, governing: &ConfigurationHistory) -> SnapshotOrigin {
+fn origin(lost: &LostCluster<'_>, merge: &LogMerge) -> SnapshotOrigin {
     SnapshotOrigin {
         cluster: lost.cluster.to_owned(),
         cluster_id: ClusterId(lost.cluster_id),
-        epoch: governing.newest().epoch(),
+        epoch: merge.history().newest().epoch(),
     }
 }
 
@@ -78,7 +78,7 @@ fn origin(lost: &LostCluster<'_>, governing: &ConfigurationHistory) -> SnapshotO
 fn copy_best(
     lost: &LostCluster<'_>,
     survivors: &[RecoveredDisk],
-    governing: &ConfigurationHistory,
+    merge: &LogMerge,
     building: &Path,
     part: &PartialFile,
     report: &mut RecoveryReport,
@@ -88,7 +88,7 @@ fn copy_best(
     let identity: &Identity = best.identity();
     let place = building.join("incoming/state");
     let settings = StateSettings::default();
-    let Some(mut source) = best.source(origin(lost, governing)).map_err(state_error(building))? else {
+    let Some(mut source) = best.source(origin(lost, merge)).map_err(state_error(building))? else {
         report.without_state();
         fs::create_dir_all(&place).map_err(state_error(building))?;
         return RocksTables::open(&place, true, settings).map_err(state_error(building));
@@ -107,48 +107,48 @@ fn copy_best(
     RocksTables::open(&place, false, settings).map_err(state_error(building))
 }
 
-/// Decides and applies every slot that the copied state has not applied yet, up to the last slot on any disk.
+/// Decides and applies every slot that the copied state has not applied yet, up to the last slot on any disk. The
+/// empty slot after that counts for the verdict too.
 fn apply_remaining_slots(
     survivors: &[RecoveredDisk],
-    governing: &mut ConfigurationHistory,
+    merge: &mut LogMerge,
     machine: &mut StateMachine<RocksTables>,
     part: &PartialFile,
     report: &mut RecoveryReport,
 ) -> Result<(), RecoverError> {
     let last = survivors.iter().map(RecoveredDisk::last).max().unwrap_or_default();
-    let mut slot = machine.progress().applied.next();
     let mut batch = Vec::with_capacity(APPLY_BATCH_SLOTS);
-    while slot <= last {
-        let configuration = governing.for_slot(slot);
-        let witnesses = disk_entries(configuration, survivors, slot)?;
-        let fate = decide(configuration, &witnesses).map_err(|ContradictionError| RecoverError::Contradiction {
-            slot,
-            entries: format!("{witnesses:?}"),
-        })?;
-        report.slot(slot, &fate);
-        let value = match fate {
-            SlotOutcome::Chosen(value) | SlotOutcome::Adopted { value, .. } => value,
-            SlotOutcome::Lost | SlotOutcome::Unknown => Value::Noop,
-        };
-        // R2: a reconfiguration may govern later slots, so it is applied at once.
-        let change = matches!(value, Value::Reconfigure(_));
-        batch.push(Entry { slot, value });
-        if batch.len() == APPLY_BATCH_SLOTS || slot == last || change {
-            part.require_space(batch.iter().map(|entry| entry.value.size() as u64).sum())?;
+    loop {
+        let slot = merge.next_slot();
+        let entries: Vec<_> = survivors
+            .iter()
+            .map(|disk| disk.try_entry(slot))
+            .collect::<Result<_, _>>()?;
+        let outcome = merge
+            .decide_next(&entries)
+            .map_err(|ContradictionError| RecoverError::Contradiction {
+                slot,
+                entries: format!(
+                    "{:?}",
+                    Vec::from_iter(survivors.iter().map(|disk| disk.identity().node).zip(&entries))
+                ),
+            })?;
+        let is_first_in_doubt = merge.verdict() == LossVerdict::PossibleLossAfter(Slot(slot.0 - 1));
+        if !batch.is_empty() && (batch.len() == APPLY_BATCH_SLOTS || slot > last || is_first_in_doubt) {
+            part.require_space(batch.iter().map(|entry: &Entry| entry.value.size() as u64).sum())?;
             machine.apply(&batch, |_| false, |_, _| {})?;
             batch.clear();
         }
-        if change && let Some(configurations) = machine.configurations() {
-            governing.learn(configurations);
+        if is_first_in_doubt {
+            report.possible_loss_after = Some(machine.progress().revision.0);
         }
-        slot = slot.next();
+        if slot > last {
+            return Ok(());
+        }
+        report.slot(slot, &outcome);
+        let value = outcome.value().cloned().unwrap_or(Value::Noop);
+        batch.push(Entry { slot, value });
     }
-    assert!(
-        machine.progress().applied == last.max(Slot(slot.0 - 1)),
-        "slots up to {last} should be applied, but only those up to {} are",
-        machine.progress().applied
-    );
-    Ok(())
 }
 
 /// Writes the state to the output file. As in `synod snapshot save`, the file gets its name only once it is verified

@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use base::clock::unix_time;
+use control::recovery::{LogMerge, SlotOutcome};
 use paxos::{Ballot, Slot, Value};
 use quorum::NodeId;
 use storage::RecoveredDisk;
@@ -11,8 +12,7 @@ use storage::machine::{
     AccessCommand, Command, DeletionCommand, GoalCommand, Op, PlacementCommand, PolicyCommand, RollbackCommand,
 };
 
-use super::decide::SlotOutcome;
-use super::{ConfigurationHistory, LostCluster, format_nodes, member_index};
+use super::{LostCluster, format_nodes, member_index};
 use crate::BackupSummary;
 
 /// Maximum number of keys listed for a slot.
@@ -32,6 +32,8 @@ pub struct RecoveryReport {
     pub lost: u64,
     /// The number of gaps: slots that no disk has, although later slots exist.
     pub unknown: u64,
+    /// The revision after which acknowledged writes may be lost; `None` if none is lost.
+    pub possible_loss_after: Option<i64>,
     /// A line for each slot that is not certain.
     uncertain_lines: String,
     /// The highest ballot on any disk.
@@ -41,13 +43,9 @@ pub struct RecoveryReport {
 }
 
 impl RecoveryReport {
-    /// Starts the report with the configurations and the disks. Every slot up to `chosen` is known to be chosen.
-    pub(super) fn begin(
-        lost: &LostCluster<'_>,
-        survivors: &[RecoveredDisk],
-        governing: &ConfigurationHistory,
-        chosen: Slot,
-    ) -> RecoveryReport {
+    /// Starts the report with the configurations and the disks.
+    pub(super) fn begin(lost: &LostCluster<'_>, survivors: &[RecoveredDisk], merge: &LogMerge) -> RecoveryReport {
+        let (governing, chosen) = (merge.history(), merge.chosen());
         let mut report = RecoveryReport {
             highest: survivors.iter().map(RecoveredDisk::promised).max().unwrap_or_default(),
             ..RecoveryReport::default()
@@ -82,6 +80,10 @@ impl RecoveryReport {
         for survivor in survivors {
             let member = |(_, configuration): &(Slot, _)| member_index(configuration, survivor.identity()).is_some();
             report.disk(survivor, governing.since(chosen.next()).any(member));
+        }
+        if merge.is_unaffected() {
+            report.line("\nThis keyspace has both of its quorums on these disks. It needs the snapshot only if default is lost. \
+                 Otherwise start these nodes, and run `synod keyspace undelete` if it is deleted.".to_owned());
         }
         report
     }
@@ -167,28 +169,15 @@ impl RecoveryReport {
         let _ = writeln!(self.uncertain_lines, "  slot {slot:<10} {line}");
     }
 
-    /// Completes the report. `quorum` is whether the disks with undamaged journals form a phase-1 quorum of all
-    /// relevant configurations.
-    pub(super) fn end(&mut self, facts: &BackupSummary, quorum: bool, to: &Path) {
+    /// Completes the report.
+    pub(super) fn end(&mut self, facts: &BackupSummary, to: &Path) {
         let (certain, adopted, lost, unknown) = (self.certain, self.adopted, self.lost, self.unknown);
-        // Even with a quorum, slots can be lost: if no disk has an intact state, the slots that were trimmed from the
-        // journals are gone.
-        let exact = quorum && lost == 0;
-        self.line(String::new());
-        self.line(match (exact, quorum) {
-            (true, _) => {
-                "They hold a phase-1 quorum with intact journals: every value that was ever chosen is in this list."
-            }
-            (_, true) => {
-                "They hold a phase-1 quorum with intact journals, but no disk has the state any more: slots that are LOST below were \
-                 chosen, and perhaps acknowledged to clients."
-            }
-            _ => {
-                "They hold no phase-1 quorum with intact journals: values may have been chosen, and acknowledged to clients, of \
-                 which these disks know nothing."
-            }
-        }
-        .to_owned());
+        let exact = self.possible_loss_after.is_none();
+        self.line(match self.possible_loss_after {
+            None => "\nNo acknowledged write is lost: every commit needed one of these disks. This assumes that none of them is \
+                 an older copy.".to_owned(),
+            Some(revision) => format!("\nWrites after revision {revision} may be lost, even if they were acknowledged to clients."),
+        });
         let origin = std::mem::take(&mut self.origin);
         self.line(format!(
             "\n{origin}\nAfter it: {certain} slots certain, {adopted} filled with the vote of the highest ballot, {lost} lost, {unknown} \
@@ -197,7 +186,7 @@ impl RecoveryReport {
         if self.uncertain_lines.is_empty() {
             self.line("No slot up to the last one is in doubt.".to_owned());
         } else if exact {
-            self.line("Slots that were not known to be chosen; phase 1 would have chosen the same:".to_owned());
+            self.line("Slots that were not known to be chosen; any acknowledged write among them is kept:".to_owned());
         } else {
             self.line("Slots in doubt:".to_owned());
         }
@@ -207,7 +196,7 @@ impl RecoveryReport {
             let (next, highest) = (facts.slot + 1, self.highest);
             self.line(format!(
                 "\nBeyond the last slot: anything may have been chosen from slot {next} on, and anything in place of a GUESS or an \
-                 UNKNOWN, in ballots up to {highest} and above. Writes that were acknowledged after the last certain slot may be lost."
+                 UNKNOWN, in ballots up to {highest} and above."
             ));
         }
         self.line(format!(

@@ -1,6 +1,7 @@
 //! Focused runs, which concentrate on the faults that lead to one kind of violation and omit most others. Some mutants
 //! fail only when several events coincide, which is too rare in runs with all kinds of faults.
 
+use control::mutant::ControlMutant;
 use paxos::mutant::Mutant as CoreMutant;
 use storage::machine::mutant::StorageMutant;
 
@@ -82,6 +83,8 @@ impl FaultFocus {
                 | CoreMutant::OwnVotesHeard,
             ) => &[Leases, LocalReads, LongReadLeases],
             Mutant::Core(CoreMutant::SnapshotSourcePinned) => &[Snapshots],
+            Mutant::Control(ControlMutant::RecoveryIgnoresChange) => &[Changes],
+            Mutant::Control(ControlMutant::RecoveryTrustsDamage) => &[OldDisks],
             Mutant::ClockReadEarly => &[Leases, Pauses],
             Mutant::Core(CoreMutant::CanvassUntold) => &[Changes],
             Mutant::Core(CoreMutant::MemoryIgnored | CoreMutant::UntoldVotes | CoreMutant::JudgedLate) => &[OldDisks],

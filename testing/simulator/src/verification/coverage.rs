@@ -229,6 +229,8 @@ counted! {
         ReserveUsed = "a full node voted on its reserve",
         /// Links failed for good, and the logs took detours.
         DetourUsed = "links failed for good",
+        /// Disks that form no phase-1 quorum were enough to prove that nothing is lost.
+        RecoveredWithoutQuorum = "disks without an election quorum lost nothing",
         /// The driver paused or resumed a replica's values.
         ValuesPaused = "values were paused or resumed",
         /// An administrator was told that a configuration change succeeded.

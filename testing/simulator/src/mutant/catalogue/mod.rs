@@ -6,6 +6,7 @@ mod changes;
 mod client_leases;
 mod clients;
 mod control_plane;
+mod disaster_recovery;
 mod durability;
 mod goals;
 mod keyspaces;
@@ -100,6 +101,7 @@ pub const CATALOGUE: &[Chapter] = &[
     maintenance::MAINTENANCE,
     goals::GOALS,
     control_plane::CONTROL_PLANE,
+    disaster_recovery::DISASTER_RECOVERY,
 ];
 
 /// Returns all entries, in the order of the chapters.

@@ -131,6 +131,8 @@ counted! {
         KeepsCommitting = "M10 a log that commits keeps committing",
         /// M11: no put is admitted while members keep voting on their disk reserves.
         ReserveKept = "M11 no put uses a disk reserve",
+        /// R11: a recovery from some disks has every chosen value that its verdict promises.
+        RecoveryVerdict = "R11 the verdict of a recovery is true",
     }
 }
 

@@ -20,6 +20,7 @@
 mod admin;
 mod applier;
 pub(crate) mod control_requests;
+mod disaster_recovery;
 mod disks;
 mod driver;
 mod driver_inputs;
@@ -263,6 +264,7 @@ impl Cluster {
         } else {
             while self.trace.events() < self.plan.events && !self.spec.as_ref().is_some_and(TlaTrace::is_full) {
                 self.next()?;
+                self.check_disaster_recovery()?;
             }
         }
         if let Some(mut phase) = self.begin_no_quorum_phase()? {

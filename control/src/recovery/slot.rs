@@ -3,6 +3,8 @@
 use paxos::{Ballot, JournalEntry, Value};
 use quorum::{Configuration, NodeId, NodeSet, QuorumSystem as _};
 
+use crate::mutant::{ControlMutant, mutated};
+
 /// The entry of a slot on one disk.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct DiskEntry {
@@ -18,14 +20,17 @@ pub(super) struct DiskEntry {
 
 /// The outcome for one slot.
 #[derive(Clone, PartialEq, Debug)]
-pub(super) enum SlotOutcome {
+pub enum SlotOutcome {
     /// This value is certainly chosen.
     Chosen(Value),
     /// This value has the highest ballot of all remaining votes. It may have been chosen. It is also possible that the
     /// lost disks chose another value in a higher ballot, or that nothing was chosen.
     Adopted {
+        /// The value of the vote.
         value: Value,
+        /// The ballot of the vote.
         ballot: Ballot,
+        /// The nodes that have cast it.
         voters: Vec<NodeId>,
         /// The number of votes for other values in lower ballots.
         others: usize,
@@ -38,24 +43,36 @@ pub(super) enum SlotOutcome {
     Unknown,
 }
 
-/// Two disks contradict each other. A crash cannot cause this, so one of the disks is corrupt.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct ContradictionError;
+impl SlotOutcome {
+    /// Returns the value that the slot gets, if any disk has one.
+    #[must_use]
+    pub fn value(&self) -> Option<&Value> {
+        match self {
+            SlotOutcome::Chosen(value) | SlotOutcome::Adopted { value, .. } => Some(value),
+            SlotOutcome::Lost | SlotOutcome::Unknown => None,
+        }
+    }
+}
 
-/// Decides the value of a slot. `configuration` is the one that governs the slot, if it is known.
+/// Two disks contradict each other. A crash cannot cause this, so one of the disks is corrupt.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("two disks contradict each other")]
+pub struct ContradictionError;
+
+/// R12: decides the value of a slot. `configuration` is the one that governs the slot, if it is known.
 ///
 /// The decision follows the rule of phase 1 (L3 iii), although these disks need not form a phase-1 quorum. A vote on a
 /// non-member's disk does not count towards a quorum, but it still shows which value was proposed in its ballot.
 pub(super) fn decide(
     configuration: Option<&Configuration>,
-    witnesses: &[DiskEntry],
+    entries: &[DiskEntry],
 ) -> Result<SlotOutcome, ContradictionError> {
     let mut chosen: Option<&Value> = None;
     let mut mark_chosen = |value| match chosen.replace(value) {
         Some(other) if other != value => Err(ContradictionError),
         _ => Ok(()),
     };
-    for disk_entry in witnesses {
+    for disk_entry in entries {
         match &disk_entry.logged {
             Some(JournalEntry::Learned(value)) => mark_chosen(value)?,
             Some(JournalEntry::Voted(_, value)) if disk_entry.knows_chosen => mark_chosen(value)?,
@@ -63,7 +80,7 @@ pub(super) fn decide(
         }
     }
     let mut votes: Vec<(Ballot, &Value, NodeId, Option<u8>)> = Vec::new();
-    for disk_entry in witnesses {
+    for disk_entry in entries {
         if let Some(JournalEntry::Voted(ballot, value)) = &disk_entry.logged {
             votes.push((*ballot, value, disk_entry.node, disk_entry.index));
         }
@@ -84,8 +101,13 @@ pub(super) fn decide(
     if let Some(value) = chosen {
         return Ok(SlotOutcome::Chosen(value.clone()));
     }
-    let known = witnesses.iter().any(|disk_entry| disk_entry.knows_chosen);
-    let Some((ballot, value, ..)) = votes.iter().max_by_key(|(ballot, ..)| *ballot) else {
+    let known = entries.iter().any(|disk_entry| disk_entry.knows_chosen);
+    let adopted = if mutated(ControlMutant::RecoveryAdoptsLowest) {
+        votes.iter().min_by_key(|(ballot, ..)| *ballot)
+    } else {
+        votes.iter().max_by_key(|(ballot, ..)| *ballot)
+    };
+    let Some((ballot, value, ..)) = adopted else {
         return Ok(if known { SlotOutcome::Lost } else { SlotOutcome::Unknown });
     };
     let of_ballot = votes.iter().filter(|(other, ..)| other == ballot);
@@ -207,15 +229,15 @@ mod tests {
             ..vote(9, 2, 7)
         };
         let votes = [vote(1, 2, 7), former];
-        let fate = decide(Some(&three), &votes);
+        let outcome = decide(Some(&three), &votes);
         assert!(
-            matches!(&fate, Ok(SlotOutcome::Adopted { value: of, .. }) if *of == value(7)),
-            "{fate:?}"
+            matches!(&outcome, Ok(SlotOutcome::Adopted { value: of, .. }) if *of == value(7)),
+            "{outcome:?}"
         );
-        let fate = decide(None, &[vote(1, 2, 7), vote(2, 2, 7), vote(3, 2, 7)]);
+        let outcome = decide(None, &[vote(1, 2, 7), vote(2, 2, 7), vote(3, 2, 7)]);
         assert!(
-            matches!(fate, Ok(SlotOutcome::Adopted { .. })),
-            "no quorum without a configuration: {fate:?}"
+            matches!(outcome, Ok(SlotOutcome::Adopted { .. })),
+            "no quorum without a configuration: {outcome:?}"
         );
     }
 
@@ -224,10 +246,10 @@ mod tests {
         let five = members(5);
         let blind = disk_entry(1, true, None);
         assert_eq!(decide(Some(&five), std::slice::from_ref(&blind)), Ok(SlotOutcome::Lost));
-        let fate = decide(Some(&five), &[blind, vote(2, 9, 3)]);
+        let outcome = decide(Some(&five), &[blind, vote(2, 9, 3)]);
         assert!(
-            matches!(fate, Ok(SlotOutcome::Adopted { known: true, .. })),
-            "the best guess is reported as a guess: {fate:?}"
+            matches!(outcome, Ok(SlotOutcome::Adopted { known: true, .. })),
+            "the best guess is reported as a guess: {outcome:?}"
         );
         assert_eq!(
             decide(Some(&five), &[disk_entry(1, false, None)]),

@@ -2,21 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use paxos::{Configurations, Slot};
-use quorum::{Configuration, Epoch, NodeSet, Phase, QuorumSystem as _};
-use storage::RecoveredDisk;
-
-use super::member_index;
+use paxos::{ConfigChange, Configurations, Slot};
+use quorum::{Configuration, Epoch};
 
 /// The configurations found on any disk, each with the first slot that it governs.
 ///
 /// A disk stores only its two newest configurations, so configurations between the initial one and those two may be
 /// unknown.
-pub(super) struct ConfigurationHistory {
+pub struct ConfigurationHistory {
     known: BTreeMap<Epoch, (Slot, Configuration)>,
     /// Whether any disk has recorded a reconfiguration. If so, the configuration in the settings does not apply to
     /// later slots.
-    pub(super) changed: bool,
+    pub changed: bool,
 }
 
 impl ConfigurationHistory {
@@ -48,38 +45,27 @@ impl ConfigurationHistory {
 
     /// Returns the configurations that govern `slot` or later slots, oldest first, each with the first slot that it
     /// governs.
-    pub(super) fn since(&self, slot: Slot) -> impl Iterator<Item = &(Slot, Configuration)> {
+    pub fn since(&self, slot: Slot) -> impl Iterator<Item = &(Slot, Configuration)> {
         let first = self.known.values().rev().find(|(from, _)| *from <= slot);
         let first = first.map_or(Slot::ZERO, |(from, _)| *from);
         self.known.values().filter(move |(from, _)| *from >= first)
     }
 
     /// Returns the newest configuration.
-    pub(super) fn newest(&self) -> &Configuration {
+    #[must_use]
+    pub fn newest(&self) -> &Configuration {
         let newest = self.known.values().next_back();
         &newest.expect("the initial configuration is always present").1
     }
 
-    /// Returns whether the disks form a quorum of every configuration that governs `slot` or later slots.
-    ///
-    /// As in phase 1, a quorum of each of these configurations is needed (R1). Once a reconfiguration is chosen, slots
-    /// that the new configuration governs may be chosen even before earlier slots are.
-    pub(super) fn have_quorum<'s>(
-        &self,
-        phase: Phase,
-        slot: Slot,
-        survivors: impl Iterator<Item = &'s RecoveredDisk> + Clone,
-    ) -> bool {
-        self.since(slot).all(|(_, configuration)| {
-            let mut set = NodeSet::default();
-            for index in survivors
-                .clone()
-                .filter_map(|survivor| member_index(configuration, survivor.identity()))
-            {
-                set.insert(index);
-            }
-            configuration.is_quorum(phase, set)
-        })
+    /// R2: adds the configuration of a change in `slot`, unless it is known already or has no effect.
+    pub(super) fn apply_change(&mut self, slot: Slot, change: &ConfigChange) {
+        let newest = Vec::from_iter(self.known.values().next_back().cloned());
+        if let Some(mut configurations) = Configurations::from_entries(newest)
+            && configurations.apply_change(slot, change).is_ok()
+        {
+            self.learn(&configurations);
+        }
     }
 }
 
