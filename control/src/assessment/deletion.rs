@@ -8,7 +8,7 @@ use super::MissingQuorum;
 /// The reason why an undelete might fail.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DeletionError {
-    /// Later assessments would miss the earlier configuration, because the catalogue lists only the newest.
+    /// Later assessments would miss a configuration, because the catalogue lists only the newest that it knows.
     #[error("its configuration is changing")]
     Changing,
     /// A node that has left the cluster would stop its replica, and never learn of the undelete.
@@ -27,7 +27,8 @@ pub fn check_deletion(
     cluster: &[Member],
     votes: impl Fn(NodeId) -> bool,
 ) -> Result<(), DeletionError> {
-    if configurations.len() > 1 {
+    let listed = row.newest().map(|listed| listed.epoch());
+    if configurations.len() > 1 || configurations.iter().any(|known| Some(known.epoch()) > listed) {
         return Err(DeletionError::Changing);
     }
     let members = || configurations.iter().flat_map(Configuration::members);

@@ -13,6 +13,9 @@ use quorum::{Configuration, Member, NodeId, Phase, Voters};
 use super::{Assessment, MissingQuorum, Problem};
 use crate::mutant::{ControlMutant, mutated};
 
+/// With more absent voters than this, their earlier promises are not relied on, because every subset is checked.
+const MAX_ABSENT_VOTERS: usize = 12;
+
 /// The result of a leader's vote check, and the nodes that may stop at any moment.
 pub(crate) struct MemberVotes<'a> {
     /// If the leader is unknown, it may be any member that votes.
@@ -77,7 +80,7 @@ impl MemberVotes<'_> {
         // A leader that has no commit quorum now cannot be relied on to stay either.
         let is_stable =
             Voters::new(slice::from_ref(present), |node| self.voting.contains(&node)).has_quorum(Phase::Two);
-        let keeps_leader = (is_stable && !may_depose)
+        let keeps_leader = (is_stable && !may_depose && self.has_promises(present, next))
             || Voters::new(slice::from_ref(next), votes).has_quorum(Phase::One)
             || mutated(ControlMutant::ElectionUnassessed);
         if commits && has_leader && keeps_leader && keeps_elections {
@@ -85,6 +88,26 @@ impl MemberVotes<'_> {
         }
         let missing = voters(next).filter(|member| !votes(member.node) && (has_leader || member.role.leads()));
         missing.map(|member| member.node).min_by_key(|node| is_new(*node))
+    }
+
+    /// R3: returns whether the leader gets a phase-1 quorum of `next`, whichever quorum of `present` has elected it. The
+    /// core cannot tell, because a member with a full disk responds but does not promise.
+    fn has_promises(&self, present: &Configuration, next: &Configuration) -> bool {
+        let absent = Vec::from_iter(
+            voters(present)
+                .map(|member| member.node)
+                .filter(|node| !self.is_available(*node)),
+        );
+        let is_quorum = |configuration: &Configuration, promised: u32| {
+            let counts = |node| match absent.iter().position(|other| *other == node) {
+                _ if is_new(present, configuration, node) => true,
+                Some(index) => promised >> index & 1 == 1,
+                None => self.is_available(node),
+            };
+            Voters::new(slice::from_ref(configuration), counts).has_quorum(Phase::One)
+        };
+        absent.len() <= MAX_ABSENT_VOTERS
+            && (0..1 << absent.len()).all(|set| is_quorum(next, set) || !is_quorum(present, set))
     }
 
     /// Returns a learner that is promoted before it has caught up, or a voter that is unavailable while a new node is
@@ -189,6 +212,18 @@ mod tests {
             in_maintenance: &BTreeSet::new(),
         };
         assert_eq!(votes.find_unready(&present, &next), Some(NodeId(1)));
+    }
+
+    #[test]
+    fn a_change_relies_only_on_promises_that_the_leader_certainly_has() {
+        let votes = MemberVotes {
+            leader: Some(NodeId(1)),
+            voting: &[1, 2, 3].map(NodeId).into(),
+            in_maintenance: &BTreeSet::new(),
+        };
+        let present = configuration("counts 4/2", &[Voter; 5]);
+        let awaited = |system| votes.find_unready(&present, &configuration(system, &[Voter; 5]));
+        assert_eq!([awaited("counts 4/3"), awaited("counts 5/1")], [None, Some(NodeId(4))]);
     }
 
     #[test]

@@ -86,6 +86,8 @@ impl KeyspaceAdmin {
         let cluster = self.pages.requests.status();
         let members = members_of(&cluster)?;
         let check = |status: &NodeStatus| {
+            let known = self.catalogue.present.keyspaces().unwrap_or_default();
+            let row = known.catalogue.get(&row.name).unwrap_or(row);
             let result = check_deletion(row, &status.active_configurations(), members, |node| {
                 status.votes(node.0)
             });
