@@ -28,19 +28,28 @@ pub fn check_deletion(
     votes: impl Fn(NodeId) -> bool,
 ) -> Result<(), DeletionError> {
     let listed = row.newest().map(|listed| listed.epoch());
-    if configurations.len() > 1 || configurations.iter().any(|known| Some(known.epoch()) > listed) {
+    let voters = || {
+        configurations
+            .iter()
+            .flat_map(Configuration::members)
+            .filter(|member| member.role.votes())
+    };
+    let current = |node| cluster.iter().find(|known| known.node == node);
+    // The leader replaces such a member at any moment.
+    let is_replaced = |member: &Member| {
+        let disks = row.disk_of(member).zip(current(member.node));
+        disks.is_some_and(|(disk, known)| disk < known.incarnation)
+    };
+    if configurations.len() > 1
+        || configurations.iter().any(|known| Some(known.epoch()) > listed)
+        || voters().any(is_replaced)
+    {
         return Err(DeletionError::Changing);
     }
-    let members = || configurations.iter().flat_map(Configuration::members);
-    let current = |member: &Member| cluster.iter().find(|known| known.node == member.node);
-    if members().all(|member| !member.role.votes() || current(member).is_some()) {
+    if voters().all(|member| current(member.node).is_some()) {
         return Ok(());
     }
-    // M3: a removed voter may stand in for one whose disk is lost or replaced.
-    let has_disk =
-        |member| current(member).is_some_and(|known| row.disk_of(member).is_none_or(|disk| disk >= known.incarnation));
-    let remaining = Voters::new(configurations, |node| {
-        votes(node) && members().any(|member| member.node == node && has_disk(member))
-    });
+    // A removed voter may stand in for one whose disk is lost.
+    let remaining = Voters::new(configurations, |node| votes(node) && current(node).is_some());
     MissingQuorum::of(&remaining).map_or(Ok(()), |missing| Err(DeletionError::NeedsRemoved(missing)))
 }

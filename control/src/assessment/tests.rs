@@ -550,7 +550,7 @@ fn a_deletion_waits_until_the_keyspace_has_updated_its_members() {
     assert!(check(placed("ab").after(remove(1))).is_ok());
     assert!(check(placed("ab").down(2)).is_ok());
     assert!(check(placed("ab").after(remove(1)).down(2)).is_err());
-    assert!(check(placed("ab").after(replace(2)).after(remove(1))).is_err());
+    assert_eq!(check(placed("ab").after(replace(2))), Err(DeletionError::Changing));
     let mut changing = placed("");
     let next = changing.next(replace(1));
     changing.0.keyspaces[0].configurations.push(next);
