@@ -25,7 +25,9 @@ impl History {
     /// Lists the histories of all clusters, ordered by their IDs.
     pub async fn list(bucket: &Bucket) -> Result<Vec<History>, BucketError> {
         let mut histories = Vec::new();
-        for directory in bucket.list_directories("").await? {
+        // Other clusters at a previous URL have nothing to do with this archive.
+        let own = bucket.without_previous();
+        for directory in own.as_ref().unwrap_or(bucket).list_directories("").await? {
             if let Some((cluster, cluster_id)) = HistoryId::parse_directory_name(&directory) {
                 histories.extend(History::list_cluster(bucket, cluster, cluster_id).await?);
             }

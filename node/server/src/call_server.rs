@@ -122,6 +122,9 @@ impl CallServer {
                 CallResponse::Purges(query.answer(logs.cluster_id, &keyspaces))
             }
             CallRequest::States(ids) => CallResponse::States(collect_reports(&self.default, &ids)),
+            CallRequest::ArchiveRelay(request) => {
+                CallResponse::ArchiveRelay(self.serving_check.archivers.serve_relay(node, request).await)
+            }
             CallRequest::Clock => CallResponse::Clock(archive::Timestamp::now().0),
             CallRequest::Token(query) => CallResponse::Token(token_check::report(&self.default, &query)),
         }

@@ -25,6 +25,8 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use transport::{Credentials, PeerAddress, Transport, TransportError, call};
 
+use crate::group::{RelayRequest, RelayResponse};
+
 /// The timeout for a response. It exceeds the longest time that any node spends on a request.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(45);
 
@@ -69,6 +71,8 @@ pub(crate) enum CallRequest {
     Token(TokenQuery),
     /// Asks for the checksums of the logs with these IDs. Sent repeatedly by their other replicas.
     States(BTreeSet<u64>),
+    /// Asks about a log's unarchived entries. The responder sends them only to a member of that log inside its placement.
+    ArchiveRelay(RelayRequest),
 }
 
 /// The content of [`CallRequest::Token`].
@@ -121,6 +125,7 @@ impl CallRequest {
             | Self::Purges(_)
             | Self::Token(_)
             | Self::States(_)
+            | Self::ArchiveRelay(_)
             | Self::Clock => CallKind::Status,
             Self::ChangeKeyspace(_) => CallKind::Change(None),
             Self::ForwardChange(change) => CallKind::Change(change.incarnation),
@@ -190,6 +195,8 @@ pub(crate) enum CallResponse {
     Token(Option<TokenReport>),
     /// The checksums of those requested logs of which the responder has a replica.
     States(BTreeMap<u64, StateReport>),
+    /// The response of a log's archiver.
+    ArchiveRelay(RelayResponse),
     /// The request cannot be served now, for the given reason. A retry at the same node or at another node may succeed.
     Later(String),
     /// The request is rejected, for this reason. An administrator must act.

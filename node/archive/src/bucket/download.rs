@@ -45,7 +45,7 @@ impl Bucket {
 
     /// Returns the size of an object, or `None` if it does not exist.
     pub async fn size(&self, key: &str) -> Result<Option<u64>, BucketError> {
-        match self.find(|bucket| bucket.head(key)).await {
+        match self.find(key, |bucket| bucket.head(key)).await {
             Ok(object) => Ok(Some(object.size)),
             Err(error) if error.kind == BucketErrorKind::NotFound => Ok(None),
             Err(error) => Err(error),
@@ -54,16 +54,16 @@ impl Bucket {
 
     /// Returns when an object was written, by the store's clock.
     pub async fn modified(&self, key: &str) -> Result<Timestamp, BucketError> {
-        let object = self.find(|bucket| bucket.head(key)).await?;
+        let object = self.find(key, |bucket| bucket.head(key)).await?;
         Ok(Timestamp(object.last_modified.timestamp_millis()))
     }
 
     pub(crate) async fn read(&self, key: &str, range: Option<Range<u64>>) -> Result<Bytes, BucketError> {
-        self.find(|bucket| bucket.read_resuming(key, range.clone())).await
+        self.find(key, |bucket| bucket.read_resuming(key, range.clone())).await
     }
 
     /// Reads from this bucket, or else from the previous one. An object on an unmounted share does not count as missing.
-    async fn find<'b, T, F>(&'b self, read: impl Fn(&'b Bucket) -> F) -> Result<T, BucketError>
+    async fn find<'b, T, F>(&'b self, key: &str, read: impl Fn(&'b Bucket) -> F) -> Result<T, BucketError>
     where
         F: Future<Output = Result<T, BucketError>>,
     {
@@ -75,7 +75,10 @@ impl Bucket {
             };
             bucket.check_mount().await?;
             match &bucket.previous {
-                Some(previous) if error.kind == BucketErrorKind::NotFound => bucket = previous,
+                Some(previous) if error.kind == BucketErrorKind::NotFound => {
+                    previous.keys().insert(key.to_owned());
+                    bucket = &previous.bucket;
+                }
                 _ => return Err(error),
             }
         }

@@ -22,6 +22,7 @@ pub struct BucketError {
     pub kind: BucketErrorKind,
     url: String,
     cause: String,
+    is_stall: bool,
 }
 
 /// The kinds of [`BucketError`].
@@ -73,7 +74,24 @@ impl BucketErrorKind {
 
 impl BucketError {
     pub(super) fn new(kind: BucketErrorKind, url: String, cause: String) -> BucketError {
-        BucketError { kind, url, cause }
+        BucketError {
+            kind,
+            url,
+            cause,
+            is_stall: false,
+        }
+    }
+
+    pub(super) fn stalled(url: String, cause: String) -> BucketError {
+        BucketError {
+            is_stall: true,
+            ..BucketError::new(BucketErrorKind::Unreachable, url, cause)
+        }
+    }
+
+    /// Returns the URL of the request, if it has timed out without progress.
+    pub(crate) fn stalled_url(&self) -> Option<&str> {
+        self.is_stall.then_some(self.url.as_str())
     }
 
     /// Describes the failure of a request for `url`.

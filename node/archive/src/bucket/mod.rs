@@ -8,7 +8,9 @@ mod local_listing;
 mod mount;
 mod multipart;
 mod outage;
+mod previous;
 mod stall;
+mod stalled_objects;
 mod upload;
 mod url;
 mod write;
@@ -33,7 +35,9 @@ pub use url::{BucketUrl, UrlError};
 
 use crate::StoredObject;
 use client::Client;
+use previous::PreviousBucket;
 use stall::StallTimer;
+use stalled_objects::StalledObjects;
 
 /// How long a request may make no progress, unless [`Bucket::with_stall_timeout`] changes that.
 const DEFAULT_STALL_TIMEOUT: Duration = Duration::from_secs(60);
@@ -49,7 +53,8 @@ pub struct Bucket {
     recipients: Arc<Recipients>,
     identities: Arc<Identities>,
     stall_timeout: Duration,
-    previous: Option<Arc<Bucket>>,
+    previous: Option<Arc<PreviousBucket>>,
+    pub(crate) stalled: Arc<StalledObjects>,
 }
 
 impl Bucket {
@@ -71,6 +76,7 @@ impl Bucket {
             recipients: Arc::default(),
             identities: Arc::default(),
             stall_timeout: DEFAULT_STALL_TIMEOUT,
+            stalled: Arc::default(),
             previous: None,
         }
     }
@@ -85,7 +91,7 @@ impl Bucket {
     /// Adds the objects at the archive's previous URL to those that are listed and read.
     #[must_use]
     pub fn with_previous(mut self, previous: Bucket) -> Bucket {
-        self.previous = Some(Arc::new(previous));
+        self.previous = Some(Arc::new(PreviousBucket::new(previous)));
         self
     }
 
@@ -102,6 +108,12 @@ impl Bucket {
     pub fn with_recipients(mut self, recipients: Recipients) -> Bucket {
         self.recipients = Arc::new(recipients);
         self
+    }
+
+    /// Returns the public keys to which uploads are encrypted.
+    #[must_use]
+    pub fn recipients(&self) -> &Recipients {
+        &self.recipients
     }
 
     /// Sets the private keys with which a restore decrypts objects.
@@ -161,6 +173,16 @@ impl Bucket {
 
     /// Returns the names of the directories in `directory`.
     pub async fn list_directories(&self, directory: &str) -> Result<Vec<String>, BucketError> {
+        let mut names = self.list_own_directories(directory).await?;
+        if let Some(previous) = &self.previous {
+            names.extend(previous.bucket.list_own_directories(directory).await?);
+            names.sort_unstable();
+            names.dedup();
+        }
+        Ok(names)
+    }
+
+    async fn list_own_directories(&self, directory: &str) -> Result<Vec<String>, BucketError> {
         if let Some(entries) = self.list_locally(directory, "").await? {
             let directories = entries.into_iter().filter(|(_, metadata)| metadata.is_dir());
             return Ok(directories.map(|(name, _)| name).collect());
@@ -189,10 +211,14 @@ impl Bucket {
         let Some(previous) = &self.previous else {
             return self.list_own(directory, after, parse).await;
         };
-        let mut sizes = BTreeMap::new();
-        for bucket in [&**previous, self] {
-            let listed = bucket.list_own(directory, after, |name| Some(name.to_owned())).await?;
-            sizes.extend(listed.into_iter().map(|object| (object.name, object.bytes)));
+        let any = |name: &str| Some(name.to_owned());
+        let own = self.list_own(directory, after, any).await?;
+        let mut sizes: BTreeMap<_, _> = own.into_iter().map(|object| (object.name, object.bytes)).collect();
+        for object in previous.bucket.list_own(directory, after, any).await? {
+            sizes.entry(object.name).or_insert_with_key(|name| {
+                previous.keys().insert(format!("{directory}/{name}"));
+                object.bytes
+            });
         }
         let object = |(name, bytes): (String, u64)| parse(&name).map(|name| StoredObject { name, bytes });
         Ok(sizes.into_iter().filter_map(object).collect())

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use super::{Bucket, BucketError, BucketErrorKind};
+use super::{Bucket, BucketError};
 
 /// The most that the buffers of a connection are assumed to hold. Their content is sent without visible progress.
 const SOCKET_BUFFER_BYTES: u64 = 4 << 20;
@@ -74,6 +74,6 @@ impl Bucket {
             }
         }
         let cause = format!("the bucket did not respond within {} s", timeout.as_secs());
-        Err(BucketError::new(BucketErrorKind::Unreachable, self.url_of(key), cause))
+        Err(BucketError::stalled(self.url_of(key), cause))
     }
 }

@@ -47,9 +47,9 @@ impl Bucket {
     pub(crate) async fn put_payload(&self, key: &str, payload: PutPayload) -> Result<(), BucketError> {
         self.prepare_directory().await?;
         let (path, size) = (self.path(key)?, payload.content_length() as u64);
-        self.request(key, size, self.client.store.put(&path, payload))
-            .await
-            .map(drop)
+        self.request(key, size, self.client.store.put(&path, payload)).await?;
+        self.stalled.forget(key);
+        Ok(())
     }
 
     /// Returns whether an object that is found after this failure of its write is durable. A file is visible even if its

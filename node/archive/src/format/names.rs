@@ -118,7 +118,8 @@ pub struct SegmentName {
 
 impl SegmentName {
     /// Returns the file name. It begins with the last slot, so that a listing can skip the segments before a base.
-    pub(crate) fn file_name(self) -> String {
+    #[must_use]
+    pub fn file_name(self) -> String {
         let point = self.point.map(|point| format!("-{}", point.encode()));
         format!(
             "{:020}-{:020}{}.seg",
@@ -134,7 +135,8 @@ impl SegmentName {
     }
 
     /// Parses the result of [`SegmentName::file_name`].
-    pub(crate) fn parse(text: &str) -> Option<SegmentName> {
+    #[must_use]
+    pub fn parse(text: &str) -> Option<SegmentName> {
         let mut parts = text.strip_suffix(".seg")?.splitn(3, '-');
         let (last, first) = (parse_slot(parts.next()?)?, parse_slot(parts.next()?)?);
         let point = parts.next().and_then(Point::parse);

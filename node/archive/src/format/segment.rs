@@ -85,7 +85,20 @@ impl SegmentBuilder {
 
     /// Adds the value of the next slot, without any key that signs tokens.
     pub fn push(&mut self, value: &Value) {
-        let value = seal_value(value).unwrap_or_else(|| value.clone());
+        self.push_sealed(seal_value(value).unwrap_or_else(|| value.clone()));
+    }
+
+    /// Adds the entries and marks of a segment that begins at the next slot. Its signing keys are sealed already.
+    pub fn append(&mut self, segment: Segment) {
+        for entry in segment.entries {
+            self.push_sealed(entry.value);
+        }
+        for mark in segment.marks {
+            self.mark(mark);
+        }
+    }
+
+    fn push_sealed(&mut self, value: Value) {
         let start = self.entries.len();
         self.entries.put_u32_le(0);
         JournalEntry::Learned(value).encode_into(&mut self.entries);

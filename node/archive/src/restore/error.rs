@@ -198,6 +198,14 @@ impl RestoreError {
         }
     }
 
+    /// Like [`RestoreError::unusable_object`], but includes an object whose download has stalled.
+    pub(super) fn avoidable_object(&self) -> Option<&str> {
+        match self {
+            RestoreError::Bucket(error) => error.stalled_url(),
+            _ => self.unusable_object(),
+        }
+    }
+
     /// Returns a function that adds `path` to a local error.
     pub(super) fn local<E: std::error::Error + Send + Sync + 'static>(path: &Path) -> impl Fn(E) -> RestoreError {
         move |cause| RestoreError::Local {

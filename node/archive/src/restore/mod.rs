@@ -215,7 +215,7 @@ impl ArchiveReader {
                     continue;
                 }
             }
-            let Some(url) = error.unusable_object() else {
+            let Some(url) = error.avoidable_object() else {
                 return Err(error);
             };
             let listed = usable.map_or_else(|| self.block_on(history.timeline()), Ok)?;
@@ -302,7 +302,7 @@ impl ReplayedState {
 
 /// Removes the object with this URL from a listing.
 fn without(history: &History, mut timeline: Timeline, url: &str) -> Timeline {
-    let is_other = |key: String| history.bucket().url_of(&key) != url;
+    let is_other = |key: String| history.bucket().location_of(&key) != url;
     timeline.bases.retain(|base| is_other(history.base_key(base.name)));
     timeline
         .segments

@@ -24,13 +24,19 @@ impl ArchiveReader {
     /// Reads the newest usable copy of the descriptor. If there is none, returns the error of the newest.
     pub(super) fn read_descriptor(&self, history: &History) -> Result<Descriptor, RestoreError> {
         let read = |key: String, decode: fn(&HistoryId, &[u8]) -> Result<Descriptor, FormatError>| {
-            let url = self.bucket.url_of(&key);
-            let bytes = self.block_on(self.bucket.get(&key)).map_err(unreadable(&url))?;
+            let response = self.block_on(self.bucket.get(&key));
+            let url = self.bucket.location_of(&key);
+            let bytes = response.map_err(unreadable(&url))?;
             decode(history.id(), &bytes).map_err(invalid(&url))
         };
         let mut first_error = None;
         for base in self.block_on(history.list_base_descriptors())?.into_iter().rev() {
             match read(history.base_descriptor_key(base), Descriptor::decode_with_checksum) {
+                Err(RestoreError::Bucket(error)) if error.stalled_url().is_some() => {
+                    // The other copies are tried only if the store responds.
+                    self.block_on(history.list_base_descriptors())?;
+                    first_error = first_error.or(Some(error.into()));
+                }
                 Err(RestoreError::Bucket(error)) => return Err(error.into()),
                 Err(
                     error @ RestoreError::InvalidObject {
@@ -67,7 +73,7 @@ impl ArchiveReader {
         take: &mut dyn FnMut(&[u8]) -> bool,
     ) -> Result<SnapshotHeader, RestoreError> {
         let key = history.base_key(base.name);
-        let url = self.bucket.url_of(&key);
+        let url = self.bucket.location_of(&key);
         let undecodable = |error| {
             invalid(&url)(match error {
                 DecodeError::Truncated { bytes } => FormatError::Truncated(bytes),
@@ -126,7 +132,7 @@ impl<I: Iterator<Item = Result<Bytes, BucketError>>> Read for RangeReader<I> {
 
 async fn read_segment(history: History, name: SegmentName) -> Result<Segment, RestoreError> {
     let key = history.segment_key(name);
-    let url = history.bucket().url_of(&key);
+    let url = history.bucket().location_of(&key);
     let mut bytes = history.bucket().get(&key).await.map_err(unreadable(&url))?;
     if is_encrypted(&bytes) {
         let mut plaintext = Vec::with_capacity(bytes.len());

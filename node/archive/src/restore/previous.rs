@@ -4,6 +4,8 @@
 
 use std::path::Path;
 
+use settings::keyspace::DEFAULT;
+
 use super::plan::{self, Plan};
 use super::{ArchiveReader, Progress, ReplayedState, RestoreError, Target};
 use crate::{History, Point, StoredObject};
@@ -23,6 +25,10 @@ impl ArchiveReader {
         let own = History::new(bucket, both.id().clone());
         let refusal = match self.replay(&own, target, work_dir, report) {
             Err(refusal @ (RestoreError::BeforeStart { .. } | RestoreError::Gap { .. })) => refusal,
+            Err(RestoreError::NoBase) => {
+                self.check_cluster_ancestry(both, &own, work_dir, report)?;
+                return self.replay(both, target, work_dir, report);
+            }
             replayed => return replayed,
         };
         let mut bases = self.block_on(own.bases())?.into_iter();
@@ -32,7 +38,64 @@ impl ArchiveReader {
         if replayed.replay.machine.progress().applied > next.name.slot {
             return Err(RestoreError::UnrelatedPrevious);
         }
-        Ok(replayed)
+        if replayed.undated_until.is_none() {
+            return Ok(replayed);
+        }
+        Ok(self
+            .replay_dated(both, target, &replayed, work_dir, report)
+            .unwrap_or(replayed))
+    }
+
+    /// A backfill after a restart has no times, and may overlap segments at the previous URL that have them. Returns the
+    /// state that those give, if it is later than `undated` and belongs to the same history.
+    fn replay_dated(
+        &self,
+        both: &History,
+        target: Target,
+        undated: &ReplayedState,
+        work_dir: &Path,
+        report: &mut dyn FnMut(Progress<'_>),
+    ) -> Option<ReplayedState> {
+        let previous = History::new(both.bucket().only_previous()?, both.id().clone());
+        let dated = match self.replay(&previous, target, work_dir, report) {
+            Err(RestoreError::AfterEnd { end, .. }) => ReplayedState {
+                undated_until: undated.undated_until,
+                ..self.replay(&previous, Target::Slot(end.slot), work_dir, report).ok()?
+            },
+            dated => dated.ok()?,
+        };
+        let reached = dated.replay.machine.progress();
+        if reached.applied <= undated.replay.machine.progress().applied {
+            return None;
+        }
+        let confirmed = self
+            .replay(both, Target::Slot(reached.applied), work_dir, report)
+            .ok()?;
+        (confirmed.replay.machine.progress().digest == reached.digest).then_some(dated)
+    }
+
+    /// For a keyspace without a base at the new URL, `default` shows whether both URLs have the same history.
+    fn check_cluster_ancestry(
+        &self,
+        both: &History,
+        own: &History,
+        work_dir: &Path,
+        report: &mut dyn FnMut(Progress<'_>),
+    ) -> Result<(), RestoreError> {
+        let histories = self.block_on(History::list_cluster(
+            own.bucket(),
+            &own.id().cluster,
+            own.id().cluster_id,
+        ))?;
+        let default = histories.iter().find(|history| history.id().keyspace == DEFAULT);
+        let default = default.ok_or(RestoreError::NoBase)?;
+        let first = *self.block_on(default.bases())?.first().ok_or(RestoreError::NoBase)?;
+        self.check_ancestry(
+            &History::new(both.bucket().clone(), default.id().clone()),
+            first,
+            work_dir,
+            report,
+        )
     }
 
     /// Fails unless the objects before `base` lead to its state. The digest covers all earlier entries.

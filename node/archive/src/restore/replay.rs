@@ -118,7 +118,7 @@ impl Replay {
                 && self.machine.progress().applied < last
                 && let Some((stored, segment)) = downloads.next()
             {
-                let url = history.bucket().url_of(&history.segment_key(stored.name));
+                let url = history.bucket().location_of(&history.segment_key(stored.name));
                 self.apply_segment(&segment?, last, &url)?;
                 advance(if is_counted { stored.bytes } else { 0 });
             }

@@ -157,6 +157,7 @@ impl KeyspaceSupervisor {
             _ = halt.wait_for(|halt| *halt) => {}
             () = self.supervise() => {}
         }
+        self.shared.node.archivers.begin_shutdown();
         for task in self.tasks.values() {
             task.halt.send_replace(true);
         }

@@ -32,7 +32,7 @@ const BUCKET_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) struct ServingCheck {
     settings: Arc<Settings>,
     pub(crate) cas: LocalCas,
-    archivers: Arc<ArchiverRuntime>,
+    pub(crate) archivers: Arc<ArchiverRuntime>,
     logs: ClusterLogs,
 }
 

@@ -1,8 +1,9 @@
 //! A move and a change of the backup URL leave every revision restorable.
 
 use std::fs;
+use std::time::Duration;
 
-use archive::{Bucket, BucketOptions, History};
+use archive::{Bucket, BucketOptions, History, Timestamp};
 
 use super::{ACCEPT, Node};
 use crate::support::Cluster;
@@ -19,10 +20,18 @@ impl Node {
             "backup restore orders --revision {first} --to {new}.snap --previous-url {}",
             self.url(previous)
         );
-        let words: Vec<_> = line.split(' ').collect();
-        let is_restored = async || synod(&self.cluster, &words).await.status.success().then_some(());
-        self.cluster.until("the revision is restored", is_restored).await;
+        self.run_until_it_succeeds(&line).await;
         assert!(!self.has_marker(previous, &value).await);
+    }
+
+    async fn run_until_it_succeeds(&self, line: &str) {
+        let words: Vec<_> = line.split(' ').collect();
+        let succeeds = async || {
+            let output = synod(&self.cluster, &words).await;
+            eprint!("{}", String::from_utf8_lossy(&output.stderr));
+            output.status.success().then_some(())
+        };
+        self.cluster.until(line, succeeds).await;
     }
 }
 
@@ -54,8 +63,8 @@ async fn the_writes_between_two_archives_are_restored_from_both() {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_move_that_replaces_all_replicas_continues_the_archive_at_an_own_url() {
+/// Starts `orders` in `eu`, with the URL `own` and a trimmed journal. Also returns its port in `us`.
+async fn start_in_eu() -> (Node, u16) {
     let mut cluster = Cluster::prepare_in_regions(&["eu", "us"], "majority");
     let ports = [0, 1].map(|index| {
         cluster.members[index].set("backup.interval=2s");
@@ -64,7 +73,7 @@ async fn a_move_that_replaces_all_replicas_continues_the_archive_at_an_own_url()
     });
     cluster.bootstrap().await;
     let archives = tempfile::tempdir().expect("a directory");
-    let mut node = Node {
+    let node = Node {
         cluster,
         archives,
         port: ports[0],
@@ -78,10 +87,71 @@ async fn a_move_that_replaces_all_replicas_continues_the_archive_at_an_own_url()
         node.status("orders").await.filter(|status| status.trimmed > 0)
     };
     node.cluster.until("a new replica needs a snapshot", is_trimmed).await;
-    node.write("before").await;
-    node.run(&format!("keyspace place orders --home us --regions us {options}"))
+    (node, ports[1])
+}
+
+async fn move_to_us(node: &Node, directory: &str) {
+    let url = node.url(directory);
+    node.run(&format!(
+        "keyspace place orders --home us --regions us --system majority --backup-url {url} {ACCEPT}"
+    ))
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_move_to_other_regions_and_another_url_leaves_no_gap() {
+    let (mut node, port) = start_in_eu().await;
+    // Only the journal in `eu` gets the next writes.
+    let (own, away) = (node.archives.path().join("own"), node.archives.path().join("away"));
+    fs::rename(&own, &away).expect("moved");
+    while fs::write(&own, "").is_err() {
+        // An upload has created the directory again, and may still write to it.
+        let _ = fs::remove_dir_all(&own);
+    }
+    let revision = node.write("before").await;
+    node.write("overwritten").await;
+    move_to_us(&node, "new").await;
+    node.port = port;
+    node.write("after").await;
+    let (new, previous) = (node.url("new"), node.url("away"));
+    node.run_until_it_succeeds(&format!(
+        "backup restore orders --revision {revision} --to x.snap --url {new} --previous-url {previous}"
+    ))
+    .await;
+    let is_erased = async || node.run("keyspace list").await.contains("placed in us").then_some(());
+    node.cluster.until("the move is complete", is_erased).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_keyspace_that_only_the_previous_archive_has_is_restored_with_the_others() {
+    let mut node = Node::start(true).await;
+    node.run("keyspace create orders --home region-1").await;
+    node.await_archived("orders", "cluster", node.write("first").await)
         .await;
-    node.port = ports[1];
+    node.await_archived("default", "cluster", 1).await;
+    // Times have a resolution of one second.
+    let at = Timestamp::now();
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    node.run("keyspace delete orders").await;
+    let (new, previous) = (node.url("new"), node.url("cluster"));
+    node.cluster.members[0].stop();
+    node.cluster.members[0].set(&format!("backup.url={new}"));
+    node.cluster.members[0].start(false);
+    node.await_archived("default", "new", 1).await;
+    let at = Timestamp(at.0 + 1000).to_string().replace(' ', "T");
+    node.run_until_it_succeeds(&format!(
+        "backup restore --all --at {at} --to all --previous-url {previous}"
+    ))
+    .await;
+    node.run("snapshot status all/orders.snap").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_move_that_replaces_all_replicas_continues_the_archive_at_an_own_url() {
+    let (mut node, port) = start_in_eu().await;
+    node.write("before").await;
+    move_to_us(&node, "own").await;
+    node.port = port;
     let revision = node.write("after").await;
     let bucket = Bucket::open(&node.url("own").parse().expect("a URL"), &BucketOptions::default()).expect("a client");
     let find_windows = async || {

@@ -53,6 +53,7 @@ pub(super) async fn upload(
         source.check_not_suspect()?;
         source.check_destination(destination)?;
         put_descriptor_for_older_builds(source, history).await;
+        chain.record_recipients(source, history).await?;
         send(
             source,
             destination,

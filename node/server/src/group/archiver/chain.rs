@@ -25,7 +25,7 @@ use super::source::LogSource;
 const CHECKS_PER_CLAIM: u32 = 3;
 
 /// The content of `chain/AFTER.json`. It is also part of the leader's report.
-#[derive(Copy, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Copy, Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Link {
     /// The slot of the previous link, or 0.
     after: u64,
@@ -35,6 +35,15 @@ pub(super) struct Link {
     last_command: Option<LastCommand>,
     /// The CRC-32C of the uploader's `backup.url`.
     cluster_url: u32,
+    /// The CRC-32C of the uploader's key IDs. Older builds omit it, also from their reports.
+    recipients: Option<u32>,
+}
+
+impl PartialEq for Link {
+    fn eq(&self, other: &Link) -> bool {
+        let identity = |link: &Link| (link.after, link.slot, link.last_command, link.cluster_url);
+        identity(self) == identity(other)
+    }
 }
 
 impl Link {
@@ -46,6 +55,7 @@ impl Link {
             slot: after.saturating_add(1),
             last_command: None,
             cluster_url: 0,
+            recipients: None,
         }
     }
 
@@ -166,6 +176,7 @@ impl Chain {
             return Err(ArchiverError::Behind);
         }
         loop {
+            self.check_recipients(source, history, false)?;
             let after = self.head().map_or(0, |head| head.slot);
             if after >= to.0 {
                 return Ok(());
@@ -175,18 +186,49 @@ impl Chain {
                 slot: to.0,
                 last_command: find_last_command(source, to).await?,
                 cluster_url: cluster_url(source),
+                recipients: Some(recipients(history)),
             };
             let json = serde_json::to_vec(&link).expect("numbers always serialize");
             let (bucket, key) = (history.bucket(), link_key(history, after));
             // A store that ignores the condition of a put would overwrite the link of another history.
             if exists(bucket, &key).await? || !bucket.create(&key, json.into()).await? {
                 link = read(history, after).await?;
-                if !verify(source, history, link).await? {
+                // Only a listing shows the keys of an older build.
+                let needs_listing = link.recipients.is_none() && source.replica.status().role != Role::Leader;
+                if !verify(source, history, link).await? || needs_listing {
                     return Err(ArchiverError::Behind);
                 }
             }
             self.adopt(link);
         }
+    }
+
+    /// Returns whether the head was written with other keys than this node's, if it records them.
+    fn has_other_recipients(&self, history: &History) -> Option<bool> {
+        Some(self.head()?.recipients? != recipients(history))
+    }
+
+    /// H8: only a leader changes the keys of an archive. `objects_differ` decides if the head does not record them.
+    pub(super) fn check_recipients(
+        &self,
+        source: &LogSource,
+        history: &History,
+        objects_differ: bool,
+    ) -> Result<(), ArchiverError> {
+        let differs = self.has_other_recipients(history).unwrap_or(objects_differ);
+        if differs && source.replica.status().role != Role::Leader && !mutated(ArchiverMutant::RetiredKeyUsed) {
+            return Err(ArchiverError::OtherRecipients);
+        }
+        Ok(())
+    }
+
+    /// H8: appends a link with the leader's keys if they are new, so that no later slot is uploaded with the previous ones.
+    pub(super) async fn record_recipients(&self, source: &LogSource, history: &History) -> Result<(), ArchiverError> {
+        while self.has_other_recipients(history) == Some(true) {
+            source.append_empty_command().await?;
+            self.extend(source, history, source.replica.applied()).await?;
+        }
+        Ok(())
     }
 
     /// Returns whether the head is still the newest link in the bucket.
@@ -331,6 +373,10 @@ async fn list(history: &History, from: Slot) -> Result<Vec<u64>, ArchiverError> 
 
 fn cluster_url(source: &LogSource) -> u32 {
     crc32c::crc32c(source.settings.backup.url.as_deref().unwrap_or_default().as_bytes())
+}
+
+fn recipients(history: &History) -> u32 {
+    crc32c::crc32c(history.bucket().recipients().key_ids().concat().as_bytes())
 }
 
 fn directory(history: &History) -> String {

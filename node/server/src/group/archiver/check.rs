@@ -78,8 +78,10 @@ impl Archiver {
     /// Returns whether the newest base has its size. H9: also finds out whether it can be read, and repairs its descriptors.
     async fn check_base(&mut self, history: &History, base: Point, bytes: u64) -> Result<bool, ArchiverError> {
         let (key, descriptor) = (history.base_key(base), self.source.descriptor(history.id()));
-        if history.bucket().size(&key).await? != Some(bytes) {
-            return Ok(false);
+        match history.bucket().size(&key).await {
+            Ok(size) if size != Some(bytes) => return Ok(false),
+            Err(error) if history.is_unreadable(&key).await != Ok(true) => return Err(error.into()),
+            _ => {}
         }
         if history.is_unreadable(&key).await? || !history.put_base_descriptor(base, &descriptor).await? {
             self.record_unreadable(base);

@@ -36,6 +36,10 @@ impl ClockSample {
         }
     }
 
+    pub(super) fn agrees_with_own(self, source: &LogSource) -> bool {
+        self.skew(ClockSample::read_own(source)) <= MAX_SKEW
+    }
+
     /// Returns the smallest difference between the two clocks that explains both samples.
     fn skew(self, other: ClockSample) -> Duration {
         let ahead = |a: ClockSample, b: ClockSample| a.time.minus(a.latest).since(b.time.minus(b.earliest));
@@ -96,6 +100,11 @@ impl ClockCheck {
             (state.corrected_at, state.store) = (Some(source.replica.applied()), None);
         }
         own
+    }
+
+    /// Returns the last slot that may have been dated before a correction of the clock.
+    pub(super) fn corrected_at(&self) -> Option<Slot> {
+        self.lock().corrected_at
     }
 
     /// Returns the result of the last comparison.

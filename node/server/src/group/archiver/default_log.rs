@@ -42,6 +42,11 @@ impl DefaultLog {
         }
     }
 
+    /// Returns the replica, whose members are all nodes of the cluster.
+    pub(super) fn replica(&self) -> &dyn Replica {
+        &*self.replica
+    }
+
     /// Returns the catalogue as far as this node has applied it, or `None` while no complete state is open.
     pub(super) fn catalogue(&self) -> Option<Arc<Keyspaces>> {
         self.replica.keyspaces()

@@ -64,4 +64,10 @@ pub(super) enum ArchiverError {
          value \"none\" to continue without encryption"
     )]
     RecipientsMissing,
+    #[error(
+        "this node's backup.recipients differ from the last leader's, so it does not upload: give all nodes the same keys"
+    )]
+    OtherRecipients,
+    #[error("timed out reading the journal: check the disk, and the file system of each file:// backup URL")]
+    ThreadsBlocked,
 }

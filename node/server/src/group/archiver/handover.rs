@@ -2,12 +2,13 @@
 //!
 //! A leader that has started from a snapshot lacks the entries before it. No transfer waits for the bucket, so other
 //! members upload those entries afterwards: a leader when it steps down, a replica when it is removed, and any follower
-//! whose leader asks for them.
+//! whose leader asks for them. If none of them does, the leader fetches the entries in its next round (H14).
 
 use std::time::Duration;
 
 use paxos::Slot;
 use status::NodeStatus;
+use tokio::time::Instant;
 use tracing::info;
 
 use super::error::ArchiverError;
@@ -15,11 +16,13 @@ use super::mutant::{ArchiverMutant, mutated};
 use super::task::{Archiver, ArchiverRole};
 
 /// How long a leader waits for the archive to advance. A follower may first have to wait for a timeout and a retry.
-const WAIT: Duration = Duration::from_secs(45);
+pub(super) const WAIT: Duration = Duration::from_secs(45);
 /// The same, if a new link shows that an upload is in progress.
 const WAIT_FOR_UPLOAD: Duration = Duration::from_secs(600);
 /// A follower of an older build uploads only in its second round.
 const EXTRA_ROUNDS: u32 = 2;
+/// Such a follower uploads after 3 s without a report for its URL, and reports an error after 15 s.
+const URL_PERIOD: Duration = Duration::from_secs(7);
 
 /// A leader's wait for entries that it lacks.
 #[derive(Copy, Clone)]
@@ -29,12 +32,15 @@ pub(super) struct EntryWait {
     archived: Slot,
     /// The number of listings that have shown this end of the archive. So an outage of the bucket does not count.
     rounds: u32,
+    /// Whether the report omits its URL, which makes followers of older builds upload. This alternates.
+    pub(super) omits_url: bool,
+    alternated: Instant,
 }
 
 impl Archiver {
     /// Counts a round in which the leader cannot continue after `archived`. Returns whether it keeps waiting.
     pub(super) async fn wait_for_entries(&mut self, archived: Slot) -> Result<bool, ArchiverError> {
-        if self.source.replica.status().members.len() < 2 || mutated(ArchiverMutant::EntriesNotAwaited) {
+        if self.source.default.replica().status().members.len() < 2 || mutated(ArchiverMutant::EntriesNotAwaited) {
             return Ok(false);
         }
         if self.uploader.entry_wait.is_none() {
@@ -42,12 +48,19 @@ impl Archiver {
             self.source.append_empty_command().await?;
             info!(%archived, "cannot continue the archive from the journal, waiting for another member to upload");
         }
+        self.source.discover_peers().await;
         let linked = self.chain.last_slot();
         let wait = self.uploader.entry_wait.get_or_insert(EntryWait {
             first_link: linked,
             archived,
             rounds: 0,
+            omits_url: true,
+            alternated: Instant::now(),
         });
+        // Each period has at least two rounds.
+        if wait.alternated.elapsed() >= URL_PERIOD.max(self.destination.settings.interval * 3 / 2) {
+            (wait.omits_url, wait.alternated) = (!wait.omits_url, Instant::now());
+        }
         if wait.archived != archived {
             (wait.archived, wait.rounds) = (archived, 0);
         }
@@ -67,7 +80,7 @@ impl Archiver {
         }
         self.role = ArchiverRole::Follower;
         match uploaded {
-            Err(ArchiverError::Behind) => Ok(()),
+            Err(ArchiverError::Behind | ArchiverError::OtherRecipients) => Ok(()),
             uploaded => uploaded,
         }
     }

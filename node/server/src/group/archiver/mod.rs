@@ -24,6 +24,8 @@
 //! | `upload` | the uploader's part: extending the archive |
 //! | `resume` | finding the place at which to extend it |
 //! | `handover` | uploading the entries that a new leader lacks |
+//! | `departure` | keeping the journal of a replica that leaves, while it is needed |
+//! | `relay` | reading entries from the journals of other replicas |
 //! | `url_change` | uploading the entries between two archives |
 //! | `chain` | keeping a copied or rolled-back cluster from extending it |
 //! | `check` | comparing what the archiver knows with the bucket |
@@ -38,12 +40,14 @@ mod chain;
 mod check;
 mod clock_check;
 mod default_log;
+mod departure;
 mod destination;
 mod encryption;
 mod error;
 mod handover;
 mod mutant;
 mod position;
+mod relay;
 mod replica;
 mod resume;
 mod retention;
@@ -57,12 +61,14 @@ mod tests;
 mod upload;
 mod url_change;
 
-use std::sync::{Arc, LazyLock, OnceLock};
+use std::collections::BTreeMap;
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
 use base::failure::{FatalError, during};
 use engine::metrics::BackupMetrics;
 use prometheus::Registry;
+use quorum::NodeId;
 use settings::Settings;
 use storage::journal::Journal;
 use storage::machine::PlacementBackup;
@@ -76,13 +82,14 @@ use crate::group::GroupHandles;
 use default_log::DefaultLog;
 use destination::Destinations;
 use error::ArchiverError;
+pub(crate) use relay::{RelayRequest, RelayResponse};
 use replica::NodeReplica;
 use source::{LazyMetrics, LogSource};
 use url_change::Backfill;
 
 /// How long a stopping log may take to upload its last entries.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a replica that has moved away may take for each segment. Its journal is erased next, and no client waits.
+/// How long a replica that has moved away may delay the shutdown of its node. Its journal is never opened again.
 const REMOVAL_FINISH_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The maximum number of threads for compression and for `file://` URLs.
@@ -97,6 +104,9 @@ pub struct ArchiverRuntime {
     caller: CallClient,
     /// Set when `default` starts, which it does before all other logs.
     default: OnceLock<Arc<DefaultLog>>,
+    /// The logs whose archivers answer calls, by ID.
+    logs: Mutex<BTreeMap<u64, Weak<LogSource>>>,
+    is_shutting_down: watch::Sender<bool>,
 }
 
 impl ArchiverRuntime {
@@ -117,7 +127,28 @@ impl ArchiverRuntime {
             destinations: Arc::new(destinations),
             caller,
             default: OnceLock::new(),
+            logs: Mutex::default(),
+            is_shutting_down: watch::Sender::new(false),
         }))
+    }
+
+    /// Limits the time that the archivers of replicas that have moved away may still take.
+    pub(crate) fn begin_shutdown(&self) {
+        self.is_shutting_down.send_replace(true);
+    }
+
+    /// Answers a call from the archiver of another replica.
+    pub(crate) async fn serve_relay(&self, caller: NodeId, request: RelayRequest) -> RelayResponse {
+        let source = self.logs().get(&request.log).and_then(Weak::upgrade);
+        match source {
+            Some(source) => source.serve_relay(caller, request).await,
+            None => RelayResponse::Unavailable,
+        }
+    }
+
+    fn logs(&self) -> MutexGuard<'_, BTreeMap<u64, Weak<LogSource>>> {
+        // No code under this lock can leave the data inconsistent.
+        self.logs.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Lists the bucket of a log with this choice, and returns the reason if that fails.
@@ -156,6 +187,7 @@ impl ArchiverRuntime {
             metrics: Arc::new(metrics),
             progress: handles.backup.clone(),
             default: self.default.get()?.clone(),
+            relay: Arc::default(),
         };
         let (stop, stopping) = watch::channel(false);
         let archiver = routing::run(
@@ -165,11 +197,14 @@ impl ArchiverRuntime {
             stopping,
         );
         let task = self.runtime.as_ref()?.spawn(archiver.in_current_span());
+        let (source, mut logs) = (Arc::new(source), self.logs());
+        logs.retain(|_, log| log.strong_count() > 0);
+        logs.insert(settings.cluster_id().0, Arc::downgrade(&source));
         Some(ArchiverHandle {
             source,
             stop,
             task,
-            _runtime: self.clone(),
+            runtime: self.clone(),
         })
     }
 }
@@ -185,31 +220,32 @@ impl Drop for ArchiverRuntime {
 
 /// The archiver of one log. Dropping the handle cancels it.
 pub(crate) struct ArchiverHandle {
-    source: LogSource,
+    source: Arc<LogSource>,
     stop: watch::Sender<bool>,
     task: JoinHandle<()>,
     /// Keeps the runtime running until the last log has stopped.
-    _runtime: Arc<ArchiverRuntime>,
+    runtime: Arc<ArchiverRuntime>,
 }
 
 impl ArchiverHandle {
     /// Uploads the last entries, so that a clean shutdown or the deletion of a keyspace loses none, and stops.
     pub(crate) async fn finish(mut self) {
         self.stop.send_replace(true);
-        let is_removed = self.source.is_outside_placement();
-        let timeout = if is_removed {
-            REMOVAL_FINISH_TIMEOUT
-        } else {
-            FINISH_TIMEOUT
-        };
-        let archived = || self.source.progress.status().map(|status| status.archived_slot);
-        let mut before = archived();
-        while tokio::time::timeout(timeout, &mut self.task).await.is_err() {
-            if !is_removed || archived() <= before {
-                warn!("timed out archiving the last log entries, stopping anyway");
-                return;
+        let mut shutdown = self.runtime.is_shutting_down.subscribe();
+        let is_only_restarting = *shutdown.borrow() && self.source.replica.status().may_stop.is_none();
+        let has_moved_away = self.source.is_outside_placement() && !is_only_restarting;
+        let deadline = async {
+            if has_moved_away {
+                // The archiver gives up by itself if it makes no progress.
+                routing::wait_for_stop(&mut shutdown).await;
+                tokio::time::sleep(REMOVAL_FINISH_TIMEOUT).await;
+            } else {
+                tokio::time::sleep(FINISH_TIMEOUT).await;
             }
-            before = archived();
+        };
+        tokio::select! {
+            _ = &mut self.task => {}
+            () = deadline => warn!("timed out archiving the last log entries, stopping anyway"),
         }
     }
 }

@@ -20,6 +20,8 @@ pub(super) enum ArchiverMutant {
     HistoryIdKept,
     /// H8: a node without `backup.recipients` adds plaintext to an encrypted archive.
     PlaintextUploaded,
+    /// H8: a node that does not lead uploads with other keys than the leader.
+    RetiredKeyUsed,
     /// H9: an object that exists counts as readable.
     ColdObjectsIgnored,
     /// H10: the upload of a segment fails if an earlier attempt has stored it.
@@ -30,6 +32,8 @@ pub(super) enum ArchiverMutant {
     EntriesNotAwaited,
     /// H13: a new archive gets no entries from before its first base.
     NothingBackfilled,
+    /// H14: an uploader reads only its own journal.
+    NothingRelayed,
 }
 
 #[cfg(test)]

@@ -10,16 +10,18 @@ use engine::current_state::StateHandle;
 use engine::requests::RequestHandle;
 use engine::steady_clock::ClockReading;
 use paxos::{Slot, Value};
-use quorum::Member;
+use quorum::{Member, NodeId};
 use status::{NodeStatus, Role};
 use storage::journal::{Journal, LoadError};
 use storage::machine::Keyspaces;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
+use transport::PeerAddress;
 
 use super::base_snapshot::{self, ReaderMessage};
 use super::clock_check::ClockSample;
 use super::error::ArchiverError;
+use super::relay::{RelayRequest, RelayResponse};
 use super::source::LogSource;
 use crate::calls::{CallClient, CallRequest, CallResponse};
 
@@ -31,6 +33,9 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 const CLOCK_TIMEOUT: Duration = Duration::from_millis(1500);
 /// The first wire version that answers [`CallRequest::Clock`].
 const CLOCK_SINCE: u16 = 12;
+/// The first wire version that answers [`CallRequest::ArchiveRelay`].
+const RELAY_SINCE: u16 = 13;
+const RELAY_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
@@ -40,6 +45,12 @@ pub(super) trait Replica: Send + Sync {
 
     /// Reads the wall clocks of the other members that respond.
     fn read_member_clocks(&self) -> BoxFuture<'_, Vec<ClockSample>>;
+
+    /// Returns the other members that can answer [`Replica::call_relay`].
+    fn relay_peers(&self) -> Vec<NodeId>;
+
+    /// Calls an archiver on another member. Returns `None` if there is no response.
+    fn call_relay(&self, node: NodeId, request: RelayRequest) -> BoxFuture<'_, Option<RelayResponse>>;
 
     fn status(&self) -> Arc<NodeStatus>;
 
@@ -77,19 +88,26 @@ pub(super) struct NodeReplica {
     pub(super) timeout: Duration,
 }
 
+impl NodeReplica {
+    /// Returns the other members that are connected, and speak at least this wire version.
+    fn connected_peers(&self, version: u16) -> Vec<PeerAddress> {
+        let status = self.status();
+        let members = status.newest().map_or(&[][..], |newest| &newest.configuration.members);
+        let responds = |member: &&Member| {
+            let known = status.member(member.node.0);
+            known.is_some_and(|known| known.connected && known.wire_version >= Some(version))
+        };
+        self.caller.peers(members.iter().filter(responds))
+    }
+}
+
 impl Replica for NodeReplica {
     fn clocks(&self) -> ClockReading {
         ClockReading::now()
     }
 
     fn read_member_clocks(&self) -> BoxFuture<'_, Vec<ClockSample>> {
-        let status = self.status();
-        let members = status.newest().map_or(&[][..], |newest| &newest.configuration.members);
-        let responds = |member: &&Member| {
-            let known = status.member(member.node.0);
-            known.is_some_and(|known| known.connected && known.wire_version >= Some(CLOCK_SINCE))
-        };
-        let peers = self.caller.peers(members.iter().filter(responds));
+        let peers = self.connected_peers(CLOCK_SINCE);
         Box::pin(async move {
             let (earliest, deadline) = (self.clocks().monotonic, Instant::now() + CLOCK_TIMEOUT);
             let (mut calls, mut samples) = (self.caller.call_all(&peers, &CallRequest::Clock), Vec::new());
@@ -100,6 +118,28 @@ impl Replica for NodeReplica {
                 }
             }
             samples
+        })
+    }
+
+    fn relay_peers(&self) -> Vec<NodeId> {
+        self.connected_peers(RELAY_SINCE).iter().map(|peer| peer.node).collect()
+    }
+
+    fn call_relay(&self, node: NodeId, request: RelayRequest) -> BoxFuture<'_, Option<RelayResponse>> {
+        let peer = self
+            .connected_peers(RELAY_SINCE)
+            .into_iter()
+            .find(|peer| peer.node == node);
+        Box::pin(async move {
+            match timeout(
+                RELAY_TIMEOUT,
+                self.caller.call(&peer?, &CallRequest::ArchiveRelay(request)),
+            )
+            .await
+            {
+                Ok(Ok(CallResponse::ArchiveRelay(response))) => Some(response),
+                _ => None,
+            }
         })
     }
 

@@ -55,7 +55,8 @@ pub(super) async fn run(
         };
         let (next, is_stopping) = tokio::join!(work, end);
         backfill = next;
-        if is_stopping {
+        // A replica that leaves must still offer its backfill to the next destination.
+        if is_stopping && source.backup_choice() == choice {
             return;
         }
     }
@@ -85,6 +86,7 @@ async fn archive(
 
 async fn stay_disabled(source: &LogSource, mut halting: watch::Receiver<bool>) {
     source.progress.disable();
+    source.relay.publish(None);
     if source.settings.backup.url.is_some() {
         LazyLock::force(&*source.metrics);
         info!("continuous backup is disabled by the keyspace's placement");

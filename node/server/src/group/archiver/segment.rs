@@ -56,7 +56,7 @@ pub(super) struct UploadedSegment {
 }
 
 impl Archiver {
-    /// Uploads one segment that starts after `after`, and ends at `to` unless it is full earlier.
+    /// Uploads one segment that starts after `after`, and ends at `to` at the latest.
     pub(super) async fn upload_segment(
         &self,
         history: &History,
@@ -72,14 +72,24 @@ impl Archiver {
             ..
         } = self;
         let _permit = destination.limits.segments.acquire().await;
-        let builder = SegmentBuilder::new(history.id(), after.next());
+        let mut builder = SegmentBuilder::new(history.id(), after.next());
+        let has_reliable_times = Box::pin(add_relayed_entries(source, &mut builder, &marks, to)).await;
+        // The journal may not continue those entries.
+        let end = if builder.is_empty() {
+            to
+        } else {
+            Slot(builder.next_slot().0 - 1)
+        };
         let (name, raw_bytes, bytes) = source
-            .run_blocking(move |source| build(source, builder, &marks, to))
+            .run_blocking(move |source| build(source, builder, &marks, end))
             .await?;
         let size = bytes.len();
         destination.throttle(size).await;
         chain.extend(source, history, to).await?;
         clock.check(source, history, name.first..=name.last).await?;
+        if !has_reliable_times {
+            history.record_clock_skew(name.first..=name.last).await?;
+        }
         if mutated(ArchiverMutant::UploadNotRepeatable) && exists(history.bucket(), &history.segment_key(name)).await? {
             return Err(ArchiverError::Interrupted);
         }
@@ -91,6 +101,24 @@ impl Archiver {
             is_usable,
         })
     }
+}
+
+/// H14: adds entries from other replicas while this node lacks them or their times. Returns whether those times are
+/// reliable.
+async fn add_relayed_entries(source: &LogSource, builder: &mut SegmentBuilder, own: &[Mark], to: Slot) -> bool {
+    let is_lacking = |slot: Slot| {
+        let mark = own.iter().find(|mark| mark.point.slot >= slot);
+        slot <= to && (slot.0 <= source.replica.status().trimmed || mark.is_some_and(|mark| mark.late))
+    };
+    let mut has_reliable_times = true;
+    while !builder.is_full()
+        && is_lacking(builder.next_slot())
+        && let Some(page) = source.fetch_page(Slot(builder.next_slot().0 - 1), to).await
+    {
+        builder.append(page.segment);
+        has_reliable_times &= page.has_reliable_times;
+    }
+    has_reliable_times
 }
 
 /// Returns the name of a segment, the size of its entries, and its content.

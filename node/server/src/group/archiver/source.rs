@@ -16,7 +16,11 @@ use tokio::time::Instant;
 use super::default_log::DefaultLog;
 use super::destination::Destination;
 use super::error::ArchiverError;
+use super::relay::Relay;
 use super::replica::Replica;
+
+/// How long work on a blocking thread may take. A hanging file system can occupy all of those threads.
+const BLOCKING_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Metrics that are registered at their first use, so that a log without continuous backup has none.
 pub(super) type LazyMetrics = LazyLock<BackupMetrics, Box<dyn FnOnce() -> BackupMetrics + Send>>;
@@ -29,6 +33,7 @@ pub(super) struct LogSource {
     pub(super) progress: Arc<BackupProgress>,
     pub(super) metrics: Arc<LazyMetrics>,
     pub(super) default: Arc<DefaultLog>,
+    pub(super) relay: Arc<Relay>,
 }
 
 impl LogSource {
@@ -83,11 +88,15 @@ impl LogSource {
 
     /// Returns whether this node is outside the adopted placement, as it is during a move.
     pub(super) fn is_outside_placement(&self) -> bool {
-        self.progress.placement().is_some_and(|adopted| {
-            let status = self.replica.status();
-            let member = status.member(status.node);
-            !member.is_some_and(|member| adopted.rule.allows(&member.region))
-        })
+        self.progress.placement().is_some() && !self.is_member_inside(self.replica.status().node)
+    }
+
+    /// Returns whether `node` is a member of the log, in a region that the adopted placement allows.
+    pub(super) fn is_member_inside(&self, node: u64) -> bool {
+        let (status, placement) = (self.replica.status(), self.progress.placement());
+        status
+            .member(node)
+            .is_some_and(|member| placement.is_none_or(|adopted| adopted.rule.allows(&member.region)))
     }
 
     /// Returns the time for the archive, which ignores brief jumps of the wall clock.
@@ -125,10 +134,15 @@ impl LogSource {
         instant_before(first.map_or(Duration::ZERO, |sample| self.now().since(timestamp(sample.time))))
     }
 
-    /// Reads one applied slot, or returns `None` if the journal no longer has it.
+    /// Reads one applied slot, or returns `None` if neither the journal nor a discovered replica has it.
     pub(super) async fn load_one(&self, slot: Slot) -> Result<Option<Value>, ArchiverError> {
         match self.run_blocking(move |source| source.replica.load(slot, slot)).await {
-            Err(ArchiverError::Journal(LoadError::Missing { .. })) => Ok(None),
+            Err(ArchiverError::Journal(LoadError::Missing { .. })) => {
+                let page = Box::pin(self.fetch_page(Slot(slot.0.saturating_sub(1)), slot)).await;
+                Ok(page
+                    .and_then(|mut page| page.segment.entries.pop())
+                    .map(|entry| entry.value))
+            }
             loaded => Ok(loaded?.pop()),
         }
     }
@@ -139,8 +153,9 @@ impl LogSource {
         work: impl FnOnce(&LogSource) -> Result<T, ArchiverError> + Send + 'static,
     ) -> Result<T, ArchiverError> {
         let source = self.clone();
-        let done = tokio::task::spawn_blocking(move || work(&source)).await;
-        done.map_err(|_cancelled| ArchiverError::Interrupted)?
+        let done = tokio::time::timeout(BLOCKING_TIMEOUT, tokio::task::spawn_blocking(move || work(&source))).await;
+        done.map_err(|_elapsed| ArchiverError::ThreadsBlocked)?
+            .map_err(|_cancelled| ArchiverError::Interrupted)?
     }
 
     /// Counts a failed operation.

@@ -37,7 +37,6 @@ const UNANSWERED_ERROR_DELAY: Duration = Duration::from_secs(15);
 const IDLE_QUERY_INTERVAL: Duration = Duration::from_secs(30);
 /// The longest delay between two rounds that fail, unless `backup.interval` is longer.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(10);
-const LAST_UPLOAD_RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// What the leader tells its followers. Nodes of different builds exchange it as JSON.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -45,7 +44,7 @@ const LAST_UPLOAD_RETRY_DELAY: Duration = Duration::from_secs(2);
 pub(super) struct Report {
     /// The URL of the archive.
     url: String,
-    /// Has the URL in place of `url` while the leader lacks entries. So followers of older builds upload them, too.
+    /// Has the URL while the leader lacks entries. `url` may then be empty.
     awaits_entries_at: Option<String>,
     pub(super) backfill: Option<BackfillState>,
     /// The end of the archive; `None` until the bucket was listed.
@@ -119,6 +118,8 @@ pub(super) struct Archiver {
     /// Whether this node has uploaded its last entries after its removal.
     has_left: bool,
     pub(super) backfill: Option<Backfill>,
+    /// The number of rounds that have failed since the archive last advanced.
+    pub(super) failed_rounds: u32,
     /// The error of the last round.
     pub(super) error: Option<String>,
 }
@@ -141,6 +142,7 @@ impl Archiver {
             is_next_mark_late: false,
             was_inside: !source.is_outside_placement(),
             has_left: false,
+            failed_rounds: 0,
             backfill,
             source,
             destination,
@@ -170,11 +172,7 @@ impl Archiver {
         if self.source.check_destination(&self.destination).is_err() {
             backfill = self.close_archive(is_uploader && self.error.is_none()).await;
         } else if is_leaving {
-            // H12: this journal is erased next. The caller limits the time.
-            while let Some(error) = failure(self.upload_last_entries(&status, true).await) {
-                warn!(%error, "failed to archive the last log entries, will retry");
-                tokio::time::sleep(LAST_UPLOAD_RETRY_DELAY).await;
-            }
+            self.hand_over_journal(&status).await;
         } else if is_uploader
             && self.error.is_none()
             && let Some(error) = failure(self.upload_last_entries(&status, false).await)
@@ -190,7 +188,7 @@ impl Archiver {
         backfill
     }
 
-    async fn upload_last_entries(&mut self, status: &NodeStatus, flush: bool) -> Result<(), ArchiverError> {
+    pub(super) async fn upload_last_entries(&mut self, status: &NodeStatus, flush: bool) -> Result<(), ArchiverError> {
         self.upload_for_leader(status, flush).await?;
         // A stopping node cannot wait for the leader, which it may have been itself.
         self.report.backfill.take_if(|state| *state == BackfillState::Pending);
@@ -217,6 +215,7 @@ impl Archiver {
             }
             // Reading the clock in each round lets a correction settle in an idle keyspace, too.
             self.clock.observe(&self.source);
+            let progress = self.handover_progress();
             let error = failure(self.run_round().await);
             delay = match &error {
                 Some(_) => (delay * 2).min(MAX_RETRY_DELAY).max(interval),
@@ -228,11 +227,8 @@ impl Archiver {
                 _ => {}
             }
             self.error = error;
+            self.count_round(progress);
             let replica = self.source.replica.clone();
-            if self.role == ArchiverRole::Leader && replica.status().role != Role::Leader {
-                // H8: the round may have taken so long that the next leader has begun to encrypt.
-                self.uploader.distrust_position();
-            }
             loop {
                 self.publish();
                 tokio::select! {
@@ -348,11 +344,11 @@ impl Archiver {
         let parsed = parsed.and_then(|(lag, json)| Some((lag, serde_json::from_slice::<Report>(json).ok()?)));
         let url = &self.destination.url;
         let (lag, report) = match parsed {
-            Some((lag, report)) if report.url == *url => (lag, report),
             Some((_, report)) if report.awaits_entries_at.as_ref() == Some(url) => {
                 (self.reported, self.unanswered_since) = (None, None);
                 return LeaderAnswer::AwaitsEntries;
             }
+            Some((lag, report)) if report.url == *url => (lag, report),
             other => {
                 // During a rolling change of `backup.url`, the leader still extends the previous archive.
                 let window = other.and_then(|(_, report)| report.position?.window);
@@ -417,10 +413,10 @@ impl Archiver {
         }
         self.report.head = self.chain.proven_head();
         let url = self.destination.url.clone();
-        (self.report.url, self.report.awaits_entries_at) = match self.uploader.entry_wait {
-            Some(_) => (String::new(), Some(url)),
-            None => (url, None),
-        };
+        self.report.awaits_entries_at = self.uploader.entry_wait.map(|_| url.clone());
+        let omits_url = self.uploader.entry_wait.is_some_and(|wait| wait.omits_url) && self.error.is_none();
+        self.report.url = if omits_url { String::new() } else { url };
+        self.publish_demand();
         if self.role == ArchiverRole::Leader && self.report.backfill != Some(BackfillState::Done) {
             self.report.backfill = self.backfill.map(|_| BackfillState::Pending);
         }
@@ -431,10 +427,7 @@ impl Archiver {
             .backfill
             .map_or(Slot(u64::MAX), |backfill| backfill.after.unwrap_or(Slot::ZERO));
         progress.retain_after(match self.role {
-            ArchiverRole::Waiting => self
-                .backfill
-                .and_then(|backfill| backfill.after)
-                .filter(|_| self.may_use_url()),
+            ArchiverRole::Waiting => self.backfill.and_then(|backfill| backfill.after),
             _ => Some(needed.min(backfilled)),
         });
         progress.drop_samples_up_to(archived.min(backfilled));
@@ -464,7 +457,7 @@ impl Archiver {
 }
 
 /// Returns the text of an error, unless it only says that this archiver is about to be replaced or has nothing to add.
-fn failure(result: Result<(), ArchiverError>) -> Option<String> {
+pub(super) fn failure(result: Result<(), ArchiverError>) -> Option<String> {
     match result {
         Ok(()) | Err(ArchiverError::Superseded | ArchiverError::Behind) => None,
         Err(error) => Some(error.to_string()),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use archive::{Damage, History, Import, Mark, Point, StoredObject};
+use archive::{Damage, History, Import, Mark, Point, StoredObject, Timeline};
 use paxos::Slot;
 use storage::journal::LoadError;
 use tokio::time::Instant;
@@ -185,6 +185,7 @@ impl Archiver {
                 }
             }
             ArchiverError::Behind
+            | ArchiverError::OtherRecipients
             | ArchiverError::ObjectsMissing
             | ArchiverError::Journal(LoadError::Missing { .. }) => {
                 self.uploader.distrust_position();
@@ -216,15 +217,31 @@ impl Archiver {
     }
 
     /// Leaves the keyspace's own URL to the nodes in its regions. Others may lack access, and a `file://` URL would
-    /// name a directory outside those regions.
+    /// name a directory outside those regions. The journal keeps the entries, which those nodes fetch (H14).
     fn wait_for_inside_leader(&mut self) -> Result<(), ArchiverError> {
         self.uploader.resign();
-        if self.role != ArchiverRole::Leader {
-            self.role = ArchiverRole::Waiting;
-        } else if self.lagging_since.get_or_insert_with(Instant::now).elapsed() > OUTSIDE_LEADER_ERROR_DELAY {
+        if self.role == ArchiverRole::Leader
+            && self.lagging_since.get_or_insert_with(Instant::now).elapsed() > OUTSIDE_LEADER_ERROR_DELAY
+        {
             return Err(ArchiverError::LeaderOutsidePlacement);
         }
         Ok(())
+    }
+
+    /// Finds the head of the chain. Returns whether the archive needs a base with this node's keys.
+    async fn attach(&self, history: &History, recent: &Timeline) -> Result<bool, ArchiverError> {
+        let has_new_recipients = encryption::have_recipients_changed(&self.destination, history, recent).await?;
+        let last_segment = recent
+            .segments
+            .last()
+            .map(|segment| Slot(segment.name.first.0.saturating_sub(1)));
+        let bases = recent.bases.iter().rev().take(2).map(|base| base.name.slot);
+        let offsets = last_segment.into_iter().chain(bases).collect();
+        self.chain
+            .attach(&self.source, &self.destination, history, offsets)
+            .await?;
+        self.chain.check_recipients(&self.source, history, has_new_recipients)?;
+        Ok(has_new_recipients)
     }
 
     pub(super) async fn resume(&mut self, history: &History) -> Result<(), ArchiverError> {
@@ -240,16 +257,7 @@ impl Archiver {
             timeline.segments = history.segments_after(intact.unwrap_or(Slot::ZERO)).await?;
             Damage::exclude(history, &mut timeline).await?;
         }
-        let has_new_recipients = encryption::have_recipients_changed(&self.destination, history, &timeline).await?;
-        let last_segment = timeline
-            .segments
-            .last()
-            .map(|segment| Slot(segment.name.first.0.saturating_sub(1)));
-        let bases = timeline.bases.iter().rev().take(2).map(|base| base.name.slot);
-        let offsets = last_segment.into_iter().chain(bases).collect();
-        self.chain
-            .attach(&self.source, &self.destination, history, offsets)
-            .await?;
+        let has_new_recipients = self.attach(history, &timeline).await?;
         let is_leader = self.role == ArchiverRole::Leader;
         let known = self.report.position.as_ref();
         let has_lost_objects = damaged.is_some() || known.is_some_and(|known| known.has_lost_objects(&timeline));

@@ -14,8 +14,10 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::error::ArchiverError;
+use super::handover::WAIT;
 use super::mutant::{ArchiverMutant, mutated};
 use super::position::Position;
+use super::relay::{PeerState, PreviousEnd};
 use super::source::{LogSource, mark_of};
 use super::task::{Archiver, ArchiverRole};
 
@@ -33,6 +35,8 @@ pub(super) struct Backfill {
     changed: (Slot, Timestamp),
     /// The slot of the first base, once a listing has shown that the entries before it are missing.
     until: Option<Slot>,
+    /// The number of consecutive rounds in which no replica had the next entry.
+    misses: u32,
 }
 
 /// What a leader reports about its backfill. Without one, its followers upload the entries.
@@ -56,6 +60,7 @@ impl Backfill {
             after: None,
             changed: (applied, source.now()),
             until: None,
+            misses: 0,
         })
     }
 }
@@ -84,6 +89,7 @@ impl Archiver {
             after: Some(end),
             changed: (end, now),
             until: None,
+            misses: 0,
         }));
         next.map(|next| Backfill { until: None, ..next })
     }
@@ -122,9 +128,33 @@ impl Archiver {
         }
     }
 
+    /// H14: takes over the backfill of other replicas. This one may have joined after the change of the URL.
+    async fn adopt_backfill(&mut self, archived: Slot, trimmed: Slot) {
+        let start = |peer: PeerState| match peer.previous_end? {
+            PreviousEnd::AtOrAfter(end) => (end >= peer.trimmed && end > archived.0).then_some(Slot(end)),
+            PreviousEnd::Unknown => (archived == Slot::ZERO).then_some(Slot(peer.trimmed)),
+        };
+        let first = self.source.discover_peers().await.into_iter().filter_map(start).min();
+        let is_earlier = |after: &Slot| {
+            self.backfill
+                .is_none_or(|own| own.after.is_none() && *after < own.start(trimmed))
+        };
+        if let Some(after) = first.filter(is_earlier) {
+            self.backfill = Some(Backfill {
+                after: Some(after),
+                changed: (after, Timestamp(0)),
+                until: None,
+                misses: 0,
+            });
+        }
+    }
+
     /// Records the backfill before the base that follows `archived`, so that a restart does not forget it.
-    pub(super) async fn record_backfill(&self, history: &History, archived: Slot) -> Result<(), ArchiverError> {
+    pub(super) async fn record_backfill(&mut self, history: &History, archived: Slot) -> Result<(), ArchiverError> {
         let trimmed = Slot(self.source.replica.status().trimmed);
+        if trimmed > Slot::ZERO || self.source.progress.placement().is_some() {
+            self.adopt_backfill(archived, trimmed).await;
+        }
         if let Some(backfill) = self
             .backfill
             .filter(|backfill| archived == Slot::ZERO || backfill.after > Some(archived))
@@ -149,11 +179,18 @@ impl Archiver {
             after: Some(after),
             changed: (after, start.time),
             until: None,
+            misses: 0,
         }))
     }
 
     /// Uploads a part of the backfill, once the archive has its first base.
     pub(super) async fn continue_backfill(&mut self) -> Result<(), ArchiverError> {
+        if !self.may_use_url() {
+            // A replica inside the placement fetches the entries.
+            self.backfill
+                .take_if(|_| self.report.backfill == Some(BackfillState::Done));
+            return Ok(());
+        }
         let position = self.current_position().filter(|position| !position.lacks_base());
         let window = position
             .and_then(|position| position.window)
@@ -165,15 +202,12 @@ impl Archiver {
         let after = backfill.start(trimmed);
         let is_new =
             start.slot > backfill.changed.0.max(after) && backfill.changed.1.since(start.time) <= MAX_CLOCK_SKEW;
-        if !is_new && backfill.after.is_none() && trimmed < start.slot && self.may_use_url() {
+        if !is_new && backfill.after.is_none() && trimmed < start.slot {
             self.backfill = self.find_recorded_backfill(start).await?;
             return Ok(());
         }
         let is_needed = is_new && self.report.backfill != Some(BackfillState::Done);
-        if is_needed && after < trimmed && backfill.after.is_some() {
-            warn!(%after, %trimmed, "the journal no longer has the entries between the previous archive and the first base");
-        }
-        if !is_needed || after < trimmed || !self.may_use_url() || mutated(ArchiverMutant::NothingBackfilled) {
+        if !is_needed || (after < trimmed && backfill.after.is_none()) || mutated(ArchiverMutant::NothingBackfilled) {
             self.backfill = None;
             return Ok(());
         }
@@ -192,9 +226,23 @@ impl Archiver {
         }
         let until = backfill.until.unwrap_or(start.slot);
         match self.upload_backfill(&history, backfill, after, until).await {
-            // The next round finds the journal trimmed.
-            Err(ArchiverError::Journal(LoadError::Missing { .. })) => Ok(()),
+            Err(ArchiverError::Journal(LoadError::Missing { slot })) => {
+                self.look_for_entry(slot).await;
+                Ok(())
+            }
             uploaded => uploaded,
+        }
+    }
+
+    /// Prepares the next attempt to fetch `slot` from another replica, or gives up the backfill.
+    async fn look_for_entry(&mut self, slot: Slot) {
+        self.source.discover_peers().await;
+        match &mut self.backfill {
+            Some(backfill) if self.destination.settings.interval * backfill.misses < WAIT => backfill.misses += 1,
+            _ => {
+                warn!(%slot, "no replica has the entries between the previous archive and the first base");
+                self.backfill = None;
+            }
         }
     }
 
@@ -219,7 +267,7 @@ impl Archiver {
                 .await?
                 .name
                 .last;
-            (backfill.after, backfill.until) = (Some(after), Some(until));
+            (backfill.after, backfill.until, backfill.misses) = (Some(after), Some(until), 0);
             self.backfill = Some(backfill);
         }
         info!(%until, "archived the log entries between the previous archive and the first base");
@@ -230,9 +278,8 @@ impl Archiver {
     /// H8: a follower has not compared its keys with the archive yet.
     async fn check_recipients(&self, history: &History) -> Result<(), ArchiverError> {
         let bases = Timeline::new(history.bases().await?, Vec::new());
-        super::encryption::have_recipients_changed(&self.destination, history, &bases)
-            .await
-            .map(drop)
+        let differ = super::encryption::have_recipients_changed(&self.destination, history, &bases).await?;
+        self.chain.check_recipients(&self.source, history, differ)
     }
 }
 

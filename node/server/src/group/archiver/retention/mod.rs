@@ -49,7 +49,14 @@ pub(super) async fn apply(
     let _permit = destination.limits.retentions.acquire().await;
     let mut timeline = history.timeline().await?;
     let damage = Damage::exclude(history, &mut timeline).await?;
-    let Some(listed) = timeline.archived_ranges().pop().filter(|_| known.matches(&timeline)) else {
+    // A base that has appeared meanwhile may still wait for the segments before it.
+    let known_window = |timeline: &Timeline| {
+        timeline
+            .archived_ranges()
+            .into_iter()
+            .rfind(|range| range.from.slot <= known.archived())
+    };
+    let Some(listed) = known_window(&timeline).filter(|_| known.matches(&timeline)) else {
         return Ok(Listing::Differs);
     };
     let has_moved = known.window.is_some_and(|known| known.start.slot < listed.from.slot.0);
@@ -65,7 +72,7 @@ pub(super) async fn apply(
                 .extend(segments.filter(|segment| needed.is_some_and(|needed| segment.last <= needed.slot)));
             plan.bases.sort_unstable();
             (
-                plan.kept.archived_ranges().pop().unwrap_or(listed),
+                known_window(&plan.kept).unwrap_or(listed),
                 execute(history, &plan, &damage).await.err(),
             )
         }

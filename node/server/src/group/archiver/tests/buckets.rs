@@ -1,7 +1,10 @@
 //! Buckets with lifecycle rules, retention policies and disabled encryption keys.
 
-use archive::{RestoreError, Target};
+use std::time::Duration;
 
+use archive::{History, RestoreError, Target};
+
+use super::cluster::restore;
 use super::scenarios::{CHECK_SECONDS, start, start_with, write_segments};
 use super::store::URL;
 use super::{KEEP, wait};
@@ -114,4 +117,37 @@ async fn a_restore_avoids_a_base_that_the_store_refuses() {
     let second = cluster.store.keys(".snap").await.remove(1);
     cluster.store.state().refused.insert(second);
     cluster.assert_archived().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_object_whose_download_hangs_does_not_stop_the_archive() {
+    for part in [".snap", ".descriptor", "/log/", "/chain/", "keyspace.json"] {
+        let mut cluster = start().await;
+        let key = cluster.store.keys(part).await.pop().unwrap();
+        cluster.store.state().hanging.insert(key);
+        cluster.store.state().is_immutable = true;
+        cluster.restart_all();
+        cluster.write();
+        wait(20 * CHECK_SECONDS).await;
+        write_segments(&cluster, 2).await;
+        cluster.assert_archived().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restore_avoids_an_object_whose_download_hangs() {
+    let cluster = start().await;
+    wait(KEEP.as_secs()).await;
+    write_segments(&cluster, 2).await;
+    for part in [".snap", ".descriptor"] {
+        let second = cluster.store.keys(part).await.remove(1);
+        cluster.store.state().hanging.insert(second);
+    }
+    // All other responses are ready at once.
+    let bucket = cluster
+        .store
+        .reliable_bucket()
+        .with_stall_timeout(Duration::from_millis(100));
+    let restored = restore(History::new(bucket, cluster.history().id().clone()), Target::Latest);
+    assert_eq!(restored.unwrap().0.revision.0, cluster.log().revision());
 }

@@ -1,7 +1,7 @@
 //! Two nodes with real archivers and a real state machine. They share one log, in place of consensus.
 
 use std::path::PathBuf;
-use std::sync::{Arc, LazyLock, Mutex, MutexGuard};
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
 use archive::{ArchiveReader, History, RestoreError, Target, Timeline};
@@ -31,6 +31,7 @@ use super::super::clock_check::ClockSample;
 use super::super::default_log::DefaultLog;
 use super::super::destination::Destination;
 use super::super::error::ArchiverError;
+use super::super::relay::{RelayRequest, RelayResponse};
 use super::super::replica::{BoxFuture, Replica};
 use super::super::source::{LazyMetrics, LogSource, timestamp};
 use super::super::task::Archiver;
@@ -51,7 +52,10 @@ pub(super) struct Log {
     pub(super) is_leader_silent: bool,
     /// The error of each node's wall clock, in seconds.
     pub(super) clock_errors: [i64; 2],
-    trimmed: [u64; 2],
+    /// Whether the nodes can read each other's journals, which older builds cannot.
+    pub(super) has_relay: bool,
+    sources: [Weak<LogSource>; 2],
+    pub(super) trimmed: [u64; 2],
     leader_changes: watch::Sender<usize>,
     machine: StateMachine<MemoryTables>,
     progress: [Arc<BackupProgress>; 2],
@@ -124,6 +128,10 @@ impl Log {
     }
 }
 
+fn node_id(node: usize) -> NodeId {
+    NodeId(node as u64)
+}
+
 struct SimulatedReplica {
     log: Arc<Mutex<Log>>,
     node: usize,
@@ -150,6 +158,15 @@ impl Replica for SimulatedReplica {
         Box::pin(async move { vec![sample] })
     }
 
+    fn relay_peers(&self) -> Vec<NodeId> {
+        Vec::from_iter(self.log().has_relay.then_some(node_id(self.node ^ 1)))
+    }
+
+    fn call_relay(&self, _: NodeId, request: RelayRequest) -> BoxFuture<'_, Option<RelayResponse>> {
+        let peer = self.log().sources[self.node ^ 1].upgrade();
+        Box::pin(async move { Some(peer?.serve_relay(node_id(self.node), request).await) })
+    }
+
     fn status(&self) -> Arc<NodeStatus> {
         let log = self.log();
         Arc::new(NodeStatus {
@@ -160,13 +177,13 @@ impl Replica for SimulatedReplica {
             },
             ballot: log.leader.to_string(),
             trimmed: log.trimmed[self.node],
-            members: vec![
-                MemberStatus {
-                    wire_version: Some(u16::MAX),
-                    ..MemberStatus::default()
-                };
-                2
-            ],
+            node: self.node as u64,
+            members: Vec::from([0, 1].map(|node| MemberStatus {
+                node,
+                region: format!("region-{node}"),
+                wire_version: Some(u16::MAX),
+                ..MemberStatus::default()
+            })),
             ..NodeStatus::default()
         })
     }
@@ -234,9 +251,9 @@ impl Replica for SimulatedReplica {
 
 /// A running archiver. Dropping it is a crash.
 struct Process {
-    source: LogSource,
+    source: Arc<LogSource>,
     task: JoinHandle<Option<Backfill>>,
-    _stop: watch::Sender<bool>,
+    stop: watch::Sender<bool>,
 }
 
 impl Drop for Process {
@@ -250,6 +267,10 @@ pub(super) struct Cluster {
     pub(super) store: FaultyStore,
     /// Whether a node gets `backup.recipients` when it starts.
     pub(super) is_encrypted: bool,
+    /// The public key in that setting.
+    pub(super) recipient: String,
+    /// The node to whose region the keyspace has moved.
+    placed_at: Option<usize>,
     settings: Arc<Settings>,
     log: Arc<Mutex<Log>>,
     processes: [Option<Process>; 2],
@@ -286,6 +307,8 @@ impl Cluster {
             leader: 0,
             is_leader_silent: false,
             clock_errors: [0; 2],
+            has_relay: true,
+            sources: Default::default(),
             trimmed: [0; 2],
             leader_changes: watch::Sender::new(0),
             machine: StateMachine::open(MemoryTables::new(), 1 << 10).unwrap(),
@@ -299,6 +322,8 @@ impl Cluster {
         Cluster {
             store,
             is_encrypted: false,
+            recipient: KEY.recipient.clone(),
+            placed_at: None,
             settings: Arc::new(settings(bucket)),
             log: Arc::new(Mutex::new(log)),
             processes: [None, None],
@@ -313,18 +338,43 @@ impl Cluster {
         (0..2).for_each(|node| self.restart(node));
     }
 
-    pub(super) fn restart(&mut self, node: usize) {
-        let choice = PlacementBackup::Url(self.store.url.to_owned());
+    fn placement(&self) -> Arc<AdoptedPlacement> {
         let rule = PlacementRule {
-            backup: choice.clone(),
+            backup: PlacementBackup::Url(self.store.url.to_owned()),
+            regions: self.placed_at.iter().map(|node| format!("region-{node}")).collect(),
             ..PlacementRule::default()
         };
-        let progress = Arc::new(BackupProgress::new(Some(BackupStatus::default())));
-        progress.record_placement(Arc::new(AdoptedPlacement {
-            version: 1,
+        Arc::new(AdoptedPlacement {
+            version: 1 + u64::from(self.placed_at.is_some()),
             rule,
             epoch: Epoch(1),
-        }));
+        })
+    }
+
+    /// Begins a move from node 0 to node 1, whose archiver starts without any knowledge. The URL is that of the store.
+    pub(super) async fn begin_move(&mut self) {
+        self.placed_at = Some(1);
+        self.processes[1] = None;
+        let source = self.processes[0].as_ref().unwrap().source.clone();
+        let previous = source.backup_choice();
+        source.progress.record_placement(self.placement());
+        if source.backup_choice() != previous {
+            let backfill = self.stop(0).await;
+            self.start_archiver(0, source, backfill);
+        }
+        self.restart(1);
+    }
+
+    /// Stops an archiver, and waits until it has finished.
+    pub(super) async fn stop(&mut self, node: usize) -> Option<Backfill> {
+        let mut process = self.processes[node].take().unwrap();
+        process.stop.send_replace(true);
+        (&mut process.task).await.unwrap()
+    }
+
+    pub(super) fn restart(&mut self, node: usize) {
+        let progress = Arc::new(BackupProgress::new(Some(BackupStatus::default())));
+        progress.record_placement(self.placement());
         self.log().progress[node] = progress.clone();
         self.log().sample(node, true);
         let metrics = BackupMetrics::new(&Registry::new(), &progress, None);
@@ -339,22 +389,24 @@ impl Cluster {
             replica,
             progress,
             metrics: Arc::new(metrics),
+            relay: Arc::default(),
         };
+        let backfill = self.processes[node].as_ref().and_then(|_| Backfill::at_start(&source));
+        self.start_archiver(node, Arc::new(source), backfill);
+    }
+
+    fn start_archiver(&mut self, node: usize, source: Arc<LogSource>, backfill: Option<Backfill>) {
+        self.log().sources[node] = Arc::downgrade(&source);
         let mut settings = self.settings.backup.clone();
-        settings.recipients = self.is_encrypted.then(|| KEY.recipient.parse().unwrap());
+        settings.recipients = self.is_encrypted.then(|| self.recipient.parse().unwrap());
         let bucket = self
             .store
             .bucket_of(&self.log, node)
             .with_recipients(settings.recipients.clone().unwrap_or_default());
-        let destination = Destination::with_bucket(settings, choice, &bucket);
-        let backfill = self.processes[node].as_ref().and_then(|_| Backfill::at_start(&source));
+        let destination = Destination::with_bucket(settings, source.backup_choice(), &bucket);
         let (stop, stopping) = watch::channel(false);
-        let task = tokio::spawn(Archiver::new(source.clone(), Arc::new(destination), backfill, stopping).run());
-        self.processes[node] = Some(Process {
-            source,
-            task,
-            _stop: stop,
-        });
+        let task = tokio::spawn(Archiver::new((*source).clone(), Arc::new(destination), backfill, stopping).run());
+        self.processes[node] = Some(Process { source, task, stop });
     }
 
     pub(super) fn write(&self) {

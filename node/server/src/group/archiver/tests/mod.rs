@@ -2,6 +2,8 @@
 
 mod buckets;
 mod cluster;
+mod keys;
+mod moves;
 mod planned;
 mod scenarios;
 mod seeded;

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use archive::{History, RestoreError, Target};
+use engine::backup::{BackupProgress, REPORT_QUERY};
 
 use super::super::mutant::{ACTIVE, ArchiverMutant};
 use super::super::source::timestamp;
@@ -12,8 +13,9 @@ use super::wait;
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_that_starts_from_a_snapshot_leaves_no_gap_even_during_an_outage() {
-    for outage_seconds in [0, 100] {
+    for (outage_seconds, has_relay) in [(0, false), (100, false), (100, true)] {
         let cluster = start().await;
+        cluster.log().has_relay = has_relay;
         cluster.store.state().is_down = true;
         cluster.write();
         cluster.transfer_after_snapshot();
@@ -78,6 +80,7 @@ async fn the_changes_before_the_first_base_at_a_new_url_are_restored_with_the_pr
     ] {
         ACTIVE.set(mutant);
         let mut cluster = start().await;
+        cluster.log().has_relay = false;
         let previous = cluster.history();
         cluster.store = cluster.store.another("s3://another");
         cluster.store.state().is_down = true;
@@ -139,4 +142,47 @@ async fn a_previous_archive_with_another_history_is_not_restored() {
     let refusal = restore(both.clone(), Target::Revision(revision - 1));
     assert!(matches!(refusal, Err(RestoreError::UnrelatedPrevious)), "{refusal:?}");
     assert_eq!(restore(both, Target::Latest).unwrap().0.revision.0, revision);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_waiting_leader_omits_its_url_long_enough_for_an_older_follower_to_upload_but_not_to_complain() {
+    let cluster = start().await;
+    cluster.write();
+    cluster.trim();
+    let (mut seconds, mut longest) = (0, 0);
+    for _ in 0..60 {
+        wait(1).await;
+        let answer = cluster.leader().progress.answer(&REPORT_QUERY).unwrap();
+        let report: serde_json::Value =
+            serde_json::from_slice(BackupProgress::parse_answer(&answer).unwrap().1).unwrap();
+        seconds = if report["url"] == cluster.store.url {
+            0
+        } else {
+            seconds + 1
+        };
+        longest = longest.max(seconds);
+    }
+    assert!((5..15).contains(&longest), "{longest}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_error_names_the_url_that_has_the_object() {
+    let mut cluster = start().await;
+    let (previous, revision) = (cluster.store.clone(), cluster.log().revision());
+    cluster.store = previous.another("s3://another");
+    cluster.restart_all();
+    cluster.write();
+    wait(10).await;
+    let key = previous.keys(".snap").await.remove(0);
+    previous.damage(&key).await;
+    let both = cluster
+        .store
+        .reliable_bucket()
+        .with_previous(previous.reliable_bucket());
+    let error = restore(
+        History::new(both, cluster.history().id().clone()),
+        Target::Revision(revision),
+    )
+    .unwrap_err();
+    assert_eq!(error.unusable_object(), Some(&*format!("{}/{key}", previous.url)));
 }

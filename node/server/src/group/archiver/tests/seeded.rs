@@ -39,7 +39,7 @@ fn restores_are_right_or_refused_and_the_status_becomes_true() {
 #[test]
 fn each_mutant_is_detected() {
     for (mutant, first_seed, message) in [
-        (ArchiverMutant::ForeignLinkAccepted, 66, "false status"),
+        (ArchiverMutant::ForeignLinkAccepted, 102, "false status"),
         (ArchiverMutant::BucketNotChecked, 2, "false status"),
         (ArchiverMutant::WallClockTrusted, 11, "deleted too early"),
         (ArchiverMutant::MarksNeverLate, 13, "is restored as"),
@@ -98,6 +98,7 @@ async fn run(seed: u64) {
         }
     });
     let original = Cluster::start(store.clone(), random.below(3) == 0, clock_errors);
+    original.log().has_relay = seed % 5 < 3;
     println!(
         "{store}, encrypted: {}, clock errors: {clock_errors:?}",
         original.is_encrypted

@@ -31,6 +31,8 @@ pub(super) struct FaultyStore {
     pub(super) url: &'static str,
     /// The node whose clock dates the objects, in place of the true one.
     writer: Option<(Weak<Mutex<Log>>, usize)>,
+    /// The node that uses this client.
+    node: Option<usize>,
     is_reliable: bool,
     objects: Arc<InMemory>,
     state: Arc<Mutex<StoreState>>,
@@ -46,6 +48,8 @@ pub(super) struct StoreState {
     pub(super) ignores_conditions: bool,
     /// Whether no request arrives.
     pub(super) is_down: bool,
+    /// Whether no request ends.
+    pub(super) hangs: bool,
     /// Whether no object can be replaced, and none deleted within a quarter of `KEEP`.
     pub(super) is_immutable: bool,
     /// Whether the response to the next upload of a segment is lost, and the request after it, too.
@@ -57,6 +61,10 @@ pub(super) struct StoreState {
     pub(super) cold: BTreeSet<Path>,
     /// The objects whose encryption key is disabled or, for JSON objects, whose data the server has lost.
     pub(super) refused: BTreeSet<Path>,
+    /// The objects whose downloads never begin.
+    pub(super) hanging: BTreeSet<Path>,
+    /// The nodes that have sent requests.
+    pub(super) clients: BTreeSet<usize>,
     pub(super) refuses_reads: bool,
     pub(super) requests: u64,
     pub(super) listings: u64,
@@ -83,6 +91,7 @@ impl FaultyStore {
             clock: TrueClock::start(),
             url,
             writer: None,
+            node: None,
             is_reliable: false,
             objects: Arc::default(),
             state: Arc::new(Mutex::new(state)),
@@ -104,7 +113,12 @@ impl FaultyStore {
     /// Returns the client of a node.
     pub(super) fn bucket_of(&self, log: &Arc<Mutex<Log>>, node: usize) -> Bucket {
         let writer = (self.url == DIRECTORY_URL).then(|| (Arc::downgrade(log), node));
-        FaultyStore { writer, ..self.clone() }.bucket()
+        FaultyStore {
+            writer,
+            node: Some(node),
+            ..self.clone()
+        }
+        .bucket()
     }
 
     fn bucket(&self) -> Bucket {
@@ -153,9 +167,13 @@ impl FaultyStore {
         if self.is_reliable {
             return request.await;
         }
+        if self.state().hangs {
+            std::future::pending::<()>().await;
+        }
         let (fault, delay) = {
             let mut state = self.state();
             state.requests += 1;
+            state.clients.extend(self.node);
             if state.is_down || std::mem::take(&mut state.loses_next_request) {
                 return Err(lost());
             }
@@ -242,6 +260,7 @@ impl ObjectStore for FaultyStore {
             state.damaged.remove(&key);
             state.cold.remove(&key);
             state.refused.remove(&key);
+            state.hanging.remove(&key);
             state.modified.insert(key.clone(), time.unwrap_or(store.clock.now()));
             state.written.insert(key.clone(), store.clock.now());
             if key.extension() == Some("seg") && std::mem::take(&mut state.loses_next_segment) {
@@ -262,6 +281,9 @@ impl ObjectStore for FaultyStore {
         self.state().downloads += u64::from(!is_head && !is_probe && matches!(key.extension(), Some("snap" | "seg")));
         let (store, key) = (self.clone(), key.clone());
         self.serve(async move {
+            if !is_head && store.state().hanging.contains(&key) {
+                std::future::pending::<()>().await;
+            }
             let mut result = store.objects.get_opts(&key, options).await?;
             result.meta.last_modified = (UNIX_EPOCH + store.state().modified[&key]).into();
             let is_slow = match &*store.state() {
