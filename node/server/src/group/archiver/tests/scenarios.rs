@@ -284,7 +284,12 @@ async fn damage_that_keeps_the_size_is_reported_and_repaired_also_by_a_new_proce
         let mut cluster = start_with(URL, is_encrypted, [0; 2]).await;
         wait(2 * CHECK_SECONDS).await;
         assert_eq!(cluster.store.keys(".damaged").await, []);
-        cluster.store.damage(&cluster.store.keys(part).await[0]).await;
+        // Damaged key IDs look like a change of the keys, so the base is replaced before it is read back.
+        let key_id_lines = if is_encrypted { 2 } else { 0 };
+        cluster
+            .store
+            .damage_after(&cluster.store.keys(part).await[0], key_id_lines)
+            .await;
         cluster.restart_all();
         wait(CHECK_SECONDS).await;
         cluster.assert_archived().await;

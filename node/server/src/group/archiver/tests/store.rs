@@ -155,8 +155,18 @@ impl FaultyStore {
 
     /// Changes one byte of an object, but neither its size nor its time.
     pub(super) async fn damage(&self, key: &Path) {
+        self.damage_after(key, 0).await;
+    }
+
+    /// Like [`FaultyStore::damage`], but leaves the first `lines` lines intact.
+    pub(super) async fn damage_after(&self, key: &Path, lines: usize) {
         let mut bytes = self.objects.get(key).await.unwrap().bytes().await.unwrap().to_vec();
-        let at = self.state().random.index(bytes.len());
+        let intact: usize = bytes
+            .split_inclusive(|byte| *byte == b'\n')
+            .take(lines)
+            .map(<[u8]>::len)
+            .sum();
+        let at = intact + self.state().random.index(bytes.len() - intact);
         bytes[at] = bytes[at].wrapping_add(101);
         self.objects.put(key, bytes.into()).await.unwrap();
         self.state().damaged.insert(key.clone());
