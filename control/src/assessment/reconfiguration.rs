@@ -10,7 +10,6 @@ use storage::machine::{AdoptedPlacement, Keyspace};
 use super::readiness::{MemberVotes, is_new};
 use super::{Assessment, MissingQuorum, Problem, Reconfiguration, Subject, keyspace};
 use crate::mutant::{ControlMutant, mutated};
-use crate::permits::may_hold;
 use crate::system_chooser::SystemChooser;
 
 pub(super) fn assess(subject: &Subject<'_>, change: &Reconfiguration, assessment: &mut Assessment) {
@@ -60,7 +59,7 @@ pub fn may_affect(row: &Keyspace, present: &Configuration, next: &Configuration)
             .as_ref()
             .is_none_or(|listed| listed.member(member.node).is_some())
             || may_vote(member)
-            || (present.member(member.node).is_none() && may_hold(row, member.node))
+            || (present.member(member.node).is_none() && row.copies().any(|node| node == member.node))
             || present.member(member.node).is_some_and(may_vote)
     })
 }
