@@ -23,7 +23,8 @@ use status::KeyspaceStatus;
 use storage::machine::AdminRole;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
-use transport::{Credentials, PeerAddress, Transport, TransportError, call};
+use transport::frames::FrameScope;
+use transport::{Credentials, PeerAddress, Transport, TransportError, call_within};
 
 use crate::group::{RelayRequest, RelayResponse};
 
@@ -293,8 +294,16 @@ impl CallClient {
     }
 
     pub(crate) async fn call(&self, peer: &PeerAddress, question: &CallRequest) -> Result<CallResponse, CallError> {
+        let scope = match question {
+            CallRequest::ArchiveRelay(request) => request.scope(),
+            _ => FrameScope::Cluster,
+        };
         let (credentials, question) = (self.credentials()?, serde_json::to_vec(question)?);
-        let answer = timeout(RESPONSE_TIMEOUT, call(&self.transport, &credentials, peer, &question)).await;
+        let answer = timeout(
+            RESPONSE_TIMEOUT,
+            call_within(scope, &self.transport, &credentials, peer, &question),
+        )
+        .await;
         let answer = answer.map_err(|_elapsed| CallError::Timeout)?;
         Ok(serde_json::from_slice(
             &answer.map_err(|error| CallError::Connection(error.to_string()))?,

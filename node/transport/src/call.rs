@@ -16,6 +16,8 @@ use tokio::net::lookup_host;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 
+use super::detour::socket::DetourAddress;
+use super::frames::FrameScope;
 use super::handle::SharedState;
 use super::identity::server_name;
 use super::quic::{CLOSE_REFUSED, CLOSE_SHUTDOWN};
@@ -81,6 +83,9 @@ pub enum PeerCallError {
     /// One of the two nodes has rejected the other.
     #[error(transparent)]
     Rejected(PeerRejection),
+    /// The path to the peer leads through a node that the call may not pass.
+    #[error("the detour to it leads through a node without a replica of the keyspace")]
+    ForbiddenDetour,
     /// The callee does not accept calls yet.
     #[error("it is starting")]
     Starting,
@@ -120,8 +125,24 @@ pub async fn call(
     to: &PeerAddress,
     question: &[u8],
 ) -> Result<Vec<u8>, PeerCallError> {
+    call_within(FrameScope::Cluster, transport, credentials, to, question).await
+}
+
+/// Like [`call()`], but fails if the path is a detour outside `scope`.
+pub async fn call_within(
+    scope: FrameScope,
+    transport: &Transport,
+    credentials: &Credentials,
+    to: &PeerAddress,
+    question: &[u8],
+) -> Result<Vec<u8>, PeerCallError> {
     let connection = timeout(CALL_STEP_TIMEOUT, dial(&transport.shared, credentials, to)).await;
     let connection = connection.map_err(|_elapsed| PeerCallError::Timeout)??;
+    if let Some(detour) = DetourAddress::decode(connection.remote_address())
+        && !transport.shared.detours.residency.permits(scope, detour.forwarder)
+    {
+        return Err(PeerCallError::ForbiddenDetour);
+    }
     transport
         .shared
         .certificates

@@ -85,7 +85,7 @@ use bytes::Bytes;
 use quorum::NodeId;
 use tokio::sync::mpsc;
 
-pub use call::{IncomingCall, PeerCallError, call};
+pub use call::{IncomingCall, PeerCallError, call, call_within};
 pub use detour::links::{Link, LinkState};
 pub use error::{CredentialsError, InvalidSettingError, TransportError};
 pub use handle::Transport;

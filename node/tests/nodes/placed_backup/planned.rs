@@ -101,6 +101,7 @@ async fn move_to_us(node: &Node, directory: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_move_to_other_regions_and_another_url_leaves_no_gap() {
     let (mut node, port) = start_in_eu().await;
+    node.await_archived("orders", "own", node.write("settled").await).await;
     // Only the journal in `eu` gets the next writes.
     let (own, away) = (node.archives.path().join("own"), node.archives.path().join("away"));
     fs::rename(&own, &away).expect("moved");
@@ -118,7 +119,10 @@ async fn a_move_to_other_regions_and_another_url_leaves_no_gap() {
         "backup restore orders --revision {revision} --to x.snap --url {new} --previous-url {previous}"
     ))
     .await;
-    let is_erased = async || node.run("keyspace list").await.contains("placed in us").then_some(());
+    let is_erased = async || {
+        let text = node.run("keyspace list").await;
+        (text.contains("placed in us") && !text.contains("NOT ERASED")).then_some(())
+    };
     node.cluster.until("the move is complete", is_erased).await;
 }
 

@@ -135,6 +135,12 @@ async fn frames_and_calls_take_a_detour_and_every_node_knows_it() {
         call.response.send(call.request).expect("the caller waits");
     });
     let (credentials, to) = (mesh.ca.credentials(&identity(1)), peer(2, mesh.peers[&1][0].1));
+    let refused =
+        transport::call_within(FrameScope::Log(u64::MAX), mesh.transport(1), &credentials, &to, b"data").await;
+    assert!(
+        matches!(refused, Err(transport::PeerCallError::ForbiddenDetour)),
+        "{refused:?}"
+    );
     let response = call(mesh.transport(1), &credentials, &to, b"echo").await;
     assert_eq!(response.expect("a response"), b"echo");
 }

@@ -49,7 +49,7 @@ impl Archiver {
 
     /// Counts a round that began with the given progress.
     pub(super) fn count_round(&mut self, progress_before: u64) {
-        if self.handover_progress() > progress_before {
+        if self.error.is_none() && self.handover_progress() > progress_before {
             self.failed_rounds = 0;
         }
         self.failed_rounds = self.failed_rounds.saturating_add(self.error.is_some().into());
@@ -77,6 +77,7 @@ impl Archiver {
             self.uploader.entry_wait.is_some() || end < Some(Slot(self.source.replica.status().trimmed));
         let is_needed = self.backfill.is_some() || (is_leader && lacks_entries);
         let is_failing = self.failed_rounds > TOLERATED_FAILED_ROUNDS
+            || self.source.replica.status().is_quarantined()
             || self.base_problem().is_some()
             || self.role == ArchiverRole::Waiting;
         let demand = match (is_needed, is_failing) {

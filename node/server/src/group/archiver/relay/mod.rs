@@ -12,6 +12,7 @@ use paxos::Slot;
 use quorum::NodeId;
 use serde::{Deserialize, Serialize};
 use storage::machine::PlacementBackup;
+use transport::frames::FrameScope;
 
 /// A call from one archiver to another of the same log. Nodes of different builds exchange it as JSON.
 #[derive(Copy, Clone, Debug, Serialize, Deserialize)]
@@ -20,6 +21,13 @@ pub(crate) struct RelayRequest {
     history: u64,
     /// Without a page, the request asks for a [`PeerState`].
     page: Option<PageRequest>,
+}
+
+impl RelayRequest {
+    /// Returns the detours that the call may take. Log entries pass only members of their log.
+    pub(crate) fn scope(&self) -> FrameScope {
+        self.page.map_or(FrameScope::Cluster, |_| FrameScope::Log(self.log))
+    }
 }
 
 /// Asks for some of the entries after `after`, and none after `to`. They are encoded as a segment, whose bytes are sent
