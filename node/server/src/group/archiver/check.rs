@@ -121,7 +121,7 @@ impl Archiver {
             let known = position.clone();
             let job = async move {
                 JobResult::Listing(
-                    history.clone(),
+                    Box::new(history.clone()),
                     retention::apply(&destination, &history, &ages, &known).await,
                 )
             };

@@ -62,7 +62,7 @@ pub(super) struct Report {
 pub(super) enum JobResult {
     /// A base for this history ID.
     Base(u64, Result<StoredObject<Point>, ArchiverError>),
-    Listing(History, Result<Listing, ArchiverError>),
+    Listing(Box<History>, Result<Listing, ArchiverError>),
     Scrub(ScrubOutcome),
     PurgedRetention(Result<bool, ArchiverError>),
 }

@@ -473,7 +473,7 @@ impl Archiver {
     pub(super) fn finish_job(&mut self, result: JobResult) {
         match result {
             JobResult::Base(history, result) => self.finish_base(history, result),
-            JobResult::Listing(history, result) => self.finish_listing(history, result),
+            JobResult::Listing(history, result) => self.finish_listing(*history, result),
             JobResult::Scrub(outcome) => self.finish_scrub(outcome),
             JobResult::PurgedRetention(result) => self.finish_purges(result),
         }
