@@ -1,9 +1,9 @@
-//! Decides whether a keyspace that is deleted now can be undeleted later (M1).
+//! Decides whether a keyspace that is deleted can be undeleted later (M1).
 
 use quorum::{Configuration, Member, NodeId, Voters};
 use storage::machine::Keyspace;
 
-use super::MissingQuorum;
+use super::{MissingQuorum, Problem, Subject};
 
 /// The reason why an undelete might fail.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -52,4 +52,26 @@ pub fn check_deletion(
     // A removed voter may stand in for one whose disk is lost.
     let remaining = Voters::new(configurations, |node| votes(node) && current(node).is_some());
     MissingQuorum::of(&remaining).map_or(Ok(()), |missing| Err(DeletionError::NeedsRemoved(missing)))
+}
+
+impl Subject<'_> {
+    /// Checks whether a deleted keyspace may need a disk that is lost for a configuration that the catalogue lacks. A
+    /// deletion can interrupt a move or a change of roles after any step, so every replica then counts.
+    pub(super) fn find_interrupted_change(&self, is_lost: impl Fn(NodeId) -> bool) -> Option<Problem> {
+        let row = self.log.row.as_ref().filter(|row| row.deleted.is_some())?;
+        let is_moving = row.placement.as_ref().is_some_and(|placement| !placement.met);
+        let changes_role = |own: &Member| {
+            self.cluster
+                .member(own.node)
+                .is_some_and(|known| known.role != own.role)
+        };
+        if !is_moving && !self.present.members().iter().any(changes_role) {
+            return None;
+        }
+        let holders = self.holders();
+        row.copies()
+            .filter(|node| self.cluster.member(*node).is_some())
+            .find(|node| is_lost(*node) && (holders.contains(node) || self.present.member(*node).is_none()))
+            .map(Problem::DeletedWhileChanging)
+    }
 }

@@ -69,6 +69,8 @@ pub enum Problem {
     UndeleteLost(MissingQuorum),
     /// A deleted keyspace could be undeleted only if nodes that are down return with their disks.
     UndeleteUncertain(MissingQuorum),
+    /// A keyspace was deleted during a change of its members, so an undelete may need the replica of this node.
+    DeletedWhileChanging(NodeId),
     /// The log would tolerate fewer failures.
     Weakened(AddedRisk),
     /// The keyspace could not adopt the new members.
@@ -184,7 +186,9 @@ impl Finding {
             | Problem::Unconfirmed
             | Problem::VotesUnknown => Some(Risk::Behind),
             Problem::StopsWithNode(_) => Some(Risk::OneNodeStops),
-            Problem::QuorumLost(_) | Problem::UndeleteLost(_) => Some(Risk::NoQuorum),
+            Problem::QuorumLost(_) | Problem::UndeleteLost(_) | Problem::DeletedWhileChanging(_) => {
+                Some(Risk::NoQuorum)
+            }
             Problem::Weakened(added) => Some(added.risk),
             Problem::CannotFollow(_) => Some(Risk::KeyspaceStuck),
             Problem::NoLeader
@@ -248,6 +252,10 @@ impl fmt::Display for Finding {
                 format!("{log} would have no quorum, because the link between {one} and {other} is down")
             }
             Problem::QuorumLost(missing) => format!("{log} would stop, even with all other nodes up: it has {missing}"),
+            Problem::DeletedWhileChanging(node) => format!(
+                "the deleted keyspace {log} has not finished changing its members, so an undelete may need node {node}. \
+                 Undelete it first (synod keyspace undelete {log}), or erase it (synod keyspace purge {log})"
+            ),
             Problem::UndeleteLost(missing) => format!(
                 "the deleted keyspace {log} could not be undeleted any more: it has {missing}. Undelete it first \
                  (synod keyspace undelete {log}), or erase it (synod keyspace purge {log})"

@@ -99,10 +99,13 @@ impl<'a> Transition<'a> {
         let runs = |node| subject.log.votes(node) || subject.view.default.votes(node);
         self.steps.iter().take(count).find_map(|step| {
             let votes = |node| voting.contains(&node) || (is_new(subject.present, step, node) && runs(node));
-            let remains = |node| votes(node) && !is_lost(node);
             let step = slice::from_ref(step);
-            let before = Voters::new(step, votes);
-            MissingQuorum::of(&Voters::new(step, remains)).filter(|_| before.missing_quorum().is_none())
+            let missing = |votes: &dyn Fn(NodeId) -> bool| {
+                let remaining = Voters::new(step, |node| votes(node) && !is_lost(node));
+                MissingQuorum::of(&remaining).filter(|_| Voters::new(step, votes).missing_quorum().is_none())
+            };
+            // A member that has missed this vote check may have answered the leader's.
+            missing(&votes).or_else(|| missing(&|node| votes(node) || runs(node) || !is_lost(node)))
         })
     }
 

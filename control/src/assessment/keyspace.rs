@@ -51,10 +51,13 @@ pub(super) fn assess_new_members(subject: &Subject<'_>, change: &Reconfiguration
     // M2: the keyspace may be in the middle of a move, or unable to follow already. Only the difference counts.
     let before = Transition::predict(subject, row, subject.cluster);
     let after = Transition::predict(subject, row, &change.next);
+    let is_replaced = |node| is_new(subject.cluster, &change.next, node);
     if subject.log.is_deleted() {
+        let is_lost = |node| is_replaced(node) || change.next.member(node).is_none();
         let lost = losses.disks();
-        if let Some(problem) =
-            find_unrecorded_loss(subject, &before, &lost).or_else(|| subject.find_undelete_loss(&lost))
+        if let Some(problem) = find_unrecorded_loss(subject, &before, &lost)
+            .or_else(|| subject.find_undelete_loss(&lost))
+            .or_else(|| subject.find_interrupted_change(is_lost))
         {
             return assessment.add(name, problem);
         }
@@ -62,7 +65,6 @@ pub(super) fn assess_new_members(subject: &Subject<'_>, change: &Reconfiguration
     if subject.is_lost() {
         return;
     }
-    let is_replaced = |node| is_new(subject.cluster, &change.next, node);
     let find_pending_loss = || before.quorum_needing(is_replaced).map(Problem::QuorumLost);
     if !subject.log.is_deleted()
         && let Some(problem) = find_quorum_loss(subject, change, &losses, &after).or_else(find_pending_loss)

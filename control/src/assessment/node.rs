@@ -74,6 +74,11 @@ pub(super) fn assess_new_disk(default: &Subject<'_>, node: NodeId, assessment: &
             assessment.add(subject.name(), problem);
         }
     }
+    for keyspace in default.keyspaces() {
+        if let Some(problem) = keyspace.find_interrupted_change(|lost| lost == node) {
+            assessment.add(keyspace.name(), problem);
+        }
+    }
 }
 
 /// V7: the promotion must not make the node necessary for a quorum while another voter is unavailable. With all voters

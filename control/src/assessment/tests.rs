@@ -590,3 +590,34 @@ fn a_removed_node_returns_only_once_its_keyspaces_are_known_to_have_retired_it()
     assert_eq!(cluster.risks(add), "");
     assert!(cluster.leaderless().risks(add).starts_with("orders "));
 }
+
+#[test]
+fn a_keyspace_that_was_deleted_during_a_change_may_need_every_replica() {
+    let deleted = || Cluster::new("aaaaab").with_orders("a").deleted();
+    assert_eq!(deleted().risks(replace(1)), "");
+    let demoted = deleted().after(update(5, |member| member.role = Role::Learner));
+    assert_eq!(demoted.risks(replace(1)), "orders no-quorum");
+    assert_eq!(demoted.risks(replace(6)), "");
+
+    // The move has removed node 6, but may not have retired its configuration.
+    let mut moving = deleted();
+    let all = moving.present().clone();
+    let row = moving.0.keyspaces[0].row.as_mut().expect("a keyspace");
+    row.record_disks(&all, &all);
+    row.placement.as_mut().expect("placed").met = false;
+    assert_eq!(moving.risks(replace(6)), "orders no-quorum");
+    assert_eq!(
+        moving.down(6).risks_of(&Change::ReplaceDisk(NodeId(6))),
+        "orders no-quorum"
+    );
+}
+
+#[test]
+fn a_pending_step_counts_although_a_member_misses_the_vote_check() {
+    let others =
+        |role| move |proposal: &mut Proposal| proposal.members[1..].iter_mut().for_each(|member| member.role = role);
+    let cluster = Cluster::new("abc").after(others(Role::Learner));
+    let mut cluster = cluster.with("orders", "", "counts 1/1").after(others(Role::Voter));
+    cluster.0.keyspaces[0].voting = Some([NodeId(1), NodeId(2)].into());
+    assert_eq!(cluster.risks(replace(2)), "orders no-quorum");
+}

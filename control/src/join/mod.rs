@@ -123,7 +123,9 @@ impl JoinError {
             .any(|known| known.member(node).is_some_and(|member| member.role.votes()));
         if problems().any(|problem| matches!(problem, Problem::StillRunning(_))) {
             JoinError::StillRunning(node)
-        } else if problems().all(|problem| matches!(problem, Problem::UndeleteLost(_))) {
+        } else if problems()
+            .all(|problem| matches!(problem, Problem::UndeleteLost(_) | Problem::DeletedWhileChanging(_)))
+        {
             JoinError::DiskNeededToUndelete(refusal)
         } else if logs().all(LogView::is_deleted) {
             JoinError::DiskMayBeNeededToUndelete(refusal)

@@ -11,6 +11,7 @@ use std::time::Duration;
 use admin_api::keyspaces::DeletionRisk;
 use base::clock::unix_time;
 use control::assessment::check_deletion;
+use engine::requests::RequestHandle;
 use quorum::resilience::{DurabilityHazard, FailureDomain};
 use settings::keyspace::DEFAULT;
 use status::NodeStatus;
@@ -46,10 +47,7 @@ impl KeyspaceAdmin {
         if row.deleted.is_some() {
             return Ok(None);
         }
-        if !accept.contains(&DeletionRisk::LostWrites) {
-            self.wait_until_reversible(row).await?;
-        }
-        let (revision, warning) = match self.seal(row).await? {
+        let (revision, warning) = match self.seal(row, accept).await? {
             SealOutcome::Sealed { revision } => (revision, None),
             SealOutcome::Unavailable(unsealed) => {
                 let warning = self.accept_unsealed(row, accept).ok_or(unsealed)?;
@@ -80,18 +78,16 @@ impl KeyspaceAdmin {
         Ok(warning)
     }
 
-    /// Waits until a working keyspace could be undeleted. One without a quorum fails when it is sealed.
-    async fn wait_until_reversible(&self, row: &Keyspace) -> Result<(), KeyspaceError> {
-        let Ok(log) = self.log_of(row) else { return Ok(()) };
+    /// Waits until a working keyspace could be undeleted.
+    async fn wait_until_reversible(&self, row: &Keyspace, log: &RequestHandle) -> Result<(), KeyspaceError> {
         let cluster = self.pages.requests.status();
         let members = members_of(&cluster)?;
         let check = |status: &NodeStatus| {
             let known = self.catalogue.present.keyspaces().unwrap_or_default();
             let row = known.catalogue.get(&row.name).unwrap_or(row);
-            let result = check_deletion(row, &status.active_configurations(), members, |node| {
+            check_deletion(row, &status.active_configurations(), members, |node| {
                 status.votes(node.0)
-            });
-            if status.can_commit() { result } else { Ok(()) }
+            })
         };
         let reversible = log.wait_for_status(|status| check(status).is_ok());
         if timeout(self.pages.request_timeout, reversible).await.is_ok() {
@@ -120,20 +116,28 @@ impl KeyspaceAdmin {
     }
 
     /// Seals the log, so that it accepts no more writes.
-    async fn seal(&self, row: &Keyspace) -> Result<SealOutcome, KeyspaceError> {
+    async fn seal(&self, row: &Keyspace, accept: &[DeletionRisk]) -> Result<SealOutcome, KeyspaceError> {
         let log = match self.log_of(row) {
             Ok(log) => log,
             Err(reason) => return Ok(SealOutcome::Unavailable(KeyspaceError::unserved(&row.name, &reason))),
         };
+        let on_failure = |failure| match KeyspaceError::request_failed(&row.name, failure) {
+            error if lacks_quorum(failure) => Ok(SealOutcome::Unavailable(error)),
+            error => Err(error),
+        };
+        if !accept.contains(&DeletionRisk::LostWrites) {
+            // A replica that is behind may not know of a change.
+            if let Err(failure) = log.read_barrier(self.pages.request_timeout).await {
+                return on_failure(failure);
+            }
+            self.wait_until_reversible(row, &log).await?;
+        }
         let seal = Command::Keyspace(KeyspaceChange::Seal { sealed: true }).encode();
         match log.propose(seal, self.pages.request_timeout).await {
             Ok(applied) => Ok(applied.result.map(|_| SealOutcome::Sealed {
                 revision: applied.revision.0,
             })?),
-            Err(failure) if lacks_quorum(failure) => Ok(SealOutcome::Unavailable(KeyspaceError::request_failed(
-                &row.name, failure,
-            ))),
-            Err(failure) => Err(KeyspaceError::request_failed(&row.name, failure)),
+            Err(failure) => on_failure(failure),
         }
     }
 

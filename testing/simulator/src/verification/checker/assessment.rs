@@ -20,7 +20,10 @@ pub(crate) fn has_quorums(configuration: &Configuration, count: impl Fn(&Member)
 
 /// Returns whether a node has a replica of the log, as far as the view shows. Every node counts for `default`.
 pub(crate) fn has_replica(log: &LogView, node: NodeId) -> bool {
-    log.row.is_none() || log.configurations.iter().any(|known| known.member(node).is_some())
+    let Some(row) = &log.row else { return true };
+    // A deleted keyspace has no leader that could tell whether a former member is retired.
+    (log.is_deleted() && row.copies().any(|copy| copy == node))
+        || log.configurations.iter().any(|known| known.member(node).is_some())
 }
 
 /// M2: checks a refusal.

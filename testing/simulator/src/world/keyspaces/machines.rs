@@ -181,7 +181,7 @@ impl MultiLogCluster {
         let Some(admission) = self.admission_of(host) else {
             return Ok(());
         };
-        if !self.logs.iter().all(|log| log.may_start_empty(host)) {
+        if !(0..self.logs.len()).all(|log| self.is_purged(log) || self.logs[log].may_start_empty(host)) {
             return Ok(());
         }
         self.log_control(|| format!("{host} starts with a new disk"));
