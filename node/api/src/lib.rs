@@ -146,6 +146,8 @@ struct ApiState {
     outdated_users: OutdatedUsers,
     /// Becomes true when this node is removed from the cluster. Closes all streams, because the state becomes stale.
     removed: tokio::sync::watch::Sender<bool>,
+    /// Each range stream in progress holds a receiver.
+    range_streams: tokio::sync::watch::Sender<()>,
     passwords: PasswordHasher,
     recent_clients: RecentClients,
     /// Permits that limit the number of concurrent snapshot streams. Each stream uses a thread and prevents old files
@@ -208,6 +210,7 @@ impl Api {
                 out_of_service: Notify::new(),
                 outdated_users: OutdatedUsers::default(),
                 removed: tokio::sync::watch::Sender::new(false),
+                range_streams: tokio::sync::watch::Sender::new(()),
                 passwords: PasswordHasher::default(),
                 recent_clients: RecentClients::default(),
                 snapshots: Arc::new(Semaphore::new(MAX_CONCURRENT_SNAPSHOTS)),

@@ -11,8 +11,8 @@ use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::BoxFuture;
 
-use super::compression;
 use super::request_budget::larger_than_max;
+use super::{compression, range_fallback};
 use crate::reads::budget::ResponseBudget;
 
 /// Returns whether the request is a gRPC call.
@@ -26,6 +26,8 @@ pub(crate) struct ResponseFuture {
     pub(super) inner: BoxFuture<http::Response<Body>, Infallible>,
     /// The budget for compressing the response, if the client wants that.
     pub(super) compression: Option<Arc<ResponseBudget>>,
+    /// Whether the [`range_fallback`] applies to the call.
+    pub(super) range_fallback: bool,
 }
 
 impl ResponseFuture {
@@ -33,6 +35,7 @@ impl ResponseFuture {
         ResponseFuture {
             inner,
             compression: None,
+            range_fallback: false,
         }
     }
 
@@ -47,6 +50,9 @@ impl Future for ResponseFuture {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         Poll::Ready(ready!(self.inner.as_mut().poll(cx)).map(|mut answer| {
             rewrite_size_error(answer.headers_mut());
+            if self.range_fallback {
+                range_fallback::rewrite_unavailable(answer.headers_mut());
+            }
             if let Some(budget) = self.compression.take() {
                 compression::compress(answer, budget)
             } else {

@@ -20,7 +20,7 @@ use super::grpc::{ResponseFuture, is_grpc};
 use super::request_budget::BudgetedBody;
 use super::routing::ConnectionRouter;
 use super::stream_window::{SharedWindow, WindowUpdates, WindowedBody};
-use super::{compression, reflection};
+use super::{compression, range_fallback, reflection};
 use crate::context::host::hosts;
 use crate::context::{CertificateName, ConnectionInfo};
 use crate::deadline;
@@ -53,7 +53,10 @@ impl Service<http::Request<Incoming>> for Http2Service {
         }
         match self.router.services(hosts(&request)) {
             Ok(served) => self.handle_grpc(&served.grpc, request),
-            Err(error) => ResponseFuture::error(error.into_call_status(request.uri().path())),
+            Err(error) => ResponseFuture {
+                range_fallback: range_fallback::applies_to(&request),
+                ..ResponseFuture::error(error.into_call_status(request.uri().path()))
+            },
         }
     }
 }
@@ -135,6 +138,7 @@ impl Http2Service {
         }
         ResponseFuture {
             compression: compression::is_gzip(request.headers()).then(|| calls.response_budget().clone()),
+            range_fallback: range_fallback::applies_to(&request),
             inner: calls
                 .call(request.map(|body| BudgetedBody::new(body, calls.request_budget().clone(), window, reservation))),
         }

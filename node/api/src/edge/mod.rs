@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`routing`], [`keyspace_services`] | the services of a keyspace, and the routing of a connection's requests; start here |
 //! | [`keyspace_selector`], [`rejection`] | selects the keyspace for a request, or rejects the request |
+//! | [`range_fallback`] | makes Kubernetes repeat a rejected `RangeStream` as `Range` |
 //! | [`fast_path`] | serves ordinary KV calls directly from the socket |
 //! | [`connection`], [`http2`], [`grpc`] | serve all other HTTP/2 requests through hyper and tonic |
 //! | [`dispatch`] | routes a gRPC call to its service |
@@ -22,6 +23,7 @@ pub(crate) mod http2;
 pub(crate) mod keyspace_selector;
 pub(crate) mod keyspace_services;
 mod origin;
+mod range_fallback;
 pub(crate) mod reflection;
 pub(crate) mod rejection;
 pub(crate) mod request_budget;

@@ -21,16 +21,17 @@ use tonic::{Code, Status};
 
 use super::fast_path::call::{KvReply, KvReplyFuture, KvService, Message};
 use super::fast_path::{CallHeaders, ConnectionError, FastPathConnection, FastPathService};
-use super::gateway;
 use super::grpc::{ResponseFuture, is_grpc};
 use super::stream_window::{SharedWindow, WindowUpdates, WindowedBody};
+use super::{gateway, range_fallback};
 use crate::error::RETRY_NEXT_ENDPOINT;
 
 /// How long to wait for the remaining body of a rejected request. Many clients do not read the response until they have
 /// sent everything.
 const BODY_DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The path prefixes of the calls that etcd's Go client retries after any `UNAVAILABLE`.
+/// The path prefixes of the calls that etcd's Go client retries after any `UNAVAILABLE`. The first also matches
+/// `RangeStream`, which no message makes it retry; see [`range_fallback`].
 const ALWAYS_RETRIED: [&str; 6] = [
     "/etcdserverpb.KV/Range",
     "/etcdserverpb.Watch/",
@@ -181,8 +182,12 @@ impl Service<Request<Incoming>> for RejectingService {
         let window = SharedWindow::new(self.windows.window_of(request.headers_mut()));
         let request = request.map(|body| WindowedBody { body, window });
         self.rejected.notify_one();
+        let range_fallback = range_fallback::applies_to(&request);
         let response = self.rejection.clone().respond(request.map(Body::new));
-        ResponseFuture::plain(Box::pin(async move { Ok(response.await.map(tonic::body::Body::new)) }))
+        ResponseFuture {
+            range_fallback,
+            ..ResponseFuture::plain(Box::pin(async move { Ok(response.await.map(tonic::body::Body::new)) }))
+        }
     }
 }
 

@@ -51,6 +51,11 @@ impl KeyspaceServices {
             .is_some_and(|gate| gate.check().is_err())
     }
 
+    /// Resolves when no range stream needs the keyspace's state any more.
+    pub async fn range_streams_finished(&self) {
+        self.grpc.api.range_streams_finished().await;
+    }
+
     /// U11: admits a connection, which ends if the keyspace is closed later.
     pub(crate) fn admit(self: Arc<Self>, connection: &ConnectionGates) -> Result<Arc<Self>, RequestRejection> {
         if let Some(gate) = &self.grpc.api.client_ca_gate {

@@ -13,7 +13,7 @@ pub(crate) mod budget;
 pub(crate) mod chunks;
 pub(crate) mod encoded_body;
 mod ledger;
-mod range;
+pub(crate) mod range;
 pub(crate) mod range_encoder;
 pub(crate) mod readers;
 mod reply;

@@ -25,7 +25,7 @@ use crate::{Api, AppliedState, StateReadError};
 const MAX_INLINE_LIMIT: i64 = 200;
 
 /// The result of one attempt to read a range.
-enum ReadAttempt {
+pub(crate) enum ReadAttempt {
     Complete(RangeEncoder, RangeSummary, Revision),
     /// The inline attempt stopped at this size.
     Sampled(PartialSize),
@@ -79,7 +79,7 @@ impl Api {
         range: &Arc<Range>,
         until: Option<Instant>,
     ) -> Result<(RangeEncoder, RangeSummary, Revision), Status> {
-        let mut attempt = self.try_range_inline(client, range, until).await?;
+        let mut attempt = self.try_range_inline(client, range, usize::MAX, until).await?;
         loop {
             let (reservation, sample) = match attempt {
                 Some(ReadAttempt::Complete(encoder, summary, revision)) => return Ok((encoder, summary, revision)),
@@ -103,10 +103,11 @@ impl Api {
     }
 
     /// Tries to read a range inline. A range that may be large is abandoned early, so that little is read twice.
-    async fn try_range_inline(
+    pub(crate) async fn try_range_inline(
         &self,
         client: &ClientBudget,
         range: &Arc<Range>,
+        max_bytes: usize,
         until: Option<Instant>,
     ) -> Result<Option<ReadAttempt>, Status> {
         // A range with a high limit may still have few keys, and must not queue behind long reads then.
@@ -116,7 +117,7 @@ impl Api {
         let (range, client) = (range.clone(), client.clone());
         let read = move |store: &dyn AppliedState, wanted: StillWanted<'_>| {
             let is_short = (1..=MAX_INLINE_LIMIT).contains(&range.limit) && !client.is_contended();
-            let max_bytes = if is_short { usize::MAX } else { SMALL_RESPONSE_BYTES };
+            let max_bytes = if is_short { max_bytes } else { SMALL_RESPONSE_BYTES };
             let mut encoder = RangeEncoder::new(client.empty(), max_bytes);
             Ok(match store.range(&range, &mut encoder, wanted)? {
                 Some((summary, revision)) => Some(ReadAttempt::Complete(encoder, summary, revision)),

@@ -6,6 +6,9 @@
 //! the chunks equal the response that `Range` would have returned when the stream began. If the revision is compacted
 //! in the meantime, the stream fails with etcd's error.
 //!
+//! etcd's Go client cannot resume a stream. So a stream continues while the node drains, and a replica that leaves its
+//! keyspace waits for it.
+//!
 //! As in `Range`, a sort target without an order means ascending. Sorting needs all keys at once, so a sorted response
 //! is a single chunk.
 
@@ -13,20 +16,21 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Instant;
 
-use engine::requests::RequestError;
+use engine::slow_requests::RequestStage;
 use engine::throttle::RequestCost;
-use futures_util::stream::{Stream, StreamExt, empty, try_unfold};
+use futures_util::stream::{Stream, StreamExt, empty, iter, try_unfold};
 use proto::etcdserverpb::{RangeRequest, RangeStreamResponse};
 use storage::machine::{
     KeyValueRef, Page, Range, RangeSummary, Revision, SortOrder, SortTarget, StillWanted, validate_range,
 };
+use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 
-use super::auth::StreamAuth;
 use super::convert;
-use crate::error::{from_failure, from_kv_error};
+use crate::error::from_kv_error;
 use crate::reads::budget::{ClientBudget, UnsentResponse};
 use crate::reads::encoded_body::encoded_stream;
+use crate::reads::range::ReadAttempt;
 use crate::reads::range_encoder::{Framing, RangeEncoder};
 use crate::reads::scheduling::read_deadline;
 use crate::{Api, AppliedState};
@@ -42,17 +46,21 @@ impl Api {
         &self,
         request: Request<RangeRequest>,
     ) -> Result<Response<RangeChunkStream>, Status> {
+        let active = self.inner.range_streams.subscribe();
         let until = read_deadline(request.metadata());
         let client = self.client_budget(&request);
         let asked = request.get_ref();
-        let standing = self.stream_auth_for_range(&request, &asked.key, &asked.range_end);
+        let auth = self.stream_auth_for_range(&request, &asked.key, &asked.range_end);
         let (deadline, request) = self.admit(request)?;
         let (serializable, revision) = (request.serializable, request.revision);
-        let mut range = convert::range(request).map_err(from_kv_error)?;
+        let range = convert::range(request).map_err(from_kv_error)?;
         validate_range(&range).map_err(from_kv_error)?;
         check_supported(&range)?;
+        let mut timer = self.timer("RangeStream", range.key.len() + range.range_end.len());
         let turn = self.throttle(RequestCost::Read, deadline).await?;
+        timer.enter(RequestStage::Consensus);
         self.wait_for_read(serializable, revision, turn.remaining).await?;
+        timer.enter(RequestStage::Read);
         if range.sort_target != SortTarget::Key {
             let answer = self.read_range_as(Framing::Streamed, &client, range, until).await?;
             self.check_may_respond()?;
@@ -60,36 +68,38 @@ impl Api {
             // the body.
             return Ok(answer.map(|_| empty().boxed()));
         }
-        let is_now = range.revision <= 0;
-        if is_now {
-            range.revision = self.inner.store.revision().0;
-        }
-        let counted = Range {
-            count_only: true,
-            limit: 0,
-            ..range.clone()
+        let range = Arc::new(range);
+        let inline = self.try_range_inline(&client, &range, CHUNK_BYTES, until).await?;
+        // The first chunk is read before the response begins, so that the client can still fall back after an error.
+        let (first, rest) = if let Some(ReadAttempt::Complete(encoder, summary, now)) = inline {
+            (
+                encoder.finish(Framing::Streamed, Some(&self.header(now)), summary)?,
+                None,
+            )
+        } else {
+            let cursor = RangeCursor {
+                api: self.clone(),
+                client,
+                until,
+                range: Arc::unwrap_or_clone(range),
+                start_revision: None,
+                sent_keys: 0,
+                _active: active,
+            };
+            cursor.next().await?
         };
-        let count =
-            move |store: &dyn AppliedState, wanted: StillWanted<'_>| store.range(&counted, &mut Vec::new(), wanted);
-        let (whole, now) = self.read(until, count).await?;
         self.check_may_respond()?;
-        let rest = RangeCursor {
-            api: self.clone(),
-            client,
-            auth: standing,
-            until,
-            count: whole.count,
-            more: !range.count_only && (1..whole.count).contains(&range.limit),
-            start_revision: if is_now { Revision(range.revision) } else { now },
-            range,
-        };
-        let chunks = try_unfold(Some(rest), |rest| async move {
-            match rest {
-                Some(rest) => rest.next().await.map(Some),
-                None => Ok(None),
-            }
+        let rest = try_unfold((rest, auth), |(rest, mut auth)| async move {
+            let Some(cursor) = rest else { return Ok(None) };
+            let (chunk, rest) = cursor.next().await?;
+            auth.check().map(|()| Some((chunk, (rest, auth))))
         });
-        Ok(encoded_stream(chunks.boxed()))
+        Ok(encoded_stream(iter([Ok(first)]).chain(rest).boxed()))
+    }
+
+    /// Resolves when no range stream needs the state any more.
+    pub(crate) async fn range_streams_finished(&self) {
+        self.inner.range_streams.closed().await;
     }
 }
 
@@ -115,34 +125,33 @@ fn check_supported(range: &Range) -> Result<(), Status> {
 struct RangeCursor {
     api: Api,
     client: ClientBudget,
-    auth: StreamAuth,
     until: Option<Instant>,
     range: Range,
-    /// The store's revision when the stream began.
-    start_revision: Revision,
-    /// Number of keys in the whole range.
-    count: i64,
-    /// Whether the client's limit excludes some keys.
-    more: bool,
+    /// The store's revision when the first chunk was read.
+    start_revision: Option<Revision>,
+    /// The number of keys in the earlier chunks.
+    sent_keys: i64,
+    /// Delays [`Api::range_streams_finished`].
+    _active: watch::Receiver<()>,
 }
 
 impl RangeCursor {
     /// Reads the next chunk. Also returns the cursor for the remainder, if any.
     async fn next(mut self) -> Result<(Arc<UnsentResponse>, Option<RangeCursor>), Status> {
-        if *self.api.inner.leases.stopping.borrow() {
-            return Err(from_failure(RequestError::Stopping, &self.api.status()));
-        }
-        let RangeChunk { encoder, mut last_key } = self.read_chunk().await?;
-        self.auth.check()?;
-        if encoder.full_at().is_none() {
+        let RangeChunk {
+            encoder,
+            mut last_key,
+            start_revision,
+            summary,
+        } = self.read_chunk().await?;
+        if let Some(mut summary) = summary {
             // The last chunk carries the header and the count.
-            let header = self.api.header(self.start_revision);
-            let summary = RangeSummary {
-                more: self.more,
-                count: self.count,
-            };
+            summary.count += self.sent_keys;
+            let header = self.api.header(start_revision);
             return Ok((encoder.finish(Framing::Streamed, Some(&header), summary)?, None));
         }
+        self.start_revision = Some(start_revision);
+        self.sent_keys += encoder.keys() as i64;
         last_key.push(0);
         self.range.key = last_key.into();
         // A limit of 0 means unlimited. The chunk filled up before the limit was reached, so the remaining limit is
@@ -158,14 +167,20 @@ impl RangeCursor {
     async fn read_chunk(&self) -> Result<RangeChunk, Status> {
         let mut reservation = self.client.empty();
         loop {
-            let range = self.range.clone();
+            let (mut range, start_revision) = (self.range.clone(), self.start_revision);
             let read = move |store: &dyn AppliedState, wanted: StillWanted<'_>| {
+                let start_revision = start_revision.unwrap_or_else(|| store.revision());
+                if range.revision <= 0 {
+                    range.revision = start_revision.0;
+                }
                 let mut chunk = RangeChunk {
                     encoder: RangeEncoder::new(reservation, CHUNK_BYTES),
                     last_key: Vec::new(),
+                    start_revision,
+                    summary: None,
                 };
-                let read = store.range(&range, &mut chunk, wanted)?;
-                Ok((read.is_some() || chunk.encoder.full_at().is_some()).then_some(chunk))
+                chunk.summary = store.range(&range, &mut chunk, wanted)?.map(|(summary, _)| summary);
+                Ok((chunk.summary.is_some() || chunk.encoder.full_at().is_some()).then_some(chunk))
             };
             let chunk = self.api.read_on_pool(self.until, read).await?;
             let Some(first) = chunk.encoder.full_at().filter(|_| chunk.encoder.keys() == 0) else {
@@ -181,6 +196,10 @@ impl RangeCursor {
 struct RangeChunk {
     encoder: RangeEncoder,
     last_key: Vec<u8>,
+    /// The store's revision when the stream's first chunk was read.
+    start_revision: Revision,
+    /// The summary of the range from this chunk on, if it is the last one.
+    summary: Option<RangeSummary>,
 }
 
 impl Page for RangeChunk {

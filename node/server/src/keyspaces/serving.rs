@@ -20,7 +20,7 @@ use storage::{DirectoryStatus, Store};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::block_in_place;
 use tokio::time::sleep;
-use tracing::info;
+use tracing::{info, warn};
 
 use super::{change_filter, data_dir};
 use crate::directory::{KeyspaceDirectory, OpenKeyspace, UnservedReason};
@@ -29,6 +29,9 @@ use crate::group::{DefaultLog, Group, GroupHandles, NodeParts, disk};
 
 /// The delay before restarting a keyspace that has failed or could not start.
 const RESTART_DELAY: Duration = Duration::from_secs(5);
+
+/// How long a replica that has left its keyspace waits for the range streams in progress.
+const RANGE_STREAM_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Builds the client and admin services of a log. The channel becomes true when the log is about to stop.
 pub(super) type ServiceFactory =
@@ -84,6 +87,11 @@ pub(super) async fn serve(
                     () = dismissal => Ok(()),
                     () = retirement => Ok(()),
                 };
+                let has_left = *left_out.borrow() || serving.open.requests.status().may_stop.is_some();
+                if has_left && ended.is_ok() {
+                    shared.directory.set_unserved(name, UnservedReason::Leaving);
+                    serving.finish_range_streams().await;
+                }
                 let reason = match &ended {
                     Ok(()) => UnservedReason::Closing,
                     Err(failure) => UnservedReason::Failed(failure.to_string()),
@@ -239,6 +247,17 @@ impl RunningKeyspace {
         }
         give_up_leadership(&requests).await;
         Ok(())
+    }
+
+    /// Sends the clients away, and waits for their range streams, which they cannot resume at another node.
+    async fn finish_range_streams(&mut self) {
+        self.shut.send_replace(true);
+        info!("replica left the keyspace, waiting for range streams in progress");
+        tokio::select! {
+            () = self.open.clients.range_streams_finished() => {}
+            () = stopped(self.node.stopping.clone()) => {}
+            () = sleep(RANGE_STREAM_TIMEOUT) => warn!("timed out waiting for range streams, closing the keyspace anyway"),
+        }
     }
 
     async fn close(self, failed: bool) {

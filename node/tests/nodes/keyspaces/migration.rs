@@ -29,6 +29,7 @@ use super::{prepare, retry_until_ok};
 use crate::etcd_semantics::auth_enabled::enable_auth;
 use crate::etcd_semantics::etcd::EtcdProcess;
 use crate::support::admin::{run_ok, synod, words};
+use crate::support::lists::list_as_kubernetes;
 use crate::support::{Cluster, Member, Process, etcdctl, grpc, put};
 
 /// The cluster's request size limit, which is also the size of a migration step.
@@ -180,6 +181,8 @@ async fn a_migration_under_load_survives_killed_commands() {
     let repaired = retry_until_ok(&cluster, async || write(&old, put("unfenced", "1")).await).await;
     await_mirror(&cluster, "orders", repaired).await;
     assert_following(&cluster, &etcd, ports[0]).await;
+    let listed = list_as_kubernetes(&[channel(&cluster.members[0], "orders"), old.clone()]).await;
+    assert!(listed.expect("etcd serves the list") > 0);
     let emptied = delete(&old, "b", "c").await;
     await_mirror(&cluster, "orders", emptied).await;
 

@@ -84,6 +84,10 @@ async fn the_chunks_add_up_to_the_range_response() {
     };
     for (range, least) in [
         (all(), 4),
+        (limited(1), 1),
+        (limited(2), 1),
+        (limited(4), 2),
+        (limited(500), 4),
         (limited(7), 3),
         (limited(9), 4),
         (limited(100), 4),

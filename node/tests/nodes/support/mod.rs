@@ -2,6 +2,7 @@
 
 pub(crate) mod certificates;
 pub(crate) mod lease_holder;
+pub(crate) mod lists;
 pub(crate) mod progress;
 pub(crate) mod writer;
 

@@ -1,6 +1,7 @@
 //! Keyspaces that are placed in some regions, through the admin API.
 
 mod detours;
+mod lists;
 mod member_changes;
 mod moves;
 mod refusals;
