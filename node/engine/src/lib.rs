@@ -20,7 +20,7 @@
 //! | [`memory`] | sizes and enforces the memory budget that all keyspaces share |
 //! | [`capacity`] | checks the disk space of all members before bulk writes |
 //! | [`slow_node`] | detects that this node is much slower than its peers |
-//! | [`slow_requests`] | logs slow requests with a breakdown of their time |
+//! | [`slow_requests`], [`trace_parent`] | logs slow requests with a breakdown of their time, and their client's trace |
 //! | [`metrics`] | all metrics except those of the transport |
 
 pub mod auth_query;
@@ -43,6 +43,7 @@ pub mod slow_requests;
 pub mod snapshots;
 pub mod steady_clock;
 pub mod throttle;
+pub mod trace_parent;
 
 // Fail the build if the core has the feature `mutants`, which cargo's feature unification could enable by accident.
 const _: () = assert!(

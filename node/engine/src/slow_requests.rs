@@ -15,6 +15,7 @@ use settings::keyspace::DEFAULT;
 use tracing::warn;
 
 use crate::requests::RequestHandle;
+use crate::trace_parent::TraceParent;
 
 /// The minimum time between two warnings of one keyspace.
 const WARNING_INTERVAL: Duration = Duration::from_secs(5);
@@ -234,6 +235,7 @@ impl<'r> RequestTimer<'r> {
         warn!(
             keyspace = %slow.keyspace,
             method = %self.method,
+            traceparent = TraceParent::current().map(tracing::field::display),
             request_bytes = self.bytes,
             took_ms = millis(now - self.begun),
             queue_ms = millis(consensus - self.begun),

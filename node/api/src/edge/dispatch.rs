@@ -1,8 +1,11 @@
 //! Routes a request to the gRPC service that its path names.
 
 use std::convert::Infallible;
+use std::pin::Pin;
 use std::sync::Arc;
 
+use engine::trace_parent::TraceParent;
+use http::{HeaderMap, HeaderName};
 use proto::etcdserverpb::auth_server::AuthServer;
 use proto::etcdserverpb::cluster_server::ClusterServer;
 use proto::etcdserverpb::kv_server::{Kv, KvServer};
@@ -158,7 +161,8 @@ impl ServiceRouter {
         B: tonic::codegen::Body<Data: Send, Error: Into<StdError> + Send> + Send + 'static,
     {
         let path = request.uri().path();
-        if path.starts_with("/etcdserverpb.Auth/") {
+        let parent = trace_parent(request.headers());
+        let call = if path.starts_with("/etcdserverpb.Auth/") {
             self.auth.clone().call(request)
         } else if path.starts_with("/etcdserverpb.Cluster/") {
             self.cluster.clone().call(RequestHost::attach(request))
@@ -168,7 +172,8 @@ impl ServiceRouter {
             self.guarded.call(request)
         } else {
             self.unguarded.call(request)
-        }
+        };
+        with_trace_parent(parent, call)
     }
 
     /// Handles a KV call whose message the fast path has already decoded.
@@ -189,10 +194,27 @@ impl ServiceRouter {
     }
 
     fn call_kv_now(&self, request: Request<Message>) -> KvReplyFuture {
-        if self.api.is_auth_enabled() || has_token(|name| request.metadata().contains_key(name)) {
-            Box::pin(call::handle(self.guarded.handler.clone(), request))
-        } else {
-            Box::pin(call::handle(self.unguarded.handler.clone(), request))
-        }
+        let parent = trace_parent(request.metadata().as_ref());
+        let call: KvReplyFuture =
+            if self.api.is_auth_enabled() || has_token(|name| request.metadata().contains_key(name)) {
+                Box::pin(call::handle(self.guarded.handler.clone(), request))
+            } else {
+                Box::pin(call::handle(self.unguarded.handler.clone(), request))
+            };
+        with_trace_parent(parent, call)
+    }
+}
+
+type BoxedCall<T> = Pin<Box<dyn Future<Output = T> + Send>>;
+
+fn trace_parent(headers: &HeaderMap) -> Option<TraceParent> {
+    static NAME: HeaderName = HeaderName::from_static(TraceParent::HEADER);
+    TraceParent::parse(headers.get(&NAME)?.as_bytes())
+}
+
+fn with_trace_parent<T: 'static>(parent: Option<TraceParent>, call: BoxedCall<T>) -> BoxedCall<T> {
+    match parent {
+        Some(parent) => Box::pin(parent.scope(call)),
+        None => call,
     }
 }

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use crate::keyspaces::put_with_retry;
 use crate::support::admin::{move_leader, run_failing, run_ok, synod};
-use crate::support::{Cluster, Member, TIMEOUT, put};
+use crate::support::{Cluster, Member, TIMEOUT, http_request, put};
 
 const JSON_LOG: &str = "[log]\nformat = \"json\"\n";
 
@@ -42,6 +42,7 @@ async fn a_slow_request_is_logged_with_the_node_and_the_disk_that_it_waited_for(
         (&"default".into(), &"Put".into())
     );
     assert!(at_leader["request_bytes"].as_u64() >= Some(15), "{at_leader}");
+    assert_eq!(at_leader.get("traceparent"), None);
     let forwarded = |event: &Value| event["forwarded_to"] == "n1" && is_delayed(event, "fsync_ms");
     write_until_logged(&cluster, &cluster.members[1], forwarded).await;
     assert!(
@@ -71,4 +72,30 @@ async fn an_administrator_changes_the_log_level_of_a_running_node() {
     run_ok(&cluster, &["log-level", "--reset", "--token-file", "token"]).await;
     let shown = run_ok(&cluster, &["log-level", "--token-file", "token"]).await;
     assert!(shown.contains("error (configured: error)"), "{shown}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_slow_request_is_logged_with_its_traceparent() {
+    const PARENT: &str = "00-0af7651916cd43dd8448eb211c80319c-00f067aa0ba902b7-01";
+    let mut cluster = Cluster::prepare_with(1, "majority", &[], &format!("{JSON_LOG}slow_request = \"10ms\"\n"));
+    cluster.set("sync_delay=20ms");
+    cluster.bootstrap().await;
+    let node = &cluster.members[0];
+    let logged = |method: &str| events(node).into_iter().find(|event| event["method"] == method);
+
+    let fast_path = async || {
+        let mut request = tonic::Request::new(put("k", "v"));
+        request
+            .metadata_mut()
+            .insert("traceparent", PARENT.parse().expect("ASCII"));
+        node.client().await?.put(request).await.ok()?;
+        logged("Put")
+    };
+    assert_eq!(cluster.until("a slow put", fast_path).await["traceparent"], PARENT);
+    let gateway = async || {
+        let headers = ["Host: x", &format!("traceparent: {PARENT}")];
+        http_request(node.clients, "POST /v3/lease/grant", &headers, r#"{"TTL":600}"#).await?;
+        logged("LeaseGrant")
+    };
+    assert_eq!(cluster.until("a slow grant", gateway).await["traceparent"], PARENT);
 }

@@ -64,7 +64,7 @@ pub(super) fn request(call: &str, headers: &HeaderMap, body: Body) -> Result<Req
     grpc_headers.insert(header::TE, HeaderValue::from_static("trailers"));
     for (name, value) in headers {
         let name = match name.as_str() {
-            "authorization" | "grpc-timeout" | "host" => name.clone(),
+            "authorization" | "grpc-timeout" | "host" | "traceparent" => name.clone(),
             other => match other.strip_prefix(METADATA_PREFIX).map(HeaderName::try_from) {
                 Some(Ok(name)) if name != header::CONTENT_TYPE && name != header::TE => name,
                 _ => continue,
