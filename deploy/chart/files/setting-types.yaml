@@ -58,6 +58,7 @@ listen.domain: {pattern: '\.*([-a-zA-Z0-9]+(\.|$))*', example: synod.example}
 listen.keyspaces:
   pattern: '(\s*([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?\s*=\s*(\w+://)?(localhost|(\d{1,3}\.){3}\d{1,3}|\[[0-9a-fA-F:.]+\]):\d+/?)?\s*(,|$))*'
   example: orders=0.0.0.0:2479
+listen.reported_etcd_version: {pattern: '3\.\d{1,4}\.\d{1,4}', example: 3.5.30}
 log.format: {oneOf: [text, json]}
 log.level:
   pattern: '(\s*(([^,]+=)?(?i:error|warn|info|debug|trace|off|[0-5])|[^,]+[=\]]|synod|node(_\w+)?|[-\w:]+::\w+)?\s*(,|$))*'

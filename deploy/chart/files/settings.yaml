@@ -61,6 +61,7 @@
 - listen.http
 - listen.keyspaces
 - listen.peers
+- listen.reported_etcd_version
 - log.format
 - log.level
 - log.slow_request

@@ -76,15 +76,12 @@ use engine::slow_requests::{RequestTimer, SlowRequestLog};
 use engine::throttle::KeyspaceThrottle;
 use prometheus::Registry;
 use proto::etcdserverpb::ResponseHeader;
-use settings::{AllowedOrigins, DEFAULT_AUTH_TOKEN_TTL};
+use settings::{AllowedOrigins, DEFAULT_AUTH_TOKEN_TTL, EtcdVersion};
 use status::NodeStatus;
 
 use services::auth::{AuthRevision, OutdatedUsers, PasswordHasher};
 
 use crate::probes::StartingKeyspaces;
-
-/// The version of etcd whose behaviour this API follows; clients parse it to detect features.
-pub const ETCD_VERSION: &str = "3.5.30";
 
 /// The API of one keyspace, which implements the gRPC services. Cheap to clone.
 #[derive(Clone)]
@@ -118,6 +115,8 @@ pub struct Api {
     client_ca_gate: Option<Arc<ClientCaGate>>,
     /// Whether clients may change membership and leadership.
     cluster_operations: bool,
+    /// The version that clients see, and parse to detect features.
+    etcd_version: EtcdVersion,
     /// The auth revision at which the current request was authorized; `None` while authentication is disabled.
     auth_revision: Option<AuthRevision>,
 }
@@ -232,6 +231,7 @@ impl Api {
             client_ca_gate: None,
             keyspace: settings::keyspace::DEFAULT.into(),
             cluster_operations: true,
+            etcd_version: EtcdVersion::DEFAULT,
             auth_revision: None,
         }
     }
@@ -248,6 +248,12 @@ impl Api {
     pub fn with_cluster_operations(mut self, allowed: bool) -> Api {
         self.cluster_operations = allowed;
         self
+    }
+
+    /// Sets the version of etcd that clients see.
+    #[must_use]
+    pub fn with_etcd_version(self, etcd_version: EtcdVersion) -> Api {
+        Api { etcd_version, ..self }
     }
 
     /// Sets how long authentication tokens are valid.

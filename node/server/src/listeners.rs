@@ -310,6 +310,7 @@ impl ServiceBuilder {
             handles.leases.clone(),
         )
         .with_keyspace_name(&name)
+        .with_etcd_version(settings.etcd_version)
         .with_cluster_operations(settings.client_port_operations)
         .with_watches(handles.watches.clone())
         .with_response_memory(self.memory.responses.clone())
@@ -335,6 +336,7 @@ impl ServiceBuilder {
             checks: api::health_check_routes(api.clone()),
             request_timeout: settings.timing.request_timeout,
             listen: settings.listen,
+            etcd_version: settings.etcd_version,
             admin_token_file: settings.admin_token_file.clone(),
             caller: Some(self.logs.caller.clone()),
             commits: handles.consensus.commits(),

@@ -16,7 +16,7 @@ use super::validation::SettingError;
 use super::value_error::ValueError;
 
 /// The keys with a single string or number as their value. Environment variables and flags can set them too.
-pub(super) const SCALAR_KEYS: [&str; 88] = [
+pub(super) const SCALAR_KEYS: [&str; 89] = [
     "cluster",
     "node",
     "data_dir",
@@ -27,6 +27,7 @@ pub(super) const SCALAR_KEYS: [&str; 88] = [
     "listen.cors",
     "listen.domain",
     "listen.keyspaces",
+    "listen.reported_etcd_version",
     "admin.token_file",
     "admin.client_port_operations",
     "audit.file",

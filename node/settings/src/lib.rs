@@ -35,6 +35,7 @@ mod compaction;
 mod credentials;
 pub mod document;
 mod error;
+mod etcd_version;
 pub mod genesis;
 pub mod join;
 mod keys;
@@ -75,6 +76,7 @@ pub use bootstrap::FILE_NAME as FOUNDED;
 pub use compaction::{CompactionSettings, Retention};
 pub use credentials::CredentialDirectory;
 pub use error::FileError;
+pub use etcd_version::EtcdVersion;
 pub use keys::has_unexpanded_tilde;
 pub use layers::{SettingsLayers, is_setting};
 pub use limits::Limits;
@@ -122,6 +124,8 @@ pub struct Settings {
     pub domain: Option<String>,
     /// The dedicated client ports of keyspaces.
     pub keyspace_ports: Vec<(String, SocketAddr)>,
+    /// The version of etcd that clients see.
+    pub etcd_version: EtcdVersion,
     /// The admin token file. Without one, changes are accepted only from this machine.
     pub admin_token_file: Option<PathBuf>,
     /// Whether the client port accepts changes of membership and leadership.
@@ -298,6 +302,7 @@ impl Settings {
         if let Some(listen) = listen {
             listen.check_conflicts(keyspace_ports.as_deref().unwrap_or_default(), keys);
         }
+        let etcd_version = keys.or("listen.reported_etcd_version", EtcdVersion::DEFAULT, EtcdVersion::parse);
         let admin_token_file = read_admin_token(keys);
         let client_port_operations = keys.or("admin.client_port_operations", true, |text| {
             text.parse().map_err(|_| ValueError::Neither("true", "false"))
@@ -374,6 +379,7 @@ impl Settings {
             data_dir: data_dir?,
             listen: listen?,
             cors: cors?,
+            etcd_version: etcd_version?,
             domain: domain?,
             keyspace_ports: keyspace_ports?,
             admin_token_file: admin_token_file?,

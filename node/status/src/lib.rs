@@ -532,6 +532,16 @@ impl NodeStatus {
         of_node.into_iter().chain(self.size_limit).min().unwrap_or(0)
     }
 
+    /// Returns the size that the store can reach: the lower of its quota and what fits on the disk. It is 0 if there is
+    /// no quota and the disk has not been measured.
+    #[must_use]
+    pub fn max_store_bytes(&self) -> u64 {
+        let room = self.disk.free_bytes.saturating_sub(self.disk.reserve_bytes);
+        let on_disk = (self.disk.total_bytes > 0).then_some(self.store_bytes.saturating_add(room));
+        let quota = Some(self.quota_bytes()).filter(|bytes| *bytes > 0);
+        quota.into_iter().chain(on_disk).min().unwrap_or(0)
+    }
+
     /// Whether this alarm is raised for the whole log.
     #[must_use]
     pub fn has_alarm(&self, alarm: &str) -> bool {

@@ -18,8 +18,11 @@ use tonic::metadata::MetadataMap;
 
 use super::maintenance::{MAX_BLOB_BYTES, origin};
 use super::snapshot_sender::SnapshotSender;
+use crate::Api;
 use crate::error::from_state_error;
-use crate::{Api, ETCD_VERSION};
+
+/// The version of etcd whose storage schema the file has.
+const FILE_FORMAT_VERSION: &str = "3.5.0";
 
 /// The approximate amount of memory used for sorting rows.
 const SORT_BUFFER_BYTES: usize = 16 << 20;
@@ -124,7 +127,7 @@ impl BlobWriter<'_> {
             header: Some(self.header),
             remaining_bytes: self.remaining,
             blob,
-            version: ETCD_VERSION.to_owned(),
+            version: FILE_FORMAT_VERSION.to_owned(),
         };
         let is_sent = self.sender.send(response);
         is_sent.then_some(()).ok_or_else(|| ErrorKind::BrokenPipe.into())

@@ -12,8 +12,8 @@ use paxos::{ClusterId, TransferRejection};
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::maintenance_server::Maintenance;
 use proto::etcdserverpb::{
-    AlarmMember, AlarmRequest, AlarmResponse, AlarmType, DefragmentRequest, DefragmentResponse, HashKvRequest,
-    HashKvResponse, HashRequest, HashResponse, MoveLeaderRequest, MoveLeaderResponse, SnapshotRequest,
+    AlarmMember, AlarmRequest, AlarmResponse, AlarmType, DefragmentRequest, DefragmentResponse, DowngradeInfo,
+    HashKvRequest, HashKvResponse, HashRequest, HashResponse, MoveLeaderRequest, MoveLeaderResponse, SnapshotRequest,
     SnapshotResponse, StatusRequest, StatusResponse,
 };
 use quorum::{Epoch, NodeId};
@@ -26,9 +26,9 @@ use tonic::{Request, Response, Status};
 
 use super::backup::wants_native_format;
 use super::snapshot_sender::{SnapshotMessage, SnapshotSender};
+use crate::Api;
 use crate::error::{from_state_error, from_transfer_error};
 use crate::reads::scheduling::{read_deadline, run_blocking};
-use crate::{Api, ETCD_VERSION};
 
 /// The maximum size of a snapshot message, which is below the default limits of clients.
 pub(crate) const MAX_BLOB_BYTES: usize = 512 << 10;
@@ -54,7 +54,7 @@ impl Maintenance for Api {
         }
         Ok(Response::new(StatusResponse {
             header: Some(self.header(self.inner.store.revision())),
-            version: ETCD_VERSION.to_owned(),
+            version: self.etcd_version.to_string(),
             db_size: signed(status.store_bytes),
             leader: status.leader.unwrap_or(0),
             raft_index: status.chosen,
@@ -63,8 +63,9 @@ impl Maintenance for Api {
             errors,
             db_size_in_use: signed(status.store_live_bytes),
             is_learner: status.member(status.node).is_some_and(|member| !member.voter),
-            storage_version: String::new(),
-            db_size_quota: signed(status.quota_bytes()),
+            storage_version: self.etcd_version.storage().unwrap_or_default(),
+            db_size_quota: signed(status.max_store_bytes()),
+            downgrade_info: Some(DowngradeInfo::default()),
         }))
     }
 
@@ -280,7 +281,8 @@ impl Api {
                 header: Some(self.header(revision)),
                 remaining_bytes: if last { 0 } else { remaining },
                 blob,
-                version: ETCD_VERSION.to_owned(),
+                // No version of etcd has this format.
+                version: String::new(),
             };
             sender.send(response)
         };

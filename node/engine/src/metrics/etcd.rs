@@ -4,6 +4,7 @@
 //! scrape, and served together with them.
 
 use prometheus::proto::{LabelPair, MetricFamily, MetricType};
+use settings::EtcdVersion;
 
 use super::sums::{family, gauge_of, sum_by_labels};
 
@@ -168,6 +169,19 @@ pub fn with_etcd_names(own: &[MetricFamily]) -> Vec<MetricFamily> {
     // A family without series is invalid in the exposition format.
     families.retain(|family| !family.get_metric().is_empty());
     families
+}
+
+/// Returns the metrics that have etcd's version as a label.
+#[must_use]
+pub fn versions(version: EtcdVersion) -> [MetricFamily; 2] {
+    let info = |name, label, value| {
+        let help = "Always 1. The label has the etcd version that this node reports to clients.";
+        family(name, help, MetricType::GAUGE, vec![gauge_of(vec![(label, value)], 1.0)])
+    };
+    [
+        info("etcd_server_version", "server_version", version.to_string()),
+        info("etcd_cluster_version", "cluster_version", version.major_minor()),
+    ]
 }
 
 /// Returns the maximum size of the store, given its quota and the free disk space. etcd's alerts compare the store's

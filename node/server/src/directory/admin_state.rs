@@ -41,6 +41,8 @@ pub struct AdminState {
     pub request_timeout: Duration,
     /// The node's listen addresses, for the error about a request to the wrong port.
     pub listen: ListenAddresses,
+    /// The version of etcd that clients see.
+    pub etcd_version: settings::EtcdVersion,
     /// The file with the admin token. With `None`, every client on this machine is an administrator.
     pub admin_token_file: Option<PathBuf>,
     /// Calls other nodes; `None` in tests without a transport.

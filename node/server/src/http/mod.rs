@@ -54,7 +54,6 @@ pub use crate::admin::keyspaces::KeyspaceRouteSources;
 use std::sync::Arc;
 
 use admin_api::{BACKUP_PATH, FailureBody};
-use api::ETCD_VERSION;
 use api::listen::{self, AcceptedConnection, HttpVersion, Port, RequestRejection};
 use api::probes::{CheckNameParam, ProbeError, ProbeRequest, UrlQuery, live_checks, ready_checks};
 use axum::extract::{Query, State};
@@ -228,6 +227,7 @@ async fn metrics_with_etcd_names(State(pages): State<Arc<AdminState>>, headers: 
         let renamed = etcd::with_etcd_names(&own);
         let mut families = pages.with_others(own, verdict.as_ref());
         families.extend(renamed);
+        families.extend(etcd::versions(pages.etcd_version));
         exposition(&families, open)
     };
     run_blocking(all).await
@@ -264,9 +264,13 @@ fn exposition(families: &[MetricFamily], open: bool) -> Response {
     }
 }
 
-async fn version() -> Response {
-    let synod = env!("CARGO_PKG_VERSION");
-    Json(json!({ "etcdserver": ETCD_VERSION, "etcdcluster": "3.5.0", "synod": synod })).into_response()
+async fn version(State(pages): State<Arc<AdminState>>) -> Response {
+    let (etcd, synod) = (pages.etcd_version, env!("CARGO_PKG_VERSION"));
+    let mut versions = json!({ "etcdserver": etcd.to_string(), "etcdcluster": etcd.cluster(), "synod": synod });
+    if let Some(storage) = etcd.storage() {
+        versions["storage"] = storage.into();
+    }
+    Json(versions).into_response()
 }
 
 async fn livez(State(pages): State<Arc<AdminState>>, only: CheckNameParam, query: UrlQuery) -> Response {
@@ -363,6 +367,7 @@ mod tests {
                 clients: nowhere,
                 http: nowhere,
             },
+            etcd_version: settings::EtcdVersion::DEFAULT,
             admin_token_file: None,
             caller: None,
             commits: CommitTracker::default(),
@@ -410,7 +415,7 @@ mod tests {
             ("/readyz?verbose", "200", "[+]caught_up ok"),
             ("/health", "503", "\"reason\":\"etcdserver: no leader\""),
             ("/health?serializable=true", "200", "\"health\":\"true\""),
-            ("/version", "200", "\"etcdserver\":\"3.5."),
+            ("/version", "200", "\"etcdserver\":\"3.7."),
             ("/v1/status", "200", "\"consensus_latency_ms\":null"),
             ("/v1/status", "200", "\"name\":\"c\""),
             ("/metrics", "200", "synod_leader_known 0"),

@@ -86,7 +86,7 @@ async fn any_authority_and_long_headers_are_accepted() {
         format!("127.0.0.1:{port}"),
     ] {
         let endpoint = endpoint.as_str();
-        assert_etcdctl_succeeds(&["--endpoints", endpoint, "endpoint", "status"], "3.5.");
+        assert_etcdctl_succeeds(&["--endpoints", endpoint, "endpoint", "status"], "3.7.");
         assert_etcdctl_succeeds(&["--endpoints", endpoint, "endpoint", "health"], "is healthy");
         assert_etcdctl_succeeds(
             &["--endpoints", endpoint, "member", "list"],

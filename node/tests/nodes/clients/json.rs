@@ -24,7 +24,7 @@ async fn pages_and_json_are_served_as_etcd_serves_them() {
     let node = &cluster.members[0];
     for (path, code, part) in [
         ("/health", 200, "\"health\":\"true\""),
-        ("/version", 200, "\"etcdserver\":\"3.5."),
+        ("/version", 200, "\"etcdserver\":\"3.7."),
         ("/metrics", 200, "synod_leader_known 1"),
         ("/metrics", 200, "etcd_server_has_leader 1"),
         ("/readyz", 200, "ok\n"),

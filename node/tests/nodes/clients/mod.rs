@@ -10,6 +10,7 @@ mod proxies;
 mod socket;
 mod tls;
 mod users;
+mod versions;
 mod without_quorum;
 
 use std::process::Output;

@@ -88,7 +88,7 @@ async fn mutual_tls_works_and_certificate_errors_are_explained() {
         &key,
     ];
     assert_etcdctl_succeeds(&[&known[..], &["put", "a", "1"]].concat(), "OK");
-    assert_etcdctl_succeeds(&[&known[..], &["endpoint", "status"]].concat(), "3.5.");
+    assert_etcdctl_succeeds(&[&known[..], &["endpoint", "status"]].concat(), "3.7.");
 
     // A certificate's common name selects the user.
     let root = [&known[..], &["--user", "root:secret"]].concat();
@@ -111,7 +111,7 @@ async fn mutual_tls_works_and_certificate_errors_are_explained() {
     );
     assert_etcdctl_succeeds(&[&known[..], &["get", "a"]].concat(), "a\n1");
     assert_etcdctl_fails(&[&known[..], &["put", "a", "2"]].concat(), "permission denied");
-    assert_etcdctl_succeeds(&[&known[..], &["endpoint", "status"]].concat(), "3.5.");
+    assert_etcdctl_succeeds(&[&known[..], &["endpoint", "status"]].concat(), "3.7.");
     assert_etcdctl_succeeds(&[&root[..], &["auth", "disable"]].concat(), "Disabled");
 
     // Synod's commands accept etcdctl's environment variables.

@@ -78,7 +78,17 @@ async fn commands_log_in_as_etcdctl_does() {
     let mut request = tonic::Request::new(StatusRequest {});
     request.metadata_mut().insert("token", token.parse().expect("ASCII"));
     let status = maintenance.status(request).await.expect("every user may ask");
-    assert_eq!(status.into_inner().version, api::ETCD_VERSION);
+    assert_eq!(status.into_inner().version, "3.7.1");
+
+    let invalid = Err(tonic::Code::Unauthenticated);
+    for (token, expected) in [(None, Ok(true)), (Some(token.as_str()), Ok(true)), (Some("x"), invalid)] {
+        let mut request = tonic::Request::new(AuthStatusRequest {});
+        if let Some(token) = token {
+            request.metadata_mut().insert("token", token.parse().expect("ASCII"));
+        }
+        let status = auth.auth_status(request).await.map_err(|error| error.code());
+        assert_eq!(status.map(|status| status.into_inner().enabled), expected, "{token:?}");
+    }
 
     let bench = "bench put --clients 2 --total 20 --warm-up 0s";
     for (user, line) in [

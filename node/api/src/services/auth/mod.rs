@@ -133,6 +133,19 @@ impl Api {
         AuthGuard { api: self.clone() }
     }
 
+    /// Builds a response from the latest users and roles.
+    async fn query_users<M, R>(
+        &self,
+        request: Request<M>,
+        query: impl Fn(&Users, M, Option<ResponseHeader>) -> Result<R, Status>,
+    ) -> RpcResult<R> {
+        let (deadline, message) = self.admit(request)?;
+        self.read_barrier(deadline).await?;
+        self.check_not_rolled_back()?;
+        let header = Some(self.header(self.inner.store.revision()));
+        query(&self.inner.store.auth(), message, header).map(Response::new)
+    }
+
     /// Changes users or roles.
     async fn change_users(&self, change: AuthChange, deadline: Duration) -> Result<ResponseHeader, Status> {
         self.check_supported_by_all("users")?;
@@ -179,11 +192,7 @@ impl AuthGuard {
     ) -> RpcResult<R> {
         let query = &query;
         self.authorize_read(request, check, |api, request| async move {
-            let (deadline, message) = api.admit(request)?;
-            api.read_barrier(deadline).await?;
-            api.check_not_rolled_back()?;
-            let header = Some(api.header(api.inner.store.revision()));
-            query(&api.inner.store.auth(), message, header).map(Response::new)
+            api.query_users(request, query).await
         })
         .await
     }
@@ -213,14 +222,19 @@ impl Auth for AuthGuard {
     }
 
     async fn auth_status(&self, request: Request<AuthStatusRequest>) -> RpcResult<AuthStatusResponse> {
-        self.query(request, root, |auth, _, header| {
+        let status = |auth: &Users, _: AuthStatusRequest, header| {
             Ok(AuthStatusResponse {
                 header,
                 enabled: auth.enabled,
                 auth_revision: auth.revision,
             })
-        })
-        .await
+        };
+        // As in etcd 3.7, the call needs no login, but a token must be valid.
+        if has_token(|name| request.metadata().contains_key(name)) {
+            self.query(request, |_, _| Ok(()), status).await
+        } else {
+            self.api.query_users(request, status).await
+        }
     }
 
     async fn authenticate(&self, request: Request<AuthenticateRequest>) -> RpcResult<AuthenticateResponse> {
