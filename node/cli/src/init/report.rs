@@ -31,6 +31,8 @@ pub(super) struct InitReport {
     token_file: PathBuf,
     bootstrap_until: String,
     nodes: Vec<NodeReport>,
+    /// The endpoints for the clients in each region.
+    client_endpoints: BTreeMap<String, Vec<String>>,
     /// The command that makes the running cluster maintain the goal.
     goal_command: Option<String>,
     /// Whether all nodes run on this machine.
@@ -106,6 +108,11 @@ impl InitReport {
             format!("synod keyspace goal default --survive {survive} --home {home}{risk}")
         });
         let is_local = arguments.nodes[0].loopback().is_some();
+        let mut client_endpoints: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for node in &layout.nodes {
+            let region = client_endpoints.entry(node.member.region.clone()).or_default();
+            region.push(node.client_endpoint());
+        }
         Ok(InitReport {
             cluster: layout.name.clone(),
             system: layout.system.clone(),
@@ -116,6 +123,7 @@ impl InitReport {
             ca_key_file: ca.key,
             token_file: root.join(TOKEN_FILE),
             nodes: nodes.collect(),
+            client_endpoints,
             bootstrap_until,
             goal_command,
             is_local,
@@ -161,6 +169,17 @@ impl fmt::Display for InitReport {
 }
 
 impl InitReport {
+    fn write_client_endpoints(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("\n\nGive each application only the endpoints of its own region:")?;
+        for (region, endpoints) in &self.client_endpoints {
+            write!(f, "\n  {region}: {}", endpoints.join(","))?;
+        }
+        if self.client_endpoints.len() > 1 {
+            f.write_str("\netcd's Go client uses all its endpoints in turn. Leave its AutoSyncInterval off, which adds all regions.")?;
+        }
+        Ok(())
+    }
+
     /// Writes the commands that use the running cluster.
     fn write_usage(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let admin: Vec<&str> = self.nodes.iter().map(|node| node.admin_endpoint.as_str()).collect();
@@ -190,6 +209,7 @@ impl InitReport {
             "  etcdctl --endpoints {} put hello world",
             quote(&first.client_endpoint)
         )?;
+        self.write_client_endpoints(f)?;
         if self.tls {
             write!(f, "\n\nTo make clients log in:")?;
             for command in ["user add root", "user grant-role root root", "auth enable"] {

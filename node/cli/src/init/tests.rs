@@ -87,6 +87,18 @@ fn the_goal_determines_the_system_and_what_it_survives() {
 }
 
 #[test]
+fn each_region_gets_its_own_client_endpoints() {
+    let (_, report) = plan(FIVE).expect("valid");
+    assert_eq!(json!(report)["client_endpoints"]["eu"], json!(["c:2379", "d:2379"]));
+    for part in [
+        "  ap: e:2379\n  eu: c:2379,d:2379\n  us: a:2379,b:2379\n",
+        "AutoSyncInterval",
+    ] {
+        assert!(report.to_string().contains(part), "{report}");
+    }
+}
+
+#[test]
 fn the_report_quotes_paths_and_warns_of_shared_machines() {
     let (_, report) = plan("shop --dir ann's --node a,us --node a,eu").expect("valid");
     for part in [
