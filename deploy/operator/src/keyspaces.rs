@@ -34,6 +34,10 @@ struct KeyspaceReconciler<'a> {
     owners: StoredValue<Owners>,
 }
 
+/// The message of a Secret that is ready.
+const ENDPOINT_ADVICE: &str =
+    "the endpoint is for clients in this region: leave their AutoSyncInterval off, which adds the nodes of all regions";
+
 /// What a resource's status says about its Secret.
 #[derive(Default)]
 struct SecretStatus {
@@ -250,7 +254,7 @@ impl<'a> KeyspaceReconciler<'a> {
             return SecretStatus::new(previous, false, "NotServed", message);
         }
         match secrets.write(resource, wanted, &self.nodes).await {
-            Ok(()) => SecretStatus::new(Some(&wanted.name), true, "Written", ""),
+            Ok(()) => SecretStatus::new(Some(&wanted.name), true, "Written", ENDPOINT_ADVICE),
             Err(note) => SecretStatus::failed(previous, note),
         }
     }
