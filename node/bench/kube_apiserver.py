@@ -37,7 +37,7 @@ class Controllers:
 
     def call(self, method: str, path: str, body: object = None) -> bytes:
         if not hasattr(self._thread, "connection"):
-            self._thread.connection = http.client.HTTPSConnection("127.0.0.1", self.server.port, context=self.server.trust(), timeout=60)
+            self._thread.connection = http.client.HTTPSConnection(self.server.host, self.server.port, context=self.server.trust(), timeout=60)
         connection: http.client.HTTPSConnection = self._thread.connection
         content_type = "application/merge-patch+json" if method == "PATCH" else "application/json"
         headers = {"Authorization": f"Bearer {self.server.token}", "Content-Type": content_type}

@@ -12,6 +12,7 @@ from kube_protobuf import Message, delimited, integer
 HEADER, HEADER_REVISION = 1, 3
 KV_KEY, KV_MOD_REVISION = 1, 3
 RANGE_KVS, RANGE_MORE, RANGE_COUNT = 2, 3, 4
+STREAM_RANGE = 1
 DELETE_DELETED, DELETE_PREV_KVS = 2, 3
 TXN_SUCCEEDED = 2
 GRANT_ID = 2
@@ -83,6 +84,29 @@ class Client(Connection):
             check_count("remaining keys", page.integer(RANGE_COUNT), announced - found)
             found += page.counts[RANGE_KVS]
         check_count("keys, as the first page announced", found, announced)
+        check_count("keys", found, expected)
+
+    async def stream_page(self, prefix: bytes, limit: int, start: bytes = b"", revision: int = 0) -> tuple[int, Message]:
+        """Reads a RangeStream, and returns the number of its keys and its last chunk."""
+        messages: asyncio.Queue[memoryview | str] = asyncio.Queue()
+        stream = self.open(b"/etcdserverpb.KV/RangeStream", messages.put_nowait, messages.put_nowait, is_unary=True)
+        self.send(stream, key_range(prefix, start) + integer(3, limit) + integer(4, revision))
+        keys = 0
+        while not isinstance(message := await messages.get(), str):
+            chunk = Message(message).nested(STREAM_RANGE)
+            keys += chunk.counts[RANGE_KVS]
+            if chunk.counts[HEADER]:
+                return keys, chunk
+        raise CallError(f"a range stream ended after {keys:,} keys: {message}")
+
+    async def list_streamed(self, prefix: bytes, expected: int, limit: int = 0) -> None:
+        """Lists as Kubernetes 1.37 does, with one stream for each page."""
+        found, last = await self.stream_page(prefix, limit)
+        check_count("keys in the count", last.integer(RANGE_COUNT), expected)
+        revision = revision_of(last)
+        while last.integer(RANGE_MORE):
+            keys, last = await self.stream_page(prefix, limit, last.nested(RANGE_KVS).content(KV_KEY) + b"\0", revision)
+            found += keys
         check_count("keys", found, expected)
 
     async def list_keys(self, prefix: bytes, expected: int | None = None) -> None:

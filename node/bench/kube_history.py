@@ -3,6 +3,14 @@
 from kube_client import Client, Watch, check_count, delete_op, in_parallel
 from kube_objects import EVENT_BYTES, EVENTS, LEASE_BYTES, LEASES, NAMESPACES, PODS, RANDOM, SECRETS, key, namespace, put_object, put_pod
 from kube_run import Run
+from kube_stores import ETCD
+
+
+async def list_streamed(run: Run, client: Client, label: str, times: int, prefix: bytes, keys: int) -> None:
+    # The compared etcd has no RangeStream.
+    if run.name != ETCD:
+        await run.repeat(f"{label}: list, one stream", times, lambda: client.list_streamed(prefix, keys))
+        await run.repeat(f"{label}: list, streams of 500", times, lambda: client.list_streamed(prefix, keys, limit=500))
 
 
 async def read_pods(run: Run, client: Client, pods: int) -> None:
@@ -12,6 +20,7 @@ async def read_pods(run: Run, client: Client, pods: int) -> None:
 
     await run.repeat("3 kB Pods: list, pages of 500", 2, lambda: client.list(PODS, pods))
     await run.repeat("3 kB Pods: list, pages of 10,000", 2, lambda: client.list(PODS, pods, limit=10_000))
+    await list_streamed(run, client, "3 kB Pods", 2, PODS, pods)
     await run.repeat("3 kB Pods: keys only", 2, lambda: client.list_keys(PODS, pods))
     await run.repeat("3 kB Pods: count", 20, lambda: client.count(PODS, pods))
     await run.repeat("3 kB Pods: count one namespace", 200, count_namespace)
@@ -54,6 +63,7 @@ async def versions(run: Run) -> None:
         await client.write_batches(60 * leases, lambda number: put_object(LEASES, number % leases, LEASE_BYTES), batch=min(100, leases))
     middle = await client.revision() // 2
     await run.repeat("60 versions: list", 5, lambda: client.list(LEASES, leases))
+    await list_streamed(run, client, "60 versions", 5, LEASES, leases)
     await run.repeat("60 versions: list in the past", 5, lambda: client.list(LEASES, leases, revision=middle))
     await run.repeat("60 versions: limit 1", 50, lambda: client.read_page(LEASES, limit=1))
 
@@ -74,6 +84,7 @@ async def churn(run: Run) -> None:
     await client.write_batches(deleted, lambda number: delete_op(key(PODS, number)))
     await run.settle()
     await run.repeat("churn: list", 10, lambda: client.list(PODS, remaining))
+    await list_streamed(run, client, "churn", 10, PODS, remaining)
     await run.repeat("churn: count", 10, lambda: client.count(PODS, remaining))
     async with run.phase("churn: compact", writes=True):
         await client.compact(await client.revision())

@@ -8,6 +8,7 @@ import socket
 import ssl
 import urllib.error
 import urllib.request
+from collections.abc import Sequence
 from typing import Any
 
 from clusters import Cluster, Failed, free_port
@@ -17,16 +18,18 @@ MAPS = "/api/v1/namespaces/default/configmaps"
 
 
 class ApiServer:
-    """A kube-apiserver on loopback that stores its objects in `default`."""
+    """A kube-apiserver that stores its objects in `default`."""
 
-    def __init__(self, cluster: Cluster, flags: list[str]) -> None:
+    def __init__(self, cluster: Cluster, flags: list[str], endpoints: Sequence[str] = (), host: str = "127.0.0.1", prefix: Sequence[str] = ()) -> None:
+        """Without `endpoints`, it uses all members. `prefix` is the command that runs it on `host`."""
+        self.host, endpoints = host, endpoints or list(map(cluster.url, range(cluster.members)))
         self.port, self.token, self.folder = free_port(socket.SOCK_STREAM), secrets.token_hex(16), cluster.folder
         with open(os.path.join(self.folder, "tokens"), "w") as tokens:
             tokens.write(f"{self.token},admin,admin,system:masters\n")
         cluster.run_once(["openssl", "ecparam", "-name", "prime256v1", "-genkey", "-noout", "-out", "accounts.key"])
         self.process = cluster.begin([
-            "kube-apiserver", f"--etcd-servers={','.join(map(cluster.url, range(cluster.members)))}", "--cert-dir=.",
-            "--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", f"--secure-port={self.port}", "--endpoint-reconciler-type=none",
+            *prefix, "kube-apiserver", f"--etcd-servers={','.join(endpoints)}", "--cert-dir=.",
+            f"--bind-address={host}", f"--advertise-address={host}", f"--secure-port={self.port}", "--endpoint-reconciler-type=none",
             "--token-auth-file=tokens", "--service-cluster-ip-range=172.20.0.0/24",
             "--service-account-issuer=https://kubernetes.default.svc", "--service-account-key-file=accounts.key",
             "--service-account-signing-key-file=accounts.key", *flags,
@@ -43,7 +46,8 @@ class ApiServer:
 
     def open(self, method: str, path: str, body: object = None) -> Any:
         headers = {"Authorization": f"Bearer {self.token}", "Content-Type": "application/json"}
-        request = urllib.request.Request(f"https://127.0.0.1:{self.port}{path}", json.dumps(body).encode() if body else None, headers, method=method)
+        url = f"https://{self.host}:{self.port}{path}"
+        request = urllib.request.Request(url, json.dumps(body).encode() if body else None, headers, method=method)
         try:
             return urllib.request.urlopen(request, timeout=120, context=self.trust())
         except urllib.error.HTTPError as error:

@@ -15,13 +15,14 @@ Examples, as root:
   node/bench/wan.py --loss 0.5 --synod before=old/synod --synod after=new/synod --systems synod --rounds 3
   node/bench/wan.py --loss 0,0.5 --mbit 100 --set timing.election_timeout=2s
   node/bench/wan.py --loss 0.5 --mbit 100 --outages kill,cut,copy        the costs of these outages, and the time until the rate recovers
+  node/bench/wan.py --loss 0 --mbit 100 --kubernetes                     a real kube-apiserver in Virginia, with near and far endpoints
   node/bench/wan.py --check                                              what the links do to plain streams
 
 Outages, under load: `kill -9` of the leader; a region that is cut off for a minute (Ireland, or Tokyo if clients are in Ireland); a member in
 Tokyo that comes with an empty disk and needs a copy of everything. Some clients remember each acknowledged write, and read it at the end.
 
-Its hosts and networks are private to it, and end with it. Exit codes: 0 measured; 1 a cluster did not start or the generator
-failed; 2 wrong arguments, or something is missing on this machine.
+Its hosts and networks are private to it, and end with it. Exit codes: 0 measured; 1 a cluster did not start, the generator
+failed, or the API server's writes left Virginia; 2 wrong arguments, or something is missing on this machine.
 """
 
 import argparse
@@ -29,6 +30,7 @@ import copy
 import itertools
 import math
 import os
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -39,6 +41,7 @@ import network
 import outages
 import peer
 import probe
+import wan_kubernetes
 from clusters import Failed
 from options import among, require_executable
 from regions import IRELAND, REGIONS, TOKYO, VIRGINIA, Far, FarEtcd, FarSynod
@@ -161,6 +164,7 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--value-size", type=int, default=1000)
     parser.add_argument("--duration", type=int, default=10, help="seconds of each measurement, after three that warm up")
     parser.add_argument("--outages", type=among(*OUTAGES), default=[], help="measure these instead, each with a new cluster: " + ",".join(OUTAGES))
+    parser.add_argument("--kubernetes", action="store_true", help="measure the kube-apiserver in the path on the first build instead")
     parser.add_argument("--check", action="store_true", help="only show what the links do to plain streams from Virginia to Ireland")
     parser.add_argument("--mebibytes", type=int, default=1024, help="what `copy` copies")
     parser.add_argument("--rounds", type=int, default=1, help="the table has their medians")
@@ -180,6 +184,10 @@ def parse() -> argparse.Namespace:
         return arguments
     arguments.synod = builds(parser, arguments.synod or ["target/release/synod"])
     arguments.generator = next(iter(arguments.synod.values()))
+    if arguments.kubernetes:
+        if not shutil.which("kube-apiserver"):
+            parser.error("--kubernetes needs kube-apiserver in the path")
+        return arguments
     # It may need a download, which the hosts cannot do.
     arguments.etcd = os.path.abspath(arguments.etcd or peer.find()) if set(arguments.systems) - {"synod"} else None
     return arguments
@@ -189,6 +197,8 @@ def report(arguments: argparse.Namespace) -> int:
     """Measures, and prints the results even if it is interrupted."""
     results = Results()
     try:
+        if arguments.kubernetes:
+            return wan_kubernetes.run(arguments)
         measure(arguments, results)
     except (Failed, OSError, subprocess.TimeoutExpired) as error:
         print(f"wan: {error}", file=sys.stderr)
