@@ -27,13 +27,13 @@ CREATES_PER_RESOURCE = 60
 
 
 class Datastore(Far):
-    """Nodes from `synod init` that commit within Virginia, with client certificates and the guide's keyspaces."""
+    """Nodes from `synod init`, with client certificates and ports for the guide's keyspaces."""
 
     name = "synod"
 
     def start(self) -> None:
         nodes = [f"--node={host},{region},{zone}" for host, region, zone in zip(self.hosts, self.regions, self.names, strict=True)]
-        self.run_once([self.arguments.generator, "init", "example", "--tls", "--survive=zone", f"--home={VIRGINIA.name}", *nodes])
+        self.run_once([self.arguments.generator, "init", "example", "--tls", *nodes])
         self.run_once([self.arguments.generator, "certs", "client", "--dir=example/ca", "--cluster=example", "--name=apiserver"])
         settings = [
             f"listen.keyspaces=events=0.0.0.0:{PORTS['events']},leases=0.0.0.0:{PORTS['leases']}", "timing.watch_progress_interval=5s",
@@ -60,7 +60,7 @@ class Datastore(Far):
     def leaders(self) -> dict[str, int]:
         """The index of the leader of each keyspace that has one."""
         keyspaces = json.loads(self.administer("keyspace", "list", "--output=json"))
-        return {keyspace["name"]: int(keyspace["leader"].removeprefix("n")) - 1 for keyspace in keyspaces if keyspace["leader"]}
+        return {keyspace["name"]: keyspace["leader"] - 1 for keyspace in keyspaces if keyspace["leader"]}
 
     def is_led_from_home(self) -> bool:
         leaders = self.leaders()
@@ -109,6 +109,8 @@ def run_trial(arguments: argparse.Namespace, line: Line) -> bool:
     with Network(REGIONS, line) as network, Datastore(arguments, network) as cluster:
         for name in ("events", "leases"):
             cluster.administer("keyspace", "create", name, f"--home={VIRGINIA.name}")
+        for name in PORTS:
+            cluster.administer("keyspace", "goal", name, "--survive=zone", f"--home={VIRGINIA.name}", "--accept-risk=one-region")
         print(f"\n{machine()}; {line.mbit:g} Mbit/s, {line.loss:g} % loss; milliseconds for a create\n")
         print("| endpoints | ConfigMap, median | Event | Lease | all, p90 |\n|---|---|---|---|---|")
         with api_server(cluster, [cluster.members_in(region)[0] for region in REGIONS]) as client:
