@@ -71,6 +71,27 @@ impl LogView {
         self.configurations.iter().max_by_key(|known| known.epoch())
     }
 
+    /// Returns whether `configuration` is newer than all that this view has.
+    #[must_use]
+    pub fn predates(&self, configuration: &Configuration) -> bool {
+        self.newest()
+            .is_none_or(|newest| newest.epoch() < configuration.epoch())
+    }
+
+    /// M1: adds a configuration that was chosen after the log was polled. The votes of replaced disks no longer count.
+    pub fn add_later(&mut self, later: Configuration) {
+        if !self.predates(&later) {
+            return;
+        }
+        if let (Some(polled), Some(voting)) = (self.configurations.last(), &mut self.voting) {
+            let members = later.members().iter();
+            for new in members.filter(|member| polled.index_of(member.node, member.incarnation).is_none()) {
+                voting.remove(&new.node);
+            }
+        }
+        self.configurations.push(later);
+    }
+
     /// Returns whether the leader has responded, and would get the vote of this node.
     #[must_use]
     pub fn votes(&self, node: NodeId) -> bool {

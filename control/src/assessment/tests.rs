@@ -621,3 +621,19 @@ fn a_pending_step_counts_although_a_member_misses_the_vote_check() {
     cluster.0.keyspaces[0].voting = Some([NodeId(1), NodeId(2)].into());
     assert_eq!(cluster.risks(replace(2)), "orders no-quorum");
 }
+
+#[test]
+fn a_configuration_that_was_chosen_during_the_poll_counts() {
+    let risks = |edit: &dyn Fn(&mut Proposal)| {
+        let mut cluster = Cluster::new("abc").with_orders("");
+        let later = cluster.next(edit);
+        cluster.0.keyspaces[0].add_later(later);
+        cluster.risks(replace(3))
+    };
+    assert_eq!(risks(&|_| {}), "");
+    assert_eq!(
+        risks(&|next| next.system = "counts 1/3".parse().expect("a system")),
+        "orders no-quorum"
+    );
+    assert_eq!(risks(&replace(2)), "orders behind");
+}

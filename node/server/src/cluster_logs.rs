@@ -84,13 +84,30 @@ impl ClusterLogs {
             poll_voters(&self.default, has_leader.then_some(LEADER_TIMEOUT)),
             self.poll_keyspaces(is_selected),
         );
+        // One log without a leader delays the view for seconds, in which the others may change.
+        let mut keyspaces = keyspaces?;
+        for log in &mut keyspaces {
+            self.later_configurations(log)
+                .into_iter()
+                .for_each(|later| log.add_later(later));
+        }
         Ok(ClusterView {
             default,
-            keyspaces: keyspaces?,
+            keyspaces,
             permits: Arc::unwrap_or_clone(permits),
             round_trips: self.default.status().round_trips(),
             failed_links: find_unusable(&to_reports(&self.caller.links())),
         })
+    }
+
+    /// Returns the configurations of a keyspace that this node has learned of since it was polled.
+    pub(crate) fn later_configurations(&self, log: &LogView) -> Vec<Configuration> {
+        let replica = self.directory.open(log.name());
+        let mut known = replica.map_or_else(|_| Vec::new(), |open| open.requests.status().active_configurations());
+        let catalogue = self.state.keyspaces().unwrap_or_default();
+        known.extend(catalogue.catalogue.get(log.name()).and_then(Keyspace::newest));
+        known.retain(|configuration| log.predates(configuration));
+        known
     }
 
     /// Polls the selected keyspaces of this node's copy of the catalogue. The result is sorted by name.
@@ -231,9 +248,8 @@ async fn poll_keyspace(requests: RequestHandle, row: Option<Keyspace>) -> LogVie
     // A replica that reaches no leader may be behind the catalogue.
     if log.voting.is_none()
         && let Some(listed) = row.as_ref().and_then(Keyspace::newest)
-        && log.newest().is_none_or(|newest| newest.epoch() < listed.epoch())
     {
-        log.configurations.push(listed);
+        log.add_later(listed);
     }
     LogView { row, ..log }
 }

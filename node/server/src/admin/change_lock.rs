@@ -45,14 +45,19 @@ pub(crate) async fn acquire(logs: &ClusterLogs, log: &str) -> Result<ChangeLock,
     Err(RequestError::ChangeInProgress)
 }
 
-/// Locks `default` for an automatic change that was assessed with `view`. Fails if the permits have changed since then.
+/// Locks `default` for an automatic change that was assessed with `view`. Fails if the permits or the configuration of
+/// a keyspace have changed since then.
 pub(crate) async fn acquire_for(logs: &ClusterLogs, view: &ClusterView) -> Result<ChangeLock, RequestError> {
     let guard = acquire(logs, DEFAULT_KEYSPACE).await?;
     logs.default.read_barrier(LEADER_TIMEOUT).await?;
     let is_current = logs
         .state
         .permits()
-        .is_some_and(|permits| permits.version == view.permits.version);
+        .is_some_and(|permits| permits.version == view.permits.version)
+        && view
+            .keyspaces
+            .iter()
+            .all(|log| logs.later_configurations(log).is_empty());
     is_current.then_some(guard).ok_or(RequestError::ChangeInProgress)
 }
 

@@ -82,6 +82,14 @@ impl MultiLogCluster {
         if !poll.logs.iter().all(|log| matches!(log.stage, PollStage::Done)) {
             return Ok(PollResult::Pending(poll));
         }
+        for LogPoll { log, view, .. } in &mut poll.logs[DEFAULT_LOG + 1..] {
+            let own = self.logs[*log].view(poll.host);
+            let own = own.iter().flat_map(|own| own.status.configurations.entries());
+            let listed = catalogue_row(*log, &default.keyspaces).and_then(|row| row.newest());
+            for known in own.map(|(_, known)| known.clone()).chain(listed) {
+                view.add_later(known);
+            }
+        }
         Ok(PollResult::Complete(Box::new(ClusterView {
             default: poll.logs.remove(DEFAULT_LOG).view,
             keyspaces: poll.logs.into_iter().map(|log| log.view).collect(),
