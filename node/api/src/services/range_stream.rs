@@ -14,8 +14,9 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use engine::requests::RequestError;
 use engine::slow_requests::RequestStage;
 use engine::throttle::RequestCost;
 use futures_util::stream::{Stream, StreamExt, empty, iter, try_unfold};
@@ -27,7 +28,7 @@ use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 
 use super::convert;
-use crate::error::from_kv_error;
+use crate::error::{from_failure, from_kv_error};
 use crate::reads::budget::{ClientBudget, UnsentResponse};
 use crate::reads::encoded_body::encoded_stream;
 use crate::reads::range::ReadAttempt;
@@ -37,6 +38,9 @@ use crate::{Api, AppliedState};
 
 /// The approximate size of the keys and values in a chunk. A chunk has at least one key.
 const CHUNK_BYTES: usize = 1 << 20;
+
+/// The age up to which a stream continues at a replica that has left its log. It is Kubernetes' request timeout.
+const MAX_AGE_AFTER_REMOVAL: Duration = Duration::from_secs(60);
 
 /// The response stream of `RangeStream`.
 pub(crate) type RangeChunkStream = Pin<Box<dyn Stream<Item = Result<RangeStreamResponse, Status>> + Send>>;
@@ -89,12 +93,27 @@ impl Api {
             cursor.next().await?
         };
         self.check_may_respond()?;
-        let rest = try_unfold((rest, auth), |(rest, mut auth)| async move {
+        let begun = Instant::now();
+        let rest = try_unfold((rest, auth), move |(rest, mut auth)| async move {
             let Some(cursor) = rest else { return Ok(None) };
+            cursor.api.check_may_continue(begun, deadline).await?;
             let (chunk, rest) = cursor.next().await?;
             auth.check().map(|()| Some((chunk, (rest, auth))))
         });
         Ok(encoded_stream(iter([Ok(first)]).chain(rest).boxed()))
+    }
+
+    /// A replica that is leaving may learn of no more changes, so its own users do not show that access has ended.
+    async fn check_may_continue(&self, begun: Instant, timeout: Duration) -> Result<(), Status> {
+        let has_left = self.status().may_stop.is_some();
+        if has_left && begun.elapsed() > MAX_AGE_AFTER_REMOVAL {
+            return Err(from_failure(RequestError::Stopping, &self.status()));
+        }
+        let is_leaving = has_left || *self.inner.leases.stopping.borrow();
+        if is_leaving && self.is_auth_enabled() {
+            self.read_barrier(timeout).await?;
+        }
+        Ok(())
     }
 
     /// Resolves when no range stream needs the state any more.

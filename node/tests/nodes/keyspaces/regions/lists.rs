@@ -1,8 +1,12 @@
 //! Streamed lists during a move and a drain.
 
-use proto::etcdserverpb::RangeRequest;
+use proto::etcdserverpb::auth_client::AuthClient;
 use proto::etcdserverpb::kv_client::KvClient;
-use tonic::Code;
+use proto::etcdserverpb::{
+    AuthEnableRequest, AuthUserAddRequest, AuthUserChangePasswordRequest, AuthUserGrantRoleRequest,
+    AuthenticateRequest, RangeRequest,
+};
+use tonic::{Code, Request};
 
 use super::Regions;
 use crate::keyspaces::{get_with_retry, put_with_retry, retry_until_ok};
@@ -66,4 +70,51 @@ async fn a_drain_waits_for_lists_in_progress() {
             assert_eq!(count_keys(list).await.expect("the stream continues"), KEYS);
         }
     });
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replica_that_has_left_serves_no_list_under_outdated_users() {
+    let regions = Regions::start(&["us", "us", "us", "eu"]).await;
+    let (cluster, inside, outside) = (&regions.cluster, regions.ports[0], regions.ports[3]);
+    fill(cluster, inside).await;
+    let root = || "root".to_owned();
+    let mut auth = AuthClient::new(grpc::local_channel(inside));
+    let user = AuthUserAddRequest {
+        name: root(),
+        password: root(),
+        ..Default::default()
+    };
+    auth.user_add(user).await.expect("a user");
+    let grant = AuthUserGrantRoleRequest {
+        user: root(),
+        role: root(),
+    };
+    auth.user_grant_role(grant).await.expect("a role");
+    auth.auth_enable(AuthEnableRequest {}).await.expect("authentication");
+    let login = AuthenticateRequest {
+        name: root(),
+        password: root(),
+    };
+    let token = auth.authenticate(login).await.expect("a login").into_inner().token;
+    let add_token = |mut request: Request<()>| {
+        request.metadata_mut().insert("token", token.parse().expect("ASCII"));
+        Ok(request)
+    };
+    let endpoint = grpc::endpoint(&grpc::local_url(outside)).initial_stream_window_size(1 << 16);
+    let client = KvClient::with_interceptor(endpoint.connect_lazy(), add_token);
+    let list = retry_until_ok(cluster, async || client.clone().range_stream(all_keys()).await).await;
+
+    regions.place(0, &["us"]).await;
+    cluster.await_message(3, "waiting for range streams").await;
+    let change = AuthUserChangePasswordRequest {
+        name: root(),
+        password: "another".to_owned(),
+        ..Default::default()
+    };
+    let auth = AuthClient::with_interceptor(grpc::local_channel(inside), add_token);
+    retry_until_ok(cluster, async || {
+        auth.clone().user_change_password(change.clone()).await
+    })
+    .await;
+    count_keys(list.into_inner()).await.expect_err("the session has ended");
 }
