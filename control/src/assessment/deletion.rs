@@ -3,6 +3,7 @@
 use quorum::{Configuration, Member, NodeId, Voters};
 use storage::machine::Keyspace;
 
+use super::following::Transition;
 use super::{MissingQuorum, Problem, Subject};
 
 /// The reason why an undelete might fail.
@@ -60,10 +61,17 @@ impl Subject<'_> {
     pub(super) fn find_interrupted_change(&self, is_lost: impl Fn(NodeId) -> bool) -> Option<Problem> {
         let row = self.log.row.as_ref().filter(|row| row.deleted.is_some())?;
         let is_moving = row.placement.as_ref().is_some_and(|placement| !placement.met);
-        let changes_role = |own: &Member| {
+        // The keyspace may have a learner for good, if its quorum system has no position for another voter.
+        let pending = Transition::predict(self, row, self.cluster);
+        let target = if pending.error.is_none() {
+            pending.end()
+        } else {
             self.cluster
+        };
+        let changes_role = |own: &Member| {
+            target
                 .member(own.node)
-                .is_some_and(|known| known.role != own.role)
+                .is_some_and(|next| next.role.votes() != own.role.votes())
         };
         if !is_moving && !self.present.members().iter().any(changes_role) {
             return None;

@@ -253,8 +253,8 @@ impl fmt::Display for Finding {
             }
             Problem::QuorumLost(missing) => format!("{log} would stop, even with all other nodes up: it has {missing}"),
             Problem::DeletedWhileChanging(node) => format!(
-                "the deleted keyspace {log} has not finished changing its members, so an undelete may need node {node}. \
-                 Undelete it first (synod keyspace undelete {log}), or erase it (synod keyspace purge {log})"
+                "the deleted keyspace {log} may have stopped while its members changed, so an undelete may need node \
+                 {node}. Undelete it first (synod keyspace undelete {log}), or erase it (synod keyspace purge {log})"
             ),
             Problem::UndeleteLost(missing) => format!(
                 "the deleted keyspace {log} could not be undeleted any more: it has {missing}. Undelete it first \

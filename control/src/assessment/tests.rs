@@ -595,6 +595,12 @@ fn a_removed_node_returns_only_once_its_keyspaces_are_known_to_have_retired_it()
 fn a_keyspace_that_was_deleted_during_a_change_may_need_every_replica() {
     let deleted = || Cluster::new("aaaaab").with_orders("a").deleted();
     assert_eq!(deleted().risks(replace(1)), "");
+    assert_eq!(
+        deleted()
+            .after(update(5, |member| member.role = Role::Acceptor))
+            .risks(replace(1)),
+        ""
+    );
     let demoted = deleted().after(update(5, |member| member.role = Role::Learner));
     assert_eq!(demoted.risks(replace(1)), "orders no-quorum");
     assert_eq!(demoted.risks(replace(6)), "");

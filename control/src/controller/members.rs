@@ -142,8 +142,7 @@ impl MemberPlan {
             // The placement may bring a new home, from which a goal derives the quorum system.
             plan.adoption = Some(row.follow_command(cluster.epoch()));
         }
-        // M1: the replicas of a deleted keyspace would stop before the catalogue learns of another change.
-        if !plan.is_empty() || row.deleted.is_some() {
+        if !plan.is_empty() {
             return Ok(plan);
         }
         if view.is_changing {

@@ -132,7 +132,11 @@ impl LogController {
         let unfinished = self.take_outcome(now, view);
         let goal_plan = self.goal_planner.plan(now, view);
         let member_plan = self.member_planner.plan(view);
-        let procedures = procedures(&goal_plan, &member_plan);
+        let mut procedures = procedures(&goal_plan, &member_plan);
+        // M1: the replicas of a deleted keyspace would stop before the catalogue learns of another change.
+        if matches!(&view.members, MemberSource::Catalogue(catalogue) if catalogue.row.deleted.is_some()) {
+            procedures.retain(|procedure| procedure.change.is_none());
+        }
         let mut actions = Actions {
             log: None,
             catalogue: self.step_catalogue(now, member_plan.catalogue.as_ref()),

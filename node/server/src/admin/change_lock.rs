@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use control::change_lock::{Announcement, LockDecision};
-use control::view::{ClusterView, DEFAULT_KEYSPACE};
+use control::view::{ClusterView, DEFAULT_KEYSPACE, LogView};
 use engine::requests::{ChangeLock, RequestError};
 use quorum::{Member, NodeId};
 use tokio::time::{Instant, sleep, timeout_at};
@@ -45,19 +45,17 @@ pub(crate) async fn acquire(logs: &ClusterLogs, log: &str) -> Result<ChangeLock,
     Err(RequestError::ChangeInProgress)
 }
 
-/// Locks `default` for an automatic change that was assessed with `view`. Fails if the permits or the configuration of
-/// a keyspace have changed since then.
+/// Locks `default` for an automatic change that was assessed with `view`. Fails if the permits or a keyspace have
+/// changed since then.
 pub(crate) async fn acquire_for(logs: &ClusterLogs, view: &ClusterView) -> Result<ChangeLock, RequestError> {
     let guard = acquire(logs, DEFAULT_KEYSPACE).await?;
     logs.default.read_barrier(LEADER_TIMEOUT).await?;
-    let is_current = logs
-        .state
-        .permits()
-        .is_some_and(|permits| permits.version == view.permits.version)
-        && view
-            .keyspaces
-            .iter()
-            .all(|log| logs.later_configurations(log).is_empty());
+    let known = logs.state.keyspaces().unwrap_or_default();
+    let is_unchanged = |log: &LogView| {
+        known.catalogue.get(log.name()) == log.row.as_ref() && logs.later_configurations(log).is_empty()
+    };
+    let permits = logs.state.permits().map(|permits| permits.version);
+    let is_current = permits == Some(view.permits.version) && view.keyspaces.iter().all(is_unchanged);
     is_current.then_some(guard).ok_or(RequestError::ChangeInProgress)
 }
 
