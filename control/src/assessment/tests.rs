@@ -641,5 +641,9 @@ fn a_configuration_that_was_chosen_during_the_poll_counts() {
         risks(&|next| next.system = "counts 1/3".parse().expect("a system")),
         "orders no-quorum"
     );
-    assert_eq!(risks(&replace(2)), "orders behind");
+
+    let cluster = Cluster::new("abc");
+    let mut log = cluster.0.default.clone();
+    log.add_later(cluster.next(replace(2)));
+    assert_eq!(log.voting, Some([NodeId(1), NodeId(3)].into()));
 }
