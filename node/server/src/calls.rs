@@ -26,7 +26,7 @@ use tokio::time::timeout;
 use transport::frames::FrameScope;
 use transport::{Credentials, PeerAddress, Transport, TransportError, call_within};
 
-use crate::group::{RelayRequest, RelayResponse};
+use crate::relay_messages::{RelayRequest, RelayResponse};
 
 /// The timeout for a response. It exceeds the longest time that any node spends on a request.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(45);

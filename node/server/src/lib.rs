@@ -28,6 +28,7 @@ mod maintenance;
 mod number_file;
 mod options;
 mod peer_port;
+mod relay_messages;
 mod revoked_nodes;
 mod self_join;
 mod serving_check;

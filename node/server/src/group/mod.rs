@@ -41,7 +41,6 @@ mod state_flusher;
 mod threads;
 
 pub use archiver::ArchiverRuntime;
-pub(crate) use archiver::{RelayRequest, RelayResponse};
 pub use controller::{DefaultLog, MAX_CONCURRENT_GOAL_CHANGES};
 pub use frame_router::FrameRouter;
 pub use handles::GroupHandles;

@@ -79,10 +79,10 @@ use tracing::{Instrument, warn};
 
 use crate::calls::CallClient;
 use crate::group::GroupHandles;
+use crate::relay_messages::{RelayRequest, RelayResponse};
 use default_log::DefaultLog;
 use destination::Destinations;
 use error::ArchiverError;
-pub(crate) use relay::{RelayRequest, RelayResponse};
 use replica::NodeReplica;
 use source::{LazyMetrics, LogSource};
 use url_change::Backfill;

@@ -21,9 +21,9 @@ use transport::PeerAddress;
 use super::base_snapshot::{self, ReaderMessage};
 use super::clock_check::ClockSample;
 use super::error::ArchiverError;
-use super::relay::{RelayRequest, RelayResponse};
 use super::source::LogSource;
 use crate::calls::{CallClient, CallRequest, CallResponse};
+use crate::relay_messages::{RelayRequest, RelayResponse};
 
 /// The bytes that are read from the journal at a time.
 const PAGE_BYTES: usize = 256 << 10;

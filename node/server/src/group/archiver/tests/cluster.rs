@@ -31,13 +31,13 @@ use super::super::clock_check::ClockSample;
 use super::super::default_log::DefaultLog;
 use super::super::destination::Destination;
 use super::super::error::ArchiverError;
-use super::super::relay::{RelayRequest, RelayResponse};
 use super::super::replica::{BoxFuture, Replica};
 use super::super::source::{LazyMetrics, LogSource, timestamp};
 use super::super::task::Archiver;
 use super::super::url_change::Backfill;
 use super::store::FaultyStore;
 use super::{KEEP, TrueClock};
+use crate::relay_messages::{RelayRequest, RelayResponse};
 
 static KEY: LazyLock<KeyPair> = LazyLock::new(KeyPair::generate);
 
