@@ -60,7 +60,17 @@ impl Subject<'_> {
     /// deletion can interrupt a move or a change of roles after any step, so every replica then counts.
     pub(super) fn find_interrupted_change(&self, is_lost: impl Fn(NodeId) -> bool) -> Option<Problem> {
         let row = self.log.row.as_ref().filter(|row| row.deleted.is_some())?;
-        let is_moving = row.placement.as_ref().is_some_and(|placement| !placement.met);
+        // A placement that is given at creation is met a moment later, but moves nothing.
+        let is_as_created = row
+            .genesis()
+            .is_some_and(|genesis| genesis.members() == self.present.members())
+            && row.copies().all(|node| {
+                self.present
+                    .member(node)
+                    .is_some_and(|member| row.allows(&member.region))
+            });
+        let unmet = row.placement.as_ref().filter(|placement| !placement.met);
+        let is_moving = unmet.is_some_and(|placement| placement.version > 1 || !is_as_created);
         // The keyspace may have a learner for good, if its quorum system has no position for another voter.
         let pending = Transition::predict(self, row, self.cluster);
         let target = if pending.error.is_none() {

@@ -38,7 +38,7 @@ pub(super) fn assess_stop(default: &Subject<'_>, node: NodeId, assessment: &mut 
     }
     for subject in subjects() {
         if unrejected.iter().any(|availability| availability.log == subject.name())
-            && let Some(missing) = subject.quorum_needing(&subject.voting(), &BTreeSet::from([node]))
+            && let Some(missing) = quorum_needing_vote(subject, node)
         {
             assessment.add(subject.name(), Problem::StopsWithNode(missing.phase));
         }
@@ -50,6 +50,18 @@ pub(super) fn assess_stop(default: &Subject<'_>, node: NodeId, assessment: &mut 
             assessment.add(subject.name(), problem);
         }
     }
+}
+
+/// V8: returns a quorum that a log has only with the vote of this node. Each configuration also counts by itself,
+/// because the members that another one lacks may vote at any moment.
+fn quorum_needing_vote(subject: &Subject<'_>, node: NodeId) -> Option<MissingQuorum> {
+    let voting = subject.voting();
+    subject.quorum_needing(&voting, &BTreeSet::from([node])).or_else(|| {
+        subject.log.configurations.iter().find_map(|configuration| {
+            let voters = Voters::new(slice::from_ref(configuration), |voter| voting.contains(&voter));
+            MissingQuorum::newly(&voters, &voters.clone().without(node))
+        })
+    })
 }
 
 /// V7: neither of the node's disks can be relied on. The old one may only be unmounted, and the new one may never start.

@@ -647,3 +647,11 @@ fn a_configuration_that_was_chosen_during_the_poll_counts() {
     log.add_later(cluster.next(replace(2)));
     assert_eq!(log.voting, Some([NodeId(1), NodeId(3)].into()));
 }
+
+#[test]
+fn a_permit_names_a_keyspace_whose_earlier_configuration_needs_the_node() {
+    let mut cluster = Cluster::new("abc").with_orders("a");
+    let moved = cluster.next(|proposal| proposal.members.retain(|member| member.region == "b"));
+    cluster.0.keyspaces[0].configurations.push(moved);
+    assert_eq!(cluster.risks_of(&Change::Stop(NodeId(1))), "orders one-node-stops");
+}

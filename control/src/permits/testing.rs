@@ -68,7 +68,6 @@ pub(crate) fn with_orders(mut view: ClusterView, system: &str, regions: &str) ->
         regions: regions.chars().map(String::from).collect(),
         ..PlacementRule::default()
     });
-    row.placement.as_mut().expect("just set").met = true;
     log.row = Some(row);
     view.keyspaces.push(log);
     view
