@@ -92,7 +92,7 @@ impl Cluster {
                 node: host.node(),
                 incarnation: node.incarnation,
             },
-            chosen: journal.chosen.max(node.flushed),
+            chosen: journal.chosen.max(journal.trimmed).max(node.flushed),
             configurations: Some(
                 journal
                     .configurations
