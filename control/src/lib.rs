@@ -16,7 +16,7 @@
 //! | [`permits`] | when a node may stop, and which keyspaces stop with it |
 //! | [`join`] | whether an empty disk is admitted, and whether a new member becomes a voter |
 //! | [`node_access`] | which calls a node may make, and whether its certificates may be revoked |
-//! | [`recovery`] | what the remaining disks of a log contain, and whether acknowledged writes can be lost |
+//! | [`recovery`] | how logs continue after a lost quorum, and whether acknowledged writes can be lost |
 //! | [`replicas`] | which replicas a node starts, stops and erases |
 //! | [`system_chooser`] | the quorum system that goes with a change of members |
 //! | [`serving`] | whether a node can serve a keyspace as its present replicas do |

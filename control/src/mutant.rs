@@ -87,4 +87,18 @@ paxos::mutants! {
     RecoveryIgnoresChange = "recovery-ignores-change", "R11";
     /// A recovery keeps the vote with the lowest ballot.
     RecoveryAdoptsLowest = "recovery-adopts-lowest", "R12";
+    /// A recovery keeps only the chosen prefix.
+    RecoveryDropsVotes = "recovery-drops-votes", "R12";
+    /// A survivor executes an attempt that no longer holds its seal.
+    RecoverySealUnchecked = "recovery-seal-unchecked", "R13";
+    /// The survivors keep exchanging messages with the lost nodes.
+    RecoveryUnfenced = "recovery-unfenced", "R14";
+    /// A repeated recovery does not inherit the possible loss of an unfinished one.
+    RecoveryForgetsLoss = "recovery-forgets-loss", "R15";
+    /// A survivor that restarts during a recovery runs the sealed logs.
+    RecoverySealVolatile = "recovery-seal-volatile", "R16";
+    /// A recovery releases the logs when only one survivor has their new entries.
+    RecoveryReleasesEarly = "recovery-releases-early", "R16";
+    /// A recovery does not wait until the survivors' leases have expired.
+    RecoveryIgnoresLeases = "recovery-ignores-leases", "R16";
 }

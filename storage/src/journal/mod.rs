@@ -20,6 +20,7 @@
 //! | `value_log` | commits with large values, which go to the [value log](crate::values) instead of RocksDB (A11, A12) |
 //! | `tail`, `synced` | checks that RocksDB's log is intact and complete, before RocksDB opens it (A6) |
 //! | `applied` | the last slot that was applied, for the next start |
+//! | `recovery` | access without a core, for a recovery from a lost quorum |
 //! | `identity` | the owner of a journal |
 //! | `inspect` | the inspection of a stopped node's journal |
 //!
@@ -39,6 +40,7 @@ mod opening;
 mod options;
 mod preallocation;
 mod queue;
+mod recovery;
 mod rocks;
 mod rows;
 mod synced;

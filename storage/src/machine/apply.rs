@@ -35,6 +35,7 @@ use super::policy::{PolicyCommand, PolicyState};
 use super::progress::{ApplyProgress, PROGRESS_ROW_LEN, SharedState, has_no_versions};
 use super::reader::{Flusher, Reader};
 use super::record::VersionRecord;
+use super::recovery::RecoveryCommand;
 use super::reply::{CommandResult, Reply, Revision};
 use super::rollback::{RollbackCommand, RollbackState};
 use super::sessions::{DedupResult, Sessions};
@@ -288,7 +289,8 @@ impl<T: Tables> StateMachine<T> {
             self.apply_entry(entry, &mut finder, wanted, &mut answers)?;
             unwritten = true;
             let is_full = self.pending.bytes() >= BATCH_BYTES || self.deletions.is_batch_due();
-            if is_full || self.is_hash_due || self.copying.opening || self.rollback.dirty {
+            if is_full || self.is_hash_due || self.copying.opening || self.rollback.dirty || self.rollback.has_switched
+            {
                 self.write_pending()?;
                 if std::mem::take(&mut self.is_hash_due)
                     && let Some(observer) = &self.observer
@@ -393,6 +395,10 @@ impl<T: Tables> StateMachine<T> {
         }
         if let Some(command) = PolicyCommand::decode(payload) {
             return Ok(self.change_policy(command));
+        }
+        if let Some(command) = RecoveryCommand::decode(payload) {
+            self.apply_recovery(command);
+            return Ok(Reply::Keyspace(None));
         }
         if let Some(command) = AccessCommand::decode(payload) {
             return Ok(self.change_access(command));

@@ -12,7 +12,8 @@ use super::keyspaces::KeyspaceChange;
 /// that supports its command, so that an older build stops only at a command that it does not know. Format 6 has only
 /// the [`GoalCommand`](super::GoalCommand) and the [`PlacementCommand`](super::PlacementCommand), and format 7 only
 /// the [`RollbackCommand`](super::RollbackCommand), the [`DeletionCommand`](super::DeletionCommand) and the
-/// [`AccessCommand`](super::AccessCommand). Format 8 has only the [`PolicyCommand`](super::PolicyCommand).
+/// [`AccessCommand`](super::AccessCommand). Format 8 has only the [`PolicyCommand`](super::PolicyCommand) and
+/// the [`RecoveryCommand`](super::RecoveryCommand).
 pub const FORMAT: u8 = 8;
 
 /// The format of the commands that all builds understand: puts, deletions and transactions.

@@ -44,6 +44,7 @@
 //! `keyspaces` lists the other keyspaces, each of which has its own state machine. `maintenance` lists the nodes that
 //! may stop. `goal` stores the log's survival goal, and `access` the admin tokens and revoked certificates.
 //! `policy` stores the keyspace's size limit, and whether it requires its own client CA.
+//! `recovery` applies the mark of a recovery from a lost quorum.
 
 pub(crate) mod access;
 mod alarms;
@@ -83,6 +84,7 @@ mod range;
 mod read_cache;
 mod reader;
 pub(crate) mod record;
+mod recovery;
 mod reply;
 pub(crate) mod rollback;
 mod scan_hints;
@@ -137,6 +139,7 @@ pub use policy::{ClientCaRequirement, KeyspacePolicy, PolicyCommand};
 pub use progress::ApplyProgress;
 pub use range::{Page, RangeSummary};
 pub use reader::{Flusher, ReadError, Reader};
+pub use recovery::{LogReferences, RecoveryCommand};
 pub use reply::{
     CommandResult, DeleteRangeReply, KeyValue, OpReply, OpResult, PutReply, RangeReply, Reply, Revision, TxnReply,
 };

@@ -94,12 +94,12 @@ pub(crate) fn status(dir: &Path) -> io::Result<DirectoryStatus> {
     })
 }
 
-/// Returns the sorted names in the directory, except those that the file system created.
+/// Returns the sorted names in the directory, except fenced data and those that the file system created.
 fn unrelated_entries(dir: &Path) -> io::Result<Vec<String>> {
     let mut names = Vec::new();
     for entry in optional(fs::read_dir(dir))?.into_iter().flatten() {
         let entry = entry?;
-        if !is_ignorable(&entry)? {
+        if !is_ignorable(&entry)? && entry.file_name() != super::Store::FENCED_DIR {
             names.push(entry.file_name().to_string_lossy().into_owned());
         }
     }

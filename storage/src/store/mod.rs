@@ -2,6 +2,7 @@
 
 mod create;
 mod diverged;
+mod fenced;
 mod state;
 mod volume;
 

@@ -84,8 +84,8 @@ fn describe(disk: &RecoveredDisk) -> Result<Survivor, RecoverError> {
     let Identity { node, incarnation, .. } = *disk.identity();
     Ok(Survivor {
         member: MemberId { node, incarnation },
-        // R11: after a snapshot, the journal may be trimmed beyond its recorded prefix, and the state may be lost.
-        chosen: disk.chosen().max(disk.inspection().journal.trimmed),
+        chosen: disk.chosen(),
+        trimmed: disk.inspection().journal.trimmed,
         configurations: disk.configurations()?,
         is_intact: disk.is_journal_intact(),
     })

@@ -125,7 +125,7 @@ pub(in crate::machine) fn is_keyspaces_row(table_key: &[u8]) -> bool {
 
 impl<T: Tables> StateMachine<T> {
     /// Replaces the keyspace data, if it has changed.
-    pub(super) fn store_keyspaces(&mut self, keyspaces: Keyspaces, adopted: Option<Arc<AdoptedPlacement>>) {
+    pub(in crate::machine) fn store_keyspaces(&mut self, keyspaces: Keyspaces, adopted: Option<Arc<AdoptedPlacement>>) {
         if keyspaces != *self.keyspace_state.keyspaces || adopted != self.keyspace_state.adopted {
             self.keyspace_state = KeyspaceState {
                 dirty: true,

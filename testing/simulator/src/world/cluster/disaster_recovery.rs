@@ -92,7 +92,8 @@ impl Cluster {
                 node: host.node(),
                 incarnation: node.incarnation,
             },
-            chosen: journal.chosen.max(journal.trimmed).max(node.flushed),
+            chosen: journal.chosen.max(node.flushed),
+            trimmed: journal.trimmed,
             configurations: Some(
                 journal
                     .configurations

@@ -1,0 +1,244 @@
+//! The rounds of one attempt to recover. A round begins only when every survivor has completed the previous one.
+//!
+//! | round | each survivor | after a failure |
+//! |---|---|---|
+//! | survey | reports | nothing has changed |
+//! | seal | stops the broken logs, and reports again (R13) | the logs run again |
+//! | fence | stores the record, and disconnects the lost nodes (R14) | another attempt is needed |
+//! | install | writes the planned entries, once all leases have expired (R16) | another attempt is needed (R15) |
+//! | release | restarts the logs (R16) | the other survivors learn of the release from their peers |
+//!
+//! # The executor's contract
+//!
+//! It calls [`Coordinator::advance`] until the result is [`Step::Done`]. It sends each request at most once. If a request
+//! or `advance` fails, it sends [`Request::Unseal`] to the survivors, and drops the coordinator.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+use quorum::NodeId;
+use serde::{Deserialize, Serialize};
+
+use super::error::RecoveryError;
+use super::plan::Installation;
+use super::record::{RecoveryPhase, RecoveryRecord, RecoveryRisk};
+use super::report::NodeReport;
+use super::survey::{KeyspaceOutcome, Survey};
+use crate::mutant::{ControlMutant, mutated};
+
+/// What an administrator has asked for.
+#[derive(Clone, Debug)]
+pub struct RecoveryOrder {
+    /// The ID of the log of `default`.
+    pub cluster_id: u64,
+    /// A random number other than 0, which identifies the attempt.
+    pub attempt: u64,
+    /// The nodes that are lost.
+    pub lost: BTreeSet<NodeId>,
+    /// All other members.
+    pub survivors: BTreeSet<NodeId>,
+    /// The accepted risks.
+    pub accept: Vec<RecoveryRisk>,
+    /// Whether to stop after the survey.
+    pub is_dry_run: bool,
+}
+
+/// A request to a survivor. Nodes of different builds exchange it as JSON.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Request {
+    /// Probe these lost nodes, and report.
+    Survey(BTreeSet<NodeId>),
+    /// [`Participant::seal`](super::Participant::seal) for this attempt and these logs, and report once they have stopped.
+    Seal(u64, BTreeSet<u64>),
+    /// [`Participant::unseal`](super::Participant::unseal).
+    Unseal(u64),
+    /// [`Participant::fence`](super::Participant::fence).
+    Fence(RecoveryRecord),
+    /// Write to the journals of these logs for this attempt.
+    Install(u64, BTreeMap<u64, Installation>),
+    /// [`Participant::advance`](super::Participant::advance).
+    Advance(u64, RecoveryPhase),
+}
+
+/// What the executor must do next.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Step {
+    /// Send these requests, and wait for all responses.
+    Send(BTreeMap<NodeId, Request>),
+    /// Let this time pass.
+    Wait(Duration),
+    /// The attempt has ended.
+    Done(RecoveryOutcome),
+}
+
+/// What an attempt has done, or would do.
+#[derive(Clone, Debug, PartialEq)]
+pub struct RecoveryOutcome {
+    /// All keyspaces, starting with `default`.
+    pub keyspaces: Vec<KeyspaceOutcome>,
+    /// Whether any of them needs the attempt. Otherwise it fences no node.
+    pub is_needed: bool,
+    /// The risks that it takes.
+    pub risks: Vec<RecoveryRisk>,
+    /// Its record if it is needed, and otherwise that of an earlier recovery whose nodes have not rejoined.
+    pub record: Option<RecoveryRecord>,
+}
+
+#[derive(Clone, Debug)]
+enum Stage {
+    Start,
+    Surveying,
+    Sealing {
+        logs: BTreeSet<u64>,
+        /// The recovery that the survey has found.
+        predecessor: Option<u64>,
+    },
+    Executing(VecDeque<Step>),
+}
+
+/// Decides the requests of one attempt.
+#[derive(Clone, Debug)]
+pub struct Coordinator {
+    order: RecoveryOrder,
+    stage: Stage,
+}
+
+impl Coordinator {
+    /// Creates the coordinator of a new attempt.
+    #[must_use]
+    pub fn new(order: RecoveryOrder) -> Coordinator {
+        Coordinator {
+            order,
+            stage: Stage::Start,
+        }
+    }
+
+    /// Returns the next step. `reports` are the responses to the previous one, if it has asked for any.
+    ///
+    /// # Errors
+    /// Returns the reason why the attempt must end. No survivor has stored anything for it then.
+    ///
+    /// # Panics
+    /// Panics after [`Step::Done`].
+    pub fn advance(&mut self, reports: &BTreeMap<NodeId, NodeReport>) -> Result<Step, RecoveryError> {
+        let RecoveryOrder {
+            cluster_id,
+            attempt,
+            ref lost,
+            is_dry_run,
+            ..
+        } = self.order;
+        let (stage, step) = match std::mem::replace(&mut self.stage, Stage::Start) {
+            Stage::Start => (Stage::Surveying, self.to_all(&Request::Survey(lost.clone()))),
+            Stage::Surveying => {
+                let survey = Survey::new(cluster_id, reports, lost)?;
+                if let Some(earlier) = survey.unreleased().filter(|_| !is_dry_run) {
+                    return Ok(self.to_all(&Request::Advance(earlier, RecoveryPhase::Finished)));
+                }
+                let (logs, predecessor) = (survey.broken_logs(), survey.latest.map(RecoveryRecord::id));
+                let outcome = self.plan(&survey, &logs)?;
+                if is_dry_run || !outcome.is_needed {
+                    (Stage::Executing(VecDeque::new()), Step::Done(outcome))
+                } else {
+                    let step = self.to_all(&Request::Seal(attempt, logs.clone()));
+                    (Stage::Sealing { logs, predecessor }, step)
+                }
+            }
+            Stage::Sealing { logs, predecessor } => {
+                let survey = Survey::new(cluster_id, reports, lost)?;
+                if survey.latest.map(RecoveryRecord::id) != predecessor {
+                    return Err(RecoveryError::Concurrent);
+                }
+                let lease = survey.summaries().map(|replica| replica.lease).max();
+                self.stage = Stage::Executing(self.steps(self.plan(&survey, &logs)?, lease.unwrap_or_default()));
+                return self.advance(reports);
+            }
+            Stage::Executing(mut steps) => {
+                let step = steps.pop_front().expect("the attempt has ended");
+                (Stage::Executing(steps), step)
+            }
+        };
+        self.stage = stage;
+        Ok(step)
+    }
+
+    fn plan(&self, survey: &Survey, broken: &BTreeSet<u64>) -> Result<RecoveryOutcome, RecoveryError> {
+        let keyspaces = survey.plan(self.order.attempt, broken)?;
+        let is_needed = survey
+            .latest
+            .is_some_and(|latest| latest.phase == RecoveryPhase::Installing)
+            || keyspaces
+                .iter()
+                .any(|log| !log.installations.is_empty() || log.demoting_leader.is_some());
+        let risks = BTreeSet::from_iter(
+            keyspaces
+                .iter()
+                .filter(|_| is_needed)
+                .filter_map(|log| log.verdict.risk()),
+        );
+        let risks = Vec::from_iter(risks);
+        if !self.order.is_dry_run && !risks.iter().all(|risk| self.order.accept.contains(risk)) {
+            return Err(RecoveryError::UnacceptedRisks(risks));
+        }
+        let record = if is_needed {
+            Some(survey.record(self.order.attempt, &keyspaces))
+        } else {
+            survey.open_record().cloned()
+        };
+        Ok(RecoveryOutcome {
+            keyspaces,
+            is_needed,
+            risks,
+            record,
+        })
+    }
+
+    /// Returns the steps that follow the seal.
+    fn steps(&self, outcome: RecoveryOutcome, lease: Duration) -> VecDeque<Step> {
+        let attempt = self.order.attempt;
+        let Some(record) = outcome.record.clone().filter(|_| outcome.is_needed) else {
+            return [self.to_all(&Request::Unseal(attempt)), Step::Done(outcome)].into();
+        };
+        let mut writes = BTreeMap::<NodeId, BTreeMap<u64, Installation>>::new();
+        for keyspace in &outcome.keyspaces {
+            for (node, installation) in &keyspace.installations {
+                writes
+                    .entry(*node)
+                    .or_default()
+                    .insert(keyspace.log, installation.clone());
+            }
+        }
+        if mutated(ControlMutant::RecoveryReleasesEarly) {
+            writes = writes.pop_first().into_iter().collect();
+        }
+        // The margin covers the drift of the coordinator's clock.
+        let wait = if mutated(ControlMutant::RecoveryIgnoresLeases) {
+            Duration::ZERO
+        } else {
+            lease + lease / 4
+        };
+        VecDeque::from([
+            self.to_all(&Request::Fence(record)),
+            Step::Wait(wait),
+            Step::Send(
+                writes
+                    .into_iter()
+                    .map(|(node, logs)| (node, Request::Install(attempt, logs)))
+                    .collect(),
+            ),
+            self.to_all(&Request::Advance(attempt, RecoveryPhase::Finished)),
+            Step::Done(outcome),
+        ])
+    }
+
+    fn to_all(&self, request: &Request) -> Step {
+        Step::Send(
+            self.order
+                .survivors
+                .iter()
+                .map(|node| (*node, request.clone()))
+                .collect(),
+        )
+    }
+}

@@ -1,0 +1,153 @@
+//! A node's part in recoveries: which logs must not run, which attempt may write to them, and who is fenced.
+//!
+//! # The executor's contract
+//!
+//! 1. A change of [`Participant::record`] is durable before it has any effect. The seal is not stored.
+//! 2. No core runs for a log while [`Participant::is_sealed`] holds. Its writes are durable before the node reports on
+//!    it, and it keeps no received snapshot or queued message.
+//! 3. R14: the node accepts connections and calls only of its [`Participant::generation`]. When that changes, it closes
+//!    the connections of all nodes but the survivors.
+//! 4. [`Participant::check_installing`] and the journal access that it guards are one atomic step.
+
+use std::collections::BTreeSet;
+
+use paxos::MemberId;
+
+use super::error::SupersededError;
+use super::record::{RecoveryPhase, RecoveryRecord};
+use crate::mutant::{ControlMutant, mutated};
+
+/// One process's state.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Participant {
+    record: Option<RecoveryRecord>,
+    /// The latest attempt, and the logs that it has stopped.
+    seal: Option<(u64, BTreeSet<u64>)>,
+}
+
+/// What a peer's record means for a node.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub enum PeerRecordEffect {
+    /// The node goes on, possibly with that record.
+    Continue,
+    /// The cluster has gone on without this disk, which must never be used again.
+    Fenced,
+    /// Both sides of a partition were recovered. Only an administrator can choose one.
+    Diverged,
+}
+
+impl Participant {
+    /// Creates the state of a new process from its stored record.
+    #[must_use]
+    pub fn new(record: Option<RecoveryRecord>) -> Participant {
+        Participant { record, seal: None }
+    }
+
+    /// Returns the last recovery that this node knows.
+    #[must_use]
+    pub fn record(&self) -> Option<&RecoveryRecord> {
+        self.record.as_ref()
+    }
+
+    /// Returns the ID of that recovery, or 0 if there was none.
+    #[must_use]
+    pub fn generation(&self) -> u64 {
+        let record = self.record().filter(|_| !mutated(ControlMutant::RecoveryUnfenced));
+        record.map_or(0, RecoveryRecord::id)
+    }
+
+    /// R13, R16: returns whether the core of this log must not run.
+    #[must_use]
+    pub fn is_sealed(&self, log: u64) -> bool {
+        let record = self.record().filter(|_| !mutated(ControlMutant::RecoverySealVolatile));
+        record.is_some_and(|record| record.seals(log))
+            || self.seal.as_ref().is_some_and(|(_, logs)| logs.contains(&log))
+    }
+
+    /// Stops these logs for an attempt, and ends any earlier attempt.
+    pub fn seal(&mut self, attempt: u64, logs: BTreeSet<u64>) {
+        self.seal = Some((attempt, logs));
+    }
+
+    /// Ends an attempt that has failed or timed out, unless it has stored its record here.
+    pub fn unseal(&mut self, attempt: u64) {
+        if !self.has_record_of(attempt) {
+            self.seal.take_if(|(holder, _)| *holder == attempt);
+        }
+    }
+
+    /// Takes the record of the attempt that holds the seal.
+    ///
+    /// # Errors
+    /// R13: fails if the logs may have run since that attempt got its report.
+    pub fn fence(&mut self, record: RecoveryRecord) -> Result<(), SupersededError> {
+        if !self.is_held_by(record.id()) || !record.descends_from(self.record()) {
+            return Err(SupersededError);
+        }
+        self.record = Some(record);
+        Ok(())
+    }
+
+    /// Checks that this attempt may read and write the journal of `log`.
+    ///
+    /// # Errors
+    /// R13: fails unless the attempt has held the seal since its report.
+    pub fn check_installing(&self, attempt: u64, log: u64) -> Result<(), SupersededError> {
+        let is_sealed = self.record().is_some_and(|record| record.seals(log));
+        let is_allowed = is_sealed && self.is_held_by(attempt) && self.has_record_of(attempt);
+        is_allowed.then_some(()).ok_or(SupersededError)
+    }
+
+    /// Records that a recovery has reached `phase`.
+    ///
+    /// # Errors
+    /// Fails if this node has the record of another one.
+    pub fn advance(&mut self, attempt: u64, phase: RecoveryPhase) -> Result<(), SupersededError> {
+        let record = self.record.as_mut().filter(|record| record.id() == attempt);
+        let record = record.ok_or(SupersededError)?;
+        record.phase = record.phase.max(phase);
+        self.seal
+            .take_if(|(holder, _)| *holder == attempt && phase > RecoveryPhase::Installing);
+        Ok(())
+    }
+
+    /// R14: handles the record of a peer in the same cluster. `disk` is this node's identity in `default`, and
+    /// `is_empty` tells whether that disk has never taken part in a log.
+    pub fn on_peer_record(&mut self, peer: &RecoveryRecord, disk: MemberId, is_empty: bool) -> PeerRecordEffect {
+        if self.advance(peer.id(), peer.phase).is_ok() || self.record().is_some_and(|own| own.descends_from(Some(peer)))
+        {
+            return PeerRecordEffect::Continue;
+        }
+        let is_installing = |record: &RecoveryRecord| record.phase == RecoveryPhase::Installing;
+        if !peer.descends_from(self.record()) {
+            // An attempt that reached none of the peer's survivors cannot have finished anywhere.
+            let is_abandoned = |one: &RecoveryRecord, other: &RecoveryRecord| {
+                let earlier = &one.generation[..one.generation.len().saturating_sub(1)];
+                is_installing(one) && other.generation.starts_with(earlier) && !is_installing(other)
+            };
+            return match self.record() {
+                Some(own) if is_abandoned(own, peer) && !own.survivors.is_disjoint(&peer.survivors) => {
+                    PeerRecordEffect::Fenced
+                }
+                _ => PeerRecordEffect::Diverged,
+            };
+        }
+        // A survivor that lacks the record of a finished recovery runs on an outdated copy of its disk.
+        let is_survivor = is_installing(peer) && peer.survivors.contains(&disk.node);
+        let is_newcomer = is_empty && !peer.excludes(disk.node, disk.incarnation);
+        if is_survivor || is_newcomer {
+            self.record = Some(peer.clone());
+            return PeerRecordEffect::Continue;
+        }
+        PeerRecordEffect::Fenced
+    }
+
+    fn is_held_by(&self, attempt: u64) -> bool {
+        self.seal.as_ref().is_some_and(|(holder, _)| *holder == attempt)
+            || mutated(ControlMutant::RecoverySealUnchecked)
+    }
+
+    fn has_record_of(&self, attempt: u64) -> bool {
+        self.record().is_some_and(|record| record.id() == attempt)
+    }
+}

@@ -1,0 +1,192 @@
+//! The durable record of a recovery. Nodes store and exchange it as JSON, so its fields must stay compatible.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use quorum::{Incarnation, Member, NodeId, Role};
+use serde::{Deserialize, Serialize};
+
+/// The last recovery that a node knows.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecoveryRecord {
+    /// The ID of the cluster, which is that of the log of `default`.
+    pub cluster_id: u64,
+    /// R14: the IDs of all recoveries of the cluster, ending with this one.
+    pub generation: Vec<u64>,
+    /// How far it has come.
+    pub phase: RecoveryPhase,
+    /// The nodes that take part.
+    pub survivors: BTreeSet<NodeId>,
+    /// The other members.
+    pub lost: Vec<LostNode>,
+    /// The logs, by ID.
+    pub logs: BTreeMap<u64, LogRecord>,
+}
+
+/// How far a recovery has come.
+#[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RecoveryPhase {
+    /// The sealed logs must not run, because a survivor may still lack their new entries.
+    Installing,
+    /// All logs run.
+    Finished,
+    /// The lost nodes are back, and the quorum systems are restored.
+    Rejoined,
+}
+
+/// A member of `default` whose disk the recovery has excluded.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LostNode {
+    /// Its number.
+    pub node: NodeId,
+    /// The incarnation of the excluded disk.
+    pub incarnation: Incarnation,
+    /// Its name.
+    pub name: String,
+}
+
+/// Identifies a keyspace for administrators and in the catalogue.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyspaceLabel {
+    /// Its name.
+    pub name: String,
+    /// Its number, which is 0 for `default`.
+    pub number: u64,
+}
+
+/// What the recoveries since the last rejoin have found in one log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogRecord {
+    /// The keyspace.
+    pub keyspace: KeyspaceLabel,
+    /// The worst of their verdicts.
+    pub verdict: KeyspaceVerdict,
+    /// Whether the last one appends entries to the log.
+    pub is_sealed: bool,
+    /// The quorum system before the first one, as text.
+    pub system: String,
+    /// The roles before the first one.
+    pub roles: Vec<(NodeId, Role)>,
+}
+
+/// What the loss of nodes means for a keyspace.
+#[derive(Copy, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "verdict", rename_all = "snake_case")]
+pub enum KeyspaceVerdict {
+    /// It commits without the lost nodes.
+    Unaffected,
+    /// It has lost a quorum, but no acknowledged write.
+    NoLoss,
+    /// Acknowledged writes after this revision may be lost.
+    PossibleLoss {
+        /// The last revision that certainly survives.
+        after_revision: i64,
+    },
+    /// No survivor has a complete copy.
+    NoReplica,
+}
+
+/// A consequence of a recovery that the administrator must accept by name.
+#[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum RecoveryRisk {
+    /// Acknowledged writes may be lost.
+    LostWrites,
+    /// A keyspace without a surviving replica must be restored, even if its nodes return.
+    NoQuorum,
+}
+
+impl RecoveryRisk {
+    /// Returns the name that is used on the command line and in JSON.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            RecoveryRisk::LostWrites => "lost-writes",
+            RecoveryRisk::NoQuorum => "no-quorum",
+        }
+    }
+}
+
+impl KeyspaceVerdict {
+    /// Returns the risk that a recovery with this verdict takes.
+    #[must_use]
+    pub fn risk(self) -> Option<RecoveryRisk> {
+        match self {
+            KeyspaceVerdict::Unaffected | KeyspaceVerdict::NoLoss => None,
+            KeyspaceVerdict::PossibleLoss { .. } => Some(RecoveryRisk::LostWrites),
+            KeyspaceVerdict::NoReplica => Some(RecoveryRisk::NoQuorum),
+        }
+    }
+
+    /// Returns the verdict that promises less. A keyspace that has gained a replica does not inherit the lack of one.
+    pub(super) fn with_earlier(self, earlier: Option<&LogRecord>) -> KeyspaceVerdict {
+        let promise = |verdict: &KeyspaceVerdict| match verdict {
+            KeyspaceVerdict::NoReplica => (0, 0),
+            KeyspaceVerdict::PossibleLoss { after_revision } => (1, *after_revision),
+            KeyspaceVerdict::NoLoss => (2, 0),
+            KeyspaceVerdict::Unaffected => (3, 0),
+        };
+        match earlier.map(|earlier| earlier.verdict) {
+            None | Some(KeyspaceVerdict::NoReplica) => self,
+            Some(earlier) => std::cmp::min_by_key(self, earlier, promise),
+        }
+    }
+}
+
+impl fmt::Display for KeyspaceVerdict {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            KeyspaceVerdict::Unaffected => f.write_str("unaffected"),
+            KeyspaceVerdict::NoLoss => f.write_str("no acknowledged write is lost"),
+            KeyspaceVerdict::PossibleLoss { after_revision } => {
+                write!(f, "writes after revision {after_revision} may be lost")
+            }
+            KeyspaceVerdict::NoReplica => f.write_str("no replica survives"),
+        }
+    }
+}
+
+impl RecoveryRecord {
+    /// The name of the record's file in a data directory.
+    pub const FILE_NAME: &str = "recovery.json";
+
+    /// Returns the ID of this recovery, which connections and calls carry (R14).
+    #[must_use]
+    pub fn id(&self) -> u64 {
+        self.generation.last().copied().unwrap_or_default()
+    }
+
+    /// Returns the ID as administrators see it.
+    #[must_use]
+    pub fn name(&self) -> String {
+        format!("{:016x}", self.id())
+    }
+
+    /// Returns whether this recovery is `other`, or has come after it.
+    #[must_use]
+    pub fn descends_from(&self, other: Option<&RecoveryRecord>) -> bool {
+        other.is_none_or(|other| self.generation.starts_with(&other.generation))
+    }
+
+    /// Returns those of the cluster's `members` that were lost, until their rejoin is complete.
+    #[must_use]
+    pub fn awaited<'m>(&self, members: &'m [Member]) -> Vec<&'m Member> {
+        let is_lost = |member: &&Member| self.lost.iter().any(|lost| lost.node == member.node);
+        let members = members.iter().filter(|_| self.phase != RecoveryPhase::Rejoined);
+        members.filter(is_lost).collect()
+    }
+
+    /// Returns whether the recovery has excluded this disk.
+    #[must_use]
+    pub fn excludes(&self, node: NodeId, incarnation: Incarnation) -> bool {
+        self.lost
+            .iter()
+            .any(|lost| lost.node == node && lost.incarnation >= incarnation)
+    }
+
+    /// Returns whether the record keeps this log from running.
+    pub(super) fn seals(&self, log: u64) -> bool {
+        self.phase == RecoveryPhase::Installing && self.logs.get(&log).is_some_and(|log| log.is_sealed)
+    }
+}

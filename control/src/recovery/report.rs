@@ -1,0 +1,145 @@
+//! What a survivor reports. A report has no keys or values, because the coordinator may be outside a keyspace's regions.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use paxos::{Batch, Command, Configurations, DiskWatermark, JournalEntry, MemberId, RecoveredState, Slot, Value};
+use quorum::{Configuration, NodeId};
+use serde::{Deserialize, Serialize};
+use storage::machine::LogReferences;
+
+use super::encoded;
+use super::record::{KeyspaceLabel, RecoveryRecord};
+
+/// One survivor's report.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct NodeReport {
+    /// The last recovery that it knows.
+    pub record: Option<RecoveryRecord>,
+    /// Those of the lost nodes that respond to it.
+    pub responding: BTreeSet<NodeId>,
+    /// The keyspaces in its catalogue, by the ID of their log.
+    pub catalogue: BTreeMap<u64, KeyspaceLabel>,
+    /// All replicas on its disk, including those of deleted keyspaces, by the ID of their log.
+    pub replicas: BTreeMap<u64, ReplicaSummary>,
+}
+
+/// A summary of one replica.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ReplicaSummary {
+    /// The keyspace.
+    pub keyspace: KeyspaceLabel,
+    /// The revision of its state.
+    pub revision: i64,
+    /// Whether it leads, and reaches a phase-2 quorum.
+    pub is_leading: bool,
+    /// The longest time for which a leader may rely on a lease that it has granted.
+    pub lease: Duration,
+    #[serde(with = "encoded")]
+    pub(super) member: MemberId,
+    #[serde(with = "encoded")]
+    pub(super) applied: Slot,
+    #[serde(with = "encoded")]
+    pub(super) trimmed: Slot,
+    #[serde(with = "encoded")]
+    pub(super) chosen: Slot,
+    #[serde(with = "encoded")]
+    pub(super) configurations: Configurations,
+    /// A10: its own watermark, and those that it remembers of other members.
+    #[serde(with = "encoded")]
+    watermarks: Vec<(MemberId, DiskWatermark)>,
+    /// The entries after the chosen prefix, with a digest in place of each batch.
+    #[serde(with = "encoded")]
+    pub(super) entries: BTreeMap<Slot, JournalEntry>,
+    pub(super) references: LogReferences,
+}
+
+impl ReplicaSummary {
+    /// Summarizes a disk, whose state has these `references`. The caller sets the public fields.
+    #[must_use]
+    pub fn new(
+        member: MemberId,
+        genesis: &Configuration,
+        disk: RecoveredState,
+        references: LogReferences,
+    ) -> ReplicaSummary {
+        let own = DiskWatermark {
+            promised: disk.promised,
+            chosen: disk.recorded,
+        };
+        let mut summary = ReplicaSummary {
+            keyspace: KeyspaceLabel::default(),
+            revision: 0,
+            is_leading: false,
+            lease: Duration::ZERO,
+            member,
+            applied: disk.applied,
+            trimmed: disk.trimmed,
+            chosen: disk.chosen.max(disk.trimmed),
+            configurations: disk
+                .configurations
+                .unwrap_or_else(|| Configurations::new(genesis.clone())),
+            watermarks: [(member, own)].into_iter().chain(disk.heard).collect(),
+            entries: BTreeMap::new(),
+            references,
+        };
+        for (slot, entry) in &disk.log {
+            summary.add_entry(*slot, entry);
+        }
+        summary
+    }
+
+    /// Adds the next of the entries after the applied and trimmed slots, if they were not passed to
+    /// [`ReplicaSummary::new`].
+    pub fn add_entry(&mut self, slot: Slot, entry: &JournalEntry) {
+        let value = match entry.value() {
+            Value::Commands(batch) => {
+                batch
+                    .iter()
+                    .for_each(|command| self.references.add_command(&command.payload));
+                Value::Commands(digest(batch))
+            }
+            other => other.clone(),
+        };
+        match (entry, value) {
+            // R2: a change that is rejected has no effect.
+            (_, Value::Reconfigure(change)) if slot <= self.chosen => {
+                _ = self.configurations.apply_change(slot, &change)
+            }
+            _ if slot <= self.chosen => {}
+            (JournalEntry::Voted(ballot, _), value) => {
+                _ = self.entries.insert(slot, JournalEntry::Voted(*ballot, value))
+            }
+            (JournalEntry::Learned(_), value) => _ = self.entries.insert(slot, JournalEntry::Learned(value)),
+        }
+    }
+
+    /// Returns whether its state can continue with its journal, without a snapshot (C3).
+    pub(super) fn has_state(&self) -> bool {
+        self.applied >= self.trimmed
+    }
+
+    /// A10: returns whether this disk has come as far as `peer` remembers.
+    pub(super) fn is_confirmed_by(&self, peer: &ReplicaSummary) -> bool {
+        let watermark = |at: &ReplicaSummary| {
+            let found = at.watermarks.iter().find(|(member, _)| *member == self.member);
+            found.map(|(_, watermark)| *watermark).unwrap_or_default()
+        };
+        watermark(self).covers(watermark(peer))
+    }
+}
+
+/// Returns a small batch that stands for `batch`. X1: an ID names one command, so the payloads need not be hashed.
+fn digest(batch: &Batch) -> Batch {
+    let ids = batch
+        .iter()
+        .flat_map(|Command { id, .. }| [id.origin.0, id.boot, id.sequence]);
+    // FNV-1a, which is the same in every build.
+    let hash = ids
+        .flat_map(u64::to_le_bytes)
+        .fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| {
+            (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3)
+        });
+    let payload = hash.to_le_bytes().to_vec().into();
+    Batch::pack(&batch.iter().next().map(|first| Command { payload, ..first }))
+}

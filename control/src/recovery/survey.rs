@@ -1,0 +1,272 @@
+//! Evaluates the reports of all survivors: which logs need a recovery, and what each one loses.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorum::{Configuration, NodeId, Phase};
+use storage::machine::RecoveryCommand;
+
+use super::error::RecoveryError;
+use super::plan::{Continuation, Installation, LogReplicas};
+use super::record::{KeyspaceLabel, KeyspaceVerdict, LogRecord, LostNode, RecoveryPhase, RecoveryRecord};
+use super::report::{NodeReport, ReplicaSummary};
+use crate::mutant::{ControlMutant, mutated};
+
+/// What a recovery does with one keyspace.
+#[derive(Clone, Debug, PartialEq)]
+pub struct KeyspaceOutcome {
+    /// The ID of its log.
+    pub log: u64,
+    /// The keyspace.
+    pub keyspace: KeyspaceLabel,
+    /// What it loses in this attempt.
+    pub verdict: KeyspaceVerdict,
+    /// Its configuration afterwards, if a replica survives.
+    pub configuration: Option<Configuration>,
+    /// Its leader, if that commits but could not be replaced. It must then make the change of
+    /// [`demote_lost`](super::demote_lost).
+    pub demoting_leader: Option<NodeId>,
+    pub(super) installations: Vec<(NodeId, Installation)>,
+    before: Option<Configuration>,
+}
+
+/// The reports of one round.
+pub(super) struct Survey<'r> {
+    cluster_id: u64,
+    reports: &'r BTreeMap<NodeId, NodeReport>,
+    /// The most advanced record that any survivor has.
+    pub(super) latest: Option<&'r RecoveryRecord>,
+    /// The newest configuration of `default`.
+    cluster: Configuration,
+}
+
+impl<'r> Survey<'r> {
+    /// Checks that the reports are those of all nodes but `lost`, and that they belong to one generation.
+    pub(super) fn new(
+        cluster_id: u64,
+        reports: &'r BTreeMap<NodeId, NodeReport>,
+        lost: &BTreeSet<NodeId>,
+    ) -> Result<Survey<'r>, RecoveryError> {
+        let records = reports.values().filter_map(|report| report.record.as_ref());
+        let latest = records.max_by_key(|record| (record.generation.len(), record.phase));
+        let unfinished = latest.filter(|latest| latest.phase == RecoveryPhase::Installing);
+        let default = reports.values().filter_map(|report| report.replicas.get(&cluster_id));
+        let default = LogReplicas::new(default.collect()).ok_or(RecoveryError::NoDefault)?;
+        let cluster = default.configurations.newest().clone();
+        let name = |node: NodeId| {
+            cluster.member(node).map_or(format!("node {node}"), |member| {
+                format!("node {node} ({})", member.name)
+            })
+        };
+        for (node, report) in reports {
+            let own = report.record.as_ref();
+            let is_awaited =
+                unfinished.is_some_and(|latest| latest.descends_from(own) && latest.survivors.contains(node));
+            if own.map(RecoveryRecord::id) != latest.map(RecoveryRecord::id) && !is_awaited {
+                return Err(RecoveryError::OtherGeneration(*node));
+            }
+            // Once one survivor has fenced a node, the recovery must be completed without it.
+            let may_return = |node: &&NodeId| unfinished.is_none_or(|latest| latest.survivors.contains(node));
+            if let Some(node) = report.responding.iter().find(may_return) {
+                return Err(RecoveryError::LostNodeResponds(name(*node)));
+            }
+        }
+        let mut members = cluster.members().iter().map(|member| member.node);
+        if let Some(node) = members.find(|node| !reports.contains_key(node) && !lost.contains(node)) {
+            return Err(RecoveryError::UnknownMember(name(node)));
+        }
+        Ok(Survey {
+            cluster_id,
+            reports,
+            latest,
+            cluster,
+        })
+    }
+
+    /// Returns a recovery that has finished without every survivor having learned so.
+    pub(super) fn unreleased(&self) -> Option<u64> {
+        let mut records = self.reports.values().filter_map(|report| report.record.as_ref());
+        let finished = self.latest.filter(|latest| latest.phase > RecoveryPhase::Installing)?;
+        records
+            .any(|record| record.phase == RecoveryPhase::Installing)
+            .then(|| finished.id())
+    }
+
+    /// Returns the latest record while its lost nodes have neither rejoined nor been removed.
+    pub(super) fn open_record(&self) -> Option<&'r RecoveryRecord> {
+        self.latest.filter(|latest| {
+            latest.phase == RecoveryPhase::Installing || !latest.awaited(self.cluster.members()).is_empty()
+        })
+    }
+
+    /// Returns the logs that cannot commit, and those that an unfinished attempt may have written to (R15).
+    pub(super) fn broken_logs(&self) -> BTreeSet<u64> {
+        let is_broken = |log: &u64| {
+            self.replicas(*log).is_some_and(|replicas| {
+                let can_elect = Phase::BOTH.into_iter().all(|phase| replicas.have_quorum(phase));
+                self.unfinished(*log).is_some() || !(can_elect || replicas.working_leader().is_some())
+            })
+        };
+        self.keyspaces().into_keys().filter(is_broken).collect()
+    }
+
+    /// Plans the recovery of the `broken` logs, and returns the outcomes of all keyspaces, starting with `default`.
+    pub(super) fn plan(&self, attempt: u64, broken: &BTreeSet<u64>) -> Result<Vec<KeyspaceOutcome>, RecoveryError> {
+        let mut outcomes = Vec::new();
+        for (log, keyspace) in self.keyspaces() {
+            let replicas = self.replicas(log);
+            let present = replicas
+                .as_ref()
+                .map(|replicas| replicas.configurations.newest().clone());
+            let mut outcome = KeyspaceOutcome {
+                log,
+                keyspace,
+                verdict: KeyspaceVerdict::Unaffected,
+                configuration: present.clone(),
+                demoting_leader: None,
+                installations: Vec::new(),
+                before: present,
+            };
+            match replicas {
+                None => outcome.verdict = KeyspaceVerdict::NoReplica,
+                Some(replicas) if broken.contains(&log) => self.plan_log(attempt, &replicas, &mut outcome)?,
+                Some(replicas) => {
+                    outcome.demoting_leader = replicas.working_leader().filter(|_| !replicas.have_quorum(Phase::One))
+                }
+            }
+            outcomes.push(outcome);
+        }
+        outcomes.sort_by_key(|outcome| (outcome.log != self.cluster_id, outcome.keyspace.name.clone()));
+        Ok(outcomes)
+    }
+
+    fn plan_log(
+        &self,
+        attempt: u64,
+        replicas: &LogReplicas,
+        outcome: &mut KeyspaceOutcome,
+    ) -> Result<(), RecoveryError> {
+        let (is_default, number) = (outcome.log == self.cluster_id, outcome.keyspace.number);
+        let kept = replicas
+            .merge()
+            .map_err(|_| RecoveryError::Contradiction(outcome.keyspace.name.clone()))?;
+        // R15: the entries of an unfinished attempt look chosen, and hide what it could not prove.
+        let unfinished = self
+            .unfinished(outcome.log)
+            .filter(|_| !mutated(ControlMutant::RecoveryForgetsLoss));
+        let verdict = kept.verdict.with_earlier(unfinished);
+        let referenced = self.summaries().map(|replica| match &replica.references {
+            references if is_default => references.followed,
+            references => references.epochs.get(&number).copied().unwrap_or_default(),
+        });
+        let continuation = Continuation {
+            attempt,
+            command: self.command(verdict, is_default),
+            referenced_epoch: referenced.max().unwrap_or_default(),
+            replaceable: &self.reports.keys().copied().filter(|_| !is_default).collect(),
+        };
+        match replicas.plan(&kept, &continuation) {
+            Ok((configuration, installations)) => {
+                (outcome.verdict, outcome.installations) = (verdict, installations);
+                (outcome.configuration, outcome.before) =
+                    (Some(configuration), Some(kept.configurations.newest().clone()));
+            }
+            Err(errors) if is_default => return Err(RecoveryError::InvalidMembers(errors)),
+            // Only empty or replaced replicas remain, which must not prevent the recovery of other keyspaces.
+            Err(_) => (outcome.verdict, outcome.configuration) = (KeyspaceVerdict::NoReplica, None),
+        }
+        Ok(())
+    }
+
+    fn command(&self, verdict: KeyspaceVerdict, is_default: bool) -> RecoveryCommand {
+        if verdict == KeyspaceVerdict::NoLoss {
+            return RecoveryCommand::NoLoss;
+        }
+        let adopted = self.summaries().filter(|_| is_default);
+        let mut adopted = Vec::from_iter(
+            adopted.filter_map(|replica| Some((replica.keyspace.number, replica.references.placement.clone()?))),
+        );
+        // The map keeps the last value of each key.
+        adopted.sort_by_key(|(_, (version, _))| *version);
+        RecoveryCommand::PossibleLoss {
+            placements: adopted.into_iter().collect(),
+        }
+    }
+
+    /// Returns the record of an attempt with these outcomes.
+    pub(super) fn record(&self, attempt: u64, outcomes: &[KeyspaceOutcome]) -> RecoveryRecord {
+        let logs = outcomes.iter().map(|outcome| {
+            let earlier = self.open_record().and_then(|record| record.logs.get(&outcome.log));
+            let members = outcome.before.iter().flat_map(Configuration::members);
+            let mut roles: BTreeMap<_, _> = members.map(|member| (member.node, member.role)).collect();
+            roles.extend(earlier.iter().flat_map(|earlier| earlier.roles.iter().copied()));
+            let system = outcome.before.as_ref().map(|before| before.spec().to_string());
+            let log = LogRecord {
+                keyspace: outcome.keyspace.clone(),
+                verdict: outcome.verdict.with_earlier(earlier),
+                is_sealed: !outcome.installations.is_empty(),
+                system: earlier
+                    .map(|earlier| earlier.system.clone())
+                    .or(system)
+                    .unwrap_or_default(),
+                roles: roles.into_iter().collect(),
+            };
+            (outcome.log, log)
+        });
+        let cluster = outcomes.first().and_then(|default| default.configuration.as_ref());
+        let members = cluster.unwrap_or(&self.cluster).members().iter();
+        let lost = members
+            .filter(|member| !self.reports.contains_key(&member.node))
+            .map(|member| LostNode {
+                node: member.node,
+                incarnation: member.incarnation,
+                name: member.name.clone(),
+            });
+        // A node whose rejoin is under way is a survivor, but has yet to get its role back.
+        let rejoining = self.open_record().into_iter().flat_map(|record| &record.lost);
+        let rejoining = rejoining.filter(|lost| self.reports.contains_key(&lost.node)).cloned();
+        RecoveryRecord {
+            cluster_id: self.cluster_id,
+            generation: self
+                .latest
+                .iter()
+                .flat_map(|latest| latest.generation.iter().copied())
+                .chain([attempt])
+                .collect(),
+            phase: RecoveryPhase::Installing,
+            survivors: self.reports.keys().copied().collect(),
+            lost: lost.chain(rejoining).collect(),
+            logs: logs.collect(),
+        }
+    }
+
+    /// Returns the keyspaces of the newest catalogue, and those of which a survivor has a replica.
+    fn keyspaces(&self) -> BTreeMap<u64, KeyspaceLabel> {
+        let applied = |report: &&NodeReport| report.replicas.get(&self.cluster_id).map(|default| default.applied);
+        let mut keyspaces = self
+            .reports
+            .values()
+            .max_by_key(applied)
+            .map(|newest| newest.catalogue.clone())
+            .unwrap_or_default();
+        let replicas = self.reports.values().flat_map(|report| &report.replicas);
+        keyspaces.extend(replicas.map(|(log, replica)| (*log, replica.keyspace.clone())));
+        keyspaces
+    }
+
+    fn unfinished(&self, log: u64) -> Option<&LogRecord> {
+        self.latest.filter(|latest| latest.seals(log))?.logs.get(&log)
+    }
+
+    fn replicas(&self, log: u64) -> Option<LogReplicas<'r>> {
+        LogReplicas::new(
+            self.reports
+                .values()
+                .filter_map(|report| report.replicas.get(&log))
+                .collect(),
+        )
+    }
+
+    pub(super) fn summaries(&self) -> impl Iterator<Item = &'r ReplicaSummary> {
+        self.reports.values().flat_map(|report| report.replicas.values())
+    }
+}

@@ -1,0 +1,64 @@
+//! Reads and writes a journal without its core, for a recovery from a lost quorum.
+
+use std::ops::ControlFlow;
+
+use paxos::{JournalEntry, Record, RecoveredState, Slot, Write, WriteId};
+
+use super::{Journal, OpenError, SubmitError, entry};
+
+impl Journal {
+    /// Returns everything that [`Journal::recover`] does, except the entries. It changes nothing, so a core may run.
+    ///
+    /// # Errors
+    /// Returns an [`OpenError`] if the journal cannot be read.
+    pub fn read_marks(&self, applied: Slot) -> Result<RecoveredState, OpenError> {
+        let marks = self.engine.metadata().map_err(|error| self.engine_error(&error))?;
+        Ok(RecoveredState {
+            promised: marks.promised,
+            chosen: marks.chosen.max(applied),
+            recorded: marks.chosen,
+            applied,
+            trimmed: marks.trimmed,
+            configurations: marks.configurations,
+            heard: marks.peer_watermarks,
+            ..RecoveredState::default()
+        })
+    }
+
+    /// Passes each entry after `slot` to `visit`, in order.
+    ///
+    /// # Errors
+    /// Returns an [`OpenError`] if an entry cannot be read.
+    pub fn visit_after(&self, slot: Slot, mut visit: impl FnMut(Slot, &JournalEntry)) -> Result<(), OpenError> {
+        let mut result = Ok(());
+        let scanned = self.engine.scan(slot.next(), Slot(u64::MAX), &mut |slot, bytes| {
+            match entry::decode(slot, bytes) {
+                Ok(entry) => visit(slot, &entry),
+                Err(reason) => {
+                    result = Err(self.damaged(format!("slot {slot} cannot be read: {reason}")));
+                    return ControlFlow::Break(());
+                }
+            }
+            ControlFlow::Continue(())
+        });
+        scanned.map_err(|error| self.engine_error(&error))?;
+        result
+    }
+
+    /// Trims the journal to the slot `trim`, writes `records` atomically, and waits until both are durable. No core may
+    /// use the journal meanwhile.
+    ///
+    /// # Errors
+    /// Returns a [`SubmitError`] if the journal has failed.
+    pub fn write_and_wait(&self, trim: Option<Slot>, records: Vec<Record>) -> Result<(), SubmitError> {
+        if let Some(slot) = trim {
+            self.queue.trim_immediately(slot);
+        }
+        self.wait_until_idle();
+        let (id, then) = (WriteId(1), Vec::new());
+        self.submit(vec![Write { id, records, then }])?;
+        self.wait_until_idle();
+        // A failed write has closed the queue.
+        self.submit(Vec::new())
+    }
+}

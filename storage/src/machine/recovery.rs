@@ -1,0 +1,144 @@
+//! The mark that a recovery from a lost quorum leaves in a log, and its effects if writes may be lost (R17).
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use paxos::Configurations;
+use serde::{Deserialize, Serialize};
+
+use super::apply::StateMachine;
+use super::command::Command;
+use super::keyspaces::{KeyspaceChange, Keyspaces, PlacementCommand, PlacementRule};
+use super::reader::Reader;
+use super::{configurations, tagged};
+use crate::tables::{Tables, TablesError};
+
+/// The command format, and a tag that no other command has.
+const COMMAND_PREFIX: [u8; 2] = [8, 0x7e];
+
+/// The first entry that a recovery adds to a log. Since format 8. It applies even if the store rejects writes.
+///
+/// The order of the variants is part of the encoding.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum RecoveryCommand {
+    /// The log has every acknowledged write, so nothing changes.
+    NoLoss,
+    /// Clients and other logs may have seen entries that this log lacks.
+    PossibleLoss {
+        /// For `default`: the version and rule of the placement that each keyspace has adopted, by its number.
+        placements: BTreeMap<u64, (u64, PlacementRule)>,
+    },
+}
+
+impl RecoveryCommand {
+    /// The amount by which the revisions of the store and of its users rise if writes may be lost.
+    pub const REVISION_JUMP: u32 = 1_000_000_000;
+
+    /// Returns the command as the payload of a log entry.
+    #[must_use]
+    pub fn encode(&self) -> Bytes {
+        tagged::encode(&COMMAND_PREFIX, self).into()
+    }
+
+    /// Decodes the output of [`RecoveryCommand::encode`]. Returns `None` for any other payload.
+    #[must_use]
+    pub fn decode(payload: &[u8]) -> Option<RecoveryCommand> {
+        tagged::decode(&COMMAND_PREFIX, payload)
+    }
+}
+
+/// What one log has recorded about others. A recovery that may lose entries must move those logs past these values.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct LogReferences {
+    /// S4: the epoch of `default` that a keyspace has followed.
+    pub followed: u64,
+    /// S5: the version and rule of the placement that a keyspace has adopted.
+    pub placement: Option<(u64, PlacementRule)>,
+    /// The newest epoch that the catalogue has of each keyspace, by its number.
+    pub epochs: BTreeMap<u64, u64>,
+}
+
+impl LogReferences {
+    /// Adds the references of a command that is not applied yet.
+    pub fn add_command(&mut self, payload: &Bytes) {
+        if let Some(PlacementCommand::Follow { cluster, version, rule }) = PlacementCommand::decode(payload) {
+            self.followed = self.followed.max(cluster.0);
+            if self.placement.as_ref().is_none_or(|(known, _)| *known < version) {
+                self.placement = Some((version, rule));
+            }
+        }
+        match Command::decode(payload) {
+            Ok(Command::Keyspace(KeyspaceChange::Follow { cluster })) => self.followed = self.followed.max(cluster.0),
+            Ok(Command::Keyspace(KeyspaceChange::Introduce { number, configuration })) => {
+                let epoch = Configurations::decode(configuration).map_or(0, |known| known.newest().epoch().0);
+                let newest = self.epochs.entry(number).or_default();
+                *newest = epoch.max(*newest);
+            }
+            _ => {}
+        }
+    }
+}
+
+impl<T: Tables> Reader<T> {
+    /// Returns the references to other logs, as of the applied slot or a later one.
+    #[must_use]
+    pub fn references(&self) -> LogReferences {
+        let keyspaces = self.keyspaces();
+        let rows = keyspaces.catalogue.values();
+        LogReferences {
+            followed: keyspaces.followed,
+            placement: self.placement().map(|adopted| (adopted.version, adopted.rule.clone())),
+            epochs: rows
+                .filter_map(|row| Some((row.number, row.newest()?.epoch().0)))
+                .collect(),
+        }
+    }
+
+    /// Returns the configurations as of the applied slot or a later one, or `None` if the first one was never changed.
+    ///
+    /// # Errors
+    /// Returns a [`TablesError`] if the tables cannot be read.
+    pub fn configurations(&self) -> Result<Option<Configurations>, TablesError> {
+        configurations::read_from_snapshot(&self.freeze())
+    }
+}
+
+impl<T: Tables> StateMachine<T> {
+    pub(super) fn apply_recovery(&mut self, command: RecoveryCommand) {
+        // An archive of the other side of the partition must differ from here on (H7).
+        self.digest.bytes(&command.encode());
+        let RecoveryCommand::PossibleLoss { placements } = command else {
+            return;
+        };
+        self.recover_catalogue(placements);
+        // An unfinished import takes its revisions from its source.
+        if self.copying.is_closed() {
+            return;
+        }
+        self.revision += i64::from(RecoveryCommand::REVISION_JUMP);
+        self.compacted = self.revision;
+        // B13: watches and indexes restart as they do after a rollback.
+        self.rollback.has_switched = true;
+        if self.users.was_ever_used() {
+            let auth = self.users.auth();
+            self.import_auth_status(auth.enabled, auth.revision + u64::from(RecoveryCommand::REVISION_JUMP));
+        }
+    }
+
+    fn recover_catalogue(&mut self, mut placements: BTreeMap<u64, (u64, PlacementRule)>) {
+        let mut after = Keyspaces::clone(&self.keyspace_state.keyspaces);
+        for row in after.catalogue.values_mut() {
+            // S9: an undelete may be lost. Another time of deletion restarts the grace period.
+            row.deleted = row.deleted.map(|at| at + 1);
+            if let Some((version, rule)) = placements.remove(&row.number) {
+                let placed = row.placement.get_or_insert_default();
+                if placed.version < version {
+                    (placed.version, placed.rule, placed.met) = (version, rule, false);
+                }
+            }
+        }
+        self.store_keyspaces(after, self.keyspace_state.adopted.clone());
+    }
+}

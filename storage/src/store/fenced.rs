@@ -1,0 +1,40 @@
+//! Sets aside the data of a node that a recovery has excluded. Nothing deletes that data automatically.
+
+use std::path::Path;
+use std::{fs, io};
+
+use super::volume::is_file_system_entry;
+use super::{Store, incoming_dir};
+use crate::snapshot::rocks::{remove, sync};
+
+impl Store {
+    /// The subdirectory of a data directory that has the data which recoveries have excluded. A data directory with
+    /// nothing else counts as empty.
+    pub const FENCED_DIR: &str = "fenced";
+
+    /// Moves everything in the data directory `dir`, except the files named in `keep`, to the existing directory `to`.
+    /// Repeating the call completes an interrupted one.
+    ///
+    /// # Errors
+    /// Returns the I/O error, with the name of the entry that could not be moved.
+    pub fn move_data(dir: &Path, to: &Path, keep: &[&str]) -> io::Result<()> {
+        for entry in fs::read_dir(dir)?.collect::<io::Result<Vec<_>>>()? {
+            let name = entry.file_name();
+            if name != Store::FENCED_DIR && !is_file_system_entry(&name) && !keep.iter().any(|kept| name == *kept) {
+                fs::rename(entry.path(), to.join(&name))
+                    .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", name.display())))?;
+            }
+        }
+        sync(to)?;
+        sync(dir)
+    }
+
+    /// Durably removes a peer's snapshot that was received but not installed.
+    ///
+    /// # Errors
+    /// Returns the I/O error.
+    pub fn discard_received_snapshot(dir: &Path) -> io::Result<()> {
+        remove(&incoming_dir(dir))?;
+        sync(dir)
+    }
+}
