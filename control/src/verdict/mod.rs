@@ -59,6 +59,8 @@ pub struct Verdict {
     /// The members that advertise `http://` for a port that requires TLS.
     #[serde(default)]
     pub url_mismatches: Vec<UrlMismatch>,
+    /// The next command during a recovery from a lost quorum, or an outage that may need one. The node adds it.
+    pub recovery_advice: Option<String>,
     /// All keyspaces that are not deleted, starting with `default`.
     pub keyspaces: Vec<KeyspaceVerdict>,
 }
@@ -181,6 +183,7 @@ impl Verdict {
             zone_mismatches: self.zone_mismatches.clone(),
             expiring_certificates: self.expiring_certificates.clone(),
             url_mismatches: self.url_mismatches.clone(),
+recovery_advice: self.recovery_advice.clone(),
             keyspaces: vec![keyspace.clone()],
         })
     }

@@ -14,6 +14,7 @@ pub mod leadership;
 pub mod log_level;
 pub mod maintenance;
 pub mod reconfigure;
+pub mod recovery;
 pub mod revocations;
 pub mod rollback;
 pub mod tokens;

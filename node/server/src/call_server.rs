@@ -18,6 +18,7 @@ use crate::calls::{CallRequest, CallResponse};
 use crate::cluster_logs::ClusterLogs;
 use crate::comparison::collect_reports;
 use crate::directory::AdminState;
+use crate::recovery::RecoveryService;
 use crate::self_join::JoinHandler;
 use crate::serving_check::ServingCheck;
 
@@ -32,6 +33,7 @@ pub(crate) async fn run(
     keyspaces: Arc<KeyspaceAdmin>,
     join_handler: Option<Arc<JoinHandler>>,
     serving_check: Arc<ServingCheck>,
+    recovery: Arc<RecoveryService>,
 ) {
     let permits = Arc::new(Semaphore::new(MAX_CONCURRENT_CALLS));
     let server = Arc::new(CallServer {
@@ -40,6 +42,7 @@ pub(crate) async fn run(
         keyspaces,
         join_handler,
         serving_check,
+ recovery,
     });
     while let Ok(permit) = permits.clone().acquire_owned().await
         && let Some(mut call) = calls.recv().await
@@ -68,6 +71,7 @@ struct CallServer {
     keyspaces: Arc<KeyspaceAdmin>,
     join_handler: Option<Arc<JoinHandler>>,
     serving_check: Arc<ServingCheck>,
+    recovery: Arc<RecoveryService>,
 }
 
 impl CallServer {
@@ -77,6 +81,9 @@ impl CallServer {
         let request: CallRequest = match serde_json::from_slice(request) {
             Ok(request) => request,
             Err(error) => return CallResponse::Later(format!("that node cannot decode the request: {error}")),
+        };
+        let Some(request) = request.for_generation(logs.caller.generation()) else {
+            return CallResponse::Later("a recovery has excluded one of the two nodes".to_owned());
         };
         if let Err(error) = call_access::authorize(logs, node, request.kind()).await {
             Event::new("peer.call", peer).reason(&error).record(Outcome::Denied);
@@ -125,6 +132,8 @@ impl CallServer {
             CallRequest::ArchiveRelay(request) => {
                 CallResponse::ArchiveRelay(self.serving_check.archivers.serve_relay(node, request).await)
             }
+            CallRequest::Recovery(call) => self.recovery.serve(node, call).await,
+            CallRequest::InGeneration(..) => CallResponse::Never("the request has two generations".to_owned()),
             CallRequest::Clock => CallResponse::Clock(archive::Timestamp::now().0),
             CallRequest::Token(query) => CallResponse::Token(token_check::report(&self.default, &query)),
         }

@@ -26,6 +26,7 @@ use tokio::time::timeout;
 use transport::frames::FrameScope;
 use transport::{Credentials, PeerAddress, Transport, TransportError, call_within};
 
+use crate::recovery_messages::{RecoveryCall, RecoveryReply};
 use crate::relay_messages::{RelayRequest, RelayResponse};
 
 /// The timeout for a response. It exceeds the longest time that any node spends on a request.
@@ -74,6 +75,10 @@ pub(crate) enum CallRequest {
     States(BTreeSet<u64>),
     /// Asks about a log's unarchived entries. The responder sends them only to a member of that log inside its placement.
     ArchiveRelay(RelayRequest),
+    /// A step of a recovery from a lost quorum.
+    Recovery(RecoveryCall),
+    /// R14: any other request of a node that knows a recovery, with the ID of the last one.
+    InGeneration(u64, Box<CallRequest>),
 }
 
 /// The content of [`CallRequest::Token`].
@@ -131,6 +136,17 @@ impl CallRequest {
             Self::ChangeKeyspace(_) => CallKind::Change(None),
             Self::ForwardChange(change) => CallKind::Change(change.incarnation),
             Self::MoveLeader(transfer) => CallKind::Change(transfer.incarnation),
+            // The recovery checks the caller itself, because it cannot wait for a leader.
+            Self::Recovery(_) => CallKind::OwnMembership,
+            Self::InGeneration(_, request) => request.kind(),
+        }
+    }
+
+    /// R14: returns the request if a node of this generation may serve it. A node with an empty disk has no generation.
+    pub(crate) fn for_generation(self, own: u64) -> Option<CallRequest> {
+        match self {
+            Self::InGeneration(generation, request) => (generation == own).then_some(*request),
+            request => (own == 0 || request.kind() == CallKind::OwnMembership).then_some(request),
         }
     }
 }
@@ -198,6 +214,8 @@ pub(crate) enum CallResponse {
     States(BTreeMap<u64, StateReport>),
     /// The response of a log's archiver.
     ArchiveRelay(RelayResponse),
+    /// The result of a step of a recovery.
+    Recovery(RecoveryReply),
     /// The request cannot be served now, for the given reason. A retry at the same node or at another node may succeed.
     Later(String),
     /// The request is rejected, for this reason. An administrator must act.
@@ -262,6 +280,11 @@ impl CallClient {
         }
     }
 
+    /// Returns the ID of the last recovery that this node knows, or 0.
+    pub(crate) fn generation(&self) -> u64 {
+        self.transport.generation()
+    }
+
     /// Returns the links between all members, as far as this node knows them.
     pub(crate) fn links(&self) -> Vec<transport::Link> {
         self.transport.links()
@@ -296,7 +319,12 @@ impl CallClient {
     pub(crate) async fn call(&self, peer: &PeerAddress, question: &CallRequest) -> Result<CallResponse, CallError> {
         let scope = match question {
             CallRequest::ArchiveRelay(request) => request.scope(),
+            CallRequest::Recovery(RecoveryCall::Values { log, .. }) => FrameScope::Log(*log),
             _ => FrameScope::Cluster,
+        };
+        let question = match (self.generation(), question) {
+            (0, _) | (_, CallRequest::Recovery(_)) => question,
+            (generation, _) => &CallRequest::InGeneration(generation, Box::new(question.clone())),
         };
         let (credentials, question) = (self.credentials()?, serde_json::to_vec(question)?);
         let answer = timeout(

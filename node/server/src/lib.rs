@@ -28,6 +28,9 @@ mod maintenance;
 mod number_file;
 mod options;
 mod peer_port;
+mod recovery;
+mod recovery_messages;
+mod recovery_state;
 mod relay_messages;
 mod revoked_nodes;
 mod self_join;
@@ -65,6 +68,8 @@ use crate::group::{
 };
 use crate::keyspaces::{KeyspaceRoster, KeyspaceSupervisor, ServingParts};
 use crate::maintenance::MaintenanceManager;
+use crate::recovery::monitor::GenerationMonitor;
+use crate::recovery_state::RecoveryState;
 use crate::serving_check::{JoinGate, ServingCheck};
 use listeners::ServiceBuilder;
 
@@ -98,7 +103,8 @@ pub struct StartOptions {
 /// [`FatalError`] if it cannot start, or if its disk fails.
 pub fn run(mut settings: Settings, start: StartOptions) -> Result<(), FatalError> {
     let stop_signal = stop::listen(start.exit_with_stdin).map_err(during("cannot listen for signals"))?;
-    let bootstrap = self_join::joiner::join_if_empty(&mut settings, start.bootstrap)?;
+    let was_fenced = recovery::fenced::wait_if_fenced(&mut settings)?;
+    let bootstrap = !was_fenced && self_join::joiner::join_if_empty(&mut settings, start.bootstrap)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(worker_threads())
         .enable_all()
@@ -145,6 +151,8 @@ async fn serve(settings: Arc<Settings>, start: StartOptions, stop_signal: stop::
         options.wire_versions = start.wire_versions.unwrap_or(options.wire_versions);
     })
     .await?;
+    let recovery = RecoveryState::load(&settings.data_dir, transport.clone()).map_err(during("cannot read the record of the last recovery"))?;
+    let mismatches = transport.watch_generation_mismatches();
     let (stop, stopping) = watch::channel(false);
     let (drain, signs) = DrainHandle::new();
     let on_leave = watch::Sender::default();
@@ -160,6 +168,7 @@ async fn serve(settings: Arc<Settings>, start: StartOptions, stop_signal: stop::
         pools: BackgroundPools::start()?,
         hashes: HashResources::default(),
         archivers: ArchiverRuntime::start(&settings, CallClient::new(&settings, transport.clone()))?,
+        recovery: recovery.clone(),
         draining: signs.begun.clone(),
         in_maintenance: on_leave.subscribe(),
         goal_changes: Arc::new(Semaphore::new(MAX_CONCURRENT_GOAL_CHANGES)),
@@ -207,6 +216,8 @@ async fn serve(settings: Arc<Settings>, start: StartOptions, stop_signal: stop::
         zone_reports: zone_reports::ZoneReports::default(),
         tls_reports: tls_reports::TlsReports::default(),
     };
+    let generation_monitor = GenerationMonitor { settings: settings.clone(), me, state: recovery.clone(), logs: logs.clone(), mismatches };
+    let fenced = tokio::spawn(generation_monitor.clone().run());
     let expiry_monitor = ExpiryMonitor {
         peer: peer_files,
         ports: [ports.client_tls.clone(), ports.http_tls.clone()],
@@ -234,6 +245,8 @@ async fn serve(settings: Arc<Settings>, start: StartOptions, stop_signal: stop::
     tokio::spawn(absence.clone().run());
     let edges = ServiceBuilder {
         memory: api_memory,
+budget: node.memory.clone(),
+recovery,
         hashes: node.hashes.clone(),
         serving_check: ServingCheck::new(&settings, ports.keyspace_cas.clone(), &node, &logs),
         drain: drain.clone(),
@@ -246,6 +259,7 @@ async fn serve(settings: Arc<Settings>, start: StartOptions, stop_signal: stop::
     let (halt, halting) = watch::channel(false);
     let others = tokio::spawn(keyspace_supervisor(&settings, me, roster, node, &group, edges.clone()).run(halting));
     let requests = group.handles.requests.clone();
+    generation_monitor.wait_for_other_regions(&transport).await;
     let edges = edges.serve(&settings, group.handles.clone(), registry, ports, signs, &stopping);
     info!(
         node = %me.node,
@@ -272,6 +286,7 @@ async fn serve(settings: Arc<Settings>, start: StartOptions, stop_signal: stop::
     let ended = tokio::select! {
         _ = left => Ok(()),
         ended = group.wait() => ended,
+        Ok(failure) = fenced => Err(failure),
     };
     stop.send_replace(true);
     drain.shut();

@@ -27,6 +27,8 @@ use crate::group::GroupHandles;
 use crate::http::{self, KeyspaceRouteSources};
 use crate::keyspaces::HostResolver;
 use crate::maintenance::MaintenanceManager;
+use crate::recovery::RecoveryService;
+use crate::recovery_state::RecoveryState;
 use crate::serving_check::{ServingCheck, client_ca};
 use crate::{call_server, self_join};
 
@@ -98,6 +100,8 @@ pub(super) struct ServiceBuilder {
     pub(super) drain: DrainHandle,
     pub(super) transport: Transport,
     pub(super) memory: ApiMemory,
+    pub(super) budget: MemoryBudget,
+    pub(super) recovery: Arc<RecoveryState>,
     pub(super) hashes: HashResources,
     pub(super) renewals: RenewalMetrics,
     pub(super) logs: ClusterLogs,
@@ -110,7 +114,7 @@ impl ServiceBuilder {
     /// Starts serving the client port and the admin port. The returned future resolves when both have stopped.
     pub(super) fn serve(
         self,
-        settings: &Settings,
+        settings: &Arc<Settings>,
         handles: GroupHandles,
         registry: Registry,
         ports: BoundPorts,
@@ -157,6 +161,7 @@ impl ServiceBuilder {
             self.logs.caller.clone(),
             self.hashes.clone(),
         ));
+        let recovery = Arc::new(RecoveryService { settings: settings.clone(), state: self.recovery, logs: self.logs.clone(), default: pages.clone(), memory: self.budget, command: tokio::sync::Mutex::default() });
         tokio::spawn(call_server::run(
             calls,
             pages.clone(),
@@ -164,6 +169,7 @@ impl ServiceBuilder {
             keyspaces,
             sponsor,
             self.serving_check.clone(),
+recovery.clone(),
         ));
         let clients = Port {
             listener: ports.clients,
@@ -210,6 +216,7 @@ impl ServiceBuilder {
         let maintenance = http::maintenance::router(self.maintenance)
             .merge(http::leadership::router(self.logs.clone()))
             .merge(http::listeners::router(settings))
+            .merge(http::recovery::router(recovery))
             .merge(http::revocations::router(revocations));
         let pages = tokio::spawn(http::serve(pages, catalogue, maintenance, operators, stopping.clone()));
         async move {

@@ -1,5 +1,8 @@
 //! Binds the peer port.
 
+use std::time::Duration;
+
+use tokio::time::timeout;
 use base::failure::{FatalError, during};
 use prometheus::Registry;
 use settings::Settings;
@@ -7,6 +10,9 @@ use transport::{Credentials, Identity, Transport, TransportSettings};
 
 use crate::group::FrameRouter;
 use crate::group::options::random_u64;
+
+/// How long to wait for the transport to notify peers that the port is closing.
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Binds the transport. `adjust` can override the options that are derived from the settings.
 pub(crate) async fn bind(
@@ -20,6 +26,28 @@ pub(crate) async fn bind(
     Transport::bind(options, inbound, registry)
         .await
         .map_err(during("cannot start the peer transport"))
+}
+
+/// Binds the peer port for the duration of `make_calls`.
+pub(crate) fn with_transport<T>(
+    settings: &Settings,
+    make_calls: impl AsyncFnOnce(&Transport) -> Result<T, FatalError>,
+) -> Result<T, FatalError> {
+    // Use a separate runtime: shutting it down releases the peer port at once, even while calls to unresponsive peers
+    // are still closing.
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(during("cannot start the runtime"))?;
+    let result = runtime.block_on(async {
+        let transport = bind(settings, FrameRouter::new(0), &Registry::new(), |options| {
+            options.calls_only = true
+        })
+        .await?;
+        let result = make_calls(&transport).await;
+        let _ = timeout(CLOSE_TIMEOUT, transport.shutdown()).await;
+        result
+    });
+    runtime.shutdown_background();
+    result
 }
 
 /// Loads the certificates, and derives the transport's options from the settings.

@@ -13,6 +13,7 @@ mod keyspace;
 mod memory;
 mod migration;
 mod reads;
+mod recovery;
 mod rejection;
 mod report;
 mod summary;
@@ -36,6 +37,7 @@ pub use keyspace::{KeyspaceStatus, PlacementStatus};
 pub use memory::MemoryStatus;
 pub use migration::MigrationStatus;
 pub use reads::{NoReadLeaseReason, ReadsStatus};
+pub use recovery::RecoveryStatus;
 pub use rejection::RejectionStatus;
 pub use summary::{LatencyQuantiles, RequestSummary};
 pub use system_chooser::{MemberFitError, SystemChooser};
@@ -135,6 +137,9 @@ pub struct NodeStatus {
     /// At the leader: why the log has not reached its members or its goal, unless it is making progress.
     #[serde(default)]
     pub blocker: Option<Blocker>,
+    /// In `default`: the recovery whose lost nodes have neither rejoined nor been removed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recovery: Option<RecoveryStatus>,
     /// The configurations that are not retired, oldest first: one, or two during a change.
     #[serde(default)]
     pub configurations: Vec<ConfigurationStatus>,

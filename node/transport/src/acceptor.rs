@@ -300,10 +300,10 @@ impl From<WireError> for StreamEnd {
 impl StreamReader {
     async fn run(self, mut stream: RecvStream, parities: ParityReceivers, inbound: impl FrameSink) {
         let end = match self.read_hello(&mut stream, &parities).await {
-            Ok((class, parity)) => {
+            Ok((cluster_id, class, parity)) => {
                 let stream =
                     RecoveringStream::new(stream, parity, HELLO_LEN as u64, self.shared.settings.stream_window);
-                self.read_frames(stream, class, &inbound).await
+                self.read_frames(stream, cluster_id, class, &inbound).await
             }
             Err(end) => end,
         };
@@ -336,7 +336,7 @@ impl StreamReader {
         &self,
         stream: &mut RecvStream,
         parities: &ParityReceivers,
-    ) -> Result<(TrafficClass, mpsc::Receiver<Bytes>), StreamEnd> {
+    ) -> Result<(u64, TrafficClass, mpsc::Receiver<Bytes>), StreamEnd> {
         let mut bytes = [0; HELLO_LEN];
         match stream.read_exact(&mut bytes).await {
             Ok(()) => {}
@@ -363,12 +363,13 @@ impl StreamReader {
         if let Some(link) = self.shared.link(self.peer) {
             link.peer_is_alive(hello.incarnation, self.is_direct);
         }
-        Ok((class, parity))
+        Ok((hello.cluster_id, class, parity))
     }
 
     async fn read_frames(
         &self,
         mut stream: RecoveringStream,
+cluster_id: u64,
         class: TrafficClass,
         inbound: &impl FrameSink,
     ) -> StreamEnd {
@@ -394,6 +395,9 @@ impl StreamReader {
                         StreamEnd::Closed
                     };
                 }
+            }
+            if let Err(rejection) = self.shared.check_stream(self.peer, cluster_id) {
+                return StreamEnd::Rejected(rejection);
             }
             let mut frames = Vec::new();
             let error = loop {

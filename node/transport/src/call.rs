@@ -27,8 +27,9 @@ use super::{Credentials, NodeCertificate, PeerAddress, Transport, TransportError
 /// The ALPN protocol of calls.
 pub(super) const ALPN: &[u8] = b"synod-call";
 
-/// The maximum size of a request or a response.
-const MAX_MESSAGE_BYTES: usize = 1 << 20;
+/// The maximum size of a request or a response: enough for the largest log entry as text. Before wire version 13, the
+/// limit is 1 MiB.
+const MAX_MESSAGE_BYTES: usize = super::frames::MAX_FRAME / 2 * 3;
 /// The maximum number of incoming calls that are queued.
 const MAX_QUEUED_CALLS: usize = 16;
 /// The timeout for each step of a call: name resolution together with the handshake, receiving the request, and waiting

@@ -22,6 +22,7 @@ use super::{
     TransportSettings, acceptor,
     detour::{Detours, forwarding, socket::DetourAddress},
     frames::Frame,
+    generation::Generation,
     link::PeerLink,
     metrics::TransportMetrics,
     port_probe::{PortWatch, PortWatchers},
@@ -48,6 +49,7 @@ pub(super) struct SharedState {
     /// The configuration for dialling, and the certificate in it; replaced when the certificate is renewed.
     client: RwLock<(quic::ClientConfigs, NodeCertificate)>,
     pub(super) certificates: CertificateChecker,
+    pub(super) generation: Generation,
     pub(super) local_address: SocketAddr,
     pub(super) metrics: TransportMetrics,
     pub(super) log_limiter: LogRateLimiter,
@@ -105,6 +107,7 @@ impl Transport {
             endpoint: Mutex::new(Some(endpoint.clone())),
             client: RwLock::new(client),
             certificates: CertificateChecker::default(),
+generation: Generation::default(),
             local_address,
             metrics,
             log_limiter: LogRateLimiter::default(),
@@ -408,22 +411,10 @@ impl SharedState {
     pub(super) fn hello(&self, kind: StreamKind) -> StreamHello {
         StreamHello {
             kind,
-            cluster_id: self.settings.cluster_id,
+            cluster_id: self.hello_id(),
             from: self.settings.identity.node,
             incarnation: self.settings.incarnation,
             versions: self.settings.wire_versions,
         }
-    }
-
-    /// Rejects a cluster id that differs from this node's.
-    pub(super) fn check_cluster(&self, cluster_id: u64) -> Result<(), PeerRejection> {
-        let own = self.settings.cluster_id;
-        if cluster_id == own {
-            return Ok(());
-        }
-        Err(PeerRejection::WrongCluster(format!(
-            "its cluster id is {cluster_id:016x}, but this node's is {own:016x}. All nodes of a restored cluster must \
-             be restored from the same file with the same flags"
-        )))
     }
 }

@@ -61,6 +61,7 @@ mod error;
 pub mod frames;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzz;
+mod generation;
 mod handle;
 pub mod identity;
 mod link;

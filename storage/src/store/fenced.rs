@@ -1,4 +1,4 @@
-//! Sets aside the data of a node that a recovery has excluded. Nothing deletes that data automatically.
+//! The changes that a recovery makes to a data directory. Nothing deletes the data that it sets aside.
 
 use std::path::Path;
 use std::{fs, io};
@@ -26,6 +26,16 @@ impl Store {
             }
         }
         sync(to)?;
+        sync(dir)
+    }
+
+    /// Marks a directory without a store as [partly created](super::DirectoryStatus::HalfMade), so that one can be created
+    /// there beside the node's other files.
+    ///
+    /// # Errors
+    /// Returns the I/O error.
+    pub fn begin_creation(dir: &Path) -> io::Result<()> {
+        fs::create_dir_all(dir.join(super::create::CREATION_DIR))?;
         sync(dir)
     }
 

@@ -9,6 +9,7 @@ use admin_api::keyspaces::{self, KeyspaceRequest};
 use admin_api::leadership::{self, LeaderMoved, MoveLeaderRequest};
 use admin_api::maintenance::{self, PermitRequest};
 use admin_api::reconfigure::{self, ChangeRequest, ChangeResponse};
+use admin_api::recovery::{self, RecoverRequest, RecoverResponse, RejoinRequest, RejoinResponse};
 use admin_api::revocations::{self, RevocationRequest, RevokedNode};
 use admin_api::rollback::{self, RollbackRequest, RollbackStatus};
 use admin_api::tokens::{self, CreatedToken, TokenList, TokenRequest};
@@ -30,6 +31,10 @@ const RECONFIGURE_TIMEOUT: Duration = Duration::from_secs(20);
 const MOVE_LEADER_PROCESSING_TIME: Duration = Duration::from_secs(6);
 const TOKEN_PROCESSING_TIME: Duration = Duration::from_secs(15);
 const REVOCATION_PROCESSING_TIME: Duration = Duration::from_secs(40);
+
+/// The time for all rounds of a recovery, and for one step of a rejoin.
+const RECOVERY_PROCESSING_TIME: Duration = Duration::from_secs(360);
+const REJOIN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Reads a keyspace's status. `T` is [`status::NodeStatus`], or has some of its fields.
 pub fn read_status<T>() -> Call<T> {
@@ -112,6 +117,21 @@ pub fn revoke_token(name: &str) -> Call<IgnoredAny> {
 
 fn token_call<T>(method: &'static str, path: &str, retry: RetryPolicy) -> Call<T> {
     Call::new(method, path, retry, "named tokens").with_processing_time(TOKEN_PROCESSING_TIME)
+}
+
+/// Recovers the cluster without some nodes, or reports what that would do. Only the administrator repeats an attempt
+/// whose outcome is unknown, because a second one would interrupt it.
+pub fn recover(request: &RecoverRequest) -> Call<RecoverResponse> {
+    Call::new("POST", recovery::PATH, AtMostOnce, "online recovery")
+        .with_body(request)
+        .with_processing_time(RECOVERY_PROCESSING_TIME)
+}
+
+/// Takes the next steps of a rejoin after a recovery.
+pub fn rejoin(request: &RejoinRequest) -> Call<RejoinResponse> {
+    Call::new("POST", recovery::REJOIN_PATH, RetryPolicy::For(REJOIN_TIMEOUT), "online recovery")
+        .with_body(request)
+        .with_processing_time(REJOIN_TIMEOUT)
 }
 
 /// Lists the nodes with revoked certificates.

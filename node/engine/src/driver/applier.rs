@@ -23,6 +23,7 @@ const MAX_ENTRIES: usize = 64;
 
 /// The driver's handle to the applier.
 pub struct Applier {
+    last_queued: paxos::Slot,
     entries: Sender<Entry>,
     thread: JoinHandle<()>,
 }
@@ -88,14 +89,21 @@ impl Applier {
         };
         let span = Span::current();
         Applier {
+            last_queued: paxos::Slot::ZERO,
             entries: sender,
             thread: thread.run(move || span.in_scope(|| work.run())),
         }
     }
 
     /// Queues the next chosen entry. Fails with [`DriverError::ApplierStopped`] if the thread has exited.
-    pub(super) fn apply(&self, entry: Entry) -> Result<(), DriverError> {
+    pub(super) fn apply(&mut self, entry: Entry) -> Result<(), DriverError> {
+self.last_queued = entry.slot;
         self.entries.send(entry).map_err(|_| DriverError::ApplierStopped)
+    }
+
+    /// Returns the slot of the last entry that was queued.
+    pub(super) fn last_queued(&self) -> paxos::Slot {
+        self.last_queued
     }
 
     /// Applies all queued entries and joins the thread.
@@ -186,7 +194,7 @@ mod tests {
         let metrics = LeaseMetrics::new(&Registry::new());
         let (core, mut applied) = mpsc::channel(1024);
         let (failed, stopped) = std::sync::mpsc::sync_channel(1);
-        let applier = Applier::start(
+        let mut applier = Applier::start(
             ReservedThread::start("applier").expect("a thread"),
             (
                 StateMachine::open(MemoryTables::new(), 1 << 10).expect("memory does not fail"),

@@ -151,6 +151,8 @@ pub enum ExitReason {
     Install(Slot),
     /// The state has diverged, and must be set aside (C15).
     Repair,
+    /// A recovery has sealed the log (R13).
+    Sealed,
 }
 
 /// A failure that the node cannot survive, because it can no longer make durable promises (A5).
@@ -216,12 +218,18 @@ impl Driver {
         if let Some(slot) = self.drain_outputs()? {
             return Ok(ExitReason::Install(slot));
         }
+        let (mut recovery, log) = (self.publisher.recovery.clone(), self.publisher.settings.cluster_id().0);
+        let mut sealed = std::pin::pin!(async { recovery.wait_for(|recovery| recovery.is_sealed(log)).await.map(drop) });
         loop {
             let next_wakeup = self.next_wakeup();
             let mut closed_port = None;
             tokio::select! {
                 biased;
                 _ = stop.wait_for(|stop| *stop) => return Ok(ExitReason::Stopped),
+                sealed = &mut sealed => {
+                    self.finish_applying().await;
+                    return Ok(sealed.map_or(ExitReason::Stopped, |()| ExitReason::Sealed));
+                }
                 count = self.internal_inputs.recv_many(&mut internal_inputs, MAX_STEPS) => {
                     if count == 0 {
                         return Ok(ExitReason::Stopped);
@@ -310,6 +318,19 @@ impl Driver {
                 self.publish();
             }
         }
+    }
+
+    /// Waits until the queued entries are applied, and publishes the status. A sealed node still authorizes requests from
+    /// its state, which must be complete for that. The core's outputs are dropped, as in a crash.
+    async fn finish_applying(&mut self) {
+        while self.replica.status().applied < self.applier.last_queued()
+            && let Some(input) = self.internal_inputs.recv().await
+        {
+            if matches!(input, Input::Applied(_)) {
+                self.replica.step(self.clock.now(), input);
+            }
+        }
+        self.publish();
     }
 
     /// Returns when the driver must wake up even if no input arrives.

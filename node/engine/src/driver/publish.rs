@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use base::clock::Clock;
 use control::controller::Blocker;
+use control::recovery::Participant;
 use control::node_access::PeerResponses;
 use paxos::{DiskSpace, MemberId, MemberProgress, Replica, ReplicaRole};
 use quorum::{Configuration, Member, NodeId, Phase, QuorumSystem as _};
@@ -64,6 +65,8 @@ pub struct StatusPublisher {
     pub backup: Arc<BackupProgress>,
     /// What the log's controller is waiting for.
     pub blocker: watch::Receiver<Option<Blocker>>,
+    /// The node's part in recoveries from a lost quorum.
+    pub recovery: watch::Receiver<Participant>,
     /// The disk usage.
     pub space: watch::Receiver<DiskStatus>,
     /// The level of free disk space that the core last received.
@@ -180,6 +183,7 @@ impl StatusPublisher {
             alarms: alarm_names(&self.reader.alarms()),
             ..self.fixed.clone()
         };
+        published.set_recovery(self.recovery.borrow().record());
         published.revoked = is_revoked(&published, transport);
         if published.revoked && !previous.revoked {
             tracing::warn!("peers reject this node's certificate as revoked, so it serves no clients");

@@ -142,7 +142,9 @@ impl AdminState {
             let mut tolerances = observer.tolerances.lock().unwrap_or_else(PoisonError::into_inner);
             judge(&observation, &mut tolerances)
         });
-        judged.await.map_err(|_| NoVerdictError)
+        let mut verdict = judged.await.map_err(|_| NoVerdictError)?;
+        verdict.recovery_advice = self.requests.status().recovery_advice(&verdict);
+        Ok(verdict)
     }
 }
 

@@ -98,7 +98,7 @@ pub(crate) fn directory_status(dir: &Path) -> Result<DirectoryStatus, FatalError
 }
 
 /// Rejects a data directory that this process cannot access.
-fn check_access(dir: &Path) -> Result<(), FatalError> {
+pub(crate) fn check_access(dir: &Path) -> Result<(), FatalError> {
     for place in [dir.to_owned(), dir.join("journal"), dir.join("state")] {
         match access(&place, Access::READ_OK | Access::WRITE_OK | Access::EXEC_OK) {
             _ if place == dir && dir.is_file() => {}

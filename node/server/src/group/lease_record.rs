@@ -30,12 +30,7 @@ impl LeaseRecord {
     /// disk. A failed read is, because the node would not know how long to wait (C12).
     pub(super) fn open(dir: &Path, mut lease: Option<LeaseOptions>) -> Result<LeaseRecord, FatalError> {
         let configured = lease.map_or(Duration::ZERO, |lease| lease.duration);
-        let rows = number_file::load(dir, FILE).map_err(|error| {
-FatalError(format!("cannot read {}: {error}. If the file is damaged, keep this node stopped for the longest reads.lease that it has used, then delete the file", dir.join(FILE).display()))
-})?;
-        let recorded = rows
-            .first()
-            .map_or(Duration::ZERO, |&[nanos]| Duration::from_nanos(nanos));
+        let recorded = recorded_lease(dir)?;
         if recorded > configured {
             warn!(wait = ?recorded, file = FILE, "reads.lease was shortened, not voting in elections until earlier leases have expired");
         } else if recorded < configured
@@ -61,6 +56,18 @@ FatalError(format!("cannot read {}: {error}. If the file is damaged, keep this n
             }
         }
     }
+}
+
+/// Returns the longest lease that the log in `dir` may have granted under `reads.lease`.
+pub(crate) fn recorded_lease(dir: &Path) -> Result<Duration, FatalError> {
+    let rows = number_file::load(dir, FILE).map_err(|error| {
+        FatalError(format!(
+            "cannot read {}: {error}. If the file is damaged, keep this node stopped for the longest reads.lease that it \
+             has used, then delete the file",
+            dir.join(FILE).display()
+        ))
+    })?;
+    Ok(rows.first().map_or(Duration::ZERO, |&[nanos]| Duration::from_nanos(nanos)))
 }
 
 fn save(dir: &Path, duration: Duration) -> io::Result<()> {

@@ -20,10 +20,12 @@ use storage::{Store, StoreSettings};
 use tokio::sync::{mpsc, watch};
 use tokio::task::block_in_place;
 use tracing::{info, warn};
+use transport::InboundFrames;
 
 use super::run::GroupRun;
 use super::threads::RunThreads;
-use super::{GroupHandles, NodeParts, options};
+use super::{GroupHandles, NodeParts, options, seal};
+use crate::recovery_state::SealableLog;
 
 /// An open log: everything that its successive [`GroupRun`]s share.
 pub(super) struct OpenLog {
@@ -33,6 +35,8 @@ pub(super) struct OpenLog {
     pub(super) node: NodeParts,
     pub(super) handles: GroupHandles,
     pub(super) journal: Arc<Journal>,
+    /// Keeps the log available to recoveries.
+    pub(super) sealable: Arc<SealableLog>,
     /// The channel from the journal to the current core.
     pub(super) core: CoreSender,
     /// Handles errors of the journal.
@@ -78,10 +82,7 @@ impl OpenLog {
     /// before it returns. After an error the node must stop.
     pub(super) async fn serve(self, mut run: GroupRun) -> Result<(), FatalError> {
         loop {
-            let exit = run.wait_for_driver().await.and_then(|DriverExit { reason, frames }| {
-                Ok((reason.map_err(|error| FatalError(error.to_string()))?, frames))
-            });
-            let (reason, frames) = match exit {
+            let (reason, frames) = match self.wait_for_exit(&mut run).await {
                 Ok(exit) => exit,
                 Err(error) => {
                     run.abort(|| self.handles.current_state.close());
@@ -92,6 +93,7 @@ impl OpenLog {
                 ExitReason::Stopped => return run.shut_down(|| self.handles.current_state.close()).await.map(drop),
                 ExitReason::Install(slot) => info!(%slot, "installing snapshot"),
                 ExitReason::Repair => warn!("moving the diverged state to state.diverged, and rebuilding it"),
+ExitReason::Sealed => {}
             }
             let begun = Instant::now();
             run.mark_state_unavailable();
@@ -112,10 +114,23 @@ impl OpenLog {
             };
             let (machine, recovered) = block_in_place(|| self.reopen())?;
             run = GroupRun::start(&self, threads, machine, recovered, frames, watches)?;
-            if reason != ExitReason::Repair {
+            if matches!(reason, ExitReason::Install(_)) {
                 info!(took = ?begun.elapsed(), "resumed from installed snapshot");
             }
         }
+    }
+
+    /// Resolves when the driver has exited, and no recovery holds the log any more.
+    async fn wait_for_exit(&self, run: &mut GroupRun) -> Result<(ExitReason, mpsc::Receiver<InboundFrames>), FatalError> {
+        let DriverExit { reason, mut frames } = run.wait_for_driver().await?;
+        let mut reason = reason.map_err(|error| FatalError(error.to_string()))?;
+        if reason == ExitReason::Sealed {
+            seal::wait_for_release(self, run, &mut frames).await?;
+            if *self.halt.borrow() {
+                reason = ExitReason::Stopped;
+            }
+        }
+        Ok((reason, frames))
     }
 
     /// Reopens the state, which must be closed.

@@ -14,6 +14,7 @@ use transport::Transport;
 
 use super::archiver::ArchiverRuntime;
 use super::{BackgroundPools, DefaultLog, FrameRouter};
+use crate::recovery_state::RecoveryState;
 
 /// The parts that exist once per node and are shared by all its logs. Cheap to clone.
 #[derive(Clone)]
@@ -38,6 +39,8 @@ pub struct NodeParts {
     pub hashes: HashResources,
     /// Runs the continuous backup of each log.
     pub archivers: Arc<ArchiverRuntime>,
+    /// Seals logs during a recovery from a lost quorum.
+    pub(crate) recovery: Arc<RecoveryState>,
     /// Whether the node is being drained.
     pub draining: watch::Receiver<bool>,
     /// The nodes in maintenance.

@@ -8,6 +8,7 @@ use api::watch::{WatchDispatcher, WatchIntervals};
 use base::failure::{FatalError, during};
 use base::reserved_thread::ReservedThread;
 use base::task_pool::TaskHandle;
+use control::recovery::RecoveryRecord;
 use control::vote_check::VoteChecks;
 use engine::driver::{
     Applier, ApplierError, Driver, DriverExit, LogPeers, LossCounts, MessageSender, ReserveUsage, StatusPublisher,
@@ -19,7 +20,7 @@ use engine::slow_requests::StepTimer;
 use engine::snapshots::{SnapshotContext, SnapshotManager, SnapshotProgress};
 use paxos::{DiskSpace, Input, RecoveredState, Replica};
 use quorum::NodeId;
-use status::NodeStatus;
+use status::{NodeStatus, Role};
 use storage::Store;
 use storage::journal::AppliedMark;
 use storage::machine::watch::{OpenWatches, WatchHub, WatchLimits};
@@ -185,6 +186,7 @@ impl GroupRun {
                 scrub: log.scrub.clone(),
                 backup: handles.backup.clone(),
                 blocker,
+recovery: node.recovery.subscribe(),
                 space: log.space.clone(),
                 core_space: DiskSpace::Ample,
                 state: handles.current_state.clone(),
@@ -230,6 +232,16 @@ impl GroupRun {
             let status = Arc::make_mut(status);
             status.recovered = false;
             status.published = None;
+        });
+    }
+
+    /// Shows in the status that the log has no leader while a recovery holds it.
+    pub(super) fn mark_sealed(&mut self, record: Option<&RecoveryRecord>) {
+        self.status.send_modify(|status| {
+            let status = Arc::make_mut(status);
+            (status.role, status.leader, status.healthy) = (Role::Starting, None, false);
+            status.published = None;
+            status.set_recovery(record);
         });
     }
 

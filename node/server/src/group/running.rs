@@ -26,6 +26,7 @@ use super::log::{LogMetrics, OpenLog};
 use super::run::GroupRun;
 use super::threads::RunThreads;
 use super::{FrameRouter, GroupHandles, NodeParts, disk, space};
+use crate::recovery_state::SealableLog;
 
 /// How long a stopping group may take to flush its state. Whatever is not flushed is replayed at the next start.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -96,6 +97,7 @@ impl Group {
             node: node.clone(),
             handles: handles.clone(),
             journal: journal.clone(),
+            sealable: Arc::new(SealableLog { journal: journal.clone(), state: handles.current_state.clone(), requests: handles.requests.clone(), is_stopped: false.into() }),
             core,
             journal_guard: journal_guard.clone(),
             scrub: scrubbed.clone(),
@@ -106,6 +108,7 @@ impl Group {
             failed,
         };
         let id = settings.cluster_id();
+        node.recovery.register(id.0, &log.sealable);
         let frames = node.frame_router.connect(id);
         let run = GroupRun::start(
             &log,

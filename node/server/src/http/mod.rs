@@ -41,6 +41,7 @@ pub(crate) mod listeners;
 mod log_level;
 pub(crate) mod maintenance;
 mod reconfigure;
+pub(crate) mod recovery;
 #[cfg(test)]
 mod reference_tests;
 pub(crate) mod revocations;

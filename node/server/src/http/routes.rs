@@ -6,7 +6,7 @@ use storage::machine::AdminRole::{self, Admin, Backup, Maintainer, Viewer};
 
 use self::Kind::{Cluster, ClusterOrDryRun, Download, Keyspace, KeyspaceOrDryRun, Query};
 use super::audit::AuditEntry;
-use super::{keyspaces, reconfigure};
+use super::{keyspaces, reconfigure, recovery};
 
 /// One method of some paths.
 pub struct Route {
@@ -80,6 +80,8 @@ pub const ROUTES: &[Route] = &[
     route(Admin, "POST", &["/v1/migration/page", "/v1/copy/page"], "import.compare", Query),
     route(Admin, "POST", &["/v1/migration/rollback", "/v1/copy/back"], "migration.rollback", Keyspace),
     route(Admin, "POST", &["/v1/rollback"], "rollback.step", Keyspace),
+    route(Admin, "POST", &["/v1/recovery"], "recovery.start", ClusterOrDryRun(recovery::inspect)),
+    route(Admin, "POST", &["/v1/recovery/rejoin"], "recovery.rejoin", Cluster),
     route(Admin, "POST", &["/v1/revocations"], "member.revoke", Cluster),
     route(Admin, "GET", &["/v1/tokens"], "token.list", Query),
     route(Admin, "POST", &["/v1/tokens"], "token.create", Cluster),

@@ -7,21 +7,20 @@ use std::{fs, io};
 
 use base::failure::{FatalError, during};
 use engine::guard::rejoin_instructions;
-use prometheus::Registry;
 use quorum::{Configuration, Member, NodeId};
 use rustix::fs::{Access, access};
 use settings::Settings;
 use storage::{DirectoryStatus, Store};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 use tracing::{info, warn};
 use transport::Transport;
 
 use super::{bootstrap, promotion, used_document};
 use crate::calls::{CallClient, CallRequest, CallResponse, JoinGrant};
-use crate::group::FrameRouter;
 use crate::group::disk::directory_status;
 use crate::group::options::identity;
-use crate::{options, peer_port};
+use crate::options;
+use crate::peer_port::with_transport;
 
 /// How long the node tries to join before it exits. Its supervisor then shows the error, and restarts it with the
 /// current settings.
@@ -29,9 +28,6 @@ const ADMISSION_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Pause between two rounds of calls.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-
-/// How long to wait for the transport to notify peers that the port is closing.
-const CLOSE_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The reason why the cluster does not admit this node.
 #[derive(Debug, thiserror::Error)]
@@ -96,28 +92,6 @@ pub(crate) fn join_if_empty(settings: &mut Settings, may_bootstrap: bool) -> Res
     info!(incarnation = %options::me(settings)?.incarnation, "self-join succeeded, this node has got a new identity");
     create_data_directory(settings, promotion::is_due(settings, admission.is_new))?;
     Ok(false)
-}
-
-/// Binds the peer port for the duration of `make_calls`.
-fn with_transport<T>(
-    settings: &Settings,
-    make_calls: impl AsyncFnOnce(&Transport) -> Result<T, FatalError>,
-) -> Result<T, FatalError> {
-    // Use a separate runtime: shutting it down releases the peer port at once, even while calls to unresponsive peers
-    // are still closing.
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(during("cannot start the runtime"))?;
-    let result = runtime.block_on(async {
-        let transport = peer_port::bind(settings, FrameRouter::new(0), &Registry::new(), |options| {
-            options.calls_only = true
-        })
-        .await?;
-        let result = make_calls(&transport).await;
-        let _ = timeout(CLOSE_TIMEOUT, transport.shutdown()).await;
-        result
-    });
-    runtime.shutdown_background();
-    result
 }
 
 /// Requests admission from the peers. Returns `None` if this node should bootstrap instead. `newcomer` describes the

@@ -97,6 +97,10 @@ function change(view) {
   return view.next_system && html("p", { class: "note" }, `The quorum system is being changed to ${view.next_system}.`);
 }
 
+function recoveryWarnings({ verdict }) {
+  return verdict?.recovery_advice ? [{ title: "A recovery is not complete.", text: verdict.recovery_advice }] : [];
+}
+
 function mismatchWarnings(view) {
   return (view.verdict?.keyspaces ?? []).filter(({ mismatch }) => mismatch).map(({ name, mismatch }) => ({
     title: "Replicas have different data.",
@@ -125,7 +129,7 @@ function tlsWarnings({ verdict }) {
 
 export function showVerdict(root, view) {
   const health = assessHealth(view);
-  const warnings = [...mismatchWarnings(view), ...tlsWarnings(view), ...linkWarnings(view), ...zoneWarnings(view), ...backupWarnings(view), ...goalWarnings(view), ...placementWarnings(view)];
+  const warnings = [...recoveryWarnings(view), ...mismatchWarnings(view), ...tlsWarnings(view), ...linkWarnings(view), ...zoneWarnings(view), ...backupWarnings(view), ...goalWarnings(view), ...placementWarnings(view)];
   // A problem with writes or votes is more urgent, and keeps the headline.
   const { level, title, text } = health.level === "good" && warnings.length ? { ...health, level: "warn", title: warnings[0].title } : health;
   const notes = warnings.map((warning) => html("p", { class: "warn" }, warning.text));

@@ -7,61 +7,24 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Result, anyhow, bail};
 use backup::recover::{LostCluster, RecoveryResult, recover};
-use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::json;
 use settings::keyspace::{DEFAULT, KeyspaceRecord};
 use settings::{Settings, SettingsLayers, permissions};
 use storage::{DirectoryStatus, Store};
 
-use super::environment::environment;
+use crate::environment::environment;
 use crate::backup_summary::summary_json;
 use crate::output::{fail, invalid_usage, print_result};
 
-/// Disaster recovery: builds a snapshot from the remaining disks after a quorum of disks is lost. MAY LOSE ACKNOWLEDGED
-/// WRITES
-#[derive(Debug, Args)]
-#[command(after_help = "\
-If the remaining disks still form a phase 1 and a phase 2 quorum, you do not need this command: start those nodes. \
-If you have a recent backup, `synod snapshot restore` may be the better choice. Otherwise this command reads the \
-remaining disks without changing them, and writes two files: the best recoverable state, and a report of certain, \
-guessed and lost writes.
-
-Stop every node of the cluster first, and make sure that none of the lost nodes starts again.
-
-Example, after losing nodes 2 and 3 of three:
-  synod recover --unsafe --settings node-1.toml --from /var/lib/synod/node --to rescued.snap
-  less rescued.snap.report
-  synod snapshot restore rescued.snap --settings new-1.toml --data-dir /var/lib/synod-new
-
-If only one keyspace has lost its quorum, the nodes can keep running, because they close the directory of a deleted \
-keyspace:
-  synod keyspace delete orders --accept-risk lost-writes
-  synod recover --unsafe --keyspace orders --settings node-1.toml --from /var/lib/synod/node --to orders.snap &&
-    synod keyspace purge orders
-  synod snapshot restore orders.snap --keyspace orders --home us-east-1 --bump-revision 1000000000 --mark-compacted
-
-Exit codes: 0 both files were written; 1 recovery failed; 2 invalid usage.")]
+/// The arguments of `synod recover --from`.
 pub(super) struct Arguments {
-    /// Accepts that acknowledged writes may be lost
-    #[arg(long = "unsafe")]
-    accepted: bool,
-    /// The settings file of any node of the lost cluster, for its name, initial members and quorum system. Later
-    /// changes are read from the disks
-    #[arg(long, value_name = "FILE")]
-    settings: PathBuf,
-    /// The data directory of a remaining node; repeat for each node
-    #[arg(long, value_name = "DIR", required = true)]
-    from: Vec<PathBuf>,
-    /// The keyspace to recover; each keyspace has its own log and is recovered separately
-    #[arg(long, value_name = "NAME", default_value = DEFAULT)]
-    keyspace: String,
-    /// The snapshot to write; must not exist
-    #[arg(long, value_name = "FILE")]
-    to: PathBuf,
-    /// The report to write; must not exist [default: the snapshot's name with .report]
-    #[arg(long, value_name = "FILE")]
-    report: Option<PathBuf>,
+    pub(super) accepted: bool,
+    pub(super) settings: PathBuf,
+    pub(super) from: Vec<PathBuf>,
+    pub(super) keyspace: String,
+    pub(super) to: PathBuf,
+    pub(super) report: Option<PathBuf>,
 }
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {

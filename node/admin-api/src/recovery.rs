@@ -1,0 +1,74 @@
+//! Recovery from a lost quorum, and the return of the lost nodes. Both requests are safe to repeat.
+
+use control::recovery::{KeyspaceVerdict, RecoveryRisk};
+use serde::{Deserialize, Serialize};
+
+/// A `POST` of a [`RecoverRequest`] returns a [`RecoverResponse`].
+pub const PATH: &str = "/v1/recovery";
+
+/// A `POST` of a [`RejoinRequest`] takes the next steps, and returns a [`RejoinResponse`].
+pub const REJOIN_PATH: &str = "/v1/recovery/rejoin";
+
+/// Asks the survivors to go on without some nodes.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RecoverRequest {
+    /// The regions, names or numbers of the lost nodes.
+    pub lost: Vec<String>,
+    /// The accepted risks.
+    #[serde(default)]
+    pub accept: Vec<RecoveryRisk>,
+    /// Whether to only report what would happen.
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+/// What a recovery has done, or would do.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct RecoverResponse {
+    /// The ID of the recovery, unless none has taken place.
+    pub id: Option<String>,
+    /// Whether this request has changed the cluster, or would change it.
+    pub changed: bool,
+    /// The names of the lost nodes.
+    pub lost: Vec<String>,
+    /// The risks that must be accepted.
+    pub risks: Vec<RecoveryRisk>,
+    /// All keyspaces, starting with `default`.
+    pub keyspaces: Vec<RecoveredKeyspace>,
+}
+
+/// What a recovery means for one keyspace.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct RecoveredKeyspace {
+    /// Its name.
+    pub name: String,
+    /// What it loses.
+    #[serde(flatten)]
+    pub verdict: KeyspaceVerdict,
+    /// Whether it is deleted, and can be undeleted.
+    pub deleted: bool,
+    /// The names of its surviving voters.
+    pub voters: Vec<String>,
+    /// How many of them may fail; `None` if that is unknown.
+    pub tolerated_failures: Option<u32>,
+    /// Why it does not commit after the recovery, although it should.
+    pub problem: Option<String>,
+}
+
+/// Asks the cluster to take lost nodes back.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RejoinRequest {
+    /// The regions, names or numbers of the nodes.
+    pub nodes: Vec<String>,
+}
+
+/// The progress of a rejoin.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct RejoinResponse {
+    /// What the rejoin waits for. The request must be repeated until this is empty.
+    pub waiting: Vec<String>,
+    /// The names of the other lost nodes, which have not returned.
+    pub still_lost: Vec<String>,
+}

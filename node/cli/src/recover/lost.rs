@@ -1,0 +1,82 @@
+//! `synod recover --lost`: sends the request, and explains the verdicts.
+
+use std::process::ExitCode;
+
+use admin_api::recovery::{RecoverRequest, RecoverResponse};
+use client::admin::{AdminClient, calls};
+use control::recovery::RecoveryRisk;
+use settings::keyspace::DEFAULT;
+use tabled::builder::Builder;
+use tabled::settings::Style;
+
+use crate::output::{fail, print_result};
+
+pub(super) fn run(mut client: AdminClient, request: &RecoverRequest) -> ExitCode {
+    let response = match client.send(&calls::recover(request)) {
+        Ok(response) => response,
+        Err(error) => return fail("recover", error),
+    };
+    let lines = [vec![table(&response), String::new()], consequences(&response), next_steps(request, &response)];
+    print_result(lines.concat().join("\n"), &response);
+    let mut code = ExitCode::SUCCESS;
+    for keyspace in &response.keyspaces {
+        if let Some(problem) = &keyspace.problem {
+            eprintln!("synod recover: {} does not commit yet: {problem}. Check `synod status`, and repeat the command", keyspace.name);
+            code = ExitCode::FAILURE;
+        }
+    }
+    code
+}
+
+fn table(response: &RecoverResponse) -> String {
+    let mut table = Builder::default();
+    table.push_record(["KEYSPACE", "VERDICT", "VOTERS", "TOLERATED FAILURES"]);
+    for keyspace in &response.keyspaces {
+        table.push_record([
+            format!("{}{}", keyspace.name, if keyspace.deleted { " (deleted)" } else { "" }),
+            keyspace.verdict.to_string(),
+            keyspace.voters.join(", "),
+            keyspace.tolerated_failures.map_or(String::new(), |count| count.to_string()),
+        ]);
+    }
+    table.build().with(Style::blank()).to_string()
+}
+
+fn consequences(response: &RecoverResponse) -> Vec<String> {
+    let taking = |risk| response.keyspaces.iter().filter(move |keyspace| keyspace.verdict.risk() == Some(risk));
+    let mut lines = Vec::new();
+    if taking(RecoveryRisk::LostWrites).next().is_some() {
+        lines.push("Where writes may be lost, revisions jump by a billion, and watchers must list again. Review the users of those keyspaces.");
+        lines.push("If the lost nodes are only partitioned, they may still acknowledge writes. Stop them, or cut off their clients.");
+    }
+    if taking(RecoveryRisk::LostWrites).any(|keyspace| keyspace.name == DEFAULT) {
+        lines.push("Recent changes of the cluster may be lost too. Review: synod token list; synod member revoked; synod keyspace list");
+    }
+    if taking(RecoveryRisk::NoQuorum).next().is_some() {
+        lines.push(if response.changed || response.id.is_some() {
+            "A keyspace without a replica must be deleted and restored, from a backup or from `synod recover --inspect`."
+        } else {
+            "A keyspace without a replica resumes when its nodes return. Otherwise delete it, and restore it from a backup."
+        });
+    }
+    lines.into_iter().map(str::to_owned).collect()
+}
+
+fn next_steps(request: &RecoverRequest, response: &RecoverResponse) -> Vec<String> {
+    let (selectors, names) = (request.lost.join(","), response.lost.join(", "));
+    match (&response.id, response.changed) {
+        (None, false) => vec![format!("No keyspace needs a recovery, so nothing was changed. Start {names} again, or use `synod member remove`.")],
+        (None, true) => {
+            let risks = String::from_iter(response.risks.iter().map(|risk| format!(" --accept-risk {}", risk.name())));
+            vec![
+                format!("Nothing was changed. To go on without {names}, on one side of a partition only:"),
+                format!("  synod recover --lost {selectors} --yes{risks}"),
+            ]
+        }
+        (Some(id), changed) => vec![
+            if changed { format!("Recovery {id} has fenced {names}.") } else { format!("Nothing was changed: recovery {id} is complete.") },
+            format!("When those nodes run again: synod recover --rejoin {selectors} --yes"),
+            "If they never will, remove them with `synod member remove`, and add others.".to_owned(),
+        ],
+    }
+}

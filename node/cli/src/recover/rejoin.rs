@@ -1,0 +1,36 @@
+//! `synod recover --rejoin`: repeats its request until the nodes are back, and shows the progress.
+
+use std::time::{Duration, Instant};
+
+use admin_api::recovery::RejoinRequest;
+use anyhow::{Result, ensure};
+use client::admin::{AdminClient, calls};
+
+use crate::output::print_result;
+
+/// The bounds of the pause between two requests. It grows with the wait, because each request polls all keyspaces.
+const MIN_PAUSE: Duration = Duration::from_millis(300);
+const MAX_PAUSE: Duration = Duration::from_secs(10);
+
+pub(super) fn run(mut client: AdminClient, nodes: &[String], wait: Duration) -> Result<()> {
+    let call = calls::rejoin(&RejoinRequest { nodes: nodes.to_vec() });
+    let (begun, mut shown) = (Instant::now(), Vec::new());
+    let response = loop {
+        let response = client.send(&call)?;
+        if response.waiting.is_empty() {
+            break response;
+        }
+        for reason in response.waiting.iter().filter(|reason| !shown.contains(*reason)) {
+            eprintln!("waiting: {reason}");
+        }
+        shown = response.waiting;
+        ensure!(begun.elapsed() < wait, "the rejoin is not complete: {}. Repeat the command to continue", shown[0]);
+        std::thread::sleep((begun.elapsed() / 20).clamp(MIN_PAUSE, MAX_PAUSE));
+    };
+    let rest = match response.still_lost.join(", ") {
+        names if names.is_empty() => "The recovery is complete.".to_owned(),
+        names => format!("The earlier quorum systems return with the other lost nodes: {names}."),
+    };
+    print_result(format!("Rejoined: {}. {rest}", nodes.join(", ")), &response);
+    Ok(())
+}

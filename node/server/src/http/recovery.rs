@@ -1,0 +1,66 @@
+//! The admin routes of `synod recover --lost` and `--rejoin`.
+
+use std::sync::Arc;
+
+use admin_api::FailureBody;
+use admin_api::recovery::{PATH, REJOIN_PATH, RecoverRequest, RecoverResponse, RejoinRequest, RejoinResponse};
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use axum::routing::post;
+use axum::{Extension, Json, Router};
+use control::recovery::RecoveryError;
+
+use super::audit::AuditEntry;
+use crate::recovery::{ExecutionError, RecoveryService};
+
+pub(crate) fn router(service: Arc<RecoveryService>) -> Router {
+    Router::new().route(PATH, post(recover)).route(REJOIN_PATH, post(rejoin)).with_state(service)
+}
+
+/// Describes a request for the audit log, and returns whether it is a dry run.
+pub(super) fn inspect(body: &[u8], audit: &AuditEntry) -> bool {
+    serde_json::from_slice(body).is_ok_and(|request: RecoverRequest| {
+        audit.target(request.lost.join(","));
+        audit.detail("accept", Vec::from_iter(request.accept.iter().map(|risk| risk.name())).join(","));
+        request.dry_run
+    })
+}
+
+async fn recover(
+    State(service): State<Arc<RecoveryService>>,
+    Extension(audit): Extension<AuditEntry>,
+    Json(request): Json<RecoverRequest>,
+) -> Result<Json<RecoverResponse>, ExecutionError> {
+    let response = if request.dry_run {
+        service.recover(request).await
+    } else {
+        // The attempt goes on if the client disconnects, because its logs would otherwise stay sealed.
+        tokio::spawn(service.recover(request)).await.unwrap_or(Err(ExecutionError::Starting))
+    };
+    response.map(Json).inspect_err(|error| audit.reason(error))
+}
+
+async fn rejoin(
+    State(service): State<Arc<RecoveryService>>,
+    Extension(audit): Extension<AuditEntry>,
+    Json(request): Json<RejoinRequest>,
+) -> Result<Json<RejoinResponse>, ExecutionError> {
+    audit.target(request.nodes.join(","));
+    let response = service.rejoin(request).await.inspect_err(|error| audit.reason(error))?;
+    audit.detail("complete", response.waiting.is_empty());
+    Ok(Json(response))
+}
+
+impl IntoResponse for ExecutionError {
+    fn into_response(self) -> Response {
+        let (code, body) = match self {
+            Self::Refused(RecoveryError::UnknownMember(_)) | Self::Starting | Self::Busy | Self::Request(_) => {
+                (StatusCode::SERVICE_UNAVAILABLE, FailureBody::refused(&self, true))
+            }
+            Self::Interrupted(_) => (StatusCode::GATEWAY_TIMEOUT, FailureBody::unknown(&self, true)),
+            _ => (StatusCode::CONFLICT, FailureBody::refused(&self, false)),
+        };
+        (code, Json(body)).into_response()
+    }
+}

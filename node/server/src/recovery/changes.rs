@@ -1,0 +1,110 @@
+//! The ordinary changes and checks that a replica makes in its logs after a recovery, and in a rejoin.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use admin_api::reconfigure::{ChangeRequest, ChangeResponse};
+use control::assessment::Risk;
+use control::recovery::{LogRecord, RecoveryRecord, demote_lost, restore};
+use control::system_chooser::MemberFitError;
+use engine::requests::RequestError;
+use paxos::{RejectionReason, RiskWaivers};
+use quorum::NodeId;
+use settings::keyspace::DEFAULT;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use super::{ExecutionError, RecoveryService};
+use crate::admin::reconfigure;
+use crate::cluster_logs::LEADER_TIMEOUT;
+use crate::directory::AdminState;
+
+/// How long one call works on its keyspaces. It is well below the timeout of a call.
+const WORK_TIMEOUT: Duration = Duration::from_secs(20);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+impl RecoveryService {
+    /// Waits until these keyspaces commit, and returns the error of each one that does not.
+    pub(super) async fn confirm_all(self: &Arc<Self>, keyspaces: BTreeMap<String, bool>) -> BTreeMap<String, String> {
+        let (mut checks, deadline) = (JoinSet::new(), Instant::now() + WORK_TIMEOUT);
+        for (name, demotes) in keyspaces {
+            let service = self.clone();
+            checks.spawn(async move {
+                loop {
+                    let error = service.confirm(&name, demotes).await.err()?;
+                    if Instant::now() > deadline {
+                        return Some((name, error.to_string()));
+                    }
+                    sleep(RETRY_DELAY).await;
+                }
+            });
+        }
+        checks.join_all().await.into_iter().flatten().collect()
+    }
+
+    async fn confirm(&self, name: &str, demotes: bool) -> Result<(), ExecutionError> {
+        let requests = &self.admin_state(name)?.requests;
+        requests.read_barrier(LEADER_TIMEOUT).await?;
+        let status = requests.status();
+        if let Some(record) = demotes.then(|| self.state.record()).flatten() {
+            let present = status.active_configurations().pop().ok_or(ExecutionError::Starting)?;
+            if let Some(next) = demote_lost(&present, &record.survivors).map_err(MemberFitError::from)? {
+                let waivers = RiskWaivers::required_by(&next);
+                requests.reconfigure(next, waivers, LEADER_TIMEOUT).await?;
+                return Err(ExecutionError::Changing);
+            }
+        }
+        if status.is_changing() {
+            return Err(ExecutionError::Changing);
+        }
+        if !status.can_commit() {
+            return Err(RequestError::Refused(RejectionReason::NoQuorum).into());
+        }
+        Ok(())
+    }
+
+    /// Takes the next step of a rejoin in each of these logs, and returns what the unfinished ones wait for.
+    pub(super) async fn restore_all(&self, record: &RecoveryRecord, logs: &[u64], returned: &BTreeSet<NodeId>) -> BTreeMap<String, String> {
+        let (mut pending, deadline) = (BTreeMap::new(), Instant::now() + WORK_TIMEOUT);
+        for before in logs.iter().filter_map(|log| record.logs.get(log)) {
+            if let Err(error) = self.restore_log(before, returned).await {
+                pending.insert(before.keyspace.name.clone(), error.to_string());
+                if Instant::now() > deadline {
+                    break;
+                }
+            }
+        }
+        pending
+    }
+
+    async fn restore_log(&self, before: &LogRecord, returned: &BTreeSet<NodeId>) -> Result<(), ExecutionError> {
+        let log = self.admin_state(&before.keyspace.name)?;
+        let status = log.requests.status();
+        let present = status.active_configurations().pop().filter(|_| !status.is_changing());
+        let present = present.ok_or(ExecutionError::Changing)?;
+        let Some(next) = restore(&present, before, returned, &status.system_chooser())? else {
+            return Ok(());
+        };
+        let request = ChangeRequest {
+            configuration: next.proposal().clone(),
+            // The log had these voters and this system before, so their fault tolerance was accepted. A keyspace
+            // without a surviving replica cannot follow.
+            accept: vec![Risk::OneDisk, Risk::KeyspaceStuck],
+            end_goal: false,
+            strict: true,
+            dry_run: false,
+        };
+        Err(match reconfigure::execute(&log, request).await {
+            ChangeResponse::Refused { reason, .. } | ChangeResponse::Unknown { reason } => ExecutionError::ChangeRefused(reason),
+            ChangeResponse::Chosen { .. } | ChangeResponse::Assessed(_) => ExecutionError::Changing,
+        })
+    }
+
+    fn admin_state(&self, keyspace: &str) -> Result<Arc<AdminState>, ExecutionError> {
+        match keyspace {
+            DEFAULT => Ok(self.default.clone()),
+            other => Ok(self.logs.directory.open(other)?.admin_state),
+        }
+    }
+}

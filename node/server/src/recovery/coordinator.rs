@@ -1,0 +1,170 @@
+//! Executes `synod recover --lost`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::slice;
+use std::sync::Arc;
+use std::time::Duration;
+
+use admin_api::recovery::{RecoverRequest, RecoverResponse, RecoveredKeyspace};
+use control::recovery::{Coordinator, KeyspaceOutcome, KeyspaceVerdict, RecoveryError, RecoveryOrder, RecoveryOutcome, Request, Step, demote_lost};
+use quorum::resilience::FailureDomain;
+use quorum::{Configuration, NodeId, Phase, Voters};
+use storage::machine::{Command, Keyspace, KeyspaceChange};
+use tokio::time::{sleep, timeout};
+use tracing::warn;
+
+use super::{ExecutionError, RecoveryService, select_nodes};
+use crate::cluster_logs::LEADER_TIMEOUT;
+use crate::group::options::random_u64;
+use crate::recovery_messages::{RecoveryCall, RecoveryReply};
+
+/// How long a command waits for an earlier one on this node.
+pub(super) const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
+
+impl RecoveryService {
+    /// Makes one attempt. Cancelling it is safe, but leaves the recovery unfinished.
+    pub(crate) async fn recover(self: Arc<Self>, request: RecoverRequest) -> Result<RecoverResponse, ExecutionError> {
+        let _command = timeout(COMMAND_TIMEOUT, self.command.lock()).await.map_err(|_elapsed| ExecutionError::Busy)?;
+        let cluster = self.cluster()?;
+        let lost = select_nodes(&cluster, &request.lost)?;
+        if lost.contains(&self.logs.me) {
+            return Err(RecoveryError::LostNodeResponds(self.logs.default.status().name.clone()).into());
+        }
+        let order = RecoveryOrder {
+            cluster_id: self.logs.cluster_id.0,
+            attempt: random_u64().max(1),
+            survivors: &BTreeSet::from_iter(cluster.members().iter().map(|member| member.node)) - &lost,
+            lost,
+            accept: request.accept,
+            is_dry_run: request.dry_run,
+        };
+        let outcome = self.run_attempt(&order).await;
+        if let (Err(error), false) = (&outcome, order.is_dry_run) {
+            warn!(%error, "recovery failed");
+            // A seal that this does not reach expires.
+            for node in &order.survivors {
+                tokio::spawn(self.call(*node, RecoveryCall::Step(Box::new(Request::Unseal(order.attempt)))));
+            }
+        }
+        let outcome = outcome?;
+        let mut problems = BTreeMap::new();
+        if !order.is_dry_run {
+            problems = self.confirm_keyspaces(&outcome, &order.survivors).await;
+            problems.extend(self.introduce_deleted(&outcome).await);
+        }
+        let record = outcome.record.as_ref();
+        let keyspaces = outcome.keyspaces.iter().map(|keyspace| {
+            let mut described = self.describe(keyspace, &order.survivors);
+            // A repeated command must not hide what the first one has lost.
+            if let Some(log) = record.and_then(|record| record.logs.get(&keyspace.log))
+                && keyspace.verdict == KeyspaceVerdict::Unaffected
+            {
+                described.verdict = log.verdict;
+            }
+            described.problem = problems.remove(&described.name);
+            described
+        });
+        let lost = cluster.members().iter().filter(|member| order.lost.contains(&member.node));
+        Ok(RecoverResponse {
+            id: record.filter(|_| !(order.is_dry_run && outcome.is_needed)).map(|record| record.name()),
+            changed: outcome.is_needed,
+            lost: lost.map(|member| member.name.clone()).collect(),
+            risks: outcome.risks.clone(),
+            keyspaces: keyspaces.collect(),
+        })
+    }
+
+    async fn run_attempt(self: &Arc<Self>, order: &RecoveryOrder) -> Result<RecoveryOutcome, ExecutionError> {
+        let (mut coordinator, mut reports, mut has_fenced) = (Coordinator::new(order.clone()), BTreeMap::new(), false);
+        loop {
+            let requests = match coordinator.advance(&std::mem::take(&mut reports))? {
+                Step::Done(outcome) => return Ok(outcome),
+                Step::Send(requests) => requests,
+                Step::Wait(duration) => {
+                    sleep(duration).await;
+                    continue;
+                }
+            };
+            has_fenced |= requests.values().any(|request| matches!(request, Request::Fence(_)));
+            let calls = Vec::from_iter(requests.into_iter().map(|(node, request)| (node, RecoveryCall::Step(Box::new(request)))));
+            for (node, reply) in self.call_each(calls).await {
+                match reply {
+                    Ok(RecoveryReply::Report(report)) => _ = reports.insert(node, *report),
+                    Ok(RecoveryReply::Done) => {}
+                    Ok(_) => return Err(ExecutionError::UnexpectedResponse),
+                    Err(error) if has_fenced => return Err(ExecutionError::Interrupted(error.into())),
+                    Err(error) => return Err(ExecutionError::NotStarted(error.into())),
+                }
+            }
+        }
+    }
+
+    /// Has a replica of each keyspace wait until it commits. Returns the errors of those that do not.
+    async fn confirm_keyspaces(self: &Arc<Self>, outcome: &RecoveryOutcome, survivors: &BTreeSet<NodeId>) -> BTreeMap<String, String> {
+        let mut assigned = BTreeMap::<NodeId, BTreeMap<String, bool>>::new();
+        for log in outcome.keyspaces.iter().filter(|log| self.deleted_row(log).is_none()) {
+            let voter = surviving_voters(log.configuration.as_ref(), survivors).next().map(|member| member.node);
+            if let Some(node) = log.demoting_leader.or(voter) {
+                assigned.entry(node).or_default().insert(log.keyspace.name.clone(), log.demoting_leader.is_some());
+            }
+        }
+        let calls = Vec::from_iter(assigned.iter().map(|(node, keyspaces)| (*node, RecoveryCall::Confirm(keyspaces.clone()))));
+        let mut problems = BTreeMap::new();
+        for (node, reply) in self.call_each(calls).await {
+            match reply {
+                Ok(RecoveryReply::Pending(pending)) => problems.extend(pending),
+                other => {
+                    let reason = other.err().unwrap_or(ExecutionError::UnexpectedResponse).to_string();
+                    problems.extend(assigned[&node].keys().map(|name| (name.clone(), reason.clone())));
+                }
+            }
+        }
+        problems
+    }
+
+    /// Records the new members of deleted keyspaces in the catalogue, because they have no leader that would.
+    async fn introduce_deleted(&self, outcome: &RecoveryOutcome) -> BTreeMap<String, String> {
+        let mut problems = BTreeMap::new();
+        for log in &outcome.keyspaces {
+            if let Some((row, next)) = self.deleted_row(log).zip(log.configuration.clone())
+                && row.newest().is_none_or(|known| known.epoch() < next.epoch())
+            {
+                let command = Command::Keyspace(KeyspaceChange::introduce(row.number, next)).encode();
+                if let Err(error) = self.logs.default.propose(command, LEADER_TIMEOUT).await {
+                    problems.insert(row.name, error.to_string());
+                }
+            }
+        }
+        problems
+    }
+
+    fn describe(&self, log: &KeyspaceOutcome, survivors: &BTreeSet<NodeId>) -> RecoveredKeyspace {
+        let present = log.configuration.as_ref();
+        let demoted = present.filter(|_| log.demoting_leader.is_some()).and_then(|present| demote_lost(present, survivors).ok()?);
+        let after = demoted.as_ref().or(present);
+        let tolerated_failures = after.and_then(|after| {
+            let voters = Voters::new(slice::from_ref(after), |node| survivors.contains(&node));
+            Phase::BOTH.map(|phase| voters.slack(phase, FailureDomain::Node).ok().flatten()).into_iter().min()?
+        });
+        RecoveredKeyspace {
+            name: log.keyspace.name.clone(),
+            verdict: log.verdict,
+            deleted: self.deleted_row(log).is_some(),
+            voters: surviving_voters(after, survivors).map(|member| member.name.clone()).collect(),
+            tolerated_failures,
+            problem: None,
+        }
+    }
+
+    /// Returns the catalogue's entry if the keyspace is deleted. It waits while the state of `default` is reopened.
+    fn deleted_row(&self, log: &KeyspaceOutcome) -> Option<Keyspace> {
+        let keyspaces = tokio::task::block_in_place(|| self.logs.state.reader(&|| true)).ok()?.keyspaces();
+        let row = keyspaces.catalogue.get(&log.keyspace.name);
+        row.filter(|row| row.id == log.log && row.deleted.is_some()).cloned()
+    }
+}
+
+fn surviving_voters<'c>(configuration: Option<&'c Configuration>, survivors: &BTreeSet<NodeId>) -> impl Iterator<Item = &'c quorum::Member> {
+    let members = configuration.into_iter().flat_map(Configuration::members);
+    members.filter(|member| member.role.votes() && survivors.contains(&member.node))
+}

@@ -1,0 +1,60 @@
+//! The errors of a recovery's executors.
+
+use std::io;
+
+use control::recovery::{RecoveryError, SupersededError};
+use control::system_chooser::MemberFitError;
+use engine::requests::RequestError;
+use quorum::NodeId;
+
+use crate::calls::CallError;
+use crate::directory::LookupError;
+
+/// The reason why a command or a call has failed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ExecutionError {
+    #[error(transparent)]
+    Refused(#[from] RecoveryError),
+    #[error("no member has the region, name or number \"{0}\": see `synod member list`")]
+    NoSuchNode(String),
+    #[error("{0} was not lost in the last recovery, so it need not rejoin")]
+    NotLost(String),
+    #[error("the last recovery has not finished: repeat `synod recover --lost` first")]
+    Unfinished,
+    #[error("this node is starting")]
+    Starting,
+    #[error("this node is executing another `synod recover`")]
+    Busy,
+    #[error("cannot reach {name}: {cause}")]
+    Unreachable { name: String, cause: CallError },
+    #[error("{name}: {reason}")]
+    Peer { name: String, reason: String },
+    #[error("nothing was changed: {0}. Every node that is not in --lost must respond, and run version 0.5 or later")]
+    NotStarted(Box<ExecutionError>),
+    #[error("the recovery was interrupted: {0}. Repeat the command. If that node stays down, add it to --lost")]
+    Interrupted(Box<ExecutionError>),
+    #[error("a node has not confirmed its new identity: {0}. Repeat the command, at a node that has survived the recovery")]
+    NotReadmitted(Box<ExecutionError>),
+    #[error("a node has sent an unexpected response")]
+    UnexpectedResponse,
+    #[error("node {0} is not a member, or a recovery has excluded it")]
+    CallerExcluded(NodeId),
+    #[error(transparent)]
+    Superseded(#[from] SupersededError),
+    #[error("cannot use the replica of {keyspace} ({cause}). Repair it, move its directory away, or stop the node and add it to --lost")]
+    Replica { keyspace: String, cause: Box<dyn std::error::Error + Send + Sync> },
+    #[error("the replica of {0} is still starting or stopping")]
+    ReplicaBusy(String),
+    #[error("cannot access the data directory: {0}")]
+    Io(#[from] io::Error),
+    #[error(transparent)]
+    Lookup(#[from] LookupError),
+    #[error(transparent)]
+    Request(#[from] RequestError),
+    #[error(transparent)]
+    Members(#[from] MemberFitError),
+    #[error("{0}")]
+    ChangeRefused(String),
+    #[error("its configuration is changing")]
+    Changing,
+}

@@ -1,0 +1,181 @@
+//! R14: a node that a recovery has excluded. It runs no log, and waits for `synod recover --rejoin`.
+//!
+//! ```text
+//! DATA_DIR/fenced/active.json   exists from the moment at which the node learns of the recovery until its readmission
+//! DATA_DIR/fenced/ID/           its earlier data directory, with the recovery's record
+//! ```
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::process::CommandExt as _;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use admin_api::FailureBody;
+use api::listen::{self, AcceptedConnection, Port, PortTls};
+use axum::http::StatusCode;
+use axum::routing::get;
+use axum::{Json, Router};
+use base::failure::{FatalError, during};
+use control::recovery::RecoveryRecord;
+use quorum::{Configuration, NodeId};
+use serde::{Deserialize, Serialize};
+use settings::Settings;
+use settings::join::write_atomically;
+use storage::Store;
+use storage::files::optional;
+use tokio::sync::watch;
+use tonic::codegen::Service as _;
+use tracing::{error, warn};
+use transport::Transport;
+
+use crate::calls::{CallRequest, CallResponse};
+use crate::group::disk::check_access;
+use crate::peer_port::with_transport;
+use crate::recovery_messages::{Readmission, RecoveryCall, RecoveryReply};
+use crate::recovery_state::{load_json, save_json};
+
+const MARKER: &str = "active.json";
+
+/// The files without which the node's settings could not be loaded. They stay until the readmission.
+const IDENTITY_FILES: [&str; 3] = [settings::FOUNDED, settings::restored::FILE_NAME, settings::join::FILE_NAME];
+
+/// How long the response to the readmission has to reach the caller, before the peer port closes.
+const RESPONSE_LINGER: Duration = Duration::from_millis(500);
+
+#[derive(Serialize, Deserialize)]
+struct Marker {
+    /// The name of the directory for the data.
+    directory: String,
+    record: RecoveryRecord,
+}
+
+/// Records the fence, and restarts the program within this process. Unlike a shutdown, that completes no request and
+/// uploads nothing, and it needs no supervisor. Returns only after a failure.
+pub(super) fn enter(settings: &Settings, record: RecoveryRecord) -> FatalError {
+    error!(recovery = record.name(), "the cluster was recovered without this node, which stops serving");
+    let restarted = write_marker(&settings.data_dir, record).and_then(|()| std::env::current_exe());
+    let error = restarted.map_or_else(|error| error, |program| Command::new(program).args(std::env::args_os().skip(1)).exec());
+    FatalError(format!("the cluster was recovered without this node, and it cannot restart as a fenced node: {error}. Start it again"))
+}
+
+fn write_marker(data_dir: &Path, record: RecoveryRecord) -> io::Result<()> {
+    let (fenced, mut directory) = (data_dir.join(Store::FENCED_DIR), record.name());
+    while fenced.join(&directory).try_exists()? {
+        directory.push_str("-again");
+    }
+    fs::create_dir_all(&fenced)?;
+    File::open(data_dir)?.sync_all()?;
+    save_json(&fenced, MARKER, &Marker { directory, record })
+}
+
+/// If this node is fenced, sets its data aside and waits for its new identity. Returns whether it was fenced.
+pub(crate) fn wait_if_fenced(settings: &mut Settings) -> Result<bool, FatalError> {
+    let fenced = settings.data_dir.join(Store::FENCED_DIR);
+    let marker = load_json(&fenced, MARKER).or_else(|error| {
+        // Missing permissions have a more helpful message.
+        check_access(&settings.data_dir)?;
+        Err(FatalError(format!("cannot read {error}")))
+    });
+    let Some(Marker { directory, record }) = marker? else {
+        return Ok(false);
+    };
+    let kept = fenced.join(directory);
+    set_data_aside(&settings.data_dir, &kept, &record).map_err(during(format!(
+        "this node is fenced, but cannot move its data to {}. If a volume is mounted inside the data directory, mount it there",
+        kept.display()
+    )))?;
+    let reason = format!(
+        "this node is fenced, because the cluster was recovered without it. Its data is in {}: see `synod recover --inspect`. To take it back, run at a survivor: synod recover --rejoin {} --yes",
+        kept.display(),
+        settings.node
+    );
+    warn!("{reason}");
+    let readmission = with_transport(settings, async |transport| {
+        tokio::select! {
+            error = serve_probes(settings, &reason) => Err(error),
+            readmission = serve_calls(transport, settings.node, &record) => readmission,
+        }
+    })?;
+    let checked = |proposal| Configuration::new(proposal).map_err(during("invalid request from a peer"));
+    (settings.genesis, settings.introduced) = (checked(readmission.genesis)?, Some(checked(readmission.introduced)?));
+    prepare_empty_store(settings, &readmission.record).map_err(during("cannot create the data directory"))?;
+    warn!("this node was readmitted, and starts with an empty store");
+    Ok(true)
+}
+
+fn set_data_aside(data_dir: &Path, kept: &Path, record: &RecoveryRecord) -> io::Result<()> {
+    if kept.join(RecoveryRecord::FILE_NAME).try_exists()? {
+        return Ok(());
+    }
+    fs::create_dir_all(kept)?;
+    File::open(data_dir.join(Store::FENCED_DIR))?.sync_all()?;
+    for name in IDENTITY_FILES {
+        if let Some(text) = optional(fs::read_to_string(data_dir.join(name)))? {
+            write_atomically(kept, name, &text)?;
+        }
+    }
+    Store::move_data(data_dir, kept, &[&IDENTITY_FILES[..], &[RecoveryRecord::FILE_NAME]].concat())?;
+    // The record comes last, because it marks the move as complete.
+    save_json(kept, RecoveryRecord::FILE_NAME, record)
+}
+
+/// Leaves a directory in which the next start creates a store. After a crash, the node is either that far or still fenced.
+fn prepare_empty_store(settings: &Settings, record: &RecoveryRecord) -> io::Result<()> {
+    let (dir, fenced) = (&settings.data_dir, settings.data_dir.join(Store::FENCED_DIR));
+    Store::begin_creation(dir)?;
+    settings.save_initial_configuration()?;
+    optional(fs::remove_file(dir.join(settings::FOUNDED)))?;
+    save_json(dir, RecoveryRecord::FILE_NAME, record)?;
+    fs::remove_file(fenced.join(MARKER))?;
+    File::open(fenced)?.sync_all()
+}
+
+/// Tells callers that this node is fenced, until a survivor readmits it.
+async fn serve_calls(transport: &Transport, me: NodeId, record: &RecoveryRecord) -> Result<Readmission, FatalError> {
+    let mut calls = transport.accept_calls();
+    // A transport accepts connections only after its peers have been set.
+    transport.set_peers(&[]);
+    while let Some(call) = calls.recv().await {
+        // U8: this node does not know which certificates are revoked, so it trusts only the nodes that were members.
+        let caller = call.from.identity.node;
+        let was_member = record.survivors.contains(&caller) || record.lost.iter().any(|lost| lost.node == caller);
+        let (response, readmission) = match serde_json::from_slice(&call.request) {
+            Ok(CallRequest::Recovery(RecoveryCall::Record)) => (CallResponse::Recovery(RecoveryReply::Fenced), None),
+            Ok(CallRequest::Recovery(RecoveryCall::Readmit(readmission))) if was_member && readmission.record.cluster_id == record.cluster_id => {
+                (CallResponse::Recovery(RecoveryReply::Done), Some(readmission))
+            }
+            _ => (CallResponse::Later(format!("node {me} is fenced until a survivor of recovery {} readmits it", record.name())), None),
+        };
+        // The caller may have gone. It then finds this node running.
+        let _ = call.response.send(serde_json::to_vec(&response).expect("a response always serializes"));
+        if let Some(readmission) = readmission {
+            tokio::time::sleep(RESPONSE_LINGER).await;
+            return Ok(*readmission);
+        }
+    }
+    Err(FatalError("the peer port has closed".to_owned()))
+}
+
+/// Keeps the liveness probe passing, and gives `reason` to all other requests on the admin port.
+async fn serve_probes(settings: &Settings, reason: &str) -> FatalError {
+    let bind = || {
+        let listener = listen::bind(settings.listen.http).map_err(during(format!("cannot listen for HTTP on {}", settings.listen.http)))?;
+        let tls = PortTls::load_optional(settings.http_tls.as_ref(), &["http/1.1"], &settings.data_dir).map_err(during("http_tls"))?;
+        Ok(Port { tls, ..listener.into() })
+    };
+    let port = match bind() {
+        Ok(port) => port,
+        Err(error) => return error,
+    };
+    let refusal = (StatusCode::SERVICE_UNAVAILABLE, Json(FailureBody::refused(&reason, true)));
+    let router: Router = Router::new().route("/livez", get("ok\n")).fallback(refusal);
+    let serve = move |connection: AcceptedConnection| {
+        let router = router.clone();
+        listen::http::serve(connection, move |request| router.clone().call(request), std::future::pending())
+    };
+    let (_never, stop) = watch::channel(false);
+    listen::accept(port, stop, serve).await;
+    FatalError("the admin port has closed".to_owned())
+}

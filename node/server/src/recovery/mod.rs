@@ -1,0 +1,105 @@
+//! Executes a recovery from a lost quorum. [`control::recovery`] decides.
+//!
+//! | module | runs on | job |
+//! |---|---|---|
+//! | `coordinator` | the node that gets `synod recover --lost` | sends the rounds, and checks that the keyspaces commit |
+//! | `survivor`, `replicas` | every survivor | reports on journals, and writes to them |
+//! | `changes` | a replica of each keyspace | makes the ordinary changes after a recovery and in a rejoin |
+//! | `monitor` | every node | learns of recoveries that it has missed |
+//! | `fenced` | a lost node that has returned | sets its data aside, and waits |
+//! | `rejoin` | the node that gets `synod recover --rejoin` | readmits the fenced nodes |
+
+mod changes;
+mod coordinator;
+mod error;
+pub(crate) mod fenced;
+pub(crate) mod monitor;
+mod rejoin;
+mod replicas;
+mod survivor;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::pin::Pin;
+use std::sync::Arc;
+
+use quorum::{Configuration, NodeId};
+use settings::Settings;
+use storage::memory::MemoryBudget;
+use tokio::sync::Mutex;
+use tokio::task::JoinSet;
+
+use crate::calls::{CallRequest, CallResponse};
+use crate::cluster_logs::ClusterLogs;
+use crate::directory::AdminState;
+use crate::recovery_messages::{RecoveryCall, RecoveryReply};
+use crate::recovery_state::RecoveryState;
+pub(crate) use error::ExecutionError;
+
+type CallResult = Result<RecoveryReply, ExecutionError>;
+
+/// The parts of a running node that recoveries use.
+pub(crate) struct RecoveryService {
+    pub(crate) settings: Arc<Settings>,
+    pub(crate) state: Arc<RecoveryState>,
+    pub(crate) logs: ClusterLogs,
+    pub(crate) default: Arc<AdminState>,
+    pub(crate) memory: MemoryBudget,
+    /// Held while this node executes a command, so that a repeated one waits for the first.
+    pub(crate) command: Mutex<()>,
+}
+
+impl RecoveryService {
+    /// Returns the newest configuration of `default` that this node knows.
+    fn cluster(&self) -> Result<Configuration, ExecutionError> {
+        let known = self.logs.default.status().active_configurations().into_iter();
+        let newest = known.chain(self.settings.introduced.clone()).max_by_key(Configuration::epoch);
+        newest.ok_or(ExecutionError::Starting)
+    }
+
+    /// Calls a member, which may be this node. The future is boxed, because serving a call can make another one.
+    fn call(self: &Arc<Self>, node: NodeId, call: RecoveryCall) -> Pin<Box<dyn Future<Output = CallResult> + Send>> {
+        let service = self.clone();
+        Box::pin(async move {
+            let cluster = service.cluster()?;
+            let member = cluster.member(node).ok_or_else(|| ExecutionError::NoSuchNode(node.to_string()))?;
+            let (caller, name) = (&service.logs.caller, member.name.clone());
+            let response = match caller.peers([member]).pop() {
+                Some(peer) => caller.call(&peer, &CallRequest::Recovery(call)).await,
+                None => Ok(service.serve(node, call).await),
+            };
+            match response {
+                Ok(CallResponse::Recovery(reply)) => Ok(reply),
+                Ok(CallResponse::Later(reason) | CallResponse::Never(reason)) => Err(ExecutionError::Peer { name, reason }),
+                Ok(_) => Err(ExecutionError::UnexpectedResponse),
+                Err(cause) => Err(ExecutionError::Unreachable { name, cause }),
+            }
+        })
+    }
+
+    /// Makes the calls concurrently, and waits for all of them.
+    async fn call_each(self: &Arc<Self>, calls: Vec<(NodeId, RecoveryCall)>) -> BTreeMap<NodeId, CallResult> {
+        let mut running = JoinSet::new();
+        for (node, call) in calls {
+            let call = self.call(node, call);
+            running.spawn(async move { (node, call.await) });
+        }
+        running.join_all().await.into_iter().collect()
+    }
+}
+
+/// Returns the members that these regions, names and numbers stand for.
+fn select_nodes(cluster: &Configuration, selectors: &[String]) -> Result<BTreeSet<NodeId>, ExecutionError> {
+    let mut nodes = BTreeSet::new();
+    for selector in selectors.iter().map(|selector| selector.trim()) {
+        let matches = |member: &&quorum::Member| [&member.region, &member.name, &member.node.to_string()].iter().any(|known| *known == selector);
+        let found = Vec::from_iter(cluster.members().iter().filter(matches).map(|member| member.node));
+        if found.is_empty() {
+            return Err(ExecutionError::NoSuchNode(selector.to_owned()));
+        }
+        nodes.extend(found);
+    }
+    if nodes.is_empty() {
+        return Err(ExecutionError::NoSuchNode(String::new()));
+    }
+    Ok(nodes)
+}

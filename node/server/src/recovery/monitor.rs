@@ -1,0 +1,118 @@
+//! R14: asks the peers for a recovery that this node has missed, or whose end it has missed.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::failure::{FatalError, during};
+use control::recovery::{PeerRecordEffect, RecoveryPhase, RecoveryRecord};
+use paxos::{Ballot, MemberId, Slot};
+use quorum::{Configuration, Member};
+use settings::Settings;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+use tracing::{error, warn};
+use transport::Transport;
+
+use super::fenced;
+use crate::calls::{CallRequest, CallResponse};
+use crate::cluster_logs::ClusterLogs;
+use crate::recovery_messages::{RecoveryCall, RecoveryReply};
+use crate::recovery_state::RecoveryState;
+
+/// The minimum time between two rounds of calls, and the time between them while lost nodes have yet to rejoin.
+const MIN_INTERVAL: Duration = Duration::from_secs(1);
+const REJOIN_INTERVAL: Duration = Duration::from_secs(30);
+
+/// How long a starting node waits for the other regions before it serves, and how long if one has another generation.
+const CONTACT_TIMEOUT: Duration = Duration::from_secs(1);
+const MISMATCH_TIMEOUT: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+/// Compares this node's record with those of its peers.
+#[derive(Clone)]
+pub(crate) struct GenerationMonitor {
+    pub(crate) settings: Arc<Settings>,
+    pub(crate) me: MemberId,
+    pub(crate) state: Arc<RecoveryState>,
+    pub(crate) logs: ClusterLogs,
+    /// From [`Transport::watch_generation_mismatches`], before the transport had peers.
+    pub(crate) mismatches: watch::Receiver<()>,
+}
+
+impl GenerationMonitor {
+    /// Runs until this node is fenced, which replaces the process. Returns only if that fails.
+    pub(crate) async fn run(mut self) -> FatalError {
+        let mut changes = self.state.subscribe();
+        self.logs.default.wait_for_status(|status| status.newest().is_some()).await;
+        loop {
+            let interval = match changes.borrow_and_update().record() {
+                Some(record) if record.phase == RecoveryPhase::Installing => Duration::ZERO,
+                Some(record) if !record.awaited(&self.members()).is_empty() => REJOIN_INTERVAL,
+                _ => Duration::MAX,
+            };
+            tokio::select! {
+                _ = timeout(interval, self.mismatches.changed()) => {}
+                _ = changes.changed() => continue,
+            }
+            let caller = &self.logs.caller;
+            let mut calls = caller.call_all(&caller.peers(&self.members()), &CallRequest::Recovery(RecoveryCall::Record));
+            while let Some(call) = calls.join_next().await {
+                if let Ok((peer, Ok(CallResponse::Recovery(RecoveryReply::Record(Some(record)))))) = call
+                    && record.cluster_id == self.logs.cluster_id.0
+                {
+                    match self.compare(&record).await {
+                        Ok(PeerRecordEffect::Continue) => {}
+                        Ok(PeerRecordEffect::Fenced) => return fenced::enter(&self.settings, *record),
+                        Ok(PeerRecordEffect::Diverged) => error!(
+                            peer = %peer.node,
+                            "split brain: this node and its peer were recovered separately. Choose one side, stop the other, and replace its disks"
+                        ),
+                        Err(error) => warn!(%error, "failed to adopt a peer's recovery, will retry"),
+                    }
+                }
+            }
+            sleep(MIN_INTERVAL).await;
+        }
+    }
+
+    /// Gives each other region a moment to connect, so that a returning region is fenced before it serves a client.
+    pub(crate) async fn wait_for_other_regions(&self, transport: &Transport) {
+        let begun = Instant::now();
+        let is_new = self.is_disk_empty().unwrap_or(false);
+        let has_contact = || {
+            let status = self.logs.default.status();
+            let is_reached = |region: &str| {
+                let mut members = status.members.iter().filter(|member| member.region == region);
+                members.any(|member| member.node == status.node || transport.is_connected(quorum::NodeId(member.node)))
+            };
+            status.newest().is_some() && status.members.iter().all(|member| is_reached(&member.region))
+        };
+        let limit = || match self.mismatches.has_changed() {
+            Ok(true) => MISMATCH_TIMEOUT,
+            _ => CONTACT_TIMEOUT,
+        };
+        while !is_new && !has_contact() && begun.elapsed() < limit() {
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    async fn compare(&self, peer: &RecoveryRecord) -> Result<PeerRecordEffect, FatalError> {
+        let (guard, is_empty) = (self.state.lock().await, self.is_disk_empty()?);
+        let effect = guard.update(|participant| participant.on_peer_record(peer, self.me, is_empty));
+        effect.map_err(during("cannot store the record"))
+    }
+
+    /// Returns whether this node has never taken part in `default`, and so in no other log either (S3).
+    fn is_disk_empty(&self) -> Result<bool, FatalError> {
+        let log = self.state.log(self.logs.cluster_id.0);
+        let log = log.ok_or_else(|| FatalError("the node is stopping".to_owned()))?;
+        let marks = log.journal.read_marks(log.state.applied()).map_err(during("cannot read the journal"))?;
+        Ok((marks.promised, marks.chosen) == (Ballot::ZERO, Slot::ZERO))
+    }
+
+    fn members(&self) -> Vec<Member> {
+        let known = self.logs.default.status().active_configurations().into_iter();
+        let newest = known.chain(self.settings.introduced.clone()).max_by_key(Configuration::epoch);
+        newest.map(|newest| newest.members().to_vec()).unwrap_or_default()
+    }
+}

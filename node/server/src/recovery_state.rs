@@ -1,0 +1,124 @@
+//! This node's [`Participant`] in recoveries, its file, and the logs to which it applies.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Weak};
+use std::{fs, io};
+
+use control::recovery::{Participant, RecoveryRecord};
+use engine::current_state::StateHandle;
+use engine::requests::RequestHandle;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use settings::join::write_atomically;
+use storage::journal::Journal;
+use tokio::sync::{Mutex, MutexGuard, watch};
+use tokio::task::block_in_place;
+use transport::Transport;
+
+/// The state that the recovery and all groups of a node share.
+pub(crate) struct RecoveryState {
+    data_dir: PathBuf,
+    transport: Transport,
+    participant: watch::Sender<Participant>,
+    /// Held to change the participant, to use a sealed journal, and to resume a log.
+    lock: Mutex<()>,
+    logs: watch::Sender<BTreeMap<u64, Weak<SealableLog>>>,
+}
+
+/// The parts of a running group that a recovery uses.
+pub(crate) struct SealableLog {
+    pub(crate) journal: Arc<Journal>,
+    pub(crate) state: Arc<StateHandle>,
+    pub(crate) requests: RequestHandle,
+    /// Whether the core has stopped for a seal. It is reset only under the lock of the [`RecoveryState`].
+    pub(crate) is_stopped: AtomicBool,
+}
+
+/// Exclusive access to the participant and to the sealed journals.
+pub(crate) struct RecoveryGuard<'s> {
+    state: &'s RecoveryState,
+    _lock: MutexGuard<'s, ()>,
+}
+
+impl RecoveryState {
+    /// Loads the record, and gives its generation to the transport, which must not have peers yet.
+    pub(crate) fn load(data_dir: &Path, transport: Transport) -> io::Result<Arc<RecoveryState>> {
+        let state = RecoveryState {
+            data_dir: data_dir.to_owned(),
+            transport,
+            participant: watch::Sender::default(),
+            lock: Mutex::default(),
+            logs: watch::Sender::default(),
+        };
+        state.publish(Participant::new(load_json(data_dir, RecoveryRecord::FILE_NAME)?));
+        Ok(Arc::new(state))
+    }
+
+    pub(crate) fn subscribe(&self) -> watch::Receiver<Participant> {
+        self.participant.subscribe()
+    }
+
+    pub(crate) fn record(&self) -> Option<RecoveryRecord> {
+        self.participant.borrow().record().cloned()
+    }
+
+    pub(crate) async fn lock(&self) -> RecoveryGuard<'_> {
+        RecoveryGuard { state: self, _lock: self.lock.lock().await }
+    }
+
+    /// Makes a log available to recoveries until it is dropped.
+    pub(crate) fn register(&self, id: u64, log: &Arc<SealableLog>) {
+        self.logs.send_modify(|logs| {
+            logs.retain(|_, log| log.strong_count() > 0);
+            logs.insert(id, Arc::downgrade(log));
+        });
+    }
+
+    pub(crate) fn log(&self, id: u64) -> Option<Arc<SealableLog>> {
+        self.logs.borrow().get(&id)?.upgrade()
+    }
+
+    fn publish(&self, participant: Participant) {
+        if let Some(record) = participant.record() {
+            self.transport.set_generation(participant.generation(), &record.survivors);
+        }
+        self.participant.send_replace(participant);
+    }
+}
+
+impl RecoveryGuard<'_> {
+    pub(crate) fn participant(&self) -> watch::Ref<'_, Participant> {
+        self.state.participant.borrow()
+    }
+
+    /// Changes the participant. A new record is durable before it has any effect.
+    pub(crate) fn update<T>(&self, change: impl FnOnce(&mut Participant) -> T) -> io::Result<T> {
+        let before = self.participant().clone();
+        let mut after = before.clone();
+        let result = change(&mut after);
+        if let Some(record) = after.record().filter(|record| Some(*record) != before.record()) {
+            block_in_place(|| save_json(&self.state.data_dir, RecoveryRecord::FILE_NAME, record))?;
+        }
+        if after != before {
+            self.state.publish(after);
+        }
+        Ok(result)
+    }
+}
+
+/// Reads a JSON file. Returns `None` if it does not exist.
+pub(crate) fn load_json<T: DeserializeOwned>(dir: &Path, name: &str) -> io::Result<Option<T>> {
+    let path = dir.join(name);
+    match fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)) {
+        Ok(value) => Ok(Some(value)),
+        Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => Ok(None),
+        Err(error) => Err(io::Error::new(error.kind(), format!("{}: {error}", path.display()))),
+    }
+}
+
+/// Writes a JSON file, atomically and durably.
+pub(crate) fn save_json(dir: &Path, name: &str, value: &impl Serialize) -> io::Result<()> {
+    write_atomically(dir, name, &serde_json::to_string(value)?)
+}

@@ -1,0 +1,61 @@
+//! The state of a recovery from a lost quorum, and the command that comes next.
+
+use control::recovery::{RecoveryPhase, RecoveryRecord};
+use control::verdict::{Reason, Verdict};
+use serde::{Deserialize, Serialize};
+
+use super::NodeStatus;
+
+/// A recovery whose lost nodes have neither rejoined nor been removed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecoveryStatus {
+    /// Its ID.
+    pub id: String,
+    /// Whether the recovered keyspaces run again.
+    pub finished: bool,
+    /// The names of the lost nodes.
+    pub lost: Vec<String>,
+}
+
+impl NodeStatus {
+    /// Derives [`NodeStatus::recovery`] from the node's record, if this is the status of `default`.
+    pub fn set_recovery(&mut self, record: Option<&RecoveryRecord>) {
+        let members = self.newest().map_or(&[][..], |newest| &newest.configuration.members);
+        let recovery = record.filter(|record| record.cluster_id == self.cluster_id).map(|record| RecoveryStatus {
+            id: record.name(),
+            finished: record.phase > RecoveryPhase::Installing,
+            lost: record.awaited(members).iter().map(|member| member.name.clone()).collect(),
+        });
+        self.recovery = recovery.filter(|recovery| !recovery.lost.is_empty());
+    }
+
+    /// Returns the sentence that names the next command, during a recovery or an outage that may need one.
+    #[must_use]
+    pub fn recovery_advice(&self, verdict: &Verdict) -> Option<String> {
+        let lacks_quorum = verdict.keyspaces.iter().any(|keyspace| keyspace.reason == Some(Reason::NoQuorum));
+        let lost = self.recovery.as_ref().map_or(&[][..], |recovery| &recovery.lost);
+        let names = self.abbreviate(lost);
+        if self.recovery.as_ref().is_some_and(|recovery| !recovery.finished) {
+            Some(format!("A recovery has not finished. If its command has ended, repeat it: synod recover --lost {names} --yes"))
+        } else if lacks_quorum && verdict.down.iter().any(|name| !lost.contains(name)) {
+            let down = self.abbreviate(&verdict.down);
+            Some(format!("If the nodes that are down will not return soon, see what a recovery would lose: synod recover --lost {down} --dry-run"))
+        } else {
+            (!lost.is_empty()).then(|| format!("The cluster was recovered without {names}. Once those nodes run again: synod recover --rejoin {names} --yes"))
+        }
+    }
+
+    /// Joins the names of members with commas. A region stands for all its members.
+    fn abbreviate(&self, names: &[String]) -> String {
+        let mut parts = Vec::new();
+        for member in self.members.iter().filter(|member| names.contains(&member.name)) {
+            let mut neighbours = self.members.iter().filter(|other| other.region == member.region);
+            let is_whole = neighbours.all(|other| names.contains(&other.name));
+            let part = if is_whole { &member.region } else { &member.name };
+            if !parts.contains(&part.as_str()) {
+                parts.push(part);
+            }
+        }
+        parts.join(",")
+    }
+}

@@ -1,0 +1,81 @@
+//! R14: the generation, which separates the survivors of a recovery from the nodes that it has excluded.
+//!
+//! A hello carries the cluster ID combined with the generation. So builds that know no generations reject the survivors
+//! too, and are rejected.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use quorum::NodeId;
+use tokio::sync::watch;
+
+use super::Transport;
+use super::handle::SharedState;
+use super::quic::CLOSE_REFUSED;
+use super::rejection::PeerRejection;
+
+/// This node's generation.
+#[derive(Debug, Default)]
+pub(super) struct Generation {
+    id: AtomicU64,
+    /// The nodes whose streams from an earlier generation stay open.
+    survivors: watch::Sender<BTreeSet<NodeId>>,
+    mismatches: watch::Sender<()>,
+}
+
+impl Transport {
+    /// Returns the ID of the last recovery, or 0.
+    pub fn generation(&self) -> u64 {
+        self.shared.generation.id.load(Ordering::Acquire)
+    }
+
+    /// Accepts only connections of this generation from now on, and closes those with all nodes but the `survivors`.
+    pub fn set_generation(&self, id: u64, survivors: &BTreeSet<NodeId>) {
+        let generation = &self.shared.generation;
+        generation.survivors.send_replace(survivors.clone());
+        if generation.id.swap(id, Ordering::AcqRel) == id {
+            return;
+        }
+        let inbound = self.shared.accepted().clone();
+        let guests = inbound.keys().filter_map(|node| self.shared.link(*node));
+        let links = Vec::from_iter(self.shared.members().into_iter().chain(guests));
+        let outbound = links.iter().filter_map(|link| Some((link.node, link.outbound_connection()?)));
+        for (_, connection) in outbound.chain(inbound).filter(|(node, _)| !survivors.contains(node)) {
+            connection.close(CLOSE_REFUSED, b"excluded by a recovery");
+        }
+    }
+
+    /// Returns a watch that changes whenever a peer presents another cluster ID or generation.
+    pub fn watch_generation_mismatches(&self) -> watch::Receiver<()> {
+        self.shared.generation.mismatches.subscribe()
+    }
+}
+
+impl SharedState {
+    /// Returns the cluster ID for a hello.
+    pub(super) fn hello_id(&self) -> u64 {
+        self.settings.cluster_id ^ self.generation.id.load(Ordering::Acquire)
+    }
+
+    /// Rejects a hello whose cluster ID differs from this node's.
+    pub(super) fn check_cluster(&self, cluster_id: u64) -> Result<(), PeerRejection> {
+        let own = self.hello_id();
+        if cluster_id == own {
+            return Ok(());
+        }
+        self.generation.mismatches.send_replace(());
+        Err(PeerRejection::WrongCluster(format!(
+            "its cluster id is {cluster_id:016x}, but this node's is {own:016x}. All nodes of a restored cluster must \
+             be restored from the same file with the same flags. The ids also differ if `synod recover` has excluded \
+             one of the two nodes"
+        )))
+    }
+
+    /// Checks that a stream which `peer` has opened with this cluster ID may still deliver frames.
+    pub(super) fn check_stream(&self, peer: NodeId, cluster_id: u64) -> Result<(), PeerRejection> {
+        if cluster_id != self.hello_id() && self.generation.survivors.borrow().contains(&peer) {
+            return Ok(());
+        }
+        self.check_cluster(cluster_id)
+    }
+}
