@@ -1,5 +1,6 @@
 //! Small objects that describe the bases and segments of a history.
 
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
@@ -20,6 +21,35 @@ impl History {
 
     fn fork_key(&self) -> String {
         format!("{}/chain/forked", self.id())
+    }
+
+    /// Records that a recovery with possible loss has left the history with this cluster ID, and continues here.
+    pub async fn record_replacement_of(&self, cluster_id: u64) -> Result<(), BucketError> {
+        self.bucket()
+            .create(&self.replacement_key(cluster_id), Bytes::new())
+            .await
+            .map(drop)
+    }
+
+    /// Returns the cluster IDs of those `histories` that another of them has replaced.
+    pub async fn find_replaced(histories: &[History]) -> Result<BTreeSet<u64>, BucketError> {
+        let mut replaced = BTreeSet::new();
+        for new in histories {
+            for old in histories.iter().map(History::id) {
+                if old.id == new.id().id
+                    && old.cluster_id != new.id().cluster_id
+                    && !replaced.contains(&old.cluster_id)
+                    && new.bucket().size(&new.replacement_key(old.cluster_id)).await?.is_some()
+                {
+                    replaced.insert(old.cluster_id);
+                }
+            }
+        }
+        Ok(replaced)
+    }
+
+    fn replacement_key(&self, cluster_id: u64) -> String {
+        format!("{}/chain/replaces-{cluster_id:016x}", self.id())
     }
 
     /// Records that the objects up to `end` may belong to another history, so that nobody fills the gap after them.

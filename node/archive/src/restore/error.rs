@@ -133,8 +133,8 @@ pub enum RestoreError {
     },
     /// The keyspace never had the target revision, and the next state cannot be read at that revision.
     #[error(
-        "the keyspace never had revision {wanted}, because a rollback or an import skipped it. The next state has \
-         revision {reached}: use --revision {reached}"
+        "the keyspace never had revision {wanted}, because a recovery, a rollback or an import skipped it. The next \
+         state has revision {reached}: use --revision {reached}"
     )]
     SkippedRevision {
         /// The target revision.

@@ -156,7 +156,8 @@ impl SourceArgs {
         Ok(url.or(configured).map(|url| Location { url, flags }))
     }
 
-    /// Returns the histories that match the options and `keyspace`. Fails if there is none.
+    /// Returns the histories that match the options and `keyspace`, without those that another of them has replaced in
+    /// a recovery (H15). Fails if there is none.
     pub(super) fn select(&self, reader: &ArchiveReader, keyspace: Option<&str>) -> Result<Vec<History>> {
         let (all, url) = (reader.histories()?, reader.bucket().url());
         if all.is_empty() {
@@ -170,6 +171,14 @@ impl SourceArgs {
                 "{url} has no matching {wanted}; a placed keyspace may have a URL of its own, or none. It has:{}",
                 choices(reader, &all)?
             );
+        }
+        for replaced in reader.block_on(History::find_replaced(&selected))? {
+            eprintln!(
+                "note: using the history since the last recovery; --cluster {} selects an earlier one, which may end \
+                 with writes that were lost",
+                hex(replaced)
+            );
+            selected.retain(|one| one.id().cluster_id != replaced);
         }
         Ok(selected)
     }

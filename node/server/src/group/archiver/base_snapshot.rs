@@ -52,6 +52,13 @@ pub(super) async fn upload(
         let _permit = destination.limits.bases.acquire().await;
         source.check_not_suspect()?;
         source.check_destination(destination)?;
+        let replaced = source.default.replaced_history_ids();
+        if replaced.contains(&history.id().cluster_id) {
+            return Err(ArchiverError::Superseded);
+        }
+        for cluster_id in replaced {
+            history.record_replacement_of(cluster_id).await?;
+        }
         put_descriptor_for_older_builds(source, history).await;
         chain.record_recipients(source, history).await?;
         send(

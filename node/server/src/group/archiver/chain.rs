@@ -166,6 +166,10 @@ impl Chain {
     /// Makes sure that the slots up to `to`, which this node has applied, may be uploaded.
     pub(super) async fn extend(&self, source: &LogSource, history: &History, to: Slot) -> Result<(), ArchiverError> {
         let _turn = self.turn.lock().await;
+        // H15: an upload that began before a recovery may have selected slots from after it.
+        if source.default.replaced_history_ids().contains(&history.id().cluster_id) {
+            return Err(ArchiverError::Superseded);
+        }
         // Once the head is deleted, a free name no longer proves that no other history has followed it.
         if let Some(head) = self.head()
             && !is_stored(history, head).await?

@@ -64,6 +64,25 @@ impl DefaultLog {
     /// `default` therefore stores a random history ID in `Keyspaces::followed`. That field has no other use there,
     /// every build with keyspaces applies it, and a restore resets it.
     pub(super) fn history_id(&self) -> Option<u64> {
+        self.stored_history_id().map(|stored| self.after_recoveries(stored))
+    }
+
+    /// H15: each recovery that may lose writes changes the ID. A node has the recovery's record before it applies any
+    /// recovered entry, whereas a command in `default` could arrive after those of another log.
+    fn after_recoveries(&self, stored: u64) -> u64 {
+        stored ^ self.replica.lossy_recoveries().pop().unwrap_or_default()
+    }
+
+    /// Returns the history IDs that recoveries have replaced.
+    pub(super) fn replaced_history_ids(&self) -> Vec<u64> {
+        let mut recoveries = self.replica.lossy_recoveries();
+        match (self.stored_history_id(), recoveries.pop()) {
+            (Some(stored), Some(_)) => recoveries.into_iter().map(|id| stored ^ id).chain([stored]).collect(),
+            _ => Vec::new(),
+        }
+    }
+
+    fn stored_history_id(&self) -> Option<u64> {
         let stored = self.catalogue().map(|keyspaces| keyspaces.followed);
         if let Some(id) = stored.filter(|id| *id != 0) {
             self.history_id.store(id, Ordering::Relaxed);
@@ -84,13 +103,19 @@ impl DefaultLog {
 
     /// Gives the cluster a history ID, unless it has one. Only the leader of `default` calls this.
     pub(super) async fn create_history_id(&self) -> Result<(), ArchiverError> {
-        self.replace_history_id(0).await
+        self.replace_stored_id(|stored| stored == 0).await
     }
 
     /// Gives the cluster a new history ID, if it still has `old`.
     pub(super) async fn replace_history_id(&self, old: u64) -> Result<(), ArchiverError> {
+        self.replace_stored_id(|stored| self.after_recoveries(stored) == old)
+            .await
+    }
+
+    async fn replace_stored_id(&self, is_outdated: impl FnOnce(u64) -> bool) -> Result<(), ArchiverError> {
         let _turn = self.replacement.lock().await;
-        if self.current_catalogue().await?.followed == old {
+        let old = self.current_catalogue().await?.followed;
+        if is_outdated(old) {
             peer_versions::check(&self.replica.status(), KEYSPACES_SINCE, "continuous backups")?;
             // The field only grows (S4), so a replacement leaves most of the range for later ones.
             let range = if old == 0 { u64::MAX } else { (u64::MAX - old) / 16 };

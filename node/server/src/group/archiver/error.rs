@@ -16,7 +16,7 @@ pub(super) enum ArchiverError {
     Bucket(#[from] BucketError),
     #[error("the keyspace's backup URL is invalid: {0}")]
     Url(#[from] UrlError),
-    #[error("the keyspace's placement names another destination")]
+    #[error("the keyspace's placement names another destination, or a recovery has replaced the history")]
     Superseded,
     #[error(
         "the leader is outside the keyspace's regions, so it does not write to the keyspace's backup URL: `synod \

@@ -66,6 +66,7 @@ use std::sync::{Arc, LazyLock, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
 use base::failure::{FatalError, during};
+use control::recovery::Participant;
 use engine::metrics::BackupMetrics;
 use prometheus::Registry;
 use quorum::NodeId;
@@ -168,12 +169,14 @@ impl ArchiverRuntime {
         handles: &GroupHandles,
         journal: &Arc<Journal>,
         registry: &Registry,
+        recovery: watch::Receiver<Participant>,
     ) -> Option<ArchiverHandle> {
         let replica = Arc::new(NodeReplica {
             requests: handles.requests.clone(),
             state: handles.current_state.clone(),
             journal: Arc::downgrade(journal),
             caller: self.caller.clone(),
+            recovery,
             timeout: settings.timing.request_timeout,
         });
         if settings.keyspace.is_none() {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use archive::Timestamp;
 use bytes::Bytes;
+use control::recovery::Participant;
 use engine::current_state::StateHandle;
 use engine::requests::RequestHandle;
 use engine::steady_clock::ClockReading;
@@ -14,7 +15,7 @@ use quorum::{Member, NodeId};
 use status::{NodeStatus, Role};
 use storage::journal::{Journal, LoadError};
 use storage::machine::Keyspaces;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 use transport::PeerAddress;
 
@@ -59,6 +60,9 @@ pub(super) trait Replica: Send + Sync {
     /// Returns the catalogue, or `None` while no complete state is open.
     fn keyspaces(&self) -> Option<Arc<Keyspaces>>;
 
+    /// Returns the IDs of the cluster's recoveries that may have lost writes, oldest first.
+    fn lossy_recoveries(&self) -> Vec<u64>;
+
     /// Reads some applied slots from `from` on, but none after `to`. Blocks.
     fn load(&self, from: Slot, to: Slot) -> Result<Vec<Value>, ArchiverError>;
 
@@ -85,6 +89,7 @@ pub(super) struct NodeReplica {
     /// A weak reference, so that a slow archiver does not keep a stopped log open.
     pub(super) journal: Weak<Journal>,
     pub(super) caller: CallClient,
+    pub(super) recovery: watch::Receiver<Participant>,
     pub(super) timeout: Duration,
 }
 
@@ -153,6 +158,13 @@ impl Replica for NodeReplica {
 
     fn keyspaces(&self) -> Option<Arc<Keyspaces>> {
         self.state.keyspaces()
+    }
+
+    fn lossy_recoveries(&self) -> Vec<u64> {
+        let participant = self.recovery.borrow();
+        participant
+            .record()
+            .map_or_else(Vec::new, |record| record.lossy.clone())
     }
 
     fn load(&self, from: Slot, to: Slot) -> Result<Vec<Value>, ArchiverError> {

@@ -62,6 +62,7 @@ pub(super) struct Log {
     process: u64,
     /// The history ID, which the log of `default` would store.
     history: u64,
+    lossy_recoveries: Vec<u64>,
     clock: TrueClock,
 }
 
@@ -199,6 +200,10 @@ impl Replica for SimulatedReplica {
         }))
     }
 
+    fn lossy_recoveries(&self) -> Vec<u64> {
+        self.log().lossy_recoveries.clone()
+    }
+
     fn load(&self, from: Slot, to: Slot) -> Result<Vec<Value>, ArchiverError> {
         let log = self.log();
         if from.0 <= log.trimmed[self.node] {
@@ -292,6 +297,7 @@ impl Cluster {
         let mut copy = Cluster::from_entries(self.store.clone(), bucket, log.process + 1, entries);
         copy.is_encrypted = self.is_encrypted;
         copy.log().history = log.history;
+        copy.log().lossy_recoveries.clone_from(&log.lossy_recoveries);
         copy.restart_all();
         copy
     }
@@ -315,6 +321,7 @@ impl Cluster {
             progress: [(); 2].map(|()| Arc::new(BackupProgress::new(None))),
             process,
             history: 1,
+            lossy_recoveries: Vec::new(),
             clock: store.clock,
         };
         entries.iter().for_each(|entry| log.apply(entry.0.clone(), entry.1));
@@ -430,6 +437,19 @@ impl Cluster {
         log.leader ^= 1;
         log.leader_changes.send_replace(log.leader);
         log.apply(Value::Noop, self.store.clock.now());
+    }
+
+    /// Stores the record of a recovery that may lose writes. The last `lost` slots vanish, but the archivers keep
+    /// running, and remember what they have heard about them.
+    pub(super) fn fence(&self, recovery: u64, lost: usize) {
+        let mut log = self.log();
+        log.lossy_recoveries.push(recovery);
+        let mut entries = std::mem::take(&mut log.entries);
+        entries.truncate(entries.len() - lost);
+        log.machine = StateMachine::open(MemoryTables::new(), 1 << 10).unwrap();
+        log.progress.iter().for_each(|progress| progress.discard_samples());
+        log.process += 2;
+        entries.into_iter().for_each(|entry| log.apply(entry.0, entry.1));
     }
 
     /// Trims the whole journal, as its limits eventually do.

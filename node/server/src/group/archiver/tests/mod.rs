@@ -5,6 +5,7 @@ mod cluster;
 mod keys;
 mod moves;
 mod planned;
+mod recoveries;
 mod scenarios;
 mod seeded;
 mod store;

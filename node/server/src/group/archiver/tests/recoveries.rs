@@ -1,0 +1,120 @@
+//! The archive after a recovery from a lost quorum (H15).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use archive::{History, RestoreError, Target};
+use storage::machine::RecoveryCommand;
+
+use super::super::chain::Chain;
+use super::super::error::ArchiverError;
+use super::cluster::{Cluster, restore};
+use super::scenarios::{CHECK_SECONDS, start, write_segments};
+use super::{KEEP, wait};
+
+fn resume_with_loss(cluster: &Cluster) {
+    let placements = BTreeMap::new();
+    cluster
+        .log()
+        .propose(RecoveryCommand::PossibleLoss { placements }.encode());
+    cluster.fail_over();
+}
+
+async fn replaced_ids(cluster: &Cluster) -> BTreeSet<u64> {
+    let histories = History::list(&cluster.store.reliable_bucket()).await.unwrap();
+    History::find_replaced(&histories).await.unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_chain_continues_if_nothing_is_lost() {
+    let cluster = start().await;
+    cluster.log().propose(RecoveryCommand::NoLoss.encode());
+    cluster.fail_over();
+    write_segments(&cluster, 3).await;
+    cluster.assert_archived().await;
+    assert_eq!(cluster.store.keys(".snap").await.len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_possible_loss_begins_a_history_and_keeps_the_previous_one() {
+    let (mut cluster, mut replaced) = (start().await, BTreeSet::new());
+    for (recovery, lost) in [(0x10, 3), (0x20, 0)] {
+        let (old, state) = (cluster.history(), cluster.restore(Target::Latest).unwrap());
+        cluster.fence(recovery, lost);
+        resume_with_loss(&cluster);
+        write_segments(&cluster, 4).await;
+        cluster.assert_archived().await;
+        cluster.restart_all();
+        write_segments(&cluster, 4).await;
+        cluster.assert_archived().await;
+        replaced.insert(old.id().cluster_id);
+        assert_eq!(replaced_ids(&cluster).await, replaced);
+        assert_eq!(restore(old, Target::Latest).unwrap(), state);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_partitioned_side_uploads_and_deletes_only_in_the_replaced_history() {
+    let partitioned = start().await;
+    let first_base = partitioned.store.keys(".snap").await.remove(0);
+    let recovered = partitioned.start_copy(2, "production");
+    recovered.fence(0x10, 0);
+    resume_with_loss(&recovered);
+    for _ in 0..3 {
+        write_segments(&partitioned, 2).await;
+        wait(KEEP.as_secs() + CHECK_SECONDS).await;
+    }
+    assert!(!partitioned.store.keys(".snap").await.contains(&first_base));
+    partitioned.assert_archived().await;
+    recovered.assert_archived().await;
+    assert_eq!(
+        replaced_ids(&recovered).await,
+        BTreeSet::from([partitioned.history().id().cluster_id])
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_upload_in_progress_cannot_extend_the_replaced_history() {
+    let cluster = start().await;
+    let old = cluster.history();
+    cluster.fence(0x10, 0);
+    resume_with_loss(&cluster);
+    let source = cluster.leader();
+    let extended = Chain::default().extend(source, &old, source.replica.applied()).await;
+    assert!(matches!(extended, Err(ArchiverError::Superseded)), "{extended:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_of_a_recovered_cluster_still_gets_its_own_history() {
+    let original = start().await;
+    original.fence(0x10, 0);
+    resume_with_loss(&original);
+    write_segments(&original, 4).await;
+    let copy = original.start_copy(2, "production");
+    wait(CHECK_SECONDS).await;
+    assert!(copy.has_new_history());
+    original.assert_archived().await;
+    copy.assert_archived().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replay_crosses_the_jump_and_refuses_the_skipped_revisions() {
+    let cluster = start().await;
+    cluster.fence(0x10, 0);
+    write_segments(&cluster, 3).await;
+    let before = cluster.log().revision();
+    let after = before + i64::from(RecoveryCommand::REVISION_JUMP);
+    resume_with_loss(&cluster);
+    write_segments(&cluster, 3).await;
+    cluster.assert_archived().await;
+    for revision in [before, after, after + 1] {
+        assert_eq!(
+            cluster.restore(Target::Revision(revision)).unwrap().0.revision.0,
+            revision
+        );
+    }
+    let skipped = cluster.restore(Target::Revision(before + 1));
+    assert!(
+        matches!(skipped, Err(RestoreError::SkippedRevision { reached, .. }) if reached == after),
+        "{skipped:?}"
+    );
+}
