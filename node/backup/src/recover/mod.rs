@@ -12,9 +12,11 @@
 //!
 //! | module | content |
 //! |---|---|
+//! | `changes` | lists the puts and deletes that an online recovery may have lost |
 //! | `rebuild` | copies the best state, applies the slots, writes the file |
 //! | `report` | the report as text |
 
+mod changes;
 mod rebuild;
 mod report;
 
@@ -28,6 +30,7 @@ use storage::journal::Identity;
 use storage::{InspectError, InspectionProgress, RecoveredDisk, RecoveredDiskError};
 
 use crate::{BackupFileError, BackupSummary, RecoverError};
+pub use changes::{ChangeSummary, export_changes};
 pub use report::RecoveryReport;
 
 /// How long to wait for a node to close the directory of a deleted keyspace, and how often to check.
@@ -63,6 +66,21 @@ pub fn recover(
     to: &Path,
     on_progress: &mut dyn FnMut(&Path, InspectionProgress),
 ) -> Result<RecoveryResult, RecoverError> {
+    // Another keyspace cannot resume without `default`, so it is exported even if it has its quorums.
+    merge_disks(lost, to, lost.keyspace.is_none(), on_progress)
+}
+
+/// Like [`recover`], for disks that an online recovery has fenced. They cannot resume even if they have their quorums.
+pub fn export_fenced(lost: &LostCluster<'_>, to: &Path) -> Result<RecoveryResult, RecoverError> {
+    merge_disks(lost, to, false, &mut |_, _| {})
+}
+
+fn merge_disks(
+    lost: &LostCluster<'_>,
+    to: &Path,
+    may_resume: bool,
+    on_progress: &mut dyn FnMut(&Path, InspectionProgress),
+) -> Result<RecoveryResult, RecoverError> {
     if to.exists() {
         return Err(BackupFileError::AlreadyExists(to.to_owned()).into());
     }
@@ -70,8 +88,7 @@ pub fn recover(
     let described = survivors.iter().map(describe).collect::<Result<_, _>>()?;
     let applied = survivors.iter().map(RecoveredDisk::applied).max().unwrap_or_default();
     let mut merge = LogMerge::new(lost.genesis, described, applied);
-    // Another keyspace cannot resume without `default`, so it is exported even if it has its quorums.
-    if merge.is_unaffected() && lost.keyspace.is_none() {
+    if may_resume && merge.is_unaffected() {
         return Err(RecoverError::NothingLost);
     }
     let mut report = RecoveryReport::begin(lost, &survivors, &merge);

@@ -9,7 +9,8 @@ use paxos::{Ballot, Slot, Value};
 use quorum::NodeId;
 use storage::RecoveredDisk;
 use storage::machine::{
-    AccessCommand, Command, DeletionCommand, GoalCommand, Op, PlacementCommand, PolicyCommand, RollbackCommand,
+    AccessCommand, Command, DeletionCommand, GoalCommand, Op, PlacementCommand, PolicyCommand, RecoveryCommand,
+    RollbackCommand,
 };
 
 use super::{LostCluster, format_nodes, member_index};
@@ -255,6 +256,7 @@ fn describe(value: &Value) -> String {
                         Err(_) if AccessCommand::decode(&command.payload).is_some() => {
                             "a change of admin tokens or revoked certificates".to_owned()
                         }
+                        Err(_) if RecoveryCommand::decode(&command.payload).is_some() => "a recovery".to_owned(),
                         Err(error) => error.to_string(),
                     });
                 }
