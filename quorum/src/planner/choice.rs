@@ -301,15 +301,21 @@ impl ChoiceBuilder<'_> {
             }
         };
         let cost: Vec<u64> = configuration.members().iter().map(away).collect();
-        let quorum = configuration.pick(Phase::Two, &cost).unwrap_or_default();
+        // A round trip of zero does not identify the leader: a table may omit the round trips within a region.
+        let leader = NodeSet::single(seat.leader);
+        let followers = if configuration.is_phase2_quorum(leader) {
+            NodeSet::EMPTY
+        } else {
+            configuration.pick(Phase::Two, &cost).unwrap_or_default().minus(leader)
+        };
         // Among equally distant members, name the first.
         let farthest = |member: &u8| (cost[usize::from(*member)], Reverse(*member));
-        match quorum.iter().max_by_key(farthest) {
-            Some(last) if cost[usize::from(last)] > 0 => {
+        match followers.iter().max_by_key(farthest) {
+            Some(last) => {
                 let name = &configuration.members()[usize::from(last)].name;
                 format!("a commit waits for {name}, {}", millis(cost[usize::from(last)]))
             }
-            _ => "a commit waits for the leader only".to_string(),
+            None => "a commit waits for the leader only".to_string(),
         }
     }
 }

@@ -138,6 +138,24 @@ fn request_among(
     }
 }
 
+#[test]
+fn a_commit_waits_for_a_follower_even_at_a_round_trip_of_zero() {
+    let two_sites = PlanRequest {
+        members: members(&["dc1", "dc1", "dc2", "dc2"]),
+        regions: vec!["dc1".into(), "dc2".into()],
+        round_trips: vec![vec![0, 2000], vec![2000, 0]],
+        ..request("aws", [1, 1, 1], losses(0, 0), losses(0, 0))
+    };
+    let explain = |system: &str| {
+        let choices = evaluate(&two_sites, &system.parse().expect("a system")).expect("valid");
+        let in_dc1 = choices.into_iter().find(|choice| choice.region == "dc1");
+        in_dc1.expect("a choice for each region").why
+    };
+    let follower = &two_sites.members[1].name;
+    assert_eq!(explain("counts 3/2"), format!("a commit waits for {follower}, 0.0 ms"));
+    assert_eq!(explain("counts 4/1"), "a commit waits for the leader only");
+}
+
 /// Computes the latencies by which systems are compared, naively and independently of the planner. Lower is better.
 fn columns(request: &PlanRequest, system: &Configuration, leader: u8) -> Vec<u64> {
     let region = |member: u8| {

@@ -38,6 +38,7 @@ Examples:
   synod init shop --tls --node 10.1.0.1,us-east-1 --node 10.2.0.1,eu-west-1 --node 10.3.0.1,ap-northeast-1
   synod init shop --add-node 10.4.0.1,us-west-2
   synod init shop --survive zone --node db1,eu-west-1,a --node db2,eu-west-1,b --node db3,eu-west-1,c
+  synod init shop --home dc1 --node a1,dc1 --node a2,dc1 --node b1,dc2 --node b2,dc2
   synod init test --base-port 23790 --node localhost,us --node localhost,eu --node localhost,ap
 
 Exit codes: 0 success; 1 the directory is not empty or cannot be written, or the node cannot be added; 2 invalid usage.")]

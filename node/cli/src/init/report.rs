@@ -139,6 +139,12 @@ impl fmt::Display for InitReport {
             self.cluster, self.system
         )?;
         writeln!(f, "{}", self.survives)?;
+        if self.client_endpoints.len() == 2 {
+            writeln!(
+                f,
+                "With two regions, failover needs `synod recover`, or a third site (docs/operating/two-datacentres.md)."
+            )?;
+        }
         writeln!(
             f,
             "Keep {} secret and off the nodes: it issues and renews their certificates.",

@@ -87,6 +87,18 @@ fn the_goal_determines_the_system_and_what_it_survives() {
 }
 
 #[test]
+fn two_datacentres_need_a_recovery_or_a_third_site() {
+    let two = "shop --home dc1 --node a1,dc1 --node a2,dc1 --node b1,dc2 --node b2,dc2";
+    for (third, nodes, regions) in [("", 1, 0), (" --node c1,dc3", 2, 1)] {
+        let (layout, report) = plan(&format!("{two}{third}")).expect("valid");
+        assert_eq!(layout.system, "majority");
+        assert_eq!(json!(report)["survives"]["nodes"], nodes);
+        assert_eq!(json!(report)["survives"]["regions"], regions);
+        assert_eq!(report.to_string().contains("synod recover"), regions == 0, "{report}");
+    }
+}
+
+#[test]
 fn each_region_gets_its_own_client_endpoints() {
     let (_, report) = plan(FIVE).expect("valid");
     assert_eq!(json!(report)["client_endpoints"]["eu"], json!(["c:2379", "d:2379"]));
