@@ -5,7 +5,7 @@ use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 use plan::health::{self, Condition};
 use plan::verdict::cluster_health;
-use plan::{Reason, SharedState, Spec, StatusNote, Step};
+use plan::{Reason, RecoveryState, SharedState, Spec, StatusNote, Step};
 use serde_json::{Value, json};
 use tracing::info;
 
@@ -191,6 +191,7 @@ async fn cluster_status(
     let (spare, of_keyspaces) = cluster_health(read_verdict(nodes).await.as_ref(), synod, listed);
     conditions.extend(of_keyspaces.into_iter().chain(backed_up));
     conditions.extend(health::continuous_backup(synod));
+    conditions.extend(synod.recovery.as_ref().map(RecoveryState::condition));
     if let Some(expiry) = first_expiry(nodes).await {
         conditions.push(health::certificates_valid(
             expiry - now,

@@ -6,7 +6,7 @@ use anyhow::{Context, Result, bail};
 use http::StatusCode;
 use plan::keyspace::KeyspaceListing;
 use plan::verdict::Verdict;
-use plan::{BackupState, ClusterState, GoalState, KeyspaceState};
+use plan::{BackupState, ClusterState, GoalState, KeyspaceState, RecoveryState};
 use quorum::{Configuration, NodeId, Proposal};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -54,6 +54,8 @@ struct Status {
     goal: Option<GoalState>,
     #[serde(default)]
     backup: Option<BackupState>,
+    #[serde(default)]
+    recovery: Option<RecoveryState>,
 }
 
 #[derive(Deserialize)]
@@ -70,14 +72,21 @@ struct Peer {
 impl<T: DeserializeOwned + Default> ClusterView<T> {
     /// `key` is the name of the operator's key.
     pub(crate) async fn read(operator: &Operator, key: &str) -> Result<ClusterView<T>> {
-        let mut nodes = rank_nodes(operator.workload.nodes().await?).await?;
+        let ranked = rank_nodes(operator.workload.nodes().await?).await?;
+        let (statuses, mut nodes): (Vec<Status>, Vec<Node>) = ranked.into_iter().unzip();
         if operator.node_client.has_named_token() {
             nodes.iter_mut().for_each(|node| node.has_token = true);
         }
         let best = nodes.first().context("no node of this region is running")?;
         let stored = operator.node_client.read(best, key).await;
         let stored = stored.context("cannot read the operators' shared key");
-        let default = status(best).await?.into_keyspace("default")?;
+        let latest = status(best).await?;
+        // The nodes record a recovery one by one, so the best node may not have it yet.
+        let recovery = [&latest]
+            .into_iter()
+            .chain(&statuses)
+            .find_map(|status| status.recovery.clone());
+        let default = latest.into_keyspace("default")?;
         let listed: Vec<KeyspaceListing> = list_keyspaces(&best.admin_endpoint()).await?.json()?;
         let mut others = Vec::new();
         let mut placements = BTreeMap::new();
@@ -94,6 +103,7 @@ impl<T: DeserializeOwned + Default> ClusterView<T> {
             placements,
             permits: permits(best).await?,
             has_admin_token: nodes.iter().any(|node| node.has_token),
+            recovery,
         };
         Ok(ClusterView {
             stored,
@@ -106,7 +116,7 @@ impl<T: DeserializeOwned + Default> ClusterView<T> {
 
 /// Returns the nodes that respond. Members that serve clients and have a leader come first, ordered by epoch and by how
 /// many peers they reach.
-async fn rank_nodes(nodes: Vec<Node>) -> Result<Vec<Node>> {
+async fn rank_nodes(nodes: Vec<Node>) -> Result<Vec<(Status, Node)>> {
     let results = nodes.into_iter().map(inspect).collect::<JoinSet<_>>().join_all().await;
     // The same error is reported each time, so that the resource's status does not change.
     let errors = results.iter().filter_map(|result| result.as_ref().err());
@@ -125,7 +135,7 @@ async fn rank_nodes(nodes: Vec<Node>) -> Result<Vec<Node>> {
             node.http,
         ))
     });
-    Ok(responses.into_iter().map(|(_, node)| node).collect())
+    Ok(responses)
 }
 
 /// Reads a node's status and listeners.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorum::{Configuration, Member, NodeId, NodeSet, Phase, QuorumSystem};
 use serde::Deserialize;
 
-use crate::{DisruptionError, GoalState};
+use crate::{DisruptionError, GoalState, RecoveryState};
 
 /// The state of a Synod cluster. It must be read after the [`SharedState`](crate::SharedState) and from the same node,
 /// so that it is at least as recent.
@@ -21,6 +21,8 @@ pub struct ClusterState {
     pub permits: Vec<String>,
     /// Whether a node of this region has an admin token. Without one, a node accepts changes only from its own pod.
     pub has_admin_token: bool,
+    /// The recovery that a node of this region reports, if any.
+    pub recovery: Option<RecoveryState>,
 }
 
 /// The replication state of a keyspace.

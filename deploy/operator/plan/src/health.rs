@@ -1,7 +1,9 @@
 //! Computes the status conditions of the resources.
 
-use quorum::Phase;
+use std::collections::BTreeSet;
+
 use quorum::resilience::FailureDomain;
+use quorum::{Configuration, Phase};
 
 use crate::cluster::{missing_quorum, select_members};
 use crate::keyspace::KeyspaceListing;
@@ -94,10 +96,20 @@ pub fn ready(log: &KeyspaceState) -> Condition {
     let (reason, message) = match lacking {
         _ if log.commits => ("WritesWork", "writes work".to_owned()),
         Some(_) if log.disk_full => ("DisksFull", "too many disks are full".to_owned()),
-        Some(lacking) => ("NoQuorum", format!("this region reaches no {lacking}")),
+        Some(lacking) => ("NoQuorum", describe_lost_quorum(log, &lacking)),
         None => ("NoLeader", "no leader has a quorum yet".to_owned()),
     };
     Condition::new("Ready", log.commits, reason, message)
+}
+
+fn describe_lost_quorum(log: &KeyspaceState, lacking: &str) -> String {
+    let members = log.configurations().flat_map(Configuration::members);
+    let absent = members.filter(|member| !log.present.contains(&member.node));
+    let names: BTreeSet<&str> = absent.map(|member| member.name.as_str()).collect();
+    format!(
+        "this region reaches no {lacking}. If the missing nodes cannot return: synod recover --lost {} --dry-run",
+        Vec::from_iter(names).join(",")
+    )
 }
 
 /// Returns the condition `Ready` of a keyspace that is placed in other regions: whether writes work there.

@@ -165,6 +165,9 @@ impl Plan {
 impl Planner<'_> {
     fn plan_with_quorum(mut self, gets_image: bool) {
         let (spec, synod, here) = (self.spec, self.synod, &self.seen.region);
+        if let Some(recovery) = &synod.recovery {
+            return self.plan.notes.push(recovery.cluster_note());
+        }
         let goal = spec.quorums.goal();
         let was_applied = self.shared_state.was_applied(goal.as_ref());
         let entry = RegionEntry {

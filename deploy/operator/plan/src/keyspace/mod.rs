@@ -415,7 +415,7 @@ impl KeyspaceContext<'_> {
                         .to_owned(),
                 ));
             }
-            return self.create(resource).map(Some);
+            return self.unless_recovering(self.create(resource).map(Some));
         };
         if listed.deleted.is_some() {
             return Err(StatusNote::needs_decision(format!(
@@ -431,8 +431,16 @@ impl KeyspaceContext<'_> {
         match size_limit::plan(spec, &owner, listed) {
             step @ Ok(Some(_)) => step,
             settled => self
-                .change(resource, &owner, listed, current)?
+                .unless_recovering(self.change(resource, &owner, listed, current))?
                 .map_or(settled, |step| Ok(Some(step))),
+        }
+    }
+
+    /// Holds back a change during a recovery. An obstacle is hidden too, because its remedy assumes the usual voters.
+    fn unless_recovering(&self, change: Result<Option<Step>, StatusNote>) -> Result<Option<Step>, StatusNote> {
+        match &self.synod.recovery {
+            Some(recovery) if change != Ok(None) => Err(recovery.keyspace_note()),
+            _ => change,
         }
     }
 

@@ -4,6 +4,7 @@ use plan::keyspace::{KeyspaceContext, KeyspaceListing, Owners, Resource, Spec, S
 use plan::{ClusterState, Reason, StatusNote};
 use quorum::goal::Survive;
 
+use crate::recoveries::recovery;
 use crate::{configuration, log, set_goal, synod};
 
 struct Cluster {
@@ -277,4 +278,27 @@ fn a_size_limit_is_set_when_the_regions_agree_and_a_manual_change_is_kept() {
         cluster.settle("us", &mut here).unwrap();
         assert_eq!(cluster.listed[0].size_limit, expected);
     }
+}
+
+#[test]
+fn a_recovery_pauses_creation_and_changes_but_not_size_limits() {
+    let (mut cluster, mut orders) = (Cluster::new(), resource("shop", WhenDeleted::Keep));
+    let changes: [fn(&mut Spec); 4] = [
+        |_| {},
+        |spec| spec.home = "us".to_owned(),
+        |spec| spec.system = Some("counts 5/2".to_owned()),
+        |spec| (spec.system, spec.survive) = (None, Some(Survive::Region)),
+    ];
+    for change in changes {
+        change(&mut orders.spec);
+        cluster.synod.recovery = Some(recovery(true));
+        assert!(cluster.rejection("eu", &mut orders).contains("synod recover --rejoin"));
+        cluster.synod.recovery = None;
+        assert_eq!(cluster.step("eu", &mut orders), Ok(true));
+        assert_eq!(cluster.settle("eu", &mut orders), Ok(()));
+    }
+    cluster.synod.recovery = Some(recovery(true));
+    orders.spec.size_limit = Some(plan::keyspace::SizeLimit(1 << 30));
+    assert_eq!(cluster.settle("eu", &mut orders), Ok(()));
+    assert_eq!(cluster.listed[0].size_limit, Some(1 << 30));
 }

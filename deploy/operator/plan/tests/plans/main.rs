@@ -4,6 +4,7 @@ mod cases;
 mod goals;
 mod keyspaces;
 mod placements;
+mod recoveries;
 mod verdicts;
 mod world;
 mod worlds;
@@ -101,5 +102,6 @@ fn synod(nodes: [u32; 3], system: &str) -> ClusterState {
         placements: BTreeMap::new(),
         permits: Vec::new(),
         has_admin_token: true,
+        recovery: None,
     }
 }

@@ -230,6 +230,7 @@ impl World {
             placements: BTreeMap::new(),
             permits: permits.map(|member| member.name.clone()).collect(),
             has_admin_token: true,
+            recovery: None,
         })
     }
 
