@@ -49,6 +49,7 @@ CLUSTERS: list[tuple[str, Object]] = [
     ("nested-3x3", NAMES | RANGES | {"backup": {"enabled": True, "keyspaces": "all"}}),
     ("nested-3x3", {"certificates": "secret", "storage": {"preset": "aws"}, "monitoring": {"enabled": False}}),
     ("grid-3x3", NAMES | RANGES | BACKUP | MONITORING | {"domain": "db.acme.test", "certificates": "cert-manager"}),
+    ("four-node-2-2", NAMES | BACKUP | {"regions": ["dc1", "dc2"], "domain": "db.acme.test"}),
     ("five-node-2-2-1", NAMES | BACKUP | {"domain": "db.acme.test", "certificates": "cert-manager"}),
 ]
 
@@ -130,7 +131,7 @@ REJECTIONS: list[tuple[Object, str]] = [
     ({"cluster": "No Name"}, "cluster"),
     ({"storage": {"size": "50"}}, "size"),
     ({"storage": {"preset": "aws", "class": "fast"}}, "not both"),
-    ({"topology": "ring"}, "only five-node-2-2-1, grid-3x3, nested-3x3, one-cluster, weighted-2-2-1"),
+    ({"topology": "ring"}, "only five-node-2-2-1, four-node-2-2, grid-3x3, nested-3x3, one-cluster, weighted-2-2-1"),
     ({"topology": "grid-3x3"}, "one of us-east-1, eu-west-1, ap-northeast-1"),
     ({"topology": "grid-3x3/a", "regions": ["a"]}, "one region needs the topology one-cluster"),
     ({"topology": "nested-3x3/a", "regions": list("abcd")}, "CIDR ranges of all 4 regions"),

@@ -154,13 +154,13 @@ def runbook_links_follow_the_value() -> Iterator[str]:
 
 def any_regions_work(synod: str) -> Iterator[str]:
     """Every topology survives a node, keeps its promise about regions, and has the same quorums with and without zones."""
-    for topology in ("nested-3x3", "grid-3x3", "five-node-2-2-1", "weighted-2-2-1"):
+    for topology in ("nested-3x3", "grid-3x3", "four-node-2-2", "five-node-2-2-1", "weighted-2-2-1"):
         ranges = {"peerRanges": ["10.0.0.0/8"]} if topology.endswith("3x3") else {}
         for names in (["eu-1", "or"], ["eu-1", "or", "7", "westus2"]):
             region = Region(topology, names[-1], template({"topology": f"{topology}/{names[-1]}", "regions": names} | ranges))
             quorums, members = Quorums(synod, region.settings_text), region.settings["member"]
             losses = [{member["name"]} for member in members]
-            if len(names) > 2 and topology in ("nested-3x3", "five-node-2-2-1"):
+            if len(names) > 2 and topology in ("nested-3x3", "four-node-2-2", "five-node-2-2-1"):
                 losses += [{member["name"] for member in members if member["region"] == name} for name in names]
             yield from (f"{topology} in {names} does not survive {lost}" for lost in losses if quorums.lost(frozenset(lost)))
             labelled = region.settings_text
@@ -170,9 +170,24 @@ def any_regions_work(synod: str) -> Iterator[str]:
                 yield f"zones change the quorums of {topology} in {names}"
 
 
+def two_datacentres_keep_every_write(synod: str) -> Iterator[str]:
+    """No site commits alone, so a recovery loses nothing. Only a third site makes the failover automatic."""
+    for topology, names in (("four-node-2-2", ["dc1", "dc2"]), ("five-node-2-2-1", ["dc1", "dc2", "dc3"])):
+        region = Region(topology, "dc1", template({"topology": f"{topology}/dc1", "regions": names}))
+        quorums, members = Quorums(synod, region.settings_text), region.settings["member"]
+        everybody = frozenset(member["name"] for member in members)
+        for name in names:
+            site = frozenset(member["name"] for member in members if member["region"] == name)
+            if "phase2" not in quorums.lost(everybody - site):
+                yield f"{topology}: {name} commits alone"
+            if bool(quorums.lost(site)) != (len(names) == 2):
+                yield f"{topology}: without {name}, the phases without a quorum are {quorums.lost(site)}"
+
+
 def faults(synod: str) -> Iterator[str]:
     yield from components_match()
     yield from regions_derive_one_token()
     yield from keyspace_ports_stay_limited()
     yield from runbook_links_follow_the_value()
     yield from any_regions_work(synod)
+    yield from two_datacentres_keep_every_write(synod)

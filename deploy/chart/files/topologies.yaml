@@ -54,6 +54,21 @@ grid-3x3:
   members: |-
     # Clients get `client_url` from the call MemberList: for every member the Service of the region where they ask.
 
+four-node-2-2:
+  regions:
+    - {name: us-east-1, nodes: 2}
+    - {name: eu-west-1, nodes: 2}
+  network: host-network
+  certificates: secret
+  storage: local
+  header: |-
+    # Four nodes in two datacentres, majorities: any node may be lost, and every acknowledged write is in both datacentres. Losing
+    # either stops the cluster until `synod recover` (docs/operating/two-datacentres.md).
+  system: |-
+    system = "majority"
+  members: |-
+    # The call MemberList tells clients the `client_url` of each node: here the machine's own name.
+
 five-node-2-2-1:
   regions:
     - {name: us-east-1, nodes: 2}
