@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Follows docs/operating/operator.md in three real Kubernetes clusters on this machine, while clients write. No acknowledged write may be lost.
+"""Follows docs/operating/operator.md in real Kubernetes clusters on this machine, while clients write. No acknowledged write may be lost.
 
 deploy/test/kubernetes/README.md describes the clusters and what they require. Exits with 0, and says so, on a machine that cannot run them.
 """
@@ -13,8 +13,9 @@ import sys
 import tempfile
 from pathlib import Path
 
+from recovery_steps import TWO_SITES
 from steps import SCENARIOS
-from world import ADOPTED, MACHINES, NEW, OLD, OPERATOR, REGIONS, RIG, ROOT, World
+from world import ADOPTED, NEW, OLD, OPERATOR, RIG, ROOT, THREE_REGIONS, Layout, World
 
 # The slower scenario takes about half an hour on two CPUs.
 LIFETIME_SECONDS = 7200
@@ -33,20 +34,32 @@ def parse_arguments() -> argparse.Namespace:
     return parser.parse_args()
 
 
+def layout_of(scenario: str) -> Layout:
+    return TWO_SITES if scenario == "recovery" else THREE_REGIONS
+
+
+def images_of(scenario: str, arguments: argparse.Namespace) -> dict[str, Path]:
+    """The binary for each image of the nodes. The current one is last."""
+    if scenario == "recovery":
+        return {OLD: arguments.synod}
+    return {ADOPTED if scenario == "adoption" else OLD: arguments.old or arguments.synod, NEW: arguments.synod}
+
+
 def run_steps(arguments: argparse.Namespace) -> None:
     """Runs in the network namespace of the clusters."""
     first, *others = SCENARIOS[arguments.scenario]
-    world = World(arguments.inside)
+    world = World(arguments.inside, layout_of(arguments.scenario))
     for step in [first, *(step for step in others if not arguments.only or step.__name__ in arguments.only)]:
         world.run_step(step)
 
 
 def start_clusters(arguments: argparse.Namespace, scenario: str, directory: Path) -> None:
     """Also leaves the current `synod` in `directory`/bin, for the manual's commands."""
-    subprocess.run([RIG, "up", str(len(MACHINES)), *REGIONS], check=True)
+    layout = layout_of(scenario)
+    subprocess.run([RIG, "up", str(layout.machines), *layout.regions], check=True)
     (directory / "bin").mkdir()
     synod = directory / "bin/synod"
-    for image, binary in ((ADOPTED if scenario == "adoption" else OLD, arguments.old or arguments.synod), (NEW, arguments.synod)):
+    for image, binary in images_of(scenario, arguments).items():
         shutil.copy(binary, synod)
         subprocess.run([RIG, "image", image, ROOT / "deploy/container/Containerfile", synod], check=True)
     operator = shutil.copy(arguments.operator, directory / "bin/synod-operator")

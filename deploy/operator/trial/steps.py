@@ -11,6 +11,7 @@ import writers
 from goal_steps import keep_manual_goal, report_failing_backup, set_goals, shrink_under_goal
 from kubernetes import wait_for
 from pods import PODS
+from recovery_steps import install_two_sites, recover, rejoin, return_fenced
 from tenant_steps import CREATE_PORTS, TLS_VALUES, connect_tenant, issue_certificate, replace_ca, rotate_password, store_certificate, use_named_token
 from world import ADOPTED, CLUSTER, NEW, REGIONS, RESOURCES, ROOT, World, block
 
@@ -316,4 +317,5 @@ SCENARIOS = {
         install_with_tls, use_named_token, connect_tenant, rotate_password, replace_ca, set_goals, keep_manual_goal, shrink_under_goal,
         report_failing_backup,
     ],
+    "recovery": [install_two_sites, recover, return_fenced, rejoin],
 }

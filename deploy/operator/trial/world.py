@@ -1,4 +1,4 @@
-"""The three regions under test, and a shell for the manual's commands."""
+"""The regions under test, and a shell for the manual's commands."""
 
 import os
 import re
@@ -6,6 +6,7 @@ import shutil
 import subprocess
 import time
 from collections.abc import Callable
+from dataclasses import dataclass
 from pathlib import Path
 
 from kubernetes import ApiClient, Object, wait_for
@@ -17,13 +18,23 @@ ROOT = Path(__file__).resolve().parents[3]
 RIG = ROOT / "deploy/test/kubernetes/cluster"
 MANUAL = "docs/operating/operator.md"
 REGIONS = ["us-east-1", "eu-west-1", "ap-northeast-1"]
-MACHINES = ["machine-1", "machine-2", "machine-3"]
 # The image of the adopted manifests, that of the manual's installation, and that of its upgrade.
 ADOPTED, OLD, NEW = (f"registry.example.com/synod:{tag}" for tag in ("0.1.0", "0.4.0", "0.4.1"))
 OPERATOR = "registry.example.com/synod-operator:0.4.0"
 COMMAND_TIMEOUT_SECONDS = 1200
 RESOURCES = "/apis/synod.dev/v1alpha1/namespaces"
 CLUSTER = f"{RESOURCES}/synod/synodclusters/main"
+
+
+@dataclass(frozen=True)
+class Layout:
+    """One Kubernetes cluster for each region, with this many machines."""
+
+    regions: list[str]
+    machines: int
+
+
+THREE_REGIONS = Layout(REGIONS, machines=3)
 
 
 def block(words: str, page: str = MANUAL) -> str:
@@ -35,18 +46,19 @@ def block(words: str, page: str = MANUAL) -> str:
 
 
 class World:
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, layout: Layout) -> None:
         """Connects to the running clusters. Commands run in `directory`, which has bin/synod."""
         self.directory, self.state = directory, Path(os.environ["CLUSTER_STATE"])
+        self.machines = [f"machine-{number + 1}" for number in range(layout.machines)]
         token = (self.state / "pki/tokens").read_text().partition(",")[0]
-        self.regions = {region: ApiClient(f"10.{number}.0.1", 6443, token, self.state / "pki/ca.crt") for number, region in enumerate(REGIONS, 1)}
+        self.regions = {region: ApiClient(f"10.{number}.0.1", 6443, token, self.state / "pki/ca.crt") for number, region in enumerate(layout.regions, 1)}
         self.trackers = {region: PodTracker(api) for region, api in self.regions.items()}
         # Kubernetes needs almost a minute to notice that these regions' pods are not ready.
         self.powered_off: set[str] = set()
         for tracker in self.trackers.values():
             tracker.poll()
             tracker.start()
-        self.writers = Writers(REGIONS, self.ready)
+        self.writers = Writers(layout.regions, self.ready)
         shutil.copytree(ROOT / "deploy", directory / "deploy", ignore=shutil.ignore_patterns("target"), dirs_exist_ok=True)
         self.environment = {"PATH": f"{directory}/bin:{os.environ['PATH']}", "HOME": str(directory), "KUBECONFIG": os.environ["KUBECONFIG"]}
 
@@ -64,11 +76,11 @@ class World:
         return sorted(pod.address for pod in self.trackers[region].pods.values() if pod.ready and region not in self.powered_off)
 
     def all_ready(self, nodes: int = 9) -> None:
-        wait_for(f"{nodes} pods are ready", lambda: sum(len(self.ready(region)) for region in REGIONS) == nodes, 400)
+        wait_for(f"{nodes} pods are ready", lambda: sum(len(self.ready(region)) for region in self.regions) == nodes, 400)
 
     def node(self) -> str:
         """The address of any node that is ready."""
-        return wait_for("a node is ready", lambda: next((address for region in REGIONS for address in self.ready(region)), None))
+        return wait_for("a node is ready", lambda: next((address for region in self.regions for address in self.ready(region)), None))
 
     def get(self, path: str) -> Object:
         """Reads from the admin port of any ready node."""
@@ -82,8 +94,8 @@ class World:
         pods = sorted((when, region, name, image) for region, tracker in self.trackers.items() for when, name, image in tracker.history.values())
         return [(region, name, image) for when, region, name, image in pods if when > since]
 
-    def patch(self, spec: Object, path: str = CLUSTER, regions: list[str] = REGIONS) -> None:
-        for region in regions:
+    def patch(self, spec: Object, path: str = CLUSTER, regions: list[str] | None = None) -> None:
+        for region in regions or self.regions:
             self.regions[region].call("PATCH", path, {"spec": spec})
 
     def condition(self, region: str, kind: str, holds: bool, words: str = "", path: str = CLUSTER, seconds: float = 180) -> None:
@@ -103,7 +115,7 @@ class World:
             raise TimeoutError(f"{error}, but {found}") from None
 
     def settle(self, seconds: float = 600) -> None:
-        for region in REGIONS:
+        for region in self.regions:
             self.condition(region, "Reconciling", False, seconds=seconds)
             self.condition(region, "Stalled", False)
             self.condition(region, "Ready", True)
@@ -116,14 +128,14 @@ class World:
         tracker = self.trackers[region]
         before = tracker.pods
         self.powered_off.add(region)
-        for machine in MACHINES:
+        for machine in self.machines:
             self.power_machine(region, machine, on)
         if on:
             wait_for(f"the nodes of {region} restart", lambda: all(pod.restarts > before[pod.name].restarts for pod in tracker.pods.values()))
             self.powered_off.remove(region)
 
     def print_state(self) -> None:
-        for region in REGIONS:
+        for region in self.regions:
             kubectl = f"kubectl --context {region} -n synod --request-timeout 20s"
             logs = f"{kubectl} logs deployment/synod-operator --tail 15"
             print(self.shell(f"{kubectl} get pods,pvc,synodcluster -o wide || true; {kubectl} events | tail -n 15; {logs} || true"), flush=True)
