@@ -67,7 +67,7 @@ impl CatchUp {
     }
 
     pub(crate) fn catch_up_deadline(&self, cx: &Context) -> Time {
-        if !cx.has_space() {
+        if !has_room(cx) {
             return Time::NEVER;
         }
         self.due.unwrap_or(Time::NEVER)
@@ -95,6 +95,13 @@ impl CatchUp {
         let silent = |peer: &MemberId| trimmed.iter().all(|(known, _)| known != peer);
         !trimmed.is_empty() && (self.second_pass || !peers.iter().any(silent))
     }
+}
+
+/// E5, E6: returns whether this node can take more chosen values. Full memory counts only while chosen slots are being
+/// applied, because applying them frees memory. Slots beyond a gap are freed only after a fetch has filled the gap.
+fn has_room(cx: &Context) -> bool {
+    let is_applying = cx.log.applied() < cx.log.chosen();
+    cx.has_space() && !cx.is_backlogged() && !(is_applying && cx.is_memory_full())
 }
 
 /// Returns whether `peers` has a later incarnation of this member's node.
@@ -213,11 +220,12 @@ impl Replica {
         let Some(peer) = next.or(peers.first().copied()) else {
             return;
         };
-        // If memory is full, wait only while chosen slots are being applied, because applying them frees memory. Slots
-        // beyond a gap are freed only after this fetch has filled the gap.
-        let applying = self.cx.log.applied() < self.cx.log.chosen();
-        let full = (applying && self.cx.is_memory_full()) || self.cx.is_backlogged() || !self.cx.has_space();
-        let timeout = if !full && (self.catch_up.second_pass || server == Some(peer)) {
+        if !has_room(&self.cx) {
+            // The deadline is suspended until there is room.
+            self.catch_up.due = Some(self.cx.now);
+            return;
+        }
+        let timeout = if self.catch_up.second_pass || server == Some(peer) {
             // Allow more time: reading a large page from disk can be slow, and the alternative, a snapshot, is slower
             // still.
             self.cx.effective_timeout() * 2
@@ -228,17 +236,18 @@ impl Replica {
             self.cx.effective_timeout()
         };
         self.catch_up.due = Some(self.cx.now + timeout);
-        if full {
-            return;
-        }
+        self.catch_up.asked = Some(peer);
+        self.catch_up.since = self.cx.log.chosen();
+        self.send_fetch(peer);
+    }
+
+    fn send_fetch(&mut self, peer: MemberId) {
         let from = self.cx.log.chosen().next();
         let to = self
             .cx
             .log
             .known()
             .min(self.cx.log.chosen().plus(MAX_FETCH_SLOTS >> self.catch_up.halvings));
-        self.catch_up.asked = Some(peer);
-        self.catch_up.since = self.cx.log.chosen();
         self.cx.send(peer, Message::Fetch(message::Fetch { from, to }));
     }
 
@@ -345,10 +354,11 @@ impl Replica {
         }
     }
 
-    /// N1: repeats the outstanding request to `peer`, because it or its response may have been lost.
+    /// N1: repeats the outstanding request to `peer`, because it or its response may have been lost. The request
+    /// keeps its deadline, so that repeated losses do not keep the node from trying another peer.
     pub(crate) fn resend_fetch(&mut self, peer: NodeId) {
-        if self.catch_up.asked.is_some_and(|asked| asked.node == peer) {
-            self.fetch();
+        if let Some(asked) = self.catch_up.asked.filter(|asked| asked.node == peer) {
+            self.send_fetch(asked);
         }
     }
 

@@ -91,14 +91,15 @@ impl SnapshotFetcher {
         }
     }
 
-    /// N1: requests the missing chunks from `peer` again, because they may have been lost.
+    /// N1: requests the missing chunks from `peer` again, because they may have been lost. The request keeps its
+    /// deadline, so that repeated losses do not keep the node from trying another peer.
     pub(crate) fn resend_request(&mut self, cx: &mut Context, peer: NodeId) {
         if let Some(transfer) = &mut self.transfer
             && transfer.peer.node == peer
             && transfer.awaits_peer()
         {
             transfer.requested = transfer.received;
-            self.request_chunks(cx);
+            transfer.send_request(cx);
         }
     }
 
@@ -127,33 +128,12 @@ impl SnapshotFetcher {
         self.request_chunks(cx);
     }
 
-    /// Requests as many chunks as the window allows.
+    /// Requests the next chunks, and restarts the timeout.
     fn request_chunks(&mut self, cx: &mut Context) {
-        let (now, timeout, least) = (cx.now, cx.snapshot_timeout(), cx.oldest_useful_snapshot());
-        let Some(transfer) = &mut self.transfer else {
-            return;
-        };
-        transfer.due = now + timeout * (1 << transfer.attempts.min(MAX_ATTEMPTS));
-        // Request only the first chunk until the snapshot's ID is known, because chunks may be reordered and only the
-        // first identifies the snapshot.
-        let window = if transfer.snapshot.is_some() {
-            MAX_CHUNKS_IN_FLIGHT
-        } else {
-            1
-        };
-        let to = transfer.staged + window;
-        if transfer.length.is_some() || to <= transfer.requested {
-            return;
+        if let Some(transfer) = &mut self.transfer {
+            transfer.due = cx.now + cx.snapshot_timeout() * (1 << transfer.attempts.min(MAX_ATTEMPTS));
+            transfer.send_request(cx);
         }
-        let question = Message::AskSnapshot(message::AskSnapshot {
-            least,
-            snapshot: transfer.snapshot,
-            from: transfer.requested,
-            count: to - transfer.requested,
-        });
-        transfer.requested = to;
-        let peer = transfer.peer;
-        cx.send(peer, question);
     }
 
     /// Passes the consecutive received chunks to the state machine.
@@ -195,6 +175,29 @@ impl SnapshotFetcher {
 }
 
 impl SnapshotTransfer {
+    /// Requests as many chunks as the window allows.
+    fn send_request(&mut self, cx: &mut Context) {
+        // Request only the first chunk until the snapshot's ID is known, because chunks may be reordered and only the
+        // first identifies the snapshot.
+        let window = if self.snapshot.is_some() {
+            MAX_CHUNKS_IN_FLIGHT
+        } else {
+            1
+        };
+        let to = self.staged + window;
+        if self.length.is_some() || to <= self.requested {
+            return;
+        }
+        let question = Message::AskSnapshot(message::AskSnapshot {
+            least: cx.oldest_useful_snapshot(),
+            snapshot: self.snapshot,
+            from: self.requested,
+            count: to - self.requested,
+        });
+        self.requested = to;
+        cx.send(self.peer, question);
+    }
+
     fn is_complete(&self) -> bool {
         self.length == Some(self.staged)
     }
