@@ -84,10 +84,7 @@ impl LogView {
             return;
         }
         if let (Some(polled), Some(voting)) = (self.configurations.last(), &mut self.voting) {
-            let members = later.members().iter();
-            for new in members.filter(|member| polled.index_of(member.node, member.incarnation).is_none()) {
-                voting.remove(&new.node);
-            }
+            voting.retain(|node| !is_new(polled, &later, *node));
         }
         self.configurations.push(later);
     }
@@ -103,4 +100,10 @@ impl LogView {
     pub fn is_deleted(&self) -> bool {
         self.row.as_ref().is_some_and(|row| row.deleted.is_some())
     }
+}
+
+/// Returns whether `next` adds the node, or gives it a new disk.
+pub(crate) fn is_new(present: &Configuration, next: &Configuration, node: NodeId) -> bool {
+    next.member(node)
+        .is_some_and(|member| present.index_of(node, member.incarnation).is_none())
 }

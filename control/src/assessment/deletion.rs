@@ -1,5 +1,7 @@
 //! Decides whether a keyspace that is deleted can be undeleted later (M1).
 
+use std::slice;
+
 use quorum::{Configuration, Member, NodeId, Voters};
 use storage::machine::Keyspace;
 
@@ -57,9 +59,13 @@ pub fn check_deletion(
 
 impl Subject<'_> {
     /// Checks whether a deleted keyspace may need a disk that is lost for a configuration that the catalogue lacks. A
-    /// deletion can interrupt a move or a change of roles after any step, so every replica then counts.
-    pub(super) fn find_interrupted_change(&self, is_lost: impl Fn(NodeId) -> bool) -> Option<Problem> {
-        let row = self.log.row.as_ref().filter(|row| row.deleted.is_some())?;
+    /// deletion can interrupt a move or several changes of roles after any step, so every replica then counts.
+    pub(super) fn find_interrupted_change(
+        &self,
+        row: &Keyspace,
+        pending: &Transition<'_>,
+        is_lost: impl Fn(NodeId) -> bool,
+    ) -> Option<Problem> {
         // A placement that is given at creation is met a moment later, but moves nothing.
         let is_as_created = row
             .genesis()
@@ -72,18 +78,27 @@ impl Subject<'_> {
         let unmet = row.placement.as_ref().filter(|placement| !placement.met);
         let is_moving = unmet.is_some_and(|placement| placement.version > 1 || !is_as_created);
         // The keyspace may have a learner for good, if its quorum system has no position for another voter.
-        let pending = Transition::predict(self, row, self.cluster);
         let target = if pending.error.is_none() {
             pending.end()
         } else {
             self.cluster
         };
-        let changes_role = |own: &Member| {
+        let changes_role = |own: &&Member| {
             target
                 .member(own.node)
                 .is_some_and(|next| next.role.votes() != own.role.votes())
         };
-        if !is_moving && !self.present.members().iter().any(changes_role) {
+        let keeps_quorums = match self.present.members().iter().filter(changes_role).count() {
+            0 => true,
+            // A single step has either happened or not.
+            1 => pending.only_step().is_some_and(|step| {
+                let voting = self.voting();
+                let remaining = Voters::new(slice::from_ref(step), |node| voting.contains(&node) && !is_lost(node));
+                remaining.missing_quorum().is_none()
+            }),
+            _ => false,
+        };
+        if !is_moving && keeps_quorums {
             return None;
         }
         let holders = self.holders();

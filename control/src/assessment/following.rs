@@ -7,10 +7,11 @@ use quorum::resilience::FailureDomain;
 use quorum::{ChangeObstacle, Configuration, Member, NodeId, Phase, Voters};
 use storage::machine::Keyspace;
 
-use super::readiness::{MemberVotes, is_new};
+use super::readiness::MemberVotes;
 use super::{FollowError, MissingQuorum, Subject};
 use crate::mutant::{ControlMutant, mutated};
 use crate::system_chooser::SystemChooser;
+use crate::view::is_new;
 
 /// A leader replaces disks, adds learners, and changes the voters. One more round finds that nothing is left to do.
 const MAX_ROUNDS: usize = 4;
@@ -89,6 +90,13 @@ impl<'a> Transition<'a> {
     /// Returns the last configuration that the leader reaches.
     pub(super) fn end(&self) -> &Configuration {
         self.steps.last().unwrap_or(self.subject.present)
+    }
+
+    /// Returns the step that reaches the target, if it takes exactly one.
+    pub(super) fn only_step(&self) -> Option<&Configuration> {
+        self.steps
+            .first()
+            .filter(|_| self.steps.len() == 1 && self.error.is_none())
     }
 
     /// M3: returns a quorum that one of the steps would lack without the disks that are lost. The leader may take that

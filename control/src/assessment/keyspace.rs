@@ -7,9 +7,9 @@ use quorum::{Configuration, NodeId};
 use storage::machine::{Keyspace, PlacementRule};
 
 use super::following::Transition;
-use super::readiness::is_new;
 use super::{Assessment, MissingQuorum, Problem, Reconfiguration, Subject};
 use crate::mutant::{ControlMutant, mutated};
+use crate::view::is_new;
 
 /// The replicas that a keyspace loses by a change of the cluster's members.
 struct Losses {
@@ -57,7 +57,7 @@ pub(super) fn assess_new_members(subject: &Subject<'_>, change: &Reconfiguration
         let lost = losses.disks();
         if let Some(problem) = find_unrecorded_loss(subject, &before, &lost)
             .or_else(|| subject.find_undelete_loss(&lost))
-            .or_else(|| subject.find_interrupted_change(is_lost))
+            .or_else(|| subject.find_interrupted_change(row, &before, is_lost))
         {
             return assessment.add(name, problem);
         }

@@ -7,9 +7,9 @@ use quorum::goal::SurvivalGoal;
 use quorum::resilience::FailureDomain;
 use quorum::{Configuration, NodeId, Voters};
 
-use super::readiness::is_new;
 use super::{AddedRisk, Problem, Risk, Subject};
 use crate::links::{Capability, FailedLink, Reachability};
+use crate::view::is_new;
 
 impl Subject<'_> {
     /// Checks whether the other members need the node to reach each other, at once or when those in maintenance stop.

@@ -6,6 +6,7 @@ use std::slice;
 use quorum::{Configuration, NodeId, Voters};
 use storage::machine::{LogAvailability, PermitRejection};
 
+use super::following::Transition;
 use super::{Assessment, MissingQuorum, Problem, Reconfiguration, Subject, reconfiguration};
 use crate::mutant::{ControlMutant, mutated};
 
@@ -38,7 +39,7 @@ pub(super) fn assess_stop(default: &Subject<'_>, node: NodeId, assessment: &mut 
     }
     for subject in subjects() {
         if unrejected.iter().any(|availability| availability.log == subject.name())
-            && let Some(missing) = quorum_needing_vote(subject, node)
+            && let Some(missing) = subject.quorum_needing(&subject.voting(), &BTreeSet::from([node]))
         {
             assessment.add(subject.name(), Problem::StopsWithNode(missing.phase));
         }
@@ -50,18 +51,6 @@ pub(super) fn assess_stop(default: &Subject<'_>, node: NodeId, assessment: &mut 
             assessment.add(subject.name(), problem);
         }
     }
-}
-
-/// V8: returns a quorum that a log has only with the vote of this node. Each configuration also counts by itself,
-/// because the members that another one lacks may vote at any moment.
-fn quorum_needing_vote(subject: &Subject<'_>, node: NodeId) -> Option<MissingQuorum> {
-    let voting = subject.voting();
-    subject.quorum_needing(&voting, &BTreeSet::from([node])).or_else(|| {
-        subject.log.configurations.iter().find_map(|configuration| {
-            let voters = Voters::new(slice::from_ref(configuration), |voter| voting.contains(&voter));
-            MissingQuorum::newly(&voters, &voters.clone().without(node))
-        })
-    })
 }
 
 /// V7: neither of the node's disks can be relied on. The old one may only be unmounted, and the new one may never start.
@@ -87,7 +76,11 @@ pub(super) fn assess_new_disk(default: &Subject<'_>, node: NodeId, assessment: &
         }
     }
     for keyspace in default.keyspaces() {
-        if let Some(problem) = keyspace.find_interrupted_change(|lost| lost == node) {
+        let Some(row) = keyspace.log.row.as_ref().filter(|row| row.deleted.is_some()) else {
+            continue;
+        };
+        let pending = Transition::predict(&keyspace, row, keyspace.cluster);
+        if let Some(problem) = keyspace.find_interrupted_change(row, &pending, |lost| lost == node) {
             assessment.add(keyspace.name(), problem);
         }
     }

@@ -12,6 +12,7 @@ use quorum::{Configuration, Member, NodeId, Phase, Voters};
 
 use super::{Assessment, MissingQuorum, Problem};
 use crate::mutant::{ControlMutant, mutated};
+use crate::view::is_new;
 
 /// With more absent voters than this, their earlier promises are not relied on, because every subset is checked.
 const MAX_ABSENT_VOTERS: usize = 12;
@@ -129,12 +130,6 @@ pub fn assess_creation(name: &str, genesis: &Configuration, in_maintenance: &BTr
         assessment.add(name, Problem::Unavailable(missing));
     }
     assessment
-}
-
-/// Returns whether `next` adds the node, or gives it a new disk.
-pub(super) fn is_new(present: &Configuration, next: &Configuration, node: NodeId) -> bool {
-    next.member(node)
-        .is_some_and(|member| present.index_of(node, member.incarnation).is_none())
 }
 
 fn voters(configuration: &Configuration) -> impl Iterator<Item = &Member> {

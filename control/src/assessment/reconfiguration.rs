@@ -7,10 +7,11 @@ use quorum::goal::{SurvivalGoal, Survive};
 use quorum::{Configuration, Member, NodeId, Voters};
 use storage::machine::{AdoptedPlacement, Keyspace};
 
-use super::readiness::{MemberVotes, is_new};
+use super::readiness::MemberVotes;
 use super::{Assessment, MissingQuorum, Problem, Reconfiguration, Subject, keyspace};
 use crate::mutant::{ControlMutant, mutated};
 use crate::system_chooser::SystemChooser;
+use crate::view::is_new;
 
 pub(super) fn assess(subject: &Subject<'_>, change: &Reconfiguration, assessment: &mut Assessment) {
     let (present, next) = (subject.present, &change.next);

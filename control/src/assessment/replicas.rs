@@ -99,10 +99,14 @@ impl<'a> Subject<'a> {
         self.view.permits.nodes.keys().copied().collect()
     }
 
+    /// R6: a replica that is behind may list older configurations, but all except the last two are retired.
+    fn unretired(&self) -> impl Iterator<Item = &Configuration> {
+        let configurations = self.log.configurations.iter();
+        configurations.filter(|known| known.epoch().0 + 1 >= self.present.epoch().0)
+    }
+
     pub(super) fn voters(&self, nodes: &BTreeSet<NodeId>) -> Voters {
-        // R6: a replica that is behind may list older configurations, but all except the last two are retired.
-        let mut configurations = self.log.configurations.clone();
-        configurations.retain(|known| known.epoch().0 + 1 >= self.present.epoch().0);
+        let configurations = Vec::from_iter(self.unretired().cloned());
         Voters::new(&configurations, |node| nodes.contains(&node))
     }
 
@@ -116,11 +120,14 @@ impl<'a> Subject<'a> {
             return None;
         }
         let remaining = nodes - lost;
-        // The earlier configuration may have been retired between the read and the vote check.
-        let newest =
-            |nodes: &BTreeSet<NodeId>| Voters::new(slice::from_ref(self.present), |node| nodes.contains(&node));
+        // Each configuration also counts by itself: the other one may be retired, or get its quorums, at any moment.
+        let needed_by = |configuration| {
+            let voters =
+                |nodes: &BTreeSet<NodeId>| Voters::new(slice::from_ref(configuration), |node| nodes.contains(&node));
+            MissingQuorum::newly(&voters(nodes), &voters(&remaining))
+        };
         MissingQuorum::newly(&self.best_case(nodes), &self.voters(&remaining))
-            .or_else(|| MissingQuorum::newly(&newest(nodes), &newest(&remaining)))
+            .or_else(|| self.unretired().find_map(needed_by))
     }
 
     /// Returns a quorum that the log has now, and would lack without `lost`, at once or when the nodes in maintenance

@@ -602,6 +602,8 @@ fn a_keyspace_that_was_deleted_during_a_change_may_need_every_replica() {
         ""
     );
     let demoted = deleted().after(update(5, |member| member.role = Role::Learner));
+    assert_eq!(demoted.risks(replace(1)), "");
+    let demoted = demoted.after(update(4, |member| member.role = Role::Learner));
     assert_eq!(demoted.risks(replace(1)), "orders no-quorum");
     assert_eq!(demoted.risks(replace(6)), "");
 
@@ -616,6 +618,18 @@ fn a_keyspace_that_was_deleted_during_a_change_may_need_every_replica() {
         moving.down(6).risks_of(&Change::ReplaceDisk(NodeId(6))),
         "orders no-quorum"
     );
+}
+
+#[test]
+fn a_promotion_after_a_deletion_blocks_a_new_disk_only_if_a_quorum_may_need_the_old_one() {
+    let promoted = || {
+        let cluster = Cluster::new("aaaabbb").after(update(4, |member| member.role = Role::Learner));
+        let deleted = cluster.with_orders("a").deleted();
+        deleted.after(update(4, |member| member.role = Role::Voter)).down(2)
+    };
+    let join = Change::ReplaceDisk(NodeId(2));
+    assert_eq!(promoted().risks_of(&join), "");
+    assert_eq!(promoted().down(4).risks_of(&join), "orders no-quorum");
 }
 
 #[test]
