@@ -241,8 +241,13 @@ impl LeaderState {
                 })
         };
         let moments = self.followers.iter().filter_map(|(_, follower)| moment(follower));
-        let latest = moments.filter(|at| enough(*at)).max();
-        if enough(Time::NEVER) { Some(Time::NEVER) } else { latest }
+        let mut latest = None;
+        for at in moments.chain([Time::NEVER]) {
+            if Some(at) > latest && enough(at) {
+                latest = Some(at);
+            }
+        }
+        latest
     }
 
     /// D1: returns how long ago a phase-2 quorum last confirmed this leader, or `None` if none has yet.

@@ -119,7 +119,8 @@ impl Configuration {
     }
 
     fn search(&self, node: NodeId) -> Option<usize> {
-        self.members().binary_search_by_key(&node, |member| member.node).ok()
+        // A binary search is slower for so few members.
+        self.members().iter().position(|member| member.node == node)
     }
 
     /// Returns whether the member with this index counts in quorums.

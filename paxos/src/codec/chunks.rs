@@ -8,6 +8,9 @@ use bytes::{Bytes, BytesMut};
 /// Smaller values are copied, because a separate chunk would cost more than the copy.
 const MIN_SHARED_BYTES: usize = 4 << 10;
 
+/// Enough for a heartbeat or its acknowledgement, so that most messages need one allocation.
+const INITIAL_CAPACITY: usize = 192;
+
 /// The bytes of an encoding, in order. Large values are chunks that share their memory.
 #[derive(Clone, Debug)]
 pub struct EncodedChunks {
@@ -37,14 +40,14 @@ impl Encoder {
 
     /// Returns the output of `write` in one buffer.
     pub(super) fn contiguous(write: impl FnOnce(&mut Encoder)) -> Bytes {
-        Encoder::append_to(BytesMut::new(), write).freeze()
+        Encoder::append_to(BytesMut::with_capacity(INITIAL_CAPACITY), write).freeze()
     }
 
     /// Returns the output of `write` in chunks. `values` is the approximate size of the values, for preallocation.
     pub(super) fn chunks(values: usize, write: impl FnOnce(&mut Encoder)) -> EncodedChunks {
         let mut out = Encoder {
             before: Some(Vec::new()),
-            last: BytesMut::with_capacity(128 + if values < MIN_SHARED_BYTES { values } else { 0 }),
+            last: BytesMut::with_capacity(INITIAL_CAPACITY + if values < MIN_SHARED_BYTES { values } else { 0 }),
         };
         write(&mut out);
         EncodedChunks {

@@ -1,6 +1,8 @@
 //! The catalogue entry of a keyspace, which is stored in the log of `default`.
 
 use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use paxos::Configurations;
@@ -24,10 +26,10 @@ pub struct Keyspace {
     pub home: String,
     /// The encoded first configuration of the keyspace's log. It is stored, because nodes that derived it from the
     /// current members could get different results.
-    pub(super) genesis: Bytes,
+    pub(super) genesis: StoredConfiguration,
     /// The newest configuration after the first one that the keyspace's leader has reported, if any. A node that was
     /// not a member of the first configuration starts with this one.
-    pub(super) introduced: Option<Bytes>,
+    pub(super) introduced: Option<StoredConfiguration>,
     /// The disk on which each member may start. Maps a node id to two incarnations: the node's incarnation in the
     /// keyspace's log, and its incarnation in the log of `default` when it joined the keyspace, which identifies the
     /// disk.
@@ -48,7 +50,7 @@ impl Keyspace {
             number: 0,
             id,
             home,
-            genesis: encode(genesis),
+            genesis: encode(genesis).into(),
             introduced: None,
             disks: BTreeMap::new(),
             deleted: None,
@@ -60,13 +62,13 @@ impl Keyspace {
     /// proposes invalid bytes.
     #[must_use]
     pub fn genesis(&self) -> Option<Configuration> {
-        decode(&self.genesis)
+        self.genesis.get()
     }
 
     /// Returns the newest configuration that the catalogue knows.
     #[must_use]
     pub fn newest(&self) -> Option<Configuration> {
-        decode(self.introduced.as_ref().unwrap_or(&self.genesis))
+        self.introduced.as_ref().unwrap_or(&self.genesis).get()
     }
 
     /// Returns the incarnation in the log of `default` of the disk that holds this member's replica. Returns `None` if
@@ -113,7 +115,44 @@ pub(super) fn encode(configuration: Configuration) -> Bytes {
     Configurations::new(configuration).encode()
 }
 
-pub(super) fn decode(bytes: &Bytes) -> Option<Configuration> {
-    let configurations = Configurations::decode(bytes.clone()).ok()?;
-    Some(configurations.newest().clone())
+/// An encoded configuration. It is decoded once for all its clones, because decoding proves that its quorums intersect.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(transparent)]
+pub(super) struct StoredConfiguration {
+    bytes: Bytes,
+    #[serde(skip)]
+    decoded: Arc<OnceLock<Option<Configuration>>>,
+}
+
+impl StoredConfiguration {
+    /// Returns the configuration, or `None` if the bytes are invalid.
+    pub(super) fn get(&self) -> Option<Configuration> {
+        let decode = || Some(Configurations::decode(self.bytes.clone()).ok()?.newest().clone());
+        self.decoded.get_or_init(decode).clone()
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.bytes.len()
+    }
+}
+
+impl From<Bytes> for StoredConfiguration {
+    fn from(bytes: Bytes) -> StoredConfiguration {
+        let decoded = Arc::default();
+        StoredConfiguration { bytes, decoded }
+    }
+}
+
+impl PartialEq for StoredConfiguration {
+    fn eq(&self, other: &StoredConfiguration) -> bool {
+        self.bytes == other.bytes
+    }
+}
+
+impl Eq for StoredConfiguration {}
+
+impl fmt::Debug for StoredConfiguration {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.bytes.fmt(formatter)
+    }
 }

@@ -225,7 +225,8 @@ impl<T: Tables> StateMachine<T> {
             },
             KeyspaceChange::Introduce { number, configuration } => {
                 let keyspace = after.find(number)?;
-                let (Some(later), Some(newest)) = (catalogue::decode(&configuration), keyspace.newest()) else {
+                let configuration = catalogue::StoredConfiguration::from(configuration);
+                let (Some(later), Some(newest)) = (configuration.get(), keyspace.newest()) else {
                     return Err(KvError::Malformed);
                 };
                 if later.epoch() > newest.epoch() {

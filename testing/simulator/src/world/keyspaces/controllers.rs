@@ -39,10 +39,9 @@ impl MultiLogCluster {
         let Some(own) = self.logs[log].view(host) else {
             return Ok(());
         };
-        let known = self.executors.remove(&(log, host));
-        let mut executor = known
-            .filter(|known| known.boot == own.boot)
-            .unwrap_or_else(|| LogExecutor {
+        let known = self.machines[host.index()].executors[log].take();
+        let mut executor = known.filter(|known| known.boot == own.boot).unwrap_or_else(|| {
+            Box::new(LogExecutor {
                 boot: own.boot,
                 controller: LogController::new(self.control.controller_timings),
                 log_request: None,
@@ -50,7 +49,8 @@ impl MultiLogCluster {
                 catalogue_barrier: None,
                 polled: BTreeSet::new(),
                 in_maintenance: BTreeSet::new(),
-            });
+            })
+        });
         if let Some(response) = self.take_response(log, &mut executor.log_request) {
             executor.polled = response.voters().unwrap_or(executor.polled);
             executor.controller.on_outcome(to_outcome(&response));
@@ -81,7 +81,7 @@ impl MultiLogCluster {
             self.step_log_controller(log, host, &own, &mut executor)?;
         }
         self.update_condition(log, host, &mut executor)?;
-        self.executors.insert((log, host), executor);
+        self.machines[host.index()].executors[log] = Some(executor);
         Ok(())
     }
 
@@ -108,7 +108,7 @@ impl MultiLogCluster {
     /// Returns the blocker that the leader of a log publishes.
     pub(super) fn blocker(&self, log: usize) -> Option<&Blocker> {
         let (host, own) = self.leader(log)?;
-        let executor = self.executors.get(&(log, host))?;
+        let executor = self.machines[host.index()].executors[log].as_ref()?;
         executor.controller.blocker().filter(|_| executor.boot == own.boot)
     }
 

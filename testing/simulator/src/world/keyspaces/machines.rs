@@ -11,6 +11,7 @@ use paxos::{MemberId, Slot, Time};
 use quorum::{Configuration, NodeId};
 use storage::machine::Keyspaces;
 
+use super::controllers::LogExecutor;
 use super::faults::WholeDiskCopy;
 use super::replicas::ReplicaExecutor;
 use super::{DEFAULT_LOG, MultiLogCluster, keyspace_name};
@@ -28,6 +29,8 @@ pub(super) struct Machine {
     pub(super) power: Power,
     /// S2: for each log, the identity with which this disk has joined it. `default` has no entry.
     pub(super) roster: Vec<Option<MemberId>>,
+    /// The controller of each log. It is boxed, because every round moves it out and back.
+    pub(super) executors: Vec<Option<Box<LogExecutor>>>,
     pub(super) deletion_ages: Vec<DeletionAge>,
     pub(super) is_promotion_due: bool,
     /// Whether self-join has told the node to wait for an administrator.

@@ -52,7 +52,6 @@ use crate::world::cluster::logs::ProcessView;
 use crate::world::cluster::{Cluster, RunSummary};
 
 use commands::AdminCommand;
-use controllers::LogExecutor;
 use machines::Machine;
 use offline_removal::OfflineRemoval;
 use operations::{Actor, RunningOperation};
@@ -89,7 +88,6 @@ pub(crate) struct MultiLogCluster {
     logs: Vec<Cluster>,
     records: Vec<LogRecord>,
     machines: Vec<Machine>,
-    executors: BTreeMap<(usize, NodeIndex), LogExecutor>,
     operations: BTreeMap<Actor, RunningOperation>,
     /// The administrator's next command, instead of a random one.
     queued_command: Option<AdminCommand>,
@@ -118,14 +116,14 @@ impl MultiLogCluster {
         let cluster = |log| Cluster::new(plan.for_log(log), u64::MAX);
         let machine = |_| Machine {
             roster: vec![None; plan.keyspaces + 1],
+            executors: logs.clone().map(|_| None).collect(),
             ..Machine::default()
         };
         MultiLogCluster {
             control: ControlPlan::draw(plan),
             logs: logs.clone().map(cluster).collect(),
-            records: logs.map(|_| LogRecord::default()).collect(),
+            records: logs.clone().map(|_| LogRecord::default()).collect(),
             machines: (0..plan.nodes()).map(machine).collect(),
-            executors: BTreeMap::new(),
             operations: BTreeMap::new(),
             queued_command: None,
             delayed_changes: BTreeMap::new(),
