@@ -218,8 +218,10 @@ impl Coordinator {
         } else {
             lease + lease / 4
         };
-        VecDeque::from([
-            self.to_all(&Request::Fence(record)),
+        // R14: one survivor at a time, so that two attempts cannot each store their record on some of them.
+        let fence = |node: &NodeId| Step::Send([(*node, Request::Fence(record.clone()))].into());
+        let mut steps = VecDeque::from_iter(self.order.survivors.iter().map(fence));
+        steps.extend([
             Step::Wait(wait),
             Step::Send(
                 writes
@@ -229,7 +231,8 @@ impl Coordinator {
             ),
             self.to_all(&Request::Advance(attempt, RecoveryPhase::Finished)),
             Step::Done(outcome),
-        ])
+        ]);
+        steps
     }
 
     fn to_all(&self, request: &Request) -> Step {

@@ -13,6 +13,8 @@ pub struct RecoveryRecord {
     pub cluster_id: u64,
     /// R14: the IDs of all recoveries of the cluster, ending with this one.
     pub generation: Vec<u64>,
+    /// H15: those of them that may have lost writes. Each begins a new history in the archive.
+    pub lossy: Vec<u64>,
     /// How far it has come.
     pub phase: RecoveryPhase,
     /// The nodes that take part.

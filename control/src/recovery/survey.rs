@@ -154,7 +154,9 @@ impl<'r> Survey<'r> {
             .unfinished(outcome.log)
             .filter(|_| !mutated(ControlMutant::RecoveryForgetsLoss));
         let verdict = kept.verdict.with_earlier(unfinished);
-        let referenced = self.summaries().map(|replica| match &replica.references {
+        // H7: in `default` itself, `followed` is the ID of the archive's history.
+        let others = self.summaries().filter(|replica| replica.keyspace.number != number);
+        let referenced = others.map(|replica| match &replica.references {
             references if is_default => references.followed,
             references => references.epochs.get(&number).copied().unwrap_or_default(),
         });
@@ -224,7 +226,10 @@ impl<'r> Survey<'r> {
         // A node whose rejoin is under way is a survivor, but has yet to get its role back.
         let rejoining = self.open_record().into_iter().flat_map(|record| &record.lost);
         let rejoining = rejoining.filter(|lost| self.reports.contains_key(&lost.node)).cloned();
+        let is_lossy = |outcome: &KeyspaceOutcome| matches!(outcome.verdict, KeyspaceVerdict::PossibleLoss { .. });
+        let lossy = self.latest.iter().flat_map(|latest| latest.lossy.iter().copied());
         RecoveryRecord {
+            lossy: lossy.chain(outcomes.iter().any(is_lossy).then_some(attempt)).collect(),
             cluster_id: self.cluster_id,
             generation: self
                 .latest

@@ -59,7 +59,7 @@ pub fn judge(observation: &Observation, cache: &mut ToleranceCache) -> Verdict {
             .collect(),
         zone_mismatches: observation.find_zone_mismatches(),
         expiring_certificates: observation.tls.find_expiring(&observation.members),
-recovery_advice: None,
+        recovery_advice: None,
         url_mismatches: observation.tls.find_url_mismatches(&observation.members),
         keyspaces,
     }

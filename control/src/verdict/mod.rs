@@ -183,7 +183,7 @@ impl Verdict {
             zone_mismatches: self.zone_mismatches.clone(),
             expiring_certificates: self.expiring_certificates.clone(),
             url_mismatches: self.url_mismatches.clone(),
-recovery_advice: self.recovery_advice.clone(),
+            recovery_advice: self.recovery_advice.clone(),
             keyspaces: vec![keyspace.clone()],
         })
     }

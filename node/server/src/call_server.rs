@@ -42,7 +42,7 @@ pub(crate) async fn run(
         keyspaces,
         join_handler,
         serving_check,
- recovery,
+        recovery,
     });
     while let Ok(permit) = permits.clone().acquire_owned().await
         && let Some(mut call) = calls.recv().await

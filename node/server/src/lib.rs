@@ -151,7 +151,8 @@ async fn serve(settings: Arc<Settings>, start: StartOptions, stop_signal: stop::
         options.wire_versions = start.wire_versions.unwrap_or(options.wire_versions);
     })
     .await?;
-    let recovery = RecoveryState::load(&settings.data_dir, transport.clone()).map_err(during("cannot read the record of the last recovery"))?;
+    let recovery = RecoveryState::load(&settings.data_dir, transport.clone())
+        .map_err(during("cannot read the record of the last recovery"))?;
     let mismatches = transport.watch_generation_mismatches();
     let (stop, stopping) = watch::channel(false);
     let (drain, signs) = DrainHandle::new();
@@ -216,7 +217,13 @@ async fn serve(settings: Arc<Settings>, start: StartOptions, stop_signal: stop::
         zone_reports: zone_reports::ZoneReports::default(),
         tls_reports: tls_reports::TlsReports::default(),
     };
-    let generation_monitor = GenerationMonitor { settings: settings.clone(), me, state: recovery.clone(), logs: logs.clone(), mismatches };
+    let generation_monitor = GenerationMonitor {
+        settings: settings.clone(),
+        me,
+        state: recovery.clone(),
+        logs: logs.clone(),
+        mismatches,
+    };
     let fenced = tokio::spawn(generation_monitor.clone().run());
     let expiry_monitor = ExpiryMonitor {
         peer: peer_files,
@@ -245,8 +252,8 @@ async fn serve(settings: Arc<Settings>, start: StartOptions, stop_signal: stop::
     tokio::spawn(absence.clone().run());
     let edges = ServiceBuilder {
         memory: api_memory,
-budget: node.memory.clone(),
-recovery,
+        budget: node.memory.clone(),
+        recovery,
         hashes: node.hashes.clone(),
         serving_check: ServingCheck::new(&settings, ports.keyspace_cas.clone(), &node, &logs),
         drain: drain.clone(),

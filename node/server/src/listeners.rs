@@ -161,7 +161,14 @@ impl ServiceBuilder {
             self.logs.caller.clone(),
             self.hashes.clone(),
         ));
-        let recovery = Arc::new(RecoveryService { settings: settings.clone(), state: self.recovery, logs: self.logs.clone(), default: pages.clone(), memory: self.budget, command: tokio::sync::Mutex::default() });
+        let recovery = Arc::new(RecoveryService {
+            settings: settings.clone(),
+            state: self.recovery,
+            logs: self.logs.clone(),
+            default: pages.clone(),
+            memory: self.budget,
+            command: tokio::sync::Mutex::default(),
+        });
         tokio::spawn(call_server::run(
             calls,
             pages.clone(),
@@ -169,7 +176,7 @@ impl ServiceBuilder {
             keyspaces,
             sponsor,
             self.serving_check.clone(),
-recovery.clone(),
+            recovery.clone(),
         ));
         let clients = Port {
             listener: ports.clients,

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use tokio::time::timeout;
 use base::failure::{FatalError, during};
 use prometheus::Registry;
 use settings::Settings;
+use tokio::time::timeout;
 use transport::{Credentials, Identity, Transport, TransportSettings};
 
 use crate::group::FrameRouter;

@@ -65,7 +65,10 @@ impl RecoveryState {
     }
 
     pub(crate) async fn lock(&self) -> RecoveryGuard<'_> {
-        RecoveryGuard { state: self, _lock: self.lock.lock().await }
+        RecoveryGuard {
+            state: self,
+            _lock: self.lock.lock().await,
+        }
     }
 
     /// Makes a log available to recoveries until it is dropped.
@@ -82,7 +85,8 @@ impl RecoveryState {
 
     fn publish(&self, participant: Participant) {
         if let Some(record) = participant.record() {
-            self.transport.set_generation(participant.generation(), &record.survivors);
+            self.transport
+                .set_generation(participant.generation(), &record.survivors);
         }
         self.participant.send_replace(participant);
     }

@@ -21,25 +21,38 @@ impl NodeStatus {
     /// Derives [`NodeStatus::recovery`] from the node's record, if this is the status of `default`.
     pub fn set_recovery(&mut self, record: Option<&RecoveryRecord>) {
         let members = self.newest().map_or(&[][..], |newest| &newest.configuration.members);
-        let recovery = record.filter(|record| record.cluster_id == self.cluster_id).map(|record| RecoveryStatus {
-            id: record.name(),
-            finished: record.phase > RecoveryPhase::Installing,
-            lost: record.awaited(members).iter().map(|member| member.name.clone()).collect(),
-        });
+        let recovery = record
+            .filter(|record| record.cluster_id == self.cluster_id)
+            .map(|record| RecoveryStatus {
+                id: record.name(),
+                finished: record.phase > RecoveryPhase::Installing,
+                lost: record
+                    .awaited(members)
+                    .iter()
+                    .map(|member| member.name.clone())
+                    .collect(),
+            });
         self.recovery = recovery.filter(|recovery| !recovery.lost.is_empty());
     }
 
     /// Returns the sentence that names the next command, during a recovery or an outage that may need one.
     #[must_use]
     pub fn recovery_advice(&self, verdict: &Verdict) -> Option<String> {
-        let lacks_quorum = verdict.keyspaces.iter().any(|keyspace| keyspace.reason == Some(Reason::NoQuorum));
+        let lacks_quorum = verdict
+            .keyspaces
+            .iter()
+            .any(|keyspace| keyspace.reason == Some(Reason::NoQuorum));
         let lost = self.recovery.as_ref().map_or(&[][..], |recovery| &recovery.lost);
         let names = self.abbreviate(lost);
         if self.recovery.as_ref().is_some_and(|recovery| !recovery.finished) {
-            Some(format!("A recovery has not finished. If its command has ended, repeat it: synod recover --lost {names} --yes"))
+            Some(format!(
+                "A recovery has not finished. If its command has ended, repeat it: synod recover --lost {names} --yes"
+            ))
         } else if lacks_quorum && verdict.down.iter().any(|name| !lost.contains(name)) {
             let down = self.abbreviate(&verdict.down);
-            Some(format!("If the nodes that are down will not return soon, see what a recovery would lose: synod recover --lost {down} --dry-run"))
+            Some(format!(
+                "If the nodes that are down will not return soon, see what a recovery would lose: synod recover --lost {down} --dry-run"
+            ))
         } else {
             (!lost.is_empty()).then(|| format!("The cluster was recovered without {names}. Once those nodes run again: synod recover --rejoin {names} --yes"))
         }

@@ -42,6 +42,7 @@ mod lossy_links;
 mod maintenance;
 mod named_tokens;
 mod node_restarts;
+mod online_recovery;
 mod outdated_disk;
 mod output;
 mod partial_partitions;

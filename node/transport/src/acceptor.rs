@@ -369,7 +369,7 @@ impl StreamReader {
     async fn read_frames(
         &self,
         mut stream: RecoveringStream,
-cluster_id: u64,
+        cluster_id: u64,
         class: TrafficClass,
         inbound: &impl FrameSink,
     ) -> StreamEnd {

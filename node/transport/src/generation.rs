@@ -39,7 +39,9 @@ impl Transport {
         let inbound = self.shared.accepted().clone();
         let guests = inbound.keys().filter_map(|node| self.shared.link(*node));
         let links = Vec::from_iter(self.shared.members().into_iter().chain(guests));
-        let outbound = links.iter().filter_map(|link| Some((link.node, link.outbound_connection()?)));
+        let outbound = links
+            .iter()
+            .filter_map(|link| Some((link.node, link.outbound_connection()?)));
         for (_, connection) in outbound.chain(inbound).filter(|(node, _)| !survivors.contains(node)) {
             connection.close(CLOSE_REFUSED, b"excluded by a recovery");
         }

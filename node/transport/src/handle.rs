@@ -107,7 +107,7 @@ impl Transport {
             endpoint: Mutex::new(Some(endpoint.clone())),
             client: RwLock::new(client),
             certificates: CertificateChecker::default(),
-generation: Generation::default(),
+            generation: Generation::default(),
             local_address,
             metrics,
             log_limiter: LogRateLimiter::default(),

@@ -16,12 +16,19 @@ pub(super) fn run(mut client: AdminClient, request: &RecoverRequest) -> ExitCode
         Ok(response) => response,
         Err(error) => return fail("recover", error),
     };
-    let lines = [vec![table(&response), String::new()], consequences(&response), next_steps(request, &response)];
+    let lines = [
+        vec![table(&response), String::new()],
+        consequences(&response),
+        next_steps(request, &response),
+    ];
     print_result(lines.concat().join("\n"), &response);
     let mut code = ExitCode::SUCCESS;
     for keyspace in &response.keyspaces {
         if let Some(problem) = &keyspace.problem {
-            eprintln!("synod recover: {} does not commit yet: {problem}. Check `synod status`, and repeat the command", keyspace.name);
+            eprintln!(
+                "synod recover: {} does not commit yet: {problem}. Check `synod status`, and repeat the command",
+                keyspace.name
+            );
             code = ExitCode::FAILURE;
         }
     }
@@ -36,14 +43,21 @@ fn table(response: &RecoverResponse) -> String {
             format!("{}{}", keyspace.name, if keyspace.deleted { " (deleted)" } else { "" }),
             keyspace.verdict.to_string(),
             keyspace.voters.join(", "),
-            keyspace.tolerated_failures.map_or(String::new(), |count| count.to_string()),
+            keyspace
+                .tolerated_failures
+                .map_or(String::new(), |count| count.to_string()),
         ]);
     }
     table.build().with(Style::blank()).to_string()
 }
 
 fn consequences(response: &RecoverResponse) -> Vec<String> {
-    let taking = |risk| response.keyspaces.iter().filter(move |keyspace| keyspace.verdict.risk() == Some(risk));
+    let taking = |risk| {
+        response
+            .keyspaces
+            .iter()
+            .filter(move |keyspace| keyspace.verdict.risk() == Some(risk))
+    };
     let mut lines = Vec::new();
     if taking(RecoveryRisk::LostWrites).next().is_some() {
         lines.push("Where writes may be lost, revisions jump by a billion, and watchers must list again. Review the users of those keyspaces.");
@@ -65,16 +79,27 @@ fn consequences(response: &RecoverResponse) -> Vec<String> {
 fn next_steps(request: &RecoverRequest, response: &RecoverResponse) -> Vec<String> {
     let (selectors, names) = (request.lost.join(","), response.lost.join(", "));
     match (&response.id, response.changed) {
-        (None, false) => vec![format!("No keyspace needs a recovery, so nothing was changed. Start {names} again, or use `synod member remove`.")],
+        (None, false) => vec![format!(
+            "No keyspace needs a recovery, so nothing was changed. Start {names} again, or use `synod member remove`."
+        )],
         (None, true) => {
-            let risks = String::from_iter(response.risks.iter().map(|risk| format!(" --accept-risk {}", risk.name())));
+            let risks = String::from_iter(
+                response
+                    .risks
+                    .iter()
+                    .map(|risk| format!(" --accept-risk {}", risk.name())),
+            );
             vec![
                 format!("Nothing was changed. To go on without {names}, on one side of a partition only:"),
                 format!("  synod recover --lost {selectors} --yes{risks}"),
             ]
         }
         (Some(id), changed) => vec![
-            if changed { format!("Recovery {id} has fenced {names}.") } else { format!("Nothing was changed: recovery {id} is complete.") },
+            if changed {
+                format!("Recovery {id} has fenced {names}.")
+            } else {
+                format!("Nothing was changed: recovery {id} is complete.")
+            },
             format!("When those nodes run again: synod recover --rejoin {selectors} --yes"),
             "If they never will, remove them with `synod member remove`, and add others.".to_owned(),
         ],

@@ -111,17 +111,25 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
             to: to.clone(),
             report: arguments.report.clone(),
         }),
-        None if arguments.lost.is_empty() => exit_code("recover", rejoin::run(client(), &arguments.rejoin, arguments.wait)),
+        None if arguments.lost.is_empty() => {
+            exit_code("recover", rejoin::run(client(), &arguments.rejoin, arguments.wait))
+        }
         None if !arguments.yes && !arguments.dry_run => invalid_usage(
             "recover",
-            anyhow!("--lost excludes the data of those nodes for good. See what that means with --dry-run, then confirm with --yes"),
+            anyhow!(
+                "--lost excludes the data of those nodes for good. See what that means with --dry-run, then confirm with --yes"
+            ),
         ),
         None => {
             let accept = arguments.accept_risk.iter().map(|risk| match risk {
                 RiskKind::LostWrites => RecoveryRisk::LostWrites,
                 RiskKind::NoQuorum => RecoveryRisk::NoQuorum,
             });
-            let request = admin_api::recovery::RecoverRequest { lost: arguments.lost.clone(), accept: accept.collect(), dry_run: arguments.dry_run };
+            let request = admin_api::recovery::RecoverRequest {
+                lost: arguments.lost.clone(),
+                accept: accept.collect(),
+                dry_run: arguments.dry_run,
+            };
             lost::run(client(), &request)
         }
     }

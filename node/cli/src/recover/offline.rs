@@ -13,8 +13,8 @@ use settings::keyspace::{DEFAULT, KeyspaceRecord};
 use settings::{Settings, SettingsLayers, permissions};
 use storage::{DirectoryStatus, Store};
 
-use crate::environment::environment;
 use crate::backup_summary::summary_json;
+use crate::environment::environment;
 use crate::output::{fail, invalid_usage, print_result};
 
 /// The arguments of `synod recover --from`.

@@ -24,7 +24,11 @@ pub(super) fn run(mut client: AdminClient, nodes: &[String], wait: Duration) -> 
             eprintln!("waiting: {reason}");
         }
         shown = response.waiting;
-        ensure!(begun.elapsed() < wait, "the rejoin is not complete: {}. Repeat the command to continue", shown[0]);
+        ensure!(
+            begun.elapsed() < wait,
+            "the rejoin is not complete: {}. Repeat the command to continue",
+            shown[0]
+        );
         std::thread::sleep((begun.elapsed() / 20).clamp(MIN_PAUSE, MAX_PAUSE));
     };
     let rest = match response.still_lost.join(", ") {

@@ -28,7 +28,9 @@ pub(super) fn summary(
         _ => line + &degraded,
     };
     let text = line + &describe_links(&verdict.failed_links);
-    let text = describe_diverged(verdict).chain(verdict.recovery_advice.clone()).fold(text, |text, line| format!("{text}\n{line}"));
+    let text = describe_diverged(verdict)
+        .chain(verdict.recovery_advice.clone())
+        .fold(text, |text, line| format!("{text}\n{line}"));
     let text = text + &describe_tls(verdict);
     let mismatches = verdict.zone_mismatches.iter();
     mismatches.fold(text, |text, mismatch| format!("{text}\nZONE MISMATCH: {mismatch}"))

@@ -129,9 +129,14 @@ pub fn recover(request: &RecoverRequest) -> Call<RecoverResponse> {
 
 /// Takes the next steps of a rejoin after a recovery.
 pub fn rejoin(request: &RejoinRequest) -> Call<RejoinResponse> {
-    Call::new("POST", recovery::REJOIN_PATH, RetryPolicy::For(REJOIN_TIMEOUT), "online recovery")
-        .with_body(request)
-        .with_processing_time(REJOIN_TIMEOUT)
+    Call::new(
+        "POST",
+        recovery::REJOIN_PATH,
+        RetryPolicy::For(REJOIN_TIMEOUT),
+        "online recovery",
+    )
+    .with_body(request)
+    .with_processing_time(REJOIN_TIMEOUT)
 }
 
 /// Lists the nodes with revoked certificates.

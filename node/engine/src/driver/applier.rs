@@ -97,7 +97,7 @@ impl Applier {
 
     /// Queues the next chosen entry. Fails with [`DriverError::ApplierStopped`] if the thread has exited.
     pub(super) fn apply(&mut self, entry: Entry) -> Result<(), DriverError> {
-self.last_queued = entry.slot;
+        self.last_queued = entry.slot;
         self.entries.send(entry).map_err(|_| DriverError::ApplierStopped)
     }
 

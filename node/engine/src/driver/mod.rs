@@ -178,6 +178,9 @@ impl Driver {
     /// Runs until `stop` becomes true, a snapshot must be installed, or an error occurs.
     pub async fn run(mut self, stop: watch::Receiver<bool>) -> DriverExit {
         let reason = self.run_loop(stop).await;
+        if matches!(reason, Ok(ExitReason::Sealed)) {
+            self.finish_applying().await;
+        }
         let frames = tokio::task::block_in_place(|| self.shut_down());
         DriverExit { reason, frames }
     }
@@ -219,17 +222,15 @@ impl Driver {
             return Ok(ExitReason::Install(slot));
         }
         let (mut recovery, log) = (self.publisher.recovery.clone(), self.publisher.settings.cluster_id().0);
-        let mut sealed = std::pin::pin!(async { recovery.wait_for(|recovery| recovery.is_sealed(log)).await.map(drop) });
+        let mut sealed =
+            std::pin::pin!(async { recovery.wait_for(|recovery| recovery.is_sealed(log)).await.map(drop) });
         loop {
             let next_wakeup = self.next_wakeup();
             let mut closed_port = None;
             tokio::select! {
                 biased;
                 _ = stop.wait_for(|stop| *stop) => return Ok(ExitReason::Stopped),
-                sealed = &mut sealed => {
-                    self.finish_applying().await;
-                    return Ok(sealed.map_or(ExitReason::Stopped, |()| ExitReason::Sealed));
-                }
+                sealed = &mut sealed => return Ok(sealed.map_or(ExitReason::Stopped, |()| ExitReason::Sealed)),
                 count = self.internal_inputs.recv_many(&mut internal_inputs, MAX_STEPS) => {
                     if count == 0 {
                         return Ok(ExitReason::Stopped);

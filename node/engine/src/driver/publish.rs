@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use base::clock::Clock;
 use control::controller::Blocker;
-use control::recovery::Participant;
 use control::node_access::PeerResponses;
+use control::recovery::Participant;
 use paxos::{DiskSpace, MemberId, MemberProgress, Replica, ReplicaRole};
 use quorum::{Configuration, Member, NodeId, Phase, QuorumSystem as _};
 use settings::Settings;

@@ -67,7 +67,9 @@ pub(crate) fn recorded_lease(dir: &Path) -> Result<Duration, FatalError> {
             dir.join(FILE).display()
         ))
     })?;
-    Ok(rows.first().map_or(Duration::ZERO, |&[nanos]| Duration::from_nanos(nanos)))
+    Ok(rows
+        .first()
+        .map_or(Duration::ZERO, |&[nanos]| Duration::from_nanos(nanos)))
 }
 
 fn save(dir: &Path, duration: Duration) -> io::Result<()> {

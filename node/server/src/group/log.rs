@@ -93,7 +93,7 @@ impl OpenLog {
                 ExitReason::Stopped => return run.shut_down(|| self.handles.current_state.close()).await.map(drop),
                 ExitReason::Install(slot) => info!(%slot, "installing snapshot"),
                 ExitReason::Repair => warn!("moving the diverged state to state.diverged, and rebuilding it"),
-ExitReason::Sealed => {}
+                ExitReason::Sealed => {}
             }
             let begun = Instant::now();
             run.mark_state_unavailable();
@@ -121,7 +121,10 @@ ExitReason::Sealed => {}
     }
 
     /// Resolves when the driver has exited, and no recovery holds the log any more.
-    async fn wait_for_exit(&self, run: &mut GroupRun) -> Result<(ExitReason, mpsc::Receiver<InboundFrames>), FatalError> {
+    async fn wait_for_exit(
+        &self,
+        run: &mut GroupRun,
+    ) -> Result<(ExitReason, mpsc::Receiver<InboundFrames>), FatalError> {
         let DriverExit { reason, mut frames } = run.wait_for_driver().await?;
         let mut reason = reason.map_err(|error| FatalError(error.to_string()))?;
         if reason == ExitReason::Sealed {

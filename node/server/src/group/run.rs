@@ -186,7 +186,7 @@ impl GroupRun {
                 scrub: log.scrub.clone(),
                 backup: handles.backup.clone(),
                 blocker,
-recovery: node.recovery.subscribe(),
+                recovery: node.recovery.subscribe(),
                 space: log.space.clone(),
                 core_space: DiskSpace::Ample,
                 state: handles.current_state.clone(),

@@ -97,7 +97,12 @@ impl Group {
             node: node.clone(),
             handles: handles.clone(),
             journal: journal.clone(),
-            sealable: Arc::new(SealableLog { journal: journal.clone(), state: handles.current_state.clone(), requests: handles.requests.clone(), is_stopped: false.into() }),
+            sealable: Arc::new(SealableLog {
+                journal: journal.clone(),
+                state: handles.current_state.clone(),
+                requests: handles.requests.clone(),
+                is_stopped: false.into(),
+            }),
             core,
             journal_guard: journal_guard.clone(),
             scrub: scrubbed.clone(),
@@ -118,7 +123,9 @@ impl Group {
             frames,
             OpenWatches::default(),
         )?;
-        let archiver = node.archivers.start_archiver(&settings, &handles, &journal, registry);
+        let archiver =
+            node.archivers
+                .start_archiver(&settings, &handles, &journal, registry, node.recovery.subscribe());
         let scrub_metrics = ScrubMetrics::new(registry);
         let faults = scrub_metrics.faults.with_label_values(&["state"]);
         faults.inc_by(u64::from(was_damaged));

@@ -15,14 +15,20 @@ use super::audit::AuditEntry;
 use crate::recovery::{ExecutionError, RecoveryService};
 
 pub(crate) fn router(service: Arc<RecoveryService>) -> Router {
-    Router::new().route(PATH, post(recover)).route(REJOIN_PATH, post(rejoin)).with_state(service)
+    Router::new()
+        .route(PATH, post(recover))
+        .route(REJOIN_PATH, post(rejoin))
+        .with_state(service)
 }
 
 /// Describes a request for the audit log, and returns whether it is a dry run.
 pub(super) fn inspect(body: &[u8], audit: &AuditEntry) -> bool {
     serde_json::from_slice(body).is_ok_and(|request: RecoverRequest| {
         audit.target(request.lost.join(","));
-        audit.detail("accept", Vec::from_iter(request.accept.iter().map(|risk| risk.name())).join(","));
+        audit.detail(
+            "accept",
+            Vec::from_iter(request.accept.iter().map(|risk| risk.name())).join(","),
+        );
         request.dry_run
     })
 }
@@ -36,7 +42,9 @@ async fn recover(
         service.recover(request).await
     } else {
         // The attempt goes on if the client disconnects, because its logs would otherwise stay sealed.
-        tokio::spawn(service.recover(request)).await.unwrap_or(Err(ExecutionError::Starting))
+        tokio::spawn(service.recover(request))
+            .await
+            .unwrap_or(Err(ExecutionError::Starting))
     };
     response.map(Json).inspect_err(|error| audit.reason(error))
 }

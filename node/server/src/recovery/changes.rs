@@ -65,7 +65,12 @@ impl RecoveryService {
     }
 
     /// Takes the next step of a rejoin in each of these logs, and returns what the unfinished ones wait for.
-    pub(super) async fn restore_all(&self, record: &RecoveryRecord, logs: &[u64], returned: &BTreeSet<NodeId>) -> BTreeMap<String, String> {
+    pub(super) async fn restore_all(
+        &self,
+        record: &RecoveryRecord,
+        logs: &[u64],
+        returned: &BTreeSet<NodeId>,
+    ) -> BTreeMap<String, String> {
         let (mut pending, deadline) = (BTreeMap::new(), Instant::now() + WORK_TIMEOUT);
         for before in logs.iter().filter_map(|log| record.logs.get(log)) {
             if let Err(error) = self.restore_log(before, returned).await {
@@ -96,7 +101,9 @@ impl RecoveryService {
             dry_run: false,
         };
         Err(match reconfigure::execute(&log, request).await {
-            ChangeResponse::Refused { reason, .. } | ChangeResponse::Unknown { reason } => ExecutionError::ChangeRefused(reason),
+            ChangeResponse::Refused { reason, .. } | ChangeResponse::Unknown { reason } => {
+                ExecutionError::ChangeRefused(reason)
+            }
             ChangeResponse::Chosen { .. } | ChangeResponse::Assessed(_) => ExecutionError::Changing,
         })
     }

@@ -6,7 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use admin_api::recovery::{RecoverRequest, RecoverResponse, RecoveredKeyspace};
-use control::recovery::{Coordinator, KeyspaceOutcome, KeyspaceVerdict, RecoveryError, RecoveryOrder, RecoveryOutcome, Request, Step, demote_lost};
+use control::recovery::{
+    Coordinator, KeyspaceOutcome, KeyspaceVerdict, RecoveryError, RecoveryOrder, RecoveryOutcome, Request, Step,
+    demote_lost,
+};
 use quorum::resilience::FailureDomain;
 use quorum::{Configuration, NodeId, Phase, Voters};
 use storage::machine::{Command, Keyspace, KeyspaceChange};
@@ -24,7 +27,9 @@ pub(super) const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 impl RecoveryService {
     /// Makes one attempt. Cancelling it is safe, but leaves the recovery unfinished.
     pub(crate) async fn recover(self: Arc<Self>, request: RecoverRequest) -> Result<RecoverResponse, ExecutionError> {
-        let _command = timeout(COMMAND_TIMEOUT, self.command.lock()).await.map_err(|_elapsed| ExecutionError::Busy)?;
+        let _command = timeout(COMMAND_TIMEOUT, self.command.lock())
+            .await
+            .map_err(|_elapsed| ExecutionError::Busy)?;
         let cluster = self.cluster()?;
         let lost = select_nodes(&cluster, &request.lost)?;
         if lost.contains(&self.logs.me) {
@@ -64,9 +69,14 @@ impl RecoveryService {
             described.problem = problems.remove(&described.name);
             described
         });
-        let lost = cluster.members().iter().filter(|member| order.lost.contains(&member.node));
+        let lost = cluster
+            .members()
+            .iter()
+            .filter(|member| order.lost.contains(&member.node));
         Ok(RecoverResponse {
-            id: record.filter(|_| !(order.is_dry_run && outcome.is_needed)).map(|record| record.name()),
+            id: record
+                .filter(|_| !(order.is_dry_run && outcome.is_needed))
+                .map(|record| record.name()),
             changed: outcome.is_needed,
             lost: lost.map(|member| member.name.clone()).collect(),
             risks: outcome.risks.clone(),
@@ -86,7 +96,11 @@ impl RecoveryService {
                 }
             };
             has_fenced |= requests.values().any(|request| matches!(request, Request::Fence(_)));
-            let calls = Vec::from_iter(requests.into_iter().map(|(node, request)| (node, RecoveryCall::Step(Box::new(request)))));
+            let calls = Vec::from_iter(
+                requests
+                    .into_iter()
+                    .map(|(node, request)| (node, RecoveryCall::Step(Box::new(request)))),
+            );
             for (node, reply) in self.call_each(calls).await {
                 match reply {
                     Ok(RecoveryReply::Report(report)) => _ = reports.insert(node, *report),
@@ -100,15 +114,28 @@ impl RecoveryService {
     }
 
     /// Has a replica of each keyspace wait until it commits. Returns the errors of those that do not.
-    async fn confirm_keyspaces(self: &Arc<Self>, outcome: &RecoveryOutcome, survivors: &BTreeSet<NodeId>) -> BTreeMap<String, String> {
+    async fn confirm_keyspaces(
+        self: &Arc<Self>,
+        outcome: &RecoveryOutcome,
+        survivors: &BTreeSet<NodeId>,
+    ) -> BTreeMap<String, String> {
         let mut assigned = BTreeMap::<NodeId, BTreeMap<String, bool>>::new();
         for log in outcome.keyspaces.iter().filter(|log| self.deleted_row(log).is_none()) {
-            let voter = surviving_voters(log.configuration.as_ref(), survivors).next().map(|member| member.node);
+            let voter = surviving_voters(log.configuration.as_ref(), survivors)
+                .next()
+                .map(|member| member.node);
             if let Some(node) = log.demoting_leader.or(voter) {
-                assigned.entry(node).or_default().insert(log.keyspace.name.clone(), log.demoting_leader.is_some());
+                assigned
+                    .entry(node)
+                    .or_default()
+                    .insert(log.keyspace.name.clone(), log.demoting_leader.is_some());
             }
         }
-        let calls = Vec::from_iter(assigned.iter().map(|(node, keyspaces)| (*node, RecoveryCall::Confirm(keyspaces.clone()))));
+        let calls = Vec::from_iter(
+            assigned
+                .iter()
+                .map(|(node, keyspaces)| (*node, RecoveryCall::Confirm(keyspaces.clone()))),
+        );
         let mut problems = BTreeMap::new();
         for (node, reply) in self.call_each(calls).await {
             match reply {
@@ -140,17 +167,24 @@ impl RecoveryService {
 
     fn describe(&self, log: &KeyspaceOutcome, survivors: &BTreeSet<NodeId>) -> RecoveredKeyspace {
         let present = log.configuration.as_ref();
-        let demoted = present.filter(|_| log.demoting_leader.is_some()).and_then(|present| demote_lost(present, survivors).ok()?);
+        let demoted = present
+            .filter(|_| log.demoting_leader.is_some())
+            .and_then(|present| demote_lost(present, survivors).ok()?);
         let after = demoted.as_ref().or(present);
         let tolerated_failures = after.and_then(|after| {
             let voters = Voters::new(slice::from_ref(after), |node| survivors.contains(&node));
-            Phase::BOTH.map(|phase| voters.slack(phase, FailureDomain::Node).ok().flatten()).into_iter().min()?
+            Phase::BOTH
+                .map(|phase| voters.slack(phase, FailureDomain::Node).ok().flatten())
+                .into_iter()
+                .min()?
         });
         RecoveredKeyspace {
             name: log.keyspace.name.clone(),
             verdict: log.verdict,
             deleted: self.deleted_row(log).is_some(),
-            voters: surviving_voters(after, survivors).map(|member| member.name.clone()).collect(),
+            voters: surviving_voters(after, survivors)
+                .map(|member| member.name.clone())
+                .collect(),
             tolerated_failures,
             problem: None,
         }
@@ -158,13 +192,18 @@ impl RecoveryService {
 
     /// Returns the catalogue's entry if the keyspace is deleted. It waits while the state of `default` is reopened.
     fn deleted_row(&self, log: &KeyspaceOutcome) -> Option<Keyspace> {
-        let keyspaces = tokio::task::block_in_place(|| self.logs.state.reader(&|| true)).ok()?.keyspaces();
+        let keyspaces = tokio::task::block_in_place(|| self.logs.state.reader(&|| true))
+            .ok()?
+            .keyspaces();
         let row = keyspaces.catalogue.get(&log.keyspace.name);
         row.filter(|row| row.id == log.log && row.deleted.is_some()).cloned()
     }
 }
 
-fn surviving_voters<'c>(configuration: Option<&'c Configuration>, survivors: &BTreeSet<NodeId>) -> impl Iterator<Item = &'c quorum::Member> {
+fn surviving_voters<'c>(
+    configuration: Option<&'c Configuration>,
+    survivors: &BTreeSet<NodeId>,
+) -> impl Iterator<Item = &'c quorum::Member> {
     let members = configuration.into_iter().flat_map(Configuration::members);
     members.filter(|member| member.role.votes() && survivors.contains(&member.node))
 }

@@ -33,7 +33,9 @@ pub(crate) enum ExecutionError {
     NotStarted(Box<ExecutionError>),
     #[error("the recovery was interrupted: {0}. Repeat the command. If that node stays down, add it to --lost")]
     Interrupted(Box<ExecutionError>),
-    #[error("a node has not confirmed its new identity: {0}. Repeat the command, at a node that has survived the recovery")]
+    #[error(
+        "a node has not confirmed its new identity: {0}. Repeat the command, at a node that has survived the recovery"
+    )]
     NotReadmitted(Box<ExecutionError>),
     #[error("a node has sent an unexpected response")]
     UnexpectedResponse,
@@ -41,8 +43,13 @@ pub(crate) enum ExecutionError {
     CallerExcluded(NodeId),
     #[error(transparent)]
     Superseded(#[from] SupersededError),
-    #[error("cannot use the replica of {keyspace} ({cause}). Repair it, move its directory away, or stop the node and add it to --lost")]
-    Replica { keyspace: String, cause: Box<dyn std::error::Error + Send + Sync> },
+    #[error(
+        "cannot use the replica of {keyspace} ({cause}). Repair it, move its directory away, or stop the node and add it to --lost"
+    )]
+    Replica {
+        keyspace: String,
+        cause: Box<dyn std::error::Error + Send + Sync>,
+    },
     #[error("the replica of {0} is still starting or stopping")]
     ReplicaBusy(String),
     #[error("cannot access the data directory: {0}")]

@@ -39,7 +39,11 @@ use crate::recovery_state::{load_json, save_json};
 const MARKER: &str = "active.json";
 
 /// The files without which the node's settings could not be loaded. They stay until the readmission.
-const IDENTITY_FILES: [&str; 3] = [settings::FOUNDED, settings::restored::FILE_NAME, settings::join::FILE_NAME];
+const IDENTITY_FILES: [&str; 3] = [
+    settings::FOUNDED,
+    settings::restored::FILE_NAME,
+    settings::join::FILE_NAME,
+];
 
 /// How long the response to the readmission has to reach the caller, before the peer port closes.
 const RESPONSE_LINGER: Duration = Duration::from_millis(500);
@@ -54,10 +58,18 @@ struct Marker {
 /// Records the fence, and restarts the program within this process. Unlike a shutdown, that completes no request and
 /// uploads nothing, and it needs no supervisor. Returns only after a failure.
 pub(super) fn enter(settings: &Settings, record: RecoveryRecord) -> FatalError {
-    error!(recovery = record.name(), "the cluster was recovered without this node, which stops serving");
+    error!(
+        recovery = record.name(),
+        "the cluster was recovered without this node, which stops serving"
+    );
     let restarted = write_marker(&settings.data_dir, record).and_then(|()| std::env::current_exe());
-    let error = restarted.map_or_else(|error| error, |program| Command::new(program).args(std::env::args_os().skip(1)).exec());
-    FatalError(format!("the cluster was recovered without this node, and it cannot restart as a fenced node: {error}. Start it again"))
+    let error = restarted.map_or_else(
+        |error| error,
+        |program| Command::new(program).args(std::env::args_os().skip(1)).exec(),
+    );
+    FatalError(format!(
+        "the cluster was recovered without this node, and it cannot restart as a fenced node: {error}. Start it again"
+    ))
 }
 
 fn write_marker(data_dir: &Path, record: RecoveryRecord) -> io::Result<()> {
@@ -116,7 +128,11 @@ fn set_data_aside(data_dir: &Path, kept: &Path, record: &RecoveryRecord) -> io::
             write_atomically(kept, name, &text)?;
         }
     }
-    Store::move_data(data_dir, kept, &[&IDENTITY_FILES[..], &[RecoveryRecord::FILE_NAME]].concat())?;
+    Store::move_data(
+        data_dir,
+        kept,
+        &[&IDENTITY_FILES[..], &[RecoveryRecord::FILE_NAME]].concat(),
+    )?;
     // The record comes last, because it marks the move as complete.
     save_json(kept, RecoveryRecord::FILE_NAME, record)
 }
@@ -143,13 +159,23 @@ async fn serve_calls(transport: &Transport, me: NodeId, record: &RecoveryRecord)
         let was_member = record.survivors.contains(&caller) || record.lost.iter().any(|lost| lost.node == caller);
         let (response, readmission) = match serde_json::from_slice(&call.request) {
             Ok(CallRequest::Recovery(RecoveryCall::Record)) => (CallResponse::Recovery(RecoveryReply::Fenced), None),
-            Ok(CallRequest::Recovery(RecoveryCall::Readmit(readmission))) if was_member && readmission.record.cluster_id == record.cluster_id => {
+            Ok(CallRequest::Recovery(RecoveryCall::Readmit(readmission)))
+                if was_member && readmission.record.cluster_id == record.cluster_id =>
+            {
                 (CallResponse::Recovery(RecoveryReply::Done), Some(readmission))
             }
-            _ => (CallResponse::Later(format!("node {me} is fenced until a survivor of recovery {} readmits it", record.name())), None),
+            _ => (
+                CallResponse::Later(format!(
+                    "node {me} is fenced until a survivor of recovery {} readmits it",
+                    record.name()
+                )),
+                None,
+            ),
         };
         // The caller may have gone. It then finds this node running.
-        let _ = call.response.send(serde_json::to_vec(&response).expect("a response always serializes"));
+        let _ = call
+            .response
+            .send(serde_json::to_vec(&response).expect("a response always serializes"));
         if let Some(readmission) = readmission {
             tokio::time::sleep(RESPONSE_LINGER).await;
             return Ok(*readmission);
@@ -161,19 +187,28 @@ async fn serve_calls(transport: &Transport, me: NodeId, record: &RecoveryRecord)
 /// Keeps the liveness probe passing, and gives `reason` to all other requests on the admin port.
 async fn serve_probes(settings: &Settings, reason: &str) -> FatalError {
     let bind = || {
-        let listener = listen::bind(settings.listen.http).map_err(during(format!("cannot listen for HTTP on {}", settings.listen.http)))?;
-        let tls = PortTls::load_optional(settings.http_tls.as_ref(), &["http/1.1"], &settings.data_dir).map_err(during("http_tls"))?;
+        let listener = listen::bind(settings.listen.http)
+            .map_err(during(format!("cannot listen for HTTP on {}", settings.listen.http)))?;
+        let tls = PortTls::load_optional(settings.http_tls.as_ref(), &["http/1.1"], &settings.data_dir)
+            .map_err(during("http_tls"))?;
         Ok(Port { tls, ..listener.into() })
     };
     let port = match bind() {
         Ok(port) => port,
         Err(error) => return error,
     };
-    let refusal = (StatusCode::SERVICE_UNAVAILABLE, Json(FailureBody::refused(&reason, true)));
+    let refusal = (
+        StatusCode::SERVICE_UNAVAILABLE,
+        Json(FailureBody::refused(&reason, true)),
+    );
     let router: Router = Router::new().route("/livez", get("ok\n")).fallback(refusal);
     let serve = move |connection: AcceptedConnection| {
         let router = router.clone();
-        listen::http::serve(connection, move |request| router.clone().call(request), std::future::pending())
+        listen::http::serve(
+            connection,
+            move |request| router.clone().call(request),
+            std::future::pending(),
+        )
     };
     let (_never, stop) = watch::channel(false);
     listen::accept(port, stop, serve).await;

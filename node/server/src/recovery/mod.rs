@@ -52,7 +52,9 @@ impl RecoveryService {
     /// Returns the newest configuration of `default` that this node knows.
     fn cluster(&self) -> Result<Configuration, ExecutionError> {
         let known = self.logs.default.status().active_configurations().into_iter();
-        let newest = known.chain(self.settings.introduced.clone()).max_by_key(Configuration::epoch);
+        let newest = known
+            .chain(self.settings.introduced.clone())
+            .max_by_key(Configuration::epoch);
         newest.ok_or(ExecutionError::Starting)
     }
 
@@ -61,7 +63,9 @@ impl RecoveryService {
         let service = self.clone();
         Box::pin(async move {
             let cluster = service.cluster()?;
-            let member = cluster.member(node).ok_or_else(|| ExecutionError::NoSuchNode(node.to_string()))?;
+            let member = cluster
+                .member(node)
+                .ok_or_else(|| ExecutionError::NoSuchNode(node.to_string()))?;
             let (caller, name) = (&service.logs.caller, member.name.clone());
             let response = match caller.peers([member]).pop() {
                 Some(peer) => caller.call(&peer, &CallRequest::Recovery(call)).await,
@@ -69,7 +73,9 @@ impl RecoveryService {
             };
             match response {
                 Ok(CallResponse::Recovery(reply)) => Ok(reply),
-                Ok(CallResponse::Later(reason) | CallResponse::Never(reason)) => Err(ExecutionError::Peer { name, reason }),
+                Ok(CallResponse::Later(reason) | CallResponse::Never(reason)) => {
+                    Err(ExecutionError::Peer { name, reason })
+                }
                 Ok(_) => Err(ExecutionError::UnexpectedResponse),
                 Err(cause) => Err(ExecutionError::Unreachable { name, cause }),
             }
@@ -91,7 +97,11 @@ impl RecoveryService {
 fn select_nodes(cluster: &Configuration, selectors: &[String]) -> Result<BTreeSet<NodeId>, ExecutionError> {
     let mut nodes = BTreeSet::new();
     for selector in selectors.iter().map(|selector| selector.trim()) {
-        let matches = |member: &&quorum::Member| [&member.region, &member.name, &member.node.to_string()].iter().any(|known| *known == selector);
+        let matches = |member: &&quorum::Member| {
+            [&member.region, &member.name, &member.node.to_string()]
+                .iter()
+                .any(|known| *known == selector)
+        };
         let found = Vec::from_iter(cluster.members().iter().filter(matches).map(|member| member.node));
         if found.is_empty() {
             return Err(ExecutionError::NoSuchNode(selector.to_owned()));

@@ -43,7 +43,10 @@ impl GenerationMonitor {
     /// Runs until this node is fenced, which replaces the process. Returns only if that fails.
     pub(crate) async fn run(mut self) -> FatalError {
         let mut changes = self.state.subscribe();
-        self.logs.default.wait_for_status(|status| status.newest().is_some()).await;
+        self.logs
+            .default
+            .wait_for_status(|status| status.newest().is_some())
+            .await;
         loop {
             let interval = match changes.borrow_and_update().record() {
                 Some(record) if record.phase == RecoveryPhase::Installing => Duration::ZERO,
@@ -55,7 +58,10 @@ impl GenerationMonitor {
                 _ = changes.changed() => continue,
             }
             let caller = &self.logs.caller;
-            let mut calls = caller.call_all(&caller.peers(&self.members()), &CallRequest::Recovery(RecoveryCall::Record));
+            let mut calls = caller.call_all(
+                &caller.peers(&self.members()),
+                &CallRequest::Recovery(RecoveryCall::Record),
+            );
             while let Some(call) = calls.join_next().await {
                 if let Ok((peer, Ok(CallResponse::Recovery(RecoveryReply::Record(Some(record)))))) = call
                     && record.cluster_id == self.logs.cluster_id.0
@@ -106,13 +112,18 @@ impl GenerationMonitor {
     fn is_disk_empty(&self) -> Result<bool, FatalError> {
         let log = self.state.log(self.logs.cluster_id.0);
         let log = log.ok_or_else(|| FatalError("the node is stopping".to_owned()))?;
-        let marks = log.journal.read_marks(log.state.applied()).map_err(during("cannot read the journal"))?;
+        let marks = log
+            .journal
+            .read_marks(log.state.applied())
+            .map_err(during("cannot read the journal"))?;
         Ok((marks.promised, marks.chosen) == (Ballot::ZERO, Slot::ZERO))
     }
 
     fn members(&self) -> Vec<Member> {
         let known = self.logs.default.status().active_configurations().into_iter();
-        let newest = known.chain(self.settings.introduced.clone()).max_by_key(Configuration::epoch);
+        let newest = known
+            .chain(self.settings.introduced.clone())
+            .max_by_key(Configuration::epoch);
         newest.map(|newest| newest.members().to_vec()).unwrap_or_default()
     }
 }

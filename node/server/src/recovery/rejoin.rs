@@ -21,7 +21,9 @@ use crate::recovery_messages::{Readmission, RecoveryCall, RecoveryReply};
 impl RecoveryService {
     /// Takes the steps that are possible now.
     pub(crate) async fn rejoin(self: Arc<Self>, request: RejoinRequest) -> Result<RejoinResponse, ExecutionError> {
-        let _command = timeout(COMMAND_TIMEOUT, self.command.lock()).await.map_err(|_elapsed| ExecutionError::Busy)?;
+        let _command = timeout(COMMAND_TIMEOUT, self.command.lock())
+            .await
+            .map_err(|_elapsed| ExecutionError::Busy)?;
         let not_lost = || ExecutionError::NotLost(request.nodes.join(","));
         let record = self.state.record().ok_or_else(not_lost)?;
         if record.phase == RecoveryPhase::Installing {
@@ -36,7 +38,8 @@ impl RecoveryService {
             return Err(not_lost());
         }
         let is_excluded = |member: &&Member| record.excludes(member.node, member.incarnation);
-        let (still_lost, returned): (Vec<&Member>, Vec<&Member>) = record.awaited(cluster.members()).into_iter().partition(is_excluded);
+        let (still_lost, returned): (Vec<&Member>, Vec<&Member>) =
+            record.awaited(cluster.members()).into_iter().partition(is_excluded);
         if waiting.is_empty() && !returned.is_empty() {
             let view = self.logs.view().await.map_err(|_incomplete| ExecutionError::Starting)?;
             waiting = self.restore_members(&record, &view, &returned).await;
@@ -45,17 +48,33 @@ impl RecoveryService {
             // Members that are down learn of this from their peers.
             let end = RecoveryCall::Step(Box::new(Request::Advance(record.id(), RecoveryPhase::Rejoined)));
             self.call(self.logs.me, end.clone()).await?;
-            self.call_each(Vec::from_iter(cluster.members().iter().map(|member| (member.node, end.clone())))).await;
+            self.call_each(Vec::from_iter(
+                cluster.members().iter().map(|member| (member.node, end.clone())),
+            ))
+            .await;
         }
         let still_lost = still_lost.into_iter().filter(|member| !named.contains(&member.node));
-        Ok(RejoinResponse { waiting, still_lost: still_lost.map(|member| member.name.clone()).collect() })
+        Ok(RejoinResponse {
+            waiting,
+            still_lost: still_lost.map(|member| member.name.clone()).collect(),
+        })
     }
 
     /// Gives new identities to those of the `named` nodes that are fenced. Returns what the nodes wait for.
-    async fn readmit_fenced(self: &Arc<Self>, record: &RecoveryRecord, cluster: &Configuration, named: &BTreeSet<NodeId>) -> Result<Vec<String>, ExecutionError> {
+    async fn readmit_fenced(
+        self: &Arc<Self>,
+        record: &RecoveryRecord,
+        cluster: &Configuration,
+        named: &BTreeSet<NodeId>,
+    ) -> Result<Vec<String>, ExecutionError> {
         let (mut waiting, mut fenced) = (Vec::new(), BTreeSet::new());
-        for (node, reply) in self.call_each(Vec::from_iter(named.iter().map(|node| (*node, RecoveryCall::Record)))).await {
-            let Some(Member { name, incarnation, .. }) = cluster.member(node) else { continue };
+        for (node, reply) in self
+            .call_each(Vec::from_iter(named.iter().map(|node| (*node, RecoveryCall::Record))))
+            .await
+        {
+            let Some(Member { name, incarnation, .. }) = cluster.member(node) else {
+                continue;
+            };
             match reply {
                 Ok(RecoveryReply::Fenced) => {
                     waiting.push(format!("{name} is starting with an empty store"));
@@ -63,7 +82,9 @@ impl RecoveryService {
                 }
                 _ if !record.excludes(node, *incarnation) => {}
                 Ok(_) => waiting.push(format!("{name} has not learned of the recovery yet")),
-                Err(error) => waiting.push(format!("{error}. Start it. If its disk is empty: synod member replace {name}")),
+                Err(error) => waiting.push(format!(
+                    "{error}. Start it. If its disk is empty: synod member replace {name}"
+                )),
             }
         }
         if fenced.is_empty() {
@@ -76,16 +97,28 @@ impl RecoveryService {
             introduced: next.proposal().clone(),
             record: record.clone(),
         }));
-        self.logs.default.reconfigure(next, RiskWaivers::NONE, self.default.request_timeout).await?;
+        self.logs
+            .default
+            .reconfigure(next, RiskWaivers::NONE, self.default.request_timeout)
+            .await?;
         warn!(nodes = ?fenced, "rejoin: assigned new identities to fenced nodes");
-        for reply in self.call_each(Vec::from_iter(fenced.iter().map(|node| (*node, readmission.clone())))).await.into_values() {
+        for reply in self
+            .call_each(Vec::from_iter(fenced.iter().map(|node| (*node, readmission.clone()))))
+            .await
+            .into_values()
+        {
             reply.map_err(|error| ExecutionError::NotReadmitted(error.into()))?;
         }
         Ok(waiting)
     }
 
     /// Restores `default` once the nodes have caught up everywhere, and then the other logs. Returns what they wait for.
-    async fn restore_members(self: &Arc<Self>, record: &RecoveryRecord, view: &ClusterView, returned: &[&Member]) -> Vec<String> {
+    async fn restore_members(
+        self: &Arc<Self>,
+        record: &RecoveryRecord,
+        view: &ClusterView,
+        returned: &[&Member],
+    ) -> Vec<String> {
         let mut waiting = Vec::from_iter(returned.iter().filter_map(|member| {
             let keyspace = awaited_keyspace(view, record, member.node)?;
             Some(format!("{} is catching up in {keyspace}", member.name))
@@ -103,15 +136,35 @@ impl RecoveryService {
     async fn restore_logs(self: &Arc<Self>, logs: &[LogView], returned: &BTreeSet<NodeId>) -> Vec<String> {
         let mut assigned = BTreeMap::<NodeId, Vec<u64>>::new();
         for log in logs {
-            if let Some(node) = log.voting.as_ref().and_then(|voting| log.leader.or(voting.first().copied())) {
-                assigned.entry(node).or_default().push(log.row.as_ref().map_or(self.logs.cluster_id.0, |row| row.id));
+            if let Some(node) = log
+                .voting
+                .as_ref()
+                .and_then(|voting| log.leader.or(voting.first().copied()))
+            {
+                assigned
+                    .entry(node)
+                    .or_default()
+                    .push(log.row.as_ref().map_or(self.logs.cluster_id.0, |row| row.id));
             }
         }
-        let calls = Vec::from_iter(assigned.into_iter().map(|(node, logs)| (node, RecoveryCall::Restore { logs, returned: returned.clone() })));
+        let calls = Vec::from_iter(assigned.into_iter().map(|(node, logs)| {
+            (
+                node,
+                RecoveryCall::Restore {
+                    logs,
+                    returned: returned.clone(),
+                },
+            )
+        }));
         let replies = self.call_each(calls).await.into_values();
-        Vec::from_iter(replies.flat_map(|reply| match reply {
-            Ok(RecoveryReply::Pending(pending)) => pending.iter().map(|(name, reason)| format!("{name}: {reason}")).collect(),
-            other => vec![other.err().unwrap_or(ExecutionError::UnexpectedResponse).to_string()],
+        Vec::from_iter(replies.flat_map(|reply| {
+            match reply {
+                Ok(RecoveryReply::Pending(pending)) => pending
+                    .iter()
+                    .map(|(name, reason)| format!("{name}: {reason}"))
+                    .collect(),
+                other => vec![other.err().unwrap_or(ExecutionError::UnexpectedResponse).to_string()],
+            }
         }))
     }
 }

@@ -49,7 +49,10 @@ impl RecoveryService {
     /// Returns the replicas by the ID of their log. One that cannot be read is an error, because it might run later.
     pub(super) fn local_replicas(&self) -> Result<BTreeMap<u64, LocalReplica>, ExecutionError> {
         let entry = |name: &str, number, settings: Arc<Settings>| {
-            let keyspace = KeyspaceLabel { name: name.to_owned(), number };
+            let keyspace = KeyspaceLabel {
+                name: name.to_owned(),
+                number,
+            };
             (settings.cluster_id().0, LocalReplica { keyspace, settings })
         };
         let find = || -> ReplicaResult<_> {
@@ -58,7 +61,9 @@ impl RecoveryService {
             for record in KeyspaceRecord::load_all(&self.settings.data_dir) {
                 let record = record?;
                 let settings = self.settings.for_keyspace(&record)?;
-                if !left.contains(&record.number()) && Store::try_directory_status(&settings.data_dir)? == DirectoryStatus::Something {
+                if !left.contains(&record.number())
+                    && Store::try_directory_status(&settings.data_dir)? == DirectoryStatus::Something
+                {
                     replicas.extend([entry(record.name(), record.number(), Arc::new(settings))]);
                 }
             }
@@ -85,12 +90,24 @@ impl RecoveryService {
                 {
                     let (status, journal) = (log.requests.status(), &*log.journal);
                     let is_leading = status.role == Role::Leader && status.healthy && !status.stalled;
-                    break block_in_place(|| access(OpenReplica { journal, replica, reader, is_leading }));
+                    break block_in_place(|| {
+                        access(OpenReplica {
+                            journal,
+                            replica,
+                            reader,
+                            is_leading,
+                        })
+                    });
                 }
             } else if !matches!(self.logs.directory.find(&keyspace), Some(Err(UnservedReason::Opening))) {
                 break block_in_place(|| {
                     let store = self.open_store(&replica.settings)?;
-                    access(OpenReplica { journal: &store.journal, replica, reader: store.machine.reader(), is_leading: false })
+                    access(OpenReplica {
+                        journal: &store.journal,
+                        replica,
+                        reader: store.machine.reader(),
+                        is_leading: false,
+                    })
                 });
             }
             if Instant::now() > deadline {
@@ -103,8 +120,19 @@ impl RecoveryService {
 
     fn open_store(&self, settings: &Settings) -> ReplicaResult<Store> {
         // Without a core there are no messages, and each write returns its own error.
-        let hooks = JournalHooks { release: Box::new(drop), persisted: Box::new(drop), failed: Box::new(drop) };
-        Ok(disk::open(settings, options::me(settings)?, false, hooks, &Registry::new(), &self.memory)?)
+        let hooks = JournalHooks {
+            release: Box::new(drop),
+            persisted: Box::new(drop),
+            failed: Box::new(drop),
+        };
+        Ok(disk::open(
+            settings,
+            options::me(settings)?,
+            false,
+            hooks,
+            &Registry::new(),
+            &self.memory,
+        )?)
     }
 }
 
@@ -115,8 +143,14 @@ impl OpenReplica<'_> {
         let known = disk.configurations.into_iter().chain(self.reader.configurations()?);
         disk.configurations = known.reduce(Configurations::newer);
         let covered = disk.applied.max(disk.trimmed);
-        let mut summary = ReplicaSummary::new(options::me(settings)?, &settings.genesis, disk, self.reader.references());
-        self.journal.visit_after(covered, |slot, entry| summary.add_entry(slot, entry))?;
+        let mut summary = ReplicaSummary::new(
+            options::me(settings)?,
+            &settings.genesis,
+            disk,
+            self.reader.references(),
+        );
+        self.journal
+            .visit_after(covered, |slot, entry| summary.add_entry(slot, entry))?;
         summary.keyspace = self.replica.keyspace.clone();
         summary.revision = progress.revision.0;
         summary.is_leading = self.is_leading;

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use base::audit::{Actor, Event, Outcome};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use control::recovery::{Installation, KeyspaceLabel, NodeReport, Request, SlotSource, SupersededError, chosen_records};
+use control::recovery::{
+    Installation, KeyspaceLabel, NodeReport, Request, SlotSource, SupersededError, chosen_records,
+};
 use paxos::{JournalEntry, Record, Slot, Value};
 use quorum::NodeId;
 use tracing::warn;
@@ -38,7 +40,9 @@ impl RecoveryService {
         let record = self.state.record();
         // U7: there may be no leader to ask, so the known members decide.
         let is_member = self.cluster()?.member(caller).is_some_and(|member| {
-            record.as_ref().is_none_or(|record| !record.excludes(caller, member.incarnation))
+            record
+                .as_ref()
+                .is_none_or(|record| !record.excludes(caller, member.incarnation))
         });
         match call {
             RecoveryCall::Record => Ok(RecoveryReply::Record(record.map(Box::new))),
@@ -48,7 +52,9 @@ impl RecoveryService {
             RecoveryCall::Confirm(keyspaces) => Ok(RecoveryReply::Pending(self.confirm_all(keyspaces).await)),
             RecoveryCall::Restore { logs, returned } => {
                 let record = record.ok_or(SupersededError)?;
-                Ok(RecoveryReply::Pending(self.restore_all(&record, &logs, &returned).await))
+                Ok(RecoveryReply::Pending(
+                    self.restore_all(&record, &logs, &returned).await,
+                ))
             }
             RecoveryCall::Readmit(_) => Err(ExecutionError::NotLost("that node".to_owned())),
         }
@@ -69,10 +75,20 @@ impl RecoveryService {
                 });
                 return self.report(&guard, BTreeSet::new()).await;
             }
-            Request::Unseal(attempt) => self.state.lock().await.update(|participant| participant.unseal(attempt))?,
+            Request::Unseal(attempt) => self
+                .state
+                .lock()
+                .await
+                .update(|participant| participant.unseal(attempt))?,
             Request::Fence(record) => {
-                let (id, lost) = (record.name(), Vec::from_iter(record.lost.iter().map(|lost| lost.name.as_str())).join(","));
-                self.state.lock().await.update(|participant| participant.fence(record))??;
+                let (id, lost) = (
+                    record.name(),
+                    Vec::from_iter(record.lost.iter().map(|lost| lost.name.as_str())).join(","),
+                );
+                self.state
+                    .lock()
+                    .await
+                    .update(|participant| participant.fence(record))??;
                 warn!(id, lost, %coordinator, "recovery in progress, the lost nodes are fenced");
                 let event = Event::new("recovery.fence", &Actor::new(format!("node:{coordinator}"), None));
                 event.target(lost).detail("id", id).record(Outcome::Succeeded);
@@ -84,7 +100,11 @@ impl RecoveryService {
                     self.install(attempt, log, replica, &installation).await?;
                 }
             }
-            Request::Advance(attempt, phase) => self.state.lock().await.update(|participant| participant.advance(attempt, phase))??,
+            Request::Advance(attempt, phase) => self
+                .state
+                .lock()
+                .await
+                .update(|participant| participant.advance(attempt, phase))??,
         }
         Ok(RecoveryReply::Done)
     }
@@ -94,25 +114,51 @@ impl RecoveryService {
         for (log, replica) in self.local_replicas()? {
             replicas.insert(log, self.with_replica(guard, &replica, |open| open.summarize()).await?);
         }
-        let keyspaces = self.logs.state.reader(&|| false).map_err(|_| ExecutionError::Starting)?.keyspaces();
+        let keyspaces = self
+            .logs
+            .state
+            .reader(&|| false)
+            .map_err(|_| ExecutionError::Starting)?
+            .keyspaces();
         let rows = keyspaces.catalogue.values();
         Ok(RecoveryReply::Report(Box::new(NodeReport {
             record: self.state.record(),
             responding,
-            catalogue: rows.map(|row| (row.id, KeyspaceLabel { name: row.name.clone(), number: row.number })).collect(),
+            catalogue: rows
+                .map(|row| {
+                    (
+                        row.id,
+                        KeyspaceLabel {
+                            name: row.name.clone(),
+                            number: row.number,
+                        },
+                    )
+                })
+                .collect(),
             replicas,
         })))
     }
 
-    async fn install(self: &Arc<Self>, attempt: u64, log: u64, replica: &LocalReplica, installation: &Installation) -> Result<(), ExecutionError> {
+    async fn install(
+        self: &Arc<Self>,
+        attempt: u64,
+        log: u64,
+        replica: &LocalReplica,
+        installation: &Installation,
+    ) -> Result<(), ExecutionError> {
         let write = |records: Vec<Record>| async move {
             let (guard, trim) = (self.state.lock().await, installation.trim.map(Slot));
             guard.participant().check_installing(attempt, log)?;
-            self.with_replica(&guard, replica, |open| Ok(open.journal.write_and_wait(trim, records)?)).await
+            self.with_replica(&guard, replica, |open| {
+                Ok(open.journal.write_and_wait(trim, records)?)
+            })
+            .await
         };
         for mut slots in installation.sources.iter().copied() {
             while slots.from <= slots.to {
-                let reply = self.call(slots.node, RecoveryCall::Values { attempt, log, slots }).await?;
+                let reply = self
+                    .call(slots.node, RecoveryCall::Values { attempt, log, slots })
+                    .await?;
                 let values = decode_values(reply).ok_or(ExecutionError::UnexpectedResponse)?;
                 let from = slots.from;
                 slots.from = from.plus(values.len() as u64);
@@ -127,14 +173,25 @@ impl RecoveryService {
         guard.participant().check_installing(attempt, log)?;
         let replica = self.local_replicas()?.remove(&log).ok_or(SupersededError)?;
         let to = slots.to.min(slots.from.plus(PAGE_SLOTS));
-        let values = self.with_replica(&guard, &replica, |open| Ok(open.journal.load(slots.from, to, PAGE_BYTES)?)).await?;
+        let values = self
+            .with_replica(&guard, &replica, |open| {
+                Ok(open.journal.load(slots.from, to, PAGE_BYTES)?)
+            })
+            .await?;
         let encode = |value| BASE64_STANDARD.encode(JournalEntry::Learned(value).encode());
         Ok(RecoveryReply::Values(values.into_iter().map(encode).collect()))
     }
 }
 
 fn decode_values(reply: RecoveryReply) -> Option<Vec<Value>> {
-    let decode = |text: String| Some(JournalEntry::decode(BASE64_STANDARD.decode(text).ok()?.into()).ok()?.value().clone());
+    let decode = |text: String| {
+        Some(
+            JournalEntry::decode(BASE64_STANDARD.decode(text).ok()?.into())
+                .ok()?
+                .value()
+                .clone(),
+        )
+    };
     match reply {
         RecoveryReply::Values(values) if !values.is_empty() => values.into_iter().map(decode).collect(),
         _ => None,
