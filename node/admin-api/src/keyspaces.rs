@@ -228,6 +228,7 @@ pub struct InitialPlacement {
 pub fn no_quorum_advice(name: &str) -> String {
     format!(
         "`synod status --keyspace {name}` shows the members that are missing or have a full disk: bring them back, or free space. \
-         If its quorum is permanently lost, `synod keyspace delete {name} --accept-risk lost-writes` gives it up, and `synod recover --keyspace {name}` then saves what is left"
+         If nodes are lost, see `synod recover --lost NODES --dry-run`. \
+         As a last resort, `synod keyspace delete {name} --accept-risk lost-writes` gives it up, and `synod recover --keyspace {name}` then saves what is left"
     )
 }

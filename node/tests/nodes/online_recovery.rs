@@ -115,7 +115,8 @@ async fn a_majority_of_two_sites_loses_either_one_and_no_write() {
         await_complete(&cluster).await;
         if site == "dc2" {
             run(&cluster, "keyspace undelete orders").await;
-            run(&cluster, "keyspace move orders --home dc2").await;
+            // The keyspace follows the cluster's members once it runs again.
+            run_until(&cluster, &words("keyspace move orders --home dc2"), "is led from dc2").await;
         }
     }
     assert_eq!(get_with_retry(&cluster, orders, "k").await, "v");
@@ -197,7 +198,7 @@ async fn a_partitioned_home_is_fenced_and_its_writes_are_exported() {
     run(&cluster, "keyspace purge placed").await;
     run(
         &cluster,
-        "snapshot restore export/placed.snap --keyspace placed --home dc1",
+        "snapshot restore export/placed.snap --keyspace placed --home dc1 --accept-risk one-node-stops",
     )
     .await;
 }
