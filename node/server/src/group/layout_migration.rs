@@ -41,7 +41,17 @@ pub(super) fn start(
 fn step(tables: &RocksTables, status: &NodeStatus) -> Result<bool, TablesError> {
     let is_near_quota = status.quota_bytes() > 0 && status.store_bytes > status.quota_bytes() / 4 * 3;
     tables.drain_value_log(is_near_quota && status.disk.enough);
-    Ok(has_space(status) && tables.migrate_layout()?)
+    Ok(has_space(status) && tables.migrate_layout_within(max_bytes(status))?)
+}
+
+/// Returns the size to which temporary copies may grow the store. It is well below the one at which [`has_space`] ends.
+fn max_bytes(status: &NodeStatus) -> u64 {
+    let spare = status.disk.free_bytes.saturating_sub(status.disk.reserve_bytes);
+    let on_disk = (status.store_bytes + spare) / 3;
+    match status.quota_bytes() {
+        0 => on_disk,
+        quota => on_disk.min(quota / 2),
+    }
 }
 
 /// Returns whether the migration's temporary copies fit into the quota, and its compactions onto the disk. A store

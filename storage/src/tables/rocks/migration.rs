@@ -17,8 +17,8 @@ use crate::tables::{CachePolicy, ScanStep, TableBatch as _, Tables as _, TablesE
 /// The size of the rows that one step reads.
 const STEP_BYTES: usize = if cfg!(test) { 32 << 10 } else { 1 << 20 };
 
-/// The old copies of moved values are compacted away when they amount to the tables' size divided by this, which bounds
-/// the additional disk space.
+/// Without spare space, the old copies of moved values are compacted away when they amount to the tables' size divided
+/// by this.
 const COMPACTION_DIVISOR: u64 = 16;
 
 /// The state of the migration.
@@ -62,6 +62,15 @@ impl RocksTables {
     /// # Errors
     /// Returns a [`TablesError`] if a row cannot be read or written.
     pub fn migrate_layout(&self) -> Result<bool, TablesError> {
+        self.migrate_layout_within(0)
+    }
+
+    /// Like [`RocksTables::migrate_layout`], but keeps the old copies of moved values until the end, unless the tables
+    /// exceed `max_bytes`. Each removal of them rewrites most blob files, because one small SST file refers to all.
+    ///
+    /// # Errors
+    /// Returns a [`TablesError`] if a row cannot be read or written.
+    pub fn migrate_layout_within(&self, max_bytes: u64) -> Result<bool, TablesError> {
         if !self.allows_value_rows() {
             return Ok(false);
         }
@@ -71,7 +80,8 @@ impl RocksTables {
         };
         self.move_next_values(&mut pass)?;
         let is_complete = pass.next == keys::END;
-        if pass.uncompacted_bytes > self.size() / COMPACTION_DIVISOR {
+        let size = self.size();
+        if !is_complete && size > max_bytes && pass.uncompacted_bytes > size / COMPACTION_DIVISOR {
             self.compact_range(Some(&pass.uncompacted_from), Some(&pass.next))?;
             pass.uncompacted_bytes = 0;
         }
@@ -79,7 +89,8 @@ impl RocksTables {
             pass.uncompacted_from.clone_from(&pass.next);
         }
         if is_complete && pass.moved > 0 {
-            self.compact_range(Some(&pass.uncompacted_from), Some(keys::END))?;
+            // This includes the copies that an interrupted pass has left.
+            self.compact_range(Some(keys::BEGIN), Some(keys::END))?;
             info!(
                 values = pass.moved,
                 "migration of large values to the new layout complete"

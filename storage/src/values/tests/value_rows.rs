@@ -107,6 +107,30 @@ fn the_migration_waits_for_permission_and_survives_a_kill_after_each_step() {
 }
 
 #[test]
+fn with_spare_space_the_migration_writes_less_than_three_times_the_store() {
+    let mut node = TestNode::without_value_log();
+    for key in 0..100 {
+        let value = random_value(key, 2 * VALUE_BYTES);
+        node.run(&Command::Put(Put { value, ..put(key, 0) }));
+    }
+    node.tables().reclaim().expect("a healthy disk");
+    let (before, expected) = (node.tables().size(), node.rows());
+    node.tables().allow_value_rows();
+    // The size of every blob file that has existed after a step.
+    let mut blobs = std::collections::BTreeMap::new();
+    while node.tables().migrate_layout_within(3 * before).expect("a healthy disk") {
+        let files = std::fs::read_dir(node.dir.path().join("state"))
+            .expect("a directory")
+            .flatten();
+        let files = files.filter(|file| file.path().extension().is_some_and(|extension| extension == "blob"));
+        blobs.extend(files.filter_map(|file| Some((file.file_name(), file.metadata().ok()?.len()))));
+    }
+    assert!(blobs.values().sum::<u64>() < 3 * before, "{blobs:?} for {before}");
+    assert!(node.unmigrated() == 0 && node.tables().size() < before * 11 / 10);
+    node.assert_has(&expected);
+}
+
+#[test]
 fn the_migration_needs_little_space_and_compaction_frees_value_rows() {
     // The second size is stored in blob files.
     for bytes in [VALUE_BYTES, 2 * VALUE_BYTES] {
