@@ -1,5 +1,6 @@
 """The steps of the scenario in which one of two datacentres is lost, as in docs/operating/two-datacentres.md."""
 
+import re
 import time
 
 import writers
@@ -14,6 +15,7 @@ ORDERS, ORDERS_HOST = f"{KEYSPACES}/orders", "orders.synod.example"
 ORDERS_SYSTEM = "counts 2/3"
 STATUS_PATHS = ["/v1/status", "/keyspaces/orders/v1/status"]
 REJOIN = "synod recover --rejoin"
+IN_SURVIVING_POD = f"kubectl --context {SURVIVOR} -n synod exec synod-0 --"
 # Several reconciliations of each operator.
 OBSERVATION_SECONDS = 25
 
@@ -25,7 +27,7 @@ def create_resource(world: World, path: str, kind: str, name: str, spec: Object)
 
 def run_on_survivor(world: World, words: str) -> str:
     """Runs the guide's block with these words."""
-    return world.shell(block(words, GUIDE).replace("synod recover", f"kubectl --context {SURVIVOR} -n synod exec synod-0 -- synod recover"))
+    return world.shell(block(words, GUIDE).replace("synod recover", f"{IN_SURVIVING_POD} synod recover"))
 
 
 def assert_voters(world: World, sites: list[str]) -> None:
@@ -67,7 +69,10 @@ def install_two_sites(world: World) -> str:
 
 def recover(world: World) -> str:
     world.power_region(LOST, on=False)
-    world.condition(SURVIVOR, "Ready", False, f"synod recover --lost {LOST}-0,{LOST}-1 --dry-run")
+    advice = f"synod recover --lost {LOST}-0,{LOST}-1 --dry-run"
+    world.condition(SURVIVOR, "Ready", False, advice)
+    verdicts = world.shell(f"{IN_SURVIVING_POD} {advice}")
+    assert verdicts.count("no acknowledged write is lost") == len(STATUS_PATHS), verdicts
     assert "recovery" not in world.get("/v1/status"), "a recovery has started by itself"
     begun = time.monotonic()
     run_on_survivor(world, "--dry-run")
@@ -95,6 +100,8 @@ def rejoin(world: World) -> str:
     for site in world.regions:
         for kind in ("Reconciling", "Stalled"):
             world.condition(site, kind, False, path=ORDERS)
+        log = world.shell(f"kubectl --context {site} -n synod logs deployment/synod-operator")
+        assert not re.search("reconfiguring to|changing the quorum system", log), f"the operator in {site} has changed a configuration:\n{log}"
     assert_voters(world, [LOST, SURVIVOR])
     assert [world.get(path)["quorum_system"] for path in STATUS_PATHS] == ["majority", ORDERS_SYSTEM]
     for address in world.ready(LOST):
