@@ -101,4 +101,6 @@ paxos::mutants! {
     RecoveryReleasesEarly = "recovery-releases-early", "R16";
     /// A recovery does not wait until the survivors' leases have expired.
     RecoveryIgnoresLeases = "recovery-ignores-leases", "R16";
+    /// Revisions do not jump after a recovery that may lose writes.
+    RecoveryKeepsRevision = "recovery-keeps-revision", "R17";
 }

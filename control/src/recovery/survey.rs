@@ -180,7 +180,7 @@ impl<'r> Survey<'r> {
     }
 
     fn command(&self, verdict: KeyspaceVerdict, is_default: bool) -> RecoveryCommand {
-        if verdict == KeyspaceVerdict::NoLoss {
+        if verdict == KeyspaceVerdict::NoLoss || mutated(ControlMutant::RecoveryKeepsRevision) {
             return RecoveryCommand::NoLoss;
         }
         let adopted = self.summaries().filter(|_| is_default);

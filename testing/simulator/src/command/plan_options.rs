@@ -22,6 +22,9 @@ pub(super) struct PlanOptions {
     /// Like --keyspaces, and set survival goals in all runs.
     #[arg(long)]
     goals: bool,
+    /// Lose a quorum in all runs, recover on the survivors, and let the lost nodes rejoin.
+    #[arg(long, conflicts_with_all = ["keyspaces", "placements", "goals"])]
+    recovery: bool,
     /// Check only the property whose name starts with this prefix (for example I1).
     #[arg(long, value_name = "PROPERTY", value_parser = parse_property)]
     only: Option<Property>,
@@ -44,6 +47,8 @@ impl PlanOptions {
         let required = Vec::from_iter(required.into_iter().flatten());
         let plan = if self.keyspaces || !required.is_empty() {
             plan.with_keyspaces_and(&required)
+        } else if self.recovery {
+            plan.with_recovery()
         } else if self.mutant.is_none() {
             plan.with_occasional_keyspaces()
         } else {
@@ -80,6 +85,7 @@ impl PlanOptions {
             .chain(self.placements.then(|| " --placements".to_owned()))
             .chain(everywhere)
             .chain(self.goals.then(|| " --goals".to_owned()))
+            .chain(self.recovery.then(|| " --recovery".to_owned()))
             .chain(only)
             .chain(ignored)
             .chain(reduced)

@@ -9,6 +9,7 @@
 //! | [`leader_leases`], [`client_leases`] | leader leases and leadership transfers; client leases |
 //! | [`local_reads`] | local reads |
 //! | [`keyspaces`] | keyspaces and their placements |
+//! | [`recovery`] | a lost quorum, and the faults of the recovery from it |
 //! | [`transitions`] | small clusters with faults at the steps of changes and elections |
 //! | [`reduction`], [`shrink`](mod@shrink) | removes parts of a plan, and searches for the smallest plan that still fails |
 
@@ -20,6 +21,7 @@ pub(crate) mod keyspaces;
 pub(crate) mod leader_leases;
 pub(crate) mod local_reads;
 pub(crate) mod membership;
+pub(crate) mod recovery;
 pub(crate) mod reduction;
 pub(crate) mod shrink;
 pub(crate) mod swarm;

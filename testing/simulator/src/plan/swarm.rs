@@ -19,6 +19,7 @@ use crate::plan::keyspaces::ControlFeature;
 use crate::plan::leader_leases::LeaderLeasePlan;
 use crate::plan::local_reads::LocalReadPlan;
 use crate::plan::membership::{configuration, members};
+use crate::plan::recovery::RecoveryPlan;
 use crate::plan::reduction::Reduction;
 use crate::plan::transitions::Branch;
 use crate::verification::checker::Property;
@@ -65,6 +66,8 @@ pub struct Plan {
     pub(crate) local_reads: Option<LocalReadPlan>,
     /// The settings of the clients that hold leases, if there are any.
     pub(crate) client_leases: Option<ClientLeasePlan>,
+    /// The faults of the recovery, if the run loses a quorum.
+    pub(crate) recovery: Option<RecoveryPlan>,
     /// The number of keyspaces besides `default`, each with its own log.
     pub(crate) keyspaces: usize,
     /// The features of the control plane that a run with keyspaces uses.
@@ -222,6 +225,7 @@ impl Plan {
             leader_leases: LeaderLeasePlan::default(),
             local_reads: None,
             client_leases: None,
+            recovery: None,
             keyspaces: 0,
             features: Vec::new(),
             restores_despite_old_messages: false,
@@ -241,6 +245,12 @@ impl Plan {
     /// Enables a mutant, and focuses the plan on the faults that expose it.
     #[must_use]
     pub fn with_mutant(mut self, mutant: Option<Mutant>) -> Plan {
+        if mutant.is_some_and(RecoveryPlan::is_needed_by) {
+            return Plan {
+                mutant,
+                ..self.with_recovery()
+            };
+        }
         if mutant.is_some_and(|mutant| !mutant.needs_changes()) {
             // The mutant's recorded seed was found without configuration changes.
             self.faults.every.remove(&FaultKind::Change);

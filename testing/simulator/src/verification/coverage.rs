@@ -340,6 +340,48 @@ counted! {
         PurgedReplicaErased = "a purged replica was erased",
         /// `default` lost a quorum by an exception from M1, so the run had no recovery phase.
         ClusterLost = "the cluster was lost to an accepted or unknowable risk",
+        /// A recovery proved that nothing is lost.
+        RecoveredWithoutLoss = "a recovery proved that nothing is lost",
+        /// A lost node still led after a recovery.
+        RecoveredBesideLeader = "a lost node still led after a recovery",
+        /// A recovery lost chosen slots.
+        RecoveredWithLoss = "a recovery lost chosen slots",
+        /// A recovery found a pending change.
+        RecoveredInChange = "a recovery found a pending change",
+        /// A survivor needed a snapshot.
+        SurvivorNeededSnapshot = "a survivor needed a snapshot",
+        /// A sealed survivor was lost too.
+        SealedSurvivorLost = "a sealed survivor was lost too",
+        /// One of two concurrent attempts was refused.
+        AttemptSuperseded = "one of two concurrent attempts was refused",
+        /// A lost node responded to a survey.
+        LostNodeResponded = "a lost node responded to a survey",
+        /// A running lost node was fenced.
+        LostNodeFenced = "a running lost node was fenced",
+        /// A surviving leader was asked to demote the lost nodes.
+        LostNodesDemoted = "a surviving leader was asked to demote the lost nodes",
+        /// The lost nodes rejoined.
+        LostNodesRejoined = "the lost nodes rejoined",
+        /// No survivor had a complete copy.
+        NoCopySurvived = "no survivor had a complete copy",
+        /// A survivor crashed between two pages.
+        CrashedBetweenPages = "a survivor crashed between two pages",
+        /// A survivor crashed after the seal.
+        CrashedAfterSeal = "a survivor crashed after the seal",
+        /// A coordinator crashed during the seal.
+        CoordinatorCrashedInSeal = "a coordinator crashed during the seal",
+        /// A survivor crashed after the fence.
+        CrashedAfterFence = "a survivor crashed after the fence",
+        /// A coordinator crashed during the fence.
+        CoordinatorCrashedInFence = "a coordinator crashed during the fence",
+        /// A survivor crashed after the installation.
+        CrashedAfterInstall = "a survivor crashed after the installation",
+        /// A coordinator crashed during the installation.
+        CoordinatorCrashedInInstall = "a coordinator crashed during the installation",
+        /// A survivor crashed after the release.
+        CrashedAfterRelease = "a survivor crashed after the release",
+        /// A coordinator crashed during the release.
+        CoordinatorCrashedInRelease = "a coordinator crashed during the release",
     }
 }
 
@@ -376,6 +418,11 @@ counted! {
 }
 
 impl CoveragePoint {
+    /// The coverage points that only runs with a lost quorum can hit. They are the last ones.
+    pub const OF_RECOVERY: &[CoveragePoint] = CoveragePoint::ALL
+        .split_at(CoveragePoint::RecoveredWithoutLoss as usize)
+        .1;
+
     /// The coverage points that only runs with several keyspaces can hit.
     pub const OF_KEYSPACES: &[CoveragePoint] = &[
         CoveragePoint::DetourUsed,

@@ -368,6 +368,34 @@ impl Ledger {
         });
     }
 
+    /// Replaces all slots after `kept` by the values of a recovery. They count as chosen by all nodes in the lowest
+    /// ballot, so no other value may be proposed there.
+    pub(crate) fn replace_after(&mut self, kept: Slot, values: Vec<Value>) {
+        self.slots.truncate(kept);
+        self.governing.retain(|each| each.chosen <= kept);
+        self.chosen = kept;
+        let all = NodeSet::first(self.nodes as u8);
+        for value in values {
+            let proposals = vec![Proposal {
+                ballot: Ballot::ZERO,
+                value,
+                voters: all,
+                counted: all,
+            }];
+            self.chosen = self.chosen.next();
+            self.slots.put(
+                self.chosen,
+                SlotFacts {
+                    proposals,
+                    chosen: Some(0),
+                },
+            );
+            self.apply_change(self.chosen);
+        }
+        self.requested.clear();
+        self.retired = self.newest().epoch();
+    }
+
     /// Returns the slot up to which all slots are chosen.
     pub(crate) fn chosen_prefix(&self) -> Slot {
         self.chosen

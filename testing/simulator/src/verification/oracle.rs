@@ -47,6 +47,8 @@ pub(crate) struct Oracle {
     flushed: Vec<Slot>,
     /// The window α: the number of slots above its chosen prefix in which a leader may propose.
     alpha: u64,
+    /// The nodes whose votes and messages no longer count, because a recovery has gone on without them.
+    excluded: NodeSet,
 }
 
 impl Oracle {
@@ -67,6 +69,7 @@ impl Oracle {
             reference_slot: Slot::ZERO,
             flushed: vec![Slot::ZERO; nodes],
             alpha: plan.configuration.alpha(),
+            excluded: NodeSet::EMPTY,
         }
     }
 
@@ -147,6 +150,9 @@ impl Oracle {
     /// Checks a write that a process issues.
     pub(crate) fn on_write(&mut self, who: MemberId, write: &Write, tally: &mut RunCounters) -> CheckResult {
         let host = NodeIndex::of(who.node);
+        if self.excluded.contains(host.0) {
+            return Ok(());
+        }
         self.filter(membership::on_write(&self.ledger, who, write))?;
         for record in &write.records {
             let verdict = self.promises.on_record(host, record);
@@ -175,6 +181,9 @@ impl Oracle {
         tally: &mut RunCounters,
     ) -> CheckResult {
         self.promises.on_durable(host, record);
+        if self.excluded.contains(host.0) {
+            return Ok(());
+        }
         match record {
             Record::Voted { slot, ballot, value } => {
                 let vote = self.ledger.vote(host, *slot, *ballot, value);
@@ -203,6 +212,36 @@ impl Oracle {
         self.filter(chosen_stays::check(&self.ledger, slot))?;
         let verdict = exactly_once::on_chosen(&mut self.commands, slot, value);
         self.filter(verdict)?;
+        self.apply_chosen(tally)
+    }
+
+    /// Continues with a recovered log, which has `values` after the slot `kept`, and excludes the `lost` nodes.
+    pub(crate) fn follow_recovery(
+        &mut self,
+        kept: Slot,
+        values: Vec<Value>,
+        lost: NodeSet,
+        tally: &mut RunCounters,
+    ) -> CheckResult {
+        if kept < self.ledger.chosen_prefix() {
+            self.applied = AppliedChecker::new(self.flushed.len(), &self.configuration);
+            (self.reference, self.reference_slot) = (ReferenceStore::new(), Slot::ZERO);
+            (self.acknowledged, self.chunks) = Default::default();
+            self.real_time.forget_after(kept);
+        }
+        self.late_writes = self.late_writes.take().map(|_| LateWriteChecker::default());
+        self.excluded = lost;
+        self.ledger.replace_after(kept, values);
+        self.apply_chosen(tally)
+    }
+
+    /// Records that the lost nodes run only on new disks from now on.
+    pub(crate) fn readmit_lost(&mut self) {
+        self.excluded = NodeSet::EMPTY;
+    }
+
+    /// Applies the chosen prefix to the reference store and to the checker's state machine.
+    fn apply_chosen(&mut self, tally: &mut RunCounters) -> CheckResult {
         while self.reference_slot < self.ledger.chosen_prefix() {
             self.reference_slot = self.reference_slot.next();
             if let Some(Value::Commands(batch)) = self.ledger.chosen(self.reference_slot) {
@@ -291,6 +330,9 @@ impl Oracle {
         store: &JournalContents,
         tally: &mut RunCounters,
     ) -> CheckResult {
+        if self.excluded.contains(host.0) {
+            return Ok(());
+        }
         let message = &envelope.message;
         self.filter(membership::on_send(&self.ledger, envelope.from, envelope.to, message))?;
         let (durable, asked) = (self.promises.durable(host), self.promises.issued(host));

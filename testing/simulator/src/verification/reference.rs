@@ -11,7 +11,8 @@ use quorum::NodeId;
 use storage::machine::{
     Command, CommandResult, Compare, CompareResult, CompareTarget, DeleteRange, DeleteRangeReply, DeletionCommand,
     GoalCommand, KeyValue, KvError, LeaseExpire, LeaseGrant, LeaseRevoke, LeaseTerm, Op, OpReply, OpResult,
-    PlacementCommand, Put, PutReply, Range, RangeReply, Reply, Revision, SortOrder, SortTarget, Txn, TxnReply,
+    PlacementCommand, Put, PutReply, Range, RangeReply, RecoveryCommand, Reply, Revision, SortOrder, SortTarget, Txn,
+    TxnReply,
 };
 
 use crate::verification::reference_keyspace::ReferenceKeyspace;
@@ -85,6 +86,11 @@ impl ReferenceStore {
         Revision(self.now.revision)
     }
 
+    /// Returns the revision after `slot`.
+    pub(crate) fn revision_at(&self, slot: Slot) -> i64 {
+        self.bounds_at(slot).revision
+    }
+
     fn bounds_at(&self, slot: Slot) -> RevisionRange {
         let after = self.bounds.partition_point(|(changed, _)| *changed <= slot);
         self.bounds[after - 1].1
@@ -104,6 +110,13 @@ impl ReferenceStore {
             let allowed = self.users.authorize(command);
             allowed.and_then(|command| self.command(&command, slot))
         } else if GoalCommand::decode(payload).is_some() || DeletionCommand::decode(payload).is_some() {
+            Ok(Reply::Keyspace(None))
+        } else if let Some(command) = RecoveryCommand::decode(payload) {
+            if command != RecoveryCommand::NoLoss {
+                self.now.revision += i64::from(RecoveryCommand::REVISION_JUMP);
+                self.now.compacted = self.now.revision;
+                self.users.jump(RecoveryCommand::REVISION_JUMP);
+            }
             Ok(Reply::Keyspace(None))
         } else {
             self.keyspace.place(slot, PlacementCommand::decode(payload)?)

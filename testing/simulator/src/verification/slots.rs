@@ -66,6 +66,11 @@ impl<T> SlotMap<T> {
         }
     }
 
+    /// Removes all slots after `last`.
+    pub(crate) fn truncate(&mut self, last: Slot) {
+        self.entries.truncate(self.index(last.next()).unwrap_or_default());
+    }
+
     /// Returns the occupied slots from `from` to `to`, inclusive, in order.
     pub(crate) fn range(&self, from: Slot, to: Slot) -> impl Iterator<Item = (Slot, &T)> {
         let first = from.max(self.floor.next());

@@ -70,6 +70,13 @@ impl ReferenceUsers {
         Ok(command)
     }
 
+    /// R17: raises the auth revision, if users were ever changed.
+    pub(crate) fn jump(&mut self, by: u32) {
+        if self.changes > 0 {
+            self.changes += u64::from(by);
+        }
+    }
+
     /// Applies one of the changes that [`change`] draws.
     pub(crate) fn change(&mut self, change: &AuthChange) -> Result<(), KvError> {
         let changed = match change {

@@ -2,7 +2,7 @@
 
 use super::ExpectedResult::Killed;
 use super::{CatalogueEntry, Chapter};
-use crate::verification::checker::Property::RecoveryVerdict;
+use crate::verification::checker::Property::{ChosenStays, Claims, RecoveryJump, RecoveryVerdict, Stale};
 
 pub(super) const DISASTER_RECOVERY: Chapter = Chapter {
     title: "Recovery from a lost quorum",
@@ -42,6 +42,62 @@ pub(super) const DISASTER_RECOVERY: Chapter = Chapter {
             change: "A recovery keeps the vote with the lowest ballot.",
             outcome: "An acknowledged write is replaced by an earlier proposal.",
             expected: Killed(RecoveryVerdict),
+        },
+        CatalogueEntry {
+            name: "recovery-drops-votes",
+            title: "Only the chosen prefix recovered",
+            change: "A recovery discards the votes after the longest chosen prefix.",
+            outcome: "One of them belongs to a write that a lost leader has acknowledged.",
+            expected: Killed(RecoveryVerdict),
+        },
+        CatalogueEntry {
+            name: "recovery-seal-unchecked",
+            title: "A plan from outdated reports",
+            change: "A survivor executes an attempt that no longer holds its seal.",
+            outcome: "It has restarted and voted since its report, and the plan overwrites a chosen value.",
+            expected: Killed(RecoveryVerdict),
+        },
+        CatalogueEntry {
+            name: "recovery-unfenced",
+            title: "No fence",
+            change: "The survivors keep exchanging messages with the lost nodes.",
+            outcome: "The partition heals, and messages of the old history reach the recovered log.",
+            expected: Killed(Claims),
+        },
+        CatalogueEntry {
+            name: "recovery-forgets-loss",
+            title: "A loss hidden by the first attempt",
+            change: "A repeated recovery does not inherit the possible loss of an unfinished one.",
+            outcome: "The installed entries look chosen, so it reports that nothing is lost.",
+            expected: Killed(RecoveryVerdict),
+        },
+        CatalogueEntry {
+            name: "recovery-seal-volatile",
+            title: "A seal that a restart removes",
+            change: "A survivor that restarts during a recovery runs the sealed logs.",
+            outcome: "It uses entries that another attempt may still replace.",
+            expected: Killed(Claims),
+        },
+        CatalogueEntry {
+            name: "recovery-releases-early",
+            title: "Released before all have the plan",
+            change: "A recovery releases a log when only one survivor has its new entries.",
+            outcome: "The others continue in the old configuration, and propose other values in those slots.",
+            expected: Killed(ChosenStays),
+        },
+        CatalogueEntry {
+            name: "recovery-ignores-leases",
+            title: "Recovered during a lease",
+            change: "A recovery does not wait for the leases that the survivors have granted.",
+            outcome: "A lost node still serves reads while the survivors apply later slots. D4 delays only their election, and only on the nodes that grant leases.",
+            expected: Killed(Stale),
+        },
+        CatalogueEntry {
+            name: "recovery-keeps-revision",
+            title: "Revisions used twice",
+            change: "Revisions do not jump after a recovery that may lose writes.",
+            outcome: "Clients have seen revisions that now name other writes, so their watches and comparisons miss changes.",
+            expected: Killed(RecoveryJump),
         },
     ],
 };

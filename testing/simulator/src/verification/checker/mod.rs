@@ -133,6 +133,10 @@ counted! {
         ReserveKept = "M11 no put uses a disk reserve",
         /// R11: a recovery from some disks has every chosen value that its verdict promises.
         RecoveryVerdict = "R11 the verdict of a recovery is true",
+        /// R14: a recovery fences the lost disks, and no others.
+        RecoveryFence = "R14 exactly the lost disks are fenced",
+        /// R17: a revision that a recovery has lost is never used again.
+        RecoveryJump = "R17 lost revisions are not reused",
     }
 }
 

@@ -23,6 +23,11 @@ impl RealTimeChecker {
         self.shown
     }
 
+    /// Forgets the slots that a recovery has lost.
+    pub(crate) fn forget_after(&mut self, kept: Slot) {
+        self.shown = self.shown.min(kept);
+    }
+
     /// Checks a completed write, which must be ordered after `begun`.
     pub(crate) fn on_done(&mut self, op: OpId, slot: Slot, begun: Slot) -> CheckResult {
         self.shown = self.shown.max(slot);

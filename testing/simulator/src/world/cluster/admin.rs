@@ -197,8 +197,8 @@ impl Cluster {
 
     /// R6: shuts down the members that the leader has reported as no longer needed.
     pub(super) fn shut_down_removed(&mut self, left: &[paxos::MemberId]) {
-        if self.plan.keyspaces > 0 {
-            // Other logs may still need the node.
+        if self.plan.keyspaces > 0 || self.outage.is_active() {
+            // Other logs, or a recovery, may still need the node.
             return;
         }
         for member in left {

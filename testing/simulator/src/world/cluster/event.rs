@@ -9,6 +9,7 @@ use crate::world::clock::TrueTime;
 use crate::world::workload::OpId;
 
 use super::lease_clients::TaskRequest;
+use super::outage::OutageEvent;
 
 /// An event at one node, for a specific process or for whichever process is running.
 #[derive(Clone, Debug)]
@@ -110,4 +111,6 @@ pub(crate) enum Event {
     ShutDown { host: NodeIndex },
     /// A node that was added again starts with an empty disk.
     Rejoin { host: NodeIndex },
+    /// A step of the recovery from a lost quorum.
+    Outage(Box<OutageEvent>),
 }

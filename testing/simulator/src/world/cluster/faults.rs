@@ -21,7 +21,7 @@ impl Cluster {
         }
     }
 
-    fn schedule_fault(&mut self, kind: FaultKind) {
+    pub(super) fn schedule_fault(&mut self, kind: FaultKind) {
         if let Some(mean) = self.plan.faults.every.get(&kind) {
             let span = self.fault_scheduler.next_delay(kind, *mean);
             self.schedule_in(span, Event::Fault(kind));

@@ -26,6 +26,9 @@ use super::{Cluster, RunPhase};
 impl Cluster {
     /// Starts a process if the journal passes its integrity checks. Otherwise the node stays down (A6).
     pub(super) fn start(&mut self, host: NodeIndex) -> CheckResult {
+        if self.starts_without_core(host) {
+            return Ok(());
+        }
         let now = self.now;
         self.install(host);
         let installed = self.installed(host);

@@ -309,7 +309,12 @@ impl Cluster {
         })
     }
 
-    fn run_until(&mut self, what: &str, limit: (TrueTime, u64), done: impl Fn(&Cluster) -> bool) -> CheckResult {
+    pub(super) fn run_until(
+        &mut self,
+        what: &str,
+        limit: (TrueTime, u64),
+        done: impl Fn(&Cluster) -> bool,
+    ) -> CheckResult {
         while !done(self) {
             if self.now > limit.0 || self.trace.events() > limit.1 {
                 return self.oracle.filter(self.liveness_violation(what));

@@ -14,6 +14,7 @@
 //! - [`reports`]: checks of the nodes' verdicts about changes.
 //! - [`liveness`]: the recovery phase, in which the healed nodes must make progress.
 //! - [`lasting_faults`]: progress with a phase-2 quorum alone, or beside a stalled leader.
+//! - [`outage`]: the loss of a quorum, and the recovery on the survivors.
 //!
 //! A cluster has one log. Nodes with several keyspaces have one cluster per log ([`logs`]).
 
@@ -38,6 +39,7 @@ pub(crate) mod logs;
 mod messages;
 mod network;
 mod observations;
+mod outage;
 mod port_hints;
 mod read_quorums;
 mod reports;
@@ -117,6 +119,7 @@ pub(crate) struct Cluster {
     change_facts: ChangeFacts,
     read_evidence: read_quorums::ReadEvidence,
     leadership: LeadershipState,
+    outage: outage::Outage,
     nodes: Vec<Node>,
     clients: Vec<Client>,
     holders: Vec<LeaseClient>,
@@ -216,6 +219,7 @@ impl Cluster {
             change_facts: ChangeFacts::default(),
             read_evidence: read_quorums::ReadEvidence::default(),
             leadership: LeadershipState::new(plan.seed),
+            outage: outage::Outage::new(&plan),
             clients: Vec::new(),
             holders: Vec::new(),
             leases: ClientLeases::default(),
@@ -267,13 +271,17 @@ impl Cluster {
                 self.check_disaster_recovery()?;
             }
         }
-        if let Some(mut phase) = self.begin_no_quorum_phase()? {
-            while self.continues(&mut phase) {
-                self.next()?;
+        if self.plan.recovery.is_some() {
+            self.run_outage()?;
+        } else {
+            if let Some(mut phase) = self.begin_no_quorum_phase()? {
+                while self.continues(&mut phase) {
+                    self.next()?;
+                }
             }
+            self.run_recovery_phase()?;
+            self.check_leadership()?;
         }
-        self.run_recovery_phase()?;
-        self.check_leadership()?;
         Ok(RunSummary {
             hash: self.trace.hash(),
             events: self.trace.events(),
@@ -327,7 +335,11 @@ impl Cluster {
     }
 
     fn dispatch(&mut self, event: Event) -> CheckResult {
+        if self.outage.is_active() && self.outage_intercepts(&event)? {
+            return Ok(());
+        }
         match event {
+            Event::Outage(event) => self.on_outage_event(*event),
             Event::LeaseAction { holder } => {
                 self.run_lease_client(holder);
                 Ok(())

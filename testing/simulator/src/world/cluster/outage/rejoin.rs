@@ -1,0 +1,92 @@
+//! The lost members return on empty disks, and get their roles and the quorum system back.
+
+use control::recovery::{Participant, PeerRecordEffect, RecoveryRecord, readmit, restore};
+use control::system_chooser::SystemChooser;
+use quorum::{Configuration, NodeSet};
+
+use super::commands::{WAIVERS, node_ids};
+use super::{LOG, hosts};
+use crate::node_index::NodeIndex;
+use crate::verification::checker::{CheckResult, ensure};
+use crate::verification::coverage::CoveragePoint;
+use crate::world::cluster::Cluster;
+
+/// How often a change is requested, at intervals of an election timeout.
+const MAX_CHANGE_REQUESTS: u32 = 400;
+
+impl Cluster {
+    pub(super) fn rejoin_lost(&mut self) -> CheckResult {
+        self.run_stage("the survivors have both quorums", |cluster| {
+            let quorums = cluster.oracle.ledger().quorums(paxos::Slot(u64::MAX));
+            quorums.can_make_progress(cluster.live_set)
+                && cluster.outage.sealed.minus(cluster.outage.lost).is_empty()
+                && cluster.is_settled()
+        })?;
+        let survivor = self.outage.pick(self.outage.survivors());
+        let Some(record) = self.outage.participants[survivor.index()].record().cloned() else {
+            return Ok(());
+        };
+        let returning: NodeSet = hosts(std::mem::take(&mut self.outage.lost))
+            .filter(|host| !record.survivors.contains(&host.node()) && self.oracle.ledger().is_in_newest(*host))
+            .map(|host| host.0)
+            .collect();
+        if returning.is_empty() {
+            return Ok(());
+        }
+        // No message of an old disk may arrive once its node has the new generation.
+        for host in NodeIndex::all(self.nodes.len()).filter(|host| !self.live_set.contains(host.0)) {
+            NodeIndex::all(self.nodes.len()).for_each(|peer| self.network.reset(host, peer));
+        }
+        let nodes = node_ids(returning);
+        self.change_to(|present| readmit(present, &nodes).ok())?;
+        self.oracle.readmit_lost();
+        hosts(returning).try_for_each(|host| self.replace_fenced_disk(host, &record))?;
+        self.run_stage("the lost nodes have caught up", Cluster::is_settled)?;
+        self.change_to(|present| restore(present, &record.logs[&LOG], &nodes, &SystemChooser::default()).ok()?)?;
+        self.tally.coverage.hit(CoveragePoint::LostNodesRejoined);
+        self.run_probes("every node has served a write and a read after the rejoin")
+    }
+
+    fn replace_fenced_disk(&mut self, host: NodeIndex, record: &RecoveryRecord) -> CheckResult {
+        let newest = self.oracle.ledger().newest().clone();
+        let Some(new_disk) = newest.member(host.node()).map(paxos::MemberId::of) else {
+            return Ok(());
+        };
+        let old_disk = self.member(host);
+        let participant = &mut self.outage.participants[host.index()];
+        let before = participant.on_peer_record(record, old_disk, false);
+        *participant = Participant::default();
+        let after = participant.on_peer_record(record, new_disk, true);
+        ensure!(
+            (before, after) == (PeerRecordEffect::Fenced, PeerRecordEffect::Continue),
+            RecoveryFence,
+            "{host} concludes {before:?} on its old disk, and {after:?} on its new one"
+        );
+        self.outage.halted = self.outage.halted.minus(host.set());
+        self.live_set.insert(host.0);
+        // The lost history may have used this incarnation too.
+        self.oracle.begin_incarnation(host, new_disk.incarnation);
+        self.start_as(host, new_disk.incarnation, newest)
+    }
+
+    /// Requests a successor of the newest configuration until it is chosen.
+    fn change_to(&mut self, successor: impl Fn(&Configuration) -> Option<Configuration>) -> CheckResult {
+        for _ in 0..MAX_CHANGE_REQUESTS {
+            let Some(next) = successor(self.oracle.ledger().newest()) else {
+                return Ok(());
+            };
+            for leader in hosts(self.nodes_where(|node| node.leads())) {
+                self.submit_change(leader, next.clone(), WAIVERS)?;
+            }
+            let end = self.now + self.plan.tuning.election_timeout;
+            self.run_stage("a change has ended", |cluster| {
+                cluster.now >= end && cluster.is_settled()
+            })?;
+            if *self.oracle.ledger().newest() == next {
+                return Ok(());
+            }
+        }
+        self.oracle
+            .filter(self.liveness_violation("a change of the rejoin is chosen"))
+    }
+}
