@@ -222,15 +222,9 @@ impl Keyspace {
     /// Returns the nodes that have left the keyspace, and have not reported that their replicas are erased.
     #[must_use]
     pub fn unerased(&self) -> Vec<NodeId> {
-        let departed = self.placement.iter().flat_map(|placed| &placed.departed);
-        let nodes = departed.filter(|(_, departed)| !departed.is_erased);
-        let mut nodes: Vec<NodeId> = nodes.map(|(node, _)| NodeId(*node)).collect();
-        if !nodes.is_empty()
-            && let Some(newest) = self.newest()
-        {
-            nodes.retain(|node| newest.member(*node).is_none());
-        }
-        nodes
+        let departed = self.placement.iter().flat_map(|placed| placed.departed.keys());
+        let is_pending = |node: &NodeId| self.erasure(*node, None).is_some_and(|erasure| !erasure.is_reported);
+        departed.copied().map(NodeId).filter(is_pending).collect()
     }
 
     /// Returns the current and former members that have not reported that their replicas are erased.

@@ -227,6 +227,11 @@ fn a_replica_is_erased_only_after_its_retirement() {
     logs.place(rule(&["eu"]));
     logs.change();
     assert_eq!(erasure(&logs, later), None);
+    assert_eq!(
+        logs.row().unerased(),
+        [],
+        "node 5 can no longer report its first departure"
+    );
     logs.settle();
     logs.run(&erased);
     assert!(erasure(&logs, later).is_some_and(|erasure| !erasure.is_reported));
