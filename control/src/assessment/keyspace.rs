@@ -137,14 +137,20 @@ fn find_quorum_loss(
     let given_up = losses.replaced.iter().chain(losses.removed.intersection(&voting));
     let mut voters = given_up.filter(|node| subject.has_voter(**node));
     let is_unconfirmed = voters.any(|node| subject.log.voting.is_none() || !is_member(node));
-    // Without a leader, the view may lack an unretired configuration that has such a node.
-    let mut copies = subject.log.row.iter().flat_map(Keyspace::copies);
-    let may_be_needed = subject.log.voting.is_none() && copies.any(|node| !is_member(&node) && all.contains(&node));
+    // Without a leader, the view may lack an unretired configuration that has a former member.
+    let is_former = |node: &NodeId| !is_member(node) || subject.present.member(*node).is_none();
+    let mut former = subject.log.row.iter().flat_map(unretired_copies).filter(is_former);
+    let may_be_needed = subject.log.voting.is_none() && former.any(|node| is_new(subject.cluster, &change.next, node));
     subject
         .current_quorum_needing(&lost(follows_now))
-        .or_else(|| subject.uncertain_quorum(&losses.replaced))
+        .or_else(|| subject.uncertain_quorum(&losses.disks()))
         .map(Problem::Unavailable)
         .or((is_unconfirmed || may_be_needed).then_some(Problem::Unconfirmed))
+}
+
+/// S8: returns the current and former members whose retirement the catalogue has not recorded.
+pub(super) fn unretired_copies(row: &Keyspace) -> impl Iterator<Item = NodeId> {
+    row.copies().filter(|node| row.erasure(*node, None).is_none())
 }
 
 /// Assesses a new placement. The old members vote until the move is complete (S7), so it takes no quorum away.

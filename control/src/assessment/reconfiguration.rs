@@ -60,7 +60,7 @@ pub fn may_affect(row: &Keyspace, present: &Configuration, next: &Configuration)
             .as_ref()
             .is_none_or(|listed| listed.member(member.node).is_some())
             || may_vote(member)
-            || (present.member(member.node).is_none() && row.copies().any(|node| node == member.node))
+            || keyspace::unretired_copies(row).any(|node| node == member.node)
             || present.member(member.node).is_some_and(may_vote)
     })
 }

@@ -669,3 +669,26 @@ fn a_permit_names_a_keyspace_whose_earlier_configuration_needs_the_node() {
     cluster.0.keyspaces[0].configurations.push(moved);
     assert_eq!(cluster.risks_of(&Change::Stop(NodeId(1))), "orders one-node-stops");
 }
+
+#[test]
+fn a_keyspace_without_a_leader_may_need_the_disk_of_a_node_that_was_moved_out() {
+    let mut cluster = Cluster::new("aaab").with_orders("a");
+    let all = cluster.present().clone();
+    let row = cluster.0.keyspaces[0].row.as_mut().expect("a keyspace");
+    row.record_disks(&all, &all);
+    assert_eq!(cluster.risks(replace(4)), "");
+    assert_eq!(cluster.leaderless().risks(replace(4)), "orders behind");
+}
+
+#[test]
+fn a_keyspace_without_a_quorum_may_need_any_voter_that_is_down() {
+    let cluster = || {
+        Cluster::new("aaaaaabbbccc")
+            .with_orders("a")
+            .leaderless()
+            .down(1)
+            .down(2)
+    };
+    assert_eq!(cluster().risks(remove(1)), "");
+    assert_eq!(cluster().down(3).risks(remove(1)), "orders behind");
+}
