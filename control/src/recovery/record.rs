@@ -33,7 +33,7 @@ pub enum RecoveryPhase {
     Installing,
     /// All logs run.
     Finished,
-    /// The lost nodes are back, and the quorum systems are restored.
+    /// The lost nodes are back and the quorum systems restored, or those nodes are removed.
     Rejoined,
 }
 
@@ -171,6 +171,12 @@ impl RecoveryRecord {
         other.is_none_or(|other| self.generation.starts_with(&other.generation))
     }
 
+    /// Returns whether neither recovery has come after the other.
+    #[must_use]
+    pub fn is_rival_of(&self, other: &RecoveryRecord) -> bool {
+        !self.descends_from(Some(other)) && !other.descends_from(Some(self))
+    }
+
     /// Returns those of the cluster's `members` that were lost, until their rejoin is complete.
     #[must_use]
     pub fn awaited<'m>(&self, members: &'m [Member]) -> Vec<&'m Member> {
@@ -185,6 +191,17 @@ impl RecoveryRecord {
         self.lost
             .iter()
             .any(|lost| lost.node == node && lost.incarnation >= incarnation)
+    }
+
+    /// Returns the record for a node whose certificate is revoked: enough to fence itself and to export its writes.
+    #[must_use]
+    pub fn redacted(&self) -> RecoveryRecord {
+        let mut record = self.clone();
+        record.lost.iter_mut().for_each(|lost| lost.name.clear());
+        for log in record.logs.values_mut() {
+            (log.keyspace, log.system, log.roles) = Default::default();
+        }
+        record
     }
 
     /// Returns whether the record keeps this log from running.
