@@ -6,12 +6,15 @@ use test_common::random::{Random, RandomStream};
 use crate::mutant::Mutant;
 use crate::plan::fault_scheduler::FaultKind;
 use crate::plan::swarm::Plan;
+use crate::verification::checker::Property;
 
 /// The faults of a recovery. The probabilities are per mille.
 #[derive(Copy, Clone, Debug, Default)]
 pub(crate) struct RecoveryPlan {
     /// The number of commands during which these faults occur.
     pub(crate) faulty_commands: u64,
+    /// Whether a survivor is down before the outage, while the others trim their journals.
+    pub(crate) has_lagging_survivor: bool,
     /// A survivor or the coordinator crashes at a step.
     pub(crate) crash: u32,
     /// A call takes several election timeouts.
@@ -33,6 +36,39 @@ impl RecoveryPlan {
 }
 
 impl Plan {
+    /// Enables a mutant of the recovery, in a short run with the faults that expose it.
+    pub(super) fn with_recovery_mutant(self, mutant: Mutant) -> Plan {
+        let mut plan = self.with_recovery();
+        let mut faults = RecoveryPlan {
+            faulty_commands: 20,
+            ..RecoveryPlan::default()
+        };
+        match mutant {
+            Mutant::Control(ControlMutant::RecoveryIgnoresLeases) => plan = plan.with_local_reads(),
+            Mutant::Control(ControlMutant::RecoverySealUnchecked) => {
+                (faults.crash, faults.early_healing) = (150, 1000);
+            }
+            // The ledger lacks the votes that a recovery has replaced, and the proposals of excluded nodes. That alone
+            // must not kill these two mutants.
+            Mutant::Control(ControlMutant::RecoveryReleasesEarly) => {
+                (faults.crash, faults.further_loss, faults.concurrency) = (50, 400, 800);
+                plan = plan.ignoring(Property::Evidence);
+            }
+            Mutant::Control(ControlMutant::RecoveryUnfenced) => {
+                plan = [Property::OneValue, Property::Adoption, Property::Validity]
+                    .into_iter()
+                    .fold(plan, Plan::ignoring);
+            }
+            _ => faults.crash = 100,
+        }
+        Plan {
+            mutant: Some(mutant),
+            recovery: Some(faults),
+            events: plan.events.min(1_500),
+            ..plan
+        }
+    }
+
     /// Makes the cluster lose a quorum, recover without those nodes, and take them back.
     #[must_use]
     pub fn with_recovery(mut self) -> Plan {
@@ -53,10 +89,17 @@ impl Plan {
         }
         self.faults.mean_duration = self.faults.mean_duration.min(timeout * 4);
         self.faults.pause = self.faults.mean_duration;
+        let has_lagging_survivor = random.chance(300);
+        if has_lagging_survivor {
+            (self.tuning.max_log_slots, self.tuning.flush) = (random.magnitude(4, 64), timeout);
+        }
+        // Repeated commands take many election timeouts.
+        self.load.think = self.load.think.max(timeout * self.load.clients as u32 / 100);
         self.events /= 4;
         self.controls_leadership = false;
         self.recovery = Some(RecoveryPlan {
             faulty_commands: random.below(12),
+            has_lagging_survivor,
             crash: *random.pick(&[0, 30, 100, 200]),
             delay: *random.pick(&[0, 30, 200]),
             concurrency: *random.pick(&[0, 300, 800]),

@@ -245,11 +245,8 @@ impl Plan {
     /// Enables a mutant, and focuses the plan on the faults that expose it.
     #[must_use]
     pub fn with_mutant(mut self, mutant: Option<Mutant>) -> Plan {
-        if mutant.is_some_and(RecoveryPlan::is_needed_by) {
-            return Plan {
-                mutant,
-                ..self.with_recovery()
-            };
+        if let Some(mutant) = mutant.filter(|mutant| RecoveryPlan::is_needed_by(*mutant)) {
+            return self.with_recovery_mutant(mutant);
         }
         if mutant.is_some_and(|mutant| !mutant.needs_changes()) {
             // The mutant's recorded seed was found without configuration changes.

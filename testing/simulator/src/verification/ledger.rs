@@ -135,6 +135,8 @@ pub(crate) struct Ledger {
     incarnations: Vec<Incarnation>,
     /// R6: all configurations before this epoch are retired.
     retired: Epoch,
+    /// The epoch that the last recovery has created. It may have taken a removed member back.
+    recovered: Epoch,
     slots: SlotMap<SlotFacts>,
     ballots: BTreeMap<Ballot, BallotFacts>,
     chosen: Slot,
@@ -155,6 +157,7 @@ impl Ledger {
             permanent: hosts_of(configuration),
             incarnations: vec![Incarnation(1); nodes],
             retired: configuration.epoch(),
+            recovered: configuration.epoch(),
             slots: SlotMap::default(),
             ballots: BTreeMap::new(),
             chosen: Slot::ZERO,
@@ -256,7 +259,7 @@ impl Ledger {
     /// Returns a member of `configuration` that had been removed earlier and was added again, if there is one.
     pub(crate) fn readded_member(&self, configuration: &Configuration) -> Option<MemberId> {
         let all = self.governing.iter().rev().map(|each| &each.configuration);
-        let earlier = all.filter(|each| each.epoch() < configuration.epoch());
+        let earlier = all.filter(|each| (self.recovered..configuration.epoch()).contains(&each.epoch()));
         configuration.members().iter().map(MemberId::of).find(|who| {
             let has = |each: &Configuration| each.index_of(who.node, who.incarnation).is_some();
             earlier.clone().skip_while(|each| has(each)).any(has)
@@ -394,6 +397,7 @@ impl Ledger {
         }
         self.requested.clear();
         self.retired = self.newest().epoch();
+        self.recovered = self.retired;
     }
 
     /// Returns the slot up to which all slots are chosen.

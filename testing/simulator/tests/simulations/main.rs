@@ -3,6 +3,7 @@
 mod explorer;
 mod keyspaces;
 mod mutants;
+mod recovery;
 mod runs;
 mod scenes;
 mod transitions;

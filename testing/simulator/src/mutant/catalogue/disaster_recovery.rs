@@ -2,7 +2,7 @@
 
 use super::ExpectedResult::Killed;
 use super::{CatalogueEntry, Chapter};
-use crate::verification::checker::Property::{ChosenStays, Claims, RecoveryJump, RecoveryVerdict, Stale};
+use crate::verification::checker::Property::{Claims, RecoveryJump, RecoveryVerdict, Stale};
 
 pub(super) const DISASTER_RECOVERY: Chapter = Chapter {
     title: "Recovery from a lost quorum",
@@ -61,7 +61,7 @@ pub(super) const DISASTER_RECOVERY: Chapter = Chapter {
             name: "recovery-unfenced",
             title: "No fence",
             change: "The survivors keep exchanging messages with the lost nodes.",
-            outcome: "The partition heals, and messages of the old history reach the recovered log.",
+            outcome: "The partition heals, and a survivor takes slots of the lost history as chosen.",
             expected: Killed(Claims),
         },
         CatalogueEntry {
@@ -82,8 +82,8 @@ pub(super) const DISASTER_RECOVERY: Chapter = Chapter {
             name: "recovery-releases-early",
             title: "Released before all have the plan",
             change: "A recovery releases a log when only one survivor has its new entries.",
-            outcome: "The others continue in the old configuration, and propose other values in those slots.",
-            expected: Killed(ChosenStays),
+            outcome: "That survivor uses them, and is lost too. The next recovery puts other values into those slots.",
+            expected: Killed(RecoveryVerdict),
         },
         CatalogueEntry {
             name: "recovery-ignores-leases",

@@ -3,7 +3,7 @@
 use control::recovery::PeerRecordEffect;
 use quorum::NodeSet;
 
-use super::OutageEvent;
+use super::{OutageEvent, hosts};
 use crate::node_index::NodeIndex;
 use crate::verification::checker::{CheckResult, Violation, ensure};
 use crate::verification::coverage::CoveragePoint;
@@ -39,6 +39,9 @@ impl Cluster {
 
     pub(super) fn heal_partition(&mut self) {
         self.outage.is_partitioned = false;
+        for lost in hosts(self.outage.lost) {
+            hosts(self.outage.survivors()).for_each(|survivor| self.report_loss(lost, survivor));
+        }
         for event in std::mem::take(&mut self.outage.held) {
             self.schedule.push(self.now, event);
         }
@@ -59,8 +62,10 @@ impl Cluster {
         if self.accepts(from, to) {
             return Ok(false);
         }
-        self.report_loss(from, to);
         if self.are_connected(from, to) {
+            if self.responds(to) {
+                self.report_loss(from, to);
+            }
             self.pass_record(to, from)?;
         } else if self.outage.lost.contains(from.0) {
             self.outage.held.push_front(event.clone());

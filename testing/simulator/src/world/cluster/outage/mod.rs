@@ -35,7 +35,7 @@ use crate::verification::coverage::CoveragePoint;
 /// The ID of the only log.
 const LOG: u64 = CLUSTER.0;
 /// The maximum number of events for each stage of a run.
-const MAX_STAGE_EVENTS: u64 = 1_000_000;
+const MAX_STAGE_EVENTS: u64 = 2_000_000;
 /// The share of ordinary faults that occur before a command has succeeded, per mille. A command needs all survivors.
 const FAULT_SHARE: u32 = 100;
 
@@ -130,10 +130,7 @@ impl Cluster {
     pub(super) fn run_outage(&mut self) -> CheckResult {
         self.begin_outage()?;
         self.run_stage("a recovery has succeeded", |cluster| cluster.outage.has_succeeded)?;
-        let end = self.trace.events() + self.plan.events / 2;
-        while self.trace.events() < end && !self.outage.is_hopeless {
-            self.next()?;
-        }
+        self.run_under_faults()?;
         self.outage.faults = RecoveryPlan::default();
         self.stop_faults(RunPhase::Recovery, self.outage.survivors())?;
         self.outage.has_succeeded = false;
@@ -161,17 +158,37 @@ impl Cluster {
 
     /// Loses random nodes until the others lack a quorum, or only one is left.
     fn begin_outage(&mut self) -> CheckResult {
+        let lagging = self.let_node_lag()?;
         for host in hosts(self.nodes_where(|node| node.shut_down)) {
             self.lose(host)?;
         }
-        while self.outage.survivors().len() > 1 && self.can_make_progress(self.outage.survivors()) {
-            let host = self.outage.pick(self.outage.survivors());
+        while self.outage.survivors().len() > 1
+            && (!self.outage.is_active() || self.can_make_progress(self.outage.survivors()))
+        {
+            let host = self.outage.pick(self.outage.survivors().minus(lagging));
             self.lose(host)?;
         }
         let delay = self.plan.tuning.election_timeout * *self.outage.random.pick(&[0, 0, 1, 8]);
         self.schedule_outage(delay, OutageEvent::Repeat);
         self.schedule_outage(delay, OutageEvent::Handshake);
         Ok(())
+    }
+
+    /// In some runs, keeps a node down for a while. Returns that node.
+    fn let_node_lag(&mut self) -> Result<NodeSet, Violation> {
+        if !self.outage.faults.has_lagging_survivor {
+            return Ok(NodeSet::EMPTY);
+        }
+        let host = self.outage.pick(self.outage.survivors());
+        self.halt(host)?;
+        self.run_under_faults()?;
+        self.outage.halted = NodeSet::EMPTY;
+        self.restart(host)?;
+        Ok(host.set())
+    }
+
+    fn run_under_faults(&mut self) -> CheckResult {
+        (0..self.plan.events / 2).try_for_each(|_| self.next())
     }
 
     fn schedule_outage(&mut self, delay: Duration, event: OutageEvent) {

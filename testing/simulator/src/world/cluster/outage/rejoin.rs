@@ -27,7 +27,7 @@ impl Cluster {
             return Ok(());
         };
         let returning: NodeSet = hosts(std::mem::take(&mut self.outage.lost))
-            .filter(|host| !record.survivors.contains(&host.node()) && self.oracle.ledger().is_in_newest(*host))
+            .filter(|host| self.oracle.ledger().is_in_newest(*host))
             .map(|host| host.0)
             .collect();
         if returning.is_empty() {
@@ -52,13 +52,20 @@ impl Cluster {
         let Some(new_disk) = newest.member(host.node()).map(paxos::MemberId::of) else {
             return Ok(());
         };
+        self.kill(host)?;
         let old_disk = self.member(host);
         let participant = &mut self.outage.participants[host.index()];
         let before = participant.on_peer_record(record, old_disk, false);
         *participant = Participant::default();
         let after = participant.on_peer_record(record, new_disk, true);
+        // A node that was lost after the last recovery is not fenced.
+        let expected = if record.survivors.contains(&host.node()) {
+            PeerRecordEffect::Continue
+        } else {
+            PeerRecordEffect::Fenced
+        };
         ensure!(
-            (before, after) == (PeerRecordEffect::Fenced, PeerRecordEffect::Continue),
+            (before, after) == (expected, PeerRecordEffect::Continue),
             RecoveryFence,
             "{host} concludes {before:?} on its old disk, and {after:?} on its new one"
         );

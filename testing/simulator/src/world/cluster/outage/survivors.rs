@@ -6,7 +6,7 @@ use control::recovery::{Installation, NodeReport, Participant, ReplicaSummary, R
 use paxos::{Record, Write, WriteId};
 use quorum::NodeId;
 
-use super::{LOG, OutageEvent, hosts};
+use super::{LOG, OutageEvent};
 use crate::node_index::NodeIndex;
 use crate::verification::checker::{CheckResult, Violation, ensure};
 use crate::verification::coverage::CoveragePoint;
@@ -66,6 +66,9 @@ impl Cluster {
         self.trace.line(|| format!("               {host}: {}", point.name()));
         self.tally.coverage.hit(point);
         self.kill(host)?;
+        if self.outage.random.chance(self.outage.faults.early_healing) {
+            self.heal_partition();
+        }
         let delay = self.call_delay();
         self.schedule_in(delay, Event::Restart { host });
         Ok(true)
@@ -126,7 +129,13 @@ impl Cluster {
         } else {
             OutageEvent::Response(id, host, report)
         };
-        let delay = self.call_delay();
+        // A late response lets the restarted node run before the next round.
+        let lateness = if has_crashed {
+            *self.outage.random.pick(&[0, 4])
+        } else {
+            0
+        };
+        let delay = self.call_delay() + self.plan.tuning.election_timeout * lateness;
         self.schedule_outage(delay, event);
         Ok(())
     }
@@ -154,11 +163,11 @@ impl Cluster {
         disk.configurations = known.reduce(paxos::Configurations::newer);
         let mut summary = ReplicaSummary::new(self.member(host), self.plan.genesis(), disk, Default::default());
         summary.revision = machine.revision().0;
-        summary.is_leading = node.leads() && {
-            let running = hosts(self.nodes_where(|peer| peer.process.is_some()));
-            let reached = running.filter(|peer| self.accepts(host, *peer)).map(|peer| peer.0);
-            self.oracle.ledger().could_commit(reached.collect())
-        };
+        summary.is_leading = node.leads()
+            && node.process.as_ref().is_some_and(|process| {
+                let status = process.replica.status();
+                status.healthy && !status.stalled && status.opened == Some(status.configurations.newest().epoch())
+            });
         let grants_leases = node.had_local_reads || !self.plan.local_reads.is_some_and(|reads| reads.implicit_leases);
         let lease = self.plan.leader_leases.lease.filter(|_| grants_leases);
         summary.lease = lease.map(|lease| lease.duration).unwrap_or_default();
