@@ -27,6 +27,8 @@ mod record;
 mod report;
 mod slot;
 mod survey;
+#[cfg(test)]
+mod tests;
 
 pub use coordinator::{Coordinator, RecoveryOrder, RecoveryOutcome, Request, Step};
 pub use error::{RecoveryError, SupersededError};

@@ -31,7 +31,7 @@ pub struct ReplicaSummary {
     pub keyspace: KeyspaceLabel,
     /// The revision of its state.
     pub revision: i64,
-    /// Whether it leads, and reaches a phase-2 quorum.
+    /// Whether it leads, reaches a phase-2 quorum, and has completed phase 1 for its newest configuration (R3).
     pub is_leading: bool,
     /// The longest time for which a leader may rely on a lease that it has granted.
     pub lease: Duration,

@@ -164,3 +164,6 @@ impl<T: Tables> StateMachine<T> {
         self.store_keyspaces(after, self.keyspace_state.adopted.clone());
     }
 }
+
+#[cfg(test)]
+mod tests;
