@@ -55,6 +55,7 @@ impl Plan {
                 plan = plan.ignoring(Property::Evidence);
             }
             Mutant::Control(ControlMutant::RecoveryUnfenced) => {
+                faults.early_healing = 1000;
                 plan = [Property::OneValue, Property::Adoption, Property::Validity]
                     .into_iter()
                     .fold(plan, Plan::ignoring);

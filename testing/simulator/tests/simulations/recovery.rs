@@ -2,8 +2,8 @@
 
 use simulator::{CoveragePoint, Plan, RunCounters, run};
 
-/// The number of seeds in the smoke test. `simulate --recovery --seeds 0..300` runs the same ones.
-const SMOKE_SEEDS: u64 = 300;
+/// The number of seeds in the smoke test. `simulate --recovery --seeds 0..600` runs the same ones.
+const SMOKE_SEEDS: u64 = 600;
 
 #[test]
 fn seeds_with_a_recovery_pass_and_hit_the_coverage_points() {

@@ -61,8 +61,8 @@ pub(super) const DISASTER_RECOVERY: Chapter = Chapter {
             name: "recovery-unfenced",
             title: "No fence",
             change: "The survivors keep exchanging messages with the lost nodes.",
-            outcome: "The partition heals, and a survivor takes slots of the lost history as chosen.",
-            expected: Killed(Claims),
+            outcome: "The partition heals, and survivors confirm the old leader, whose reads miss the recovered slots.",
+            expected: Killed(Stale),
         },
         CatalogueEntry {
             name: "recovery-forgets-loss",

@@ -16,9 +16,10 @@ const MAX_CHANGE_REQUESTS: u32 = 400;
 
 impl Cluster {
     pub(super) fn rejoin_lost(&mut self) -> CheckResult {
-        self.run_stage("the survivors have both quorums", |cluster| {
+        self.run_stage("the survivors have both quorums, and no command runs", |cluster| {
             let quorums = cluster.oracle.ledger().quorums(paxos::Slot(u64::MAX));
             quorums.can_make_progress(cluster.live_set)
+                && cluster.outage.attempts.is_empty()
                 && cluster.outage.sealed.minus(cluster.outage.lost).is_empty()
                 && cluster.is_settled()
         })?;

@@ -6,7 +6,7 @@ use control::recovery::{Installation, NodeReport, Participant, ReplicaSummary, R
 use paxos::{Record, Write, WriteId};
 use quorum::NodeId;
 
-use super::{LOG, OutageEvent};
+use super::{LOG, OutageEvent, hosts};
 use crate::node_index::NodeIndex;
 use crate::verification::checker::{CheckResult, Violation, ensure};
 use crate::verification::coverage::CoveragePoint;
@@ -44,6 +44,10 @@ impl Cluster {
             self.nodes[host.index()].incoming = None;
             self.crash(host)
         } else {
+            if self.outage.sealed.contains(host.0) && self.outage.participants[host.index()].record().is_some() {
+                // R14: a survivor's earlier message may relay one of a lost leader.
+                hosts(self.outage.survivors()).for_each(|peer| self.network.reset(peer, host));
+            }
             self.outage.sealed = self.outage.sealed.minus(host.set());
             self.restart(host)
         }
