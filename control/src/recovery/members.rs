@@ -73,7 +73,7 @@ pub fn awaited_keyspace<'v>(view: &'v ClusterView, record: &RecoveryRecord, node
 }
 
 /// Returns the change that gives the `returned` nodes their roles back, or `None` if none is needed. It also restores the
-/// quorum system once all earlier voters are back, unless the log has a goal or an administrator has chosen another one.
+/// quorum system once all earlier voters are back, unless the log has a goal or an administrator has chosen another kind.
 ///
 /// # Errors
 /// Fails if no quorum system is found for the members.
@@ -109,20 +109,26 @@ pub fn restore(
             member.role = Role::Acceptor;
         }
     }
-    let restores_system = is_complete && chooser.goal.is_none() && *present.spec() == SystemSpec::Majority;
-    let restored = before
+    // A keyspace that was not interrupted derives other weights when it follows the cluster's members.
+    let is_provisional = |earlier: &SystemSpec| {
+        matches!(
+            (present.spec(), earlier),
+            (SystemSpec::Majority, _) | (SystemSpec::Weighted { .. }, SystemSpec::Weighted { .. })
+        )
+    };
+    let earlier = before
         .system
         .parse()
         .ok()
-        .filter(|_| restores_system)
-        .and_then(|system| {
-            let proposal = Proposal {
-                system,
-                members: members.clone(),
-                ..present.proposal().clone()
-            };
-            present.followed_by(proposal).ok()
-        });
+        .filter(|_| is_complete && chooser.goal.is_none());
+    let restored = earlier.filter(is_provisional).and_then(|system| {
+        let proposal = Proposal {
+            system,
+            members: members.clone(),
+            ..present.proposal().clone()
+        };
+        present.followed_by(proposal).ok()
+    });
     let next = restored.map_or_else(|| chooser.with_members(present, members), Ok)?;
     Ok((!next.is_same(present)).then_some(next))
 }

@@ -6,7 +6,7 @@
 //! 2. No core runs for a log while [`Participant::is_sealed`] holds. Its writes are durable before the node reports on
 //!    it, and it keeps no received snapshot or queued message.
 //! 3. R14: the node accepts connections and calls only of its [`Participant::generation`]. When that changes, it closes
-//!    the connections of all nodes but the survivors.
+//!    the connections of all nodes but the survivors. It drops what they have sent earlier before it releases a log.
 //! 4. [`Participant::check_installing`] and the journal access that it guards are one atomic step.
 
 use std::collections::BTreeSet;
@@ -118,28 +118,25 @@ impl Participant {
         {
             return PeerRecordEffect::Continue;
         }
-        let is_installing = |record: &RecoveryRecord| record.phase == RecoveryPhase::Installing;
-        if !peer.descends_from(self.record()) {
-            // An attempt that reached none of the peer's survivors cannot have finished anywhere.
-            let is_abandoned = |one: &RecoveryRecord, other: &RecoveryRecord| {
-                let earlier = &one.generation[..one.generation.len().saturating_sub(1)];
-                is_installing(one) && other.generation.starts_with(earlier) && !is_installing(other)
-            };
-            return match self.record() {
-                Some(own) if is_abandoned(own, peer) && !own.survivors.is_disjoint(&peer.survivors) => {
-                    PeerRecordEffect::Fenced
-                }
-                _ => PeerRecordEffect::Diverged,
-            };
-        }
-        // A survivor that lacks the record of a finished recovery runs on an outdated copy of its disk.
-        let is_survivor = is_installing(peer) && peer.survivors.contains(&disk.node);
-        let is_newcomer = is_empty && !peer.excludes(disk.node, disk.incarnation);
-        if is_survivor || is_newcomer {
-            self.record = Some(peer.clone());
+        // An unfinished attempt decides nothing: the cluster may have healed without the nodes that it has reached.
+        if peer.phase == RecoveryPhase::Installing {
             return PeerRecordEffect::Continue;
         }
-        PeerRecordEffect::Fenced
+        if let Some(own) = self.record().filter(|own| own.is_rival_of(peer)) {
+            // Of two rivals with a common survivor, at most one can finish.
+            let is_abandoned = own.phase == RecoveryPhase::Installing && !own.survivors.is_disjoint(&peer.survivors);
+            return if is_abandoned {
+                PeerRecordEffect::Fenced
+            } else {
+                PeerRecordEffect::Diverged
+            };
+        }
+        // A survivor that lacks the record runs on an outdated copy of its disk, so it is fenced too.
+        if !is_empty || peer.excludes(disk.node, disk.incarnation) {
+            return PeerRecordEffect::Fenced;
+        }
+        self.record = Some(peer.clone());
+        PeerRecordEffect::Continue
     }
 
     fn is_held_by(&self, attempt: u64) -> bool {

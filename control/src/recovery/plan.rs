@@ -12,7 +12,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::slice;
 
-use paxos::{Batch, Command, CommandId, ConfigChange, Configurations, JournalEntry, MemberId, Record, Slot, Value};
+use paxos::{Batch, Command, ConfigChange, Configurations, JournalEntry, MemberId, Record, Slot, Value};
 use quorum::{Configuration, ConfigurationErrors, Incarnation, Member, NodeId, Phase, Role, Voters};
 use serde::{Deserialize, Serialize};
 use storage::machine::RecoveryCommand;
@@ -210,12 +210,7 @@ impl<'r> LogReplicas<'r> {
         kept: &KeptLog,
         next: &Continuation,
     ) -> Result<(Configuration, Vec<(NodeId, Installation)>), ConfigurationErrors> {
-        // X1: no node has this number, so no earlier command has this ID.
-        let id = CommandId {
-            origin: NodeId(next.attempt | 1 << 63),
-            boot: 1,
-            sequence: 1,
-        };
+        let id = RecoveryCommand::id(next.attempt);
         let mark = Batch::pack([&Command {
             id,
             payload: next.command.encode(),

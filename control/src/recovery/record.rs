@@ -33,7 +33,7 @@ pub enum RecoveryPhase {
     Installing,
     /// All logs run.
     Finished,
-    /// The lost nodes are back, and the quorum systems are restored.
+    /// The lost nodes are back and the quorum systems restored, or those nodes are removed.
     Rejoined,
 }
 
@@ -185,6 +185,17 @@ impl RecoveryRecord {
         self.lost
             .iter()
             .any(|lost| lost.node == node && lost.incarnation >= incarnation)
+    }
+
+    /// Returns the record for a node whose certificate is revoked: enough to fence itself and to export its writes.
+    #[must_use]
+    pub fn redacted(&self) -> RecoveryRecord {
+        let mut record = self.clone();
+        record.lost.iter_mut().for_each(|lost| lost.name.clear());
+        for log in record.logs.values_mut() {
+            (log.keyspace, log.system, log.roles) = Default::default();
+        }
+        record
     }
 
     /// Returns whether the record keeps this log from running.

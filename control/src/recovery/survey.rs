@@ -64,9 +64,7 @@ impl<'r> Survey<'r> {
             if own.map(RecoveryRecord::id) != latest.map(RecoveryRecord::id) && !is_awaited {
                 return Err(RecoveryError::OtherGeneration(*node));
             }
-            // Once one survivor has fenced a node, the recovery must be completed without it.
-            let may_return = |node: &&NodeId| unfinished.is_none_or(|latest| latest.survivors.contains(node));
-            if let Some(node) = report.responding.iter().find(may_return) {
+            if let Some(node) = report.responding.first() {
                 return Err(RecoveryError::LostNodeResponds(name(*node)));
             }
         }

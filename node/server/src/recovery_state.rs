@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 use std::{fs, io};
 
-use control::recovery::{Participant, RecoveryRecord};
+use control::recovery::{Participant, RecoveryPhase, RecoveryRecord};
 use engine::current_state::StateHandle;
 use engine::requests::RequestHandle;
 use serde::Serialize;
@@ -16,6 +16,9 @@ use storage::journal::Journal;
 use tokio::sync::{Mutex, MutexGuard, watch};
 use tokio::task::block_in_place;
 use transport::Transport;
+
+use crate::calls::{CallRequest, CallResponse};
+use crate::recovery_messages::{RecoveryCall, RecoveryReply};
 
 /// The state that the recovery and all groups of a node share.
 pub(crate) struct RecoveryState {
@@ -85,8 +88,15 @@ impl RecoveryState {
 
     fn publish(&self, participant: Participant) {
         if let Some(record) = participant.record() {
+            // Logs that still commit need their connections until all survivors have the new generation.
+            let survivors = (record.phase == RecoveryPhase::Installing).then(|| record.survivors.clone());
             self.transport
-                .set_generation(participant.generation(), &record.survivors);
+                .set_generation(participant.generation(), &survivors.unwrap_or_default());
+            let response = CallResponse::Recovery(RecoveryReply::Record(Some(Box::new(record.redacted()))));
+            self.transport.set_fence_notice(
+                serde_json::to_vec(&CallRequest::Recovery(RecoveryCall::Record)).expect("a request always serializes"),
+                serde_json::to_vec(&response).expect("a response always serializes"),
+            );
         }
         self.participant.send_replace(participant);
     }

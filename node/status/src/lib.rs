@@ -80,6 +80,9 @@ pub struct NodeStatus {
     pub ballot_round: u64,
     /// Whether the leader has a phase 2 quorum, according to its last heartbeat. False without a leader.
     pub healthy: bool,
+    /// R3: whether this node leads, and may propose under its newest configuration.
+    #[serde(skip)]
+    pub is_newest_open: bool,
     /// The members that are connected but do not vote, as a map from node number to reason. It may include this node.
     #[serde(default)]
     pub abstaining: BTreeMap<u64, Abstention>,

@@ -44,9 +44,21 @@ impl NodeStatus {
             .any(|keyspace| keyspace.reason == Some(Reason::NoQuorum));
         let lost = self.recovery.as_ref().map_or(&[][..], |recovery| &recovery.lost);
         let names = self.abbreviate(lost);
+        let unfenced = self.members.iter().find(|member| {
+            lost.contains(&member.name)
+                && member
+                    .rejection
+                    .as_ref()
+                    .is_some_and(|rejection| rejection.reason == "wrong_cluster")
+        });
         if self.recovery.as_ref().is_some_and(|recovery| !recovery.finished) {
             Some(format!(
                 "A recovery has not finished. If its command has ended, repeat it: synod recover --lost {names} --yes"
+            ))
+        } else if let Some(member) = unfenced {
+            Some(format!(
+                "WARNING: {} runs, and is not fenced. If this lasts, stop it: it was recovered separately (split brain), or needs an upgrade",
+                member.name
             ))
         } else if lacks_quorum && verdict.down.iter().any(|name| !lost.contains(name)) {
             let down = self.abbreviate(&verdict.down);

@@ -90,7 +90,7 @@ async fn a_majority_of_two_sites_loses_either_one_and_no_write() {
         assert!(
             run(&cluster, &format!("recover --lost {site} --dry-run"))
                 .await
-                .contains("Nothing was changed")
+                .contains("has changed nothing")
         );
         for is_first in [true, false] {
             let response = recover(&cluster, &format!("--lost {site} --yes")).await;
@@ -270,4 +270,46 @@ async fn a_survivor_that_needs_a_snapshot_takes_part() {
         run(&cluster, &format!("member remove {node}")).await;
     }
     await_complete(&cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_removed_and_revoked_home_is_fenced_when_it_returns() {
+    let mut cluster = Cluster::prepare_in_regions(&TWO_SITES[..3], "majority");
+    cluster.bootstrap().await;
+    put_with_retry(&cluster, cluster.members[2].clients, put("k", "v")).await;
+    cluster.members[..2].iter_mut().for_each(|member| member.kill());
+    recover(&cluster, "--lost dc1 --yes --accept-risk lost-writes").await;
+    for command in ["remove n1", "remove n2", "revoke 1", "revoke 2"] {
+        run(&cluster, &format!("member {command}")).await;
+    }
+    cluster.members[..2].iter_mut().for_each(|member| member.start(false));
+    await_fenced(&cluster, 0).await;
+    await_fenced(&cluster, 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn two_sides_that_were_both_recovered_report_it() {
+    let mut cluster = Cluster::start(2, "majority").await;
+    cluster.members[1].kill();
+    recover(&cluster, "--lost n2 --yes").await;
+    cluster.members[0].kill();
+    cluster.members[1].start(false);
+    run_until(
+        &cluster,
+        &words("recover --lost n1 --dry-run"),
+        "in a recovery of their own",
+    )
+    .await;
+    recover(&cluster, "--lost n1 --yes").await;
+    cluster.members[0].start(false);
+    for index in [0, 1] {
+        let warning = async || {
+            cluster.members[index]
+                .get("/v1/verdict")
+                .await
+                .filter(|body| body.contains("split brain"))
+        };
+        cluster.until("the verdict has a warning", warning).await;
+    }
+    assert_refused(&cluster, "recover --rejoin n2 --yes", "split brain").await;
 }

@@ -106,6 +106,9 @@ async fn admit(shared: &Arc<SharedState>, incoming: quinn::Incoming) -> Option<(
     let certificate = match verify_peer(shared, &connection) {
         Ok(certificate) => certificate,
         Err(rejection) => {
+            if matches!(rejection, PeerRejection::Revoked(_)) && call::is_call(&connection) {
+                call::serve_fence_notice(shared, &connection).await;
+            }
             reject(shared, Some(&connection), &rejection, &address);
             return None;
         }
@@ -396,8 +399,9 @@ impl StreamReader {
                     };
                 }
             }
-            if let Err(rejection) = self.shared.check_stream(self.peer, cluster_id) {
-                return StreamEnd::Rejected(rejection);
+            if !self.shared.is_stream_current(self.peer, cluster_id) {
+                self.connection.close(CLOSE_REPLACED, b"opened before a recovery");
+                return StreamEnd::Closed;
             }
             let mut frames = Vec::new();
             let error = loop {

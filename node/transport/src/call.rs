@@ -256,6 +256,22 @@ pub(super) async fn serve(shared: Arc<SharedState>, connection: Connection, from
     }
 }
 
+/// R14: answers a revoked node's call if it asks for the last recovery.
+pub(super) async fn serve_fence_notice(shared: &SharedState, connection: &Connection) {
+    let Some(notice) = shared.generation.notice.borrow().clone() else {
+        return;
+    };
+    let exchange = async {
+        if connection.accept_uni().await?.read_to_end(notice.request.len()).await? == notice.request {
+            send(connection, &notice.response).await?;
+            connection.closed().await;
+        }
+        Ok::<(), PeerCallError>(())
+    };
+    // After a failure, the node calls again.
+    let _ = timeout(CALL_STEP_TIMEOUT, exchange).await;
+}
+
 async fn send(connection: &Connection, bytes: &[u8]) -> Result<(), PeerCallError> {
     let mut stream = connection.open_uni().await?;
     stream.write_all(bytes).await?;

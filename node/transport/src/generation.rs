@@ -4,6 +4,7 @@
 //! too, and are rejected.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use quorum::NodeId;
@@ -20,7 +21,15 @@ pub(super) struct Generation {
     id: AtomicU64,
     /// The nodes whose streams from an earlier generation stay open.
     survivors: watch::Sender<BTreeSet<NodeId>>,
-    mismatches: watch::Sender<()>,
+    pub(super) mismatches: watch::Sender<()>,
+    pub(super) notice: watch::Sender<Option<Arc<FenceNotice>>>,
+}
+
+/// The only call that a revoked certificate may make, and its response.
+#[derive(Debug)]
+pub(super) struct FenceNotice {
+    pub(super) request: Vec<u8>,
+    pub(super) response: Vec<u8>,
 }
 
 impl Transport {
@@ -30,6 +39,7 @@ impl Transport {
     }
 
     /// Accepts only connections of this generation from now on, and closes those with all nodes but the `survivors`.
+    /// Theirs deliver frames until a later call omits them.
     pub fn set_generation(&self, id: u64, survivors: &BTreeSet<NodeId>) {
         let generation = &self.shared.generation;
         generation.survivors.send_replace(survivors.clone());
@@ -47,7 +57,17 @@ impl Transport {
         }
     }
 
-    /// Returns a watch that changes whenever a peer presents another cluster ID or generation.
+    /// Answers exactly this call even if the caller's certificate is revoked. Such a node is rejected before the hello,
+    /// and would otherwise never learn that it is fenced.
+    pub fn set_fence_notice(&self, request: Vec<u8>, response: Vec<u8>) {
+        self.shared
+            .generation
+            .notice
+            .send_replace(Some(Arc::new(FenceNotice { request, response })));
+    }
+
+    /// Returns a watch that changes whenever a peer presents another cluster ID or generation, or rejects this node as
+    /// revoked.
     pub fn watch_generation_mismatches(&self) -> watch::Receiver<()> {
         self.shared.generation.mismatches.subscribe()
     }
@@ -73,11 +93,8 @@ impl SharedState {
         )))
     }
 
-    /// Checks that a stream which `peer` has opened with this cluster ID may still deliver frames.
-    pub(super) fn check_stream(&self, peer: NodeId, cluster_id: u64) -> Result<(), PeerRejection> {
-        if cluster_id != self.hello_id() && self.generation.survivors.borrow().contains(&peer) {
-            return Ok(());
-        }
-        self.check_cluster(cluster_id)
+    /// Returns whether a stream that `peer` has opened with this cluster ID may still deliver frames.
+    pub(super) fn is_stream_current(&self, peer: NodeId, cluster_id: u64) -> bool {
+        cluster_id == self.hello_id() || self.generation.survivors.borrow().contains(&peer)
     }
 }

@@ -57,7 +57,7 @@ pub struct StateMachine<T: Tables> {
     pub(super) applied: Slot,
     pub(super) digest: Digest,
     pub(super) configs: ConfigurationState,
-    sessions: Sessions,
+    pub(super) sessions: Sessions,
     pub(super) users: AuthStore,
     pub(super) alarm_state: AlarmState,
     pub(super) keyspace_state: KeyspaceState,
@@ -479,7 +479,7 @@ impl<T: Tables> StateMachine<T> {
 
     /// Encodes the progress row in the oldest format that supports everything in this state.
     fn encode_progress(&self, progress: ApplyProgress) -> [u8; PROGRESS_ROW_LEN] {
-        if self.policy.current.is_set() {
+        if self.policy.current.is_set() || self.was_recovered() {
             progress.encode_with_policy()
         } else if self.rollback.was_ever_used() || self.tombstones.was_ever_used() || self.access.was_ever_used {
             progress.encode_with_rollback()

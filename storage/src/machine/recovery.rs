@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use paxos::Configurations;
+use paxos::{CommandId, Configurations};
+use quorum::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::apply::StateMachine;
@@ -15,6 +16,10 @@ use crate::tables::{Tables, TablesError};
 
 /// The command format, and a tag that no other command has.
 const COMMAND_PREFIX: [u8; 2] = [8, 0x7e];
+
+/// The lowest origin in the ID of a [`RecoveryCommand`], and its process number, which no process of a node has (X4).
+const FIRST_ORIGIN: NodeId = NodeId(1 << 63);
+const PROCESS_NUMBER: u64 = 1;
 
 /// The first entry that a recovery adds to a log. Since format 8. It applies even if the store rejects writes.
 ///
@@ -34,6 +39,16 @@ pub enum RecoveryCommand {
 impl RecoveryCommand {
     /// The amount by which the revisions of the store and of its users rise if writes may be lost.
     pub const REVISION_JUMP: u32 = 1_000_000_000;
+
+    /// X1: returns the ID of the command of this attempt, which no earlier command has.
+    #[must_use]
+    pub fn id(attempt: u64) -> CommandId {
+        CommandId {
+            origin: NodeId(attempt | FIRST_ORIGIN.0),
+            boot: PROCESS_NUMBER,
+            sequence: 1,
+        }
+    }
 
     /// Returns the command as the payload of a log entry.
     #[must_use]
@@ -106,6 +121,13 @@ impl<T: Tables> Reader<T> {
 }
 
 impl<T: Tables> StateMachine<T> {
+    /// Returns whether the log was ever recovered. Builds without the fence (R14) must not open its state then.
+    pub(super) fn was_recovered(&self) -> bool {
+        self.sessions
+            .processes_from(FIRST_ORIGIN)
+            .any(|process| process == PROCESS_NUMBER)
+    }
+
     pub(super) fn apply_recovery(&mut self, command: RecoveryCommand) {
         // An archive of the other side of the partition must differ from here on (H7).
         self.digest.bytes(&command.encode());

@@ -106,6 +106,11 @@ impl Sessions {
         result
     }
 
+    /// Returns the newest process number of each origin from `first` on.
+    pub(super) fn processes_from(&self, first: NodeId) -> impl Iterator<Item = u64> {
+        self.sessions.range(first..).map(|(_, session)| session.boot)
+    }
+
     /// Adds changes that are not in the tables yet to a batch.
     pub(super) fn drain_into(&mut self, batch: &mut impl TableBatch) {
         for node in std::mem::take(&mut self.dirty) {

@@ -58,6 +58,7 @@ pub use client_verifier::CrlError;
 pub use local_cas::LocalCas;
 pub use rejection_metrics::{RejectReason, RejectionCounter, RejectionMetrics};
 pub use socket::ClientSocket;
+pub use tenant_list::TENANTS_FILE;
 pub use tls::{PortTls, TlsError, TlsLoadError};
 pub use traffic::{TrafficCounter, TrafficMetrics};
 pub use used_certificates::PortCertificates;

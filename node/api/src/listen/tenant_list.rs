@@ -14,7 +14,7 @@ use settings::join::write_atomically;
 use super::TlsError;
 
 /// The file in the data directory, with one keyspace per line.
-const TENANTS_FILE: &str = "tenants.txt";
+pub const TENANTS_FILE: &str = "tenants.txt";
 
 /// The list, and its file. The sets stay valid after a panic, so poisoning is ignored.
 #[derive(Debug)]

@@ -90,7 +90,10 @@ fn next_steps(request: &RecoverRequest, response: &RecoverResponse) -> Vec<Strin
                     .map(|risk| format!(" --accept-risk {}", risk.name())),
             );
             vec![
-                format!("Nothing was changed. To go on without {names}, on one side of a partition only:"),
+                format!(
+                    "These verdicts do not hold if {names} have gone on without the others, in a recovery of their own."
+                ),
+                format!("This dry run has changed nothing. To go on without {names}, on one side of a partition only:"),
                 format!("  synod recover --lost {selectors} --yes{risks}"),
             ]
         }

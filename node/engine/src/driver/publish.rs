@@ -117,6 +117,7 @@ impl StatusPublisher {
             ballot: ballot.to_string(),
             ballot_round: ballot.round,
             healthy: status.healthy,
+            is_newest_open: status.opened == Some(status.configurations.newest().epoch()),
             short_of_votes: stalled || self.is_short_of_votes(&status, &abstaining, transport),
             stalled,
             waiting_since,

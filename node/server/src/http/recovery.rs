@@ -63,9 +63,11 @@ async fn rejoin(
 impl IntoResponse for ExecutionError {
     fn into_response(self) -> Response {
         let (code, body) = match self {
-            Self::Refused(RecoveryError::UnknownMember(_)) | Self::Starting | Self::Busy | Self::Request(_) => {
-                (StatusCode::SERVICE_UNAVAILABLE, FailureBody::refused(&self, true))
-            }
+            Self::Refused(RecoveryError::UnknownMember(_))
+            | Self::Starting
+            | Self::NotSurvivor
+            | Self::Busy
+            | Self::Request(_) => (StatusCode::SERVICE_UNAVAILABLE, FailureBody::refused(&self, true)),
             Self::Interrupted(_) => (StatusCode::GATEWAY_TIMEOUT, FailureBody::unknown(&self, true)),
             _ => (StatusCode::CONFLICT, FailureBody::refused(&self, false)),
         };

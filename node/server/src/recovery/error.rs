@@ -33,10 +33,14 @@ pub(crate) enum ExecutionError {
     NotStarted(Box<ExecutionError>),
     #[error("the recovery was interrupted: {0}. Repeat the command. If that node stays down, add it to --lost")]
     Interrupted(Box<ExecutionError>),
-    #[error(
-        "a node has not confirmed its new identity: {0}. Repeat the command, at a node that has survived the recovery"
-    )]
+    #[error("a node has not confirmed its new identity: {0}. Repeat the command")]
     NotReadmitted(Box<ExecutionError>),
+    #[error("only a node that has survived the recovery can readmit others: use another one (--endpoints)")]
+    NotSurvivor,
+    #[error(
+        "split brain: {0} was recovered separately. Choose one side, take snapshots of the other, and replace its disks"
+    )]
+    SplitBrain(String),
     #[error("a node has sent an unexpected response")]
     UnexpectedResponse,
     #[error("node {0} is not a member, or a recovery has excluded it")]

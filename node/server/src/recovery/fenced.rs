@@ -131,7 +131,7 @@ fn set_data_aside(data_dir: &Path, kept: &Path, record: &RecoveryRecord) -> io::
     Store::move_data(
         data_dir,
         kept,
-        &[&IDENTITY_FILES[..], &[RecoveryRecord::FILE_NAME]].concat(),
+        &[&IDENTITY_FILES[..], &[RecoveryRecord::FILE_NAME, listen::TENANTS_FILE]].concat(),
     )?;
     // The record comes last, because it marks the move as complete.
     save_json(kept, RecoveryRecord::FILE_NAME, record)
@@ -154,13 +154,12 @@ async fn serve_calls(transport: &Transport, me: NodeId, record: &RecoveryRecord)
     // A transport accepts connections only after its peers have been set.
     transport.set_peers(&[]);
     while let Some(call) = calls.recv().await {
-        // U8: this node does not know which certificates are revoked, so it trusts only the nodes that were members.
-        let caller = call.from.identity.node;
-        let was_member = record.survivors.contains(&caller) || record.lost.iter().any(|lost| lost.node == caller);
+        // U8: this node does not know which certificates are revoked, so it trusts only the survivors.
+        let is_survivor = record.survivors.contains(&call.from.identity.node);
         let (response, readmission) = match serde_json::from_slice(&call.request) {
             Ok(CallRequest::Recovery(RecoveryCall::Record)) => (CallResponse::Recovery(RecoveryReply::Fenced), None),
             Ok(CallRequest::Recovery(RecoveryCall::Readmit(readmission)))
-                if was_member && readmission.record.cluster_id == record.cluster_id =>
+                if is_survivor && readmission.record.cluster_id == record.cluster_id =>
             {
                 (CallResponse::Recovery(RecoveryReply::Done), Some(readmission))
             }

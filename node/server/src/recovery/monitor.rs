@@ -8,6 +8,7 @@ use control::recovery::{PeerRecordEffect, RecoveryPhase, RecoveryRecord};
 use paxos::{Ballot, MemberId, Slot};
 use quorum::{Configuration, Member};
 use settings::Settings;
+use status::NodeStatus;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, warn};
@@ -41,8 +42,8 @@ pub(crate) struct GenerationMonitor {
 
 impl GenerationMonitor {
     /// Runs until this node is fenced, which replaces the process. Returns only if that fails.
-    pub(crate) async fn run(mut self) -> FatalError {
-        let mut changes = self.state.subscribe();
+    pub(crate) async fn run(self) -> FatalError {
+        let (mut changes, mut mismatches) = (self.state.subscribe(), self.mismatches.clone());
         self.logs
             .default
             .wait_for_status(|status| status.newest().is_some())
@@ -50,12 +51,13 @@ impl GenerationMonitor {
         loop {
             let interval = match changes.borrow_and_update().record() {
                 Some(record) if record.phase == RecoveryPhase::Installing => Duration::ZERO,
-                Some(record) if !record.awaited(&self.members()).is_empty() => REJOIN_INTERVAL,
+                Some(record) if record.phase == RecoveryPhase::Finished => REJOIN_INTERVAL,
                 _ => Duration::MAX,
             };
             tokio::select! {
-                _ = timeout(interval, self.mismatches.changed()) => {}
+                _ = timeout(interval, mismatches.changed()) => {}
                 _ = changes.changed() => continue,
+                () = self.end_after_removal() => {}
             }
             let caller = &self.logs.caller;
             let mut calls = caller.call_all(
@@ -99,6 +101,32 @@ impl GenerationMonitor {
         };
         while !is_new && !has_contact() && begun.elapsed() < limit() {
             sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Ends a recovery once its lost nodes are removed, because their numbers may be used again.
+    async fn end_after_removal(&self) {
+        let Some(record) = self
+            .state
+            .record()
+            .filter(|record| record.phase == RecoveryPhase::Finished)
+        else {
+            return std::future::pending().await;
+        };
+        let are_removed = |status: &NodeStatus| {
+            let has_none = status
+                .newest()
+                .is_some_and(|newest| record.awaited(&newest.configuration.members).is_empty());
+            has_none && status.is_current() && !status.is_joining()
+        };
+        self.logs.default.wait_for_status(are_removed).await;
+        if let Err(error) = self
+            .state
+            .lock()
+            .await
+            .update(|participant| participant.advance(record.id(), RecoveryPhase::Rejoined))
+        {
+            warn!(%error, "failed to record the end of the recovery, will retry");
         }
     }
 

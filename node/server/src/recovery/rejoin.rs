@@ -34,12 +34,12 @@ impl RecoveryService {
         let named = select_nodes(&cluster, &request.nodes)?;
         let was_lost = |node: &NodeId| record.lost.iter().any(|lost| lost.node == *node);
         let mut waiting = self.readmit_fenced(&record, &cluster, &named).await?;
-        if waiting.is_empty() && !named.iter().any(was_lost) {
-            return Err(not_lost());
-        }
         let is_excluded = |member: &&Member| record.excludes(member.node, member.incarnation);
         let (still_lost, returned): (Vec<&Member>, Vec<&Member>) =
             record.awaited(cluster.members()).into_iter().partition(is_excluded);
+        if waiting.is_empty() && !still_lost.is_empty() && !named.iter().any(was_lost) {
+            return Err(not_lost());
+        }
         if waiting.is_empty() && !returned.is_empty() {
             let view = self.logs.view().await.map_err(|_incomplete| ExecutionError::Starting)?;
             waiting = self.restore_members(&record, &view, &returned).await;
@@ -81,14 +81,22 @@ impl RecoveryService {
                     fenced.insert(node);
                 }
                 _ if !record.excludes(node, *incarnation) => {}
+                Ok(RecoveryReply::Record(Some(other)))
+                    if other.phase > RecoveryPhase::Installing && other.is_rival_of(record) =>
+                {
+                    return Err(ExecutionError::SplitBrain(name.clone()));
+                }
                 Ok(_) => waiting.push(format!("{name} has not learned of the recovery yet")),
                 Err(error) => waiting.push(format!(
-                    "{error}. Start it. If its disk is empty: synod member replace {name}"
+                    "{error}. Start it, with this version. If its disk is empty: synod member replace {name}"
                 )),
             }
         }
         if fenced.is_empty() {
             return Ok(waiting);
+        }
+        if !record.survivors.contains(&self.logs.me) {
+            return Err(ExecutionError::NotSurvivor);
         }
         // A6: each incarnation is sent once, and only if the change that has created it is this one (R2).
         let next = readmit(cluster, &fenced).map_err(MemberFitError::from)?;

@@ -10,7 +10,6 @@ use paxos::{Configurations, ReadLeaseOptions};
 use prometheus::Registry;
 use settings::Settings;
 use settings::keyspace::{DEFAULT, KeyspaceRecord};
-use status::Role;
 use storage::journal::{Journal, JournalHooks};
 use storage::machine::Reader;
 use storage::tables::RocksTables;
@@ -89,7 +88,7 @@ impl RecoveryService {
                     && let Ok(reader) = log.state.reader(&|| false)
                 {
                     let (status, journal) = (log.requests.status(), &*log.journal);
-                    let is_leading = status.role == Role::Leader && status.healthy && !status.stalled;
+                    let is_leading = status.is_newest_open && status.healthy && !status.stalled;
                     break block_in_place(|| {
                         access(OpenReplica {
                             journal,
@@ -102,6 +101,8 @@ impl RecoveryService {
             } else if !matches!(self.logs.directory.find(&keyspace), Some(Err(UnservedReason::Opening))) {
                 break block_in_place(|| {
                     let store = self.open_store(&replica.settings)?;
+                    // Opening trims the journal to an installed snapshot.
+                    store.journal.wait_until_idle();
                     access(OpenReplica {
                         journal: &store.journal,
                         replica,

@@ -183,6 +183,7 @@ impl PeerLink {
             DialError::Rejected(rejection) => {
                 if rejection.is_own_revocation(shared.settings.identity.node) {
                     self.reports_revocation.store(true, Ordering::Relaxed);
+                    shared.generation.mismatches.send_replace(());
                 }
                 shared.metrics.rejected(rejection);
                 rejection.reason()
