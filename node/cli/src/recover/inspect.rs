@@ -125,12 +125,16 @@ fn find_fenced(dir: &Path) -> Result<(PathBuf, RecoveryRecord)> {
         if let Some(bytes) = optional(fs::read(&file)).with_context(named)? {
             let record: RecoveryRecord = serde_json::from_slice(&bytes).with_context(named)?;
             // A data directory that is in use has a record, too.
-            if candidate.ends_with(record.name()) {
+            let name = candidate.file_name().unwrap_or_default();
+            if name.to_string_lossy().starts_with(&record.name()) {
                 found.push((candidate, record));
             }
         }
     }
-    let newest = found.into_iter().max_by_key(|(_, record)| record.generation.len());
+    // A node that one recovery fences again appends a suffix to the name.
+    let newest = found
+        .into_iter()
+        .max_by_key(|(path, record)| (record.generation.len(), path.as_os_str().len()));
     newest.with_context(|| {
         format!(
             "{} has no fenced data. A lost node moves its data to fenced/ID when it reaches a survivor, and a copy of that \
