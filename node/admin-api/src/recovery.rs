@@ -71,4 +71,6 @@ pub struct RejoinResponse {
     pub waiting: Vec<String>,
     /// The names of the other lost nodes, which have not returned.
     pub still_lost: Vec<String>,
+    /// The deleted keyspaces that the nodes have not got back. After an undelete, another request restores them.
+    pub deleted: Vec<String>,
 }

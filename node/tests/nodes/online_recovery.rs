@@ -111,12 +111,12 @@ async fn a_majority_of_two_sites_loses_either_one_and_no_write() {
         // The fence survives a restart.
         cluster.members[lost[0]].kill();
         cluster.members[lost[0]].start(false);
-        run(&cluster, &format!("recover --rejoin {site} --yes --wait 60s")).await;
+        let output = run(&cluster, &format!("recover --rejoin {site} --yes --wait 60s")).await;
+        assert_eq!(output.contains("only on the survivors: orders"), site == "dc2");
         await_complete(&cluster).await;
         if site == "dc2" {
             run(&cluster, "keyspace undelete orders").await;
-            // The keyspace follows the cluster's members once it runs again.
-            run_until(&cluster, &words("keyspace move orders --home dc2"), "is led from dc2").await;
+            run(&cluster, "recover --rejoin dc2 --yes --wait 60s").await;
         }
     }
     assert_eq!(get_with_retry(&cluster, orders, "k").await, "v");

@@ -31,10 +31,16 @@ pub(super) fn run(mut client: AdminClient, nodes: &[String], wait: Duration) -> 
         );
         std::thread::sleep((begun.elapsed() / 20).clamp(MIN_PAUSE, MAX_PAUSE));
     };
-    let rest = match response.still_lost.join(", ") {
+    let mut rest = match response.still_lost.join(", ") {
         names if names.is_empty() => "The recovery is complete.".to_owned(),
         names => format!("The earlier quorum systems return with the other lost nodes: {names}."),
     };
+    if !response.deleted.is_empty() {
+        rest += &format!(
+            "\nThese deleted keyspaces remain only on the survivors: {}. If you undelete one, repeat this command.",
+            response.deleted.join(", ")
+        );
+    }
     print_result(format!("Rejoined: {}. {rest}", nodes.join(", ")), &response);
     Ok(())
 }

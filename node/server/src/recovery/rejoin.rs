@@ -10,6 +10,7 @@ use control::system_chooser::MemberFitError;
 use control::view::{ClusterView, LogView};
 use paxos::RiskWaivers;
 use quorum::{Configuration, Member, NodeId};
+use storage::machine::Keyspace;
 use tokio::time::timeout;
 use tracing::warn;
 
@@ -35,14 +36,34 @@ impl RecoveryService {
         let was_lost = |node: &NodeId| record.lost.iter().any(|lost| lost.node == *node);
         let mut waiting = self.readmit_fenced(&record, &cluster, &named).await?;
         let is_excluded = |member: &&Member| record.excludes(member.node, member.incarnation);
-        let (still_lost, returned): (Vec<&Member>, Vec<&Member>) =
-            record.awaited(cluster.members()).into_iter().partition(is_excluded);
+        let (still_lost, returned): (Vec<&Member>, Vec<&Member>) = cluster
+            .members()
+            .iter()
+            .filter(|member| was_lost(&member.node))
+            .partition(is_excluded);
         if waiting.is_empty() && !still_lost.is_empty() && !named.iter().any(was_lost) {
             return Err(not_lost());
         }
+        let mut deleted = Vec::new();
         if waiting.is_empty() && !returned.is_empty() {
             let view = self.logs.view().await.map_err(|_incomplete| ExecutionError::Starting)?;
             waiting = self.restore_members(&record, &view, &returned).await;
+            let lacks_disk = |row: &Keyspace, disk: &Member| {
+                row.newest().is_some_and(|newest| {
+                    newest
+                        .member(disk.node)
+                        .is_some_and(|member| row.disk_of(member) != Some(disk.incarnation))
+                })
+            };
+            let rows = view
+                .keyspaces
+                .into_iter()
+                .filter(LogView::is_deleted)
+                .filter_map(|log| log.row);
+            deleted.extend(
+                rows.filter(|row| returned.iter().any(|disk| lacks_disk(row, disk)))
+                    .map(|row| row.name),
+            );
         }
         if waiting.is_empty() && still_lost.is_empty() {
             // Members that are down learn of this from their peers.
@@ -56,6 +77,7 @@ impl RecoveryService {
         let still_lost = still_lost.into_iter().filter(|member| !named.contains(&member.node));
         Ok(RejoinResponse {
             waiting,
+            deleted,
             still_lost: still_lost.map(|member| member.name.clone()).collect(),
         })
     }
