@@ -53,7 +53,6 @@ def populate(sites: Sites, layout: Layout) -> Clients:
     fill = [f"--key-space={sites.arguments.megabytes * 1000}", "--value-size=1000", "--prefill", "--total=1", "--timeout=60s", "--warm-up=0s"]
     sites.synod("bench", "put", f"--endpoints={sites.url(0)}", *fill)
     await_archived(sites, clients)
-    sites.synod("keyspace", "delete", "deleted")
     return clients
 
 
@@ -88,9 +87,9 @@ def run_rounds(sites: Sites, layout: Layout, clients: Clients, rounds: int) -> l
     with ExitStack() as stack:
         kubernetes = KubernetesClient(stack.enter_context(closing(ApiServer(sites, [f"--etcd-cafile={sites.authority}"]))))
         kubernetes.check()
-        for client in clients.values():
+        for name in clients.keys() - {"deleted"}:
             for site in ("dc1", "dc2"):
-                stack.enter_context(Writer(site, partial(write, client, site), sites.arguments.pause))
+                stack.enter_context(Writer(site, partial(write, clients[name], site), sites.arguments.pause))
         refusal = sites.synod("recover", "--lost=dc1", "--yes", "--accept-risk=lost-writes", code=1)
         require("n1" in refusal or "n2" in refusal, f"the refusal names no node that still responds: {refusal}")
         seconds = []
@@ -136,8 +135,7 @@ def run_trial(arguments: argparse.Namespace) -> int:
     with SeaweedFS(arguments.weed, arguments.dir) as server:
         with Sites(arguments, layout.regions, [*layout.keyspaces, "local"], server.endpoint) as sites:
             clients = populate(sites, layout)
-            seconds = run_rounds(sites, layout, {name: client for name, client in clients.items() if name != "deleted"}, rounds)
-            sites.synod("keyspace", "undelete", "deleted")
+            seconds = run_rounds(sites, layout, clients, rounds)
             for client in clients.values():
                 client.write(OBSERVER)
                 client.check(OBSERVER)

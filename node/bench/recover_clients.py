@@ -102,7 +102,11 @@ class Session:
         self.client, self.node = client, node
         self.lease = client.retry(node, "lease/grant", {"TTL": 900})["ID"]
         self.revision = int(client.retry(node, "kv/put", {"key": encoded("leased"), "lease": self.lease})["header"]["revision"])
-        self.connection = client.connect(node, 60)
+        self.watch()
+
+    def watch(self) -> None:
+        client = self.client
+        self.connection = client.connect(self.node, 60)
         request = {"create_request": {**WRITTEN, "start_revision": self.revision}}
         self.connection.request("POST", "/v3/watch", json.dumps(request).encode(), client.headers)
         self.stream = self.connection.getresponse()
@@ -118,6 +122,10 @@ class Session:
         jumps = (client.revision(self.node) - self.revision) // REVISION_JUMP
         require(jumps > 0 if may_have_lost else jumps == 0, f"the revision of {name} has jumped {jumps} times")
         expected = sorted(revision for revision in client.read(self.node).values() if revision > self.revision)
+        if may_have_lost and client.headers:
+            # The auth revision has jumped too, which ends the stream.
+            require(any(b"restart the watch" in line or b"compact_revision" in line for line in self.stream), f"the watch of {name} has no error")
+            self.watch()
         seen: list[int] = []
         response: dict[str, Any] = {}
         while len(seen) < len(expected) and not response.get("canceled"):

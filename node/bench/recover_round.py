@@ -35,7 +35,10 @@ class Round:
     def run(self) -> float:
         """Returns the seconds from the last command until every keyspace has accepted a write."""
         sites = self.sites
-        policies, quorums = read_policies(sites, self.clients), {name: read_quorums(sites, name) for name in self.clients}
+        quorums = {name: read_quorums(sites, name) for name in self.clients}
+        deleted = self.clients.pop("deleted")
+        sites.synod("keyspace", "delete", "deleted")
+        policies = read_policies(sites, self.clients)
         sessions = {name: Session(client, self.survivor) for name, client in self.clients.items()}
         (sites.cut if self.is_partition else sites.kill)(self.lost)
         seconds = self.recover()
@@ -48,7 +51,8 @@ class Round:
         self.bring_back()
         exported = self.check_export() if self.risky else 0
         began = time.monotonic()
-        sites.synod("recover", "--rejoin", self.site, "--yes", "--wait=10m")
+        self.rejoin()
+        self.clients["deleted"] = deleted
         rejoin_seconds = time.monotonic() - began
         self.check_rejoined(quorums)
         print(f"writes resumed after {seconds:.1f} s, {exported} are only in the export, the rejoin took {rejoin_seconds:.0f} s", flush=True)
@@ -146,6 +150,13 @@ class Round:
             require(summary["weights"]["changes"]["deletes"] == 1, "the export lacks the deletion")
             require(summary["limited"]["changes"]["compacted_revision"], "the export does not report the compaction")
         return count
+
+    def rejoin(self) -> None:
+        """A deleted keyspace is closed, so it can rejoin only after its undelete."""
+        command = ["recover", "--rejoin", self.site, "--yes", "--wait=10m"]
+        require("undelete" in self.sites.synod(*command), "the rejoin does not mention the deleted keyspace")
+        self.sites.synod("keyspace", "undelete", "deleted")
+        self.sites.synod(*command)
 
     def check_rejoined(self, quorums: dict[str, Any]) -> None:
         sites = self.sites

@@ -43,7 +43,9 @@ class Sites(Cluster):
         for node in range(self.members):
             ports = ",".join(f"{name}=127.0.0.1:{ports[node]}" for name, ports in self.ports.items() if name != "default")
             settings = [f"listen.keyspaces={ports}", f"backup.url={URL}", f"backup.endpoint={self.bucket_endpoint}", *self.arguments.set]
-            self.spawn([self.arguments.synod, "start", f"--settings={self.settings_file(node)}", "--bootstrap", *(f"--set={one}" for one in settings)])
+            command = [self.arguments.synod, "start", f"--settings={self.settings_file(node)}", "--bootstrap", *(f"--set={one}" for one in settings)]
+            # A node also dials from other ports, so `cut` recognises its packets by this group ID.
+            self.spawn(["setpriv", f"--regid={self.peers[node]}", "--keep-groups", *command])
 
     def settings_file(self, node: int) -> Path:
         return self.root / f"n{node + 1}/synod.toml"
@@ -108,13 +110,19 @@ class Sites(Cluster):
         inside = {self.peers[node] for node in nodes}
         outside = set(self.peers) - inside
         served = {ports[node] for node in nodes for ports in (self.clients, self.pages)}
-        rules = [
-            "type filter hook input priority 0",
-            f"udp sport {inside} udp dport {outside} drop",
-            f"udp sport {outside} udp dport {inside} drop",
-            f"ip saddr != {LOCAL_CLIENT} tcp dport {served} reject with tcp reset",
-        ]
-        run("nft", "table ip partition { chain input { " + "; ".join(rules) + "; }; }")
+        # A packet that is dropped on its way out would make the sender's call fail.
+        run("nft", f"""table ip partition {{
+            chain output {{
+                type filter hook output priority 0
+                meta skgid {inside} udp dport {outside} meta mark set 1
+                meta skgid {outside} udp dport {inside} meta mark set 1
+            }}
+            chain input {{
+                type filter hook input priority 0
+                meta mark 1 drop
+                ip saddr != {LOCAL_CLIENT} tcp dport {served} reject with tcp reset
+            }}
+        }}""")
 
     def heal(self) -> None:
         run("nft", "delete table ip partition")
