@@ -53,6 +53,11 @@ fn seeds_that_once_failed_hold() {
         10_468,
         10_671,
         10_700,
+        321_743,
+        321_846,
+        502_231,
+        510_814,
+        511_329,
     ]
     .map(|seed| Plan::new(seed).with_keyspaces());
     let moving = Plan::new(5_677).with_keyspaces_and(&[ControlFeature::Placements]);
