@@ -113,7 +113,7 @@ impl OpenLog {
                 }
             };
             let (machine, recovered) = block_in_place(|| self.reopen())?;
-            run = GroupRun::start(&self, threads, machine, recovered, frames, watches)?;
+            run = GroupRun::start(&self, threads, machine, recovered, frames, watches, Some(reason))?;
             if matches!(reason, ExitReason::Install(_)) {
                 info!(took = ?begun.elapsed(), "resumed from installed snapshot");
             }

@@ -11,7 +11,8 @@ use base::task_pool::TaskHandle;
 use control::recovery::RecoveryRecord;
 use control::vote_check::VoteChecks;
 use engine::driver::{
-    Applier, ApplierError, Driver, DriverExit, LogPeers, LossCounts, MessageSender, ReserveUsage, StatusPublisher,
+    Applier, ApplierError, Driver, DriverExit, ExitReason, LogPeers, LossCounts, MessageSender, ReserveUsage,
+    StatusPublisher,
 };
 use engine::leases;
 use engine::memory::LogMemory;
@@ -64,7 +65,7 @@ pub(super) struct GroupRun {
 
 impl GroupRun {
     /// Starts a run. `frames` delivers the frames from peers, including those that arrived earlier. `watches` are the
-    /// watches that the previous run left open.
+    /// watches that the previous run left open, and `previous` is why it ended.
     pub(super) fn start(
         log: &OpenLog,
         threads: RunThreads,
@@ -72,6 +73,7 @@ impl GroupRun {
         mut recovered: RecoveredState,
         frames: mpsc::Receiver<InboundFrames>,
         watches: OpenWatches,
+        previous: Option<ExitReason>,
     ) -> Result<GroupRun, FatalError> {
         let OpenLog {
             settings,
@@ -110,7 +112,7 @@ impl GroupRun {
             &recovered,
             WatchIntervals::new(&settings.timing).leaderless,
         );
-        let replica = create_core(log, boot, &reader, recovered, &lease_record, known_difference);
+        let replica = create_core(log, boot, &reader, recovered, &lease_record, known_difference, previous);
         let (clock_difference, differences) = watch::channel(replica.clock_difference());
         let (core, news) = mpsc::channel::<Input>(CORE_CHANNEL_CAPACITY);
         log.core.connect(core.clone());
@@ -295,11 +297,17 @@ fn create_core(
     recovered: RecoveredState,
     lease_record: &LeaseRecord,
     clock_difference: Option<i64>,
+    previous: Option<ExitReason>,
 ) -> Replica {
     let (settings, keyspaces) = (&log.settings, reader.keyspaces());
     let budget = log.node.memory.usage().budget;
     let mut options = options::options(settings, log.me, boot, settings.home(&keyspaces.home), budget);
     options.lease = lease_record.lease;
+    if previous == Some(ExitReason::Sealed) {
+        // E2: the first campaign must not wait long for preferred nodes, which may be the lost ones. The controller's
+        // first step restores the reluctance.
+        options.reluctance = options.reluctance.min(1);
+    }
     let mut replica = Replica::new(options, recovered, options::random_u64(), log.node.clock.now());
     replica.restore_log_sizes(log.journal.take_recovered_sizes());
     replica.assume_earlier_lease(lease_record.longest);

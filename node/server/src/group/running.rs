@@ -122,6 +122,7 @@ impl Group {
             store.recovered,
             frames,
             OpenWatches::default(),
+            None,
         )?;
         let archiver =
             node.archivers
