@@ -141,11 +141,16 @@ fn find_quorum_loss(
     let is_former = |node: &NodeId| !is_member(node) || subject.present.member(*node).is_none();
     let mut former = subject.log.row.iter().flat_map(unretired_copies).filter(is_former);
     let may_be_needed = subject.log.voting.is_none() && former.any(|node| is_new(subject.cluster, &change.next, node));
+    // M6: a leader adapts to a silent voter without asking `default`, and may then rely on any disk that votes.
+    let is_silent = |node| subject.has_voter(node) && !voting.contains(&node);
+    let may_adapt = subject.log.goal.as_ref().is_some_and(|goal| goal.adapt)
+        && nodes(subject.present).into_iter().any(is_silent)
+        && (&losses.replaced & &voting).iter().any(|node| subject.has_voter(*node));
     subject
         .current_quorum_needing(&lost(follows_now))
         .or_else(|| subject.uncertain_quorum(&losses.disks()))
         .map(Problem::Unavailable)
-        .or((is_unconfirmed || may_be_needed).then_some(Problem::Unconfirmed))
+        .or((is_unconfirmed || may_be_needed || may_adapt).then_some(Problem::Unconfirmed))
 }
 
 /// S8: returns the current and former members whose retirement the catalogue has not recorded.

@@ -692,3 +692,16 @@ fn a_keyspace_without_a_quorum_may_need_any_voter_that_is_down() {
     assert_eq!(cluster().risks(remove(1)), "");
     assert_eq!(cluster().down(3).risks(remove(1)), "orders behind");
 }
+
+#[test]
+fn a_voting_disk_is_kept_while_a_keyspace_may_adapt_to_another_loss() {
+    let cluster = |adapt| {
+        let mut cluster = Cluster::new("abcde").with_orders("");
+        cluster.0.keyspaces[0].goal = Some(GoalRecord::new(Survive::Region, adapt));
+        cluster
+    };
+    assert_eq!(cluster(true).down(3).risks(replace(4)), "orders behind");
+    assert_eq!(cluster(true).down(3).risks(replace(3)), "");
+    assert_eq!(cluster(true).risks(replace(4)), "");
+    assert_eq!(cluster(false).down(3).risks(replace(4)), "");
+}
