@@ -26,7 +26,7 @@ pub(crate) enum ExecutionError {
     #[error("this node is executing another `synod recover`")]
     Busy,
     #[error("cannot reach {name}: {cause}")]
-    Unreachable { name: String, cause: CallError },
+    Unreachable { name: String, cause: Box<CallError> },
     #[error("{name}: {reason}")]
     Peer { name: String, reason: String },
     #[error("nothing was changed: {0}. Every node that is not in --lost must respond, and run version 0.5 or later")]

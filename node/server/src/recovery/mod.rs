@@ -77,7 +77,10 @@ impl RecoveryService {
                     Err(ExecutionError::Peer { name, reason })
                 }
                 Ok(_) => Err(ExecutionError::UnexpectedResponse),
-                Err(cause) => Err(ExecutionError::Unreachable { name, cause }),
+                Err(cause) => Err(ExecutionError::Unreachable {
+                    name,
+                    cause: cause.into(),
+                }),
             }
         })
     }
