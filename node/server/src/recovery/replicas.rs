@@ -99,17 +99,27 @@ impl RecoveryService {
                     });
                 }
             } else if !matches!(self.logs.directory.find(&keyspace), Some(Err(UnservedReason::Opening))) {
-                break block_in_place(|| {
-                    let store = self.open_store(&replica.settings)?;
-                    // Opening trims the journal to an installed snapshot.
-                    store.journal.wait_until_idle();
-                    access(OpenReplica {
-                        journal: &store.journal,
-                        replica,
-                        reader: store.machine.reader(),
-                        is_leading: false,
-                    })
-                });
+                // The archiver of a replica that is closing keeps its journal open for a while.
+                let is_closing = matches!(
+                    self.logs.directory.find(&keyspace),
+                    Some(Ok(_) | Err(UnservedReason::Closing))
+                );
+                match block_in_place(|| self.open_store(&replica.settings)) {
+                    Err(_) if is_closing => {}
+                    opened => {
+                        break block_in_place(|| {
+                            let store = opened?;
+                            // Opening trims the journal to an installed snapshot.
+                            store.journal.wait_until_idle();
+                            access(OpenReplica {
+                                journal: &store.journal,
+                                replica,
+                                reader: store.machine.reader(),
+                                is_leading: false,
+                            })
+                        });
+                    }
+                }
             }
             if Instant::now() > deadline {
                 return Err(ExecutionError::ReplicaBusy(keyspace));
