@@ -119,6 +119,12 @@ impl MultiLogCluster {
             return false;
         };
         let has_disk = !default.is_damaged(host) && !lost.contains(host.0);
-        log == DEFAULT_LOG || recorded > disk || (recorded == disk && has_disk)
+        // A machine that is granted two disks in a row may start only on the second.
+        let mut granted = default
+            .ledger()
+            .possible()
+            .filter_map(|known| known.member(member.node));
+        let is_skipped = lost.contains(host.0) && granted.any(|later| later.incarnation > recorded);
+        log == DEFAULT_LOG || (recorded > disk && !is_skipped) || (recorded == disk && has_disk)
     }
 }
