@@ -52,6 +52,8 @@ pub(super) struct Inventory<'a> {
     /// The histories that have not been found yet.
     expected: Vec<ExpectedHistory>,
     visited: Vec<BucketUrl>,
+    /// H15: the cluster IDs that a recovery has replaced, possibly before all keyspaces had a base there.
+    replaced: Vec<u64>,
     /// Whether the options name the archive of the running cluster.
     is_live_archive: bool,
     has_match: bool,
@@ -74,6 +76,7 @@ impl<'a> Inventory<'a> {
             selection,
             expected: Vec::new(),
             visited: Vec::new(),
+            replaced: Vec::new(),
             is_live_archive: false,
             has_match: false,
             absent: Vec::new(),
@@ -142,7 +145,9 @@ impl<'a> Inventory<'a> {
     /// Returns whether only the archived catalogue can tell which keyspaces the cluster of `id` has. A running cluster
     /// says nothing about a copy of its archive.
     pub(super) fn needs_catalogue(&self, id: &HistoryId) -> bool {
-        !(self.source.has_id() || (self.is_live_archive && self.live.owns(id)))
+        !(self.source.has_id()
+            || self.replaced.contains(&id.cluster_id)
+            || (self.is_live_archive && self.live.owns(id)))
     }
 
     fn find_unvisited(&self) -> Option<String> {
@@ -159,6 +164,7 @@ impl<'a> Inventory<'a> {
     ) {
         let visited = opened.and_then(|reader| {
             let all = reader.histories()?;
+            self.replaced.extend(reader.block_on(History::find_replaced(&all))?);
             let mut selected = all.clone();
             selected.retain(|one| self.source.matches(one.id()) && self.selection.contains(&one.id().keyspace));
             self.has_match |= !selected.is_empty();
