@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use base::units::parse_duration;
+use clap::builder::ArgPredicate;
 use clap::{ArgGroup, Args, ValueEnum};
 use client::admin::AdminClient;
 use client::survey::admin::AdminCredentials;
@@ -41,6 +42,12 @@ with a report of certain, guessed and lost writes. Stop every node first, for go
   synod recover --unsafe --settings node-1.toml --from /var/lib/synod/node --to rescued.snap
   less rescued.snap.report
   synod snapshot restore rescued.snap --settings new-1.toml --data-dir /var/lib/synod-new
+
+If one keyspace has lost its directories on nodes that still run, delete it, so that they close the remaining ones:
+  synod keyspace delete orders --accept-risk lost-writes
+  synod recover --unsafe --keyspace orders --settings node-1.toml --from /var/lib/synod/node --to orders.snap &&
+    synod keyspace purge orders
+  synod snapshot restore orders.snap --keyspace orders --home us-east-1 --bump-revision 1000000000 --mark-compacted
 
 Exit codes: 0 success; 1 the command was rejected or has failed; 2 invalid usage.")]
 pub(super) struct Arguments {
@@ -74,8 +81,9 @@ pub(super) struct Arguments {
     /// With --from or --inspect: the settings file of any node, for the cluster's name and initial members
     #[arg(long, value_name = "FILE")]
     settings: Option<PathBuf>,
-    /// The keyspace to read [default: `default` with --from, and all with --inspect]
-    #[arg(long, value_name = "NAME")]
+    /// The keyspace to read. Without this flag, --inspect exports all
+    #[arg(long, value_name = "NAME", default_value = DEFAULT)]
+    #[arg(default_value_if("inspect", ArgPredicate::IsPresent, None))]
     keyspace: Option<String>,
     /// The snapshot that --from writes, or the directory that --inspect writes; must not exist
     #[arg(long, value_name = "PATH")]
@@ -92,9 +100,9 @@ pub(super) struct Arguments {
 /// A value of `--accept-risk`.
 #[derive(Copy, Clone, Debug, ValueEnum)]
 enum RiskKind {
-    /// Acknowledged writes may be lost
+    /// In a recovery: acknowledged writes may be lost
     LostWrites,
-    /// A keyspace without a surviving replica must be restored, even if its nodes return
+    /// In a recovery: a keyspace without a surviving replica must be restored, even if its nodes return
     NoQuorum,
 }
 
