@@ -15,6 +15,7 @@ use transport::wire::KEYSPACES_SINCE;
 
 use super::clock_check::ClockSample;
 use super::error::ArchiverError;
+use super::mutant::{ArchiverMutant, mutated};
 use super::replica::Replica;
 use crate::group::options::random_u64;
 
@@ -70,16 +71,23 @@ impl DefaultLog {
     /// H15: each recovery that may lose writes changes the ID. A node has the recovery's record before it applies any
     /// recovered entry, whereas a command in `default` could arrive after those of another log.
     fn after_recoveries(&self, stored: u64) -> u64 {
-        stored ^ self.replica.lossy_recoveries().pop().unwrap_or_default()
+        stored ^ self.lossy_recoveries().pop().unwrap_or_default()
     }
 
     /// Returns the history IDs that recoveries have replaced.
     pub(super) fn replaced_history_ids(&self) -> Vec<u64> {
-        let mut recoveries = self.replica.lossy_recoveries();
+        let mut recoveries = self.lossy_recoveries();
         match (self.stored_history_id(), recoveries.pop()) {
             (Some(stored), Some(_)) => recoveries.into_iter().map(|id| stored ^ id).chain([stored]).collect(),
             _ => Vec::new(),
         }
+    }
+
+    fn lossy_recoveries(&self) -> Vec<u64> {
+        if mutated(ArchiverMutant::RecoveryIgnored) {
+            return Vec::new();
+        }
+        self.replica.lossy_recoveries()
     }
 
     fn stored_history_id(&self) -> Option<u64> {

@@ -1,4 +1,4 @@
-//! Deliberate bugs, each of which disables a rule of the archiver. The seeded test must detect them.
+//! Deliberate bugs, each of which disables a rule of the archiver. The tests must detect them.
 
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub(super) enum ArchiverMutant {
@@ -34,6 +34,8 @@ pub(super) enum ArchiverMutant {
     NothingBackfilled,
     /// H14: an uploader reads only its own journal.
     NothingRelayed,
+    /// H15: a recovery that may lose writes keeps the history ID.
+    RecoveryIgnored,
 }
 
 #[cfg(test)]

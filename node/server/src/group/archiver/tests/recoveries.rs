@@ -7,6 +7,7 @@ use storage::machine::RecoveryCommand;
 
 use super::super::chain::Chain;
 use super::super::error::ArchiverError;
+use super::super::mutant::{ACTIVE, ArchiverMutant};
 use super::cluster::{Cluster, restore};
 use super::scenarios::{CHECK_SECONDS, start, write_segments};
 use super::{KEEP, wait};
@@ -54,6 +55,17 @@ async fn each_possible_loss_begins_a_history_and_keeps_the_previous_one() {
 
 #[tokio::test(start_paused = true)]
 async fn a_partitioned_side_uploads_and_deletes_only_in_the_replaced_history() {
+    recover_beside_a_partitioned_side().await;
+}
+
+#[tokio::test(start_paused = true)]
+#[should_panic(expected = "a restore could select the partitioned side")]
+async fn the_mutant_that_ignores_the_recovery_is_detected() {
+    ACTIVE.set(Some(ArchiverMutant::RecoveryIgnored));
+    recover_beside_a_partitioned_side().await;
+}
+
+async fn recover_beside_a_partitioned_side() {
     let partitioned = start().await;
     let first_base = partitioned.store.keys(".snap").await.remove(0);
     let recovered = partitioned.start_copy(2, "production");
@@ -63,13 +75,14 @@ async fn a_partitioned_side_uploads_and_deletes_only_in_the_replaced_history() {
         write_segments(&partitioned, 2).await;
         wait(KEEP.as_secs() + CHECK_SECONDS).await;
     }
+    assert_eq!(
+        replaced_ids(&recovered).await,
+        BTreeSet::from([partitioned.history().id().cluster_id]),
+        "a restore could select the partitioned side"
+    );
     assert!(!partitioned.store.keys(".snap").await.contains(&first_base));
     partitioned.assert_archived().await;
     recovered.assert_archived().await;
-    assert_eq!(
-        replaced_ids(&recovered).await,
-        BTreeSet::from([partitioned.history().id().cluster_id])
-    );
 }
 
 #[tokio::test(start_paused = true)]
