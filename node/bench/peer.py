@@ -1,13 +1,11 @@
 """Finds the etcd to compare with: at least version 3.5, fetched once where the distribution has an older one."""
 
 import os
-import platform
 import re
 import shutil
 import subprocess
 import sys
 import tempfile
-import urllib.request
 from pathlib import Path
 
 OLDEST = (3, 5)
@@ -46,15 +44,20 @@ def fetch(cache: Path) -> None:
     archive = next((source.rstrip("/") for source in sources if source.rstrip("/").endswith("/debian")), None)
     if archive is None:
         raise OSError("this machine gets no packages from a Debian archive: name an etcd of 3.5 or newer with --etcd")
-    print(f"compare: fetching etcd from Debian's {SUITE}, for the installed one is older than 3.5", file=sys.stderr)
-    machine = {"x86_64": "amd64", "aarch64": "arm64"}.get(platform.machine(), platform.machine())
-    with tempfile.TemporaryDirectory() as folder:
-        index = os.path.join(folder, "Packages.xz")
-        urllib.request.urlretrieve(f"{archive}/dists/{SUITE}/main/binary-{machine}/Packages.xz", index)
-        packages = subprocess.run(["xz", "-dc", index], capture_output=True, text=True, check=True).stdout.split("\n\n")
-        entry = next(entry for entry in packages if entry.startswith(f"Package: {PACKAGE}\n"))
-        name = next(line.split(": ", 1)[1] for line in entry.splitlines() if line.startswith("Filename: "))
-        package = os.path.join(folder, "etcd.deb")
-        urllib.request.urlretrieve(f"{archive}/{name}", package)
+    print(f"downloading etcd from Debian {SUITE}, because the installed version is older than 3.5", file=sys.stderr)
+    with tempfile.TemporaryDirectory() as name:
+        directory = Path(name)
+        (directory / "lists" / "partial").mkdir(parents=True)
+        (directory / "sources.list").write_text(f"deb {archive} {SUITE} main\n")
+        # APT verifies the signatures. With these options, it leaves the machine's own package lists unchanged.
+        options = {
+            "Dir::Etc::SourceList": directory / "sources.list",
+            "Dir::Etc::SourceParts": "-",
+            "Dir::State::Lists": directory / "lists",
+            "Dir::Cache": directory,
+        }
+        apt = ["apt-get", "-qq", *(f"-o{option}={value}" for option, value in options.items())]
+        subprocess.run([*apt, "update"], stdout=sys.stderr, check=True)
+        subprocess.run([*apt, "download", f"{PACKAGE}/{SUITE}"], cwd=directory, stdout=sys.stderr, check=True)
         cache.mkdir(parents=True, exist_ok=True)
-        subprocess.run(["dpkg", "-x", package, str(cache)], check=True)
+        subprocess.run(["dpkg", "-x", next(directory.glob("*.deb")), cache], check=True)
