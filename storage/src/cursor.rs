@@ -35,12 +35,14 @@ impl<'d> Cursor<'d> {
     }
 
     /// Moves to the next row, and returns it.
+    #[inline]
     pub(crate) fn advance(&mut self) -> Result<CursorRow<'_>, Error> {
         self.0.next();
         self.row()
     }
 
     /// Returns the result of the last move again.
+    #[inline]
     pub(crate) fn row(&self) -> Result<CursorRow<'_>, Error> {
         match self.0.item() {
             None => self.0.status().map(|()| None),

@@ -22,7 +22,7 @@ use super::tail::log_files;
 use crate::records;
 
 /// Each preallocation reserves space for this many commits, assuming that they are as large as the last commit.
-const COMMITS_PER_ALLOCATION: usize = 32;
+const COMMITS_PER_ALLOCATION: usize = 128;
 
 /// The bounds for the size of one preallocation.
 const MIN_ALLOCATION_BYTES: usize = 16 << 10;

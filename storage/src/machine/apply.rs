@@ -168,6 +168,7 @@ impl<T: Tables> StateMachine<T> {
         budget.register(&self.heads.memory, MemoryKind::KeyCache);
         budget.register(&self.shared.read_cache.memory, MemoryKind::KeyCache);
         budget.register(&self.shared.watch_memory, MemoryKind::WatchHistory);
+        budget.register(&self.shared.garbage_memory, MemoryKind::Overhead);
         budget.register(&self.shared.key_counts.memory, MemoryKind::Overhead);
     }
 

@@ -1,7 +1,7 @@
 //! Garbage collection: removes compacted versions from the tables.
 //!
 //! A collection cycle reads the changes since the previous cycle (`index_scan`), or all versions if the change index
-//! does not cover them (`key_scan`). It runs in short steps, each of which ends with a small batch of deletions.
+//! does not cover them (`key_scan`). It runs in short steps, each with at most one small batch of deletions.
 //! Writes and reads never wait for the cycle. It removes only versions dropped by a compaction that is already visible
 //! to readers. Reads therefore stay correct: [`Reader`](super::Reader) retries a read if its revision was compacted
 //! while the read ran.
@@ -216,7 +216,11 @@ impl<T: Tables> GarbageCollector<T> {
         };
         let target = cycle.target;
         let garbage = match &mut cycle.scan {
-            GarbageScan::Index(scan) => scan.step(&self.shared.tables, target, limits)?,
+            GarbageScan::Index(scan) => {
+                let garbage = scan.step(&self.shared.tables, target, limits)?;
+                self.shared.garbage_memory.set_used(scan.bytes as u64);
+                garbage
+            }
             GarbageScan::Keys(scan) => scan.step(&self.shared.tables, target, limits)?,
         };
         if !garbage.has_more && matches!(cycle.scan, GarbageScan::Index(_)) {
@@ -256,10 +260,10 @@ impl<T: Tables> GarbageCollector<T> {
         }
         Some(GcCycle {
             target,
-            scan: GarbageScan::Index(IndexScan {
-                from: ChangePosition::start_of(self.index_trimmed),
-                collected: Some(self.done).filter(|done| self.shared.changes.covers(*done)),
-            }),
+            scan: GarbageScan::Index(IndexScan::new(
+                ChangePosition::start_of(self.index_trimmed),
+                Some(self.done).filter(|done| self.shared.changes.covers(*done)),
+            )),
         })
     }
 
@@ -295,7 +299,8 @@ impl<T: Tables> GarbageCollector<T> {
     /// it deletes the rows that it has read.
     fn remove(&self, garbage: &Garbage) -> Result<(), TablesError> {
         let bytes: usize = garbage.versions.iter().map(|row| row.table_key.len() + 16).sum();
-        let mut batch = self.shared.tables.batch(bytes + 64);
+        // A large value adds a second deletion.
+        let mut batch = self.shared.tables.batch(2 * bytes + 64);
         garbage.index_rows.iter().for_each(|table_key| batch.delete(table_key));
         let has_lower_threshold = self.tables().large_bytes() < LARGE_VALUE_BYTES;
         for row in &garbage.versions {

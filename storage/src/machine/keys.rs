@@ -151,9 +151,7 @@ pub(super) fn at_revision(table_key: &[u8], revision: i64) -> Vec<u8> {
 
 /// Returns a table key that sorts after all versions of the same key as `table_key`, and before those of the next key.
 pub(super) fn after_group(table_key: &[u8]) -> Vec<u8> {
-    let mut behind = table_key[..table_key.len() - SUFFIX_LEN].to_vec();
-    behind.extend_from_slice(&[0xff; SUFFIX_LEN + 1]);
-    behind
+    [&table_key[..table_key.len() - SUFFIX_LEN], &[0xff; SUFFIX_LEN + 1]].concat()
 }
 
 /// Splits a version's table key into its group (the prefix that all versions of the key share) and its revision.

@@ -257,6 +257,8 @@ pub(super) struct SharedState<T> {
     pub(super) feed: ChangeFeed,
     /// The memory of the watch hub's recent events.
     pub(super) watch_memory: Arc<MemoryAccount>,
+    /// The memory of the garbage that is collected but not removed yet.
+    pub(super) garbage_memory: Arc<MemoryAccount>,
 }
 
 impl<T: Tables> SharedState<T> {
@@ -285,6 +287,7 @@ impl<T: Tables> SharedState<T> {
             pins: CompactionPins::default(),
             feed: ChangeFeed::new(),
             watch_memory: Arc::default(),
+            garbage_memory: Arc::default(),
         };
         Ok((Arc::new(shared), progress))
     }

@@ -40,12 +40,18 @@ impl Range {
     ) -> Result<RangeSummary, TablesError> {
         let span = KeySpan::new(&self.key, &self.range_end);
         let indexed = view.count_indexed(span, revision);
-        let is_old_page = indexed.is_none() && self.limit > 0 && self.revision > 0 && !self.range_end.is_empty();
-        let tally = if is_old_page {
-            self.count_from_earlier_page(view, revision)?
+        let (is_indexed, is_page) = (
+            indexed.is_some(),
+            self.limit > 0 && self.revision > 0 && !self.range_end.is_empty(),
+        );
+        let tally = if is_page {
+            self.count_from_earlier_page(view, revision, is_indexed)?.or(indexed)
         } else {
             indexed
         };
+        let is_uncounted = tally.is_none();
+        // The key at which the next page starts, and the number of keys before it.
+        let mut next_page = None;
         let mut collector = RangeCollector::new(self, view, page);
         let mut before = 0;
         let mut counted = false;
@@ -62,6 +68,9 @@ impl Range {
             }
             let flow = collector.take(&found);
             values.set(collector.values());
+            if is_page && collector.passed == collector.limit && next_page.is_none() {
+                next_page = Some(([found.key, &[0]].concat(), collector.count));
+            }
             flow
         })?;
         if let (true, Some(tally)) = (counted, tally) {
@@ -72,13 +81,17 @@ impl Range {
             collector.count = before + tally.keys + behind;
         }
         let summary = collector.finish()?;
-        if is_old_page && summary.more {
-            view.add_hint(ScanHint::Count(ListCount {
-                revision,
-                key: self.key[..].into(),
-                range_end: self.range_end[..].into(),
-                count: summary.count,
-            }));
+        if is_page && summary.more {
+            let this_page = is_uncounted.then(|| (self.key.to_vec(), 0));
+            for (key, before) in this_page.into_iter().chain(next_page) {
+                view.add_hint(ScanHint::Count(ListCount {
+                    revision,
+                    key: key.into(),
+                    range_end: self.range_end[..].into(),
+                    count: summary.count - before,
+                    is_indexed,
+                }));
+            }
         }
         Ok(summary)
     }
@@ -106,20 +119,27 @@ impl Range {
     }
 
     /// Derives the count of this range from that of an earlier page of the same list. Other members may have served
-    /// the pages in between.
+    /// the pages in between, whose keys are then counted unless the range `is_indexed`.
     fn count_from_earlier_page<T: Tables>(
         &self,
         view: &ReadView<'_, T>,
         revision: i64,
+        is_indexed: bool,
     ) -> Result<Option<RangeCount>, TablesError> {
         let earlier = view
             .hint_index()
             .and_then(|index| index.earlier_count(&self.key, &self.range_end, revision));
-        let Some(earlier) = earlier else { return Ok(None) };
+        let keys = match earlier {
+            Some(earlier) if *earlier.key == *self.key => earlier.count,
+            Some(earlier) if !is_indexed => {
+                earlier.count - view.count(KeySpan::Between(&earlier.key, &self.key), revision)?
+            }
+            _ => return Ok(None),
+        };
         Ok(Some(RangeCount {
             from: self.key[..].into(),
             to: None,
-            keys: earlier.count - view.count(KeySpan::Between(&earlier.key, &self.key), revision)?,
+            keys,
         }))
     }
 

@@ -185,6 +185,12 @@ impl<T: Tables> Reader<T> {
         hash(&self.shared.tables, revision, wanted)
     }
 
+    /// Returns whether any watch receives the applied changes.
+    #[must_use]
+    pub fn has_watches(&self) -> bool {
+        self.shared.feed.collect().is_some()
+    }
+
     /// Returns whether the key count index is complete, so that every range can be counted quickly.
     #[must_use]
     pub fn is_key_count_complete(&self) -> bool {

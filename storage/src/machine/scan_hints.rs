@@ -2,8 +2,8 @@
 //!
 //! * A deleted key stays in the tables until it is compacted. A scan that has passed a long run of deleted keys records
 //!   it as an [`EmptyRange`], which later scans skip.
-//! * Each page of a list includes the number of remaining keys. If the list's revision is too old for the key count
-//!   index, a page records its count as a [`ListCount`], from which the next page derives its own.
+//! * Each page of a list includes the number of remaining keys. A page records that number for the next one as a
+//!   [`ListCount`]. This is cheaper than the key count index, and also works for revisions that are too old for it.
 //!
 //! D16: an empty range contains no key that was created after the revision at which it was read. The hints are
 //! therefore part of the key count index, which sees each creation before readers do. The applier uses no hints.
@@ -41,6 +41,8 @@ pub(super) struct ListCount {
     pub(super) key: Box<[u8]>,
     pub(super) range_end: Box<[u8]>,
     pub(super) count: i64,
+    /// Whether the key count index has covered the revision. Such a count saves less, and is dropped first.
+    pub(super) is_indexed: bool,
 }
 
 /// A finding of a read. It is valid only if the store was not compacted beyond its revision during the read.
@@ -132,7 +134,8 @@ impl ScanHints {
         self.reserve(size(&count.key, &count.range_end));
         self.counts.push_back(count);
         if self.counts.len() > MAX_LIST_COUNTS
-            && let Some(oldest) = self.counts.pop_front()
+            && let at = self.counts.iter().position(|count| count.is_indexed)
+            && let Some(oldest) = self.counts.remove(at.unwrap_or(0))
         {
             self.bytes -= size(&oldest.key, &oldest.range_end);
         }

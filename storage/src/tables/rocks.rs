@@ -353,9 +353,27 @@ impl RocksTables {
     #[must_use]
     pub fn in_memory(&self) -> u64 {
         let active = self.property("rocksdb.cur-size-active-mem-table");
-        let others = self.property("rocksdb.cur-size-all-mem-tables").saturating_sub(active);
-        let filters = self.property("rocksdb.num-immutable-mem-table") * self.filter;
-        active.saturating_sub(self.filter) + others.saturating_sub(filters) + self.buffer.bytes()
+        let others = match self.property("rocksdb.cur-size-all-mem-tables").saturating_sub(active) {
+            0 => 0,
+            bytes => bytes.saturating_sub(self.property("rocksdb.num-immutable-mem-table") * self.filter),
+        };
+        active.saturating_sub(self.filter) + others + self.buffer.bytes()
+    }
+
+    /// Returns [`Tables::size`] and [`Tables::live_size`], with fewer calls to RocksDB.
+    #[must_use]
+    pub fn sizes(&self) -> (u64, u64) {
+        let outside_files = self.in_memory() + self.links.live();
+        let files = self.file_bytes();
+        let live = self.property("rocksdb.estimate-live-data-size").min(files);
+        (outside_files + files, outside_files + live)
+    }
+
+    /// Returns the size of RocksDB's files, and of the garbage in the value log.
+    fn file_bytes(&self) -> u64 {
+        self.property("rocksdb.total-sst-files-size")
+            + self.property("rocksdb.total-blob-file-size")
+            + self.links.garbage()
     }
 }
 
@@ -465,13 +483,11 @@ impl Tables for RocksTables {
     }
 
     fn size(&self) -> u64 {
-        let own = self.property("rocksdb.total-sst-files-size") + self.property("rocksdb.total-blob-file-size");
-        own + self.in_memory() + self.links.live() + self.links.garbage()
+        self.file_bytes() + self.in_memory() + self.links.live()
     }
 
     fn live_size(&self) -> u64 {
-        let live = self.property("rocksdb.estimate-live-data-size") + self.in_memory() + self.links.live();
-        live.min(self.size())
+        self.sizes().1
     }
 
     fn rows(&self) -> u64 {

@@ -255,6 +255,31 @@ fn the_pages_of_an_old_list_have_exact_counts_in_any_order() {
 }
 
 #[test]
+fn each_page_of_a_list_counts_the_remaining_keys_whatever_the_filter() {
+    let mut store = StoreWithModel::open(MemoryTables::new(), vec![BTreeSet::new()]);
+    (0..128).for_each(|key| store.write(&Action::Put(key * 37 % 128)));
+    while store.counter.step(&|| true).expect("memory") {}
+    // The key count index covers only the second revision.
+    for (revision, min_mod_revision) in [(60, 20), (60, 0), (125, 50), (125, 0)] {
+        let mut range = Range {
+            key: name(0),
+            range_end: "\0".into(),
+            revision,
+            limit: 4,
+            min_mod_revision,
+            ..Range::default()
+        };
+        loop {
+            let (page, _) = store.reader.range(&range).expect("it is kept");
+            let keys = store.history[revision as usize - 1].iter();
+            assert_eq!(page.count, keys.filter(|key| name(**key) >= range.key).count() as i64);
+            let Some(last) = page.kvs.last() else { break };
+            range.key = [&last.key[..], &[0]].concat().into();
+        }
+    }
+}
+
+#[test]
 fn segment_separators_are_short() {
     assert_eq!(shortest_separator(b"pods/a-17", b"pods/b-99"), b"pods/b");
     assert_eq!(shortest_separator(b"pod", b"pods/b"), b"pods");

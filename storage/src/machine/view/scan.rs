@@ -14,8 +14,8 @@ use crate::tables::{ScanStep, StoredRow, Tables, TablesError};
 /// steps.
 const MAX_SKIPS_BEFORE_SEEK: u32 = 4;
 
-/// After steps were not enough, a scan seeks this many times before it tries steps again.
-const DIRECT_SEEKS: u32 = 4;
+/// After steps were not enough, a scan seeks up to this many times before it tries steps again.
+const MAX_DIRECT_SEEKS: u32 = 32;
 
 /// Called with a key, the revision of its version, and the version.
 type RecordVisitor<'v> = dyn FnMut(&[u8], i64, VersionRecord<'_>) -> ControlFlow<()> + 'v;
@@ -31,6 +31,10 @@ struct VersionScan<'s, 'a, T> {
     skipped: u32,
     /// The number of further seeks that need no steps first. Neighbouring keys tend to have equally many versions.
     direct_seeks: u32,
+    /// The next value of `direct_seeks`. It grows for as long as steps are never enough.
+    seek_backoff: u32,
+    /// Whether there was a seek since the last visit.
+    has_sought: bool,
     deleted: DeletedRun,
 }
 
@@ -64,6 +68,8 @@ impl<T: Tables> ReadView<'_, T> {
             group: Vec::new(),
             skipped: 0,
             direct_seeks: 0,
+            seek_backoff: 0,
+            has_sought: false,
             deleted: DeletedRun::default(),
         };
         let mut result = Ok(());
@@ -100,6 +106,9 @@ impl<T: Tables> VersionScan<'_, '_, T> {
             return Ok(self.skip_version(|| keys::at_revision(table_key, revision)));
         }
         self.skipped = 0;
+        if !std::mem::take(&mut self.has_sought) {
+            self.seek_backoff = 0;
+        }
         let bytes = values.of(row)?;
         self.view.add_work((bytes.len() - skimmed) / BYTES_PER_ROW);
         let record = keys::parse(table_key, &mut self.key).and(VersionRecord::decode(bytes));
@@ -112,6 +121,9 @@ impl<T: Tables> VersionScan<'_, '_, T> {
             return Ok(self.skip_deleted());
         }
         self.end_deleted_run();
+        if self.direct_seeks > 0 && matches!(record, VersionRecord::Put { version: 2.., .. }) {
+            return Ok(self.skip_version(|| keys::after_group(table_key)));
+        }
         Ok(ScanStep::Next)
     }
 
@@ -121,13 +133,16 @@ impl<T: Tables> VersionScan<'_, '_, T> {
         self.direct_seeks = match self.direct_seeks.checked_sub(1) {
             Some(left) => left,
             None if self.skipped < MAX_SKIPS_BEFORE_SEEK => return ScanStep::Next,
-            None => DIRECT_SEEKS,
+            None => {
+                self.seek_backoff = (2 * self.seek_backoff + 1).min(MAX_DIRECT_SEEKS);
+                self.seek_backoff
+            }
         };
         self.seek(target())
     }
 
     fn seek(&mut self, table_key: Vec<u8>) -> ScanStep {
-        self.skipped = 0;
+        (self.skipped, self.has_sought) = (0, true);
         self.view.add_work(ROWS_PER_SEEK);
         ScanStep::Seek(table_key)
     }

@@ -142,6 +142,7 @@ impl RocksTables {
             None if has_value_rows && !mutated(ValueLogMutant::ValueRowBuffered) => {
                 self.write_unbuffered(batch.rows)?
             }
+            None if batch.deletions > 0 => self.write_unbuffered(batch.rows)?,
             None => self.write_rows(batch.rows)?,
         }
         if batch.has_large_value && !has_value_rows {
@@ -168,18 +169,23 @@ impl RocksTables {
 
     /// Deletes what the removed versions refer to.
     fn delete_large_values(&self, batch: &mut RocksBatch) -> Result<(), TablesError> {
-        let mut released = Vec::new();
+        let (mut released, mut back_refs) = (Vec::new(), Vec::new());
         for key in &batch.removed {
             let row = self.read_for_rewrite(key)?.unwrap_or_default();
             let mut bytes = row.len() as u64;
             if let Some(reference) = ValueReference::decode(key, &row) {
-                batch.rows.delete(back_ref_key(reference.place.file, key));
+                back_refs.push((reference.place.file, key));
                 released.push(reference.place);
             } else if let Some(reference) = RowReference::decode(key, &row) {
                 batch.rows.delete(value_row_key(key));
                 bytes = reference.length.into();
             }
             self.deletions.bytes.fetch_add(bytes, Ordering::Relaxed);
+        }
+        // RocksDB inserts rows faster in key order.
+        back_refs.sort_by_key(|(file, _)| *file);
+        for (file, key) in back_refs {
+            batch.rows.delete(back_ref_key(file, key));
         }
         self.links.release(&released);
         Ok(())
