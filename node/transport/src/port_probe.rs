@@ -37,7 +37,8 @@ use super::metrics::PeerMetrics;
 const PROBE_INTERVAL: Duration = Duration::from_millis(50);
 /// The minimum time between two reports about one connection. It limits the effect of false hints.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
-/// The number of writes without a response after which further writes are preceded by a probe.
+/// The number of writes without a response after which the next is preceded by a probe. The count then starts
+/// again, because relayed proposals and their votes never get a response on the same link.
 const UNANSWERED_WRITES: u32 = 2;
 /// How long a response may take in addition to the round trip.
 const RESPONSE_MARGIN: Duration = Duration::from_millis(2);
@@ -233,7 +234,12 @@ impl UnansweredWrites {
         }
         let silence = now.saturating_duration_since(*self.since.get_or_insert(now));
         self.writes = self.writes.saturating_add(1);
-        self.writes > UNANSWERED_WRITES && silence < MAX_PROBED_SILENCE && silence > round_trip() + RESPONSE_MARGIN
+        let is_due =
+            self.writes > UNANSWERED_WRITES && silence < MAX_PROBED_SILENCE && silence > round_trip() + RESPONSE_MARGIN;
+        if is_due {
+            self.writes = 0;
+        }
+        is_due
     }
 }
 
@@ -253,6 +259,11 @@ mod tests {
             // The response is not due yet.
             (50, 2, false),
             (60, 2, true),
+            (61, 2, false),
+            (62, 2, false),
+            (63, 2, true),
+            (64, 2, false),
+            (65, 2, false),
             (1100, 2, false),
         ] {
             let probes = unanswered.record_write(begun + millis(at), received, || millis(10));
