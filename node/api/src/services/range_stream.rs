@@ -105,9 +105,11 @@ impl Api {
 
     /// A replica that is leaving may learn of no more changes, so its own users do not show that access has ended.
     async fn check_may_continue(&self, begun: Instant, timeout: Duration) -> Result<(), Status> {
-        let has_left = self.status().may_stop.is_some();
-        if has_left && begun.elapsed() > MAX_AGE_AFTER_REMOVAL {
-            return Err(from_failure(RequestError::Stopping, &self.status()));
+        let status = self.status();
+        let has_left = status.may_stop.is_some();
+        // C13: no further chunk may come from a diverged state.
+        if status.is_quarantined() || (has_left && begun.elapsed() > MAX_AGE_AFTER_REMOVAL) {
+            return Err(from_failure(RequestError::Stopping, &status));
         }
         let is_leaving = has_left || *self.inner.leases.stopping.borrow();
         if is_leaving && self.is_auth_enabled() {
