@@ -136,8 +136,7 @@ struct ApiState {
     restored: tokio::sync::watch::Receiver<bool>,
     /// When this API was created.
     created_at: Instant,
-    /// The last time a leader with a quorum was known, if ever.
-    leader_seen_at: tokio::sync::watch::Sender<Option<Instant>>,
+    leader_contact: tokio::sync::watch::Sender<LeaderContact>,
     /// Notified while there has been no leader for too long. Closes the streams that require a leader.
     leaderless: Notify,
     /// Notified when the keyspace's migration is rolled back to etcd, and while this node is revoked. Closes all streams.
@@ -154,6 +153,14 @@ struct ApiState {
     snapshots: Arc<Semaphore>,
     /// The single permit for a backup in etcd's format. Only one runs at a time, because each needs disk space.
     backups: Arc<Semaphore>,
+}
+
+/// When this node last knew a leader with a quorum.
+#[derive(Copy, Clone, PartialEq, Eq)]
+enum LeaderContact {
+    Never,
+    At(Instant),
+    Current,
 }
 
 /// The maximum number of snapshots that are streamed concurrently.
@@ -196,7 +203,7 @@ impl Api {
                 requests,
                 restored: store.restored(),
                 created_at: Instant::now(),
-                leader_seen_at: tokio::sync::watch::Sender::new(None),
+                leader_contact: tokio::sync::watch::Sender::new(LeaderContact::Never),
                 store,
                 identity,
                 limits,

@@ -15,6 +15,7 @@ pub mod reserved_thread;
 pub mod space;
 pub mod task_pool;
 pub mod text;
+pub mod timer;
 pub mod tls;
 pub mod units;
 pub mod worker;

@@ -29,9 +29,9 @@ use tonic::Status;
 
 use super::recent_clients::RecentClients;
 use super::watch::STREAM_CHECK_INTERVAL;
-use crate::Api;
 use crate::context::stopped;
 use crate::error::{RETRY_NEXT_ENDPOINT, from_kv_error, state_unavailable};
+use crate::{Api, LeaderContact};
 
 const LOGIN_PATH: &str = "/etcdserverpb.Auth/Authenticate";
 
@@ -87,7 +87,11 @@ impl Api {
                         api.inner.created_at
                     };
                     let is_led = api.wait_for_leader(since).await;
-                    if !is_led && is_long_lived && needs_leader && api.inner.leader_seen_at.borrow().is_none() {
+                    if !is_led
+                        && is_long_lived
+                        && needs_leader
+                        && *api.inner.leader_contact.borrow() == LeaderContact::Never
+                    {
                         let reason =
                             "synod: this member has known no leader since its start: try again, or use another member";
                         return Err(Status::unavailable(reason));
@@ -155,13 +159,19 @@ impl Api {
 
     /// Records that there currently is a leader with a quorum.
     pub(crate) fn record_leader(&self) {
-        self.inner.leader_seen_at.send_replace(Some(Instant::now()));
+        self.inner
+            .leader_contact
+            .send_replace(LeaderContact::At(Instant::now()));
     }
 
     /// Returns the last time that a leader with a quorum was known. The result may be up to [`STREAM_CHECK_INTERVAL`]
     /// too early. If no leader has been known yet, returns the time at which this API was created.
     pub(crate) fn leader_seen_at(&self) -> Instant {
-        self.inner.leader_seen_at.borrow().unwrap_or(self.inner.created_at)
+        match *self.inner.leader_contact.borrow() {
+            LeaderContact::Never => self.inner.created_at,
+            LeaderContact::At(at) => at,
+            LeaderContact::Current => Instant::now(),
+        }
     }
 
     /// Waits for a leader and returns whether there is one. The timeout starts at `since`, and is the same as that

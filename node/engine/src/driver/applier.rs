@@ -2,12 +2,13 @@
 //!
 //! Entries that arrive while one batch is being applied form the next batch, which is one atomic write.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::JoinHandle;
 
 use base::reserved_thread::ReservedThread;
-use paxos::{Entry, Input, MemberId, RequestId};
+use paxos::{Entry, Input, MemberId, RequestId, Time};
 use storage::journal::AppliedMark;
 use storage::machine::{ApplyError, KvError, StateMachine};
 use storage::tables::Tables;
@@ -15,6 +16,7 @@ use tokio::sync::mpsc;
 use tracing::Span;
 
 use super::DriverError;
+use super::apply_batch::ApplyBatch;
 use crate::leases::LeaseTable;
 use crate::requests::PendingRequests;
 
@@ -24,7 +26,8 @@ const MAX_ENTRIES: usize = 64;
 /// The driver's handle to the applier.
 pub struct Applier {
     last_queued: paxos::Slot,
-    entries: Sender<Entry>,
+    batch: ApplyBatch,
+    entries: Sender<Vec<Entry>>,
     thread: JoinHandle<()>,
 }
 
@@ -49,7 +52,7 @@ impl ApplierError {
 struct ApplierThread<T: Tables> {
     machine: StateMachine<T>,
     mark: Option<AppliedMark>,
-    entries: Receiver<Entry>,
+    entries: Receiver<Vec<Entry>>,
     me: MemberId,
     boot: u64,
     waiters: Arc<PendingRequests>,
@@ -90,15 +93,30 @@ impl Applier {
         let span = Span::current();
         Applier {
             last_queued: paxos::Slot::ZERO,
+            batch: ApplyBatch::default(),
             entries: sender,
             thread: thread.run(move || span.in_scope(|| work.run())),
         }
     }
 
-    /// Queues the next chosen entry. Fails with [`DriverError::ApplierStopped`] if the thread has exited.
-    pub(super) fn apply(&mut self, entry: Entry) -> Result<(), DriverError> {
+    /// Queues the next chosen entry for [`Applier::submit`].
+    pub(super) fn push(&mut self, entry: Entry) {
         self.last_queued = entry.slot;
-        self.entries.send(entry).map_err(|_| DriverError::ApplierStopped)
+        self.batch.push(entry);
+    }
+
+    /// Returns when the queued entries must be submitted even if no client waits, or `None` if there are none.
+    pub(super) fn deadline(&self) -> Option<Time> {
+        self.batch.deadline()
+    }
+
+    /// Passes the queued entries to the thread, unless they can wait. Fails with [`DriverError::ApplierStopped`] if the
+    /// thread has exited.
+    pub(super) fn submit(&mut self, now: Time, is_awaited: impl FnOnce() -> bool) -> Result<(), DriverError> {
+        match self.batch.take_due(now, is_awaited) {
+            Some(entries) => self.entries.send(entries).map_err(|_| DriverError::ApplierStopped),
+            None => Ok(()),
+        }
     }
 
     /// Returns the slot of the last entry that was queued.
@@ -106,7 +124,7 @@ impl Applier {
         self.last_queued
     }
 
-    /// Applies all queued entries and joins the thread.
+    /// Applies all submitted entries and joins the thread.
     pub fn finish(self) {
         drop(self.entries);
         // A panic in the applier has already aborted the process.
@@ -116,10 +134,14 @@ impl Applier {
 
 impl<T: Tables> ApplierThread<T> {
     fn run(mut self) {
-        let mut batch = Vec::with_capacity(MAX_ENTRIES);
-        while let Ok(first) = self.entries.recv() {
-            batch.push(first);
-            batch.extend(self.entries.try_iter().take(MAX_ENTRIES - 1));
+        let (mut waiting, mut batch) = (VecDeque::new(), Vec::with_capacity(MAX_ENTRIES));
+        loop {
+            if waiting.is_empty() {
+                let Ok(entries) = self.entries.recv() else { return };
+                waiting = entries.into();
+            }
+            waiting.extend(self.entries.try_iter().flatten());
+            batch.extend(waiting.drain(..waiting.len().min(MAX_ENTRIES)));
             let Some(last) = batch.last().map(|entry| entry.slot) else {
                 continue;
             };
@@ -215,8 +237,9 @@ mod tests {
             let payload: Bytes = payload.clone();
             let value = Value::Commands(Batch::pack(&[paxos::Command { id, payload }]));
             let slot = Slot(slot);
-            applier.apply(Entry { slot, value }).expect("it runs");
+            applier.push(Entry { slot, value });
         }
+        applier.submit(Time::ZERO, || true).expect("it runs");
         applier.finish();
         while applied.try_recv().is_ok() {}
         requests.close();

@@ -18,7 +18,9 @@
 //! Syncing and applying block, so they run on their own threads. Retries and all protocol logic are in `paxos`.
 
 mod applier;
+mod apply_batch;
 mod backup;
+mod commit_notices;
 mod contacts;
 mod core_sender;
 mod frames;
@@ -29,23 +31,26 @@ mod outbound;
 mod publish;
 mod reserve_usage;
 mod retention;
+mod signals;
 mod vote_status;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use control::vote_check::{LeaderView, VoteChecks};
+use futures_util::StreamExt;
 use paxos::{
     DiskSpace, Event, Input, LeaderQuery, Outcome, Output, PeerPath, RejectionReason, Replica, Slot, Time, Write,
 };
 use quorum::NodeId;
-use status::{Abstention, DiskStatus};
+use status::{Abstention, DiskStatus, Role};
 use storage::journal::{Journal, SubmitError};
-use tokio::sync::{mpsc, watch};
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
+use tokio::sync::{Notify, mpsc, watch};
+use tokio::time::{Instant, sleep_until};
 use tracing::{debug, info, warn};
 
 pub use applier::{Applier, ApplierError};
+pub use commit_notices::CommitNotices;
 pub use contacts::{LogPeers, NodePeers};
 pub use core_sender::CoreSender;
 pub use link_losses::LossCounts;
@@ -58,6 +63,7 @@ use base::clock::Clock;
 use transport::wire::{RELAYS_SINCE, VALUE_LOG_SINCE, VALUE_ROWS_SINCE};
 use transport::{InboundFrames, PortWatch, Transport};
 
+use self::signals::Signal;
 use crate::auth_query;
 use crate::guard::JournalErrorHandler;
 use crate::leases::LeaseTable;
@@ -76,11 +82,11 @@ const VOTE_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 /// the delay of outputs.
 const MAX_STEPS: usize = 2048;
 
-/// How often the driver passes round-trip times and losses to the core, and republishes the status.
-const STATUS_INTERVAL: Duration = Duration::from_millis(250);
-/// Replaces `STATUS_INTERVAL` in keyspaces other than `default`. The interval is longer because there may be many
-/// keyspaces.
-const KEYSPACE_STATUS_INTERVAL: Duration = Duration::from_secs(2);
+/// After this many inputs, the driver lets other tasks run even if more inputs are ready.
+const MAX_UNYIELDED_INPUTS: usize = 8;
+
+/// For how long after concurrent requests the driver expects more of them.
+const BATCHING_DURATION: Duration = Duration::from_millis(100);
 
 /// The task that runs the core of one log, and everything that it needs.
 pub struct Driver {
@@ -96,11 +102,15 @@ pub struct Driver {
     pub memory: LogMemory,
     /// Sends messages to peers.
     pub outbound: MessageSender,
+    /// Delays the `Commit`s for which no request waits.
+    pub commit_notices: CommitNotices,
+    /// Notified whenever entries have been applied.
+    pub applied: Arc<Notify>,
     /// The transport, which provides round-trip times and connection states.
     pub transport: Transport,
     /// The transport's loss counts that were last reported to the core.
     pub loss_counts: LossCounts,
-    /// Reports peers whose process has exited.
+    /// Has the leader's port probed, to detect that its process has exited.
     pub ports: PortWatch,
     /// The peers of this log.
     pub peers: LogPeers,
@@ -178,8 +188,12 @@ impl Driver {
     /// Runs until `stop` becomes true, a snapshot must be installed, or an error occurs.
     pub async fn run(mut self, stop: watch::Receiver<bool>) -> DriverExit {
         let reason = self.run_loop(stop).await;
+        // An applier that has stopped has reported its own error.
+        let _ = self.applier.submit(self.clock.now(), || true);
         if matches!(reason, Ok(ExitReason::Sealed)) {
             self.finish_applying().await;
+        } else {
+            self.commit_notices.flush(|envelope| self.outbound.send(envelope));
         }
         let frames = tokio::task::block_in_place(|| self.shut_down());
         DriverExit { reason, frames }
@@ -204,15 +218,8 @@ impl Driver {
         }
     }
 
-    async fn run_loop(&mut self, mut stop: watch::Receiver<bool>) -> Result<ExitReason, DriverError> {
-        let is_default = self.publisher.settings.keyspace.is_none();
-        let mut run_periodic_tasks = interval(if is_default {
-            STATUS_INTERVAL
-        } else {
-            KEYSPACE_STATUS_INTERVAL
-        });
-        run_periodic_tasks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut reconnections = self.transport.watch_reconnections();
+    async fn run_loop(&mut self, stop: watch::Receiver<bool>) -> Result<ExitReason, DriverError> {
+        let mut signals = self.subscribe(stop);
         let mut internal_inputs = Vec::with_capacity(MAX_STEPS);
         let mut frames = Vec::with_capacity(MAX_STEPS);
         let mut requests = Vec::with_capacity(MAX_STEPS);
@@ -221,16 +228,29 @@ impl Driver {
         if let Some(slot) = self.drain_outputs()? {
             return Ok(ExitReason::Install(slot));
         }
-        let (mut recovery, log) = (self.publisher.recovery.clone(), self.publisher.settings.cluster_id().0);
-        let mut sealed =
-            std::pin::pin!(async { recovery.wait_for(|recovery| recovery.is_sealed(log)).await.map(drop) });
+        let (mut timer, mut armed_for) = (std::pin::pin!(sleep_until(Instant::now())), None);
+        let (mut batches_until, mut unyielded) = (Time::ZERO, 0);
         loop {
-            let next_wakeup = self.next_wakeup();
+            let deadline = self.deadline();
+            if armed_for.replace(deadline) != Some(deadline) || timer.is_elapsed() {
+                timer.as_mut().reset(self.instant(deadline));
+            }
             let mut closed_port = None;
             tokio::select! {
                 biased;
-                _ = stop.wait_for(|stop| *stop) => return Ok(ExitReason::Stopped),
-                sealed = &mut sealed => return Ok(sealed.map_or(ExitReason::Stopped, |()| ExitReason::Sealed)),
+                Some(signal) = signals.next() => match signal {
+                    Signal::Exit(reason) => return Ok(reason),
+                    Signal::PortClosed(peer) => closed_port = Some(peer),
+                    Signal::PeriodicTasksDue => {
+                        self.run_periodic_tasks();
+                        if self.publisher.comparison.is_repair_requested() {
+                            return Ok(ExitReason::Repair);
+                        }
+                    }
+                    Signal::Reconnected => self.report_losses(),
+                    Signal::PeersChanged => self.publish(),
+                    Signal::RequestCancelled => {}
+                },
                 count = self.internal_inputs.recv_many(&mut internal_inputs, MAX_STEPS) => {
                     if count == 0 {
                         return Ok(ExitReason::Stopped);
@@ -246,25 +266,22 @@ impl Driver {
                         return Ok(ExitReason::Stopped);
                     }
                 }
-                peer = self.ports.closed() => closed_port = Some(peer),
-                _ = run_periodic_tasks.tick() => {
-                    self.run_periodic_tasks();
-                    if self.publisher.comparison.is_repair_requested() {
-                        return Ok(ExitReason::Repair);
-                    }
-                }
-                Ok(()) = reconnections.changed() => self.report_losses(),
-                () = self.peers.changed.notified() => self.publish(),
-                () = self.waiters.wait_for_cancellation() => {}
-                () = sleep_until(next_wakeup) => {}
+                () = &mut timer => {}
             }
-            // Let ready tasks run first, so that their inputs join this batch.
-            tokio::task::yield_now().await;
+            // Let ready tasks run first, so that the requests of other clients join this batch.
+            if !requests.is_empty() || unyielded >= MAX_UNYIELDED_INPUTS || self.clock.now() < batches_until {
+                unyielded = 0;
+                tokio::task::yield_now().await;
+            }
             receive_available(&mut self.internal_inputs, &mut internal_inputs);
             receive_available(&mut self.frames, &mut frames);
             receive_available(&mut self.requests, &mut requests);
             self.report_cancellations();
             let now = self.clock.now();
+            unyielded += internal_inputs.len() + frames.iter().map(|inbound| inbound.frames.len()).sum::<usize>();
+            if requests.len() > 1 {
+                batches_until = now + BATCHING_DURATION;
+            }
             let space_before = self.publisher.core_space;
             let mut applied = None;
             for input in internal_inputs.drain(..) {
@@ -308,13 +325,9 @@ impl Driver {
             }
             if let Some(slot) = applied {
                 self.leases.on_applied(slot);
+                self.applied.notify_one();
             }
-            if self.publisher.core_space != space_before
-                || self.publisher.has_state_become_complete()
-                || (applied.is_some()
-                    && (self.publisher.is_goal_status_stale() || self.publisher.has_initial_sync_ended()))
-                || (applied.is_some() && self.publisher.is_policy_status_stale())
-                || (!is_default && self.publisher.is_import_status_stale())
+            if self.publisher.core_space != space_before || (applied.is_some() && self.publisher.is_stale_after_apply())
             {
                 self.publish();
             }
@@ -335,9 +348,16 @@ impl Driver {
     }
 
     /// Returns when the driver must wake up even if no input arrives.
-    fn next_wakeup(&self) -> Instant {
-        let (at, _) = self.replica.deadline();
-        let at = self.vote_checks.deadline().map_or(at, |deadline| deadline.min(at));
+    fn deadline(&self) -> Time {
+        let others = [
+            self.vote_checks.deadline(),
+            self.commit_notices.deadline(),
+            self.applier.deadline(),
+        ];
+        others.into_iter().flatten().fold(self.replica.deadline().0, Time::min)
+    }
+
+    fn instant(&self, at: Time) -> Instant {
         self.clock
             .instant(at)
             .map_or_else(|| Instant::now() + Duration::from_secs(3600), Instant::from_std)
@@ -370,6 +390,7 @@ impl Driver {
                     if full_disk.is_some() && !self.update_pause(full_disk) {
                         self.reserve_usage.record_message(&envelope.message);
                     }
+                    self.commit_notices.record_received(now, &envelope);
                     self.replica.step(now, Input::Receive(envelope));
                 }
                 Err(garbage) => {
@@ -383,19 +404,21 @@ impl Driver {
     /// Executes the core's outputs until none are left. Returns the slot of a staged snapshot, if one is ready to
     /// install.
     fn drain_outputs(&mut self) -> Result<Option<Slot>, DriverError> {
+        let (now, me) = (self.clock.now(), self.publisher.settings.node);
         let mut install = None;
         let mut writes: Vec<Write> = Vec::new();
         while let Some(output) = self.replica.next_output() {
             match output {
                 Output::Write(write) => writes.push(write),
-                Output::Send(envelope) => self.outbound.send(&envelope),
+                Output::Send(envelope) => self
+                    .commit_notices
+                    .send(now, me, envelope, |envelope| self.outbound.send(envelope)),
                 Output::Apply(entry) => {
-                    self.throttle
-                        .count_remote_writes(&entry.value, self.publisher.settings.node);
+                    self.throttle.count_remote_writes(&entry.value, me);
                     self.step_timer.begin_apply(entry.slot);
                     self.leases.on_chosen(entry.slot);
                     self.memory.record_applied(entry.value.size());
-                    self.applier.apply(entry)?;
+                    self.applier.push(entry);
                 }
                 Output::Answer(id, outcome) => self.waiters.outcome(id, outcome),
                 Output::Question(question) => self.answer(&question),
@@ -431,7 +454,25 @@ impl Driver {
             self.step_timer.begin_write(first.id);
             self.journal.submit(writes)?;
         }
+        self.release_delayed(now)?;
         Ok(install)
+    }
+
+    /// Releases the `Commit`s and the chosen entries that are due, or for which a client may wait.
+    fn release_delayed(&mut self, now: Time) -> Result<(), DriverError> {
+        let status = &self.publisher.status;
+        // D14: local reads wait for `Commit`s without sending requests.
+        if (self.commit_notices.deadline()).is_some_and(|due| due <= now || status.borrow().reads.everywhere) {
+            self.commit_notices.flush(|envelope| self.outbound.send(envelope));
+        }
+        let is_awaited = || {
+            let status = status.borrow();
+            status.role != Role::Follower
+                || status.reads.everywhere
+                || self.publisher.reader.has_watches()
+                || !self.waiters.is_empty()
+        };
+        self.applier.submit(now, is_awaited)
     }
 
     /// K2: answers a query to the leader, which is about a lease, the backup, users or the client CA, or a vote check.

@@ -111,6 +111,7 @@ impl StatusPublisher {
         let ballot = status.leader.unwrap_or(status.promised);
         let home = self.settings.home(&self.reader.keyspaces().home).to_owned();
         let comparison = self.comparison.comparator().status();
+        let (store_bytes, store_live_bytes) = self.reader.tables().sizes();
         let mut published = NodeStatus {
             role,
             leader: status.leader.map(|ballot| ballot.leader.0),
@@ -133,8 +134,8 @@ impl StatusPublisher {
             swept: self.reader.collected_revision().max(0),
             digest: format!("{:016x}", progress.digest),
             digest_slot: progress.applied.0,
-            store_bytes: self.reader.size(),
-            store_live_bytes: self.reader.live_size(),
+            store_bytes,
+            store_live_bytes,
             epoch: configuration.epoch().0,
             quorum_system: configuration.spec().to_string(),
             configurations: (status.configurations.entries().iter())
@@ -218,20 +219,29 @@ impl StatusPublisher {
         }
     }
 
+    /// Returns whether applied entries have changed something that cannot wait for the next periodic status.
+    pub(super) fn is_stale_after_apply(&self) -> bool {
+        self.has_state_become_complete()
+            || self.has_initial_sync_ended()
+            || self.is_goal_status_stale()
+            || self.is_policy_status_stale()
+            || (self.settings.keyspace.is_some() && self.is_import_status_stale())
+    }
+
     /// Returns whether the state has become complete since the status was last published.
-    pub(super) fn has_state_become_complete(&self) -> bool {
+    fn has_state_become_complete(&self) -> bool {
         self.status.borrow().state_incomplete && self.state.is_complete()
     }
 
     /// Returns whether the replica has caught up for the first time since the status was last published.
-    pub(super) fn has_initial_sync_ended(&self) -> bool {
+    fn has_initial_sync_ended(&self) -> bool {
         let target = self.status.borrow().initial_sync.and_then(|sync| sync.target);
         target.is_some_and(|target| self.reader.progress().applied.0 >= target)
     }
 
     /// Returns whether the survival goal or its report has changed since the status was last published. The next
     /// administrative request is assessed with that status.
-    pub(super) fn is_goal_status_stale(&self) -> bool {
+    fn is_goal_status_stale(&self) -> bool {
         let published = self.status.borrow();
         let current = self.reader.goal().map(|record| goal_status(&record, &published.home));
         current != published.goal
@@ -239,7 +249,7 @@ impl StatusPublisher {
 
     /// Returns whether the policy has changed since the status was last published. Writes are checked against the size
     /// limit in that status.
-    pub(super) fn is_policy_status_stale(&self) -> bool {
+    fn is_policy_status_stale(&self) -> bool {
         let (published, policy) = (self.status.borrow(), self.reader.policy());
         published.size_limit != policy.size_limit.map(u64::from)
             || published.own_client_ca != policy.client_ca.is_required()
@@ -270,7 +280,7 @@ impl StatusPublisher {
 
     /// Returns whether an import has started, finished or been rolled back since the status was last published. Clients
     /// are served or rejected based on that status, so it must be republished at once.
-    pub(super) fn is_import_status_stale(&self) -> bool {
+    fn is_import_status_stale(&self) -> bool {
         let (Some(copied), told) = (self.reader.copy_progress(), self.status.borrow()) else {
             return false;
         };

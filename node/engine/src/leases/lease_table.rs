@@ -4,11 +4,12 @@ use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use base::clock::Clock;
+use base::timer::coalesced;
 use bytes::Bytes;
 use paxos::{Ballot, Lessor, Slot};
 use storage::machine::{Lease, LeaseEvent};
 use tokio::sync::Notify;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::expiry_clock::ExpiryClock;
 use super::query::{LeaseQuery, duration, encode_left, encode_renewals};
@@ -107,7 +108,7 @@ impl LeaseTable {
         if self.lessor().is_empty() {
             tokio::select! {
                 () = self.first.notified() => {}
-                () = sleep(IDLE_CHECK_INTERVAL) => {}
+                () = sleep_until(coalesced(Instant::now() + IDLE_CHECK_INTERVAL)) => {}
             }
         } else {
             sleep(EXPIRY_CHECK_INTERVAL).await;

@@ -50,7 +50,7 @@ impl RecentStats {
 
     /// Takes a sample every second, for as long as the future is polled.
     pub async fn run_sampler(&self) {
-        let mut ticks = tokio::time::interval(SAMPLE_INTERVAL);
+        let mut ticks = base::timer::coalesced_interval(SAMPLE_INTERVAL);
         loop {
             ticks.tick().await;
             let now = Instant::now();

@@ -116,7 +116,7 @@ impl PendingRequests {
     /// Whether no request waits.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.len() == 0
+        self.shards.iter().all(|shard| lock(shard).is_empty())
     }
 
     fn answer(&self, id: RequestId, answer: impl FnOnce(Option<Box<DeferredReads>>) -> CoreResponse) {

@@ -39,6 +39,8 @@ use report::{DemandReport, REPORTS_SINCE};
 
 /// How often demand is measured.
 const MEASURE_INTERVAL: Duration = Duration::from_millis(50);
+/// Replaces `MEASURE_INTERVAL` while no keyspace has requests on this node.
+const IDLE_INTERVAL: Duration = Duration::from_millis(250);
 /// How often the runtime's scheduling delay is probed while a keyspace is throttled.
 const PROBE_INTERVAL: Duration = Duration::from_millis(2);
 /// How long a keyspace counts as active after its last request.
@@ -168,11 +170,11 @@ fn run_scheduler(shares: &Weak<Mutex<SchedulerState>>, runtime: &Handle) {
         let now = Instant::now();
         let mut lock = shares.lock();
         let (busy, least) = lock.measure(now, now - std::mem::replace(&mut last, now));
-        let max_rate = lock.max_rate();
+        let (max_rate, is_idle) = (lock.max_rate(), lock.active(now).next().is_none());
         drop(lock);
         if busy.is_empty() {
             pace = None;
-            std::thread::sleep(MEASURE_INTERVAL);
+            std::thread::sleep(if is_idle { IDLE_INTERVAL } else { MEASURE_INTERVAL });
             continue;
         }
         let pace = pace.get_or_insert_with(|| AdmissionRate::new(max_rate));

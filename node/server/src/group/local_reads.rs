@@ -12,7 +12,7 @@ use settings::Settings;
 use settings::join::write_atomically;
 use storage::machine::Reader;
 use storage::tables::RocksTables;
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 use tokio::task::spawn_blocking;
 use tokio::time::{MissedTickBehavior, interval};
 use tracing::{info, warn};
@@ -20,7 +20,7 @@ use tracing::{info, warn};
 /// The name of the marker file in the log's directory.
 const MARKER_FILE: &str = "LEASES";
 
-/// How often the setting in the state is checked.
+/// How often the setting in the state is checked while entries are applied.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) fn options(settings: &Settings) -> ReadLeaseOptions {
@@ -38,7 +38,12 @@ pub(super) fn options(settings: &Settings) -> ReadLeaseOptions {
 }
 
 /// Notifies the core whenever local reads are enabled, disabled or changed. Runs until the core stops.
-pub(super) async fn run(settings: Arc<Settings>, reader: Reader<RocksTables>, core: mpsc::Sender<Input>) {
+pub(super) async fn run(
+    settings: Arc<Settings>,
+    reader: Reader<RocksTables>,
+    applied: Arc<Notify>,
+    core: mpsc::Sender<Input>,
+) {
     let mut told = None;
     let mut has_warned = false;
     let mut rounds = interval(POLL_INTERVAL);
@@ -47,6 +52,7 @@ pub(super) async fn run(settings: Arc<Settings>, reader: Reader<RocksTables>, co
         rounds.tick().await;
         let write_within = reader.keyspaces().reads.write_within();
         if write_within == told {
+            applied.notified().await;
             continue;
         }
         if told.is_none()

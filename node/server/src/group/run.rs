@@ -11,8 +11,8 @@ use base::task_pool::TaskHandle;
 use control::recovery::RecoveryRecord;
 use control::vote_check::VoteChecks;
 use engine::driver::{
-    Applier, ApplierError, Driver, DriverExit, ExitReason, LogPeers, LossCounts, MessageSender, ReserveUsage,
-    StatusPublisher,
+    Applier, ApplierError, CommitNotices, Driver, DriverExit, ExitReason, LogPeers, LossCounts, MessageSender,
+    ReserveUsage, StatusPublisher,
 };
 use engine::leases;
 use engine::memory::LogMemory;
@@ -28,7 +28,7 @@ use storage::machine::watch::{OpenWatches, WatchHub, WatchLimits};
 use storage::machine::{ApplyError, Reader, StateMachine};
 use storage::snapshot::SnapshotOrigin;
 use storage::tables::{RocksTables, StateSettings};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::{JoinHandle, JoinSet, block_in_place};
 use tracing::{Instrument, info, warn};
 use transport::InboundFrames;
@@ -151,7 +151,8 @@ impl GroupRun {
         let gc = gc::start(pool, sweeper, handles.swept.clone(), sweeps, guard.clone());
         let layout_migration = layout_migration::start(pool, reader.clone(), handles.requests.clone(), guard.clone());
         let (snapshots, progress) = snapshot_manager(log, boot, reader.clone(), core.clone());
-        let mut tasks = tasks(log, reader.clone(), core.clone());
+        let applied = Arc::new(Notify::new());
+        let mut tasks = tasks(log, reader.clone(), applied.clone(), core.clone());
         let (blockers, blocker) = watch::channel(None);
         let controller = ControllerTask::new(log, reader.clone(), core.clone(), blockers);
         tasks.spawn(controller.run().in_current_span());
@@ -168,6 +169,8 @@ impl GroupRun {
             applier,
             memory: LogMemory::new(&node.memory, settings.limits.cache_bytes),
             outbound: MessageSender::new(node.transport.clone()),
+            commit_notices: CommitNotices::default(),
+            applied,
             transport: node.transport.clone(),
             frames,
             internal_inputs: news,
@@ -379,7 +382,7 @@ fn snapshot_manager(
 }
 
 /// Starts the group's background tasks, such as automatic compaction, lease expiry and the canary.
-fn tasks(log: &OpenLog, reader: Reader<RocksTables>, core: mpsc::Sender<Input>) -> JoinSet<()> {
+fn tasks(log: &OpenLog, reader: Reader<RocksTables>, applied: Arc<Notify>, core: mpsc::Sender<Input>) -> JoinSet<()> {
     let OpenLog { node, handles, .. } = log;
     let (settings, requests, stopping) = (&log.settings, &handles.requests, &node.stopping);
     let timeout = settings.timing.request_timeout;
@@ -392,7 +395,7 @@ fn tasks(log: &OpenLog, reader: Reader<RocksTables>, core: mpsc::Sender<Input>) 
     );
     tasks.spawn(reserve.in_current_span());
     tasks.spawn(forward_maintenance(node.in_maintenance.clone(), core.clone()));
-    tasks.spawn(local_reads::run(settings.clone(), reader.clone(), core).in_current_span());
+    tasks.spawn(local_reads::run(settings.clone(), reader.clone(), applied, core).in_current_span());
     let compacting = auto_compaction::run(
         settings.clone(),
         node.clock,

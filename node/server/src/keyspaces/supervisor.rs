@@ -37,6 +37,9 @@ use crate::serving_check::JoinGate;
 /// How often the supervisor checks the catalogue.
 const RECONCILE_INTERVAL: Duration = Duration::from_millis(200);
 
+/// A step takes longer with more keyspaces. While nothing changes, each adds this to the time between steps.
+const IDLE_INTERVAL_PER_KEYSPACE: Duration = Duration::from_millis(2);
+
 /// How often the supervisor checks whether `default` has replayed its journal.
 const REPLAY_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
@@ -172,13 +175,22 @@ impl KeyspaceSupervisor {
         self.complete_roster().await;
         let mut rounds = interval(RECONCILE_INTERVAL);
         rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let (mut reconciled, mut due) = (Arc::default(), Instant::now());
         loop {
-            rounds.tick().await;
+            let now = rounds.tick().await;
+            let (is_waiting, running) = (!self.request.is_empty() || !self.join_gate.is_idle(), self.tasks.len());
             self.collect_finished();
-            self.controller.on_purged(&self.purge_poller.take_purged().await);
+            let purged = self.purge_poller.take_purged().await;
+            self.controller.on_purged(&purged);
+            if is_waiting || self.tasks.len() < running || !purged.is_empty() {
+                due = now;
+            }
             // While the state of `default` is incomplete or being replaced there is no catalogue, so nothing changes.
-            if let Some(known) = self.shared.default.current_state.keyspaces() {
-                self.reconcile(&known);
+            if let Some(known) = self.shared.default.current_state.keyspaces()
+                && (now >= due || !Arc::ptr_eq(&known, &reconciled))
+            {
+                let idle_keyspaces = if self.reconcile(&known) { 0 } else { self.tasks.len() };
+                (reconciled, due) = (known, now + IDLE_INTERVAL_PER_KEYSPACE * idle_keyspaces as u32);
             }
             self.update_readiness();
             self.update_removal();
@@ -238,8 +250,9 @@ impl KeyspaceSupervisor {
         }
     }
 
-    /// Performs one step of the controller, and shows its result to the replicas and to clients.
-    fn reconcile(&mut self, keyspaces: &Arc<Keyspaces>) {
+    /// Performs one step of the controller, and shows its result to the replicas and to clients. Returns whether it
+    /// had any action.
+    fn reconcile(&mut self, keyspaces: &Arc<Keyspaces>) -> bool {
         for number in self.join_gate.advance(keyspaces) {
             self.controller.retry_start(number);
         }
@@ -266,7 +279,9 @@ impl KeyspaceSupervisor {
             is_disk_full: !status.disk.enough,
             replicas: replicas.collect(),
         };
-        for action in self.controller.step(self.started.elapsed(), &view) {
+        let actions = self.controller.step(self.started.elapsed(), &view);
+        let has_actions = !actions.is_empty();
+        for action in actions {
             self.perform(action, is_trusted);
         }
         for (number, task) in &self.tasks {
@@ -286,6 +301,7 @@ impl KeyspaceSupervisor {
         }
         let is_served = |name: &str| self.tasks.values().any(|task| task.record.name() == name);
         directory.retain(|name| keyspaces.catalogue.contains_key(name) || is_served(name));
+        has_actions
     }
 
     /// Returns whether a deleted keyspace has a tombstone. Only then may a purge name its deletion: a timer must not be

@@ -73,6 +73,11 @@ impl JoinGate {
         Err(reason)
     }
 
+    /// Returns whether no poll is running or queued.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.polls.is_empty() && self.queued.is_empty()
+    }
+
     /// Finishes and starts polls. Returns the numbers of the keyspaces whose decision has changed. A permission expires
     /// with the next call, because a keyspace can get a CA at any time.
     pub(crate) fn advance(&mut self, keyspaces: &Keyspaces) -> Vec<u64> {

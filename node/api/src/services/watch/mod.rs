@@ -21,11 +21,11 @@ mod encoder;
 mod responses;
 mod stream;
 
-use std::future::pending;
 use std::time::Duration;
 
 use storage::machine::watch::CloseReason;
 use tokio::sync::watch;
+use tokio::time::timeout;
 use tonic::{Request, Response, Status, Streaming};
 
 pub(crate) use body::use_encoded_body;
@@ -36,11 +36,12 @@ use status::NodeStatus;
 
 use super::auth::WatchAuth;
 use super::open_stream::needs_leader;
-use crate::Api;
 use crate::error::not_served;
+use crate::listen::stopped;
+use crate::{Api, LeaderContact};
 use stream::WatchResponseStream;
 
-/// How often the node checks whether it has been removed or has no leader, in which case streams must be closed.
+/// How often a node that is out of service or has no leader checks whether streams must be closed.
 pub(crate) const STREAM_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 #[tonic::async_trait]
@@ -81,38 +82,36 @@ impl Api {
     /// - all watches when `stop` becomes true;
     /// - all streams when this node is removed or revoked, or its migration is rolled back, because its state becomes stale;
     /// - streams that require a leader when there has been no leader with a quorum for too long.
-    pub(crate) async fn supervise_streams(self, mut stop: watch::Receiver<bool>) {
+    pub(crate) async fn supervise_streams(self, stop: watch::Receiver<bool>) {
         let Some(watches) = &self.watches else { return };
-        // Record the first leader as soon as it is known. The periodic check could miss a leader whose term is shorter
-        // than the check interval.
-        let first = async {
-            self.inner
-                .requests
-                .wait_for_status(NodeStatus::has_healthy_leader)
-                .await;
-            self.record_leader();
-            pending().await
-        };
         tokio::select! {
-            () = first => {}
             () = self.monitor_users() => {}
-            () = self.poll_stream_conditions(watches, &mut stop) => watches.close_all(CloseReason::Stopping),
+            () = self.monitor_stream_conditions(watches) => {}
+            () = stopped(stop) => {}
         }
+        watches.close_all(CloseReason::Stopping);
     }
 
-    /// Checks the node's status periodically, and returns when all watches must be closed.
-    async fn poll_stream_conditions(&self, watches: &WatchHandle, stop: &mut watch::Receiver<bool>) {
-        // A dropped sender also means that the node is stopping.
-        while tokio::time::timeout(STREAM_CHECK_INTERVAL, stop.wait_for(|stop| *stop))
-            .await
-            .is_err()
-        {
+    /// Checks the node's status periodically while it is abnormal, and returns when all watches must be closed.
+    async fn monitor_stream_conditions(&self, watches: &WatchHandle) {
+        let requests = &self.inner.requests;
+        loop {
+            let recovery = timeout(STREAM_CHECK_INTERVAL, requests.wait_for_status(serves_streams));
+            if recovery.await.is_ok() {
+                self.inner.leader_contact.send_replace(LeaderContact::Current);
+                requests.wait_for_status(|status| !serves_streams(status)).await;
+                self.record_leader();
+                // The response to this node's removal must still reach its client.
+                if self.status().may_stop.is_some() {
+                    continue;
+                }
+            }
             let status = self.status();
             if status.may_stop.is_some() {
                 self.inner.removed.send_replace(true);
                 break;
             }
-            if status.handed_back || status.revoked || status.is_quarantined() {
+            if is_out_of_service(&status) {
                 watches.close_all(CloseReason::Stopping);
                 self.inner.out_of_service.notify_waiters();
             }
@@ -124,6 +123,14 @@ impl Api {
             }
         }
     }
+}
+
+fn is_out_of_service(status: &NodeStatus) -> bool {
+    status.handed_back || status.revoked || status.is_quarantined()
+}
+
+fn serves_streams(status: &NodeStatus) -> bool {
+    status.has_healthy_leader() && status.may_stop.is_none() && !is_out_of_service(status)
 }
 
 /// Converts the reason why a stream was closed to etcd's error.

@@ -12,6 +12,7 @@ use std::future::pending;
 use std::pin::Pin;
 use std::time::Duration;
 
+use base::timer::coalesced;
 use control::controller::{Actions, Blocker, ControllerTimings, LeaderView, LogController, MemberSource};
 use paxos::Input;
 use quorum::{Epoch, Member};
@@ -98,10 +99,10 @@ impl ControllerTask {
             if let Some(command) = actions.catalogue {
                 catalogue_request = Some(Box::pin(executor.propose_to_default(command)));
             }
-            let interval = match status.goal {
-                _ if controller.is_busy() => timings.step_interval,
-                Some(_) => GOAL_INTERVAL,
-                None => IDLE_INTERVAL,
+            let next_step = match status.goal {
+                _ if controller.is_busy() => now + timings.step_interval,
+                Some(_) => now + GOAL_INTERVAL,
+                None => coalesced(now + IDLE_INTERVAL),
             };
             tokio::select! {
                 (outcome, held) = complete(&mut log_request) => {
@@ -111,7 +112,7 @@ impl ControllerTask {
                 result = complete(&mut catalogue_request) => controller.on_catalogue_outcome(result),
                 () = complete(&mut drain) => {}
                 () = drive(&mut leadership_request) => {}
-                () = sleep_until(now + interval) => {}
+                () = sleep_until(next_step) => {}
             }
         }
     }

@@ -1,0 +1,77 @@
+//! The events other than inputs that wake the driver.
+//!
+//! They are rare, and the driver wakes several times for each write. So they are merged into one stream, which polls only
+//! the sources that have an event.
+
+use std::time::Duration;
+
+use base::timer::coalesced_interval;
+use futures_util::stream::{BoxStream, SelectAll, StreamExt, once, select_all, unfold};
+use quorum::NodeId;
+use tokio::sync::watch;
+
+use super::{Driver, ExitReason};
+
+/// How often the driver passes round-trip times and losses to the core, and republishes the status.
+const STATUS_INTERVAL: Duration = Duration::from_millis(250);
+/// Replaces `STATUS_INTERVAL` in keyspaces other than `default`. The interval is longer because there may be many
+/// keyspaces.
+const KEYSPACE_STATUS_INTERVAL: Duration = Duration::from_secs(2);
+
+pub(super) enum Signal {
+    Exit(ExitReason),
+    /// The process of this peer has probably exited.
+    PortClosed(NodeId),
+    PeriodicTasksDue,
+    /// A connection was replaced, so messages may have been lost.
+    Reconnected,
+    PeersChanged,
+    RequestCancelled,
+}
+
+impl Driver {
+    pub(super) fn subscribe(&self, mut stop: watch::Receiver<bool>) -> SelectAll<BoxStream<'static, Signal>> {
+        let settings = &self.publisher.settings;
+        let (mut recovery, log) = (self.publisher.recovery.clone(), settings.cluster_id().0);
+        let exit = once(async move {
+            Signal::Exit(tokio::select! {
+                biased;
+                _ = stop.wait_for(|stop| *stop) => ExitReason::Stopped,
+                sealed = recovery.wait_for(|recovery| recovery.is_sealed(log)) => {
+                    sealed.map_or(ExitReason::Stopped, |_| ExitReason::Sealed)
+                }
+            })
+        });
+        let ports = unfold(self.transport.watch_ports(), |mut ports| async {
+            Some((Signal::PortClosed(ports.closed().await), ports))
+        });
+        let period = match settings.keyspace {
+            None => STATUS_INTERVAL,
+            Some(_) => KEYSPACE_STATUS_INTERVAL,
+        };
+        let ticks = unfold(coalesced_interval(period), |mut interval| async {
+            interval.tick().await;
+            Some((Signal::PeriodicTasksDue, interval))
+        });
+        let reconnections = unfold(self.transport.watch_reconnections(), |mut reconnections| async {
+            reconnections.changed().await.ok()?;
+            Some((Signal::Reconnected, reconnections))
+        });
+        let peers = unfold(self.peers.changed.clone(), |changed| async {
+            changed.notified().await;
+            Some((Signal::PeersChanged, changed))
+        });
+        let cancellations = unfold(self.waiters.clone(), |waiters| async {
+            waiters.wait_for_cancellation().await;
+            Some((Signal::RequestCancelled, waiters))
+        });
+        select_all([
+            exit.boxed(),
+            ports.boxed(),
+            ticks.boxed(),
+            reconnections.boxed(),
+            peers.boxed(),
+            cancellations.boxed(),
+        ])
+    }
+}
