@@ -5,7 +5,7 @@ use std::slice;
 
 use quorum::goal::SurvivalGoal;
 use quorum::resilience::FailureDomain;
-use quorum::{Configuration, NodeId, Voters};
+use quorum::{Configuration, NodeId, Phase, Voters};
 
 use super::{AddedRisk, Problem, Risk, Subject};
 use crate::links::{Capability, FailedLink, Reachability};
@@ -98,8 +98,21 @@ pub(crate) fn find_separation_by(
     // R1: the old configuration still decides a window of slots, while only the new members may forward.
     let both = (after.epoch().0 == before.epoch().0 + 1).then(|| [before.clone(), after.clone()]);
     let transition = both.map(|both| (Reachability::new(links, &both), Voters::new(&both, votes)));
+    // R3: the leader needs promises in the new configuration, and may count on a new disk for them.
+    let with_new_disks = Voters::new(slice::from_ref(after), |node| {
+        votes(node) || is_new(before, after, node)
+    });
+    let none = BTreeSet::new();
+    if let Some(leader) = leader
+        && !voters.has_quorum(Phase::One)
+        && with_new_disks.missing_quorum().is_none()
+        && paths.capability_of(leader, &with_new_disks, &none) < Capability::ElectAndCommit
+        && let Some(link) = paths.separated(&none).into_iter().find(|link| link.contains(&leader))
+    {
+        return Some(link.map(|node| name(&voters, node)));
+    }
     let stages = [Some((paths, voters)), transition];
-    [&BTreeSet::new(), in_maintenance].into_iter().find_map(|lost| {
+    [&none, in_maintenance].into_iter().find_map(|lost| {
         let now = old_paths.capability(&old_voters, lost);
         let mut stages = stages.iter().flatten();
         stages.find_map(|(paths, voters)| find_separation(now, paths, voters, &(lost | &replaced), leader))
@@ -137,9 +150,10 @@ fn find_separation(
     if after >= before.min(Reachability::default().capability(voters, lost)) {
         return None;
     }
-    let name = |node: NodeId| {
-        let member = voters.iter().filter_map(|(known, _)| known.member(node)).last();
-        member.map_or_else(|| format!("node {node}"), |member| member.name.clone())
-    };
-    Some(paths.separated(lost).first()?.map(name))
+    Some(paths.separated(lost).first()?.map(|node| name(voters, node)))
+}
+
+fn name(voters: &Voters, node: NodeId) -> String {
+    let member = voters.iter().filter_map(|(known, _)| known.member(node)).last();
+    member.map_or_else(|| format!("node {node}"), |member| member.name.clone())
 }

@@ -4,7 +4,7 @@ use quorum::resilience::FailureDomain;
 use storage::machine::PermitKind;
 
 use super::*;
-use crate::assessment::{Change, Risk, assess};
+use crate::assessment::{Change, Risk, assess, find_separation_by};
 use crate::mutant::{self, ControlMutant};
 use crate::permits::may_need;
 use crate::permits::testing::{add_permit, cluster, with_orders};
@@ -231,4 +231,19 @@ fn a_keyspace_counts_on_its_own_forwarder_only_if_both_ends_have_extra_detours()
         let paths = Reachability::new(&find_failed(&links), &view.keyspaces[0].configurations);
         assert_eq!(paths.separated(&BTreeSet::new()).len(), usize::from(is_separated));
     }
+}
+
+#[test]
+fn a_disk_is_not_replaced_if_the_leader_needs_its_promise_and_cannot_reach_it() {
+    let before = cluster("counts 4/2", "aaaa").default.configurations.remove(0);
+    let mut proposal = before.proposal().clone();
+    (proposal.epoch.0, proposal.members[0].incarnation.0) = (2, 2);
+    let after = quorum::Configuration::new(proposal).unwrap();
+    // Only neighbours are connected, and a detour has one forwarder.
+    let links = find_failed(&reports(4, &[[1, 3], [1, 4], [2, 4]]));
+    let is_refused = |leader| {
+        let (votes, leader) = (|node| node != NodeId(1), Some(NodeId(leader)));
+        find_separation_by(&links, [&before, &after], votes, &BTreeSet::new(), leader).is_some()
+    };
+    assert_eq!([3, 4].map(is_refused), [false, true]);
 }
