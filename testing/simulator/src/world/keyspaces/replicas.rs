@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use control::replicas::{
     LocalReplica, PurgeQuery, ReplicaAction, ReplicaController, ReplicaView, RunningReplica, opens_at_start,
 };
-use paxos::{ClusterId, MemberId};
+use paxos::{ClusterId, MemberId, Slot};
 use storage::machine::{Keyspace, KeyspaceDiskState, Participation, replica_may_stop};
 
 use super::{DEFAULT_LOG, MultiLogCluster, keyspace_name};
@@ -19,6 +19,8 @@ use crate::world::cluster::logs::ProcessView;
 pub(super) struct ReplicaExecutor {
     controller: ReplicaController,
     request: Option<RequestHandle>,
+    /// As in the server, the state of `default` is complete once it has applied what was chosen at the start.
+    complete_at: Slot,
 }
 
 impl MultiLogCluster {
@@ -27,6 +29,10 @@ impl MultiLogCluster {
             Some(executor) => executor,
             None => self.open_replicas(host, default)?,
         };
+        if default.status.applied < executor.complete_at {
+            self.machines[host.index()].process.replicas = Some(executor);
+            return Ok(());
+        }
         if let Some(response) = self.take_response(DEFAULT_LOG, &mut executor.request) {
             executor.controller.on_outcome(response.is_success());
         }
@@ -67,6 +73,7 @@ impl MultiLogCluster {
         Ok(ReplicaExecutor {
             controller,
             request: None,
+            complete_at: default.status.chosen,
         })
     }
 
