@@ -36,8 +36,8 @@ use status::NodeStatus;
 
 use super::auth::WatchAuth;
 use super::open_stream::needs_leader;
+use crate::context::stopped;
 use crate::error::not_served;
-use crate::listen::stopped;
 use crate::{Api, LeaderContact};
 use stream::WatchResponseStream;
 
