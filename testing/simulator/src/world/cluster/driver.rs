@@ -272,6 +272,7 @@ impl Cluster {
     }
 
     pub(super) fn wake_later(&mut self, host: NodeIndex) -> CheckResult {
+        let is_paused = self.nodes[host.index()].paused;
         let now = self.now;
         let Some(process) = self.process(host) else {
             return Ok(());
@@ -283,7 +284,8 @@ impl Cluster {
         process.deadline = deadline;
         let mut at = process.clock.when(deadline.0);
         if at <= now {
-            process.idle_wakes += 1;
+            // A clock fault also reschedules the timer of a paused process, which cannot have handled it.
+            process.idle_wakes += u32::from(!is_paused);
             at = TrueTime(now.0 + 1000);
         } else {
             process.idle_wakes = 0;
