@@ -7,7 +7,7 @@ first, and then left alone until its background work is done. Both systems take 
 Takes about half an hour; points in the file of --json are not measured again, so an interrupted run can be continued.
 
 Example:
-  node/bench/curves.py --synod target/release/synod --json curves.json --svg docs/reference/curves.svg
+  node/bench/curves.py --synod target/release/synod --json curves.json --svg curves.svg
 
 Exit codes: 0 measured; 1 a cluster did not start or the generator failed; 2 wrong arguments.
 """
