@@ -10,6 +10,7 @@
 //! | [`throttle`] | throttles busy keyspaces in favour of quiet ones, and enforces write rate limits |
 //! | [`leases`] | renews and expires client leases |
 //! | [`auth_query`] | compares the users of a lagging node with those of the leader |
+//! | `client_ca_query` | asks the leader whether a keyspace requires its own client CA |
 //! | [`snapshots`] | sends and receives snapshots of the state |
 //! | [`current_state`] | gives access to the state, which a snapshot may replace |
 //! | [`guard`], [`scrub`] | handle disk corruption, and search for it |

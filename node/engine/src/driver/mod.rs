@@ -23,12 +23,14 @@ mod backup;
 mod commit_notices;
 mod contacts;
 mod core_sender;
+mod events;
 mod frames;
 mod goal_status;
 mod link_losses;
 mod old_slots;
 mod outbound;
 mod publish;
+mod queries;
 mod reserve_usage;
 mod retention;
 mod signals;
@@ -37,17 +39,15 @@ mod vote_status;
 use std::sync::Arc;
 use std::time::Duration;
 
-use control::vote_check::{LeaderView, VoteChecks};
+use control::vote_check::VoteChecks;
 use futures_util::StreamExt;
-use paxos::{
-    DiskSpace, Event, Input, LeaderQuery, Outcome, Output, PeerPath, RejectionReason, Replica, Slot, Time, Write,
-};
+use paxos::{DiskSpace, Input, Outcome, Output, PeerPath, RejectionReason, Replica, Slot, Time, Write};
 use quorum::NodeId;
-use status::{Abstention, DiskStatus, Role};
+use status::{DiskStatus, Role};
 use storage::journal::{Journal, SubmitError};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::{Instant, sleep_until};
-use tracing::{debug, info, warn};
+use tracing::warn;
 
 pub use applier::{Applier, ApplierError};
 pub use commit_notices::CommitNotices;
@@ -64,19 +64,15 @@ use transport::wire::{RELAYS_SINCE, VALUE_LOG_SINCE, VALUE_ROWS_SINCE};
 use transport::{InboundFrames, PortWatch, Transport};
 
 use self::signals::Signal;
-use crate::auth_query;
 use crate::guard::JournalErrorHandler;
 use crate::leases::LeaseTable;
 use crate::memory::LogMemory;
 use crate::metrics::ConsensusMetrics;
 use crate::peer_versions;
-use crate::requests::{PendingRequests, decode_vote_check};
+use crate::requests::PendingRequests;
 use crate::slow_requests::{SlowRequestLog, StepTimer};
 use crate::snapshots::SnapshotManager;
 use crate::throttle::KeyspaceThrottle;
-
-/// How long the leader waits for a member in a vote check. The requesting node waits at least twice as long.
-const VOTE_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The maximum number of inputs per channel that are passed to the core before its outputs are executed. This bounds
 /// the delay of outputs.
@@ -475,55 +471,6 @@ impl Driver {
         self.applier.submit(now, is_awaited)
     }
 
-    /// K2: answers a query to the leader, which is about a lease, the backup, users or the client CA, or a vote check.
-    fn answer(&mut self, question: &LeaderQuery) {
-        let inquirer = question.inquirer;
-        let about_ca = || crate::client_ca_query::answer(&question.text, self.publisher.reader.policy());
-        let about_backup = || self.publisher.backup.answer(&question.text);
-        // C13: clients of other nodes must not get answers from a diverged state either.
-        let about_leases = if self.publisher.status.borrow().is_quarantined() {
-            None
-        } else {
-            auth_query::answer(question, &self.publisher.reader.auth(), |query| {
-                self.leases.answer(query)
-            })
-        };
-        if let Some(answer) = about_leases.or_else(about_ca).or_else(about_backup) {
-            self.replica.step(self.clock.now(), Input::Told { inquirer, answer });
-        } else if let Some(members) = decode_vote_check(&question.text) {
-            self.vote_checks.accept(question, members, self.replica.status().chosen);
-        }
-    }
-
-    /// V3: answers those vote checks for which this leader has enough information.
-    fn answer_vote_checks(&mut self, now: Time) {
-        // Advance the core's clock first, because the core computes how long a member has been silent from the time of
-        // its last input.
-        self.replica.step(now, Input::Tick);
-        let (core, published) = (self.replica.status(), self.publisher.status.borrow().clone());
-        let log = self.publisher.settings.cluster_id().0;
-        let is_connected = |node: NodeId| node.0 == published.node || self.transport.reaches(node, log);
-        // Ignore `Silent` in the published status, which may be seconds old. The vote checks detect silent members
-        // themselves.
-        let objects = |node: NodeId| {
-            published
-                .abstention(node.0)
-                .is_some_and(|reason| reason != Abstention::Silent)
-        };
-        let view = LeaderView {
-            now,
-            core: &core,
-            is_willing: &|node| is_connected(node) && !objects(node),
-            // The gap is generous because a keyspace may skip every second heartbeat.
-            heartbeat_gap: self.publisher.settings.timing.heartbeat_interval * 5,
-            timeout: VOTE_CHECK_TIMEOUT,
-        };
-        for (inquirer, lags) in self.vote_checks.poll(&view) {
-            let answer = serde_json::to_vec(&lags).expect("numbers are JSON").into();
-            self.replica.step(now, Input::Told { inquirer, answer });
-        }
-    }
-
     /// Reads old slots from the journal for a peer, on a blocking thread.
     fn load(&self, peer: paxos::MemberId, from: Slot, to: Slot, max_bytes: usize) {
         let (journal, guard, core) = (self.journal.clone(), self.journal_guard.clone(), self.core.clone());
@@ -610,95 +557,6 @@ impl Driver {
         if !tables.allows_value_rows() && peer_versions::check(&status, VALUE_ROWS_SINCE, "value rows").is_ok() {
             tables.allow_value_rows();
         }
-    }
-
-    fn report_event(&mut self, event: Event) {
-        let configuration = self.replica.configuration();
-        let region = |node| configuration.member(node).map_or("", |member| member.region.as_str());
-        let now = self.clock.now();
-        self.metrics.record(&event, now, region);
-        if let Event::ChosenAt { proposed, last, .. } = &event {
-            self.slow_requests.record_quorum(now.since(*proposed), *last);
-        }
-        match &event {
-            Event::ChosenAt { .. } | Event::ReadsTaken { .. } | Event::PhaseOne { .. } | Event::Called(_) => return,
-            Event::Misaddressed(from) => {
-                debug!(from = %from.node, "dropped message addressed to another incarnation or cluster")
-            }
-            Event::Canvassing => info!("leader timed out, starting pre-vote"),
-            Event::Preparing(ballot) => info!(%ballot, "starting election (phase 1)"),
-            Event::Leading(ballot) => info!(%ballot, "became leader"),
-            Event::Following(ballot) => info!(%ballot, "following leader"),
-            Event::SteppedDown { from, to } => info!(%from, %to, "stepping down for a higher ballot"),
-            Event::Overtaken { from, slot } => {
-                info!(%from, %slot, "stepping down: a higher ballot chose a different value for this slot");
-            }
-            Event::HandingOver { to } => info!(%to, "leadership transfer started"),
-            Event::HandedOver { to, took } => info!(%to, ?took, "leadership transfer complete"),
-            Event::HandOverFailed { to, reason } => match to {
-                Some(to) => warn!(%to, %reason, "leadership transfer failed"),
-                None => warn!(%reason, "leadership transfer failed"),
-            },
-            Event::PrepareWithheld { ballot, wait } => {
-                debug!(%ballot, ?wait, "delaying promise to candidate until the leader lease has expired");
-            }
-            Event::RelayBypassed { member, relay } => {
-                debug!(member = %member.node, relay = %relay.node, "bypassing unreliable relay, sending directly to member");
-            }
-            Event::Rejected { ballot, promised } => {
-                info!(%ballot, %promised, "ballot rejected: an acceptor has promised a higher one")
-            }
-            Event::ClockBeyond { node, parts } => {
-                warn!(%node, drift_ppm = %parts, "clock drift exceeds reads.clock_drift_ppm, read leases disabled for this peer (its clock is faster if drift_ppm is positive)");
-            }
-            Event::ClockWithin { node } => info!(%node, "peer clock drift is within reads.clock_drift_ppm again"),
-            Event::QuorumLost => {
-                warn!("leader lost its phase 2 quorum, rejecting proposals");
-            }
-            Event::QuorumRegained => info!("leader regained its phase 2 quorum"),
-            Event::OutOfReach { trimmed } => {
-                info!(%trimmed, "peers have trimmed the missing log entries, requesting a snapshot");
-            }
-            Event::ReaderLetGo { peer, reason } => {
-                info!(%peer, ?reason, "stopped retaining log entries for a peer that fetched a snapshot");
-            }
-            Event::SpaceExhausted => {
-                warn!("disk full: this node does not accept writes, vote or lead until space is freed");
-            }
-            Event::SpaceRegained => info!("disk space available again, resuming voting"),
-            Event::Stalled { since } => {
-                warn!(?since, "stepping down: disk write stalled, or storage cannot keep up");
-            }
-            Event::SnapshotBegun { peer, snapshot } => {
-                info!(%peer, slot = %snapshot.slot, "snapshot transfer started, fetching a copy of the peer's state");
-                self.snapshots.begin(*peer);
-            }
-            Event::SnapshotAbandoned { peer, reason } => {
-                warn!(%peer, ?reason, "snapshot transfer failed, will retry if a snapshot is still needed");
-                self.snapshots.abandon(*peer, *reason, self.replica.status().applied);
-            }
-            Event::ChangeChosen { epoch, slot, from } => {
-                self.peers.sync_with_core(&self.replica, &self.transport);
-                info!(%epoch, %slot, %from, "configuration change committed, takes effect at a later slot");
-            }
-            Event::ChangeVoid { slot, objection } => {
-                warn!(%slot, reason = %objection, "configuration change committed but invalid, ignoring it");
-            }
-            Event::ConfigurationOpened { epoch } => {
-                info!(%epoch, "phase 1 complete in the new configuration")
-            }
-            Event::InForce { epoch } => info!(%epoch, "new configuration is in effect"),
-            Event::ConfigurationRetired { epoch, left } => {
-                info!(%epoch, ?left, "previous configuration retired");
-            }
-            Event::MayStop { epoch } => {
-                warn!(%epoch, "this node was removed from the configuration of this log")
-            }
-            Event::LeftOut { epoch } => {
-                info!(%epoch, "stepping down: the current configuration does not allow this node to lead")
-            }
-        }
-        self.publish();
     }
 }
 
