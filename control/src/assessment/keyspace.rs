@@ -133,8 +133,9 @@ fn find_quorum_loss(
     if let Some(missing) = subject.quorum_needing(&holders, &lost(transition.completes(&remaining, &all))) {
         return Some(Problem::QuorumLost(missing));
     }
-    // If a removed node is added again, the leader may still be following any earlier members of the cluster.
-    let given_up = losses.replaced.iter().chain(losses.removed.intersection(&voting));
+    // Without a leader, even a node that is down may be needed, because one that runs may have lost its replica. If a
+    // removed node is added again, the leader may still be following any earlier members of the cluster.
+    let given_up = losses.replaced.iter().chain(&losses.removed);
     let mut voters = given_up.filter(|node| subject.has_voter(**node));
     let is_unconfirmed = voters.any(|node| subject.log.voting.is_none() || !is_member(node));
     // Without a leader, the view may lack an unretired configuration that has a former member.

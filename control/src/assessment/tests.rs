@@ -689,7 +689,8 @@ fn a_keyspace_without_a_quorum_may_need_any_voter_that_is_down() {
             .down(1)
             .down(2)
     };
-    assert_eq!(cluster().risks(remove(1)), "");
+    // Enough nodes run, but one of them may have lost its replica.
+    assert_eq!(cluster().assess(remove(1)).findings[0].problem, Problem::Unconfirmed);
     assert_eq!(cluster().down(3).risks(remove(1)), "orders behind");
 }
 
