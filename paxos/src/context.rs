@@ -19,6 +19,9 @@ use crate::rng::Rng;
 use crate::space::DiskStatus;
 use crate::time::Time;
 
+/// An empty output queue with a larger capacity is freed.
+const MAX_IDLE_OUTPUT_CAPACITY: usize = 128;
+
 /// The state shared by all components: options, time, the log, the status of links and disk, and the output queue.
 #[derive(Clone, Debug)]
 pub(crate) struct Context {
@@ -77,6 +80,10 @@ impl Context {
     }
 
     pub(crate) fn next_output(&mut self) -> Option<Output> {
+        // An election queues several outputs for each slot of the window (L13). An idle log must not keep that memory.
+        if self.outputs.is_empty() && self.outputs.capacity() > MAX_IDLE_OUTPUT_CAPACITY {
+            self.outputs = VecDeque::new();
+        }
         self.outputs.pop_front()
     }
 

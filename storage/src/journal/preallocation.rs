@@ -28,6 +28,12 @@ const COMMITS_PER_ALLOCATION: usize = 128;
 const MIN_ALLOCATION_BYTES: usize = 16 << 10;
 const MAX_ALLOCATION_BYTES: usize = 256 << 10;
 
+/// A file gets no zeros for this many commits, so that an idle log, which records only its election, stays small.
+const COMMITS_WITHOUT_ALLOCATION: usize = 32;
+
+/// Shared by all journals. A buffer for each allocation would stay resident in the heap of the journal's thread.
+static ZEROS: [u8; MAX_ALLOCATION_BYTES] = [0; MAX_ALLOCATION_BYTES];
+
 /// Larger commits trigger no preallocation, because it would cost more than it saves.
 const MAX_COMMIT_BYTES: usize = 64 << 10;
 
@@ -38,29 +44,22 @@ const RESERVATION_INTERVAL_BYTES: usize = 512 << 10;
 const RESERVATION_BYTES: u64 = 4 << 20;
 
 /// Tracks the preallocated space at the end of a file.
+#[derive(Default)]
 pub(super) struct PreallocatedSpace {
+    commits: usize,
     /// The number of bytes that can be written before the next preallocation.
     left: usize,
 }
 
-impl Default for PreallocatedSpace {
-    /// Delays the first preallocation, because a file that is rarely written needs none.
-    fn default() -> PreallocatedSpace {
-        PreallocatedSpace {
-            left: MIN_ALLOCATION_BYTES,
-        }
-    }
-}
-
 impl PreallocatedSpace {
-    /// Records a commit of `bytes`. Returns the number of zeros to append if two more commits of that size might not
-    /// fit.
-    pub(super) fn record_commit(&mut self, bytes: usize) -> Option<usize> {
+    /// Records a commit of `bytes`. Returns the zeros to append if two more commits of that size might not fit.
+    pub(super) fn record_commit(&mut self, bytes: usize) -> Option<&'static [u8]> {
+        self.commits += 1;
         self.left = self.left.saturating_sub(bytes);
-        let zeros = (self.left < 2 * bytes && bytes <= MAX_COMMIT_BYTES)
+        let zeros = (self.commits > COMMITS_WITHOUT_ALLOCATION && self.left < 2 * bytes && bytes <= MAX_COMMIT_BYTES)
             .then(|| (bytes * COMMITS_PER_ALLOCATION).clamp(MIN_ALLOCATION_BYTES, MAX_ALLOCATION_BYTES))?;
         self.left += zeros;
-        Some(zeros)
+        Some(&ZEROS[..zeros])
     }
 }
 
@@ -99,8 +98,8 @@ impl WalPreallocator {
 }
 
 /// Appends zeros to the newest log file. Appending never overwrites data, even if RocksDB writes concurrently.
-fn extend(dir: &Path, zeros: usize) -> io::Result<()> {
-    open_newest(dir)?.write_all(&vec![0; zeros])
+fn extend(dir: &Path, zeros: &[u8]) -> io::Result<()> {
+    open_newest(dir)?.write_all(zeros)
 }
 
 /// Reserves disk space beyond the end of the newest log file, unless enough is left until the next check.
@@ -137,6 +136,12 @@ mod tests {
     fn newest(dir: &Path) -> Vec<u8> {
         let files = log_files(dir).expect("a directory");
         fs::read(files.last().expect("a log file")).expect("readable")
+    }
+
+    #[test]
+    fn the_commits_of_an_election_preallocate_nothing() {
+        let mut space = PreallocatedSpace::default();
+        assert_eq!([100, 10_000, 100].map(|bytes| space.record_commit(bytes)), [None; 3]);
     }
 
     #[test]

@@ -195,8 +195,8 @@ impl ValueLog {
         newest.end = commit.end.offset.into();
         newest.length = newest.length.max(newest.end);
         if let Some(zeros) = newest.zeros.record_commit((commit.end.offset - at.offset) as usize) {
-            newest.file.write_all_at(&vec![0; zeros], newest.length)?;
-            newest.length += zeros as u64;
+            newest.file.write_all_at(zeros, newest.length)?;
+            newest.length += zeros.len() as u64;
         }
         newest.file.sync_data()?;
         self.index.add(&commit);
