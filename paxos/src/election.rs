@@ -313,7 +313,7 @@ impl Replica {
             }
             Role::Follower => self.start_pre_vote(),
             Role::Candidate(_) if self.cx.now < self.election.timeout_at => self.resend_prepares(),
-            Role::PreCandidate(_) if self.cx.now < self.election.timeout_at => self.resend_pre_vote(),
+            Role::PreCandidate(_) if self.cx.now < self.election.timeout_at => self.continue_pre_vote(),
             Role::PreCandidate(_) | Role::Candidate(_) => {
                 self.role = Role::Follower;
                 if let Some(deadline) = self.election.failover.on_pre_vote_failed(&self.cx) {

@@ -62,13 +62,20 @@ impl Context {
     /// than the interval between heartbeats.
     pub(super) fn hinted_grant_silence(&self) -> Duration {
         let timeout = self.options.election_timeout;
-        (self.options.heartbeat_interval + timeout / 20).min(timeout)
+        (self.options.heartbeat_interval + timeout / 50).min(timeout)
     }
 
     /// E9: returns the silence after which a node with a hint starts its pre-vote. The margin over
-    /// [`Context::hinted_grant_silence`] covers members that heard from the leader a little later.
+    /// [`Context::hinted_grant_silence`] covers members that heard from the leader a little later. The campaign must follow
+    /// within a heartbeat interval, for which the other nodes yield.
+    fn hinted_pre_vote_silence(&self) -> Duration {
+        let timeout = self.options.election_timeout;
+        (self.hinted_grant_silence() + timeout / 100).max(timeout / 10)
+    }
+
+    /// E9: returns the silence after which a node with a hint may campaign. The pre-vote's round trip overlaps with it.
     fn hinted_silence(&self) -> Duration {
-        self.hinted_grant_silence() + self.options.election_timeout / 20
+        self.options.heartbeat_interval + self.options.election_timeout / 10
     }
 
     /// E8: returns the delay for this node's distance from `leader` and its position among the possible successors. The
@@ -172,6 +179,12 @@ impl Failover {
         self.is_first_attempt && self.hinted_at.is_some()
     }
 
+    /// E9: returns until when a pre-vote that reports a closed port waits for a late heartbeat, if it still does.
+    pub(super) fn awaits_heartbeat_until(&self, cx: &Context) -> Option<Time> {
+        let (_, heard) = self.followed.filter(|_| self.is_hinted())?;
+        Some(heard + cx.hinted_silence() + self.rank_delay(cx)?).filter(|until| cx.now < *until)
+    }
+
     /// E8: postpones the first attempt for another node's pre-vote, unless it is due after `due` anyway. Returns the
     /// new deadline. A node yields only once, so that a node which cannot win does not block the others.
     pub(super) fn yield_once(&mut self, cx: &Context, due: Time) -> Option<Time> {
@@ -198,7 +211,7 @@ impl Failover {
     fn deadline(&self, cx: &Context) -> Time {
         let heard = self.followed.map_or(cx.now, |(_, heard)| heard);
         let silent_enough = match self.hinted_at {
-            Some(hinted_at) => hinted_at.max(heard + cx.hinted_silence()),
+            Some(hinted_at) => hinted_at.max(heard + cx.hinted_pre_vote_silence()),
             None => heard + cx.effective_timeout() + cx.options.heartbeat_interval,
         };
         silent_enough + self.rank_delay(cx).unwrap_or_default()

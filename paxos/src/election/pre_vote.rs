@@ -76,11 +76,14 @@ impl Replica {
     }
 
     fn next_resend(&self) -> Time {
-        self.cx.now + self.cx.options.heartbeat_interval / 2
+        let campaign_at = self.election.failover.awaits_heartbeat_until(&self.cx);
+        (self.cx.now + self.cx.options.heartbeat_interval / 2).min(campaign_at.unwrap_or(Time::NEVER))
     }
 
-    /// E9: repeats the request to the members that have responded without granting it.
-    pub(super) fn resend_pre_vote(&mut self) {
+    /// E9: campaigns if only the wait for a late heartbeat has prevented that. Otherwise repeats the request to the members
+    /// that have responded without granting it.
+    pub(super) fn continue_pre_vote(&mut self) {
+        self.campaign_if_granted();
         let resend_at = self.next_resend();
         let Role::PreCandidate(pre_vote) = &mut self.role else {
             return;
@@ -220,6 +223,7 @@ impl Replica {
             && self.cx.have_quorum(Phase::One, &pre_vote.granted)
             && self.cx.have_quorum(Phase::Two, &pre_vote.answered)
             && self.watermarks.is_trusted(&self.cx)
+            && self.election.failover.awaits_heartbeat_until(&self.cx).is_none()
         {
             self.campaign(None);
         }
