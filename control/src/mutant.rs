@@ -77,6 +77,8 @@ paxos::mutants! {
     LatePermitIgnored = "late-permit-ignored", "V6";
     /// Conflicting changes of two administrators proceed at the same time.
     ChangeLockIgnored = "change-lock-ignored", "M1";
+    /// A change is proposed although another node has acquired the lock during a partition.
+    ChangeLockUnconfirmed = "change-lock-unconfirmed", "M12";
     /// A recovery reports no loss if the lost members form no phase-1 quorum.
     RecoveryCountsPhaseOne = "recovery-counts-phase-one", "R11";
     /// A recovery relies on a survivor's vote although the lost members form a phase-2 quorum.

@@ -3,32 +3,45 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use control::change_lock::Announcement;
+use control::change_lock::{Announcement, LockHistory};
+use serde::{Deserialize, Serialize};
+
+/// What a node tells its peers about its changes.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct LockReport {
+    /// The changes that hold the lock or wait for it.
+    pub(crate) announced: BTreeSet<Announcement>,
+    pub(crate) history: LockHistory,
+}
 
 /// The announcements of the requests that this node is handling. Clones share the same data.
 #[derive(Clone, Default)]
-pub(crate) struct Announcements(Arc<Mutex<BTreeSet<Announcement>>>);
+pub(crate) struct Announcements(Arc<Mutex<LockReport>>);
 
 /// Withdraws an announcement when it is dropped.
 pub(crate) struct AnnouncementGuard(Announcements, Announcement);
 
 impl Announcements {
-    pub(crate) fn list(&self) -> Vec<Announcement> {
-        self.lock().iter().cloned().collect()
+    pub(crate) fn report(&self) -> LockReport {
+        self.lock().clone()
+    }
+
+    pub(crate) fn record_acquired(&self, announcement: &Announcement) {
+        self.lock().history.record(announcement.clone());
     }
 
     pub(crate) fn add(&self, announcement: &Announcement) -> AnnouncementGuard {
-        self.lock().insert(announcement.clone());
+        self.lock().announced.insert(announcement.clone());
         AnnouncementGuard(self.clone(), announcement.clone())
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeSet<Announcement>> {
+    fn lock(&self) -> MutexGuard<'_, LockReport> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Drop for AnnouncementGuard {
     fn drop(&mut self) {
-        self.0.lock().remove(&self.1);
+        self.0.lock().announced.remove(&self.1);
     }
 }

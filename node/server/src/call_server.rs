@@ -114,7 +114,8 @@ impl CallServer {
             }
             CallRequest::MoveLeader(transfer) => leadership::serve_forwarded(logs, node, transfer).await,
             CallRequest::Serving(query) => CallResponse::Serving(self.serving_check.report(&query).await),
-            CallRequest::Announcements => CallResponse::Announcements(logs.announcements.list()),
+            CallRequest::Announcements => CallResponse::Announcements(logs.announcements.report().announced),
+            CallRequest::Locks => CallResponse::Locks(logs.announcements.report()),
             CallRequest::ReportZone(report) => {
                 logs.zone_reports.insert(node, report);
                 CallResponse::ZoneReported

@@ -26,6 +26,7 @@ use tokio::time::timeout;
 use transport::frames::FrameScope;
 use transport::{Credentials, PeerAddress, Transport, TransportError, call_within};
 
+use crate::announcements::LockReport;
 use crate::recovery_messages::{RecoveryCall, RecoveryReply};
 use crate::relay_messages::{RelayRequest, RelayResponse};
 
@@ -57,8 +58,10 @@ pub(crate) enum CallRequest {
     ForwardChange(ForwardedChange),
     /// Asks how the responder serves some keyspaces, or would serve them. Sent before a move, and by a new member.
     Serving(ServingQuery),
-    /// Asks which administrators' changes the responder is making. Sent before a change is assessed.
+    /// Asks which administrators' changes the responder is making. Sent if either node is below wire version 13.
     Announcements,
+    /// Asks which changes the responder is making, and has made. Sent before and after a change is assessed.
+    Locks,
     /// Asks for the responder's wall clock. Sent by a node that uploads a continuous backup.
     Clock,
     /// Forwards a leadership transfer that the caller has authorized. Sent by a follower to its leader.
@@ -126,6 +129,7 @@ impl CallRequest {
             | Self::Reports(_)
             | Self::Serving(_)
             | Self::Announcements
+            | Self::Locks
             | Self::ReportZone(_)
             | Self::ReportTls(_)
             | Self::Purges(_)
@@ -197,7 +201,9 @@ pub(crate) enum CallResponse {
     /// The report for each requested keyspace, by number.
     Serving(BTreeMap<u64, ServingReport>),
     /// The changes that the responder is making.
-    Announcements(Vec<Announcement>),
+    Announcements(BTreeSet<Announcement>),
+    /// The changes that the responder is making, and has made.
+    Locks(LockReport),
     /// The responder's Unix time in milliseconds.
     Clock(i64),
     /// The new leader after a forwarded transfer.

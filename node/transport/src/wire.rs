@@ -32,7 +32,7 @@ pub const MAGIC: [u8; 4] = *b"SYND";
 /// | 10 | vote status, and restores into a keyspace |
 /// | 11 | survival goals, placement, and the delay reports that detect slow nodes |
 /// | 12 | detours, rollbacks, lease queries that name their users (U3), and reports on how a keyspace is served (U5) and on its health (M7) |
-/// | 13 | the reports by which replicas compare their states (C13), the policies of keyspaces (U11), and online recovery (R14) |
+/// | 13 | the reports by which replicas compare their states (C13), the policies of keyspaces (U11), online recovery (R14), and lock histories (M12) |
 pub const VERSIONS: VersionRange = VersionRange { oldest: 5, newest: 13 };
 /// The first version with relayed messages.
 pub const RELAYS_SINCE: u16 = 7;

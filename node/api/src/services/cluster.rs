@@ -209,11 +209,17 @@ impl Api {
             let outcome = match requests.assess_reconfiguration(&next, false, deadline).await {
                 Ok(assessed) => {
                     admit(&assessed).map_err(|refusal| refusal_error(&refusal, kind, &self.status()))?;
+                    let lock = match assessed.lock.confirm().await {
+                        Ok(lock) => lock,
+                        Err(lost) if Instant::now() + RETRY_INTERVAL < give_up_at => {
+                            rejected = Some((present, lost));
+                            continue;
+                        }
+                        Err(lost) => return Err(change_error(lost, kind, &self.status())),
+                    };
                     self.check_auth_unchanged()?;
                     let deadline = give_up_at.saturating_duration_since(Instant::now());
-                    assessed
-                        .lock
-                        .hold_during(requests.reconfigure(next.clone(), RiskWaivers::NONE, deadline))
+                    lock.hold_during(requests.reconfigure(next.clone(), RiskWaivers::NONE, deadline))
                         .await
                 }
                 Err(failure) => Err(failure),

@@ -292,7 +292,8 @@ impl ApiMetrics {
                 RequestError::MemberNotReady(_)
                 | RequestError::OutsidePlacement(_)
                 | RequestError::StateIncomplete
-                | RequestError::ChangeInProgress,
+                | RequestError::ChangeInProgress
+                | RequestError::ChangeLockLost,
             ) => inner.rejected.inc(),
             Err(RequestError::Unknown(UnknownOutcome::TimedOut)) => inner.timed_out.inc(),
             Err(RequestError::Unknown(UnknownOutcome::LeaderChanged) | RequestError::Stopping) => inner.abandoned.inc(),

@@ -17,7 +17,7 @@ impl RequestError {
                 );
             }
             RequestError::ChangeInProgress => "Try again when it has finished",
-            RequestError::StateIncomplete => "Try again, or use another node",
+            RequestError::StateIncomplete | RequestError::ChangeLockLost => "Try again, or use another node",
             RequestError::OutsidePlacement(_) => "To add the node's region: synod keyspace place",
             RequestError::Refused(RejectionReason::Change(objection)) => advice_for(objection),
             RequestError::Refused(RejectionReason::NoLeader | RejectionReason::NoQuorum) => {

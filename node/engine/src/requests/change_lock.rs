@@ -3,24 +3,51 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::{BoxFuture, FutureExt as _, Shared};
 use tokio::runtime::Handle;
+
+use super::RequestError;
 
 /// How long a lock outlives a cancelled proposal, which the leader may have received already. It is below the time for
 /// which another change waits for the lock.
 const RELEASE_DELAY: Duration = Duration::from_secs(3);
 
 /// Keeps conflicting changes waiting until it is dropped.
-pub struct ChangeLock(Arc<dyn Send + Sync>);
+pub struct ChangeLock {
+    guard: Arc<dyn Send + Sync>,
+    /// `Shared` makes the lock `Sync`.
+    is_exclusive: Shared<BoxFuture<'static, bool>>,
+}
+
+/// A lock under which a change may be proposed.
+pub struct ConfirmedLock(Arc<dyn Send + Sync>);
 
 /// Keeps a guard for [`RELEASE_DELAY`] after it is dropped itself.
 struct DelayedRelease(Option<Arc<dyn Send + Sync>>);
 
 impl ChangeLock {
-    /// Wraps a guard that releases the lock when it is dropped.
-    pub fn new(guard: impl Send + Sync + 'static) -> ChangeLock {
-        ChangeLock(Arc::new(guard))
+    /// Wraps a guard that releases the lock when it is dropped. `is_exclusive` runs when the lock is confirmed.
+    pub fn new(
+        guard: impl Send + Sync + 'static,
+        is_exclusive: impl Future<Output = bool> + Send + 'static,
+    ) -> ChangeLock {
+        ChangeLock {
+            guard: Arc::new(guard),
+            is_exclusive: is_exclusive.boxed().shared(),
+        }
     }
 
+    /// M12: confirms the lock after the assessment.
+    ///
+    /// # Errors
+    /// Fails if a conflicting change may have been made meanwhile.
+    pub async fn confirm(self) -> Result<ConfirmedLock, RequestError> {
+        let confirmed = self.is_exclusive.await.then_some(ConfirmedLock(self.guard));
+        confirmed.ok_or(RequestError::ChangeLockLost)
+    }
+}
+
+impl ConfirmedLock {
     /// Awaits a proposal. If the caller is cancelled meanwhile, the lock is kept while the proposal takes effect, so
     /// that the next change is assessed against its result.
     pub async fn hold_during<T>(&self, proposal: impl Future<Output = T>) -> T {
@@ -51,11 +78,15 @@ mod tests {
     #[tokio::test]
     async fn only_a_cancelled_proposal_delays_the_release() {
         let (guard, mut released) = oneshot::channel::<()>();
-        ChangeLock::new(guard).hold_during(async {}).await;
+        ConfirmedLock(Arc::new(guard)).hold_during(async {}).await;
         assert_eq!(released.try_recv(), Err(TryRecvError::Closed));
 
         let (guard, mut released) = oneshot::channel::<()>();
-        let request = async { ChangeLock::new(guard).hold_during(std::future::pending::<()>()).await };
+        let request = async {
+            ConfirmedLock(Arc::new(guard))
+                .hold_during(std::future::pending::<()>())
+                .await
+        };
         tokio::time::timeout(Duration::ZERO, request).await.unwrap_err();
         assert_eq!(released.try_recv(), Err(TryRecvError::Empty));
         released.await.unwrap_err();

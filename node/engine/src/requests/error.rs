@@ -20,6 +20,8 @@ pub enum RequestError {
     StateIncomplete,
     /// The configuration change was not executed, because another administrator's change is in progress.
     ChangeInProgress,
+    /// The change was not executed, because its lock was not confirmed (M12). It can be assessed again at once.
+    ChangeLockLost,
     /// The request may or may not have been executed.
     Unknown(UnknownOutcome),
     /// The node is stopping or was installing a snapshot. The request may or may not have been executed.
@@ -61,6 +63,7 @@ impl fmt::Display for RequestError {
                 return write!(f, "not done: node {node} is outside the regions in which this keyspace is placed");
             }
             RequestError::ChangeInProgress => "not done: another administrator's change is in progress",
+            RequestError::ChangeLockLost => "not done: the connection to a peer was interrupted while the change was assessed",
             RequestError::StateIncomplete => "not done: this node does not know the keyspaces until it has caught up",
             RequestError::Unknown(UnknownOutcome::LeaderChanged) => "outcome unknown: the leader changed while it had the request",
             RequestError::Unknown(UnknownOutcome::TimedOut) => "outcome unknown: the request timed out",

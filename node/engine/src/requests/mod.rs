@@ -41,7 +41,7 @@ use tokio::time::{Instant, timeout_at};
 use assessor::AssessorLink;
 pub use assessor::{AssessedChange, AssessmentFuture, ChangeAssessor, LockFuture};
 pub use change_filter::ChangeFilter;
-pub use change_lock::ChangeLock;
+pub use change_lock::{ChangeLock, ConfirmedLock};
 pub use error::RequestError;
 pub(crate) use readiness::decode_vote_check;
 use request::{CoreRequest, LeaderQuery, ProposeRequest, ReadBarrier, ReconfigureRequest};

@@ -5,11 +5,12 @@ use std::hash::{BuildHasher, RandomState};
 use std::pin::pin;
 use std::time::Duration;
 
-use control::change_lock::{Announcement, LockDecision};
+use control::change_lock::{Announcement, LockDecision, LockSurvey};
 use control::view::{ClusterView, DEFAULT_KEYSPACE, LogView};
-use engine::requests::{ChangeLock, RequestError};
-use quorum::{Member, NodeId};
-use tokio::time::{Instant, sleep, timeout_at};
+use engine::requests::{ChangeLock, ConfirmedLock, RequestError};
+use quorum::NodeId;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 
 use crate::calls::{CallRequest, CallResponse};
@@ -17,14 +18,26 @@ use crate::cluster_logs::{ClusterLogs, LEADER_TIMEOUT};
 
 /// The first wire version that answers [`CallRequest::Announcements`].
 const ANNOUNCEMENTS_SINCE: u16 = 12;
+/// The first wire version that answers [`CallRequest::Locks`].
+const LOCKS_SINCE: u16 = 13;
 
 /// A peer that has failed must not block repairs. One that is only slow still responds to pings, and gets more time.
 const PING_TIMEOUT: Duration = Duration::from_millis(1200);
 const CALL_TIMEOUT: Duration = Duration::from_secs(4);
+/// The timeout for a peer that has just failed to respond. It leaves time for the change within etcdctl's timeout.
+const REPEATED_CALL_TIMEOUT: Duration = Duration::from_millis(800);
 
 /// How long a change waits for others, and how often it checks.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The responses of this node and its peers.
+struct Responses {
+    announced: Vec<Announcement>,
+    survey: LockSurvey,
+    /// The peers that were called, and did not respond.
+    failed: BTreeSet<NodeId>,
+}
 
 /// Waits until no other change conflicts with one of the keyspace `log`.
 pub(crate) async fn acquire(logs: &ClusterLogs, log: &str) -> Result<ChangeLock, RequestError> {
@@ -32,10 +45,12 @@ pub(crate) async fn acquire(logs: &ClusterLogs, log: &str) -> Result<ChangeLock,
     let (deadline, mut kept) = (Instant::now() + LOCK_TIMEOUT, None);
     while Instant::now() < deadline {
         let guard = kept.take().unwrap_or_else(|| logs.announcements.add(&own));
-        match own.decide(&collect(logs).await) {
+        let responses = collect(logs, &BTreeSet::new()).await;
+        match own.decide(&responses.announced) {
             LockDecision::Proceed => {
                 info!(keyspace = log, "change lock acquired");
-                return Ok(ChangeLock::new(guard));
+                logs.announcements.record_acquired(&own);
+                return Ok(ChangeLock::new(guard, confirm(logs.clone(), own, responses)));
             }
             LockDecision::Wait => kept = Some(guard),
             LockDecision::Yield => drop(guard),
@@ -47,48 +62,77 @@ pub(crate) async fn acquire(logs: &ClusterLogs, log: &str) -> Result<ChangeLock,
 
 /// Locks `default` for an automatic change that was assessed with `view`. Fails if the permits or a keyspace have
 /// changed since then.
-pub(crate) async fn acquire_for(logs: &ClusterLogs, view: &ClusterView) -> Result<ChangeLock, RequestError> {
-    let guard = acquire(logs, DEFAULT_KEYSPACE).await?;
+pub(crate) async fn acquire_for(logs: &ClusterLogs, view: &ClusterView) -> Result<ConfirmedLock, RequestError> {
+    let lock = acquire(logs, DEFAULT_KEYSPACE).await?;
     logs.default.read_barrier(LEADER_TIMEOUT).await?;
-    let known = logs.state.keyspaces().unwrap_or_default();
+    let known = logs.state.keyspaces().ok_or(RequestError::StateIncomplete)?;
     let is_unchanged = |log: &LogView| {
         known.catalogue.get(log.name()) == log.row.as_ref() && logs.later_configurations(log).is_empty()
     };
     let permits = logs.state.permits().map(|permits| permits.version);
-    let is_current = permits == Some(view.permits.version) && view.keyspaces.iter().all(is_unchanged);
-    is_current.then_some(guard).ok_or(RequestError::ChangeInProgress)
+    if permits != Some(view.permits.version) || !view.keyspaces.iter().all(is_unchanged) {
+        return Err(RequestError::ChangeInProgress);
+    }
+    lock.confirm().await
 }
 
-/// Returns the announcements of this node and of its connected peers.
-async fn collect(logs: &ClusterLogs) -> Vec<Announcement> {
+/// M12: returns whether the lock that was acquired with the responses `before` has been exclusive.
+async fn confirm(logs: ClusterLogs, own: Announcement, before: Responses) -> bool {
+    let is_confirmed = own.is_confirmed(&before.survey, &collect(&logs, &before.failed).await.survey);
+    if !is_confirmed {
+        warn!("change lock lost: a peer has made a conflicting change, or has stopped responding");
+    }
+    is_confirmed
+}
+
+/// Asks this node and its connected peers. Those that have just `failed` get less time.
+async fn collect(logs: &ClusterLogs, failed: &BTreeSet<NodeId>) -> Responses {
     let status = logs.default.status();
     let members = status.newest().map_or(&[][..], |newest| &newest.configuration.members);
-    let version = |member: &Member| status.member(member.node.0)?.wire_version;
-    let peers = logs.caller.peers(
-        members
-            .iter()
-            .filter(|member| version(member) >= Some(ANNOUNCEMENTS_SINCE)),
-    );
-    let mut calls = logs.caller.call_all(&peers, &CallRequest::Announcements);
-    let mut awaited: BTreeSet<NodeId> = peers.iter().map(|peer| peer.node).collect();
+    let (mut calls, mut awaited) = (JoinSet::new(), BTreeSet::new());
+    for peer in logs.caller.peers(members) {
+        let request = match status.member(peer.node.0).and_then(|member| member.wire_version) {
+            Some(LOCKS_SINCE..) => CallRequest::Locks,
+            Some(ANNOUNCEMENTS_SINCE) => CallRequest::Announcements,
+            _ => continue,
+        };
+        awaited.insert(peer.node);
+        let caller = logs.caller.clone();
+        let limit = if failed.contains(&peer.node) {
+            REPEATED_CALL_TIMEOUT
+        } else {
+            CALL_TIMEOUT
+        };
+        calls.spawn(async move { (peer.node, timeout(limit, caller.call(&peer, &request)).await) });
+    }
+    let mut responses = Responses {
+        announced: Vec::from_iter(logs.announcements.report().announced),
+        survey: LockSurvey::new(),
+        failed: awaited.clone(),
+    };
     let mut pings = pin!(logs.caller.find_unresponsive(awaited.clone(), PING_TIMEOUT));
-    let (mut all, deadline, mut has_pinged) = (logs.announcements.list(), Instant::now() + CALL_TIMEOUT, false);
+    let mut has_pinged = false;
     while !awaited.is_empty() {
         tokio::select! {
             biased;
-            result = timeout_at(deadline, calls.join_next()) => {
-                let Ok(Some(Ok((peer, response)))) = result else {
-                    warn!(?awaited, "cannot check these peers for concurrent changes");
-                    break;
-                };
-                awaited.remove(&peer.node);
+            result = calls.join_next() => {
+                let Some(Ok((peer, response))) = result else { break };
+                awaited.remove(&peer);
                 match response {
-                    Ok(CallResponse::Announcements(announcements)) => all.extend(announcements),
-                    _ => warn!(peer = %peer.node, ?response, "cannot check this peer for concurrent changes"),
+                    Ok(Ok(CallResponse::Announcements(announced))) => responses.announced.extend(announced),
+                    Ok(Ok(CallResponse::Locks(report))) => {
+                        responses.announced.extend(report.announced);
+                        responses.survey.insert(peer, report.history);
+                    }
+                    _ => {
+                        warn!(%peer, ?response, "cannot check this peer for concurrent changes");
+                        continue;
+                    }
                 }
+                responses.failed.remove(&peer);
             }
-            failed = &mut pings, if !has_pinged => (awaited, has_pinged) = (&awaited - &failed, true),
+            silent = &mut pings, if !has_pinged => (awaited, has_pinged) = (&awaited - &silent, true),
         }
     }
-    all
+    responses
 }

@@ -26,8 +26,10 @@ fn to_response(answer: Result<ConfigChange, RequestError>, status: &NodeStatus) 
             again: is_temporary(refusal) || (status.goal.is_some() && failure.is_concurrent_change()),
         },
         Err(
-            failure
-            @ (RequestError::MemberNotReady(_) | RequestError::StateIncomplete | RequestError::ChangeInProgress),
+            failure @ (RequestError::MemberNotReady(_)
+            | RequestError::StateIncomplete
+            | RequestError::ChangeInProgress
+            | RequestError::ChangeLockLost),
         ) => ChangeResponse::Refused {
             reason: failure.with_advice(status),
             again: true,
@@ -167,10 +169,13 @@ async fn assess_and_change(state: &AdminState, request: ChangeRequest) -> Change
             again: refusal.is_temporary(),
         };
     }
-    let outcome = assessed
-        .lock
-        .hold_during(make_change(state, next, &accepted, request.end_goal))
-        .await;
+    let outcome = match assessed.lock.confirm().await {
+        Ok(lock) => {
+            lock.hold_during(make_change(state, next, &accepted, request.end_goal))
+                .await
+        }
+        Err(lost) => Err(lost),
+    };
     to_response(outcome, &requests.status())
 }
 

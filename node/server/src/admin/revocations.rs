@@ -54,8 +54,15 @@ impl RevocationAdmin {
         Ok(nodes.collect())
     }
 
-    /// Executes a request.
+    /// Executes a request, and repeats it once if its change lock is lost.
     pub(crate) async fn execute(&self, request: RevocationRequest) -> Result<(), RevocationRequestError> {
+        match self.execute_once(request).await {
+            Err(RevocationRequestError::Request(RequestError::ChangeLockLost)) => self.execute_once(request).await,
+            result => result,
+        }
+    }
+
+    async fn execute_once(&self, request: RevocationRequest) -> Result<(), RevocationRequestError> {
         let default = &self.logs.default;
         // Neither the members nor the revocations may change between the check and the proposal.
         let lock = change_lock::acquire(&self.logs, DEFAULT_KEYSPACE).await?;
@@ -80,6 +87,7 @@ impl RevocationAdmin {
             };
             check_revocation(&view, &revocation)?;
         }
+        let lock = lock.confirm().await?;
         let applied = lock
             .hold_during(default.propose(command.encode(), COMMIT_TIMEOUT))
             .await?;

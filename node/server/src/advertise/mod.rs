@@ -153,6 +153,7 @@ async fn update_member(logs: &ClusterLogs, others: &OtherKeyspaces, value: &Adve
         .assess_reconfiguration(&next, false, CHANGE_TIMEOUT)
         .await?;
     assessed.admit(&ACCEPTED_RISKS)?;
+    let lock = assessed.lock.confirm().await?;
     let (field, text) = match value {
         Advertised::Zone(zone) => ("zone", zone),
         Advertised::ClientUrl(url) => ("client_url", url),
@@ -161,7 +162,7 @@ async fn update_member(logs: &ClusterLogs, others: &OtherKeyspaces, value: &Adve
     let change = logs
         .default
         .reconfigure(next, Risk::waivers(&ACCEPTED_RISKS), CHANGE_TIMEOUT);
-    record_change(event.target(logs.me).detail(field, text), change).await?;
+    record_change(event.target(logs.me).detail(field, text), lock.hold_during(change)).await?;
     info!(field, value = text, "member entry updated");
     Ok(())
 }

@@ -68,7 +68,7 @@ async fn list(State(admin): State<Arc<KeyspaceAdmin>>) -> Result<Json<Vec<Keyspa
 
 impl IntoResponse for KeyspaceError {
     fn into_response(self) -> Response {
-        let KeyspaceError { retryable, reason } = self;
+        let KeyspaceError { retryable, reason, .. } = self;
         info!(%reason, "keyspace change rejected");
         let code = if retryable {
             StatusCode::SERVICE_UNAVAILABLE

@@ -171,7 +171,8 @@ impl MaintenanceManager {
     async fn execute(&self, request: PermitRequest) -> Result<Option<ClusterView>, PermitError> {
         let PermitRequest { node, seconds, kind } = request;
         let mut lock = None;
-        for _ in 0..=MAX_ATTEMPTS {
+        // An attempt decides once without the lock, and once with it.
+        for _ in 0..2 * MAX_ATTEMPTS {
             let (decision, view) = self.poll_and_decide(request).await?;
             match decision {
                 PermitDecision::EndUsed(change) => self.end(change, EndReason::Superseded).await?,
@@ -194,8 +195,11 @@ impl MaintenanceManager {
                     lock = Some(acquired.map_err(|_timeout| PermitError::Contended)?);
                 }
                 PermitDecision::Grant(change) => {
-                    let is_granted = match &lock {
-                        Some(lock) => lock.hold_during(self.propose(change)).await?,
+                    let is_granted = match lock.take() {
+                        Some(lock) => match lock.confirm().await {
+                            Ok(lock) => lock.hold_during(self.propose(change)).await?,
+                            Err(_lost) => false,
+                        },
                         None => self.propose(change).await?,
                     };
                     if !is_granted {

@@ -96,8 +96,9 @@ async fn attempt(logs: &ClusterLogs, me: MemberId, role: Role) -> Result<(), Att
     let view = logs.view().await?;
     if let Some(next) = promote(&view, me, role)? {
         let event = Event::automatic("member.promote", "the self-joined learner has caught up").target(me.node);
-        let _lock = crate::admin::change_lock::acquire_for(logs, &view).await?;
-        record_change(event, logs.default.reconfigure(next, RiskWaivers::NONE, CHANGE_TIMEOUT)).await?;
+        let lock = crate::admin::change_lock::acquire_for(logs, &view).await?;
+        let change = logs.default.reconfigure(next, RiskWaivers::NONE, CHANGE_TIMEOUT);
+        record_change(event, lock.hold_during(change)).await?;
     }
     Ok(())
 }

@@ -32,6 +32,8 @@ pub(crate) struct DriverPlan {
     /// A node that supplies no snapshot while another node could, even after the faults.
     pub(crate) failing_source: Option<NodeIndex>,
     pub(crate) has_two_administrators: bool,
+    /// Whether most calls for their change lock fail, as in a partition that ends directly afterwards.
+    pub(crate) fails_lock_calls: bool,
     /// Whether the run ends with faults that are never healed.
     pub(crate) has_lasting_faults: bool,
     /// Whether those are full disks that a quorum may need, in a run without keyspaces.
@@ -55,17 +57,20 @@ impl DriverPlan {
             has_lasting_faults: random.chance(400),
             fills_any_disks: random.chance(300),
             fails_links: random.chance(400),
+            fails_lock_calls: random.chance(200),
         }
     }
 
     /// Returns whether a mutant shows only in runs that have a drawn plan.
     pub(super) fn is_needed_by(mutant: Mutant) -> bool {
-        matches!(mutant.rule(), "L13" | "X6" | "E15" | "E16" | "M9" | "M10" | "M11")
-            || matches!(
-                mutant,
-                Mutant::Core(CoreMutant::SnapshotSourcePinned)
-                    | Mutant::Control(ControlMutant::ChangeLockIgnored | ControlMutant::LatePermitIgnored)
-            )
+        matches!(
+            mutant.rule(),
+            "L13" | "X6" | "E15" | "E16" | "M9" | "M10" | "M11" | "M12"
+        ) || matches!(
+            mutant,
+            Mutant::Core(CoreMutant::SnapshotSourcePinned)
+                | Mutant::Control(ControlMutant::ChangeLockIgnored | ControlMutant::LatePermitIgnored)
+        )
     }
 }
 

@@ -68,7 +68,7 @@ impl ControlFeature {
             _ if mutant == Mutant::Control(ControlMutant::ChangeLockIgnored) => Some(&[Members, Systems]),
             _ if mutant == Mutant::Control(ControlMutant::StepIgnoresLinks) => Some(&[Placements]),
             "M11" => None,
-            "M9" | "M10" => Some(&[Members, Systems]),
+            "M9" | "M10" | "M12" => Some(&[Members, Systems]),
             "V6" if matches!(mutant, Mutant::Control(_)) => Some(&[Members, Placements, Permits]),
             "S3" => Some(&[]),
             "S4" => Some(&[Labels]),

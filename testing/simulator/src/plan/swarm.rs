@@ -261,7 +261,8 @@ impl Plan {
         if let Some(mutant) = mutant {
             self.controls_leadership = matches!(mutant.rule(), "E11" | "E12" | "E13" | "E15" | "E16" | "M11");
             if DriverPlan::is_needed_by(mutant) {
-                self.driver.has_two_administrators = mutant.rule() == "M1";
+                self.driver.has_two_administrators = matches!(mutant.rule(), "M1" | "M12");
+                self.driver.fails_lock_calls = mutant.rule() == "M12";
                 self.driver.has_lasting_faults = matches!(mutant.rule(), "E15" | "M10" | "M11");
                 self.driver.fills_any_disks = mutant.rule() == "M11";
                 self.driver.fails_links = mutant == Mutant::Control(control::mutant::ControlMutant::StepIgnoresLinks);

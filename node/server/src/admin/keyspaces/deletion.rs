@@ -62,9 +62,13 @@ impl KeyspaceAdmin {
         };
         let (number, at) = (row.number, unix_time().as_secs());
         let command = DeletionCommand::Delete { number, at, revision };
-        let entered = lock
-            .hold_during(self.propose_deletion(command, KeyspaceChange::Delete { number, at }))
-            .await;
+        let entered = match lock.confirm().await {
+            Ok(lock) => {
+                lock.hold_during(self.propose_deletion(command, KeyspaceChange::Delete { number, at }))
+                    .await
+            }
+            Err(lost) => Err(KeyspaceError::lock_lost(lost)),
+        };
         entered.map_err(|refused| KeyspaceError {
             reason: format!(
                 "{}. Until then {name} may reject writes; `synod keyspace undelete {name}` opens it again",
@@ -176,6 +180,7 @@ impl KeyspaceAdmin {
                 Err(KeyspaceError {
                     retryable: true,
                     reason,
+                    ..
                 }) => {
                     return Err(KeyspaceError::temporary(format!(
                         "{name} is undeleted, but may reject writes until this command is repeated successfully: {reason}"

@@ -12,6 +12,8 @@ use crate::directory::LookupError;
 pub(crate) struct KeyspaceError {
     /// Whether the same request may succeed later or on another node.
     pub(crate) retryable: bool,
+    /// Whether the request has failed only because its change lock was not confirmed (M12).
+    pub(super) is_lock_lost: bool,
     pub(crate) reason: String,
 }
 
@@ -28,6 +30,7 @@ impl KeyspaceError {
     pub(super) fn permanent(reason: impl ToString) -> KeyspaceError {
         KeyspaceError {
             retryable: false,
+            is_lock_lost: false,
             reason: reason.to_string(),
         }
     }
@@ -35,7 +38,15 @@ impl KeyspaceError {
     pub(super) fn temporary(reason: impl ToString) -> KeyspaceError {
         KeyspaceError {
             retryable: true,
+            is_lock_lost: false,
             reason: reason.to_string(),
+        }
+    }
+
+    pub(super) fn lock_lost(error: RequestError) -> KeyspaceError {
+        KeyspaceError {
+            is_lock_lost: true,
+            ..KeyspaceError::temporary(error)
         }
     }
 

@@ -60,6 +60,7 @@ impl KeyspaceAdmin {
         if dry_run {
             return Ok(());
         }
+        let lock = lock.confirm().await.map_err(KeyspaceError::lock_lost)?;
         // The home is set first, so that a new goal is never derived for the old home.
         if let Some(region) = goal.home {
             lock.hold_during(self.write(name, &log, KeyspaceChange::Home { region }))

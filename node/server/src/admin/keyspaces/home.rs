@@ -28,7 +28,9 @@ impl KeyspaceAdmin {
         placement: Option<InitialPlacement>,
     ) -> Result<(), KeyspaceError> {
         let lock = self.lock_changes(&name).await?;
-        match self.plan_creation(name, home, proposal, for_restore, placement).await? {
+        let planned = self.plan_creation(name, home, proposal, for_restore, placement).await?;
+        let lock = lock.confirm().await.map_err(KeyspaceError::lock_lost)?;
+        match planned {
             Some((keyspace, None)) => {
                 lock.hold_during(self.update_catalogue(KeyspaceChange::Create(keyspace)))
                     .await

@@ -101,8 +101,15 @@ impl KeyspaceAdmin {
         self.execute(request).await
     }
 
-    /// Executes a request on this node, and returns the fields of the response.
+    /// Executes a request on this node, and returns the fields of the response. Repeats it once if its change lock is lost.
     async fn execute(&self, request: KeyspaceRequest) -> Result<Value, KeyspaceError> {
+        match self.execute_once(request.clone()).await {
+            Err(error) if error.is_lock_lost => self.execute_once(request).await,
+            result => result,
+        }
+    }
+
+    async fn execute_once(&self, request: KeyspaceRequest) -> Result<Value, KeyspaceError> {
         // An invalid URL may contain credentials, so it must not be logged.
         request.backup().map(placement::check_backup).transpose()?;
         info!(?request, "keyspace change requested");

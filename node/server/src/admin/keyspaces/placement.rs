@@ -79,12 +79,14 @@ impl KeyspaceAdmin {
             }
             assessment.admit(&accepted).map_err(|refusal| KeyspaceError {
                 retryable: refusal.is_temporary(),
+                is_lock_lost: false,
                 reason: refusal.with_advice("`synod keyspace place`"),
             })?;
         }
         let mut version = row.placement.as_ref().map_or(0, |placed| placed.version);
         if !request.dry_run && !is_in_place(row, &rule) {
             let number = row.number;
+            let lock = lock.confirm().await.map_err(KeyspaceError::lock_lost)?;
             let placed = lock
                 .hold_during(self.change_placement(&PlacementCommand::Place { number, rule }))
                 .await?;

@@ -127,6 +127,7 @@ impl KeyspaceAdmin {
             Err(KeyspaceError {
                 retryable: true,
                 reason,
+                ..
             }) => CallResponse::Later(reason),
             Err(KeyspaceError { reason, .. }) => CallResponse::Never(reason),
         }

@@ -277,5 +277,12 @@ pub(super) const CONTROL_PLANE: Chapter = Chapter {
             outcome: "One gives up a disk while the other makes a keyspace depend on it.",
             expected: Killed(QuorumKept),
         },
+        CatalogueEntry {
+            name: "change-lock-unconfirmed",
+            title: "A lock on each side of a partition",
+            change: "A node does not confirm its change lock before the proposal.",
+            outcome: "After a partition, two conflicting changes are proposed, each assessed without the other.",
+            expected: Killed(QuorumKept),
+        },
     ],
 };

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use control::assessment::{LocalReplica, logs_needing_node};
+use control::change_lock::LockHistory;
 use control::join::MemberHistory;
 use control::permits::PermitTimers;
 use control::replicas::DeletionAge;
@@ -57,6 +58,7 @@ pub(super) struct NodeProcess {
     pub(super) permit_timers: PermitTimers,
     pub(super) history: MemberHistory,
     pub(super) start_slot: Option<Slot>,
+    pub(super) locks: LockHistory,
     pub(super) published: PublishedCluster,
 }
 

@@ -1,7 +1,7 @@
 //! Runs the operations of the administrator and of the nodes, concurrently. Each polls a view at one node, decides
 //! from that view alone, and makes at most one request.
 
-use control::change_lock::{Announcement, LockDecision};
+use control::change_lock::{Announcement, LockDecision, LockSurvey};
 use control::view::ClusterView;
 use quorum::NodeSet;
 use storage::machine::Reply;
@@ -41,6 +41,14 @@ pub(super) struct RunningOperation {
     /// The node that handles the operation.
     host: NodeIndex,
     stage: OperationStage,
+    /// `None` if the operation takes no change lock.
+    lock: Option<OperationLock>,
+}
+
+struct OperationLock {
+    announcement: Announcement,
+    /// The responses with which the lock was acquired.
+    survey: LockSurvey,
 }
 
 enum OperationStage {
@@ -53,13 +61,10 @@ enum OperationStage {
 }
 
 impl RunningOperation {
-    fn announcement(&self, actor: Actor) -> Option<Announcement> {
-        match (actor, &self.operation, &self.stage) {
-            (.., OperationStage::Locking { is_announced: false }) => None,
-            (Actor::Administrator(number), Operation::Admin { command, .. }, _) => {
-                Some(Announcement::new(keyspace_name(command.log), number.into()))
-            }
-            _ => None,
+    fn announcement(&self) -> Option<Announcement> {
+        match self.stage {
+            OperationStage::Locking { is_announced: false } => None,
+            _ => self.lock.as_ref().map(|lock| lock.announcement.clone()),
         }
     }
 }
@@ -73,32 +78,46 @@ impl MultiLogCluster {
             return Ok(());
         }
         let host = *self.random.pick(&candidates);
-        let stage = match actor {
-            Actor::Administrator(_) if self.plan.driver.has_two_administrators => {
-                OperationStage::Locking { is_announced: true }
-            }
-            _ => OperationStage::Polling(self.begin_poll(host)?),
+        let lock = match &operation {
+            Operation::Admin { command, .. } if self.plan.driver.has_two_administrators => Some(OperationLock {
+                announcement: Announcement::new(keyspace_name(command.log), self.random.next_u64()),
+                survey: LockSurvey::new(),
+            }),
+            _ => None,
         };
-        self.operations
-            .insert(actor, RunningOperation { operation, host, stage });
+        let stage = match lock {
+            Some(_) => OperationStage::Locking { is_announced: true },
+            None => OperationStage::Polling(self.begin_poll(host)?),
+        };
+        self.operations.insert(
+            actor,
+            RunningOperation {
+                operation,
+                host,
+                stage,
+                lock,
+            },
+        );
         Ok(())
     }
 
     pub(super) fn continue_operations(&mut self) -> CheckResult {
         for actor in Vec::from_iter(self.operations.keys().copied()) {
-            let lock = self.decide_lock(actor);
-            let RunningOperation { operation, host, stage } = self.operations.remove(&actor).expect("it is listed");
+            let RunningOperation {
+                operation,
+                host,
+                stage,
+                mut lock,
+            } = self.operations.remove(&actor).expect("it is listed");
             let next = match stage {
-                OperationStage::Locking { .. } if lock == Some(LockDecision::Proceed) => {
-                    Some(OperationStage::Polling(self.begin_poll(host)?))
-                }
-                OperationStage::Locking { .. } => Some(OperationStage::Locking {
-                    is_announced: lock != Some(LockDecision::Yield),
-                }),
+                OperationStage::Locking { is_announced: false } => Some(OperationStage::Locking { is_announced: true }),
+                OperationStage::Locking { .. } => Some(self.try_lock(host, lock.as_mut().expect("it is locking"))?),
                 OperationStage::Polling(poll) => match self.continue_poll(poll)? {
                     PollResult::Pending(poll) => Some(OperationStage::Polling(poll)),
-                    PollResult::Complete(view) => self.decide(host, &operation, &view)?,
-                    PollResult::Failed => None,
+                    PollResult::Complete(view) if lock.as_ref().is_none_or(|lock| self.confirms(host, lock)) => {
+                        self.decide(host, &operation, &view)?
+                    }
+                    PollResult::Complete(_) | PollResult::Failed => None,
                 },
                 OperationStage::Requested(log, request) => match self.logs[log].take_response(request) {
                     Some(response) => {
@@ -108,23 +127,51 @@ impl MultiLogCluster {
                     None => Some(stage),
                 },
             };
-            let running = next.map(|stage| (actor, RunningOperation { operation, host, stage }));
+            let running = next.map(|stage| {
+                (
+                    actor,
+                    RunningOperation {
+                        operation,
+                        host,
+                        stage,
+                        lock,
+                    },
+                )
+            });
             self.operations.extend(running);
         }
         Ok(())
     }
 
-    /// Returns what an actor does with its announcement, given those of the nodes that it reaches.
-    fn decide_lock(&self, actor: Actor) -> Option<LockDecision> {
-        let own = &self.operations[&actor];
-        let announcement = own.announcement(actor)?;
-        let reached = self
-            .operations
-            .iter()
-            .filter(|(_, other)| self.logs[DEFAULT_LOG].reaches(own.host, other.host));
-        Some(announcement.decide(&Vec::from_iter(
-            reached.filter_map(|(actor, other)| other.announcement(*actor)),
-        )))
+    /// Returns the next stage of an announced operation, given the announcements of the nodes that `host` reaches.
+    fn try_lock(&mut self, host: NodeIndex, lock: &mut OperationLock) -> Result<OperationStage, Violation> {
+        let is_isolated = self.plan.driver.fails_lock_calls && self.random.chance(800);
+        let reaches = |peer| peer == host || (!is_isolated && self.logs[DEFAULT_LOG].reaches(host, peer));
+        let reached = self.operations.values().filter(|other| reaches(other.host));
+        let decision = lock
+            .announcement
+            .decide(&Vec::from_iter(reached.filter_map(RunningOperation::announcement)));
+        if decision != LockDecision::Proceed {
+            let is_announced = decision == LockDecision::Wait;
+            return Ok(OperationStage::Locking { is_announced });
+        }
+        lock.survey = self.survey_locks(host);
+        lock.survey.retain(|node, _| reaches(NodeIndex::of(*node)));
+        self.machines[host.index()]
+            .process
+            .locks
+            .record(lock.announcement.clone());
+        Ok(OperationStage::Polling(self.begin_poll(host)?))
+    }
+
+    fn confirms(&self, host: NodeIndex, lock: &OperationLock) -> bool {
+        lock.announcement.is_confirmed(&lock.survey, &self.survey_locks(host))
+    }
+
+    fn survey_locks(&self, host: NodeIndex) -> LockSurvey {
+        let responds = |peer: &NodeIndex| self.is_running_member(*peer) && self.logs[DEFAULT_LOG].reaches(host, *peer);
+        let history = |peer: NodeIndex| (peer.node(), self.machines[peer.index()].process.locks.clone());
+        self.hosts().filter(responds).map(history).collect()
     }
 
     fn decide(
