@@ -1,4 +1,4 @@
-"""The files of the last release, from this clone's history."""
+"""The files of an earlier release, from this clone's history."""
 
 import subprocess
 from pathlib import Path

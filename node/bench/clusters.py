@@ -6,7 +6,6 @@ Both run on loopback with their data on the same disk and fsync on, with their d
 import argparse
 import json
 import os
-import random
 import shutil
 import signal
 import socket
@@ -19,6 +18,8 @@ import urllib.request
 from collections.abc import Callable
 from types import TracebackType
 from typing import Any, NoReturn, Self
+
+from rig.ports import free_port as free_port
 
 MEMBERS = 3
 START_SECONDS = 60
@@ -43,25 +44,6 @@ def run_script(main: Callable[[], int]) -> NoReturn:
         sys.exit(1)
     except KeyboardInterrupt:
         sys.exit(130)
-
-
-GIVEN: set[int] = set()
-
-
-def free_port(kind: int) -> int:
-    """A port that was never given. It is below the ports for outgoing connections, so no connection takes it first."""
-    while True:
-        port = random.randrange(15_000, 32_000)
-        if port in GIVEN:
-            continue
-        GIVEN.add(port)
-        with socket.socket(socket.AF_INET, kind) as probe:
-            try:
-                probe.bind(("127.0.0.1", port))
-                return port
-            except OSError:
-                # Another process uses it.
-                pass
 
 
 def fetch(url: str, body: bytes | None = None, timeout: float = 2) -> Any:

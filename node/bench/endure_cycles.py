@@ -35,6 +35,7 @@ from statistics import mean
 
 from clusters import Failed, Synod, free_port, run_script
 from kube_client import Client, Watch, in_parallel, put_op
+from rig.polling import Poller
 
 MAX_GROWTH = 0.10
 TIMEOUT_SECONDS = 120
@@ -76,15 +77,13 @@ class CyclingCluster(Synod):
 
     def wait_until(self, what: str, condition: Callable[[], object]) -> None:
         """Polls `condition`, which may also raise an error while the cluster recovers from the previous event."""
-        deadline, reason = time.monotonic() + TIMEOUT_SECONDS, ""
-        while time.monotonic() < deadline and all(self.processes[index].poll() is None for index in MEASURED):
-            try:
-                if condition():
-                    return
-            except (OSError, Failed) as error:
-                reason = f": {error}"
-            time.sleep(0.1)
-        raise Failed(f"gave up waiting until {what}{reason}\n{self.logs()}")
+        poll = Poller(
+            TIMEOUT_SECONDS,
+            retried=(OSError, Failed),
+            failure=lambda message: Failed(f"{message}\n{self.logs()}"),
+            has_exited=lambda: any(self.processes[index].poll() is not None for index in MEASURED),
+        )
+        poll(what, condition)
 
     def administer(self, *words: str, flag: str = "--endpoints") -> None:
         def run() -> bool:

@@ -8,13 +8,14 @@ import os
 import secrets
 import threading
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any, Self
 
 from clusters import START_SECONDS, Etcd, Failed, Synod, fetch
 from network import Line, Network
 from regions import REGIONS, VIRGINIA, Far
+from rig.polling import Poller
 
 # The quorum systems by name. The members m1 and m2 are in Virginia.
 QUORUMS = {"weights": "weighted 4/4 of (m1=2, m2=2, m3, m4, m5)", "majority": "majority"}
@@ -64,12 +65,7 @@ def started(
         yield cluster
 
 
-def wait_until(what: str, holds: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + START_SECONDS
-    while not holds():
-        if time.monotonic() > deadline:
-            raise Failed(f"not within {START_SECONDS} s: {what}")
-        time.sleep(0.02)
+wait_until = Poller(START_SECONDS, interval_seconds=0.02, failure=Failed)
 
 
 def leader_seen_by(cluster: Far, member: int, ids: list[str]) -> int | None:

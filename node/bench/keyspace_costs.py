@@ -23,6 +23,7 @@ from statistics import mean, median
 
 from clusters import TICKS, Failed, Synod, fetch, run_script
 from options import add_cluster_options, executable
+from rig.polling import Poller
 
 TIMEOUT_SECONDS = 300
 # The nodes get this long to finish the work of a creation or restart, before they count as idle.
@@ -59,11 +60,12 @@ class ManyKeyspaces(Synod):
             return False
 
     def wait_until(self, what: str, condition: Callable[[], bool]) -> None:
-        deadline = time.monotonic() + TIMEOUT_SECONDS
-        while not condition():
-            if time.monotonic() > deadline or any(process.poll() is not None for process in self.processes):
-                raise Failed(f"gave up waiting until {what}\n{self.logs()}")
-            time.sleep(0.1)
+        poll = Poller(
+            TIMEOUT_SECONDS,
+            failure=lambda message: Failed(f"{message}\n{self.logs()}"),
+            has_exited=lambda: any(process.poll() is not None for process in self.processes),
+        )
+        poll(what, condition)
 
     def grow(self, total: int) -> None:
         """Creates keyspaces until there are `total`, with each region in turn as the home region."""

@@ -4,11 +4,10 @@ import argparse
 import json
 import signal
 import subprocess
-import time
-from collections.abc import Callable
 from typing import Any
 
 from clusters import Failed, Synod, fetch
+from rig.polling import Poller
 from seaweedfs import SeaweedFS
 
 URL = "s3://backups/synod"
@@ -75,12 +74,7 @@ class Nodes(Synod):
         wait_until(f"revision {revision} is archived", is_archived)
 
 
-def wait_until(what: str, holds: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + TIMEOUT_SECONDS
-    while not holds():
-        if time.monotonic() > deadline:
-            raise Failed(f"timed out until {what}")
-        time.sleep(0.5)
+wait_until = Poller(TIMEOUT_SECONDS, interval_seconds=0.5, failure=Failed)
 
 
 def require(holds: bool, text: str) -> bool:

@@ -18,6 +18,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from clusters import Etcd, Failed, Synod, fetch, free_port
+from rig.polling import Poller
 
 # What a server that is down, or refuses, causes.
 UNANSWERED = (OSError, ValueError, http.client.HTTPException)
@@ -28,16 +29,7 @@ def require(holds: object, otherwise: str) -> None:
         raise Failed(otherwise)
 
 
-def wait_for(what: str, holds: Callable[[], object], seconds: float = 90) -> None:
-    deadline = time.monotonic() + seconds
-    while True:
-        try:
-            if holds():
-                return
-        except UNANSWERED:
-            pass
-        require(time.monotonic() < deadline, f"not within {seconds} s: {what}")
-        time.sleep(0.1)
+wait_for = Poller(timeout_seconds=90, retried=UNANSWERED, failure=Failed)
 
 
 def encoded(text: str) -> str:

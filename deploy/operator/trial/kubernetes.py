@@ -3,18 +3,18 @@
 import http.client
 import json
 import secrets
-import socket
 import ssl
 import subprocess
 import threading
 import time
 import urllib.request
-from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
+
+from rig.polling import Poller
+from rig.ports import free_port as free_port
 
 Object = dict[str, Any]
-Result = TypeVar("Result")
 
 
 class ApiError(Exception):
@@ -25,27 +25,12 @@ class ApiError(Exception):
         self.code = code
 
 
-def wait_for(what: str, condition: Callable[[], Result | None], seconds: float = 180) -> Result:
-    """Polls until the condition is true. Connection and API errors count as false."""
-    end, last = time.monotonic() + seconds, ""
-    while time.monotonic() < end:
-        try:
-            if result := condition():
-                return result
-        except (OSError, ApiError) as error:
-            last = f" ({error})"
-        time.sleep(0.3)
-    raise TimeoutError(f"{what}: not within {seconds:.0f} s{last}")
+wait_for = Poller(timeout_seconds=180, interval_seconds=0.3, retried=(OSError, ApiError))
 
 
 def start(directory: Path, name: str, *words: str | Path) -> subprocess.Popen[bytes]:
     with (directory / f"{name}.log").open("ab") as log:
         return subprocess.Popen(words, cwd=directory, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
-
-
-def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return int(listener.getsockname()[1])
 
 
 class ApiClient:

@@ -13,11 +13,13 @@ from pathlib import Path
 from tempfile import TemporaryFile
 from typing import Any
 
+from rig.polling import Poller
+
 CLUSTER = Path(__file__).resolve().with_name("cluster")
 ROOT = CLUSTER.parents[3]
 NODES = "--selector app.kubernetes.io/name=synod"
 CHART_MANUAL = "deploy/chart/README.md"
-IMAGE, OLD_IMAGE = "registry.example.com/synod:0.4.0", "registry.example.com/synod:released"
+IMAGE, OLD_IMAGE = "registry.example.com/synod:0.5.0", "registry.example.com/synod:released"
 UPGRADE = "helm -n synod upgrade synod deploy/chart --reuse-values"
 ROLLOUT = "kubectl -n synod rollout status statefulset synod"
 ETCDCTL = "etcdctl --endpoints synod.synod.svc:2379"
@@ -39,12 +41,7 @@ def manual(page: str, words: str) -> str:
     return block
 
 
-def wait_for(what: str, condition: Callable[[], object], seconds: float = 300) -> None:
-    deadline = time.monotonic() + seconds
-    while not condition():
-        if time.monotonic() > deadline:
-            raise TimeoutError(f"not within {seconds} s: {what}")
-        time.sleep(1)
+wait_for = Poller(timeout_seconds=300, interval_seconds=1)
 
 
 class Harness:
