@@ -25,7 +25,7 @@ addedNodes: null
 # which allowed rolling updates and evictions.
 legacyRollingUpdate: null
 
-# Needs a tag or a digest: registry.example.com/synod:0.4.0
+# Needs a tag or a digest: registry.example.com/synod:0.5.0
 image: ""
 # Names of Secrets.
 imagePullSecrets: []
