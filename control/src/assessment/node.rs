@@ -20,13 +20,20 @@ fn affected_keyspaces<'a>(default: &Subject<'a>, node: NodeId) -> impl Iterator<
 
 /// V2, V3. The replicas of a deleted keyspace are stopped anyway.
 pub(super) fn assess_stop(default: &Subject<'_>, node: NodeId, assessment: &mut Assessment) {
-    let keyspaces = Vec::from_iter(affected_keyspaces(default, node).filter(|keyspace| !keyspace.log.is_deleted()));
+    // A disk that is being replaced votes until its node stops.
+    let has_old_disk = |keyspace: &Subject<'_>| {
+        keyspace.has_voter(node) && keyspace.log.votes(node) && !keyspace.holders().contains(&node)
+    };
+    let affected = affected_keyspaces(default, node).chain(default.keyspaces().filter(has_old_disk));
+    let keyspaces = Vec::from_iter(affected.filter(|keyspace| !keyspace.log.is_deleted()));
+    let voting =
+        |subject: &Subject<'_>| &subject.voting() | &BTreeSet::from_iter(subject.log.votes(node).then_some(node));
     let subjects = || std::iter::once(default).chain(&keyspaces);
     let mut unrejected: Vec<LogAvailability> = subjects()
         .map(|subject| LogAvailability {
             log: subject.name().to_owned(),
             configurations: subject.log.configurations.clone(),
-            heard: subject.log.voting.is_some().then(|| subject.voting()),
+            heard: subject.log.voting.is_some().then(|| voting(subject)),
         })
         .collect();
     while let Err(rejection) = default.view.permits.check(node, &unrejected) {
@@ -39,7 +46,7 @@ pub(super) fn assess_stop(default: &Subject<'_>, node: NodeId, assessment: &mut 
     }
     for subject in subjects() {
         if unrejected.iter().any(|availability| availability.log == subject.name())
-            && let Some(missing) = subject.quorum_needing(&subject.voting(), &BTreeSet::from([node]))
+            && let Some(missing) = subject.quorum_needing(&voting(subject), &BTreeSet::from([node]))
         {
             assessment.add(subject.name(), Problem::StopsWithNode(missing.phase));
         }

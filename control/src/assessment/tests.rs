@@ -695,6 +695,12 @@ fn a_keyspace_without_a_quorum_may_need_any_voter_that_is_down() {
 }
 
 #[test]
+fn a_permit_names_a_keyspace_that_still_commits_with_a_replaced_disk() {
+    let cluster = Cluster::new("aabbc").with_orders("a").after(replace(2));
+    assert_eq!(cluster.risks_of(&Change::Stop(NodeId(2))), "orders one-node-stops");
+}
+
+#[test]
 fn a_voting_disk_is_kept_while_a_keyspace_may_adapt_to_another_loss() {
     let cluster = |adapt| {
         let mut cluster = Cluster::new("abcde").with_orders("");
