@@ -34,7 +34,7 @@ const DELETION_WINDOW: usize = 1024;
 
 /// The ratio of a memtable's maximum size to the size of its Bloom filter. Even an empty memtable has the whole filter,
 /// and most memtables are flushed long before they are full.
-const MEMTABLE_FILTER_DIVISOR: u32 = 512;
+const MEMTABLE_FILTER_DIVISOR: u32 = 1024;
 
 /// Returns the part of a table key before the version. The Bloom filters contain these groups, so looking up a missing
 /// key needs no disk access.
