@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use control::view::{ClusterView, LogView};
 use quorum::{Configuration, Member, NodeId, NodeSet};
 
-use super::{DEFAULT_LOG, MultiLogCluster, keyspace_name};
+use super::{DEFAULT_LOG, MultiLogCluster, catalogue_row, keyspace_name};
 use crate::node_index::NodeIndex;
 use crate::verification::checker::assessment::has_quorums;
 use crate::verification::checker::{CheckResult, ensure};
@@ -57,6 +57,16 @@ impl MultiLogCluster {
     pub(super) fn has_intact_quorums(&self, log: usize) -> bool {
         let lost = if self.records[log].is_sacrificed {
             self.leaving_machines()
+        } else if self.records[log].is_at_risk {
+            // A node that was removed while the keyspace was deleted never learns of an undeletion.
+            let sees_deletion = |host: &NodeIndex| {
+                let default = self.logs[DEFAULT_LOG]
+                    .view(*host)
+                    .filter(|own| own.status.may_stop.is_some());
+                let row = default.and_then(|own| catalogue_row(log, &own.keyspaces));
+                row.is_some_and(|row| row.deleted.is_some())
+            };
+            self.hosts().filter(sees_deletion).map(|host| host.0).collect()
         } else {
             NodeSet::EMPTY
         };

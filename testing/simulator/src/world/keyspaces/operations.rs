@@ -145,7 +145,7 @@ impl MultiLogCluster {
 
     /// Returns the next stage of an announced operation, given the announcements of the nodes that `host` reaches.
     fn try_lock(&mut self, host: NodeIndex, lock: &mut OperationLock) -> Result<OperationStage, Violation> {
-        let is_isolated = self.plan.driver.fails_lock_calls && self.random.chance(800);
+        let is_isolated = self.plan.driver.fails_lock_calls && !self.is_recovering && self.random.chance(800);
         let reaches = |peer| peer == host || (!is_isolated && self.logs[DEFAULT_LOG].reaches(host, peer));
         let reached = self.operations.values().filter(|other| reaches(other.host));
         let decision = lock
