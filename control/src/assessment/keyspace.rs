@@ -65,7 +65,18 @@ pub(super) fn assess_new_members(subject: &Subject<'_>, change: &Reconfiguration
     if subject.is_lost() {
         return;
     }
-    let find_pending_loss = || before.quorum_needing(is_replaced).map(Problem::QuorumLost);
+    // M10: the leader may be about to add a replica on a running node, which never starts it once it is removed.
+    let leaves_without_replica = |node| {
+        change.next.member(node).is_none() && subject.view.default.votes(node) && !losses.removed.contains(&node)
+    };
+    let find_pending_loss = || {
+        let replaced = before.quorum_needing(is_replaced).map(Problem::QuorumLost);
+        replaced.or_else(|| {
+            before
+                .quorum_needing(leaves_without_replica)
+                .map(|_| Problem::Unconfirmed)
+        })
+    };
     if !subject.log.is_deleted()
         && let Some(problem) = find_quorum_loss(subject, change, &losses, &after).or_else(find_pending_loss)
     {

@@ -701,6 +701,22 @@ fn a_permit_names_a_keyspace_that_still_commits_with_a_replaced_disk() {
 }
 
 #[test]
+fn a_removal_waits_while_a_keyspace_may_add_a_replica_that_it_needs() {
+    let cluster = Cluster::new("aaabc")
+        .with("orders", "a", "counts 3/1")
+        .after(replace(3));
+    assert_eq!(
+        cluster
+            .assess(remove(3))
+            .findings
+            .iter()
+            .filter(|found| found.problem == Problem::Unconfirmed)
+            .count(),
+        1
+    );
+}
+
+#[test]
 fn a_voting_disk_is_kept_while_a_keyspace_may_adapt_to_another_loss() {
     let cluster = |adapt| {
         let mut cluster = Cluster::new("abcde").with_orders("");
