@@ -69,6 +69,7 @@ const DETAIL_FAMILIES: [(&str, &[&str]); 13] = [
 /// Adds the metrics of `keyspaces` to `page`, which contains the metrics of `default`. A keyspace's metrics are `None`
 /// if this node should serve the keyspace but does not.
 pub fn add(page: &mut Vec<MetricFamily>, keyspaces: impl Iterator<Item = (String, Option<Vec<MetricFamily>>)>) {
+    page.sort_by(|one, other| one.name().cmp(other.name()));
     let mut served = Vec::new();
     for (index, (keyspace, own)) in keyspaces.enumerate() {
         let label = ("keyspace", keyspace.clone());
@@ -234,6 +235,8 @@ mod tests {
     #[test]
     fn families_are_unique_and_sorted() {
         let mut page = sample_metrics(7, None);
+        // Callers append the families that are in no registry.
+        page.reverse();
         let others = ["a", "b"].map(|name| (name.to_owned(), Some(sample_metrics(9, Some(1)))));
         add(&mut page, others.into_iter());
         let names: Vec<&str> = page.iter().map(MetricFamily::name).collect();
