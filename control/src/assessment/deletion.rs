@@ -43,9 +43,11 @@ pub fn check_deletion(
         let disks = row.disk_of(member).zip(current(member.node));
         disks.is_some_and(|(disk, known)| disk < known.incarnation)
     };
+    // It also follows a demotion. After a later promotion in the cluster, nothing would show that it took that step.
+    let is_demoted = |member: &Member| current(member.node).is_some_and(|known| !known.role.votes());
     if configurations.len() > 1
         || configurations.iter().any(|known| Some(known.epoch()) > listed)
-        || voters().any(is_replaced)
+        || voters().any(|member| is_replaced(member) || is_demoted(member))
     {
         return Err(DeletionError::Changing);
     }

@@ -717,6 +717,17 @@ fn a_removal_waits_while_a_keyspace_may_add_a_replica_that_it_needs() {
 }
 
 #[test]
+fn a_deletion_waits_until_the_keyspace_has_followed_a_demotion() {
+    let cluster = Cluster::new("aaabc")
+        .with_orders("a")
+        .after(update(3, |member| member.role = Role::Learner));
+    let orders = &cluster.0.keyspaces[0];
+    let row = orders.row.as_ref().expect("a keyspace");
+    let result = check_deletion(row, &orders.configurations, cluster.present().members(), |_| true);
+    assert_eq!(result, Err(DeletionError::Changing));
+}
+
+#[test]
 fn a_voting_disk_is_kept_while_a_keyspace_may_adapt_to_another_loss() {
     let cluster = |adapt| {
         let mut cluster = Cluster::new("abcde").with_orders("");
