@@ -14,6 +14,11 @@ pub enum DeletionError {
     /// Later assessments would miss a configuration, because the catalogue lists only the newest that it knows.
     #[error("its configuration is changing")]
     Changing,
+    /// The leader follows a demotion at any moment. After a later promotion, nothing would show that it took that step.
+    #[error(
+        "it has not followed the demotion of node {0} (if `synod status` shows that it cannot, promote the node again)"
+    )]
+    Demoting(NodeId),
     /// A node that has left the cluster would stop its replica, and never learn of the undelete.
     #[error("it still needs removed nodes, and has {0}")]
     NeedsRemoved(MissingQuorum),
@@ -43,13 +48,17 @@ pub fn check_deletion(
         let disks = row.disk_of(member).zip(current(member.node));
         disks.is_some_and(|(disk, known)| disk < known.incarnation)
     };
-    // It also follows a demotion. After a later promotion in the cluster, nothing would show that it took that step.
-    let is_demoted = |member: &Member| current(member.node).is_some_and(|known| !known.role.votes());
     if configurations.len() > 1
         || configurations.iter().any(|known| Some(known.epoch()) > listed)
-        || voters().any(|member| is_replaced(member) || is_demoted(member))
+        || voters().any(is_replaced)
     {
         return Err(DeletionError::Changing);
+    }
+    if let Some(demoted) = voters()
+        .filter_map(|member| current(member.node))
+        .find(|known| !known.role.votes())
+    {
+        return Err(DeletionError::Demoting(demoted.node));
     }
     if voters().all(|member| current(member.node).is_some()) {
         return Ok(());

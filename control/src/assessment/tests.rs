@@ -724,7 +724,7 @@ fn a_deletion_waits_until_the_keyspace_has_followed_a_demotion() {
     let orders = &cluster.0.keyspaces[0];
     let row = orders.row.as_ref().expect("a keyspace");
     let result = check_deletion(row, &orders.configurations, cluster.present().members(), |_| true);
-    assert_eq!(result, Err(DeletionError::Changing));
+    assert_eq!(result, Err(DeletionError::Demoting(NodeId(3))));
 }
 
 #[test]

@@ -6,7 +6,7 @@ use control::assessment::Risk;
 /// A value of `--accept-risk`.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum RiskKind {
-    /// Too few new members have caught up, so commits may wait until they have
+    /// A needed member is behind or down, so commits may stop, for good if it is removed
     Behind,
     /// The loss of one disk can lose acknowledged writes
     OneDisk,
