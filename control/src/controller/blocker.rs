@@ -1,7 +1,7 @@
 //! M5: the reason why a log has not reached its target.
 
 use quorum::goal::Survive;
-use quorum::{Epoch, NodeId, SystemSpec};
+use quorum::{ConfigurationError, Epoch, NodeId, SystemSpec};
 use serde::{Deserialize, Serialize};
 
 /// What the leader of a log is waiting for. The text completes a sentence about the keyspace.
@@ -90,6 +90,13 @@ impl Blocker {
         )
     }
 
+    /// Returns whether no member could lead afterwards, so that no other quorum system helps. The released JSON has no
+    /// separate kind for this.
+    #[must_use]
+    pub fn lacks_voter(&self) -> bool {
+        matches!(self, Blocker::SystemMismatch { cause, .. } if cause.contains(&ConfigurationError::NoVoters.to_string()))
+    }
+
     /// Returns the reason, followed by the command that removes it, if there is one.
     #[must_use]
     pub fn describe(&self, keyspace: &str) -> String {
@@ -99,6 +106,10 @@ impl Blocker {
             }
             Blocker::UnacceptedRisk { system, .. } if *system == SystemSpec::Majority.to_string() => format!(
                 "{self}. Add nodes in its regions, or choose other regions or accept the risk: synod keyspace place {keyspace}"
+            ),
+            _ if self.lacks_voter() => format!(
+                "{self}. Add a voter in its regions, or let one of its acceptors lead: \
+                 synod member role --keyspace {keyspace} MEMBER voter"
             ),
             Blocker::SystemMismatch { .. } | Blocker::UnacceptedRisk { .. } => format!(
                 "{self}. Choose another, such as majority: synod quorum apply --keyspace {keyspace} --system majority. \

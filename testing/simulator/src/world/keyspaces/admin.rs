@@ -148,10 +148,23 @@ impl MultiLogCluster {
             }
             if let Some(blocker) = self.blocker(log).filter(|blocker| blocker.needs_administrator()) {
                 repairs.extend(remedies(blocker).into_iter().map(|kind| kind.of(log)));
+                if blocker.lacks_voter() {
+                    repairs.extend(self.acceptor_promotions(log));
+                }
                 self.tally.coverage.hit(CoveragePoint::BlockerPublished);
             }
         }
         repairs
+    }
+
+    /// Returns the commands that let one of a log's acceptors lead.
+    fn acceptor_promotions(&self, log: usize) -> Vec<AdminCommand> {
+        let leader = self.leader(log);
+        let members = leader.iter().flat_map(|(_, own)| own.newest().members());
+        members
+            .filter(|member| member.role == Role::Acceptor)
+            .map(|member| CommandKind::Member(NodeIndex::of(member.node), MemberEdit::SetRole(Role::Voter)).of(log))
+            .collect()
     }
 
     /// Returns whether a member of a log reports that its data is lost, and will not be replaced automatically.
