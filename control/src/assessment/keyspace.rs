@@ -63,6 +63,11 @@ pub(super) fn assess_new_members(subject: &Subject<'_>, change: &Reconfiguration
         }
     }
     if subject.is_lost() {
+        // The view may lack a newer configuration, in which a running replica is all that the keyspace needs.
+        let replicas = &losses.disks() & &subject.voting();
+        if !subject.log.is_deleted() && !replicas.is_empty() {
+            assessment.add(name, Problem::Unconfirmed);
+        }
         return;
     }
     // M10: the leader may be about to add a replica on a running node, which never starts it once it is removed.

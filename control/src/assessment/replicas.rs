@@ -157,7 +157,7 @@ impl<'a> Subject<'a> {
             .map(Problem::UndeleteUncertain)
     }
 
-    /// M2: returns whether the log has no leader, and too few disks to ever elect one. No change makes that worse.
+    /// M2: returns whether the log has no leader, and its newest known configuration has too few disks to elect one.
     pub(super) fn is_lost(&self) -> bool {
         self.log.voting.is_none() && self.best_case(&self.holders()).missing_quorum().is_some()
     }

@@ -286,6 +286,13 @@ fn a_keyspace_that_is_not_made_worse_blocks_no_repair() {
 }
 
 #[test]
+fn a_running_replica_is_kept_although_its_keyspace_seems_lost() {
+    let lost = Cluster::new("aabbccdd").with_orders("a").after(replace(1)).leaderless();
+    assert_eq!(lost.risks(replace(2)), "orders behind");
+    assert_eq!(lost.risks(replace(3)), "");
+}
+
+#[test]
 fn a_removed_node_may_still_hold_a_keyspace_without_a_leader() {
     let cluster = Cluster::new("aabbccdd").with_orders("a").after(remove(1)).leaderless();
     assert_eq!(cluster.risks(replace(2)), "orders no-quorum, orders keyspace-stuck");
