@@ -63,6 +63,8 @@ pub(super) fn start(
         let behind = applied.0.saturating_sub(flusher.flushed().0);
         let is_over_budget = flusher.is_over_budget();
         if behind == 0 && !is_over_budget {
+            // The interval begins with the first change. Otherwise a failover would flush all idle keyspaces at once.
+            last = Instant::now();
             return Some(rest);
         }
         let threshold = staggered(flush_threshold(
