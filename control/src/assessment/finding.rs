@@ -4,7 +4,7 @@ use std::fmt;
 
 use quorum::goal::{GoalError, Survive};
 use quorum::resilience::FailureDomain;
-use quorum::{Configuration, NodeId, Phase, Voters};
+use quorum::{Configuration, ConfigurationError, NodeId, Phase, Voters};
 use storage::machine::PermitRejection;
 
 use super::{AddedRisk, Risk};
@@ -293,6 +293,14 @@ impl FollowError {
                 "no weights for them survive the loss of a {survive}: {cause}. Choose another quorum system first \
                  (synod quorum apply --keyspace {log} --system majority)"
             ),
+            FollowError::NoSystem(MemberFitError::Invalid(errors))
+                if errors.as_slice().contains(&ConfigurationError::NoVoters) =>
+            {
+                format!(
+                    "it would have no possible leader. Let one of its acceptors lead first \
+                 (synod member role --keyspace {log} MEMBER voter)"
+                )
+            }
             FollowError::NoSystem(MemberFitError::Invalid(errors)) => format!(
                 "its quorum system does not fit them: {errors}. Choose another one first \
                  (synod quorum apply --keyspace {log} --system majority)"

@@ -40,7 +40,10 @@ impl<'a> Transition<'a> {
 
     fn add_steps(&mut self, mut row: Keyspace) -> Result<(), FollowError> {
         let (subject, cluster) = (self.subject, self.cluster);
-        let is_allowed = |member: &Member| member.role.leads() && row.allows(&member.region);
+        // An acceptor of the cluster may be a voter in the keyspace.
+        let leads_now = |node| subject.present.member(node).is_some_and(|own| own.role.leads());
+        let may_lead = |member: &Member| member.role.leads() || (member.role.votes() && leads_now(member.node));
+        let is_allowed = |member: &Member| may_lead(member) && row.allows(&member.region);
         if !cluster.members().iter().any(is_allowed) || self.leaders().next().is_none() {
             return Err(FollowError::NoPossibleLeader);
         }

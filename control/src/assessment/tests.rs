@@ -293,6 +293,19 @@ fn a_running_replica_is_kept_although_its_keyspace_seems_lost() {
 }
 
 #[test]
+fn the_roles_in_a_keyspace_decide_whether_it_can_have_a_leader() {
+    let role = |node, role| update(node, move |member| member.role = role);
+    let voters = Cluster::new("aaabbcc").with_orders("a");
+    let voters = (1..=3).fold(voters, |cluster, node| cluster.after(role(node, Role::Acceptor)));
+    assert!(voters.risks(role(3, Role::Learner)).contains("orders one-node-stops"));
+
+    let acceptor = Cluster::new("aabbccdd").after(role(1, Role::Acceptor)).with_orders("a");
+    let assessment = acceptor.after(role(1, Role::Voter)).assess(role(2, Role::Learner));
+    let refusal = assessment.admit(&[]).unwrap_err().to_string();
+    assert!(refusal.contains("synod member role --keyspace orders"), "{refusal}");
+}
+
+#[test]
 fn a_removed_node_may_still_hold_a_keyspace_without_a_leader() {
     let cluster = Cluster::new("aabbccdd").with_orders("a").after(remove(1)).leaderless();
     assert_eq!(cluster.risks(replace(2)), "orders no-quorum, orders keyspace-stuck");
