@@ -137,16 +137,7 @@ impl GroupRun {
             },
         );
         let (pool, guard) = (&node.pools.storage, &handles.guard);
-        let budget = node.memory.usage().budget;
-        let state_flusher = state_flusher::start(
-            pool,
-            me.node,
-            budget,
-            reader.clone(),
-            flusher,
-            core.clone(),
-            guard.clone(),
-        );
+        let state_flusher = state_flusher::start(log, reader.clone(), flusher, core.clone());
         let sweeps = log.metrics.sweeps.clone();
         let gc = gc::start(pool, sweeper, handles.swept.clone(), sweeps, guard.clone());
         let layout_migration = layout_migration::start(pool, reader.clone(), handles.requests.clone(), guard.clone());

@@ -3,13 +3,13 @@
 
 use std::time::{Duration, Instant};
 
-use base::task_pool::{TaskHandle, TaskPool};
-use engine::guard::StateErrorHandler;
+use base::task_pool::TaskHandle;
 use paxos::Input;
-use quorum::NodeId;
 use storage::machine::{Flusher, Reader};
 use storage::tables::RocksTables;
 use tokio::sync::mpsc;
+
+use super::log::OpenLog;
 
 /// The bounds of the interval at which the flusher checks. The interval grows while no slots are applied, and less
 /// than [`NEGLIGIBLE_BYTES`] are unflushed.
@@ -40,19 +40,21 @@ const MAX_UNFLUSHED_SLOTS: u64 = 20_000;
 /// The longest time for which a changed state stays unflushed.
 const MAX_FLUSH_INTERVAL: Duration = Duration::from_secs(30);
 
+/// The same on a full disk, where unflushed values count against the reserve and can pause all logs.
+const FULL_DISK_FLUSH_INTERVAL: Duration = Duration::from_secs(3);
+
 /// Starts the flusher. Dropping the handle stops it after its current flush.
 pub(super) fn start(
-    pool: &TaskPool,
-    node: NodeId,
-    memory_budget: u64,
+    log: &OpenLog,
     reader: Reader<RocksTables>,
     flusher: Flusher<RocksTables>,
     driver: mpsc::Sender<Input>,
-    guard: StateErrorHandler,
 ) -> TaskHandle {
+    let (node, memory_budget) = (log.me.node, log.node.memory.usage().budget);
+    let (guard, space) = (log.handles.guard.clone(), log.space.clone());
     let staggered = move |threshold: u64| threshold + threshold * (node.0 % STAGGER_STEPS) / STAGGER_STEPS;
     let (mut last, mut applied, mut rest) = (Instant::now(), reader.applied(), MIN_POLL_INTERVAL);
-    pool.spawn(rest, move || {
+    log.node.pools.storage.spawn(rest, move || {
         let is_idle = std::mem::replace(&mut applied, reader.applied()) == applied
             && flusher.unflushed_bytes() < NEGLIGIBLE_BYTES;
         rest = if is_idle {
@@ -72,10 +74,15 @@ pub(super) fn start(
             reader.tables().in_memory(),
             memory_budget,
         ));
+        let interval = if space.borrow().enough {
+            MAX_FLUSH_INTERVAL
+        } else {
+            FULL_DISK_FLUSH_INTERVAL
+        };
         let due = is_over_budget
             || flusher.unflushed_bytes() >= threshold
             || behind >= MAX_UNFLUSHED_SLOTS
-            || last.elapsed() >= MAX_FLUSH_INTERVAL;
+            || last.elapsed() >= interval;
         if due {
             last = Instant::now();
             let flushed = flusher.flush();
