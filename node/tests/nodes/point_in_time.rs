@@ -20,8 +20,12 @@ struct Node {
 impl Node {
     /// Starts a new cluster that archives to `archive`. All these clusters have the same name.
     async fn start(archive: &Path) -> Node {
+        Node::start_with_interval(archive, "100ms").await
+    }
+
+    async fn start_with_interval(archive: &Path, interval: &str) -> Node {
         let settings = format!(
-            "[backup]\nurl = \"file://{}\"\ninterval = \"100ms\"\n",
+            "[backup]\nurl = \"file://{}\"\ninterval = \"{interval}\"\n",
             archive.display()
         );
         let mut cluster = Cluster::prepare_with(1, "majority", &[], &settings);

@@ -5,6 +5,7 @@ mod cluster;
 mod command_line;
 mod drill;
 mod expected;
+mod final_upload;
 mod inventory;
 mod list;
 mod live;

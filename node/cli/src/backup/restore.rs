@@ -10,6 +10,7 @@ use settings::keyspace::DEFAULT;
 use status::PlacementStatus;
 
 use super::command_line::PrintedCommand;
+use super::final_upload::{self, last_archived_revision};
 use super::live::LiveCluster;
 use super::node_backup::{NodeBackup, hex};
 use super::origin;
@@ -199,6 +200,9 @@ impl RestoreArgs {
         self.placement.check_keyspace(&self.admin, name, None)?;
         let dir = work_directory(self.work_dir.as_deref())?;
         let file = dir.path().join("restored.snap");
+        if self.target() == Target::Latest {
+            final_upload::wait(&self.admin.nodes, reader, history)?;
+        }
         let restored = self.rebuild(live, reader, history, &file)?;
         let (id, tombstone) = (history.id(), fetch_tombstone(&self.admin.nodes, name)?);
         // A copy from before a keyspace was placed or moved must not bring its data back to other regions.
@@ -237,12 +241,6 @@ impl RestoreArgs {
         let summary = steps.into_summary();
         Ok(RestoredKeyspace { summary, ..restored })
     }
-}
-
-/// Returns the newest revision that can be restored from a history, or 0.
-pub(super) fn last_archived_revision(reader: &ArchiveReader, history: &History) -> Result<i64> {
-    let timeline = reader.block_on(history.recent_timeline())?;
-    Ok(timeline.windows().last().map_or(0, |window| window.to.revision))
 }
 
 /// Writes the state at `target` to `file`, and shows the progress.

@@ -173,6 +173,18 @@ async fn the_name_of_a_purged_keyspace_keeps_its_placement_and_its_revisions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_restore_directly_after_a_purge_has_the_last_write() {
+    let archive = tempfile::tempdir().expect("a directory");
+    let node = Node::start_with_interval(archive.path(), "5s").await;
+    node.create_orders().await;
+    etcdctl(node.orders, "put last write");
+    node.run("keyspace delete orders").await;
+    node.run("keyspace purge orders").await;
+    node.run("backup restore orders --latest --keyspace orders").await;
+    assert_eq!(etcdctl(node.orders, "get last"), "last\nwrite");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn restores_are_finished_by_their_printed_commands_although_leases_end() {
     let archive = tempfile::tempdir().expect("a directory");
     let own = tempfile::tempdir().expect("a directory");
