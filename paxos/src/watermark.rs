@@ -213,6 +213,16 @@ impl Watermarks {
         (!is_withheld).then(|| self.remembered(to))
     }
 
+    /// S3: returns whether a probe may go to this member. A member whose removal is chosen may have left already,
+    /// although this node has not caught up that far. No quorum needs a probe, so it must not confirm that disk.
+    pub(crate) fn may_probe(&self, cx: &Context, to: MemberId) -> bool {
+        self.remembers(to)
+            || cx.configurations.knows_newest(to)
+            || cx.join_configuration().is_some()
+            || mutated(Mutant::RemovedForgotten)
+            || mutated(Mutant::UnknownConfirmed)
+    }
+
     /// Returns whether a watermark is known for the member.
     pub(crate) fn remembers(&self, of: MemberId) -> bool {
         self.peers.contains_key(&of)

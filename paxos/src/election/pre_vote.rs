@@ -49,7 +49,9 @@ impl Replica {
     pub(super) fn probe_peers(&mut self) {
         self.on_leader_timeout();
         self.election.reset_timeout(&mut self.cx);
-        self.send_pre_vote(PROBE_ATTEMPT, self.cx.peers());
+        let mut peers = self.cx.peers();
+        peers.retain(|peer| self.watermarks.may_probe(&self.cx, *peer));
+        self.send_pre_vote(PROBE_ATTEMPT, peers);
     }
 
     /// E1: before raising its ballot, a node checks that a phase-1 quorum has lost the leader too.
