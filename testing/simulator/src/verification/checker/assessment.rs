@@ -39,11 +39,17 @@ pub(crate) fn on_refused(view: &ClusterView, refusal: &Refusal, is_affected: imp
     Ok(())
 }
 
-/// V8: checks a permit for `node`. `stopped` are the logs that the response names.
-pub(crate) fn on_permit(view: &ClusterView, node: NodeId, stopped: &[String]) -> CheckResult {
+/// V8: checks a permit for `node`. `stopped` are the logs that the response names. A replica that is behind may
+/// list retired configurations, which need no quorum.
+pub(crate) fn on_permit(
+    view: &ClusterView,
+    node: NodeId,
+    stopped: &[String],
+    is_retired: impl Fn(&LogView, &Configuration) -> bool,
+) -> CheckResult {
     for log in view.logs().filter(|log| !stopped.iter().any(|name| name == log.name())) {
         let stays = |member: &Member| log.votes(member.node) && !view.permits.nodes.contains_key(&member.node);
-        for configuration in &log.configurations {
+        for configuration in log.configurations.iter().filter(|known| !is_retired(log, known)) {
             ensure!(
                 has_quorums(configuration, |member| stays(member) && member.node != node)
                     || !has_quorums(configuration, stays),

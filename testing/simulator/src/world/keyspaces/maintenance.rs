@@ -67,6 +67,13 @@ impl MultiLogCluster {
                     view,
                     node,
                     &stopped_logs(&polled, node, &observations),
+                    |log, known| {
+                        let number = log.row.as_ref().map_or(DEFAULT_LOG, |row| row.number as usize);
+                        self.logs[number]
+                            .ledger()
+                            .unretired()
+                            .all(|needed| needed.epoch() > known.epoch())
+                    },
                 ))?;
                 return Ok(Some((DEFAULT_LOG, permit_request(grant))));
             }
