@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use admin_api::keyspaces::DeletionRisk;
 use base::clock::unix_time;
-use control::assessment::check_deletion;
+use control::assessment::{check_deletion, check_goal_settled};
 use engine::requests::RequestHandle;
 use quorum::resilience::{DurabilityHazard, FailureDomain};
 use settings::keyspace::DEFAULT;
@@ -23,6 +23,7 @@ use super::error::lacks_quorum;
 use super::home::members_of;
 use super::{KeyspaceAdmin, KeyspaceError, catalogue_entry};
 use crate::admin::rollback;
+use crate::cluster_logs::goal_record;
 
 /// More revisions than the members of an unsealed keyspace can have served without this node's knowledge.
 const UNSEEN_REVISIONS: i64 = 1_000_000_000;
@@ -91,7 +92,9 @@ impl KeyspaceAdmin {
             let row = known.catalogue.get(&row.name).unwrap_or(row);
             check_deletion(row, &status.active_configurations(), members, |node| {
                 status.votes(node.0)
-            })
+            })?;
+            let goal = status.goal.as_ref().map(|goal| goal_record(goal, &status.home));
+            check_goal_settled(goal.as_ref(), &status.home)
         };
         let reversible = log.wait_for_status(|status| check(status).is_ok());
         if timeout(self.pages.request_timeout, reversible).await.is_ok() {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use control::assessment::{Change, Risk, assess, check_deletion, may_affect};
+use control::assessment::{Change, Risk, assess, check_deletion, check_goal_settled, may_affect};
 use control::system_chooser::SystemChooser;
 use control::view::{ClusterView, LogView};
 use quorum::goal::{SurvivalGoal, Survive};
@@ -72,7 +72,8 @@ impl MultiLogCluster {
             CommandKind::Delete => {
                 let cluster = view.default.newest().map_or(&[][..], Configuration::members);
                 let Some(row) = &subject.row else { return Ok(None) };
-                let check = check_deletion(row, &subject.configurations, cluster, |node| subject.votes(node));
+                let check = check_deletion(row, &subject.configurations, cluster, |node| subject.votes(node))
+                    .and_then(|()| check_goal_settled(subject.goal.as_ref(), &subject.home));
                 // Without a leader, the server cannot seal the log.
                 if check.is_err() || (subject.voting.is_none() && !subject.is_deleted()) {
                     if !is_forced && self.has_intact_quorums(log) {
