@@ -49,6 +49,13 @@ pub(crate) fn introduction(row: &Keyspace, present: &Configuration) -> Option<By
     is_missing.then(|| Command::Keyspace(KeyspaceChange::introduce(row.number, present.clone())).encode())
 }
 
+/// Returns whether the replica on `node` must record new configurations in the catalogue in place of `leader`, the
+/// healthy leader that it knows. A leader that has left the cluster cannot, and may need the new members to commit.
+#[must_use]
+pub fn records_for_leader(node: NodeId, leader: Option<NodeId>, cluster: Option<&Configuration>) -> bool {
+    leader.is_none_or(|leader| leader != node && cluster.is_some_and(|cluster| cluster.member(leader).is_none()))
+}
+
 fn blocker_for(present: &Configuration, error: MemberFitError) -> Blocker {
     match error {
         MemberFitError::Goal { survive, cause } => Blocker::GoalUnmet {

@@ -256,6 +256,16 @@ fn a_follower_records_a_configuration_whose_leader_has_failed() {
 }
 
 #[test]
+fn a_follower_records_configurations_for_a_leader_that_has_left_the_cluster() {
+    let cluster = TestCluster::new("majority", 3).own.newest;
+    let records = |node, leader: Option<u64>| {
+        super::members::records_for_leader(NodeId(node), leader.map(NodeId), Some(&cluster))
+    };
+    assert!(records(1, None) && records(1, Some(4)));
+    assert!(!records(1, Some(2)) && !records(4, Some(4)));
+}
+
+#[test]
 fn a_move_waits_for_its_learners_and_for_the_acceptance_of_a_risk() {
     let mut cluster = TestCluster::new("majority", 3);
     cluster.resize(7);

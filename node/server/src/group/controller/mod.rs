@@ -84,7 +84,7 @@ impl ControllerTask {
             let leads = status.role == Role::Leader && status.healthy;
             let actions = leads.then(|| self.views.with_view(&status, step)).flatten();
             let actions = actions.unwrap_or_else(|| {
-                let Some((present, row)) = self.views.find_leaderless(&status) else {
+                let Some((present, row)) = self.views.follower_view(&status) else {
                     controller.step_down();
                     return Actions::default();
                 };

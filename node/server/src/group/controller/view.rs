@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::clock::unix_time;
+use control::controller::members::records_for_leader;
 use control::controller::{CatalogueView, LeaderView, MemberSource};
 use control::links::find_unusable;
 use control::view::DEFAULT_KEYSPACE;
@@ -68,9 +69,14 @@ impl ViewBuilder {
         self.settings.keyspace_name().unwrap_or(DEFAULT_KEYSPACE)
     }
 
-    /// Returns the newest configuration and the row of a keyspace that has no leader that can commit.
-    pub(super) fn find_leaderless(&mut self, status: &NodeStatus) -> Option<(&Configuration, Keyspace)> {
-        let default = self.default.as_ref().filter(|_| !status.can_commit())?;
+    /// Returns the newest configuration and the row of a keyspace that has no leader that can update the catalogue.
+    pub(super) fn follower_view(&mut self, status: &NodeStatus) -> Option<(&Configuration, Keyspace)> {
+        let default = self.default.as_ref()?;
+        let leader = status.leader.filter(|_| status.can_commit()).map(NodeId);
+        let cluster = newest(&mut self.cluster, &default.requests.status());
+        if !records_for_leader(NodeId(status.node), leader, cluster) {
+            return None;
+        }
         let keyspaces = default.state.keyspaces()?;
         let row = keyspaces.catalogue.get(self.keyspace_name());
         let row = row.filter(|row| row.number == default.number)?;

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::slice;
 
+use control::controller::members::records_for_leader;
 use control::controller::{
     Action, Blocker, CatalogueView, LeaderView, LogController, MemberSource, Outcome, Purpose, Reconfiguration,
 };
@@ -68,8 +69,15 @@ impl MultiLogCluster {
             let response = default.map_or(&LogResponse::Disconnected, |_| response);
             executor.controller.on_outcome(to_outcome(response));
         }
-        let catalogue = &self.machines[host.index()].process.published.keyspaces.catalogue;
-        if let Some(row) = catalogue.get(keyspace_name(log)).filter(|_| !own.status.healthy) {
+        let published = &self.machines[host.index()].process.published;
+        let leader = own
+            .status
+            .leader
+            .filter(|_| own.status.healthy)
+            .map(|ballot| ballot.leader);
+        if let Some(row) = published.keyspaces.catalogue.get(keyspace_name(log))
+            && records_for_leader(host.node(), leader, published.cluster.as_ref())
+        {
             if let Some(command) = executor.controller.step_follower(own.now, own.newest(), row) {
                 executor.catalogue_request = Some(self.submit(DEFAULT_LOG, host, LogRequest::Propose(command))?);
             }
