@@ -67,6 +67,8 @@ paxos::mutants! {
     ZoneChangesQuorums = "zone-changes-quorums", "M8";
     /// A leader changes the members of its keyspace without first catching up in `default`.
     CatalogueBarrierSkipped = "catalogue-barrier-skipped", "M9";
+    /// A leader reconfigures a keyspace that a deletion has sealed.
+    SealedReconfigured = "sealed-reconfigured", "M13";
     /// A change that deposes the leader is admitted although no successor can be elected.
     ElectionUnassessed = "election-unassessed", "M10";
     /// A leader changes the members of its log without regard to failed links.

@@ -3,10 +3,14 @@
 use std::slice;
 
 use quorum::{Configuration, Member, NodeId, Voters};
-use storage::machine::{GoalRecord, Keyspace};
+use storage::machine::Keyspace;
 
 use super::following::Transition;
 use super::{MissingQuorum, Problem, Subject};
+
+/// M13: how often a deletion commits the seal before its last [`check_deletion`]. A change that the leader has proposed
+/// before it applied the first seal precedes the second.
+pub const SEAL_COMMITS: u8 = 2;
 
 /// The reason why an undelete might fail.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -19,9 +23,6 @@ pub enum DeletionError {
         "it has not followed the demotion of node {0} (if `synod status` shows that it cannot, promote the node again)"
     )]
     Demoting(NodeId),
-    /// The leader derives a quorum system at any moment, and the deletion could stop it before the old one is retired.
-    #[error("its goal is not in force yet (`synod keyspace goal --none` ends a goal)")]
-    GoalPending,
     /// A node that has left the cluster would stop its replica, and never learn of the undelete.
     #[error("it still needs removed nodes, and has {0}")]
     NeedsRemoved(MissingQuorum),
@@ -69,17 +70,6 @@ pub fn check_deletion(
     // A removed voter may stand in for one whose disk is lost.
     let remaining = Voters::new(configurations, |node| votes(node) && current(node).is_some());
     MissingQuorum::of(&remaining).map_or(Ok(()), |missing| Err(DeletionError::NeedsRemoved(missing)))
-}
-
-/// Checks the goal of a keyspace that is to be deleted. A goal that cannot be met causes no change.
-///
-/// # Errors
-/// Fails while the leader has yet to derive the quorum system for this goal and home.
-pub fn check_goal_settled(goal: Option<&GoalRecord>, home: &str) -> Result<(), DeletionError> {
-    let is_settled = goal.is_none_or(|goal| {
-        goal.report.problem.is_some() || goal.report.derived_for == Some((goal.survive, home.to_owned()))
-    });
-    is_settled.then_some(()).ok_or(DeletionError::GoalPending)
 }
 
 impl Subject<'_> {

@@ -30,7 +30,7 @@ use quorum::goal::SurvivalGoal;
 use quorum::{Configuration, NodeId};
 use storage::machine::PlacementRule;
 
-pub use deletion::{DeletionError, check_deletion, check_goal_settled};
+pub use deletion::{DeletionError, SEAL_COMMITS, check_deletion};
 pub use finding::{Assessment, Finding, FollowError, MissingQuorum, PlannedChange, Problem, Refusal};
 pub use following::unaccepted_risk;
 pub(crate) use links::find_separation_by;

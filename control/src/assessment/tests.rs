@@ -737,18 +737,6 @@ fn a_removal_waits_while_a_keyspace_may_add_a_replica_that_it_needs() {
 }
 
 #[test]
-fn a_deletion_waits_until_the_goal_is_in_force_or_impossible() {
-    let mut goal = GoalRecord::new(Survive::Zone, false);
-    assert_eq!(check_goal_settled(None, "a"), Ok(()));
-    assert_eq!(check_goal_settled(Some(&goal), "a"), Err(DeletionError::GoalPending));
-    goal.report.derived_for = Some((Survive::Zone, "a".to_owned()));
-    assert_eq!(check_goal_settled(Some(&goal), "a"), Ok(()));
-    assert_eq!(check_goal_settled(Some(&goal), "b"), Err(DeletionError::GoalPending));
-    goal.report.problem = Some("too few zones".to_owned());
-    assert_eq!(check_goal_settled(Some(&goal), "b"), Ok(()));
-}
-
-#[test]
 fn a_deletion_waits_until_the_keyspace_has_followed_a_demotion() {
     let cluster = Cluster::new("aaabc")
         .with_orders("a")

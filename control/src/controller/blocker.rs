@@ -68,6 +68,9 @@ pub enum Blocker {
     /// The leader's node was removed from the cluster, so its catalogue gets no more updates.
     #[error("its leader was removed from the cluster, and no other member has taken over")]
     LeaderRemoved,
+    /// M13: a deletion has sealed the log.
+    #[error("its deletion has begun")]
+    Deleting,
     /// The last request to the log itself has failed, and will be repeated.
     #[error("its last attempt has failed: {cause}")]
     RequestFailed {
@@ -107,6 +110,9 @@ impl Blocker {
             Blocker::UnacceptedRisk { system, .. } if *system == SystemSpec::Majority.to_string() => format!(
                 "{self}. Add nodes in its regions, or choose other regions or accept the risk: synod keyspace place {keyspace}"
             ),
+            Blocker::Deleting => {
+                format!("{self}. If that was interrupted, repeat it, or cancel it: synod keyspace undelete {keyspace}")
+            }
             _ if self.lacks_voter() => format!(
                 "{self}. Add a voter in its regions, or let one of its acceptors lead: \
                  synod member role --keyspace {keyspace} MEMBER voter"

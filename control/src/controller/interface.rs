@@ -11,6 +11,7 @@ use quorum::{Configuration, Epoch, NodeId};
 use storage::machine::{AdoptedPlacement, GoalRecord, GoalReport, Keyspace};
 
 use crate::links::FailedLink;
+use crate::mutant::{ControlMutant, mutated};
 use crate::view::LogView;
 
 /// The delays of a controller.
@@ -88,6 +89,8 @@ pub struct CatalogueView<'a> {
     pub row: &'a Keyspace,
     /// The placement in the applied state of the keyspace's own log.
     pub adopted: Option<&'a AdoptedPlacement>,
+    /// M13: whether a deletion has sealed the keyspace's own log.
+    pub is_sealed: bool,
     /// The newest configuration of `default`.
     pub cluster: &'a Configuration,
     /// The nodes that have started and vote in `default`.
@@ -99,6 +102,14 @@ pub struct CatalogueView<'a> {
 }
 
 impl LeaderView<'_> {
+    /// M13: returns whether the keyspace is deleted, or sealed for its deletion.
+    pub(crate) fn is_being_deleted(&self) -> bool {
+        let MemberSource::Catalogue(catalogue) = &self.members else {
+            return false;
+        };
+        catalogue.row.deleted.is_some() || (catalogue.is_sealed && !mutated(ControlMutant::SealedReconfigured))
+    }
+
     pub(crate) fn to_log_view(&self) -> LogView {
         LogView {
             row: match &self.members {

@@ -133,10 +133,10 @@ impl LogController {
         let goal_plan = self.goal_planner.plan(now, view);
         let member_plan = self.member_planner.plan(view);
         let mut procedures = procedures(&goal_plan, &member_plan);
-        // M1: the replicas of a deleted keyspace would stop before the catalogue learns of another change.
-        if matches!(&view.members, MemberSource::Catalogue(catalogue) if catalogue.row.deleted.is_some()) {
-            procedures.retain(|procedure| procedure.change.is_none());
-        }
+        // M13: the replicas of a deleted keyspace would stop before the catalogue learns of another change.
+        let deletion = (view.is_being_deleted() && procedures.iter().any(|procedure| procedure.change.is_some()))
+            .then_some(Blocker::Deleting);
+        procedures.retain(|procedure| deletion.is_none() || procedure.change.is_none());
         let mut actions = Actions {
             log: None,
             catalogue: self.step_catalogue(now, member_plan.catalogue.as_ref()),
@@ -155,7 +155,7 @@ impl LogController {
         // New members may be what the goal lacks, so its blocker counts only once they are at their target.
         let goal_blocker = goal_plan.blocker.filter(|_| member_plan.is_empty());
         let failure = self.failures.values().next().cloned();
-        self.blocker = member_plan.blocker.or(failure).or(goal_blocker);
+        self.blocker = member_plan.blocker.or(deletion).or(failure).or(goal_blocker);
         actions
     }
 

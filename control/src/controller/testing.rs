@@ -163,6 +163,7 @@ impl TestCluster {
             members: MemberSource::Catalogue(CatalogueView {
                 row: &row,
                 adopted: adopted.as_deref(),
+                is_sealed: reader.keyspaces().sealed,
                 cluster: &self.default.newest,
                 cluster_voting: running(&self.default),
                 disk: MemberId {

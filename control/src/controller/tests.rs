@@ -186,6 +186,24 @@ fn a_change_starts_over_after_a_rejected_command_or_a_lost_leadership() {
 }
 
 #[test]
+fn a_sealed_keyspace_is_not_reconfigured_until_it_is_undeleted() {
+    use storage::machine::{Command, KeyspaceChange};
+    let seal = |sealed| Command::Keyspace(KeyspaceChange::Seal { sealed }).encode();
+    assert_kills(ControlMutant::SealedReconfigured, || {
+        let mut cluster = TestCluster::new("majority", 3);
+        cluster.resize(4);
+        let barrier = cluster.run_until(|action| *action == Action::CatalogueBarrier);
+        cluster.own.propose(seal(true));
+        cluster.perform(barrier);
+        cluster.run(3);
+        let has_waited = cluster.changes.is_empty() && cluster.controller.blocker() == Some(&Blocker::Deleting);
+        cluster.own.propose(seal(false));
+        cluster.run(3);
+        has_waited && !cluster.changes.is_empty()
+    });
+}
+
+#[test]
 fn a_member_change_needs_the_current_members_of_the_cluster() {
     assert_kills(ControlMutant::CatalogueBarrierSkipped, || {
         let mut cluster = TestCluster::new("majority", 3);

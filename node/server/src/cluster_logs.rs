@@ -273,7 +273,7 @@ async fn poll_voters(requests: &RequestHandle, query_timeout: Option<Duration>) 
 }
 
 /// Converts the status of a goal, omitting its last change, on which no decision depends.
-pub(crate) fn goal_record(status: &GoalStatus, home: &str) -> GoalRecord {
+fn goal_record(status: &GoalStatus, home: &str) -> GoalRecord {
     let mut record = GoalRecord::new(status.survive, status.adapt);
     record.report.derived_for = status.in_force.then(|| (status.survive, home.to_owned()));
     record.report.lost = status.lost.iter().copied().map(NodeId).collect();

@@ -249,6 +249,7 @@ impl ReferenceStore {
     }
 
     fn command(&mut self, command: &Command, slot: Slot) -> Result<Reply, KvError> {
+        self.keyspace.admit(command)?;
         let before = self.now;
         let mut change = PendingChange {
             next: before.revision + 1,

@@ -2,7 +2,7 @@
 
 use paxos::Slot;
 use quorum::Epoch;
-use storage::machine::{KeyspaceChange, KvError, PlacementCommand, Reply};
+use storage::machine::{Command, KeyspaceChange, KvError, PlacementCommand, Reply};
 
 use crate::verification::checker::placement::Adoption;
 
@@ -13,15 +13,29 @@ pub(crate) struct ReferenceKeyspace {
     followed: u64,
     /// S5: the placements that this keyspace has adopted, oldest first.
     adoptions: Vec<Adoption>,
+    /// M13: whether a deletion has sealed the log.
+    is_sealed: bool,
 }
 
 impl ReferenceKeyspace {
     /// Applies a keyspace change.
     pub(super) fn change(&mut self, change: &KeyspaceChange) -> Result<Reply, KvError> {
-        if let KeyspaceChange::Follow { cluster } = change {
-            self.follow(*cluster, 0)?;
+        match change {
+            KeyspaceChange::Follow { cluster } => self.follow(*cluster, 0)?,
+            KeyspaceChange::Seal { sealed } => self.is_sealed = *sealed,
+            _ => {}
         }
         Ok(Reply::Keyspace(None))
+    }
+
+    /// Rejects the writes of clients while the log is sealed.
+    pub(super) fn admit(&self, command: &Command) -> Result<(), KvError> {
+        match command {
+            Command::Keyspace(_) | Command::LeaseTerm(_) => Ok(()),
+            Command::Txn(txn) if txn.is_read_only() => Ok(()),
+            _ if self.is_sealed => Err(KvError::KeyspaceDeleted),
+            _ => Ok(()),
+        }
     }
 
     /// Applies a placement command that is chosen in `slot`.

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use admin_api::keyspaces::DeletionRisk;
 use base::clock::unix_time;
-use control::assessment::{check_deletion, check_goal_settled};
+use control::assessment::{SEAL_COMMITS, check_deletion};
 use engine::requests::RequestHandle;
 use quorum::resilience::{DurabilityHazard, FailureDomain};
 use settings::keyspace::DEFAULT;
@@ -23,7 +23,6 @@ use super::error::lacks_quorum;
 use super::home::members_of;
 use super::{KeyspaceAdmin, KeyspaceError, catalogue_entry};
 use crate::admin::rollback;
-use crate::cluster_logs::goal_record;
 
 /// More revisions than the members of an unsealed keyspace can have served without this node's knowledge.
 const UNSEEN_REVISIONS: i64 = 1_000_000_000;
@@ -70,13 +69,7 @@ impl KeyspaceAdmin {
             }
             Err(lost) => Err(KeyspaceError::lock_lost(lost)),
         };
-        entered.map_err(|refused| KeyspaceError {
-            reason: format!(
-                "{}. Until then {name} may reject writes; `synod keyspace undelete {name}` opens it again",
-                refused.reason
-            ),
-            ..refused
-        })?;
+        entered.map_err(|refused| left_sealed(name, refused))?;
         if warning.is_some() {
             warn!(keyspace = name, "keyspace deleted without a quorum");
         }
@@ -92,9 +85,7 @@ impl KeyspaceAdmin {
             let row = known.catalogue.get(&row.name).unwrap_or(row);
             check_deletion(row, &status.active_configurations(), members, |node| {
                 status.votes(node.0)
-            })?;
-            let goal = status.goal.as_ref().map(|goal| goal_record(goal, &status.home));
-            check_goal_settled(goal.as_ref(), &status.home)
+            })
         };
         let reversible = log.wait_for_status(|status| check(status).is_ok());
         if timeout(self.pages.request_timeout, reversible).await.is_ok() {
@@ -140,12 +131,21 @@ impl KeyspaceAdmin {
             self.wait_until_reversible(row, &log).await?;
         }
         let seal = Command::Keyspace(KeyspaceChange::Seal { sealed: true }).encode();
-        match log.propose(seal, self.pages.request_timeout).await {
-            Ok(applied) => Ok(applied.result.map(|_| SealOutcome::Sealed {
-                revision: applied.revision.0,
-            })?),
-            Err(failure) => on_failure(failure),
+        let revision = match log.propose(seal.clone(), self.pages.request_timeout).await {
+            Ok(applied) => applied.result.map(|_| applied.revision.0)?,
+            Err(failure) => return on_failure(failure),
+        };
+        if !accept.contains(&DeletionRisk::LostWrites) {
+            // M13: the leader may have begun a change since the first check.
+            let settled = async {
+                for _ in 1..SEAL_COMMITS {
+                    self.write_payload(&row.name, &log, seal.clone()).await?;
+                }
+                self.wait_until_reversible(row, &log).await
+            };
+            settled.await.map_err(|error| left_sealed(&row.name, error))?;
         }
+        Ok(SealOutcome::Sealed { revision })
     }
 
     /// Checks whether the risk of deleting an unsealed keyspace is accepted, and returns a warning if so. The risk is
@@ -168,6 +168,8 @@ impl KeyspaceAdmin {
     }
 
     pub(super) async fn undelete(&self, name: &str) -> Result<(), KeyspaceError> {
+        // M13: a deletion in progress relies on its seal.
+        let _lock = self.lock_changes(name).await?;
         let known = self.read_catalogue().await?;
         let row = catalogue_entry(&known, name)?;
         self.update_catalogue(KeyspaceChange::Undelete { number: row.number })
@@ -221,6 +223,17 @@ impl KeyspaceAdmin {
             None => self.update_catalogue(older).await?,
         }
         Ok(None)
+    }
+}
+
+/// Adds to the error of a deletion that the keyspace's log is already sealed.
+fn left_sealed(name: &str, error: KeyspaceError) -> KeyspaceError {
+    KeyspaceError {
+        reason: format!(
+            "{}. Until then {name} may reject writes; `synod keyspace undelete {name}` opens it again",
+            error.reason
+        ),
+        ..error
     }
 }
 

@@ -98,6 +98,7 @@ impl ViewBuilder {
                         MemberSource::Catalogue(CatalogueView {
                             row,
                             adopted: adopted.as_deref(),
+                            is_sealed: own.sealed,
                             cluster,
                             cluster_voting: nodes_where(&status, has_started),
                             disk: default.disk,

@@ -243,6 +243,13 @@ pub(super) const CONTROL_PLANE: Chapter = Chapter {
             expected: Elsewhere(QuorumKept),
         },
         CatalogueEntry {
+            name: "sealed-reconfigured",
+            title: "A change during a deletion",
+            change: "A leader reconfigures a keyspace that a deletion has sealed.",
+            outcome: "The catalogue misses a configuration, so a disk that the undelete needs can be replaced.",
+            expected: Elsewhere(QuorumKept),
+        },
+        CatalogueEntry {
             name: "election-unassessed",
             title: "A leader without a successor",
             change: "A change that deposes the leader is admitted although no successor can be elected.",

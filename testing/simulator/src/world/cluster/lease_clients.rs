@@ -362,6 +362,12 @@ impl Cluster {
             return Ok(true);
         }
         self.oracle.on_done(id, told, begun, held)?;
+        // As in the server, an expiry that a sealed keyspace has rejected is retried.
+        if let (TaskRequest::Expire(leases), Err(_), now) = (&request, &told.result, self.now)
+            && let Some(process) = self.process(host)
+        {
+            process.lessor.retry_expiry(process.clock.read(now), leases);
+        }
         if let (TaskRequest::Grant { holder, id, ttl, sent }, Ok(Reply::LeaseGrant { .. })) = (request, &told.result) {
             let one = &mut self.holders[holder];
             (one.lease, one.requested_at) = (Some((id, ttl)), None);

@@ -108,7 +108,10 @@ impl MultiLogCluster {
                 }
             },
             ControlFeature::Deletion => match catalogue_row(keyspace, &default.keyspaces)?.deleted {
-                None => random.chance(500).then_some(CommandKind::Delete)?.of(keyspace),
+                None => random
+                    .chance(500)
+                    .then_some(CommandKind::Delete { seals: 0 })?
+                    .of(keyspace),
                 Some(_) if random.chance(100) => CommandKind::Purge.of(keyspace),
                 Some(_) => CommandKind::Undelete.of(keyspace),
             },
@@ -127,11 +130,13 @@ impl MultiLogCluster {
                     if is_deleted {
                         CommandKind::Purge
                     } else {
-                        CommandKind::Delete
+                        CommandKind::Delete { seals: 0 }
                     }
                     .of(log),
                 );
-            } else if self.is_recovering && is_deleted {
+            } else if (self.is_recovering && is_deleted)
+                || (!is_deleted && self.leader(log).is_some_and(|(_, own)| own.keyspaces.sealed))
+            {
                 repairs.push(CommandKind::Undelete.of(log));
             }
             for host in self.hosts().filter(|host| self.needs_replacement(log, *host)) {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use control::assessment::{Change, Risk, assess, check_deletion, check_goal_settled, may_affect};
+use control::assessment::{Change, Risk, SEAL_COMMITS, assess, check_deletion, may_affect};
 use control::system_chooser::SystemChooser;
 use control::view::{ClusterView, LogView};
 use quorum::goal::{SurvivalGoal, Survive};
@@ -43,7 +43,11 @@ pub(super) enum CommandKind {
     },
     EndGoal,
     SetHome(String),
-    Delete,
+    /// `seals` counts the seals that the command has committed (M13).
+    Delete {
+        seals: u8,
+    },
+    /// Restores the entry in the catalogue, or else removes the seal.
     Undelete,
     Purge,
 }
@@ -69,17 +73,18 @@ impl MultiLogCluster {
         let Some(subject) = view.log(name) else { return Ok(None) };
         let propose = |log, change| Ok(Some((log, LogRequest::Propose(Command::Keyspace(change).encode()))));
         let (change, target, request) = match command.kind.clone() {
-            CommandKind::Delete => {
+            CommandKind::Delete { seals } => {
                 let cluster = view.default.newest().map_or(&[][..], Configuration::members);
                 let Some(row) = &subject.row else { return Ok(None) };
-                let check = check_deletion(row, &subject.configurations, cluster, |node| subject.votes(node))
-                    .and_then(|()| check_goal_settled(subject.goal.as_ref(), &subject.home));
+                let check = check_deletion(row, &subject.configurations, cluster, |node| subject.votes(node));
                 // Without a leader, the server cannot seal the log.
                 if check.is_err() || (subject.voting.is_none() && !subject.is_deleted()) {
                     if !is_forced && self.has_intact_quorums(log) {
                         return Ok(None);
                     }
                     self.records[log].is_sacrificed = true;
+                } else if seals < SEAL_COMMITS && !subject.is_deleted() {
+                    return propose(log, KeyspaceChange::Seal { sealed: true });
                 }
                 let (at, revision) = (self.now.0, 0);
                 return Ok(Some(deletion_request(DeletionCommand::Delete { number, at, revision })));
@@ -87,6 +92,9 @@ impl MultiLogCluster {
             CommandKind::Purge => {
                 let deleted = subject.row.as_ref().and_then(|row| row.deleted);
                 return Ok(deleted.map(|at| deletion_request(DeletionCommand::Purge { number, at })));
+            }
+            CommandKind::Undelete if !subject.is_deleted() => {
+                return propose(log, KeyspaceChange::Seal { sealed: false });
             }
             CommandKind::Undelete => {
                 self.tally.coverage.hit(CoveragePoint::Undeleted);

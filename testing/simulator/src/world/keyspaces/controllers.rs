@@ -134,6 +134,7 @@ impl MultiLogCluster {
             (Some(row), Some(cluster)) => MemberSource::Catalogue(CatalogueView {
                 row,
                 adopted: own.placement.as_deref(),
+                is_sealed: own.keyspaces.sealed,
                 cluster,
                 cluster_voting: self.logs[DEFAULT_LOG].reported_voters(host),
                 disk: self.logs[DEFAULT_LOG].id(host),

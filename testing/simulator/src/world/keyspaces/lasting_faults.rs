@@ -70,7 +70,7 @@ impl MultiLogCluster {
         if self.random.chance(750) {
             return self
                 .draw_command(default)
-                .filter(|command| !matches!(command.kind, CommandKind::Delete));
+                .filter(|command| !matches!(command.kind, CommandKind::Delete { .. }));
         }
         let log = self.random.index(self.logs.len());
         let edits = [

@@ -1,12 +1,12 @@
 //! Runs the operations of the administrator and of the nodes, concurrently. Each polls a view at one node, decides
-//! from that view alone, and makes at most one request.
+//! from that view alone, and makes at most one request. A deletion repeats that after each seal.
 
 use control::change_lock::{Announcement, LockDecision, LockSurvey};
 use control::view::ClusterView;
 use quorum::NodeSet;
 use storage::machine::Reply;
 
-use super::commands::AdminCommand;
+use super::commands::{AdminCommand, CommandKind};
 use super::polling::{PollResult, ViewPoll};
 use super::{DEFAULT_LOG, MultiLogCluster, keyspace_name};
 use crate::node_index::NodeIndex;
@@ -104,7 +104,7 @@ impl MultiLogCluster {
     pub(super) fn continue_operations(&mut self) -> CheckResult {
         for actor in Vec::from_iter(self.operations.keys().copied()) {
             let RunningOperation {
-                operation,
+                mut operation,
                 host,
                 stage,
                 mut lock,
@@ -121,8 +121,18 @@ impl MultiLogCluster {
                 },
                 OperationStage::Requested(log, request) => match self.logs[log].take_response(request) {
                     Some(response) => {
-                        self.finish_operation(&operation, &response);
-                        None
+                        if let Operation::Admin { command, .. } = &mut operation
+                            && let CommandKind::Delete { seals } = &mut command.kind
+                            && log != DEFAULT_LOG
+                            && response.is_success()
+                            && self.is_running_member(host)
+                        {
+                            *seals += 1;
+                            Some(OperationStage::Polling(self.begin_poll(host)?))
+                        } else {
+                            self.finish_operation(&operation, &response);
+                            None
+                        }
                     }
                     None => Some(stage),
                 },

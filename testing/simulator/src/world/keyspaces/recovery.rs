@@ -130,6 +130,7 @@ impl MultiLogCluster {
         };
         let is_recorded = row.as_ref().is_none_or(|row| {
             row.deleted.is_none()
+                && !leader.keyspaces.sealed
                 && row.placement.as_ref().is_none_or(|placement| placement.met)
                 && outside.iter().all(|member| !row.unerased().contains(&member.node))
         });
