@@ -27,7 +27,9 @@ pub(super) fn wait(nodes: &Endpoints, reader: &ArchiveReader, history: &History)
         }
         if Instant::now() >= deadline {
             eprintln!(
-                "warning: the archive of {name} ends at revision {archived}, and may lack the last writes before its deletion"
+                "warning: the archive of {name} ends at revision {archived}, but a deleted keyspace of that name may \
+                 have reached {}. If that was this one, its last writes are missing",
+                tombstone.revision
             );
             return Ok(());
         }

@@ -118,6 +118,12 @@ impl RestoreArgs {
         }
         if self.target() == Target::Latest {
             super::catalogue::warn_if_superseded(&live, &reader, history);
+            // A restore to a file needs no working cluster.
+            if live.owns(history.id())
+                && let Err(error) = final_upload::wait(&self.admin.nodes, &reader, history)
+            {
+                eprintln!("warning: cannot check whether {name} was deleted after its last upload: {error:#}");
+            }
             if self.keyspace.as_ref() != Some(name) {
                 super::expected::check_latest(&live, &reader, history)?;
             }
@@ -200,9 +206,6 @@ impl RestoreArgs {
         self.placement.check_keyspace(&self.admin, name, None)?;
         let dir = work_directory(self.work_dir.as_deref())?;
         let file = dir.path().join("restored.snap");
-        if self.target() == Target::Latest {
-            final_upload::wait(&self.admin.nodes, reader, history)?;
-        }
         let restored = self.rebuild(live, reader, history, &file)?;
         let (id, tombstone) = (history.id(), fetch_tombstone(&self.admin.nodes, name)?);
         // A copy from before a keyspace was placed or moved must not bring its data back to other regions.
