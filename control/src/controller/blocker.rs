@@ -111,7 +111,7 @@ impl Blocker {
                 "{self}. Add nodes in its regions, or choose other regions or accept the risk: synod keyspace place {keyspace}"
             ),
             Blocker::Deleting => {
-                format!("{self}. If that was interrupted, repeat it, or cancel it: synod keyspace undelete {keyspace}")
+                format!("{self}. If that was interrupted, cancel it first: synod keyspace undelete {keyspace}")
             }
             _ if self.lacks_voter() => format!(
                 "{self}. Add a voter in its regions, or let one of its acceptors lead: \

@@ -94,7 +94,7 @@ impl KeyspaceAdmin {
         check(&log.status()).map_err(|error| {
             KeyspaceError::temporary(format!(
                 "an undelete of {} might fail, because {error}. Wait until it has updated its members, or add \
-                 --accept-risk lost-writes",
+                 --accept-risk lost-writes. After an interrupted deletion, it updates them only once it is undeleted",
                 row.name
             ))
         })
@@ -145,6 +145,8 @@ impl KeyspaceAdmin {
             };
             settled.await.map_err(|error| left_sealed(&row.name, error))?;
         }
+        // An older node takes no lock, and may have undeleted the keyspace between the seals.
+        let revision = revision.max(log.status().revision);
         Ok(SealOutcome::Sealed { revision })
     }
 
