@@ -61,10 +61,9 @@ impl<'a> Subject<'a> {
         voting.is_some_and(|voting| self.voters(voting).has_quorum(Phase::Two))
     }
 
-    /// Returns whether a leader has confirmed the quorums of both phases.
+    /// Returns whether a leader has confirmed the quorums of both phases, without the disks that are being replaced (M3).
     fn has_quorums(&self) -> bool {
-        let voting = self.log.voting.as_ref();
-        voting.is_some_and(|voting| self.voters(voting).missing_quorum().is_none())
+        self.log.voting.is_some() && self.voters(&self.voting()).missing_quorum().is_none()
     }
 
     /// Returns the members that have left the cluster and may still vote, unless the log has its quorums now.

@@ -306,6 +306,20 @@ fn the_roles_in_a_keyspace_decide_whether_it_can_have_a_leader() {
 }
 
 #[test]
+fn a_removed_node_gets_no_new_disk_while_a_quorum_needs_a_replaced_one() {
+    let cluster = Cluster::new("aaabbcc").with_orders("a");
+    let returning = Member {
+        role: Role::Learner,
+        ..cluster.present().members()[2].clone()
+    };
+    let cluster = cluster.after(remove(3)).after(replace(2)).down(3);
+    assert_eq!(
+        cluster.risks(|proposal| proposal.members.push(returning.clone())),
+        "orders no-quorum"
+    );
+}
+
+#[test]
 fn a_removed_node_may_still_hold_a_keyspace_without_a_leader() {
     let cluster = Cluster::new("aabbccdd").with_orders("a").after(remove(1)).leaderless();
     assert_eq!(cluster.risks(replace(2)), "orders no-quorum, orders keyspace-stuck");
