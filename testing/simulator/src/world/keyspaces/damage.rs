@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use control::view::{ClusterView, LogView};
-use quorum::{Configuration, Member, NodeId, NodeSet};
+use quorum::{Configuration, Incarnation, Member, NodeId, NodeSet};
 
 use super::{DEFAULT_LOG, MultiLogCluster, catalogue_row, keyspace_name};
 use crate::node_index::NodeIndex;
@@ -43,14 +43,27 @@ impl MultiLogCluster {
         self.records[log].is_at_risk |= members.any(|member| nodes.contains(&member.node) && is_lost(member));
     }
 
-    /// Records that the administrator declares the disk of a node lost, by replacing it while it does not vote. A log
-    /// that commits without that disk may still need it for an election, until its leader has made the replacement.
-    pub(super) fn record_repair(&mut self, view: &ClusterView, host: NodeIndex) {
+    /// Records that the administrator declares the disk of a node lost, by replacing or removing it while it does not
+    /// vote. A log that commits without that disk may still need it for an election, until its leader has followed.
+    pub(super) fn record_repair(&mut self, view: &ClusterView, host: NodeIndex, is_removal: bool) {
         let works_without = |log: &LogView| log.voting.is_some() && !log.votes(host.node());
         for log in 0..self.logs.len() {
+            // A removed node keeps a replica that it has started for as long as the log needs it.
+            if is_removal && (view.default.votes(host.node()) || !self.is_unstarted_voter(log, host)) {
+                continue;
+            }
             self.records[log].is_at_risk |=
                 view.log(keyspace_name(log)).is_some_and(works_without) && !self.survives_disk_loss(log, host);
         }
+    }
+
+    /// Returns whether a keyspace has a voter on `host` that has not started its replica, but still can.
+    fn is_unstarted_voter(&self, log: usize, host: NodeIndex) -> bool {
+        let configurations = self.logs[log].ledger().possible();
+        let mut entries = configurations.filter_map(|known| known.member(host.node()));
+        log != DEFAULT_LOG
+            && self.logs[log].is_lost(host)
+            && entries.any(|member| member.role.votes() && self.is_intact(log, member, NodeSet::EMPTY))
     }
 
     /// Returns whether the intact disks hold the quorums of a log. After a forced change, removed nodes do not count.
@@ -110,6 +123,10 @@ impl MultiLogCluster {
         if has_started && member.incarnation <= current {
             return member.incarnation == current && !cluster.is_damaged(host) && !lost.contains(host.0);
         }
+        let will_start = |disk| !lost.contains(host.0) || !self.may_be_revoked(member.node, disk);
+        if log == DEFAULT_LOG {
+            return will_start(member.incarnation);
+        }
         // S1: a member of a keyspace starts only on the disk with which it was recorded.
         let default = &self.logs[DEFAULT_LOG];
         let disk = default.id(host).incarnation;
@@ -129,12 +146,16 @@ impl MultiLogCluster {
             return false;
         };
         let has_disk = !default.is_damaged(host) && !lost.contains(host.0);
-        // A machine that is granted two disks in a row may start only on the second.
-        let mut granted = default
-            .ledger()
-            .possible()
-            .filter_map(|known| known.member(member.node));
-        let is_skipped = lost.contains(host.0) && granted.any(|later| later.incarnation > recorded);
-        log == DEFAULT_LOG || (recorded > disk && !is_skipped) || (recorded == disk && has_disk)
+        (recorded > disk && will_start(recorded)) || (recorded == disk && has_disk)
+    }
+
+    /// Returns whether a change of `default` may remove a node, or grant it another disk, after it was granted `disk`.
+    fn may_be_revoked(&self, node: NodeId, disk: Incarnation) -> bool {
+        let mut configurations = self.logs[DEFAULT_LOG].ledger().possible();
+        configurations.any(|known| match known.member(node) {
+            Some(member) => member.incarnation > disk,
+            // A disk is numbered after the epoch that grants it.
+            None => known.epoch().0 > disk.0,
+        })
     }
 }
