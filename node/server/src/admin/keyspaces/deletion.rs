@@ -171,15 +171,19 @@ impl KeyspaceAdmin {
 
     pub(super) async fn undelete(&self, name: &str) -> Result<(), KeyspaceError> {
         // M13: a deletion in progress relies on its seal.
-        let _lock = self.lock_changes(name).await?;
+        let lock = self.lock_changes(name).await?;
         let known = self.read_catalogue().await?;
         let row = catalogue_entry(&known, name)?;
-        self.update_catalogue(KeyspaceChange::Undelete { number: row.number })
+        let lock = lock.confirm().await.map_err(KeyspaceError::lock_lost)?;
+        lock.hold_during(self.update_catalogue(KeyspaceChange::Undelete { number: row.number }))
             .await?;
         let deadline = Instant::now() + self.pages.request_timeout * 2;
         loop {
             let opened = match self.log_of(row) {
-                Ok(log) => self.write(name, &log, KeyspaceChange::Seal { sealed: false }).await,
+                Ok(log) => {
+                    lock.hold_during(self.write(name, &log, KeyspaceChange::Seal { sealed: false }))
+                        .await
+                }
                 Err(reason) => Err(KeyspaceError::unserved(name, &reason)),
             };
             match opened {
