@@ -43,6 +43,8 @@ pub struct LogView {
     pub goal: Option<GoalRecord>,
     /// The home region; empty if the log has none.
     pub home: String,
+    /// M13: whether a deletion has sealed the log; false if no replica has responded.
+    pub is_sealed: bool,
 }
 
 impl ClusterView {

@@ -106,6 +106,8 @@ pub enum FollowError {
     NoSystem(MemberFitError),
     /// R7: the loss of one such domain could lose writes, which nobody has accepted for this keyspace.
     UnacceptedRisk(FailureDomain),
+    /// M13: an interrupted deletion has left the keyspace sealed.
+    Sealed,
 }
 
 /// The findings that prevent a change. There is at least one.
@@ -281,6 +283,9 @@ impl FollowError {
     /// Returns the reason, followed by a suggested fix.
     fn describe(&self, log: &str) -> String {
         match self {
+            FollowError::Sealed => {
+                format!("its deletion or undeletion was interrupted. First: synod keyspace undelete {log}")
+            }
             FollowError::NoPossibleLeader => format!(
                 "it would have no possible leader in its regions. Add another node there first, or move the keyspace \
                  (synod keyspace place {log})"

@@ -142,7 +142,7 @@ impl<'a> Transition<'a> {
             voting.extend(started.iter().filter(|node| is_new(present, next, **node)));
             present = next;
         }
-        can_begin && self.error.is_none()
+        can_begin && self.error.is_none() && !self.subject.log.is_sealed
     }
 }
 

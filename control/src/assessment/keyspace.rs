@@ -7,7 +7,7 @@ use quorum::{Configuration, NodeId};
 use storage::machine::{Keyspace, PlacementRule};
 
 use super::following::Transition;
-use super::{Assessment, MissingQuorum, Problem, Reconfiguration, Subject};
+use super::{Assessment, FollowError, MissingQuorum, Problem, Reconfiguration, Subject};
 use crate::mutant::{ControlMutant, mutated};
 use crate::view::is_new;
 
@@ -87,23 +87,28 @@ pub(super) fn assess_new_members(subject: &Subject<'_>, change: &Reconfiguration
     {
         assessment.add(name, problem);
     }
-    let Some(error) = &after.error else {
-        subject.compare_tolerance(before.end(), after.end(), subject.survive(), assessment);
-        // A deleted keyspace makes these changes only if it is undeleted.
-        if !subject.log.is_deleted() {
-            assessment.plan(name, before.end(), after.end());
-        }
-        return;
-    };
     let loses_vote = (&losses.disks() & &subject.voting())
         .iter()
         .any(|node| subject.has_voter(*node));
     let is_inside = |cluster: &Configuration, node| cluster.member(node).map(|member| row.allows(&member.region));
     let is_moved_out =
         |node| (is_inside(subject.cluster, node), is_inside(&change.next, node)) == (Some(true), Some(false));
-    let is_worse = before.error.is_none() || loses_vote || subject.holders().into_iter().any(is_moved_out);
-    if is_worse || mutated(ControlMutant::UnaffectedAssessed) {
-        assessment.add(name, Problem::CannotFollow(error.clone()));
+    let must_follow = loses_vote || subject.holders().into_iter().any(is_moved_out);
+    if let Some(error) = &after.error {
+        if before.error.is_none() || must_follow || mutated(ControlMutant::UnaffectedAssessed) {
+            assessment.add(name, Problem::CannotFollow(error.clone()));
+        }
+        return;
+    }
+    subject.compare_tolerance(before.end(), after.end(), subject.survive(), assessment);
+    // M13: a keyspace that is deleted or sealed makes these changes only if it is undeleted.
+    if subject.log.is_deleted() {
+        return;
+    }
+    if !subject.log.is_sealed {
+        assessment.plan(name, before.end(), after.end());
+    } else if must_follow {
+        assessment.add(name, Problem::CannotFollow(FollowError::Sealed));
     }
 }
 
@@ -130,12 +135,16 @@ fn find_quorum_loss(
     let (all, in_maintenance) = (nodes(&change.next), subject.in_maintenance());
     let mut started = &all - &in_maintenance;
     started.retain(|node| subject.view.default.votes(*node) || is_new(subject.cluster, &change.next, *node));
+    // A running node may not have started its replica yet, and never does once it is removed.
+    let mut unstarted = &losses.removed - &voting;
+    unstarted.retain(|node| subject.view.default.votes(*node));
+    let needs_unstarted = subject.quorum_needing(&(&voting | &unstarted), &unstarted).is_some();
     let follows_now = transition.completes(&(&(&voting - &immediate) - &in_maintenance), &started);
     let is_member = |node: &NodeId| subject.cluster.member(*node).is_some();
     let has_failed = |node: &NodeId| is_member(node) && !voting.contains(node) && !subject.view.default.votes(*node);
     // A leader needs no election to replace a member that has failed, so the change then repairs the keyspace.
     if follows_now && subject.log.voting.is_some() && immediate.iter().all(has_failed) {
-        return None;
+        return needs_unstarted.then_some(Problem::Unconfirmed);
     }
     let lost = |follows: bool| {
         if follows {
@@ -167,7 +176,7 @@ fn find_quorum_loss(
         .current_quorum_needing(&lost(follows_now))
         .or_else(|| subject.uncertain_quorum(&losses.disks()))
         .map(Problem::Unavailable)
-        .or((is_unconfirmed || may_be_needed || may_adapt).then_some(Problem::Unconfirmed))
+        .or((is_unconfirmed || needs_unstarted || may_be_needed || may_adapt).then_some(Problem::Unconfirmed))
 }
 
 /// S8: returns the current and former members whose retirement the catalogue has not recorded.
@@ -186,7 +195,8 @@ pub(super) fn assess_placement(subject: &Subject<'_>, rule: &PlacementRule, asse
         ..rule.clone()
     });
     let transition = Transition::predict(subject, &row, subject.cluster);
-    if let Some(error) = transition.error {
+    let sealed = subject.log.is_sealed.then_some(FollowError::Sealed);
+    if let Some(error) = transition.error.clone().or(sealed) {
         return assessment.add(subject.name(), Problem::CannotFollow(error));
     }
     subject.compare_tolerance(subject.present, transition.end(), subject.survive(), assessment);

@@ -773,3 +773,42 @@ fn a_voting_disk_is_kept_while_a_keyspace_may_adapt_to_another_loss() {
     assert_eq!(cluster(true).risks(replace(4)), "");
     assert_eq!(cluster(false).down(3).risks(replace(4)), "");
 }
+
+#[test]
+fn a_sealed_keyspace_keeps_its_voting_disks_and_blocks_no_repair() {
+    let cluster = |is_sealed| {
+        let mut cluster = Cluster::new("abcde").with_orders("");
+        cluster.0.keyspaces[0].is_sealed = is_sealed;
+        cluster
+    };
+    assert_eq!(cluster(false).risks(replace(4)), "");
+    assert_eq!(cluster(true).risks(replace(4)), "orders keyspace-stuck");
+    assert_eq!(cluster(true).down(4).risks(replace(4)), "");
+    let place = Change::Place {
+        log: "orders".to_owned(),
+        rule: rule("abcde"),
+    };
+    assert_eq!(cluster(false).risks_of(&place), "");
+    assert_eq!(cluster(true).risks_of(&place), "orders keyspace-stuck");
+}
+
+#[test]
+fn a_sealed_keyspace_is_not_expected_to_replace_a_failed_disk() {
+    let cluster = Cluster::new("abcde").with("orders", "", "counts 4/2");
+    let mut cluster = cluster.after(replace(5)).down(4);
+    assert_eq!(cluster.risks(replace(4)), "");
+    cluster.0.keyspaces[0].is_sealed = true;
+    assert_eq!(cluster.risks(replace(4)), "orders no-quorum");
+}
+
+#[test]
+fn a_running_node_is_kept_while_an_election_needs_its_unstarted_replica() {
+    let is_unconfirmed = |voting: &[u64]| {
+        let mut cluster = Cluster::new("abcde").with("orders", "", "counts 4/2");
+        cluster.0.keyspaces[0].voting = Some(voting.iter().copied().map(NodeId).collect());
+        let findings = cluster.assess(remove(5)).findings;
+        findings.iter().any(|found| found.problem == Problem::Unconfirmed)
+    };
+    assert!(is_unconfirmed(&[1, 2, 3]));
+    assert!(!is_unconfirmed(&[1, 2, 3, 4]));
+}

@@ -134,8 +134,7 @@ impl LogController {
         let member_plan = self.member_planner.plan(view);
         let mut procedures = procedures(&goal_plan, &member_plan);
         // M13: the replicas of a deleted keyspace would stop before the catalogue learns of another change.
-        let deletion = (view.is_being_deleted() && procedures.iter().any(|procedure| procedure.change.is_some()))
-            .then_some(Blocker::Deleting);
+        let deletion = view.is_being_deleted().then_some(Blocker::Deleting);
         procedures.retain(|procedure| deletion.is_none() || procedure.change.is_none());
         let mut actions = Actions {
             log: None,

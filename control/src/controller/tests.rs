@@ -204,6 +204,19 @@ fn a_sealed_keyspace_is_not_reconfigured_until_it_is_undeleted() {
 }
 
 #[test]
+fn a_sealed_keyspace_has_a_blocker_without_a_pending_change() {
+    use storage::machine::{Command, KeyspaceChange};
+    let mut cluster = TestCluster::new("majority", 3);
+    for sealed in [true, false] {
+        cluster
+            .own
+            .propose(Command::Keyspace(KeyspaceChange::Seal { sealed }).encode());
+        cluster.run(1);
+        assert_eq!(cluster.controller.blocker(), sealed.then_some(&Blocker::Deleting));
+    }
+}
+
+#[test]
 fn a_member_change_needs_the_current_members_of_the_cluster() {
     assert_kills(ControlMutant::CatalogueBarrierSkipped, || {
         let mut cluster = TestCluster::new("majority", 3);

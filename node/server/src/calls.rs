@@ -248,6 +248,9 @@ pub(crate) struct KeyspaceVoters {
     pub(crate) configurations: Vec<Proposal>,
     /// The nodes that can vote now, according to the keyspace's leader.
     pub(crate) voting: BTreeSet<NodeId>,
+    /// M13: whether a deletion has sealed the log. Releases before 0.5 omit it.
+    #[serde(default)]
+    pub(crate) is_sealed: bool,
 }
 
 /// The reason why a call got no response.

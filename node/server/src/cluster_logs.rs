@@ -120,7 +120,13 @@ impl ClusterLogs {
         for row in known.catalogue.values().filter(|row| is_selected(row)) {
             match self.directory.open(&row.name) {
                 _ if row.deleted.is_some() => keyspaces.push(listed_view(row)),
-                Ok(open) => _ = served.spawn(poll_keyspace(open.requests, Some(row.clone()))),
+                Ok(open) => {
+                    _ = served.spawn(poll_keyspace(
+                        open.requests,
+                        open.admin_state.state.clone(),
+                        Some(row.clone()),
+                    ))
+                }
                 Err(_) => _ = remote.insert(row.name.clone(), listed_view(row)),
             }
         }
@@ -139,7 +145,8 @@ impl ClusterLogs {
         let mut polls = JoinSet::new();
         for name in names {
             if let Ok(open) = self.directory.open(&name) {
-                polls.spawn(async move { (name, poll_keyspace(open.requests, None).await) });
+                let poll = poll_keyspace(open.requests, open.admin_state.state.clone(), None);
+                polls.spawn(async move { (name, poll.await) });
             }
         }
         let answered = polls.join_all().await.into_iter().filter_map(|(name, log)| {
@@ -147,6 +154,7 @@ impl ClusterLogs {
             let voters = KeyspaceVoters {
                 configurations: configurations.map(|known| known.proposal().clone()).collect(),
                 voting: log.voting?,
+                is_sealed: log.is_sealed,
             };
             Some((name, voters))
         });
@@ -225,6 +233,7 @@ impl PeerReport {
                 && let Ok(configurations) = configurations.collect::<Result<Vec<_>, _>>()
             {
                 (log.configurations, log.voting) = (configurations, Some(voters.voting));
+                log.is_sealed = voters.is_sealed;
             }
         }
     }
@@ -241,7 +250,7 @@ fn listed_view(row: &Keyspace) -> LogView {
 }
 
 /// Polls a keyspace that this node serves.
-async fn poll_keyspace(requests: RequestHandle, row: Option<Keyspace>) -> LogView {
+async fn poll_keyspace(requests: RequestHandle, state: Arc<StateHandle>, row: Option<Keyspace>) -> LogView {
     let deadline = Instant::now() + POLL_TIMEOUT;
     let has_leader = requests.read_barrier(LEADER_TIMEOUT).await.is_ok();
     let mut log = poll_voters(&requests, has_leader.then(|| deadline - Instant::now())).await;
@@ -251,7 +260,8 @@ async fn poll_keyspace(requests: RequestHandle, row: Option<Keyspace>) -> LogVie
     {
         log.add_later(listed);
     }
-    LogView { row, ..log }
+    let is_sealed = state.keyspaces().is_some_and(|own| own.sealed);
+    LogView { row, is_sealed, ..log }
 }
 
 /// Returns the view of this node's replica. The leader is asked for the voters only if there is a `query_timeout`.

@@ -144,7 +144,7 @@ fn publish(published: &watch::Sender<Option<Blocker>>, blocker: Option<&Blocker>
     let reason = blocker.describe(keyspace);
     match blocker {
         Blocker::ChangeInProgress { .. } | Blocker::CatalogueUnknown => debug!(reason, "reconfiguration is waiting"),
-        Blocker::MembersNotReady { .. } => info!(reason, "reconfiguration is waiting"),
+        Blocker::MembersNotReady { .. } | Blocker::Deleting => info!(reason, "reconfiguration is waiting"),
         Blocker::SystemMismatch { cause, .. } => warn!(reason, cause, "reconfiguration is blocked"),
         _ => warn!(reason, "reconfiguration is blocked"),
     }

@@ -148,6 +148,7 @@ impl MultiLogCluster {
         let known = own.status.configurations.entries().iter();
         (poll.view.configurations).splice(0..0, known.map(|(_, configuration)| configuration.clone()));
         (poll.view.goal, poll.view.home) = (own.goal.as_deref().cloned(), own.keyspaces.home.clone());
+        poll.view.is_sealed = own.keyspaces.sealed;
         poll.view.leader = own.status.leader.map(|ballot| ballot.leader);
         if let LogResponse::Answered(Outcome::Read(slot)) = response {
             self.record_start_slot(poll, slot);
