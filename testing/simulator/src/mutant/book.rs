@@ -272,6 +272,7 @@ fn expected(entry: &CatalogueEntry, before: bool) -> String {
 fn owning_crate(entry: &CatalogueEntry) -> &'static str {
     match entry.mutant() {
         Some(Mutant::Core(_)) => "paxos",
+        Some(Mutant::Control(_)) => "control",
         _ => "storage",
     }
 }
