@@ -347,12 +347,18 @@ impl Replica {
     /// of this leader, it is bypassed (N7). The report may be false or repeated. Like [`Replica::step`], this may change
     /// the replica's deadline and produce outputs.
     pub fn on_port_closed(&mut self, now: Time, node: NodeId) {
+        self.on_port_closed_with(now, node, 0);
+    }
+
+    /// Like [`Replica::on_port_closed`], if every possible leader except `node` has at least `min_reluctance`. That part
+    /// of this node's reluctance does not delay its pre-vote. A wrong value can only change which node is elected.
+    pub fn on_port_closed_with(&mut self, now: Time, node: NodeId, min_reluctance: u32) {
         self.cx.begin_step(now);
         if let Some(leading) = self.role.leading_mut() {
             leading.avoid_relay(&mut self.cx, node);
         } else if matches!(self.role, Role::Follower)
             && self.can_campaign()
-            && let Some(deadline) = self.election.failover.on_port_closed(&self.cx, node)
+            && let Some(deadline) = self.election.failover.on_port_closed(&self.cx, node, min_reluctance)
         {
             self.election.timeout_at = self.election.timeout_at.min(deadline);
         }

@@ -43,6 +43,16 @@ pub fn base_reluctance(configured: u32, region: &str, home: &str) -> u32 {
     }
 }
 
+/// E9: returns the lowest reluctance that a successor of `leader` can have, whatever its settings and its condition.
+#[must_use]
+pub fn min_successor_reluctance(leader: NodeId, members: &[Member], home: &str) -> u32 {
+    let successors = members
+        .iter()
+        .filter(|member| member.node != leader && member.role.leads());
+    let reluctances = successors.map(|member| base_reluctance(0, &member.region, home));
+    reluctances.min().unwrap_or(0)
+}
+
 /// Returns whether the node with `disk` is removed from the cluster, whose newest known members are `members`.
 #[must_use]
 pub fn is_removed(disk: MemberId, members: &[Member], may_stop: bool) -> bool {

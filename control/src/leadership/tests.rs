@@ -124,3 +124,13 @@ fn a_leader_with_a_full_disk_transfers_even_out_of_the_home_region() {
     assert!(actions.reluctance > Some(base_reluctance(1000, "eu", "us")));
     assert_eq!(actions.transfer, Some(TransferReason::DiskFull));
 }
+
+#[test]
+fn successors_wait_only_for_a_home_region_with_another_possible_leader() {
+    let mut members = members();
+    for (leader, home, expected) in [(1, "us", 0), (1, "eu", 0), (3, "", 0), (3, "eu", REMOTE_RELUCTANCE)] {
+        assert_eq!(min_successor_reluctance(NodeId(leader), &members, home), expected);
+    }
+    members[1].role = Role::Learner;
+    assert_eq!(min_successor_reluctance(NodeId(1), &members, "us"), REMOTE_RELUCTANCE);
+}

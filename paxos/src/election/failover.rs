@@ -41,6 +41,8 @@ pub(super) struct Failover {
     has_yielded: bool,
     /// E9: when the leader's port was reported closed.
     hinted_at: Option<Time>,
+    /// E9: the lowest reluctance that a successor can have, according to the last hint.
+    min_reluctance: u32,
     /// E9: hints are ignored until this time.
     ignores_hints_until: Time,
 }
@@ -136,7 +138,7 @@ impl Failover {
 
     /// E9: records that the port of `node` is closed. Returns the new deadline of the first attempt, if the hint
     /// concerns the leader and is not ignored.
-    pub(super) fn on_port_closed(&mut self, cx: &Context, node: NodeId) -> Option<Time> {
+    pub(super) fn on_port_closed(&mut self, cx: &Context, node: NodeId, min_reluctance: u32) -> Option<Time> {
         let (ballot, _) = self.followed?;
         if ballot.leader != node || !self.is_first_attempt || self.has_yielded || self.hinted_at.is_some() {
             return None;
@@ -145,7 +147,7 @@ impl Failover {
             self.discard_hint(cx);
             return None;
         }
-        self.hinted_at = Some(cx.now);
+        (self.hinted_at, self.min_reluctance) = (Some(cx.now), min_reluctance);
         Some(self.deadline(cx))
     }
 
@@ -202,8 +204,11 @@ impl Failover {
         if mutated(Mutant::RanksIgnored) {
             return Some(Duration::ZERO);
         }
-        let reluctance_step = cx.options.election_timeout / if self.hinted_at.is_some() { 20 } else { 10 };
-        Some(reluctance_step * cx.wait_steps() + cx.succession_delay(ballot.leader))
+        let reluctance_delay = match self.hinted_at {
+            Some(_) => cx.options.election_timeout / 20 * cx.wait_steps().saturating_sub(self.min_reluctance),
+            None => cx.options.election_timeout / 10 * cx.wait_steps(),
+        };
+        Some(reluctance_delay + cx.succession_delay(ballot.leader))
     }
 
     /// Returns when the first attempt is due. Without a hint, the wait includes one more heartbeat interval, so that

@@ -47,6 +47,7 @@ repeat A->B KIND                the last message of that kind is delivered again
 cut, heal A->B                  the link loses everything from now on, or no longer
 break A B                       their connections close, messages in flight are lost, and both nodes are notified
 port-closed N PEER              N is notified that PEER's port is closed, whether or not that is true
+port-closed N PEER MIN          the same; no other node has a reluctance below MIN
 measure N PEER SPAN             N finds that its round trip to PEER takes so long
 path-down N PEER                N finds that PEER does not respond, until the next `measure`
 relays N                        N finds that all others pass on what it sends them for their region; 1 and 2 are in one, 3 and 4, …
@@ -184,7 +185,8 @@ impl Cluster {
             ("stand", peers) => self.pre_vote(name, &self.named(peers)?),
             ("break", [peer]) => self.break_link(name, self.name(peer)?),
             ("path-down", [peer]) => self.report_path_down(name, self.name(peer)?),
-            ("port-closed", [peer]) => self.report_closed_port(name, self.name(peer)?),
+            ("port-closed", [peer]) => self.report_closed_port(name, self.name(peer)?, 0),
+            ("port-closed", [peer, min]) => self.report_closed_port(name, self.name(peer)?, number(min)?),
             ("measure", [peer, long]) => self.measure(name, self.name(peer)?, parse_duration(long)?, false),
             ("relays", []) => self.relays(name, u64::MAX, Duration::ZERO),
             ("relays", [far, long]) => self.relays(name, self.name(far)?, parse_duration(long)?),

@@ -90,10 +90,10 @@ impl Cluster {
     }
 
     /// Notifies a node that a peer's port is closed.
-    pub(crate) fn report_closed_port(&mut self, name: u64, peer: u64) {
+    pub(crate) fn report_closed_port(&mut self, name: u64, peer: u64, min_reluctance: u32) {
         let node = self.node(name);
         if let Some(replica) = &mut node.replica {
-            replica.on_port_closed(node.now, NodeId(peer));
+            replica.on_port_closed_with(node.now, NodeId(peer), min_reluctance);
             self.drain(name);
         }
     }

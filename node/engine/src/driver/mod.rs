@@ -39,6 +39,7 @@ mod vote_status;
 use std::sync::Arc;
 use std::time::Duration;
 
+use control::leadership::min_successor_reluctance;
 use control::vote_check::VoteChecks;
 use futures_util::StreamExt;
 use paxos::{DiskSpace, Input, Outcome, Output, PeerPath, RejectionReason, Replica, Slot, Time, Write};
@@ -302,7 +303,7 @@ impl Driver {
             }
             // The peer's last frames come first, because they would refute the hint.
             if let Some(peer) = closed_port {
-                self.replica.on_port_closed(now, peer);
+                self.report_closed_port(now, peer);
             }
             for request in requests
                 .drain(..)
@@ -341,6 +342,12 @@ impl Driver {
             }
         }
         self.publish();
+    }
+
+    fn report_closed_port(&mut self, now: Time, peer: NodeId) {
+        let members = self.replica.configuration().members();
+        let min_reluctance = min_successor_reluctance(peer, members, &self.publisher.status.borrow().home);
+        self.replica.on_port_closed_with(now, peer, min_reluctance);
     }
 
     /// Returns when the driver must wake up even if no input arrives.

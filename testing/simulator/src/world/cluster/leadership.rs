@@ -29,7 +29,7 @@ const DRILL_TIMEOUTS: u32 = 12;
 
 pub(super) struct LeadershipState {
     random: Random,
-    home: String,
+    pub(super) home: String,
     /// The controller and the condition of each process, by its boot number. A restart ends a drain.
     processes: BTreeMap<u64, (LeadershipController, NodeCondition)>,
     /// In a keyspace: the configuration of `default` that each node knows.

@@ -1,5 +1,7 @@
 //! Reports of closed ports (rule E9): true ones after a crash, and false ones together with other faults.
 
+use control::leadership::min_successor_reluctance;
+
 use crate::node_index::NodeIndex;
 use crate::verification::coverage::CoveragePoint;
 
@@ -45,8 +47,11 @@ impl Cluster {
         let now = self.now;
         self.trace
             .line(|| format!("{now:?} {host} is notified that the port of {peer} is closed"));
+        let home = self.leadership.home.clone();
         if let Some(process) = self.process(host) {
-            process.replica.on_port_closed(process.clock.read(now), peer.node());
+            let replica = &mut process.replica;
+            let min_reluctance = min_successor_reluctance(peer.node(), replica.configuration().members(), &home);
+            replica.on_port_closed_with(process.clock.read(now), peer.node(), min_reluctance);
         }
     }
 }
