@@ -218,6 +218,8 @@ impl Replica {
             next = untried(&self.catch_up.tried);
         }
         let Some(peer) = next.or(peers.first().copied()) else {
+            // The only remaining member chooses the slots again, as the leader.
+            self.catch_up.due = Some(self.cx.now + self.cx.effective_timeout());
             return;
         };
         if !has_room(&self.cx) {

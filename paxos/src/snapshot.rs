@@ -253,6 +253,9 @@ impl Replica {
         self.snapshots.retry_at = None;
         let Some(transfer) = &mut self.snapshots.transfer else {
             let peers = self.sources();
+            if peers.is_empty() {
+                self.snapshots.retry_at = Some(self.cx.now + self.cx.effective_timeout());
+            }
             return self.snapshots.request_snapshot(&mut self.cx, &peers);
         };
         if transfer.awaits_peer() {

@@ -1,6 +1,10 @@
-//! The choice of the peer that supplies a snapshot (C3).
+//! The choice of the peer that supplies missing slots or a snapshot (C3).
 
+use paxos::message::Trimmed;
 use paxos::mutant::Mutant;
+use paxos::{Envelope, Input, Message, Slot, WakeReason};
+use quorum::Epoch;
+use stage::{Cluster, watermark_confirmation};
 
 use crate::scenario::{check, play, recovers};
 
@@ -22,4 +26,42 @@ fn peers_that_have_failed_are_asked_again_in_turn() {
         }
         recovers(cluster, 5)
     });
+}
+
+/// Checks that node 1 waits to catch up, and retries at most once per election timeout.
+fn assert_backs_off(cluster: &mut Cluster) {
+    let replica = cluster.node(1).replica.as_mut().expect("the node runs");
+    let mut wakes = Vec::new();
+    for _ in 0..200 {
+        let (at, reason) = replica.deadline();
+        wakes.extend((reason == WakeReason::CatchUp).then_some(at));
+        replica.step(at, Input::Tick);
+        while replica.next_output().is_some() {}
+    }
+    assert!(!wakes.is_empty());
+    assert!(
+        wakes.is_sorted_by(|one, next| next.since(*one).as_secs() >= 1),
+        "{wakes:?}"
+    );
+}
+
+#[test]
+fn a_node_without_peers_does_not_spin_while_it_lacks_slots() {
+    let mut cluster = Cluster::new("1 majority".parse().expect("a valid setup"));
+    cluster.deliver(Envelope {
+        epoch: Epoch(2),
+        message: Message::Trimmed(Trimmed { trimmed: Slot(1) }),
+        ..watermark_confirmation(1)
+    });
+    assert_backs_off(&mut cluster);
+}
+
+#[test]
+fn a_node_without_peers_does_not_spin_while_it_lacks_its_state() {
+    let mut cluster = Cluster::new("1 majority alpha 2 log 4".parse().expect("a valid setup"));
+    play(
+        &mut cluster,
+        "elect 1; load 1 12; flush 1; crash 1; lose-state 1; restart 1",
+    );
+    assert_backs_off(&mut cluster);
 }
