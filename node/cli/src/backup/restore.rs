@@ -101,8 +101,10 @@ impl RestoreArgs {
         if histories.len() > 1
             && self.keyspace.as_ref() == Some(name)
             && let Ok((_, log)) = NodeBackup::fetch(&self.admin.nodes, name)
+            && !fetch_tombstone(&self.admin.nodes, name)?.ids.contains(&log)
         {
-            // The destination has an archive too, for example because an interrupted run has created it.
+            // The destination has an archive too, for example because an interrupted run has created it. A deleted
+            // keyspace is not the destination, although its replicas respond until they have stopped.
             histories.retain(|history| history.id().id != log || (name == DEFAULT && !live.owns(history.id())));
         }
         let [history] = &histories[..] else {

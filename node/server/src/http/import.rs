@@ -146,7 +146,8 @@ fn request_error_response(failure: RequestError) -> ErrorResponse {
 }
 
 fn kv_error_response(error: KvError) -> ErrorResponse {
-    let anew = "Restore under another name, or first remove this keyspace with `synod keyspace delete NAME` and `synod keyspace purge NAME`";
+    let anew = "Restore under another name or, unless it is `default`, first remove this keyspace with `synod keyspace delete NAME` and \
+                `synod keyspace purge NAME`";
     let reason = match error {
         KvError::TooLate | KvError::AuthMoved => return (StatusCode::SERVICE_UNAVAILABLE, error.to_string()),
         KvError::NotEmpty => format!("the keyspace has data, and a backup is restored only into an empty one. {anew}"),

@@ -185,6 +185,24 @@ async fn a_restore_directly_after_a_purge_has_the_last_write() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_restore_does_not_skip_the_archive_of_a_deleted_keyspace_that_still_responds() {
+    let archive = tempfile::tempdir().expect("a directory");
+    let node = Node::start(archive.path()).await;
+    node.create_orders().await;
+    node.run("keyspace delete orders").await;
+    node.run("keyspace purge orders").await;
+    node.create_orders().await;
+    node.run("keyspace delete orders").await;
+    // A deleted keyspace responds only for a moment. An undeleted one has the same tombstone, and keeps responding.
+    node.run("keyspace undelete orders").await;
+    let restore = "backup restore orders --latest --keyspace orders";
+    node.assert_refused(restore, "several keyspaces named orders").await;
+    node.run("keyspace delete orders").await;
+    node.run("keyspace purge orders").await;
+    node.assert_refused(restore, "several keyspaces named orders").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn restores_are_finished_by_their_printed_commands_although_leases_end() {
     let archive = tempfile::tempdir().expect("a directory");
     let own = tempfile::tempdir().expect("a directory");
