@@ -190,6 +190,9 @@ impl Oracle {
                 let contradicted = matches!(vote, VoteEffect::Contradicted);
                 self.filter(agreement::check(&self.ledger, *slot, *ballot, value, contradicted))?;
                 if matches!(vote, VoteEffect::Chosen) {
+                    if let Some(checker) = &mut self.late_writes {
+                        checker.on_chosen(*ballot, *slot);
+                    }
                     self.on_chosen(*slot, value, tally)?;
                 }
             }

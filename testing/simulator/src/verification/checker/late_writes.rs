@@ -3,6 +3,9 @@
 //! The check does not wait for an election to recover such a proposal. It requires that the new values of each ballot
 //! are in lower slots than those of all higher ballots, and that the reads of higher ballots wait for these slots. A
 //! command that is sent again counts as a new value.
+//!
+//! A lower ballot can also be the later leader, if a change makes a quorum of members that never promised the higher one.
+//! Only then does it choose a slot beyond the higher ballot's answer, which it does before it proposes a new value.
 
 use std::collections::BTreeMap;
 
@@ -17,6 +20,8 @@ pub(crate) struct LateWriteChecker {
     last_proposed: BTreeMap<Ballot, Slot>,
     /// For each ballot, the shortest prefix on which one of its answers depends.
     first_answered: BTreeMap<Ballot, Slot>,
+    /// For each ballot, the highest slot that it has chosen.
+    last_chosen: BTreeMap<Ballot, Slot>,
 }
 
 impl LateWriteChecker {
@@ -28,7 +33,7 @@ impl LateWriteChecker {
             .first_answered
             .range(ballot..)
             .filter(|(other, _)| **other > ballot);
-        later.try_for_each(|(later, prefix)| check((ballot, slot), (*later, *prefix)))?;
+        later.try_for_each(|(later, prefix)| self.check((ballot, slot), (*later, *prefix)))?;
         self.on_answer(ballot, Slot(slot.0 - 1))
     }
 
@@ -39,7 +44,23 @@ impl LateWriteChecker {
         }
         self.first_answered.insert(ballot, prefix);
         let mut earlier = self.last_proposed.range(..ballot);
-        earlier.try_for_each(|(earlier, slot)| check((*earlier, *slot), (ballot, prefix)))
+        earlier.try_for_each(|(earlier, slot)| self.check((*earlier, *slot), (ballot, prefix)))
+    }
+
+    /// Records that `ballot` is the first to get a quorum of votes in `slot`.
+    pub(crate) fn on_chosen(&mut self, ballot: Ballot, slot: Slot) {
+        let last = self.last_chosen.entry(ballot).or_default();
+        *last = slot.max(*last);
+    }
+
+    fn check(&self, (lower, slot): (Ballot, Slot), (higher, prefix): (Ballot, Slot)) -> CheckResult {
+        let is_successor = self.last_chosen.get(&lower).is_some_and(|chosen| *chosen > prefix);
+        ensure!(
+            slot <= prefix || is_successor,
+            LateWrites,
+            "{lower} has proposed a new value in slot {slot}, but {higher} serves clients after slot {prefix}"
+        );
+        Ok(())
     }
 }
 
@@ -56,11 +77,23 @@ pub(crate) fn on_sent(commands: &CommandRegistry, ids: impl Iterator<Item = Comm
     Ok(())
 }
 
-fn check((earlier, slot): (Ballot, Slot), (later, prefix): (Ballot, Slot)) -> CheckResult {
-    ensure!(
-        slot <= prefix,
-        LateWrites,
-        "{earlier} has proposed a new value in slot {slot}, but {later} serves clients after slot {prefix}"
-    );
-    Ok(())
+#[cfg(test)]
+mod tests {
+    use quorum::NodeId;
+
+    use super::*;
+
+    #[test]
+    fn a_lower_ballot_proposes_beyond_an_answer_only_as_the_successor() {
+        let [lower, higher] = [2, 3].map(|round| Ballot {
+            round,
+            leader: NodeId(1),
+        });
+        for (chosen, is_allowed) in [(4, false), (5, true)] {
+            let mut checker = LateWriteChecker::default();
+            assert!(checker.on_answer(higher, Slot(4)).is_ok());
+            checker.on_chosen(lower, Slot(chosen));
+            assert_eq!(checker.on_new_value(lower, Slot(6)).is_ok(), is_allowed);
+        }
+    }
 }
