@@ -191,7 +191,8 @@ impl Oracle {
                 self.filter(agreement::check(&self.ledger, *slot, *ballot, value, contradicted))?;
                 if matches!(vote, VoteEffect::Chosen) {
                     if let Some(checker) = &mut self.late_writes {
-                        checker.on_chosen(*ballot, *slot);
+                        let starts = self.ledger.configurations().skip(1).map(|(start, _)| start);
+                        checker.on_chosen(*ballot, starts.filter(|start| start <= slot).max().unwrap_or_default());
                     }
                     self.on_chosen(*slot, value, tally)?;
                 }

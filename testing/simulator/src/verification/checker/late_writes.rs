@@ -5,7 +5,7 @@
 //! command that is sent again counts as a new value.
 //!
 //! A lower ballot can also be the later leader, if a change makes a quorum of members that never promised the higher one.
-//! Only then does it choose a slot beyond the higher ballot's answer, which it does before it proposes a new value.
+//! Before it proposes a new value, it then chooses a slot in a configuration that begins after the higher ballot's answer.
 
 use std::collections::BTreeMap;
 
@@ -20,8 +20,8 @@ pub(crate) struct LateWriteChecker {
     last_proposed: BTreeMap<Ballot, Slot>,
     /// For each ballot, the shortest prefix on which one of its answers depends.
     first_answered: BTreeMap<Ballot, Slot>,
-    /// For each ballot, the highest slot that it has chosen.
-    last_chosen: BTreeMap<Ballot, Slot>,
+    /// For each ballot, the first slot of the newest configuration in which it has chosen a slot.
+    configuration_start: BTreeMap<Ballot, Slot>,
 }
 
 impl LateWriteChecker {
@@ -47,14 +47,17 @@ impl LateWriteChecker {
         earlier.try_for_each(|(earlier, slot)| self.check((*earlier, *slot), (ballot, prefix)))
     }
 
-    /// Records that `ballot` is the first to get a quorum of votes in `slot`.
-    pub(crate) fn on_chosen(&mut self, ballot: Ballot, slot: Slot) {
-        let last = self.last_chosen.entry(ballot).or_default();
-        *last = slot.max(*last);
+    /// Records that `ballot` has chosen a slot of the configuration that begins at `start`.
+    pub(crate) fn on_chosen(&mut self, ballot: Ballot, start: Slot) {
+        let last = self.configuration_start.entry(ballot).or_default();
+        *last = start.max(*last);
     }
 
     fn check(&self, (lower, slot): (Ballot, Slot), (higher, prefix): (Ballot, Slot)) -> CheckResult {
-        let is_successor = self.last_chosen.get(&lower).is_some_and(|chosen| *chosen > prefix);
+        let is_successor = self
+            .configuration_start
+            .get(&lower)
+            .is_some_and(|start| *start > prefix);
         ensure!(
             slot <= prefix || is_successor,
             LateWrites,
@@ -89,10 +92,10 @@ mod tests {
             round,
             leader: NodeId(1),
         });
-        for (chosen, is_allowed) in [(4, false), (5, true)] {
+        for (start, is_allowed) in [(1, false), (4, false), (5, true)] {
             let mut checker = LateWriteChecker::default();
             assert!(checker.on_answer(higher, Slot(4)).is_ok());
-            checker.on_chosen(lower, Slot(chosen));
+            checker.on_chosen(lower, Slot(start));
             assert_eq!(checker.on_new_value(lower, Slot(6)).is_ok(), is_allowed);
         }
     }
