@@ -4,18 +4,15 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use archive::{ArchiveReader, History};
-use client::survey::cluster_status::Endpoints;
-
-use crate::restore::fetch_tombstone;
+use storage::machine::KeyspaceTombstone;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// If `history` belongs to the last deleted keyspace of its name, waits until it has that keyspace's last revision.
 /// Prints a warning after a timeout, and if it belongs to an earlier keyspace.
-pub(super) fn wait(nodes: &Endpoints, reader: &ArchiveReader, history: &History) -> Result<()> {
+pub(super) fn wait(tombstone: &KeyspaceTombstone, reader: &ArchiveReader, history: &History) -> Result<()> {
     let name = &history.id().keyspace;
-    let tombstone = fetch_tombstone(nodes, name)?;
     if tombstone.ids.first() != Some(&history.id().id) {
         if tombstone.ids.contains(&history.id().id) {
             eprintln!("warning: this archive is not that of the last keyspace named {name}, but of an earlier one");

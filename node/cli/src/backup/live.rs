@@ -11,10 +11,11 @@ use client::survey::cluster_status::{ClusterStatus, Endpoints};
 use client::survey::placement::{CLUSTER_BACKUP, NO_BACKUP};
 use settings::keyspace::DEFAULT;
 use status::{KeyspaceStatus, PlacementStatus};
-use storage::machine::PlacementBackup;
+use storage::machine::{KeyspaceTombstone, PlacementBackup};
 
 use super::node_backup::NodeBackup;
 use crate::keyspace::PlacementChoice;
+use crate::restore::fetch_tombstone;
 
 /// The running cluster, as far as it has responded.
 pub(super) struct LiveCluster<'n> {
@@ -53,6 +54,18 @@ impl<'n> LiveCluster<'n> {
             Ok(all) => Ok(all.iter().filter(|keyspace| keyspace.deleted.is_none())),
             Err(reason) => Err(anyhow!("no node lists the keyspaces and their backup URLs: {reason:#}")),
         }
+    }
+
+    /// Returns what the cluster remembers of deleted keyspaces with this name. Without a working cluster, which a
+    /// restore to a file does not need, the tombstone is empty.
+    pub(super) fn tombstone(&self, name: &str) -> KeyspaceTombstone {
+        if self.default.is_err() {
+            return KeyspaceTombstone::default();
+        }
+        fetch_tombstone(self.nodes, name).unwrap_or_else(|error| {
+            eprintln!("warning: cannot check whether {name} was deleted after its last upload: {error:#}");
+            KeyspaceTombstone::default()
+        })
     }
 
     /// Returns the statuses of a keyspace's replicas on the given nodes or, if these have none, on other members.

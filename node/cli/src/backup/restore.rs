@@ -98,10 +98,14 @@ impl RestoreArgs {
             return super::cluster::restore(self, &live, &reader);
         };
         let mut histories = self.source.select(&reader, Some(name))?;
+        let tombstone = live.tombstone(name);
         if histories.len() > 1
             && self.keyspace.as_ref() == Some(name)
             && let Ok((_, log)) = NodeBackup::fetch(&self.admin.nodes, name)
-            && !fetch_tombstone(&self.admin.nodes, name)?.ids.contains(&log)
+            && !tombstone.ids.contains(&log)
+            && live
+                .served()
+                .is_ok_and(|mut all| all.any(|keyspace| keyspace.name == *name))
         {
             // The destination has an archive too, for example because an interrupted run has created it. A deleted
             // keyspace is not the destination, although its replicas respond until they have stopped.
@@ -115,17 +119,19 @@ impl RestoreArgs {
                 .unwrap_or_default();
             bail!("the archive has several keyspaces named {name}. Select one:{choices}{own}");
         };
+        if !self.source.has_id() && tombstone.ids.iter().skip(1).any(|id| *id == history.id().id) {
+            bail!(
+                "the archive lacks the last keyspace named {name}, which may have been deleted before its first upload. \
+                 To restore an earlier one, select it:{}",
+                choices(&reader, &histories)?
+            );
+        }
         if let Some(successor) = live.successor(reader.bucket().url(), history.id()) {
             eprintln!("warning: this archive lacks the newest changes, because {name} {successor}");
         }
         if self.target() == Target::Latest {
             super::catalogue::warn_if_superseded(&live, &reader, history);
-            // A restore to a file needs no working cluster.
-            if live.owns(history.id())
-                && let Err(error) = final_upload::wait(&self.admin.nodes, &reader, history)
-            {
-                eprintln!("warning: cannot check whether {name} was deleted after its last upload: {error:#}");
-            }
+            final_upload::wait(&tombstone, &reader, history)?;
             if self.keyspace.as_ref() != Some(name) {
                 super::expected::check_latest(&live, &reader, history)?;
             }

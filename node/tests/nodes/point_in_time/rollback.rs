@@ -185,6 +185,23 @@ async fn a_restore_directly_after_a_purge_has_the_last_write() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_earlier_keyspace_is_not_restored_in_place_of_one_without_an_archive() {
+    let archive = tempfile::tempdir().expect("a directory");
+    let node = Node::start(archive.path()).await;
+    node.create_orders().await;
+    node.run("keyspace delete orders").await;
+    node.run("keyspace purge orders").await;
+    node.run("keyspace create orders --home region-1 --backup none").await;
+    node.run("keyspace delete orders").await;
+    node.run("keyspace purge orders").await;
+    for point in ["--latest", "--revision 1"] {
+        let restore = format!("backup restore orders {point} --keyspace orders");
+        node.assert_refused(&restore, "lacks the last keyspace named orders")
+            .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_restore_does_not_skip_the_archive_of_a_deleted_keyspace_that_still_responds() {
     let archive = tempfile::tempdir().expect("a directory");
     let node = Node::start(archive.path()).await;
