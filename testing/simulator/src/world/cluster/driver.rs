@@ -207,6 +207,7 @@ impl Cluster {
         for peer in NodeIndex::all(self.plan.nodes()).filter(|peer| *peer != host) {
             if self.network.is_open(host, peer) && self.network.is_open(peer, host) {
                 let round_trip = self.network.round_trip(host, peer);
+                self.change_facts.live_paths.insert((host, peer));
                 self.step(
                     host,
                     Input::Path {

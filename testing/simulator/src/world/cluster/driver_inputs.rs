@@ -47,6 +47,9 @@ impl Cluster {
         let [is_paused, retains, is_scarce] = [150, 300, 150].map(|per_mille| self.draws_driver_input(per_mille));
         let mut down = Vec::from_iter(NodeIndex::all(self.nodes.len()).filter(|peer| *peer != host));
         down.retain(|peer| self.draws_driver_input(if self.network.is_open(*peer, host) { 20 } else { 900 }));
+        for peer in &down {
+            self.change_facts.live_paths.remove(&(host, *peer));
+        }
         let retained = Slot(self.random.driver.below(self.nodes[host.index()].flushed.0 + 1));
         let now = self.now;
         let Some(process) = self.process(host) else { return };

@@ -22,6 +22,8 @@ pub(super) struct ChangeFacts {
     pub(super) unforced: BTreeSet<CommandId>,
     /// When each node last received a message from each other node, by receiver and sender.
     pub(super) last_heard: BTreeMap<(NodeIndex, NodeIndex), TrueTime>,
+    /// E14: the paths that a node has measured, and not found down since, by node and peer.
+    pub(super) live_paths: BTreeSet<(NodeIndex, NodeIndex)>,
     /// The ballot, epoch and horizon of each node's last heartbeat, if the node was ready to confirm reads then.
     confirming: BTreeMap<NodeIndex, Option<(Ballot, Epoch, Slot)>>,
 }
@@ -51,7 +53,8 @@ impl Cluster {
         }
         // This is the effective election timeout (E1), with a margin for a slow clock.
         let round_trips = NodeIndex::all(self.nodes.len()).map(|peer| self.network.round_trip(host, peer) * 4);
-        let assumed = (!self.plan.tuning.measures).then_some(ASSUMED_ROUND_TRIP * 4);
+        let has_live_path = self.change_facts.live_paths.iter().any(|(node, _)| *node == host);
+        let assumed = (!has_live_path).then_some(ASSUMED_ROUND_TRIP * 4);
         let silence = round_trips
             .chain(assumed)
             .fold(self.plan.tuning.election_timeout, Ord::max)
