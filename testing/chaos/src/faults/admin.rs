@@ -198,15 +198,33 @@ impl Administrator {
         self.context
             .history
             .note(&format!("stopped for a replacement: node {node}"));
-        let arguments = split_arguments(&format!("member replace n{node} --dry-run"));
         let begun = Instant::now();
         while begun.elapsed() < FAILOVER_TIME {
             tokio::time::sleep(FAILOVER_TIME / 4).await;
-            if self.reconfigure("a replacement assessed", arguments.clone()).await {
+            let assessed = self.assess_replacement(node).await;
+            self.context
+                .counters
+                .count_change("a replacement assessed", assessed.is_ok());
+            let outcome = assessed.as_ref().map_err(ToString::to_string);
+            self.context
+                .history
+                .note(&format!("replacement of node {node} assessed: {outcome:?}"));
+            if assessed.is_ok() {
                 return Ok(true);
             }
         }
         self.context.cluster.boot(node, false, None).map(|()| false)
+    }
+
+    /// Fails if the cluster would reject the replacement. A dry run also exits with 0 if it shows unaccepted risks.
+    async fn assess_replacement(&self, node: NodeId) -> anyhow::Result<()> {
+        let arguments = self.with_options(split_arguments(&format!("member replace n{node} --dry-run -o json")));
+        let output = self.context.cluster.synod(&arguments, COMMAND_TIMEOUT).await?;
+        let report: serde_json::Value = serde_json::from_str(&output)?;
+        for obstacle in report["obstacles"].as_array().into_iter().flatten() {
+            anyhow::ensure!(obstacle["accepted"] == true, "{}", obstacle["reason"]);
+        }
+        Ok(())
     }
 
     /// Wipes and replaces a node's disk, unless the cluster says that a keyspace needs it.
@@ -386,9 +404,16 @@ impl Administrator {
     }
 
     /// Runs a command that changes the configuration. Returns whether it reports the change as complete.
-    async fn reconfigure(&self, kind: &'static str, mut arguments: Vec<String>) -> bool {
+    async fn reconfigure(&self, kind: &'static str, arguments: Vec<String>) -> bool {
+        self.context
+            .command(kind, &self.with_options(arguments), COMMAND_TIMEOUT)
+            .await
+    }
+
+    /// Adds the timeouts and the accepted risk to a command that changes the configuration.
+    fn with_options(&self, mut arguments: Vec<String>) -> Vec<String> {
         arguments.extend(["--wait", CHANGE_TIMEOUT, "--timeout", "700ms"].map(str::to_owned));
         arguments.extend(self.accepted_risk.map(|risk| format!("--accept-risk={risk}")));
-        self.context.command(kind, &arguments, COMMAND_TIMEOUT).await
+        arguments
     }
 }
