@@ -246,7 +246,8 @@ impl Cluster {
         let (paxos::Event::Called(ballot), Some(process)) = (event, &self.nodes[host.index()].process) else {
             return Ok(());
         };
-        if ballot.leader != host.node() {
+        // An acceptor reports the event too, also for a ballot of its node's earlier disk.
+        if ballot.leader != host.node() || process.replica.status().standing != ReplicaRole::Preparing {
             return Ok(());
         }
         let age = process.clock.read(self.now).since(process.takeover_requested);
