@@ -20,6 +20,7 @@ use crate::mutant::{Mutant, mutated, wrong};
 use crate::replica::Replica;
 use crate::time::Time;
 use crate::value::Value;
+use crate::watermark::DiskWatermark;
 
 /// The maximum number of slots in one request.
 const MAX_FETCH_SLOTS: u64 = 1024;
@@ -243,14 +244,36 @@ impl Replica {
         self.send_fetch(peer);
     }
 
+    /// A11: a new member first asks the peer for its watermarks, and requests slots only when those are durable.
     fn send_fetch(&mut self, peer: MemberId) {
+        if self.watermarks.are_awaited(&self.cx) {
+            return self.probe(alloc::vec![peer]);
+        }
         let from = self.cx.log.chosen().next();
         let to = self
             .cx
             .log
             .known()
             .min(self.cx.log.chosen().plus(MAX_FETCH_SLOTS >> self.catch_up.halvings));
-        self.cx.send(peer, Message::Fetch(message::Fetch { from, to }));
+        let request = Message::Fetch(message::Fetch { from, to });
+        if !self.cx.is_new_and_empty() {
+            self.cx.send(peer, request);
+        } else if self.cx.has_space() {
+            let record = self.watermarks.take_record(&self.cx);
+            self.write(
+                record.into_iter().collect(),
+                alloc::vec![self.cx.envelope(peer, request)],
+            );
+        }
+    }
+
+    /// Merges the watermarks that a peer has forwarded, and sends a request that was waiting for them (A11).
+    pub(crate) fn on_watermarks(&mut self, watermarks: Vec<(MemberId, DiskWatermark)>) {
+        let waiting = self.catch_up.asked.filter(|_| self.watermarks.are_awaited(&self.cx));
+        self.watermarks.merge_all(&self.cx, watermarks);
+        if let Some(peer) = waiting.filter(|_| !self.watermarks.are_awaited(&self.cx)) {
+            self.send_fetch(peer);
+        }
     }
 
     /// Serves chosen slots to a peer that is catching up.

@@ -351,7 +351,7 @@ impl Replica {
     }
 
     /// Like [`Replica::on_port_closed`], if every possible leader except `node` has at least `min_reluctance`. That part
-    /// of this node's reluctance does not delay its pre-vote. A wrong value can only change which node is elected.
+    /// of this node's reluctance does not delay its pre-vote. A wrong value can delay an election or change its winner.
     pub fn on_port_closed_with(&mut self, now: Time, node: NodeId, min_reluctance: u32) {
         self.cx.begin_step(now);
         if let Some(leading) = self.role.leading_mut() {

@@ -194,7 +194,7 @@ impl Replica {
             others,
         } = heartbeat;
         self.watermarks.on_remembered(&mut self.cx, from, remembered);
-        self.watermarks.merge_all(&self.cx, others);
+        self.on_watermarks(others);
         if ballot < self.acceptor.promised() && !mutated(Mutant::HeartbeatAlwaysAnswered) {
             // D1: an acceptor that has promised a higher ballot must not confirm the round. L6: the rejection deposes
             // the old leader.

@@ -305,6 +305,10 @@ mutants! {
     RemovedForgotten = "removed-forgotten", "S3";
     /// A node that lacks the watermark of a removed member reports it as zero.
     UnknownConfirmed = "unknown-confirmed", "S3";
+    /// A new member fetches the log before it has stored any watermarks.
+    FetchedWithoutWatermarks = "fetched-without-watermarks", "A11";
+    /// A new member with an empty log confirms a disk that is older than its admission.
+    EmptyMemberConfirms = "empty-member-confirms", "A11";
     /// A leader serves reads without a confirmation round.
     ReadUnconfirmed = "read-unconfirmed", "D1";
     /// Reads are confirmed by a round that began before they arrived.

@@ -1,4 +1,4 @@
-//! Disk watermarks, with which peers detect a disk that has lost acknowledged records (rule A10).
+//! Disk watermarks, with which peers detect a disk that has lost acknowledged records (rules A10, A11).
 //!
 //! A disk that was restored from an older copy is consistent, but has lost the promises and votes made since. So has a
 //! disk that acknowledged a sync without performing it. Nothing on the disk reveals the loss, but the other nodes know
@@ -6,6 +6,9 @@
 //! distributes the watermarks, and every node persists them. A node that requests a vote includes the watermark that it
 //! remembers for the receiver. A process does not vote until it has received such a watermark, and exits if its disk is
 //! behind that watermark.
+//!
+//! A new member knows no watermarks, and would confirm any disk (A11). So it stores a peer's watermarks before it
+//! fetches the log, and while its log is empty it confirms no disk that is older than its admission.
 //!
 //! The check also matters after a member has left this log, because it may still be a member of a keyspace, where it
 //! starts as soon as its disk is confirmed here (S3). Nodes do contact former members: retirement is not recorded in the
@@ -20,6 +23,7 @@ use core::time::Duration;
 use quorum::Phase;
 
 use crate::ballot::{Ballot, Slot};
+use crate::configurations::index_of;
 use crate::context::Context;
 use crate::effect::{Output, Record, WriteId};
 use crate::message::MemberId;
@@ -172,6 +176,27 @@ impl Watermarks {
         }
     }
 
+    /// A11: like [`Watermarks::on_remembered`], for a pre-vote or its response, which a member with an empty log may send.
+    /// `chosen` is the sender's chosen prefix.
+    pub(crate) fn on_pre_vote_report(
+        &mut self,
+        cx: &mut Context,
+        by: MemberId,
+        chosen: Slot,
+        remembered: DiskWatermark,
+    ) {
+        let knows_nothing = chosen == Slot::ZERO && remembered == DiskWatermark::default();
+        // The recorded prefix does not advance before the disk is confirmed.
+        if !knows_nothing || cx.is_admitted_by(by, self.own.chosen) || mutated(Mutant::EmptyMemberConfirms) {
+            self.on_remembered(cx, by, remembered);
+        }
+    }
+
+    /// A11: returns whether this node is a new member that has not received any watermarks yet.
+    pub(crate) fn are_awaited(&self, cx: &Context) -> bool {
+        self.peers.is_empty() && cx.is_new_and_empty()
+    }
+
     /// A10: returns whether this node may promise and vote. A node that is a quorum of both phases by itself has no
     /// peer to ask.
     pub(crate) fn is_trusted(&self, cx: &Context) -> bool {
@@ -288,6 +313,23 @@ impl Watermarks {
 }
 
 impl Context {
+    /// A11: returns whether this node is not an initial member, and has not learned any slot.
+    pub(crate) fn is_new_and_empty(&self) -> bool {
+        self.log.chosen() == Slot::ZERO
+            && index_of(&self.options.genesis, self.me()).is_none()
+            && !mutated(Mutant::FetchedWithoutWatermarks)
+    }
+
+    /// Returns whether the slots up to `prefix` are known to make `member` a member.
+    fn is_admitted_by(&self, member: MemberId, prefix: Slot) -> bool {
+        let latest_start = prefix.plus(self.configurations.alpha());
+        let known = self.configurations.entries().iter();
+        known
+            .filter_map(|(from, configuration)| (*from <= latest_start).then_some(configuration))
+            .chain([&self.options.genesis])
+            .any(|configuration| index_of(configuration, member).is_some())
+    }
+
     /// Returns whether this log needs the watermark of `of`. It does for members, and for former members that must be
     /// recognized if a change tries to add them again (R9).
     fn needs_watermark(&self, of: MemberId) -> bool {

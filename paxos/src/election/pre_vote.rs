@@ -49,7 +49,11 @@ impl Replica {
     pub(super) fn probe_peers(&mut self) {
         self.on_leader_timeout();
         self.election.reset_timeout(&mut self.cx);
-        let mut peers = self.cx.peers();
+        self.probe(self.cx.peers());
+    }
+
+    /// Asks `peers` for their chosen prefix and their watermarks.
+    pub(crate) fn probe(&mut self, mut peers: Vec<MemberId>) {
         peers.retain(|peer| self.watermarks.may_probe(&self.cx, *peer));
         self.send_pre_vote(PROBE_ATTEMPT, peers);
     }
@@ -113,7 +117,8 @@ impl Replica {
     }
 
     pub(crate) fn on_pre_vote(&mut self, from: MemberId, request: Canvass) {
-        self.watermarks.on_remembered(&mut self.cx, from, request.remembered);
+        self.watermarks
+            .on_pre_vote_report(&mut self.cx, from, request.chosen, request.remembered);
         if TransferStep::of(request.attempt).is_some() {
             return self.on_transfer_pre_vote(from, request.attempt, request.chosen);
         }
@@ -189,7 +194,8 @@ impl Replica {
     }
 
     pub(crate) fn on_pre_vote_reply(&mut self, from: MemberId, reply: message::CanvassReply) {
-        self.watermarks.on_remembered(&mut self.cx, from, reply.remembered);
+        self.watermarks
+            .on_pre_vote_report(&mut self.cx, from, reply.chosen, reply.remembered);
         self.election.highest = self.election.highest.max(reply.promised);
         if let Some(step) = TransferStep::of(reply.attempt) {
             return self.on_transfer_pre_vote_reply(from, step, &reply);
@@ -201,7 +207,7 @@ impl Replica {
             others,
             ..
         } = reply;
-        self.watermarks.merge_all(&self.cx, others);
+        self.on_watermarks(others);
         // The peer may know of more chosen slots. Those slots may contain a newer configuration, which may be the only
         // one that can still elect a leader if too many members of the previous one are gone (R6).
         self.cx.log.raise_known(chosen);

@@ -14,3 +14,4 @@ mod reports;
 mod scripts;
 mod snapshots;
 mod transfers;
+mod watermarks;

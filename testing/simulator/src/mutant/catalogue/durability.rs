@@ -1,8 +1,8 @@
 //! Mutants of the durability of promises and votes.
 
-use super::ExpectedResult::Killed;
+use super::ExpectedResult::{Elsewhere, Killed};
 use super::{CatalogueEntry, Chapter};
-use crate::verification::checker::Property::{Acknowledged, Agreement, Ballots};
+use crate::verification::checker::Property::{Acknowledged, Agreement, Ballots, PromisesGrow};
 
 pub(super) const DISKS: Chapter = Chapter {
     title: "Durable promises and votes",
@@ -109,6 +109,20 @@ since. Nothing on the disk shows it. The other nodes know, and the node must bel
             outcome: "Meanwhile the node has fetched all chosen values, so its record is as long as before. But its votes for values that \
 were not chosen yet are gone, and cannot be fetched.",
             expected: Killed(Agreement),
+        },
+        CatalogueEntry {
+            name: "fetched-without-watermarks",
+            title: "A new member with the log, but without watermarks",
+            change: "A new member fetches the log before it has stored the watermarks of its peers.",
+            outcome: "If the leader fails before it passes them on, the new member reports them as zero, which confirms any disk.",
+            expected: Elsewhere(PromisesGrow),
+        },
+        CatalogueEntry {
+            name: "empty-member-confirms",
+            title: "A rolled-back disk that an empty member confirms",
+            change: "A new member with an empty log confirms a disk that is older than its admission.",
+            outcome: "The rolled-back node learns of the new member while it catches up, and then accepts a watermark of zero from it.",
+            expected: Elsewhere(PromisesGrow),
         },
         CatalogueEntry {
             name: "earlier-lives-counted",

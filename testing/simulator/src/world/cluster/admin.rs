@@ -259,7 +259,11 @@ impl Cluster {
             others & self.live_set
         };
         let is_needed = self.oracle.ledger().is_member(self.member(host)) && !self.can_make_progress(others);
-        if is_needed || (self.phase == RunPhase::Faults && !self.may_forget(host)) {
+        let member = paxos::MemberId {
+            node: host.node(),
+            incarnation: life,
+        };
+        if is_needed || (self.phase == RunPhase::Faults && self.is_absent_since_rollback(member)) {
             self.schedule_in(self.plan.tuning.election_timeout, Event::Rejoin { host });
             return Ok(());
         }

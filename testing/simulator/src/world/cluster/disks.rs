@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use paxos::message::{Canvass, CanvassReply, Heartbeat, Prepare};
-use paxos::{DiskWatermark, Envelope, Message, Slot};
+use paxos::{DiskWatermark, Envelope, MemberId, Message, Slot};
 use quorum::{Configuration, QuorumSystem};
 use storage::tables::MemoryTables;
 use test_common::random::Random;
@@ -95,17 +95,17 @@ impl Cluster {
 
     /// Replaces a node's disk by an empty one. In half of the cases the node is also restarted as a new incarnation.
     fn wipe(&mut self, host: NodeIndex, random: &mut Random) -> CheckResult {
-        // Do not wipe a disk while another node's rollback is undetected. The new incarnation would remember no disk
-        // watermarks, so it could not detect that rollback (A10).
-        let needed = self.nodes.iter().any(|node| node.rolled_back);
-        if self.nodes[host.index()].lost || needed || !self.can_spare(host) {
+        let node = &self.nodes[host.index()];
+        if node.lost || node.rolled_back || !self.can_spare(host) {
             return Ok(());
         }
         self.lose_disk(host)?;
         self.tally.faults.hit(Fault::Wiped);
         self.start(host)?;
         assert!(self.nodes[host.index()].lost, "a node started on an empty disk");
-        if random.chance(500) {
+        let mut next = self.member(host);
+        next.incarnation.0 += 1;
+        if random.chance(500) && !self.is_absent_since_rollback(next) {
             self.start_new_incarnation(host)?;
         }
         Ok(())
@@ -145,7 +145,9 @@ impl Cluster {
     /// Restores the disk of a stopped node from a copy.
     pub(super) fn restore_disk(&mut self, host: NodeIndex, copy: DiskCopy) {
         self.tally.faults.hit(Fault::OldDisk);
+        let members = self.oracle.ledger().unretired().flat_map(Configuration::members);
         let node = &mut self.nodes[host.index()];
+        node.members_at_rollback = members.map(MemberId::of).collect();
         node.former_chosen_prefix = node.max_durable_chosen();
         (node.tables, node.flushed) = (copy.tables, copy.flushed);
         (node.backup, node.incoming) = (None, None);

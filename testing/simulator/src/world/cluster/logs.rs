@@ -202,17 +202,22 @@ impl Cluster {
 
     // ---- faults ----
 
-    /// Returns whether a node may start with an empty disk now. It would accept another node's undetected rollback, which
-    /// is outside the fault model, and it might complete a quorum in the phase that must have none.
-    pub(crate) fn may_start_empty(&self, host: NodeIndex) -> bool {
-        self.may_forget(host) && self.phase != RunPhase::NoQuorum
+    /// Returns whether `member` may start with an empty disk now. It might complete a quorum in the phase that must have
+    /// none.
+    pub(crate) fn may_start_empty(&self, member: MemberId) -> bool {
+        !self.is_absent_since_rollback(member) && self.phase != RunPhase::NoQuorum
     }
 
-    /// A10: returns whether this node may lose the disk watermarks that it remembers. It may not while another member
-    /// has an undetected disk rollback, because a new incarnation could not detect that rollback.
-    pub(crate) fn may_forget(&self, host: NodeIndex) -> bool {
-        let mut others = NodeIndex::all(self.nodes.len()).filter(|other| *other != host);
-        !others.any(|other| self.nodes[other.index()].rolled_back && self.ledger().is_member(self.member(other)))
+    /// A10, A11: returns whether `member`, which has not started yet, was admitted before an undetected rollback of another
+    /// member's disk. Like any peer that was down, it might confirm that disk, which is outside the fault model.
+    pub(super) fn is_absent_since_rollback(&self, member: MemberId) -> bool {
+        let mut others = NodeIndex::all(self.nodes.len()).filter(|other| other.node() != member.node);
+        others.any(|other| {
+            let node = &self.nodes[other.index()];
+            node.rolled_back
+                && node.members_at_rollback.contains(&member)
+                && self.ledger().is_member(self.member(other))
+        })
     }
 
     /// Crashes this log's process as part of a machine failure, and schedules its restart.

@@ -204,6 +204,7 @@ impl Cluster {
             waiting: VecDeque::new(),
             copy: None,
             rolled_back: false,
+            members_at_rollback: Vec::new(),
             had_local_reads: false,
             old_store: None,
         };

@@ -99,7 +99,7 @@ impl MultiLogCluster {
             entries.all(|entry| entry.incarnation <= member.incarnation) && self.is_intact(log, member, lost)
         };
         let keeps_quorums = configurations.all(|known| has_quorums(known, remains));
-        self.is_purged(log) || (keeps_quorums && self.logs[log].may_forget(host))
+        self.is_purged(log) || keeps_quorums
     }
 
     /// Returns the machines that have been granted a new disk or were removed, or may be, and still have their disks.

@@ -186,7 +186,8 @@ impl MultiLogCluster {
         let Some(admission) = self.admission_of(host) else {
             return Ok(());
         };
-        if !(0..self.logs.len()).all(|log| self.is_purged(log) || self.logs[log].may_start_empty(host)) {
+        let member = paxos::MemberId::of(admission.member(host.node()).expect("the node is admitted"));
+        if !(0..self.logs.len()).all(|log| self.is_purged(log) || self.logs[log].may_start_empty(member)) {
             return Ok(());
         }
         self.log_control(|| format!("{host} starts with a new disk"));
@@ -197,7 +198,7 @@ impl MultiLogCluster {
         }
         let machine = &mut self.machines[host.index()];
         (machine.power, machine.copy, machine.is_join_rejected) = (Power::On, None, false);
-        let incarnation = admission.member(host.node()).expect("the node is admitted").incarnation;
+        let incarnation = member.incarnation;
         self.in_log(DEFAULT_LOG, |default| default.start_as(host, incarnation, admission))
     }
 

@@ -162,7 +162,7 @@ impl MultiLogCluster {
         };
         let point = match row.participation(self.logs[DEFAULT_LOG].id(host), default.status.trusted, found) {
             Participation::Continues => return self.in_log(log, |cluster| cluster.reopen_replica(host)),
-            Participation::Begins(member) if self.logs[log].may_start_empty(host) => {
+            Participation::Begins(member) if self.logs[log].may_start_empty(member) => {
                 self.create_replica(row, member)?;
                 begun.map_or(CoveragePoint::KeyspaceJoined, |_| CoveragePoint::KeyspaceRejoined)
             }
