@@ -150,6 +150,9 @@ pub enum Reason {
     /// A migration was rolled back.
     #[error("clients are sent back to etcd")]
     RolledBack,
+    /// M13: a deletion has sealed the log, and neither it nor an undelete has finished.
+    #[error("a deletion has not finished")]
+    Deleting,
     /// The replicas are starting, run an older release, or have not responded in time.
     #[error("no replica has reported its state")]
     NoReport,
@@ -214,6 +217,7 @@ impl Reason {
             Reason::ClientCaMissing => "client_ca_missing",
             Reason::Restoring => "restoring",
             Reason::RolledBack => "rolled_back",
+            Reason::Deleting => "deleting",
             Reason::NoReport => "no_report",
             Reason::Unconfirmed => "unconfirmed",
             Reason::Other => "other",
@@ -222,7 +226,7 @@ impl Reason {
 
     /// Returns whether an administrator has closed the keyspace, which then has its leader and quorums.
     fn is_planned(self) -> bool {
-        matches!(self, Reason::Restoring | Reason::RolledBack)
+        matches!(self, Reason::Restoring | Reason::RolledBack | Reason::Deleting)
     }
 
     fn state(self) -> State {

@@ -181,6 +181,9 @@ pub struct NodeStatus {
     /// Whether the keyspace's migration was rolled back, which sends its clients back to etcd.
     #[serde(default)]
     pub handed_back: bool,
+    /// Whether the keyspace rejects writes because its deletion has begun.
+    #[serde(default)]
+    pub sealed: bool,
     /// At the leader: the remaining time of its leader lease, in milliseconds.
     #[serde(default)]
     pub lease_ms: Option<u64>,

@@ -52,6 +52,7 @@ impl NodeStatus {
             (self.handed_back, Reason::RolledBack),
             (self.has_alarm(CORRUPT), Reason::Corrupt),
             (self.has_alarm(NO_SPACE), Reason::NoSpace),
+            (self.sealed, Reason::Deleting),
         ];
         ReplicaReport {
             configurations: self

@@ -399,6 +399,36 @@ async fn a_follower_archives_if_the_leader_does_not() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_deletion_waits_for_the_first_base_or_warns() {
+    let bucket = MockBucket::start(Behaviour::Hanging).await;
+    let mut cluster = prepare(1, "");
+    bucket.attach(&mut cluster);
+    start(&mut cluster, true).await;
+    run_ok(&cluster, &["keyspace", "create", "bills", "--home", "region-1"]).await;
+    let output = run_ok(&cluster, &["keyspace", "delete", "bills"]).await;
+    assert!(output.contains("the archive of bills may be incomplete"), "{output}");
+    run_ok(&cluster, &["keyspace", "purge", "bills"]).await;
+
+    run_ok(&cluster, &["keyspace", "create", "orders", "--home", "region-1"]).await;
+    let is_sealed = async || {
+        let verdict: serde_json::Value = serde_json::from_str(&cluster.members[0].get("/v1/verdict").await?).ok()?;
+        (verdict["keyspaces"][1]["reason"] == "deleting").then_some(verdict)
+    };
+    let repair_bucket = async {
+        let verdict = cluster.until("the verdict shows the seal", is_sealed).await;
+        bucket.set(Behaviour::Working);
+        verdict
+    };
+    let (output, verdict) = tokio::join!(run_ok(&cluster, &["keyspace", "delete", "orders"]), repair_bucket);
+    assert_eq!(
+        [&verdict["state"], &verdict["keyspaces"][1]["state"]],
+        ["working", "stopped"]
+    );
+    assert!(!output.contains("WARNING"), "{output}");
+    assert_eq!(bucket.count(&["orders-", ".snap"]), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn retention_survives_refused_deletions_and_removes_a_purged_keyspace() {
     let bucket = MockBucket::start(Behaviour::RefusingDeletions).await;
     let mut cluster = prepare(1, "keep = \"1s\"");

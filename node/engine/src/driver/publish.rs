@@ -162,6 +162,7 @@ impl StatusPublisher {
                 .map_or(self.fixed.restoring, |copied| !copied.open),
             take_over: self.reader.copy_progress().as_deref().and_then(take_over),
             handed_back: self.is_rolled_back(),
+            sealed: self.reader.keyspaces().sealed,
             lease_ms: status.lease.map(millis),
             stale_ms: status.stale.map(millis),
             reads: self.reads(&status, transport),
@@ -225,7 +226,12 @@ impl StatusPublisher {
             || self.has_initial_sync_ended()
             || self.is_goal_status_stale()
             || self.is_policy_status_stale()
-            || (self.settings.keyspace.is_some() && self.is_import_status_stale())
+            || (self.settings.keyspace.is_some() && (self.is_import_status_stale() || self.is_seal_status_stale()))
+    }
+
+    /// Returns whether the log was sealed or unsealed since the status was last published.
+    fn is_seal_status_stale(&self) -> bool {
+        self.status.borrow().sealed != self.reader.keyspaces().sealed
     }
 
     /// Returns whether the state has become complete since the status was last published.

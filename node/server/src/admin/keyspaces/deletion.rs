@@ -27,6 +27,9 @@ use crate::admin::rollback;
 /// More revisions than the members of an unsealed keyspace can have served without this node's knowledge.
 const UNSEEN_REVISIONS: i64 = 1_000_000_000;
 
+/// How long a deletion waits for the first base snapshot. The command's own timeout is 30 seconds.
+const FIRST_BASE_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// How often an undelete checks whether the keyspace is served again.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -39,7 +42,7 @@ enum SealOutcome {
 }
 
 impl KeyspaceAdmin {
-    /// Deletes a keyspace. Returns a warning if its log could not be sealed.
+    /// Deletes a keyspace. Returns a warning if its log could not be sealed, or if its archive may lack data.
     pub(super) async fn delete(&self, name: &str, accept: &[DeletionRisk]) -> Result<Option<String>, KeyspaceError> {
         let lock = self.lock_changes(name).await?;
         let known = self.read_catalogue().await?;
@@ -47,8 +50,10 @@ impl KeyspaceAdmin {
         if row.deleted.is_some() {
             return Ok(None);
         }
-        let (revision, warning) = match self.seal(row, accept).await? {
-            SealOutcome::Sealed { revision } => (revision, None),
+        let outcome = self.seal(row, accept).await?;
+        let is_sealed = matches!(outcome, SealOutcome::Sealed { .. });
+        let (revision, warning) = match outcome {
+            SealOutcome::Sealed { revision } => (revision, self.wait_for_first_base(row).await),
             SealOutcome::Unavailable(unsealed) => {
                 let warning = self.accept_unsealed(row, accept).ok_or(unsealed)?;
                 // Without a replica, the only hint is the revision that an earlier restore had to exceed.
@@ -70,10 +75,29 @@ impl KeyspaceAdmin {
             Err(lost) => Err(KeyspaceError::lock_lost(lost)),
         };
         entered.map_err(|refused| left_sealed(name, refused))?;
-        if warning.is_some() {
+        if !is_sealed {
             warn!(keyspace = name, "keyspace deleted without a quorum");
         }
         Ok(warning)
+    }
+
+    /// Waits until an archived keyspace has a base snapshot, because a replica that stops uploads only its last entries.
+    /// Returns a warning if there is none in time, or if archiving fails. Neither may prevent a deletion that frees a disk.
+    async fn wait_for_first_base(&self, row: &Keyspace) -> Option<String> {
+        let log = self.log_of(row).ok()?;
+        // An unfinished import is not archived.
+        let backup_of = |status: &NodeStatus| status.backup.clone().filter(|_| !status.restoring);
+        let settled = log.wait_for_status(|status| {
+            backup_of(status).is_none_or(|backup| backup.last_base.is_some() || backup.error.is_some())
+        });
+        let has_timed_out = timeout(FIRST_BASE_TIMEOUT, settled).await.is_err();
+        let cause = backup_of(&log.status())?.error;
+        let cause = cause.or_else(|| has_timed_out.then(|| "no base snapshot is known yet".to_owned()))?;
+        Some(format!(
+            "the archive of {} may be incomplete: {cause}. If you need a backup, undelete the keyspace before it is purged, \
+             and check `synod backup list`",
+            row.name
+        ))
     }
 
     /// Waits until a working keyspace could be undeleted.
