@@ -244,7 +244,7 @@ impl Replica {
         self.send_fetch(peer);
     }
 
-    /// A11: a new member first asks the peer for its watermarks, and requests slots only when those are durable.
+    /// A13: a new member first asks the peer for its watermarks, and requests slots only when those are durable.
     fn send_fetch(&mut self, peer: MemberId) {
         if self.watermarks.are_awaited(&self.cx) {
             return self.probe(alloc::vec![peer]);
@@ -267,7 +267,7 @@ impl Replica {
         }
     }
 
-    /// Merges the watermarks that a peer has forwarded, and sends a request that was waiting for them (A11).
+    /// Merges the watermarks that a peer has forwarded, and sends a request that was waiting for them (A13).
     pub(crate) fn on_watermarks(&mut self, watermarks: Vec<(MemberId, DiskWatermark)>) {
         let waiting = self.catch_up.asked.filter(|_| self.watermarks.are_awaited(&self.cx));
         self.watermarks.merge_all(&self.cx, watermarks);

@@ -306,9 +306,9 @@ mutants! {
     /// A node that lacks the watermark of a removed member reports it as zero.
     UnknownConfirmed = "unknown-confirmed", "S3";
     /// A new member fetches the log before it has stored any watermarks.
-    FetchedWithoutWatermarks = "fetched-without-watermarks", "A11";
+    FetchedWithoutWatermarks = "fetched-without-watermarks", "A13";
     /// A new member with an empty log confirms a disk that is older than its admission.
-    EmptyMemberConfirms = "empty-member-confirms", "A11";
+    EmptyMemberConfirms = "empty-member-confirms", "A13";
     /// A leader serves reads without a confirmation round.
     ReadUnconfirmed = "read-unconfirmed", "D1";
     /// Reads are confirmed by a round that began before they arrived.

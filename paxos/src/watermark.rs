@@ -1,4 +1,4 @@
-//! Disk watermarks, with which peers detect a disk that has lost acknowledged records (rules A10, A11).
+//! Disk watermarks, with which peers detect a disk that has lost acknowledged records (rules A10, A13).
 //!
 //! A disk that was restored from an older copy is consistent, but has lost the promises and votes made since. So has a
 //! disk that acknowledged a sync without performing it. Nothing on the disk reveals the loss, but the other nodes know
@@ -7,7 +7,7 @@
 //! remembers for the receiver. A process does not vote until it has received such a watermark, and exits if its disk is
 //! behind that watermark.
 //!
-//! A new member knows no watermarks, and would confirm any disk (A11). So it stores a peer's watermarks before it
+//! A new member knows no watermarks, and would confirm any disk (A13). So it stores a peer's watermarks before it
 //! fetches the log, and while its log is empty it confirms no disk that is older than its admission.
 //!
 //! The check also matters after a member has left this log, because it may still be a member of a keyspace, where it
@@ -26,7 +26,7 @@ use crate::ballot::{Ballot, Slot};
 use crate::configurations::index_of;
 use crate::context::Context;
 use crate::effect::{Output, Record, WriteId};
-use crate::message::MemberId;
+use crate::message::{Canvass, CanvassReply, MemberId};
 use crate::mutant::{Mutant, mutated, wrong};
 use crate::time::Time;
 
@@ -176,23 +176,23 @@ impl Watermarks {
         }
     }
 
-    /// A11: like [`Watermarks::on_remembered`], for a pre-vote or its response, which a member with an empty log may send.
-    /// `chosen` is the sender's chosen prefix.
-    pub(crate) fn on_pre_vote_report(
-        &mut self,
-        cx: &mut Context,
-        by: MemberId,
-        chosen: Slot,
-        remembered: DiskWatermark,
-    ) {
-        let knows_nothing = chosen == Slot::ZERO && remembered == DiskWatermark::default();
-        // The recorded prefix does not advance before the disk is confirmed.
-        if !knows_nothing || cx.is_admitted_by(by, self.own.chosen) || mutated(Mutant::EmptyMemberConfirms) {
-            self.on_remembered(cx, by, remembered);
+    /// A10, A13: checks this node's disk against the watermark in a pre-vote. A new member probes peers that may have a
+    /// better informed leader, so its request confirms nothing.
+    pub(crate) fn on_pre_vote(&mut self, cx: &mut Context, by: MemberId, request: &Canvass) {
+        if is_informed(request.chosen, request.remembered) || cx.is_admitted_by(by, Slot::ZERO) {
+            self.on_remembered(cx, by, request.remembered);
         }
     }
 
-    /// A11: returns whether this node is a new member that has not received any watermarks yet.
+    /// A10, A13: checks this node's disk against the watermark in the response to a pre-vote.
+    pub(crate) fn on_pre_vote_reply(&mut self, cx: &mut Context, by: MemberId, reply: &CanvassReply) {
+        // The recorded prefix does not advance before the disk is confirmed.
+        if is_informed(reply.chosen, reply.remembered) || cx.is_admitted_by(by, self.own.chosen) {
+            self.on_remembered(cx, by, reply.remembered);
+        }
+    }
+
+    /// A13: returns whether this node is a new member that has not received any watermarks yet.
     pub(crate) fn are_awaited(&self, cx: &Context) -> bool {
         self.peers.is_empty() && cx.is_new_and_empty()
     }
@@ -312,8 +312,13 @@ impl Watermarks {
     }
 }
 
+/// A13: returns whether a peer with this chosen prefix, which reports `remembered`, has received any watermarks.
+fn is_informed(chosen: Slot, remembered: DiskWatermark) -> bool {
+    chosen > Slot::ZERO || remembered != DiskWatermark::default() || mutated(Mutant::EmptyMemberConfirms)
+}
+
 impl Context {
-    /// A11: returns whether this node is not an initial member, and has not learned any slot.
+    /// A13: returns whether this node is not an initial member, and has not learned any slot.
     pub(crate) fn is_new_and_empty(&self) -> bool {
         self.log.chosen() == Slot::ZERO
             && index_of(&self.options.genesis, self.me()).is_none()

@@ -59,7 +59,9 @@ pub(super) fn summary(state: State, count: usize, total: usize, cause: &str) -> 
     match (state, count, total) {
         (State::Working, _, 1) => "writes work".to_owned(),
         (State::Working, ..) if count < total => {
-            format!("{count} of {total} keyspaces work; the rest are closed for a restore or after a rollback")
+            format!(
+                "{count} of {total} keyspaces work; the rest are closed for a restore or a deletion, or after a rollback"
+            )
         }
         (State::Working, ..) => format!("all {total} keyspaces work"),
         (State::Unknown, _, 1) => format!("it is unknown whether writes work: {cause}"),

@@ -109,6 +109,7 @@ impl<'a> ObservedLog<'a> {
         let reason = self
             .reason(|node| self.can_use_reserve(node))
             .or_else(|| self.commits_on_reserve().then_some(Reason::NoSpace))
+            .or_else(|| self.report?.is_sealed.then_some(Reason::Deleting))
             .or_else(|| self.find_rejection_of_clients());
         let causes = reason.map(|reason| self.causes(reason, &voters)).unwrap_or_default();
         let confirmed = self.confirmed_voters();

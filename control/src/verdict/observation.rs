@@ -108,6 +108,9 @@ pub struct ReplicaReport {
     pub has_quota: bool,
     /// The reason why the log rejects writes even if it can commit.
     pub rejects: Option<Reason>,
+    /// M13: whether a deletion has sealed the log. In `rejects`, an older release would take that for an outage.
+    #[serde(default)]
+    pub is_sealed: bool,
     /// The survival goal.
     pub survive: Option<Survive>,
     /// The result of comparing the replicas. Older releases omit it.

@@ -164,6 +164,18 @@ fn a_keyspace_works_only_with_a_leader_whose_quorum_votes() {
 }
 
 #[test]
+fn a_sealed_keyspace_is_stopped_in_a_working_cluster() {
+    let mut observation = cluster(1);
+    first_report(&mut observation).is_sealed = true;
+    let sealed = verdict(&observation);
+    assert_eq!(
+        (sealed.state, sealed.keyspaces[1].state),
+        (State::Working, State::Stopped)
+    );
+    assert_eq!(sealed.keyspaces[1].reason, Some(Reason::Deleting));
+}
+
+#[test]
 fn a_keyspace_that_is_closed_on_purpose_is_no_outage_of_the_cluster() {
     let mut observation = cluster(1);
     let open = verdict(&observation);

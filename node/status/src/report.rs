@@ -52,7 +52,6 @@ impl NodeStatus {
             (self.handed_back, Reason::RolledBack),
             (self.has_alarm(CORRUPT), Reason::Corrupt),
             (self.has_alarm(NO_SPACE), Reason::NoSpace),
-            (self.sealed, Reason::Deleting),
         ];
         ReplicaReport {
             configurations: self
@@ -69,6 +68,7 @@ impl NodeStatus {
             rejects: rejections
                 .into_iter()
                 .find_map(|(holds, reason)| holds.then_some(reason)),
+            is_sealed: self.sealed,
             survive: self.goal.as_ref().map(|goal| goal.survive),
             consistency: Some(Consistency::of(NodeId(self.node), &self.comparison)),
         }

@@ -117,8 +117,7 @@ impl Replica {
     }
 
     pub(crate) fn on_pre_vote(&mut self, from: MemberId, request: Canvass) {
-        self.watermarks
-            .on_pre_vote_report(&mut self.cx, from, request.chosen, request.remembered);
+        self.watermarks.on_pre_vote(&mut self.cx, from, &request);
         if TransferStep::of(request.attempt).is_some() {
             return self.on_transfer_pre_vote(from, request.attempt, request.chosen);
         }
@@ -127,7 +126,10 @@ impl Replica {
             self.cx.log.raise_known(request.chosen);
             self.catch_up.record_ahead_peer(&self.cx, from, request.chosen);
         }
-        if !self.may_vote() {
+        // A13: a node with a full disk still serves the log, so it must also pass its watermarks to a new member.
+        let needs_watermarks = request.attempt == PROBE_ATTEMPT && request.chosen == Slot::ZERO;
+        let responds = self.may_vote() || (needs_watermarks && self.watermarks.is_trusted(&self.cx));
+        if !responds {
             return;
         }
         let Some(remembered) = self.watermarks.report_for(&self.cx, from) else {
@@ -194,8 +196,7 @@ impl Replica {
     }
 
     pub(crate) fn on_pre_vote_reply(&mut self, from: MemberId, reply: message::CanvassReply) {
-        self.watermarks
-            .on_pre_vote_report(&mut self.cx, from, reply.chosen, reply.remembered);
+        self.watermarks.on_pre_vote_reply(&mut self.cx, from, &reply);
         self.election.highest = self.election.highest.max(reply.promised);
         if let Some(step) = TransferStep::of(reply.attempt) {
             return self.on_transfer_pre_vote_reply(from, step, &reply);

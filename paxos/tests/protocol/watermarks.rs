@@ -1,4 +1,4 @@
-//! A disk that is restored from an old copy while a new member joins (A11).
+//! A disk that is restored from an old copy while a new member joins (A13).
 
 use paxos::Slot;
 use paxos::mutant::Mutant;

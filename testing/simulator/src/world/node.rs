@@ -52,7 +52,7 @@ pub(crate) struct Node {
     pub(crate) copy: Option<DiskCopy>,
     /// Whether the disk was rolled back to a copy, and the node has not been told yet.
     pub(crate) rolled_back: bool,
-    /// The members of the log at the time of the last rollback.
+    /// The members that were admitted before the last rollback.
     pub(crate) members_at_rollback: Vec<paxos::MemberId>,
     /// Whether any process of this node has had local reads enabled (D12).
     pub(crate) had_local_reads: bool,

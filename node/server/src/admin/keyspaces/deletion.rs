@@ -44,6 +44,8 @@ enum SealOutcome {
 impl KeyspaceAdmin {
     /// Deletes a keyspace. Returns a warning if its log could not be sealed, or if its archive may lack data.
     pub(super) async fn delete(&self, name: &str, accept: &[DeletionRisk]) -> Result<Option<String>, KeyspaceError> {
+        // Wait before the lock and the seal, which block other changes and clients.
+        let backup_warning = self.wait_for_first_base(name).await;
         let lock = self.lock_changes(name).await?;
         let known = self.read_catalogue().await?;
         let row = catalogue_entry(&known, name)?;
@@ -53,7 +55,7 @@ impl KeyspaceAdmin {
         let outcome = self.seal(row, accept).await?;
         let is_sealed = matches!(outcome, SealOutcome::Sealed { .. });
         let (revision, warning) = match outcome {
-            SealOutcome::Sealed { revision } => (revision, self.wait_for_first_base(row).await),
+            SealOutcome::Sealed { revision } => (revision, backup_warning),
             SealOutcome::Unavailable(unsealed) => {
                 let warning = self.accept_unsealed(row, accept).ok_or(unsealed)?;
                 // Without a replica, the only hint is the revision that an earlier restore had to exceed.
@@ -83,8 +85,8 @@ impl KeyspaceAdmin {
 
     /// Waits until an archived keyspace has a base snapshot, because a replica that stops uploads only its last entries.
     /// Returns a warning if there is none in time, or if archiving fails. Neither may prevent a deletion that frees a disk.
-    async fn wait_for_first_base(&self, row: &Keyspace) -> Option<String> {
-        let log = self.log_of(row).ok()?;
+    async fn wait_for_first_base(&self, name: &str) -> Option<String> {
+        let log = self.log_named(name).ok().filter(|_| name != DEFAULT)?;
         // An unfinished import is not archived.
         let backup_of = |status: &NodeStatus| status.backup.clone().filter(|_| !status.restoring);
         let settled = log.wait_for_status(|status| {
@@ -94,9 +96,8 @@ impl KeyspaceAdmin {
         let cause = backup_of(&log.status())?.error;
         let cause = cause.or_else(|| has_timed_out.then(|| "no base snapshot is known yet".to_owned()))?;
         Some(format!(
-            "the archive of {} may be incomplete: {cause}. If you need a backup, undelete the keyspace before it is purged, \
-             and check `synod backup list`",
-            row.name
+            "the archive of {name} may be incomplete: {cause}. If you need a backup, undelete the keyspace before it is purged, \
+             and check `synod backup list`"
         ))
     }
 

@@ -145,7 +145,11 @@ impl Cluster {
     /// Restores the disk of a stopped node from a copy.
     pub(super) fn restore_disk(&mut self, host: NodeIndex, copy: DiskCopy) {
         self.tally.faults.hit(Fault::OldDisk);
-        let members = self.oracle.ledger().unretired().flat_map(Configuration::members);
+        let members = self
+            .oracle
+            .ledger()
+            .configurations()
+            .flat_map(|(_, configuration)| configuration.members());
         let node = &mut self.nodes[host.index()];
         node.members_at_rollback = members.map(MemberId::of).collect();
         node.former_chosen_prefix = node.max_durable_chosen();

@@ -208,7 +208,7 @@ impl Cluster {
         !self.is_absent_since_rollback(member) && self.phase != RunPhase::NoQuorum
     }
 
-    /// A10, A11: returns whether `member`, which has not started yet, was admitted before an undetected rollback of another
+    /// A10, A13: returns whether `member`, which has not started yet, was admitted before an undetected rollback of another
     /// member's disk. Like any peer that was down, it might confirm that disk, which is outside the fault model.
     pub(super) fn is_absent_since_rollback(&self, member: MemberId) -> bool {
         let mut others = NodeIndex::all(self.nodes.len()).filter(|other| other.node() != member.node);
