@@ -211,9 +211,9 @@ impl Watermarks {
         }
     }
 
-    /// Marks the disk as trusted when this node campaigns. A node that is a quorum by itself may campaign without a
-    /// peer's confirmation. Its journal then grows beyond the watermark at process start, and a peer's report of the
-    /// newer watermark must not be mistaken for lost records.
+    /// Marks the disk as trusted when this node campaigns or answers a pre-vote. A node that is a quorum by itself does
+    /// both without a peer's confirmation. Its peers then learn a watermark beyond that at process start, and their
+    /// report of it must not be mistaken for lost records.
     pub(crate) fn confirm_self(&mut self) {
         if matches!(self.trust, DiskTrust::Unconfirmed(_)) {
             self.trust = DiskTrust::Confirmed;

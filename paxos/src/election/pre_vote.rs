@@ -132,6 +132,7 @@ impl Replica {
         if !responds {
             return;
         }
+        self.watermarks.confirm_self();
         let Some(remembered) = self.watermarks.report_for(&self.cx, from) else {
             return;
         };

@@ -59,3 +59,21 @@ fn an_empty_member_and_an_intact_disk_elect_a_leader() {
     play(cluster, "crash 1; crash 2; restart 2; join 3/2");
     assert!(recovers(cluster, 2));
 }
+
+#[test]
+fn a_sole_voter_that_has_answered_a_new_member_is_not_taken_for_stale() {
+    let cluster = &mut Cluster::new("1 majority alpha 2".parse().expect("a valid setup"));
+    play(
+        cluster,
+        "quietly elect 1; change 1 majority of 1 2? forced; deliver; load 1 3",
+    );
+    play(
+        cluster,
+        "join 2; propose 1 last; deliver 1->2; flush 1; crash 1; restart 1",
+    );
+    for _ in 0..60 {
+        play(cluster, "tick 2 100ms; deliver");
+    }
+    assert!(status(cluster, 2).chosen > Slot::ZERO);
+    assert!(is_confirmed(cluster, 1));
+}
