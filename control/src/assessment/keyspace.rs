@@ -72,7 +72,8 @@ pub(super) fn assess_new_members(subject: &Subject<'_>, change: &Reconfiguration
     }
     // M10: the leader may be about to add a replica on a running node, which never starts it once it is removed.
     let leaves_without_replica = |node| {
-        change.next.member(node).is_none() && subject.view.default.votes(node) && !losses.removed.contains(&node)
+        let leaves = subject.cluster.member(node).is_some() && change.next.member(node).is_none();
+        leaves && subject.view.default.votes(node) && !losses.removed.contains(&node)
     };
     let find_pending_loss = || {
         let replaced = before.quorum_needing(is_replaced).map(Problem::QuorumLost);
