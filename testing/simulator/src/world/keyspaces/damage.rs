@@ -52,8 +52,16 @@ impl MultiLogCluster {
             if is_removal && (view.default.votes(host.node()) || !self.is_unstarted_voter(log, host)) {
                 continue;
             }
-            self.records[log].is_at_risk |=
-                view.log(keyspace_name(log)).is_some_and(works_without) && !self.survives_disk_loss(log, host);
+            // A replacement also revokes a disk that was admitted, but has not started.
+            let is_other = |member: &Member| member.node != host.node() && self.is_intact(log, member, NodeSet::EMPTY);
+            let needs_member = || {
+                !self.logs[log]
+                    .ledger()
+                    .possible()
+                    .all(|known| has_quorums(known, is_other))
+            };
+            let is_needed = !self.survives_disk_loss(log, host) || (log == DEFAULT_LOG && needs_member());
+            self.records[log].is_at_risk |= view.log(keyspace_name(log)).is_some_and(works_without) && is_needed;
         }
     }
 
