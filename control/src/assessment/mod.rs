@@ -36,7 +36,7 @@ pub use following::unaccepted_risk;
 pub(crate) use links::find_separation_by;
 pub(crate) use readiness::MemberVotes;
 pub use readiness::assess_creation;
-pub use reconfiguration::{find_outsider, may_affect};
+pub use reconfiguration::{adopt_current_region, find_outsider, may_affect};
 pub use removal::{LocalReplica, logs_needing_node};
 pub use report::{AssessmentReport, FindingReport, FollowingReport};
 pub use risk::Risk;

@@ -134,6 +134,18 @@ fn find_member_conflict(subject: &Subject<'_>, next: &Configuration) -> Option<P
         .map(Problem::FollowsCluster)
 }
 
+/// S6: gives the replacement of a keyspace's member the region that its node has in `cluster`, if the placement `allows`
+/// no new replica in the old one. A keyspace that needs the lost replica cannot update the region first.
+pub fn adopt_current_region(member: &mut quorum::Member, cluster: &Configuration, allows: impl Fn(&str) -> bool) {
+    if let Some(current) = cluster.member(member.node)
+        && !allows(&member.region)
+        && allows(&current.region)
+    {
+        member.region.clone_from(&current.region);
+        member.zone.clone_from(&current.zone);
+    }
+}
+
 /// S6: returns a node outside the placement that the change from `present` to `next` adds. The catalogue may be ahead
 /// of the keyspace's own log or behind it, so the newer of their rules applies.
 #[must_use]

@@ -6,6 +6,7 @@ use anyhow::{Context, Result, anyhow, bail};
 use base::text::trimmed;
 use client::survey::admin::keyspace_of;
 use client::survey::cluster_status::{ClusterStatus, Endpoints};
+use control::assessment::adopt_current_region;
 use quorum::{Configuration, Member, NodeId, Role};
 use serde_json::json;
 use settings::join::JoinDocument;
@@ -15,6 +16,7 @@ use super::activity::{self, MemberActivity};
 use super::editor::{MemberEditor, NewMember};
 use super::revocation::fetch_revoked;
 use super::{AddArgs, JoinArgs, ReplaceArgs, change_member};
+use crate::keyspace_client::KeyspaceClient;
 use crate::output::{is_json, print_step, print_step_with};
 use crate::quorum::apply::reconfigure;
 
@@ -123,7 +125,9 @@ pub(super) fn replace(replace: &ReplaceArgs) -> Result<()> {
                 host_and_port(address).clone_into(&mut member.address);
             }
         })?,
-        MemberActivity::Running | MemberActivity::Stopped => goal.replace(name, address)?,
+        MemberActivity::Running | MemberActivity::Stopped => {
+            with_current_region(replace, &live, goal.replace(name, address)?)?
+        }
     };
     reconfigure(&live, &after, &options.common, options.dry_run)?;
     if options.dry_run {
@@ -131,6 +135,21 @@ pub(super) fn replace(replace: &ReplaceArgs) -> Result<()> {
     }
     let live = ClusterStatus::fetch(&options.common.admin)?;
     write(&live, name, JoinDiskState::Empty, replace.out.as_deref())
+}
+
+/// S6: adds the node's current region to the replacement of a placed keyspace's member, if the old one is not allowed.
+fn with_current_region(replace: &ReplaceArgs, live: &ClusterStatus, after: Configuration) -> Result<Configuration> {
+    let common = &replace.options.common;
+    let nodes = KeyspaceClient::new(&common.admin, &common.operator);
+    let placement = keyspace(&common.admin).and_then(|name| nodes.find(name)?.placement);
+    let regions = placement.map(|placement| placement.regions).unwrap_or_default();
+    let allows = |region: &str| regions.is_empty() || regions.iter().any(|allowed| allowed == region);
+    let mut replacement = MemberEditor::new(&after).find(&replace.member)?.clone();
+    if allows(&replacement.region) {
+        return Ok(after);
+    }
+    adopt_current_region(&mut replacement, ClusterStatus::fetch(&nodes.admin)?.newest(), allows);
+    MemberEditor::of(live).update(&replace.member, |member| member.clone_from(&replacement))
 }
 
 pub(super) fn reissue(join: &JoinArgs) -> Result<()> {

@@ -184,7 +184,13 @@ impl MultiLogCluster {
         let present = subject.newest()?;
         let next = match kind {
             CommandKind::Member(host, edit) => {
-                let members = self.edit_members(present, *host, edit)?;
+                let mut members = self.edit_members(present, *host, edit)?;
+                if let (MemberEdit::ReplaceDisk, Some(row)) = (edit, &subject.row) {
+                    let member = members.iter_mut().find(|member| member.node == host.node())?;
+                    control::assessment::adopt_current_region(member, view.default.newest()?, |region| {
+                        row.allows(region)
+                    });
+                }
                 let chooser = SystemChooser::of(subject, &view.round_trips);
                 chooser.with_members(present, members).ok()?
             }
