@@ -108,7 +108,16 @@ impl ArchiveReader {
     ) -> Result<(), RestoreError> {
         let (mut timeline, target) = (self.block_on(both.timeline())?, Target::Slot(base.name.slot));
         timeline.bases.retain(|other| other.name != base.name);
-        let plan = Plan::new(&timeline, target).ok_or_else(|| plan::refusal(&timeline, target))?;
+        let refusal = || match (plan::refusal(&timeline, target), timeline.windows().pop()) {
+            // The history continues at `base`. Callers would take `AfterEnd` for an idle keyspace, and restore its latest state.
+            (RestoreError::AfterEnd { .. }, Some(before)) => RestoreError::Gap {
+                target,
+                before,
+                after: Some(base.name),
+            },
+            (refusal, _) => refusal,
+        };
+        let plan = Plan::new(&timeline, target).ok_or_else(refusal)?;
         let reached = self
             .replay_plan(both, &plan, target, work_dir, report)?
             .replay
