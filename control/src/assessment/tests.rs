@@ -812,3 +812,23 @@ fn a_running_node_is_kept_while_an_election_needs_its_unstarted_replica() {
     assert!(is_unconfirmed(&[1, 2, 3]));
     assert!(!is_unconfirmed(&[1, 2, 3, 4]));
 }
+
+#[test]
+fn a_change_is_not_blamed_for_an_earlier_removal() {
+    let cluster = Cluster::new("aaabbcc").with("orders", "a", "counts 3/1");
+    let mut cluster = cluster.after(remove(3));
+    // The node votes until its removal is retired.
+    cluster.0.default.voting.as_mut().expect("a leader").insert(NodeId(3));
+    assert_eq!(cluster.risks(replace(7)), "");
+}
+
+#[test]
+fn a_replacement_takes_the_current_labels_only_if_that_brings_it_inside_the_placement() {
+    let cluster = Cluster::new("abc");
+    let relabelled = cluster.next(update(1, |member| member.region = "b".to_owned()));
+    for (placement, expected) in [("b", "b"), ("a", "a"), ("ab", "a"), ("c", "a")] {
+        let mut member = cluster.present().members()[0].clone();
+        adopt_current_region(&mut member, &relabelled, |region| rule(placement).allows(region));
+        assert_eq!(member.region, expected, "placed in {placement}");
+    }
+}

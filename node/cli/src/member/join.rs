@@ -6,6 +6,7 @@ use anyhow::{Context, Result, anyhow, bail};
 use base::text::trimmed;
 use client::survey::admin::keyspace_of;
 use client::survey::cluster_status::{ClusterStatus, Endpoints};
+use client::survey::placement;
 use control::assessment::adopt_current_region;
 use quorum::{Configuration, Member, NodeId, Role};
 use serde_json::json;
@@ -143,7 +144,7 @@ fn with_current_region(replace: &ReplaceArgs, live: &ClusterStatus, after: Confi
     let nodes = KeyspaceClient::new(&common.admin, &common.operator);
     let placement = keyspace(&common.admin).and_then(|name| nodes.find(name)?.placement);
     let regions = placement.map(|placement| placement.regions).unwrap_or_default();
-    let allows = |region: &str| regions.is_empty() || regions.iter().any(|allowed| allowed == region);
+    let allows = |region: &str| placement::allows(&regions, region);
     let mut replacement = MemberEditor::new(&after).find(&replace.member)?.clone();
     if allows(&replacement.region) {
         return Ok(after);
