@@ -32,8 +32,14 @@ impl ArchiveReader {
         check_order(&timeline, &marks, time)?;
         check_order(&timeline, &marks, before.time)?;
         let next = marks.iter().find(|mark| mark.point.slot > before.slot);
+        let next = next.map(
+            |mark| match find_backfill_end(&timeline, plan, before.slot, mark.point.slot) {
+                Some(base) => (base, true),
+                None => (mark.point, mark.late),
+            },
+        );
         // A base does not say when the entries before it were applied.
-        let next = next.map(|mark| (mark.point, mark.late)).or_else(|| {
+        let next = next.or_else(|| {
             let mut bases = timeline.bases.iter().map(|base| base.name);
             bases
                 .find(|base| base.time > time && base.slot >= before.slot)
@@ -70,6 +76,14 @@ impl ArchiveReader {
         }
         Ok(())
     }
+}
+
+/// H13: returns a base between two consecutive marks at which a segment ends. That segment may be a backfill whose times
+/// were lost in a restart. The second mark was uploaded earlier, so it dates only the entries after the base.
+fn find_backfill_end(timeline: &Timeline, plan: &Plan, first_mark: Slot, second_mark: Slot) -> Option<Point> {
+    (timeline.bases.iter().map(|base| base.name))
+        .filter(|base| first_mark < base.slot && base.slot < second_mark)
+        .find(|base| plan.segments.iter().any(|segment| segment.name.last == base.slot))
 }
 
 /// Fails if a state is dated after `time`, and a later revision before it.

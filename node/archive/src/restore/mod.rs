@@ -186,8 +186,12 @@ impl ArchiveReader {
         let after = target.base(&bases).or(bases.first().copied());
         let segments = self.block_on(history.segments_after(after.map_or(Slot::ZERO, |base| base.name.slot)))?;
         let mut recent = Timeline::new(bases, segments);
+        if Plan::new(&recent, target).is_none() {
+            // A refusal needs the complete listing, by which time the archive may have reached the target.
+            recent = self.block_on(history.timeline())?;
+        }
         let Some(mut plan) = Plan::new(&recent, target) else {
-            let refusal = plan::refusal(&self.block_on(history.timeline())?, target);
+            let refusal = plan::refusal(&recent, target);
             if let (Target::Time(_), RestoreError::AfterEnd { end, .. }) = (target, &refusal) {
                 // Callers take the end of an idle keyspace for its state at any later time.
                 self.check_clock(history, *end, *end)?;

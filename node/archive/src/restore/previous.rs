@@ -34,44 +34,52 @@ impl ArchiveReader {
         let mut bases = self.block_on(own.bases())?.into_iter();
         let next = bases.find(|base| !target.is_after(base.name)).ok_or(refusal)?;
         self.check_ancestry(both, next, work_dir, report)?;
-        let replayed = self.replay(both, target, work_dir, report)?;
+        let replayed = self.replay_dated(both, target, work_dir, report)?;
         if replayed.replay.machine.progress().applied > next.name.slot {
             return Err(RestoreError::UnrelatedPrevious);
         }
-        if replayed.undated_until.is_none() {
-            return Ok(replayed);
-        }
-        Ok(self
-            .replay_dated(both, target, &replayed, work_dir, report)
-            .unwrap_or(replayed))
+        Ok(replayed)
     }
 
-    /// A backfill after a restart has no times, and may overlap segments at the previous URL that have them. Returns the
-    /// state that those give, if it is later than `undated` and belongs to the same history.
+    /// Replays the objects at both URLs. A backfill after a restart has no times, and may overlap segments at the previous
+    /// URL that have them. Those then give the state, if it belongs to the same history.
     fn replay_dated(
         &self,
         both: &History,
         target: Target,
-        undated: &ReplayedState,
         work_dir: &Path,
         report: &mut dyn FnMut(Progress<'_>),
-    ) -> Option<ReplayedState> {
-        let previous = History::new(both.bucket().only_previous()?, both.id().clone());
+    ) -> Result<ReplayedState, RestoreError> {
+        let combined = self.replay(both, target, work_dir, report);
+        let (last_dated, undated_until) = match &combined {
+            Ok(state) if state.undated_until.is_some() => {
+                (state.replay.machine.progress().applied, state.undated_until)
+            }
+            Err(RestoreError::Undated { before, .. }) => (before.slot, None),
+            _ => return combined,
+        };
+        let Some(bucket) = both.bucket().only_previous() else {
+            return combined;
+        };
+        let previous = History::new(bucket, both.id().clone());
         let dated = match self.replay(&previous, target, work_dir, report) {
-            Err(RestoreError::AfterEnd { end, .. }) => ReplayedState {
-                undated_until: undated.undated_until,
-                ..self.replay(&previous, Target::Slot(end.slot), work_dir, report).ok()?
+            // No key has changed between this end and the target.
+            Err(RestoreError::AfterEnd { end, .. }) if combined.is_ok() => ReplayedState {
+                undated_until,
+                ..self.replay(&previous, Target::Slot(end.slot), work_dir, report)?
             },
-            dated => dated.ok()?,
+            Err(error) if is_outside_windows(&error) => return combined,
+            dated => dated?,
         };
         let reached = dated.replay.machine.progress();
-        if reached.applied <= undated.replay.machine.progress().applied {
-            return None;
+        if reached.applied < last_dated {
+            return combined;
         }
-        let confirmed = self
-            .replay(both, Target::Slot(reached.applied), work_dir, report)
-            .ok()?;
-        (confirmed.replay.machine.progress().digest == reached.digest).then_some(dated)
+        match self.replay(both, Target::Slot(reached.applied), work_dir, report) {
+            Ok(confirmed) if confirmed.replay.machine.progress().digest == reached.digest => Ok(dated),
+            Err(error) if !is_outside_windows(&error) => Err(error),
+            _ => combined,
+        }
     }
 
     /// For a keyspace without a base at the new URL, `default` shows whether both URLs have the same history.
@@ -128,4 +136,11 @@ impl ArchiveReader {
         }
         Ok(())
     }
+}
+
+/// Returns whether an error only says that the archive lacks the target.
+fn is_outside_windows(error: &RestoreError) -> bool {
+    use RestoreError::{AfterEnd, BeforeStart, Gap, NoBase};
+
+    matches!(error, NoBase | BeforeStart { .. } | Gap { .. } | AfterEnd { .. })
 }

@@ -6,6 +6,7 @@ mod golden;
 #[cfg(target_os = "linux")]
 mod io_errors;
 mod keyspace;
+mod previous;
 mod refusals;
 mod replay;
 mod s3;

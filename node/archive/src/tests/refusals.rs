@@ -6,8 +6,8 @@ use std::path::Path;
 use paxos::Slot;
 use storage::machine::{Command, CopyChange, CopyStep, CopyTotals};
 
-use super::keyspace::{Keyspace, content, put, restore, time_of};
-use crate::{ArchiveReader, History, HistoryId, Import, RestoreError, Target};
+use super::keyspace::{Keyspace, put, time_of};
+use crate::{History, HistoryId, Import, RestoreError, Target};
 
 fn assert_names(error: &RestoreError, object: &Path, words: &str) {
     let text = error.to_string();
@@ -69,27 +69,6 @@ fn points_outside_the_windows_are_refused() {
     for (revision, content) in [(3, "k=2"), (5, "k=4"), (9, "k=8")] {
         assert_eq!(keyspace.content_at(Target::Revision(revision)), [content]);
     }
-}
-
-#[test]
-fn a_missing_backfill_is_a_gap_and_not_the_end_of_the_archive() {
-    let (mut previous, mut current) = (Keyspace::new(), Keyspace::new());
-    previous.count_up(1);
-    previous.archive_base();
-    previous.count_up(3);
-    previous.archive(2, 4);
-    current.count_up(6);
-    current.archive_base();
-    let bucket = current.reader.bucket().clone();
-    let both = ArchiveReader::new(bucket.with_previous(previous.reader.bucket().clone())).unwrap();
-    let content_at = |slot| restore(&both, Target::Time(time_of(slot))).map(|(_, state)| content(&state));
-    for slot in [3, 5] {
-        let error = content_at(slot).unwrap_err();
-        assert!(matches!(error, RestoreError::Gap { .. }), "{error}");
-    }
-    current.archive(5, 6);
-    assert_eq!(content_at(3).unwrap(), ["k=3"]);
-    assert_eq!(content_at(5).unwrap(), ["k=5"]);
 }
 
 #[test]

@@ -155,8 +155,8 @@ fn rebuild_all(
         let name = history.id().keyspace.clone();
         let file = dir.join(format!("{name}.snap"));
         let restored = match rebuild(reader, history, target, &file) {
-            // An idle keyspace uploads nothing.
-            Err(RestoreError::AfterEnd { .. }) => rebuild(reader, history, Target::Latest, &file),
+            // An idle keyspace uploads nothing. Its latest state may have later writes by now.
+            Err(RestoreError::AfterEnd { end, .. }) => rebuild(reader, history, Target::Slot(end.slot), &file),
             restored => restored,
         }?;
         origin::check(&args.source, live, reader, history, restored.summary.revision)?;
@@ -171,7 +171,7 @@ fn rebuild_all(
     let advice = "the list of keyspaces is in default, which cannot be restored; restore the others by name";
     let default = rebuild_one(default.context(advice)?).context(advice)?;
     let catalogue = &default.restored.settings.keyspaces;
-    omissions.report_unserved(histories, catalogue);
+    omissions.report_unserved(histories, catalogue, default.restored.time);
     let mut all = Vec::new();
     let served = catalogue.catalogue.values().filter(|entry| entry.deleted.is_none());
     for entry in served.filter(|entry| !args.skip.contains(&entry.name)) {

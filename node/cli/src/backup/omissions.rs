@@ -1,7 +1,7 @@
 //! Reports the keyspaces that `synod backup restore --all` leaves out, each with the command that restores it.
 
 use anyhow::{Context, Result, bail, ensure};
-use archive::{BucketUrl, History, Target};
+use archive::{BucketUrl, History, Target, Timestamp};
 use settings::keyspace::DEFAULT;
 use settings::shares_provider;
 use storage::machine::{Keyspace, Keyspaces, PlacementBackup};
@@ -31,14 +31,14 @@ impl<'a> Omissions<'a> {
         }
     }
 
-    /// Names the archived keyspaces that the cluster did not serve at the target.
-    pub(super) fn report_unserved(&self, histories: &[History], catalogue: &Keyspaces) {
+    /// Names the archived keyspaces that the cluster did not serve at `time`, when it had this catalogue.
+    pub(super) fn report_unserved(&self, histories: &[History], catalogue: &Keyspaces, time: Timestamp) {
         for id in histories.iter().map(History::id).filter(|id| id.keyspace != DEFAULT) {
             let (name, entry) = (&id.keyspace, catalogue.catalogue.get(&id.keyspace));
             let reason = match entry.filter(|entry| entry.id == id.id) {
                 Some(entry) if entry.deleted.is_none() => continue,
-                Some(_) => "it was deleted",
-                None => "it was purged earlier or created later",
+                Some(_) => "it was deleted".to_owned(),
+                None => format!("it was purged earlier or created later than {time}"),
             };
             let is_taken = entry.is_some_and(|entry| entry.deleted.is_none());
             let destination = if is_taken {
@@ -115,11 +115,13 @@ impl<'a> Omissions<'a> {
             .into_iter()
             .find(|history| history.id().id == entry.id);
         let history = history.context("it is not in that archive")?;
-        let windows = reader.block_on(history.recent_timeline())?.windows();
-        match (windows.last(), self.args.target()) {
+        let timeline = reader.block_on(history.recent_timeline())?;
+        match (timeline.windows().pop(), self.args.target()) {
             (None, _) => bail!("it has no base snapshot"),
-            // An idle keyspace uploads nothing.
-            (Some(last), Target::Time(time)) if last.to.time < time => Ok(Target::Latest),
+            // An idle keyspace uploads nothing, but it may get writes before the command is run.
+            (Some(last), Target::Time(time)) if last.to.time < time && timeline.first_detached().is_none() => {
+                Ok(Target::Slot(last.to.slot))
+            }
             (_, target) => Ok(target),
         }
     }
