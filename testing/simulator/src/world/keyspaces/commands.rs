@@ -135,8 +135,8 @@ impl MultiLogCluster {
         }
         match command.kind {
             CommandKind::Member(_, MemberEdit::Relabel { .. }) => self.tally.coverage.hit(CoveragePoint::Relabelled),
-            CommandKind::Member(host, MemberEdit::ReplaceDisk) => self.record_repair(view, host, false),
-            CommandKind::Member(host, MemberEdit::Remove) => self.record_repair(view, host, true),
+            CommandKind::Member(host, MemberEdit::ReplaceDisk) => self.record_repair(view, log, host, false),
+            CommandKind::Member(host, MemberEdit::Remove) => self.record_repair(view, log, host, true),
             _ => {}
         }
         Ok(Some((target, request)))

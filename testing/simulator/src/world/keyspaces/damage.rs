@@ -45,9 +45,10 @@ impl MultiLogCluster {
 
     /// Records that the administrator declares the disk of a node lost, by replacing or removing it while it does not
     /// vote. A log that commits without that disk may still need it for an election, until its leader has followed.
-    pub(super) fn record_repair(&mut self, view: &ClusterView, host: NodeIndex, is_removal: bool) {
+    /// If `changed` is a keyspace, the command says nothing about the other logs.
+    pub(super) fn record_repair(&mut self, view: &ClusterView, changed: usize, host: NodeIndex, is_removal: bool) {
         let works_without = |log: &LogView| log.voting.is_some() && !log.votes(host.node());
-        for log in 0..self.logs.len() {
+        for log in (0..self.logs.len()).filter(|log| changed == DEFAULT_LOG || changed == *log) {
             // A removed node keeps a replica that it has started for as long as the log needs it.
             if is_removal && (view.default.votes(host.node()) || !self.is_unstarted_voter(log, host)) {
                 continue;
