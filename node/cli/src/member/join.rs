@@ -142,8 +142,12 @@ pub(super) fn replace(replace: &ReplaceArgs) -> Result<()> {
 fn with_current_region(replace: &ReplaceArgs, live: &ClusterStatus, after: Configuration) -> Result<Configuration> {
     let common = &replace.options.common;
     let nodes = KeyspaceClient::new(&common.admin, &common.operator);
-    let placement = keyspace(&common.admin).and_then(|name| nodes.find(name)?.placement);
-    let regions = placement.map(|placement| placement.regions).unwrap_or_default();
+    let Some(name) = keyspace(&common.admin) else {
+        return Ok(after);
+    };
+    let found = nodes.views(name).flatten().next();
+    let found = found.with_context(|| format!("no node has reported the placement of {name}"))?;
+    let regions = found.placement.map(|placement| placement.regions).unwrap_or_default();
     let allows = |region: &str| placement::allows(&regions, region);
     let mut replacement = MemberEditor::new(&after).find(&replace.member)?.clone();
     if allows(&replacement.region) {
