@@ -6,7 +6,7 @@ use status::Abstention;
 use tonic::Status;
 
 use super::{get_with_retry, prepare, put_with_retry, retry_until_ok};
-use crate::support::admin::{move_leader, run_ok, synod};
+use crate::support::admin::{move_leader, run_ok, synod, words};
 use crate::support::{Cluster, put};
 
 /// Waits until a line of `synod status` that contains `which` has all these parts.
@@ -199,4 +199,34 @@ async fn a_node_that_has_lost_a_keyspace_is_unavailable_there_until_it_is_replac
         &[r#""epoch":2,"quorum_system""#, r#""abstaining":{}"#],
     )
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lost_replica_with_an_old_region_is_replaced_inside_the_placement() {
+    const RISKS: &str =
+        "--accept-risk=one-disk --accept-risk=one-zone --accept-risk=one-region --accept-risk=one-node-stops";
+    let mut cluster = Cluster::prepare_in_regions(&["a", "b"], "majority");
+    let ports = [0, 1].map(|index| cluster.members[index].serve_keyspaces(["orders"])[0]);
+    cluster.bootstrap().await;
+    let create = ["keyspace", "create", "orders", "--home=a", "--system=counts 2/1"];
+    run_ok(&cluster, &[&create[..], &words(RISKS)].concat()).await;
+    put_with_retry(&cluster, ports[0], put("k", "v")).await;
+    assert_eq!(get_with_retry(&cluster, ports[1], "k").await, "v");
+    cluster.members[1].stop();
+    std::fs::remove_dir_all(cluster.members[1].data().join("keyspaces/1")).expect("it was there");
+    cluster.members[1].start(false);
+    await_status_line(&cluster, "orders", &["NOT SERVED by n2"]).await;
+
+    // The keyspace cannot follow this change without its lost replica, so the command times out.
+    let update = format!("member update 2 --region=a --wait=2s {RISKS}");
+    println!("{:?}", synod(&cluster, &words(&update)).await);
+    run_ok(
+        &cluster,
+        &words(&format!("keyspace place orders --regions=a --wait=0s {RISKS}")),
+    )
+    .await;
+    await_pages(&cluster, &[0], "/keyspaces/orders/v1/status", &[r#""region":"b""#]).await;
+
+    run_ok(&cluster, &words(&format!("member replace 2 --keyspace=orders {RISKS}"))).await;
+    assert_eq!(get_with_retry(&cluster, ports[1], "k").await, "v");
 }
