@@ -97,10 +97,15 @@ impl Bucket {
 
     /// Returns the objects at this URL alone, if there is a previous one.
     pub(crate) fn without_previous(&self) -> Option<Bucket> {
-        self.previous.is_some().then(|| Bucket {
+        self.has_previous().then(|| Bucket {
             previous: None,
             ..self.clone()
         })
+    }
+
+    /// Returns whether reads include the objects at a previous URL.
+    pub(crate) fn has_previous(&self) -> bool {
+        self.previous.is_some()
     }
 
     /// Sets the public keys to which uploads are encrypted.

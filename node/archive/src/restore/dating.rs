@@ -32,12 +32,22 @@ impl ArchiveReader {
         check_order(&timeline, &marks, time)?;
         check_order(&timeline, &marks, before.time)?;
         let next = marks.iter().find(|mark| mark.point.slot > before.slot);
-        let next = next.map(
-            |mark| match find_backfill_end(&timeline, plan, before.slot, mark.point.slot) {
-                Some(base) => (base, true),
-                None => (mark.point, mark.late),
-            },
-        );
+        // H13: the earlier segments may be a backfill whose times were lost in a restart. The last one was then uploaded
+        // before them, so its marks do not date their entries.
+        let may_follow_backfill =
+            history.bucket().has_previous() && last.iter().any(|last| last.name.first > before.slot.next());
+        let next = next.map(|mark| {
+            if !may_follow_backfill {
+                return (mark.point, mark.late);
+            }
+            let bases = timeline.bases.iter().map(|base| base.name);
+            (
+                bases
+                    .filter(|base| base.slot > before.slot)
+                    .fold(mark.point, Point::min),
+                true,
+            )
+        });
         // A base does not say when the entries before it were applied.
         let next = next.or_else(|| {
             let mut bases = timeline.bases.iter().map(|base| base.name);
@@ -76,14 +86,6 @@ impl ArchiveReader {
         }
         Ok(())
     }
-}
-
-/// H13: returns a base between two consecutive marks at which a segment ends. That segment may be a backfill whose times
-/// were lost in a restart. The second mark was uploaded earlier, so it dates only the entries after the base.
-fn find_backfill_end(timeline: &Timeline, plan: &Plan, first_mark: Slot, second_mark: Slot) -> Option<Point> {
-    (timeline.bases.iter().map(|base| base.name))
-        .filter(|base| first_mark < base.slot && base.slot < second_mark)
-        .find(|base| plan.segments.iter().any(|segment| segment.name.last == base.slot))
 }
 
 /// Fails if a state is dated after `time`, and a later revision before it.

@@ -27,7 +27,7 @@ impl ArchiveReader {
             Err(refusal @ (RestoreError::BeforeStart { .. } | RestoreError::Gap { .. })) => refusal,
             Err(RestoreError::NoBase) => {
                 self.check_cluster_ancestry(both, &own, work_dir, report)?;
-                return self.replay(both, target, work_dir, report);
+                return self.replay_dated(both, target, work_dir, report);
             }
             replayed => return replayed,
         };
@@ -117,7 +117,7 @@ impl ArchiveReader {
         let (mut timeline, target) = (self.block_on(both.timeline())?, Target::Slot(base.name.slot));
         timeline.bases.retain(|other| other.name != base.name);
         let refusal = || match (plan::refusal(&timeline, target), timeline.windows().pop()) {
-            // The history continues at `base`. Callers would take `AfterEnd` for an idle keyspace, and restore its latest state.
+            // The history continues at `base`. Callers would take `AfterEnd` for an idle keyspace, and restore that end.
             (RestoreError::AfterEnd { .. }, Some(before)) => RestoreError::Gap {
                 target,
                 before,

@@ -14,6 +14,7 @@ struct UrlChange {
     previous: Keyspace,
     previous_segment: PathBuf,
     current: Keyspace,
+    current_segment: PathBuf,
 }
 
 impl UrlChange {
@@ -30,11 +31,12 @@ impl UrlChange {
         (1..=6).for_each(|_| apply(&mut current));
         current.archive_base();
         apply(&mut current);
-        current.archive(7, 7);
+        let current_segment = current.archive(7, 7);
         UrlChange {
             previous,
             previous_segment,
             current,
+            current_segment,
         }
     }
 
@@ -71,6 +73,21 @@ fn a_backfill_without_marks_is_dated_only_as_far_as_the_previous_archive_reaches
         let result = change.restore_time_of(5);
         assert!(matches!(result, Err(RestoreError::Undated { .. })), "{result:?}");
         for slot in [1, 2, 3, 4, 6, 7] {
+            assert_eq!(change.restore_time_of(slot).unwrap(), slot);
+        }
+    }
+}
+
+#[test]
+fn a_segment_that_begins_before_the_base_does_not_date_the_backfill() {
+    for backfill_end in [5, 6] {
+        let change = UrlChange::with_writes();
+        fs::remove_file(&change.current_segment).unwrap();
+        change.current.archive(6, 7);
+        change.current.archive_with(5, backfill_end, |_| None);
+        let result = change.restore_time_of(5);
+        assert!(matches!(result, Err(RestoreError::Undated { .. })), "{result:?}");
+        for slot in [4, 6, 7] {
             assert_eq!(change.restore_time_of(slot).unwrap(), slot);
         }
     }
