@@ -1,6 +1,7 @@
 //! Continuous backup of placed keyspaces: what reaches which bucket, and how it is restored.
 
 mod coverage;
+mod omissions;
 mod planned;
 
 use std::path::{Path, PathBuf};

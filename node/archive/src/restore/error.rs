@@ -69,6 +69,8 @@ pub enum RestoreError {
         target: Target,
         /// The newest point.
         end: Point,
+        /// The last archived slot. Those after `end` have no time.
+        last_slot: Slot,
     },
     /// Entries before the target are missing.
     #[error(

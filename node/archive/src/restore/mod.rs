@@ -174,6 +174,33 @@ impl ArchiveReader {
         })
     }
 
+    /// Fails as a restore would if no window contains `target`. Downloads no base or segment.
+    pub fn check_target(&self, history: &History, target: Target) -> Result<(), RestoreError> {
+        self.plan(history, target).map(drop)
+    }
+
+    /// Returns the plan for `target`, and the listing that it was made from.
+    fn plan(&self, history: &History, target: Target) -> Result<(Plan, Timeline), RestoreError> {
+        let bases = self.block_on(history.bases())?;
+        let after = target.base(&bases).or(bases.first().copied());
+        let segments = self.block_on(history.segments_after(after.map_or(Slot::ZERO, |base| base.name.slot)))?;
+        let recent = Timeline::new(bases, segments);
+        if let Some(plan) = Plan::new(&recent, target) {
+            return Ok((plan, recent));
+        }
+        // A refusal needs the complete listing, by which time the archive may have reached the target.
+        let complete = self.block_on(history.timeline())?;
+        if let Some(plan) = Plan::new(&complete, target) {
+            return Ok((plan, complete));
+        }
+        let refusal = plan::refusal(&complete, target);
+        if let (Target::Time(_), RestoreError::AfterEnd { end, .. }) = (target, &refusal) {
+            // Callers take the end of an idle keyspace for its state at any later time.
+            self.check_clock(history, *end, *end)?;
+        }
+        Err(refusal)
+    }
+
     /// Replays up to `target`. If an object is unusable, tries others that contain the same slots.
     fn replay(
         &self,
@@ -182,22 +209,7 @@ impl ArchiveReader {
         work_dir: &Path,
         report: &mut dyn FnMut(Progress<'_>),
     ) -> Result<ReplayedState, RestoreError> {
-        let bases = self.block_on(history.bases())?;
-        let after = target.base(&bases).or(bases.first().copied());
-        let segments = self.block_on(history.segments_after(after.map_or(Slot::ZERO, |base| base.name.slot)))?;
-        let mut recent = Timeline::new(bases, segments);
-        if Plan::new(&recent, target).is_none() {
-            // A refusal needs the complete listing, by which time the archive may have reached the target.
-            recent = self.block_on(history.timeline())?;
-        }
-        let Some(mut plan) = Plan::new(&recent, target) else {
-            let refusal = plan::refusal(&recent, target);
-            if let (Target::Time(_), RestoreError::AfterEnd { end, .. }) = (target, &refusal) {
-                // Callers take the end of an idle keyspace for its state at any later time.
-                self.check_clock(history, *end, *end)?;
-            }
-            return Err(refusal);
-        };
+        let (mut plan, mut recent) = self.plan(history, target)?;
         if target == Target::Latest {
             // Another attempt must not end earlier.
             target = Target::Slot(plan.last_slot());

@@ -150,5 +150,9 @@ pub(super) fn refusal(timeline: &Timeline, target: Target) -> RestoreError {
     if after.is_some() || timeline.first_detached().is_some() {
         return RestoreError::Gap { target, before, after };
     }
-    RestoreError::AfterEnd { target, end: before.to }
+    RestoreError::AfterEnd {
+        target,
+        end: before.to,
+        last_slot: before.last_slot,
+    }
 }

@@ -72,6 +72,19 @@ fn points_outside_the_windows_are_refused() {
 }
 
 #[test]
+fn the_end_of_an_archive_is_reported_with_the_undated_slots_after_it() {
+    let mut keyspace = Keyspace::new();
+    keyspace.count_up(1);
+    keyspace.archive_base();
+    keyspace.count_up(3);
+    keyspace.archive_with(2, 4, |mark| (mark.point.slot == Slot(2)).then_some(mark));
+    let RestoreError::AfterEnd { end, last_slot, .. } = keyspace.refusal(Target::Time(time_of(9))) else {
+        panic!("the time is after the archive");
+    };
+    assert_eq!((end.slot, last_slot), (Slot(2), Slot(4)));
+}
+
+#[test]
 fn truncated_and_damaged_objects_are_named() {
     let mut keyspace = Keyspace::new();
     keyspace.count_up(1);

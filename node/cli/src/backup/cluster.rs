@@ -12,6 +12,7 @@ use super::node_backup::{NodeBackup, hex};
 use super::omissions::Omissions;
 use super::origin;
 use super::placement::{DestinationState, resolve_unplaced};
+use super::point::target_at_end;
 use super::restore::{RestoreArgs, rebuild, restored_json};
 use super::source::choices;
 use crate::keyspace::PlacementChoice;
@@ -155,8 +156,9 @@ fn rebuild_all(
         let name = history.id().keyspace.clone();
         let file = dir.join(format!("{name}.snap"));
         let restored = match rebuild(reader, history, target, &file) {
-            // An idle keyspace uploads nothing. Its latest state may have later writes by now.
-            Err(RestoreError::AfterEnd { end, .. }) => rebuild(reader, history, Target::Slot(end.slot), &file),
+            Err(RestoreError::AfterEnd { end, last_slot, .. }) => {
+                rebuild(reader, history, target_at_end(&name, end, last_slot), &file)
+            }
             restored => restored,
         }?;
         origin::check(&args.source, live, reader, history, restored.summary.revision)?;
@@ -169,13 +171,14 @@ fn rebuild_all(
     };
     let default = histories.iter().find(|history| history.id().keyspace == DEFAULT);
     let advice = "the list of keyspaces is in default, which cannot be restored; restore the others by name";
-    let default = rebuild_one(default.context(advice)?).context(advice)?;
+    let default_history = default.context(advice)?;
+    let default = rebuild_one(default_history).context(advice)?;
     let catalogue = &default.restored.settings.keyspaces;
-    omissions.report_unserved(histories, catalogue, default.restored.time);
+    omissions.report_unserved(reader, histories, catalogue, default.restored.time)?;
     let mut all = Vec::new();
     let served = catalogue.catalogue.values().filter(|entry| entry.deleted.is_none());
     for entry in served.filter(|entry| !args.skip.contains(&entry.name)) {
-        if omissions.report_if_elsewhere(entry, reader.bucket().url()) {
+        if omissions.report_if_elsewhere(entry, default_history) {
             continue;
         }
         let advice = || skip_advice(&entry.name);

@@ -1,7 +1,8 @@
 //! Reports the keyspaces that `synod backup restore --all` leaves out, each with the command that restores it.
 
-use anyhow::{Context, Result, bail, ensure};
-use archive::{BucketUrl, History, Target, Timestamp};
+use anyhow::{Context, Result, ensure};
+use archive::{ArchiveReader, History, HistoryId, RestoreError, Target, Timestamp};
+use paxos::Slot;
 use settings::keyspace::DEFAULT;
 use settings::shares_provider;
 use storage::machine::{Keyspace, Keyspaces, PlacementBackup};
@@ -9,6 +10,7 @@ use storage::machine::{Keyspace, Keyspaces, PlacementBackup};
 use super::command_line::PrintedCommand;
 use super::live::{LiveCluster, is_same_archive};
 use super::node_backup::hex;
+use super::point::target_at_end;
 use super::restore::RestoreArgs;
 use crate::output::print_step;
 
@@ -32,8 +34,15 @@ impl<'a> Omissions<'a> {
     }
 
     /// Names the archived keyspaces that the cluster did not serve at `time`, when it had this catalogue.
-    pub(super) fn report_unserved(&self, histories: &[History], catalogue: &Keyspaces, time: Timestamp) {
-        for id in histories.iter().map(History::id).filter(|id| id.keyspace != DEFAULT) {
+    pub(super) fn report_unserved(
+        &self,
+        reader: &ArchiveReader,
+        histories: &[History],
+        catalogue: &Keyspaces,
+        time: Timestamp,
+    ) -> Result<()> {
+        for history in histories.iter().filter(|history| history.id().keyspace != DEFAULT) {
+            let id = history.id();
             let (name, entry) = (&id.keyspace, catalogue.catalogue.get(&id.keyspace));
             let reason = match entry.filter(|entry| entry.id == id.id) {
                 Some(entry) if entry.deleted.is_none() => continue,
@@ -46,23 +55,31 @@ impl<'a> Omissions<'a> {
             } else {
                 name.clone()
             };
+            // `--previous-url` needs an explicit point.
+            let target = if self.command.has("--previous-url") {
+                let last = reader.block_on(history.recent_timeline())?.archived_ranges().pop();
+                Target::Slot(last.map_or(Slot::ZERO, |window| window.last_slot))
+            } else {
+                Target::Latest
+            };
             let command = self
-                .command_for(id.id, &destination)
-                .with_target(Target::Latest)
+                .command_for(id, &destination)
+                .with_target(target)
                 .starting_with(&[name]);
             let text = format!("{name} is left out, because {reason}. To restore it: {command}");
             print_step("info", &text);
         }
+        Ok(())
     }
 
-    /// Returns whether a keyspace was not archived to `url`, and if so, says how to restore it. An earlier archive of it
-    /// at `url` is outdated. Its data is not read, because this machine may be outside its regions.
-    pub(super) fn report_if_elsewhere(&mut self, entry: &Keyspace, url: &BucketUrl) -> bool {
-        let name = &entry.name;
+    /// Returns whether a keyspace was not archived to the URL of `default`, and if so, says how to restore it. An earlier
+    /// archive of it at that URL is outdated. Its data is not read, because this machine may be outside its regions.
+    pub(super) fn report_if_elsewhere(&mut self, entry: &Keyspace, default: &History) -> bool {
+        let (name, url) = (&entry.name, default.bucket().url());
         match entry.placement.as_ref().map(|placed| &placed.rule.backup) {
             None | Some(PlacementBackup::Cluster) => return false,
             Some(PlacementBackup::Url(own)) if is_same_archive(own, url) => return false,
-            Some(PlacementBackup::Url(own)) => self.report_own_url(entry, own, url),
+            Some(PlacementBackup::Url(own)) => self.report_own_url(entry, own, default),
             Some(PlacementBackup::None) => {
                 let text = format!(
                     "{name} IS LEFT OUT, because it was not archived. It needs a snapshot: see `synod snapshot restore --help`"
@@ -73,7 +90,7 @@ impl<'a> Omissions<'a> {
         true
     }
 
-    fn report_own_url(&mut self, entry: &Keyspace, own: &str, url: &BucketUrl) {
+    fn report_own_url(&mut self, entry: &Keyspace, own: &str, default: &History) {
         let (name, is_into_cluster) = (&entry.name, self.args.to.is_none());
         if is_into_cluster && self.args.is_served(name) {
             return print_step(
@@ -81,17 +98,23 @@ impl<'a> Omissions<'a> {
                 &format!("{name} has a backup URL of its own, and already exists in the cluster"),
             );
         }
+        // After a recovery or a fork, the URL has several histories of this keyspace.
+        let id = HistoryId {
+            keyspace: name.clone(),
+            id: entry.id,
+            ..default.id().clone()
+        };
         let mut command = self
-            .command_for(entry.id, name)
+            .command_for(&id, name)
             .without(&["--url"])
             .starting_with(&[name, "--url", own]);
-        if shares_provider(Some(&url.to_string()), own) {
+        if shares_provider(Some(&default.bucket().url().to_string()), own) {
             let (endpoint, region) = self.args.source.main_provider(self.live);
             command = command.with_provider(endpoint.as_deref(), region.as_deref());
         } else {
             command = command.without(&["--bucket-endpoint", "--bucket-region"]);
         }
-        match self.find_target(entry, own) {
+        match self.find_target(&id, own) {
             Ok(target) => {
                 command = command.with_target(target);
                 self.failures
@@ -108,36 +131,29 @@ impl<'a> Omissions<'a> {
     }
 
     /// Lists a keyspace's own archive, and returns the point to restore from it.
-    fn find_target(&self, entry: &Keyspace, own: &str) -> Result<Target> {
-        let reader = self.args.source.open_own(self.live, own)?;
-        let history = reader
-            .histories()?
-            .into_iter()
-            .find(|history| history.id().id == entry.id);
-        let history = history.context("it is not in that archive")?;
-        let timeline = reader.block_on(history.recent_timeline())?;
-        match (timeline.windows().pop(), self.args.target()) {
-            (None, _) => bail!("it has no base snapshot"),
-            // An idle keyspace uploads nothing, but it may get writes before the command is run.
-            (Some(last), Target::Time(time)) if last.to.time < time && timeline.first_detached().is_none() => {
-                Ok(Target::Slot(last.to.slot))
-            }
-            (_, target) => Ok(target),
+    fn find_target(&self, id: &HistoryId, own: &str) -> Result<Target> {
+        let (reader, target) = (self.args.source.open_own(self.live, own)?, self.args.target());
+        let history = reader.histories()?.into_iter().find(|history| history.id() == id);
+        match reader.check_target(&history.context("it is not in that archive")?, target) {
+            Err(RestoreError::AfterEnd { end, last_slot, .. }) => Ok(target_at_end(&id.keyspace, end, last_slot)),
+            // The keyspace's previous URL may have that point.
+            Ok(()) | Err(RestoreError::BeforeStart { .. } | RestoreError::Gap { .. }) => Ok(target),
+            Err(error) => Err(error.into()),
         }
     }
 
     /// Returns the command that restores one keyspace as `destination`, without the archived name.
-    fn command_for(&self, id: u64, destination: &str) -> PrintedCommand {
-        let command = self
-            .command
-            .clone()
-            .without_flags(&["--all"])
-            .without(&["--skip", "--cluster"]);
+    fn command_for(&self, id: &HistoryId, destination: &str) -> PrintedCommand {
+        let mut command = self.command.clone().without_flags(&["--all"]).without(&["--skip"]);
+        // A cluster's ID waives the check for a fork, so only the user may add it.
+        if !self.args.source.has_cluster_id(id) {
+            command = command.without(&["--cluster"]);
+        }
         let command = match &self.args.to {
             Some(dir) => command.with("--to", dir.join(format!("{destination}.snap")).display()),
             None => command.with("--keyspace", destination),
         };
-        command.with("--id", hex(id))
+        command.with("--id", hex(id.id))
     }
 
     /// Fails if an archived keyspace is out of reach, or is still missing from the cluster.

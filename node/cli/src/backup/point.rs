@@ -1,7 +1,7 @@
 //! The options that select a point in an archive.
 
 use anyhow::Result;
-use archive::{ArchiveReader, Target, TimeError, Timestamp};
+use archive::{ArchiveReader, Point, Target, TimeError, Timestamp};
 use clap::Args;
 use paxos::Slot;
 
@@ -53,6 +53,19 @@ impl PointArgs {
             .or(self.slot.map(Slot).map(Target::Slot))
             .unwrap_or(Target::Latest)
     }
+}
+
+/// Returns the target for a time after the `end` of a keyspace's archive, which is normal for an idle keyspace. It is not
+/// the latest state, because that may get later writes.
+pub(super) fn target_at_end(name: &str, end: Point, last_slot: Slot) -> Target {
+    if last_slot > end.slot {
+        eprintln!(
+            "warning: the archive does not know when the changes of {name} after {} were made, so none of them is \
+             restored. To include them, restore {name} with --slot {}",
+            end.time, last_slot.0
+        );
+    }
+    Target::Slot(end.slot)
 }
 
 fn parse_time(text: &str) -> Result<Timestamp, TimeError> {

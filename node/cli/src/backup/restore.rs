@@ -268,7 +268,7 @@ pub(super) fn rebuild(
     if let Some(until) = restored.undated_until {
         eprintln!(
             "warning: the archive does not know when the changes of {name} between {} and {until} were made, so none \
-             of them is restored. --revision can select one",
+             of them is restored. --at '{until}' includes them",
             restored.time
         );
     }

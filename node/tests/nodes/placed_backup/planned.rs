@@ -24,7 +24,7 @@ impl Node {
         assert!(!self.has_marker(previous, &value).await);
     }
 
-    async fn run_until_it_succeeds(&self, line: &str) {
+    pub(super) async fn run_until_it_succeeds(&self, line: &str) {
         let words: Vec<_> = line.split(' ').collect();
         let succeeds = async || {
             let output = synod(&self.cluster, &words).await;
