@@ -8,7 +8,7 @@ use admin_api::{FailureBody, FailureOutcome};
 use serde::de::DeserializeOwned;
 use thiserror::Error;
 
-use crate::survey::admin::{PLACED_ELSEWHERE, RequestError, TextResponse, keyspace_of};
+use crate::survey::admin::{PLACED_ELSEWHERE, RequestError, TextResponse};
 
 /// Why one endpoint has not served a call.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
@@ -50,9 +50,9 @@ impl From<RequestError> for EndpointFailure {
         let kind = match error {
             RequestError::InvalidEndpoint(_)
             | RequestError::InvalidRequest(_)
-            | RequestError::Token(_)
             | RequestError::Runtime(_)
             | RequestError::Connect { .. } => FailureKind::Unavailable,
+            RequestError::Token(_) => FailureKind::Denied,
             _ => FailureKind::Unknown,
         };
         EndpointFailure {
@@ -107,7 +107,12 @@ impl AdminError {
             AdminError::Rejected(reason) | AdminError::NotRepeated(reason) => return reason.clone(),
             AdminError::AllFailed(failures) => Vec::from_iter(failures),
         };
-        failures.sort_by_key(|failure| failure.kind != FailureKind::TryLater);
+        failures.sort_by_key(|failure| {
+            (
+                failure.kind != FailureKind::TryLater,
+                failure.kind != FailureKind::Unknown,
+            )
+        });
         let mut reasons = Vec::new();
         for failure in failures {
             if !reasons.contains(&failure.reason.as_str()) {
@@ -140,8 +145,8 @@ pub(super) fn parse_response<T: DeserializeOwned>(
         return Err(EndpointFailure { kind, reason });
     }
     let kind = match response.code {
-        // A node may not have opened a new keyspace yet.
-        404 if keyspace_of(endpoint).is_some() && !text.is_empty() => FailureKind::Unavailable,
+        // An unknown route has no text. This is from a node that has not opened a new keyspace, another port, or a proxy.
+        404 if !text.is_empty() => FailureKind::Unavailable,
         404 | 422 => FailureKind::Unsupported,
         409 => FailureKind::Rejected,
         PLACED_ELSEWHERE => FailureKind::PlacedElsewhere,
@@ -150,8 +155,7 @@ pub(super) fn parse_response<T: DeserializeOwned>(
         _ => FailureKind::Unknown,
     };
     let reason = match kind {
-        // A 404 with a text comes from another port or from a proxy, and that text is the better explanation.
-        FailureKind::Unsupported if text.is_empty() || response.code != 404 => format!(
+        FailureKind::Unsupported => format!(
             "{endpoint} runs an older version that does not support {feature}: upgrade it, or use another node (--endpoints)"
         ),
         _ if text.is_empty() => format!("{endpoint}: HTTP status {}", response.code),

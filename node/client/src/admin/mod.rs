@@ -67,9 +67,14 @@ impl AdminClient {
 
     /// Sends a call, and repeats it as far as its [`RetryPolicy`] allows.
     pub fn send<T: DeserializeOwned>(&mut self, call: &Call<T>) -> Result<T, AdminError> {
-        let started_at = Instant::now();
+        let (started_at, mut may_have_effect) = (Instant::now(), false);
         loop {
-            match (self.try_each_endpoint(call), call.retry) {
+            match (self.try_each_endpoint(call, &mut may_have_effect), call.retry) {
+                (Err(AdminError::Rejected(reason)), _) if may_have_effect => {
+                    return Err(AdminError::Rejected(format!(
+                        "{reason}. An earlier attempt of this request may have taken effect"
+                    )));
+                }
                 (Err(error), RetryPolicy::For(limit)) if error.is_transient() && started_at.elapsed() < limit => {
                     std::thread::sleep(RETRY_DELAY);
                 }
@@ -87,7 +92,12 @@ impl AdminClient {
         }
     }
 
-    fn try_each_endpoint<T: DeserializeOwned>(&mut self, call: &Call<T>) -> Result<T, AdminError> {
+    /// Sets `may_have_effect` if the outcome of a change is unknown at some endpoint.
+    fn try_each_endpoint<T: DeserializeOwned>(
+        &mut self,
+        call: &Call<T>,
+        may_have_effect: &mut bool,
+    ) -> Result<T, AdminError> {
         let mut failures = Vec::new();
         for remaining in (0..self.endpoints.len()).rev() {
             let endpoint = match call.scope {
@@ -99,6 +109,7 @@ impl AdminClient {
                 Ok(response) => return Ok(response),
                 Err(failure) => failure,
             };
+            *may_have_effect |= failure.kind == FailureKind::Unknown && call.method != "GET";
             match (failure.kind, call.retry) {
                 (FailureKind::Rejected, _) => return Err(AdminError::Rejected(failure.reason)),
                 (FailureKind::Unknown, RetryPolicy::AtMostOnce) => return Err(AdminError::NotRepeated(failure.reason)),

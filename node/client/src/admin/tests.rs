@@ -119,6 +119,29 @@ fn a_rejection_is_final() {
 }
 
 #[test]
+fn a_rejection_reports_an_earlier_unknown_outcome() {
+    for failures in [
+        [&[TRUNCATED][..], &[REJECTED]],
+        [&[UNKNOWN_503, REJECTED], &[REFUSED_503]],
+    ] {
+        assert_eq!(
+            send(For(TIMEOUT), failures).0.expect_err("rejected").to_string(),
+            "it exists. An earlier attempt of this request may have taken effect"
+        );
+    }
+}
+
+#[test]
+fn the_404_of_a_proxy_does_not_mean_an_older_version() {
+    for (response, is_older) in [(NO_ROUTE, true), ("404 X\r\n\r\nno backend", false)] {
+        let node = MockNode::start(response, Vec::new());
+        let listed = client(&[]).list_keyspaces_at(&format!("http://{}", node.address));
+        assert_eq!(listed.is_ok(), is_older, "{response}");
+        node.stop();
+    }
+}
+
+#[test]
 fn further_rounds_need_the_policy_and_a_transient_failure() {
     let sent = send(For(TIMEOUT), [&[ELSEWHERE; 2], &[PLAIN_503]]);
     assert!(matches!(sent, (Ok(true), [2, 2])), "{sent:?}");

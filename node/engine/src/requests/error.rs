@@ -29,6 +29,12 @@ pub enum RequestError {
 }
 
 impl RequestError {
+    /// Returns whether the request may have been executed despite this error.
+    #[must_use]
+    pub fn is_outcome_unknown(self) -> bool {
+        matches!(self, RequestError::Unknown(_) | RequestError::Stopping)
+    }
+
     /// Returns whether a configuration change was rejected only because another one came first.
     #[must_use]
     pub fn is_concurrent_change(self) -> bool {

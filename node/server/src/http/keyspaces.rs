@@ -68,14 +68,23 @@ async fn list(State(admin): State<Arc<KeyspaceAdmin>>) -> Result<Json<Vec<Keyspa
 
 impl IntoResponse for KeyspaceError {
     fn into_response(self) -> Response {
-        let KeyspaceError { retryable, reason, .. } = self;
-        info!(%reason, "keyspace change rejected");
+        let KeyspaceError {
+            retryable,
+            is_outcome_unknown,
+            reason,
+            ..
+        } = self;
+        info!(%reason, is_outcome_unknown, "keyspace change rejected");
         let code = if retryable {
             StatusCode::SERVICE_UNAVAILABLE
         } else {
             StatusCode::CONFLICT
         };
-        let answer = FailureBody::refused(&reason, retryable);
+        let answer = if is_outcome_unknown {
+            FailureBody::unknown(&reason, retryable)
+        } else {
+            FailureBody::refused(&reason, retryable)
+        };
         (code, Json(answer)).into_response()
     }
 }

@@ -44,7 +44,7 @@ async fn recover(
         // The attempt goes on if the client disconnects, because its logs would otherwise stay sealed.
         tokio::spawn(service.recover(request))
             .await
-            .unwrap_or(Err(ExecutionError::Starting))
+            .unwrap_or_else(|error| Err(ExecutionError::Interrupted(Box::new(ExecutionError::Task(error)))))
     };
     response.map(Json).inspect_err(|error| audit.reason(error))
 }

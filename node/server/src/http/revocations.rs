@@ -10,7 +10,6 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Extension, Json, Router};
-use engine::requests::RequestError;
 
 use super::audit::AuditEntry;
 use crate::admin::revocations::{RevocationAdmin, RevocationRequestError};
@@ -56,7 +55,9 @@ impl IntoResponse for RevocationRequestError {
     fn into_response(self) -> Response {
         let (code, outcome) = match self {
             Self::Refused(_) | Self::TooMany => (StatusCode::CONFLICT, FailureOutcome::Refused),
-            Self::Request(RequestError::Unknown(_)) => (StatusCode::GATEWAY_TIMEOUT, FailureOutcome::Unknown),
+            Self::Request(cause) if cause.is_outcome_unknown() => {
+                (StatusCode::GATEWAY_TIMEOUT, FailureOutcome::Unknown)
+            }
             Self::Version(_) | Self::Request(_) => (StatusCode::SERVICE_UNAVAILABLE, FailureOutcome::Refused),
         };
         let body = FailureBody {

@@ -10,7 +10,6 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{delete, get};
 use axum::{Extension, Json, Router};
 use base::audit::{Actor, Outcome};
-use engine::requests::RequestError;
 use serde_json::json;
 use settings::token::check_name;
 
@@ -70,7 +69,7 @@ fn audit_name(audit: &AuditEntry, name: &str) {
 fn reject(audit: &AuditEntry, error: &TokenChangeError) -> Response {
     audit.reason(error);
     let code = match error {
-        TokenChangeError::Request(RequestError::Unknown(_) | RequestError::Stopping) => {
+        TokenChangeError::Request(cause) if cause.is_outcome_unknown() => {
             let reason = format!("{error}; `synod token list` shows whether the token exists");
             let body = FailureBody::unknown(&reason, true);
             return (StatusCode::SERVICE_UNAVAILABLE, Json(body)).into_response();

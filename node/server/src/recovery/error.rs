@@ -43,6 +43,8 @@ pub(crate) enum ExecutionError {
     SplitBrain(String),
     #[error("a node has sent an unexpected response")]
     UnexpectedResponse,
+    #[error(transparent)]
+    Task(tokio::task::JoinError),
     #[error("node {0} is not a member, or a recovery has excluded it")]
     CallerExcluded(NodeId),
     #[error(transparent)]

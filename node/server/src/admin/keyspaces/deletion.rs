@@ -133,7 +133,7 @@ impl KeyspaceAdmin {
         }
         let applied = default.propose(command.encode(), self.pages.request_timeout).await;
         applied
-            .map_err(|failure| KeyspaceError::request_failed(DEFAULT, failure))?
+            .map_err(|failure| KeyspaceError::proposal_failed(DEFAULT, failure))?
             .result?;
         Ok(())
     }
@@ -144,7 +144,7 @@ impl KeyspaceAdmin {
             Ok(log) => log,
             Err(reason) => return Ok(SealOutcome::Unavailable(KeyspaceError::unserved(&row.name, &reason))),
         };
-        let on_failure = |failure| match KeyspaceError::request_failed(&row.name, failure) {
+        let on_failure = |failure| match KeyspaceError::proposal_failed(&row.name, failure) {
             error if lacks_quorum(failure) => Ok(SealOutcome::Unavailable(error)),
             error => Err(error),
         };
@@ -220,7 +220,7 @@ impl KeyspaceAdmin {
                 }) => {
                     return Err(KeyspaceError::temporary(format!(
                         "{name} is undeleted, but may reject writes until this command is repeated successfully: {reason}"
-                    )));
+                    )).with_unknown_outcome_if(true));
                 }
                 done => return done,
             }
@@ -264,7 +264,7 @@ fn left_sealed(name: &str, error: KeyspaceError) -> KeyspaceError {
             "{}. Until then {name} may reject writes; `synod keyspace undelete {name}` opens it again",
             error.reason
         ),
-        ..error
+        ..error.with_unknown_outcome_if(true)
     }
 }
 

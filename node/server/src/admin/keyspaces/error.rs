@@ -8,12 +8,14 @@ use storage::machine::KvError;
 
 use crate::directory::LookupError;
 
-/// The rejection of a keyspace request.
+/// The failure of a keyspace request.
 pub(crate) struct KeyspaceError {
     /// Whether the same request may succeed later or on another node.
     pub(crate) retryable: bool,
     /// Whether the request has failed only because its change lock was not confirmed (M12).
     pub(super) is_lock_lost: bool,
+    /// Whether the request, or a part of it, may have taken effect.
+    pub(crate) is_outcome_unknown: bool,
     pub(crate) reason: String,
 }
 
@@ -31,6 +33,7 @@ impl KeyspaceError {
         KeyspaceError {
             retryable: false,
             is_lock_lost: false,
+            is_outcome_unknown: false,
             reason: reason.to_string(),
         }
     }
@@ -39,6 +42,7 @@ impl KeyspaceError {
         KeyspaceError {
             retryable: true,
             is_lock_lost: false,
+            is_outcome_unknown: false,
             reason: reason.to_string(),
         }
     }
@@ -75,6 +79,16 @@ impl KeyspaceError {
             "{reason}. Try another node (--endpoints). If all fail: {}",
             no_quorum_advice(name)
         ))
+    }
+
+    /// Returns the error for a proposal that failed in the log of the keyspace `name`.
+    pub(super) fn proposal_failed(name: &str, failure: RequestError) -> KeyspaceError {
+        KeyspaceError::request_failed(name, failure).with_unknown_outcome_if(failure.is_outcome_unknown())
+    }
+
+    pub(super) fn with_unknown_outcome_if(mut self, may_have_effect: bool) -> KeyspaceError {
+        self.is_outcome_unknown |= may_have_effect && self.retryable;
+        self
     }
 
     /// Returns the error for a request that failed in the log of the keyspace `name`.

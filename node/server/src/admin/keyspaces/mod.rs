@@ -93,12 +93,16 @@ impl KeyspaceAdmin {
     ) -> Result<Value, KeyspaceError> {
         let known = self.wait_for_catalogue().await?;
         let row = request.needed_replica().and_then(|name| known.catalogue.get(name));
-        if let Some(row) = row.filter(|row| self.is_remote(row))
-            && let Some(response) = self.forward(row, &request, actor).await
-        {
-            return response;
-        }
-        self.execute(request).await
+        let Some(row) = row.filter(|row| self.is_remote(row)) else {
+            return self.execute(request).await;
+        };
+        let (_, _, is_dry_run) = request.describe();
+        let result = match self.forward(row, &request, actor).await {
+            Some(response) => response,
+            None => self.execute(request).await,
+        };
+        // Neither a failed call nor a replica's temporary error shows whether the request has taken effect.
+        result.map_err(|error| error.with_unknown_outcome_if(!is_dry_run))
     }
 
     /// Executes a request on this node, and returns the fields of the response. Repeats it once if its change lock is lost.
@@ -262,13 +266,13 @@ impl KeyspaceAdmin {
     /// Proposes a change to `log`, the log of the keyspace `name`.
     async fn write(&self, name: &str, log: &RequestHandle, change: KeyspaceChange) -> Result<(), KeyspaceError> {
         let answer = self.propose(log, change).await;
-        Ok(answer.map_err(|failure| KeyspaceError::request_failed(name, failure))??)
+        Ok(answer.map_err(|failure| KeyspaceError::proposal_failed(name, failure))??)
     }
 
     /// Proposes an encoded command to `log`, the log of the keyspace `name`.
     async fn write_payload(&self, name: &str, log: &RequestHandle, payload: Bytes) -> Result<(), KeyspaceError> {
         let applied = log.propose(payload, self.pages.request_timeout).await;
-        let applied = applied.map_err(|failure| KeyspaceError::request_failed(name, failure))?;
+        let applied = applied.map_err(|failure| KeyspaceError::proposal_failed(name, failure))?;
         Ok(applied.result.map(drop)?)
     }
 

@@ -80,6 +80,7 @@ impl KeyspaceAdmin {
             assessment.admit(&accepted).map_err(|refusal| KeyspaceError {
                 retryable: refusal.is_temporary(),
                 is_lock_lost: false,
+                is_outcome_unknown: false,
                 reason: refusal.with_advice("`synod keyspace place`"),
             })?;
         }
@@ -138,7 +139,7 @@ impl KeyspaceAdmin {
             .propose(command.encode(), self.pages.request_timeout);
         let applied = applied.await;
         match applied
-            .map_err(|failure| KeyspaceError::request_failed(DEFAULT, failure))?
+            .map_err(|failure| KeyspaceError::proposal_failed(DEFAULT, failure))?
             .result?
         {
             Reply::Keyspace(row) => Ok(row.map(|row| *row)),

@@ -128,7 +128,7 @@ impl ActionExecutor {
             .await;
         match &result {
             Ok(_) => event.record(audit::Outcome::Succeeded),
-            Err(RequestError::Unknown(_) | RequestError::Stopping) => event.record(audit::Outcome::Unknown),
+            Err(error) if error.is_outcome_unknown() => event.record(audit::Outcome::Unknown),
             // A rejected attempt has changed nothing, and is repeated.
             Err(_) => {}
         }
