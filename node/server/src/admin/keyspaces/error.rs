@@ -114,3 +114,25 @@ impl From<KvError> for KeyspaceError {
         ))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use axum::response::IntoResponse;
+    use serde_json::Value;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_proposal_that_may_still_commit_is_not_reported_as_refused() {
+        for (failure, outcome) in [
+            (RequestError::Unknown(UnknownOutcome::TimedOut), "unknown"),
+            (RequestError::Stopping, "unknown"),
+            (RequestError::Refused(RejectionReason::NoLeader), "refused"),
+        ] {
+            let response = KeyspaceError::proposal_failed("orders", failure).into_response();
+            assert_eq!(response.status(), 503);
+            let body = axum::body::to_bytes(response.into_body(), usize::MAX).await.unwrap();
+            assert_eq!(serde_json::from_slice::<Value>(&body).unwrap()["outcome"], outcome);
+        }
+    }
+}
