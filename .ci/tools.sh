@@ -65,6 +65,17 @@ configure_cargo() {
     [ ! -w .cargo ] || [ "$(cat "$file" 2>/dev/null)" = "$settings" ] || echo "$settings" >"$file"
 }
 
+# Cargo trusts an output that is newer than its sources, even if another checkout has built it. With new modification times, it asks
+# .cargo/rustc-cache, which compares contents.
+claim_build_directory() {
+    local owner=$CARGO_TARGET_DIR/last-checkout
+    if [ -e "$owner" ] && [ "$(cat "$owner")" != "$PWD" ]; then
+        find . \( -name .git -o -name target -o -samefile "$CARGO_TARGET_DIR" \) -prune -o -type f -exec touch {} +
+    fi
+    mkdir -p "$CARGO_TARGET_DIR"
+    echo "$PWD" >"$owner"
+}
+
 setup() {
     [ -f "$HOME/.cargo/env" ] && . "$HOME/.cargo/env"
     if ! command -v cargo >/dev/null; then
@@ -80,6 +91,7 @@ setup() {
         # CI works in a fresh clone every time: RocksDB must not be compiled anew for each.
         export CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-$HOME/.cache/synod-target}"
     fi
+    [ -z "${CARGO_TARGET_DIR:-}" ] || claim_build_directory
     if [ -z "${ROCKSDB_LIB_DIR:-}" ]; then
         local library
         library=$(rocksdb)
