@@ -77,6 +77,21 @@ pub enum AdminError {
 }
 
 impl AdminError {
+    /// Adds that some attempt of the call may have taken effect, unless this error already has that attempt's failure.
+    pub(super) fn after_unknown_outcome(self) -> AdminError {
+        const NOTE: &str = "earlier attempt of this request may have taken effect";
+        match self {
+            AdminError::Rejected(reason) => AdminError::Rejected(format!("{reason}. An {NOTE}")),
+            error if error.has(FailureKind::Unknown) => error,
+            AdminError::AllFailed(mut failures) => {
+                let (kind, reason) = (FailureKind::Unknown, format!("an {NOTE}"));
+                failures.push(EndpointFailure { kind, reason });
+                AdminError::AllFailed(failures)
+            }
+            error @ AdminError::NotRepeated(_) => error,
+        }
+    }
+
     /// Returns whether some endpoint has failed in this way.
     #[must_use]
     pub fn has(&self, kind: FailureKind) -> bool {

@@ -70,14 +70,10 @@ impl AdminClient {
         let (started_at, mut may_have_effect) = (Instant::now(), false);
         loop {
             match (self.try_each_endpoint(call, &mut may_have_effect), call.retry) {
-                (Err(AdminError::Rejected(reason)), _) if may_have_effect => {
-                    return Err(AdminError::Rejected(format!(
-                        "{reason}. An earlier attempt of this request may have taken effect"
-                    )));
-                }
                 (Err(error), RetryPolicy::For(limit)) if error.is_transient() && started_at.elapsed() < limit => {
                     std::thread::sleep(RETRY_DELAY);
                 }
+                (Err(error), _) if may_have_effect => return Err(error.after_unknown_outcome()),
                 (result, _) => return result,
             }
         }

@@ -132,6 +132,15 @@ fn a_rejection_reports_an_earlier_unknown_outcome() {
 }
 
 #[test]
+fn a_later_round_does_not_hide_an_unknown_outcome() {
+    let (result, posts) = send(For(TIMEOUT), [&[UNKNOWN_503, DENIED], &[REFUSED_503; 2]]);
+    let error = result.expect_err("denied");
+    assert_eq!(posts, [2, 2]);
+    assert!(error.has(FailureKind::Unknown));
+    assert!(error.to_string().contains("may have taken effect"), "{error}");
+}
+
+#[test]
 fn the_404_of_a_proxy_does_not_mean_an_older_version() {
     for (response, is_older) in [(NO_ROUTE, true), ("404 X\r\n\r\nno backend", false)] {
         let node = MockNode::start(response, Vec::new());

@@ -6,6 +6,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use admin_api::FailureOutcome;
 use axum::body::{Body, to_bytes};
 use axum::extract::Request;
 use axum::http::{StatusCode, header};
@@ -86,7 +87,7 @@ pub(super) async fn serve(
     if !response.status().is_success() {
         audit.detail("status", response.status().as_u16());
     }
-    audit.record(outcome(policy.kind, response.status()));
+    audit.record(outcome(policy.kind, &response));
     match policy.kind {
         Kind::Download if response.status().is_success() => response.map(|body| guard.guard_download(body)),
         _ => response,
@@ -144,8 +145,10 @@ fn reject_unknown(path: &str) -> Response {
     (StatusCode::METHOD_NOT_ALLOWED, [(header::ALLOW, methods.join(","))]).into_response()
 }
 
-fn outcome(kind: Kind, status: StatusCode) -> Outcome {
-    match (status.as_u16(), kind) {
+/// Returns the outcome for the audit log. A handler whose status does not show an unknown outcome adds it as an extension.
+pub(super) fn outcome(kind: Kind, response: &Response) -> Outcome {
+    match (response.status().as_u16(), kind) {
+        _ if response.extensions().get() == Some(&FailureOutcome::Unknown) => Outcome::Unknown,
         (..400, Kind::Download) => Outcome::Started,
         (..400, _) => Outcome::Succeeded,
         (401 | 403, _) => Outcome::Denied,

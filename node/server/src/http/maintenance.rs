@@ -71,8 +71,8 @@ async fn request_permit(
         manager.grant(permits::PermitRequest { node, seconds, kind }),
     )
     .await;
-    let stops = Some(granted.map_err(|_elapsed| PermitError::Timeout)??);
-    let permits = manager.cached_permits()?;
+    let stops = Some(granted.map_err(|_elapsed| PermitError::Timeout.with_unknown_outcome())??);
+    let permits = manager.cached_permits().map_err(PermitError::with_unknown_outcome)?;
     let status = permit_status(&manager, &permits, &member).ok_or(PermitError::Ended)?;
     Ok(Json(PermitStatus { stops, ..status }))
 }
@@ -139,10 +139,48 @@ impl IntoResponse for PermitError {
             PermitError::Unsupported(_) => (StatusCode::NOT_IMPLEMENTED, true),
             _ => (StatusCode::CONFLICT, true),
         };
-        let mut body = json!(FailureBody::refused(&self, again));
+        let failure = match self {
+            PermitError::UnknownOutcome(_) => FailureBody::unknown(&self, again),
+            _ => FailureBody::refused(&self, again),
+        };
+        let mut body = json!(failure);
         if let PermitError::Refused(refusal) | PermitError::Withdrawn(refusal) = self {
             body["keyspaces"] = refusal.findings.into_iter().map(|finding| finding.log).collect();
         }
-        (code, Json(body)).into_response()
+        (code, Extension(failure.outcome), Json(body)).into_response()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use base::audit::Outcome;
+    use engine::requests::RequestError;
+    use paxos::{RejectionReason, UnknownOutcome};
+
+    use super::*;
+    use crate::http::authorization::outcome;
+    use crate::http::routes::Kind;
+
+    #[tokio::test]
+    async fn a_permit_that_may_still_commit_is_not_reported_as_refused() {
+        for (failure, reported, audited) in [
+            (
+                RequestError::Unknown(UnknownOutcome::TimedOut),
+                "unknown",
+                Outcome::Unknown,
+            ),
+            (
+                RequestError::Refused(RejectionReason::NoLeader),
+                "refused",
+                Outcome::Failed,
+            ),
+        ] {
+            let response = PermitError::proposal_failed(failure).into_response();
+            // `synod drain` waits only after this status.
+            assert_eq!(response.status(), StatusCode::CONFLICT);
+            assert_eq!(outcome(Kind::Cluster, &response), audited);
+            let body = axum::body::to_bytes(response.into_body(), usize::MAX).await.unwrap();
+            assert_eq!(serde_json::from_slice::<Value>(&body).unwrap()["outcome"], reported);
+        }
     }
 }

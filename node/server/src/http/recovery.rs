@@ -63,6 +63,9 @@ async fn rejoin(
 impl IntoResponse for ExecutionError {
     fn into_response(self) -> Response {
         let (code, body) = match self {
+            Self::Request(cause) if cause.is_outcome_unknown() => {
+                (StatusCode::SERVICE_UNAVAILABLE, FailureBody::unknown(&self, true))
+            }
             Self::Refused(RecoveryError::UnknownMember(_))
             | Self::Starting
             | Self::NotSurvivor

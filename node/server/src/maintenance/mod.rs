@@ -94,6 +94,23 @@ pub(crate) enum PermitError {
     Timeout,
     #[error("the permit was ended right after it was granted")]
     Ended,
+    #[error("{0}; the permits may have changed")]
+    UnknownOutcome(Box<PermitError>),
+}
+
+impl PermitError {
+    /// Marks an error after which a change of the permits may have committed, or may still commit.
+    pub(crate) fn with_unknown_outcome(self) -> PermitError {
+        PermitError::UnknownOutcome(Box::new(self))
+    }
+
+    /// Returns the error for a change of the permits whose proposal has failed.
+    pub(crate) fn proposal_failed(failure: RequestError) -> PermitError {
+        match PermitError::from(failure) {
+            error if failure.is_outcome_unknown() => error.with_unknown_outcome(),
+            error => error,
+        }
+    }
 }
 
 impl MaintenanceManager {
@@ -123,7 +140,10 @@ impl MaintenanceManager {
         self.record_outcome(node, granted.is_ok());
         let stops = match granted? {
             Some(view) => stopped_logs(&view, node, &self.observe(node)),
-            None => self.preview_stop(node).await?,
+            None => self
+                .preview_stop(node)
+                .await
+                .map_err(PermitError::with_unknown_outcome)?,
         };
         if !stops.is_empty() {
             warn!(%node, seconds, ?kind, keyspaces = stops.join(", "), "keyspaces have no quorum while the node in maintenance is stopped");
@@ -269,7 +289,8 @@ impl MaintenanceManager {
     /// Proposes a change to the permits, and returns whether it took effect.
     async fn propose(&self, change: PermitChange) -> Result<bool, PermitError> {
         let command = Command::Leave(change).encode();
-        let applied = self.logs.default.propose(command, LEADER_TIMEOUT).await?;
+        let applied = self.logs.default.propose(command, LEADER_TIMEOUT).await;
+        let applied = applied.map_err(PermitError::proposal_failed)?;
         // Publish at once: a node that got its permit transfers leadership next, and must know which other nodes are in
         // maintenance.
         self.publish();

@@ -91,6 +91,14 @@ impl KeyspaceError {
         self
     }
 
+    /// Adds what the `earlier` attempt of the same request may have changed, unless this error says the same.
+    pub(super) fn after(mut self, earlier: &KeyspaceError) -> KeyspaceError {
+        if earlier.is_outcome_unknown && self.reason != earlier.reason {
+            self.reason = format!("{}. An earlier attempt has failed too: {}", self.reason, earlier.reason);
+        }
+        self.with_unknown_outcome_if(earlier.is_outcome_unknown)
+    }
+
     /// Returns the error for a request that failed in the log of the keyspace `name`.
     pub(super) fn request_failed(name: &str, failure: RequestError) -> KeyspaceError {
         KeyspaceError::temporary(if !lacks_quorum(failure) {
@@ -133,6 +141,17 @@ mod tests {
             assert_eq!(response.status(), 503);
             let body = axum::body::to_bytes(response.into_body(), usize::MAX).await.unwrap();
             assert_eq!(serde_json::from_slice::<Value>(&body).unwrap()["outcome"], outcome);
+        }
+    }
+
+    #[test]
+    fn a_failed_retry_reports_what_the_first_attempt_may_have_changed() {
+        for may_have_effect in [false, true] {
+            let first = KeyspaceError::temporary("it may reject writes").with_unknown_outcome_if(may_have_effect);
+            let error = KeyspaceError::temporary("no quorum").after(&first);
+            assert_eq!(error.is_outcome_unknown, may_have_effect);
+            assert!(error.reason.starts_with("no quorum"));
+            assert_eq!(error.reason.ends_with("it may reject writes"), may_have_effect);
         }
     }
 }

@@ -62,12 +62,14 @@ impl KeyspaceAdmin {
         }
         let lock = lock.confirm().await.map_err(KeyspaceError::lock_lost)?;
         // The home is set first, so that a new goal is never derived for the old home.
+        let moves_home = goal.home.is_some();
         if let Some(region) = goal.home {
             lock.hold_during(self.write(name, &log, KeyspaceChange::Home { region }))
                 .await?;
         }
         lock.hold_during(self.write_payload(name, &log, GoalCommand::Set { survive, adapt }.encode()))
             .await
+            .map_err(|error| error.with_unknown_outcome_if(moves_home))
     }
 
     /// Ends the goal, if there is one. The quorum system stays as it is.

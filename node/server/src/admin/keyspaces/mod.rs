@@ -108,7 +108,7 @@ impl KeyspaceAdmin {
     /// Executes a request on this node, and returns the fields of the response. Repeats it once if its change lock is lost.
     async fn execute(&self, request: KeyspaceRequest) -> Result<Value, KeyspaceError> {
         match self.execute_once(request.clone()).await {
-            Err(error) if error.is_lock_lost => self.execute_once(request).await,
+            Err(first) if first.is_lock_lost => self.execute_once(request).await.map_err(|error| error.after(&first)),
             result => result,
         }
     }

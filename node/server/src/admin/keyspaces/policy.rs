@@ -27,7 +27,8 @@ impl KeyspaceAdmin {
                 "{name} has reached its quota, so clients cannot add data"
             )));
         }
-        self.disarm_quota_alarms(name, &log).await?;
+        let disarmed = self.disarm_quota_alarms(name, &log).await;
+        disarmed.map_err(|error| error.with_unknown_outcome_if(true))?;
         let is_capped = status.size_limit.is_some_and(|limit| limit > status.quota_bytes());
         Ok(is_capped.then(|| "storage.quota_bytes is lower, and still applies".to_owned()))
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use admin_api::keyspaces::KeyspaceRequest;
-use base::audit::{Actor, Event};
+use base::audit::{Actor, Event, Outcome};
 use quorum::NodeId;
 use serde_json::Value;
 use status::{Abstention, KeyspaceStatus};
@@ -119,7 +119,11 @@ impl KeyspaceAdmin {
                 .keyspace(name)
                 .detail("via", format!("node:{via}"));
             let (event, executed) = event.during(self.execute(request)).await;
-            event.record_result(&executed.as_ref().map_err(|error| &error.reason));
+            match &executed {
+                Ok(_) => event.record(Outcome::Succeeded),
+                Err(error) if error.is_outcome_unknown => event.reason(&error.reason).record(Outcome::Unknown),
+                Err(error) => event.reason(&error.reason).record(Outcome::Failed),
+            }
             executed
         };
         match executed {
