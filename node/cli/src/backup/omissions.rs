@@ -133,8 +133,20 @@ impl<'a> Omissions<'a> {
     /// Lists a keyspace's own archive, and returns the point to restore from it.
     fn find_target(&self, id: &HistoryId, own: &str) -> Result<Target> {
         let (reader, target) = (self.args.source.open_own(self.live, own)?, self.args.target());
-        let history = reader.histories()?.into_iter().find(|history| history.id() == id);
-        match reader.check_target(&history.context("it is not in that archive")?, target) {
+        let mut histories = reader.histories()?;
+        histories.retain(|history| history.id().id == id.id);
+        let history = histories.iter().find(|history| history.id() == id);
+        let history = history.context("it is not in that archive")?;
+        // H15: the printed command would select the later history, in which the same slot can have other writes.
+        ensure!(
+            self.args.source.has_cluster_id(id)
+                || !reader
+                    .block_on(History::find_replaced(&histories))?
+                    .contains(&id.cluster_id),
+            "a recovery has replaced this history there. To use it anyway, add --cluster {}",
+            hex(id.cluster_id)
+        );
+        match reader.check_target(history, target) {
             Err(RestoreError::AfterEnd { end, last_slot, .. }) => Ok(target_at_end(&id.keyspace, end, last_slot)),
             // The keyspace's previous URL may have that point.
             Ok(()) | Err(RestoreError::BeforeStart { .. } | RestoreError::Gap { .. }) => Ok(target),

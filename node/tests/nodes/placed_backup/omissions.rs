@@ -58,6 +58,20 @@ async fn an_idle_keyspace_gets_no_later_write_and_no_other_history() {
     assert!(command.contains(&format!("--cluster {id}")), "{command}");
     node.await_archived("orders", "own", node.write("after").await).await;
     assert_eq!(node.restored_revision(&command).await, revision);
+
+    // Only the keyspace's own URL knows of a recovery, so a command without --cluster would select the other history.
+    fs::create_dir(format!("{other}/chain")).expect("created");
+    fs::write(format!("{other}/chain/replaces-{id}"), "").expect("written");
+    let output = synod(
+        &node.cluster,
+        &["backup", "restore", "--all", "--to", "all", "--at", &at],
+    )
+    .await;
+    let text = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        !output.status.success() && text.contains(&format!("add --cluster {id}")),
+        "{text}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
