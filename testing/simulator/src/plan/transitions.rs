@@ -124,6 +124,16 @@ impl Plan {
         if is_slow { ELECTION_TIMEOUT } else { Duration::ZERO }
     }
 
+    /// Returns how many bytes of its log a full disk keeps for other members. Runs that aim at transitions keep none,
+    /// because their short logs would reach no other limit.
+    pub(crate) fn full_disk_retention(&self) -> u64 {
+        if self.targets_transitions() {
+            0
+        } else {
+            self.tuning.max_log_bytes / 16
+        }
+    }
+
     /// Returns whether the run aims its faults at transitions.
     pub(crate) fn targets_transitions(&self) -> bool {
         self.branches.is_some()

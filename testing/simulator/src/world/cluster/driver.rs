@@ -70,7 +70,7 @@ impl Cluster {
                 count,
             } => self.on_read_snapshot(host, peer, snapshot, (from, count))?,
             NodeEvent::DiskSpace { enough } => {
-                let retention = (!enough).then_some(self.plan.tuning.max_log_bytes / 16);
+                let retention = (!enough).then(|| self.plan.full_disk_retention());
                 if let Some(process) = self.process(host) {
                     process.may_write = enough;
                     process.replica.limit_peer_retention(retention);
@@ -235,7 +235,9 @@ impl Cluster {
             self.trace.line(|| format!("{now:?} {host} wakes for {why:?}"));
             self.step(host, Input::Tick);
         }
-        self.drain(host)
+        self.change_facts.last_prepare = None;
+        self.drain(host)?;
+        self.oracle.filter(self.check_timer_prepare(host))
     }
 
     /// Performs all outputs of the replica, then schedules its next sync and its timer.

@@ -80,27 +80,37 @@ impl Cluster {
     }
 
     /// C4: returns whether a node has trimmed its journal to the limit, as far as its state is durable. A full disk
-    /// may keep a change that it cannot record, and the later slots.
+    /// keeps nothing for other members, but may keep a change that it cannot record, and the later slots.
     fn has_trimmed(&self, host: NodeIndex) -> bool {
         let node = &self.nodes[host.index()];
         let recorded = node.disk.store().configurations.as_ref();
         let recorded = recorded.map_or(self.plan.genesis(), |known| known.newest()).epoch();
         let mut changes = self.oracle.ledger().configurations();
         let unrecorded = changes.find(|(_, next)| node.disk.low && next.epoch() > recorded);
-        let surplus = node.flushed.0.saturating_sub(self.plan.tuning.max_log_slots);
+        // The optional inputs include slots to retain for an archive, which take precedence.
+        let keeps_nothing = self.knows_disk_is_full(host) && self.plan.driver.input_interval.is_none();
+        let limit = if keeps_nothing {
+            0
+        } else {
+            self.plan.tuning.max_log_slots
+        };
+        let surplus = node.flushed.0.saturating_sub(limit);
         node.disk.pending_trim().0 >= unrecorded.map_or(surplus, |(slot, _)| surplus.min(slot.0 - 1))
     }
 
     /// C4: checks that a node which knows that its disk is full has trimmed its journal without delay.
     pub(super) fn check_full_disk_trims(&self, host: NodeIndex) -> CheckResult {
-        let node = &self.nodes[host.index()];
-        let is_full = node.disk.low && node.process.as_ref().is_some_and(|process| !process.may_write);
         ensure!(
-            !is_full || self.has_trimmed(host),
+            !self.knows_disk_is_full(host) || self.has_trimmed(host),
             Liveness,
             "{host} does not trim its journal although its disk is full"
         );
         Ok(())
+    }
+
+    fn knows_disk_is_full(&self, host: NodeIndex) -> bool {
+        let node = &self.nodes[host.index()];
+        node.disk.low && node.process.as_ref().is_some_and(|process| !process.may_write)
     }
 
     /// Returns whether a node keeps its faults for the rest of the run, instead of being healed or shut down.

@@ -1,5 +1,6 @@
 //! Checks a node's reports against what has really happened: that a change leaves a node that can lead
-//! (R5), that a removed member may stop (R6), that a leader can confirm reads (D1), and how stale a state is (D6).
+//! (R5), that a removed member may stop (R6), that a leader can confirm reads (D1), how stale a state is (D6), and that
+//! a leader without a quorum delays no election (E3).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -24,12 +25,17 @@ pub(super) struct ChangeFacts {
     pub(super) last_heard: BTreeMap<(NodeIndex, NodeIndex), TrueTime>,
     /// E14: the paths that a node has measured, and not found down since, by node and peer.
     pub(super) live_paths: BTreeSet<(NodeIndex, NodeIndex)>,
+    /// The ballot of the last `Prepare` since any node's timer fired.
+    pub(super) last_prepare: Option<Ballot>,
     /// The ballot, epoch and horizon of each node's last heartbeat, if the node was ready to confirm reads then.
     confirming: BTreeMap<NodeIndex, Option<(Ballot, Epoch, Slot)>>,
 }
 
 impl ChangeFacts {
     pub(super) fn on_send(&mut self, host: NodeIndex, envelope: &Envelope) {
+        if let Message::Prepare(prepare) = &envelope.message {
+            self.last_prepare = Some(prepare.ballot);
+        }
         if let Message::Heartbeat(heartbeat) = &envelope.message {
             let claim = (heartbeat.ballot, envelope.epoch, heartbeat.horizon);
             self.confirming.insert(host, heartbeat.pulse.confirmed.map(|_| claim));
@@ -159,6 +165,35 @@ impl Cluster {
                 "{host} reports a staleness of {reported:?}, but has no evidence for less than {bound:?}"
             );
         }
+        Ok(())
+    }
+
+    /// D6: checks that the staleness of `host` would grow at least as fast as the true time, whatever its clock's rate.
+    pub(super) fn check_staleness_growth(&self, host: NodeIndex) -> CheckResult {
+        const PERIOD: Duration = Duration::from_secs(1);
+        const ROUNDING: Duration = Duration::from_micros(1);
+        let (Some(process), Some(reported)) = (&self.nodes[host.index()].process, self.reported_staleness(host)) else {
+            return Ok(());
+        };
+        let later = process.replica.staleness(process.clock.read(self.now + PERIOD));
+        ensure!(
+            later.is_none_or(|later| later + ROUNDING >= reported + PERIOD),
+            Stale,
+            "{host} reports a staleness of {reported:?}, and without any message only {later:?} after {PERIOD:?}"
+        );
+        Ok(())
+    }
+
+    /// E3: checks that the timer of a leader without a quorum has sent no `Prepare`, which restarts an election timer.
+    pub(super) fn check_timer_prepare(&self, host: NodeIndex) -> CheckResult {
+        let (Some(process), Some(ballot)) = (&self.nodes[host.index()].process, self.change_facts.last_prepare) else {
+            return Ok(());
+        };
+        ensure!(
+            !self.plan.targets_transitions() || process.leads != Some(ballot) || process.replica.status().healthy,
+            Liveness,
+            "{host} keeps requesting promises for ballot {ballot}, although it has no quorum"
+        );
         Ok(())
     }
 

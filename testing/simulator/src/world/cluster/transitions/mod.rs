@@ -67,6 +67,7 @@ impl Cluster {
             self.next()?;
             let Some(host) = self.last_active.take() else { continue };
             self.check_staleness(host)?;
+            self.check_staleness_growth(host)?;
             self.check_full_disk_trims(host)?;
             if !self.update_state(host, &mut states) {
                 continue;
