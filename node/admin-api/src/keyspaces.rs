@@ -133,6 +133,9 @@ pub enum KeyspaceRequest {
     Delete {
         /// The name of the keyspace.
         name: String,
+        /// The ID that the keyspace must have, so that a delayed request cannot affect a later keyspace of that name.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        id: Option<u64>,
         /// The accepted risks.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         accept: Vec<DeletionRisk>,
@@ -146,6 +149,9 @@ pub enum KeyspaceRequest {
     Purge {
         /// The name of the keyspace.
         name: String,
+        /// The ID that the keyspace must have, so that a delayed request cannot affect a later keyspace of that name.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        id: Option<u64>,
     },
 }
 
@@ -172,8 +178,17 @@ impl KeyspaceRequest {
             KeyspaceRequest::ClientCa { name, own } => (client_ca_action(*own), name, false),
             KeyspaceRequest::Delete { name, .. } => ("keyspace.delete", name, false),
             KeyspaceRequest::Undelete { name } => ("keyspace.undelete", name, false),
-            KeyspaceRequest::Purge { name } => ("keyspace.purge", name, false),
+            KeyspaceRequest::Purge { name, .. } => ("keyspace.purge", name, false),
         }
+    }
+
+    /// Sets or removes the ID that a deletion or purge requires. Nodes before 0.5.0 reject that field.
+    #[must_use]
+    pub fn with_required_id(mut self, required: Option<u64>) -> KeyspaceRequest {
+        if let KeyspaceRequest::Delete { id, .. } | KeyspaceRequest::Purge { id, .. } = &mut self {
+            *id = required;
+        }
+        self
     }
 
     /// Returns the name of the keyspace if the request needs a replica of it.

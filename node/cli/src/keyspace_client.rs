@@ -2,10 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use admin_api::keyspaces::{KeyspaceRequest, no_quorum_advice};
+use admin_api::keyspaces::{DeletionRisk, KeyspaceRequest, no_quorum_advice};
 use anyhow::{Result, bail};
 use clap::Args;
-use client::admin::{AdminClient, RetryPolicy, calls};
+use client::admin::{AdminClient, FailureKind, RetryPolicy, calls};
 use client::survey::admin::{AdminCredentials, in_keyspace, keyspace_of, split_keyspace};
 use client::survey::cluster_status::{ClusterStatus, Endpoints};
 use serde_json::Value;
@@ -42,6 +42,37 @@ impl<'a> KeyspaceClient<'a> {
     pub(crate) fn send(&self, request: &KeyspaceRequest) -> Result<Option<String>> {
         let call = calls::change_keyspace(request, RetryPolicy::EachEndpoint);
         Ok(remark(&self.client().send(&call)?))
+    }
+
+    /// Deletes a keyspace. Returns a warning, if there is one.
+    pub(crate) fn delete(&self, name: &str, accept: &[DeletionRisk]) -> Result<Option<String>> {
+        let (name, accept) = (name.to_owned(), accept.to_vec());
+        self.send_with_id(&KeyspaceRequest::Delete { name, id: None, accept })
+    }
+
+    /// Purges a deleted keyspace. Returns a remark if there was none.
+    pub(crate) fn purge(&self, name: &str) -> Result<Option<String>> {
+        let name = name.to_owned();
+        self.send_with_id(&KeyspaceRequest::Purge { name, id: None })
+    }
+
+    /// Like [`KeyspaceClient::send`], but requires the keyspace's current ID if the nodes support that. An attempt that
+    /// has timed out can arrive after the name was used again.
+    fn send_with_id(&self, request: &KeyspaceRequest) -> Result<Option<String>> {
+        let (mut client, (_, name, _)) = (self.client(), request.describe());
+        let listed = client.send(&calls::list_keyspaces());
+        // Without a list, the request itself reports what is wrong.
+        let current = listed.into_iter().flatten().find(|shown| shown.name == name);
+        let id = current.and_then(|shown| shown.id);
+        let mut send = |id| {
+            let request = request.clone().with_required_id(id);
+            client.send(&calls::change_keyspace(&request, RetryPolicy::EachEndpoint))
+        };
+        let response = match send(id) {
+            Err(error) if id.is_some() && error.has(FailureKind::Unsupported) => send(None),
+            response => response,
+        };
+        Ok(remark(&response?))
     }
 
     /// Like [`KeyspaceClient::send`], but repeats an idempotent request for a while after temporary failures.
@@ -129,12 +160,8 @@ pub(crate) struct AdminTarget {
 impl AdminTarget {
     /// Deletes and purges a keyspace.
     pub(crate) fn delete_and_purge(&self, name: &str) -> Result<()> {
-        let (name, accept) = (name.to_owned(), Vec::new());
-        self.nodes().send(&KeyspaceRequest::Delete {
-            name: name.clone(),
-            accept,
-        })?;
-        self.nodes().send(&KeyspaceRequest::Purge { name }).map(drop)
+        self.nodes().delete(name, &[])?;
+        self.nodes().purge(name).map(drop)
     }
 
     pub(crate) fn client(&self) -> AdminClient {

@@ -3,6 +3,7 @@
 mod cleanup;
 mod commands;
 mod full_follower;
+mod late_deletion;
 mod limits;
 mod listeners;
 mod local_reads;

@@ -159,10 +159,7 @@ impl MoveArgs {
 impl DeleteArgs {
     fn run(&self) -> Result<()> {
         let name = &self.name;
-        let warning = self.admin.nodes().send(&KeyspaceRequest::Delete {
-            name: name.clone(),
-            accept: self.accept.clone(),
-        })?;
+        let warning = self.admin.nodes().delete(name, &self.accept)?;
         let text = format!(
             "{name} is deleted; for one day, `synod keyspace undelete {name}` restores it\n\
              its data takes disk space until then; `synod keyspace purge {name}` erases it now"
@@ -184,8 +181,7 @@ impl NameArgs {
     }
 
     fn purge(&self) -> Result<()> {
-        let name = self.name.clone();
-        let remark = self.admin.nodes().send(&KeyspaceRequest::Purge { name })?;
+        let remark = self.admin.nodes().purge(&self.name)?;
         let purged = || {
             format!(
                 "{} is purged: each node erases its data, and the name is free",

@@ -43,12 +43,18 @@ enum SealOutcome {
 
 impl KeyspaceAdmin {
     /// Deletes a keyspace. Returns a warning if its log could not be sealed, or if its archive may lack data.
-    pub(super) async fn delete(&self, name: &str, accept: &[DeletionRisk]) -> Result<Option<String>, KeyspaceError> {
+    pub(super) async fn delete(
+        &self,
+        name: &str,
+        id: Option<u64>,
+        accept: &[DeletionRisk],
+    ) -> Result<Option<String>, KeyspaceError> {
         // Wait before the lock and the seal, which block other changes and clients.
         let backup_warning = self.wait_for_first_base(name).await;
         let lock = self.lock_changes(name).await?;
         let known = self.read_catalogue().await?;
         let row = catalogue_entry(&known, name)?;
+        check_id(row, id)?;
         if row.deleted.is_some() {
             return Ok(None);
         }
@@ -228,7 +234,7 @@ impl KeyspaceAdmin {
     }
 
     /// Erases a deleted keyspace. Returns a note for the administrator if there is nothing to purge.
-    pub(super) async fn purge(&self, name: &str) -> Result<Option<String>, KeyspaceError> {
+    pub(super) async fn purge(&self, name: &str, id: Option<u64>) -> Result<Option<String>, KeyspaceError> {
         let known = self.read_catalogue().await?;
         if name != DEFAULT && !known.catalogue.contains_key(name) {
             return Ok(Some(format!(
@@ -236,6 +242,7 @@ impl KeyspaceAdmin {
             )));
         }
         let row = catalogue_entry(&known, name)?;
+        check_id(row, id)?;
         let (number, Some(at)) = (row.number, row.deleted) else {
             return Err(KeyspaceError::permanent(format!(
                 "{name} is not deleted, so nothing is erased. First: synod keyspace delete {name}"
@@ -254,6 +261,18 @@ impl KeyspaceAdmin {
             None => self.update_catalogue(older).await?,
         }
         Ok(None)
+    }
+}
+
+/// Fails if a request is for another keyspace that has had the same name.
+fn check_id(row: &Keyspace, required: Option<u64>) -> Result<(), KeyspaceError> {
+    match required {
+        Some(id) if id != row.id => Err(KeyspaceError::permanent(format!(
+            "{} now has the ID {}, not {id}, so nothing is changed. If you mean the current keyspace of that name, repeat \
+             the command at a node that is not behind (--endpoints)",
+            row.name, row.id
+        ))),
+        _ => Ok(()),
     }
 }
 

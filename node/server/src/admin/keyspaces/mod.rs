@@ -181,9 +181,9 @@ impl KeyspaceAdmin {
             KeyspaceRequest::Limit { name, writes } => self.limit(&name, writes).await.map(|()| None),
             KeyspaceRequest::SizeLimit { name, bytes } => self.limit_size(&name, bytes).await,
             KeyspaceRequest::ClientCa { name, own } => self.set_client_ca(&name, own).await,
-            KeyspaceRequest::Delete { name, accept } => self.delete(&name, &accept).await,
+            KeyspaceRequest::Delete { name, id, accept } => self.delete(&name, id, &accept).await,
             KeyspaceRequest::Undelete { name } => self.undelete(&name).await.map(|()| None),
-            KeyspaceRequest::Purge { name } => self.purge(&name).await,
+            KeyspaceRequest::Purge { name, id } => self.purge(&name, id).await,
         };
         Ok(remark?.map_or_else(|| json!({}), |remark| json!({ "remark": remark })))
     }

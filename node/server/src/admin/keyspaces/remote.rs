@@ -22,6 +22,9 @@ use crate::calls::{CallRequest, CallResponse, ForwardedChange};
 /// The first wire version that answers [`CallRequest::ForwardChange`].
 const FORWARD_CHANGE_SINCE: u16 = 12;
 
+/// The first wire version whose deletions may require an ID.
+const REQUIRED_ID_SINCE: u16 = 13;
+
 /// How many replicas of a keyspace are asked before a request gives up.
 const MAX_ATTEMPTS: usize = 2;
 
@@ -80,15 +83,20 @@ impl KeyspaceAdmin {
         request: &KeyspaceRequest,
         actor: &Actor,
     ) -> Option<Result<Value, KeyspaceError>> {
-        let (request, status) = (serde_json::to_value(request).ok()?, self.pages.requests.status());
+        let status = self.pages.requests.status();
         let (caller, mut last) = (self.catalogue.caller.as_ref()?, None);
         for replica in self.replicas(row).iter().take(MAX_ATTEMPTS) {
             let version = status.member(replica.node.0).and_then(|member| member.wire_version);
+            let request = match version {
+                Some(..REQUIRED_ID_SINCE) => serde_json::to_value(request.clone().with_required_id(None)),
+                _ => serde_json::to_value(request),
+            };
+            let request = request.ok()?;
             let call = if version.is_some_and(|version| version < FORWARD_CHANGE_SINCE) {
-                CallRequest::ChangeKeyspace(request.clone())
+                CallRequest::ChangeKeyspace(request)
             } else {
                 CallRequest::ForwardChange(ForwardedChange {
-                    request: request.clone(),
+                    request,
                     caller: actor.name.clone(),
                     address: actor.address,
                     token: token_check::describe(&self.pages.state, actor),
