@@ -69,10 +69,10 @@ configure_cargo() {
 # .cargo/rustc-cache, which compares contents.
 claim_build_directory() {
     local owner=$CARGO_TARGET_DIR/last-checkout
-    if [ -e "$owner" ] && [ "$(cat "$owner")" != "$PWD" ]; then
+    mkdir -p "$CARGO_TARGET_DIR"
+    if [ "$(cat "$owner" 2>/dev/null)" != "$PWD" ]; then
         find . \( -name .git -o -name target -o -samefile "$CARGO_TARGET_DIR" \) -prune -o -type f -exec touch {} +
     fi
-    mkdir -p "$CARGO_TARGET_DIR"
     echo "$PWD" >"$owner"
 }
 
