@@ -145,7 +145,7 @@ def scale_to_zero(harness: Harness) -> None:
 
 
 def uninstall(harness: Harness) -> None:
-    wait_until_stopped(harness, "helm -n synod uninstall synod --cascade foreground --wait")
+    wait_until_stopped(harness, manual(CHART_MANUAL, "uninstall synod"))
 
 
 def reinstall(harness: Harness) -> None:
