@@ -224,6 +224,8 @@ pub(crate) enum CallResponse {
     Recovery(RecoveryReply),
     /// The request cannot be served now, for the given reason. A retry at the same node or at another node may succeed.
     Later(String),
+    /// A forwarded keyspace change has failed for this reason, but may have taken effect. A retry may succeed.
+    UnknownOutcome(String),
     /// The request is rejected, for this reason. An administrator must act.
     Never(String),
 }

@@ -84,8 +84,7 @@ impl KeyspaceAdmin {
         })
     }
 
-    /// Executes a request, at a replica if it needs one and this node has none. If no replica responds, this node
-    /// handles the request as it does for any keyspace that it does not serve.
+    /// Executes a request, at a replica if it needs one and this node has none.
     pub(crate) async fn execute_or_forward(
         &self,
         request: KeyspaceRequest,
@@ -93,16 +92,10 @@ impl KeyspaceAdmin {
     ) -> Result<Value, KeyspaceError> {
         let known = self.wait_for_catalogue().await?;
         let row = request.needed_replica().and_then(|name| known.catalogue.get(name));
-        let Some(row) = row.filter(|row| self.is_remote(row)) else {
-            return self.execute(request).await;
-        };
-        let (_, _, is_dry_run) = request.describe();
-        let result = match self.forward(row, &request, actor).await {
-            Some(response) => response,
+        match row.filter(|row| self.is_remote(row)) {
+            Some(row) => self.forward(row, request, actor).await,
             None => self.execute(request).await,
-        };
-        // Neither a failed call nor a replica's temporary error shows whether the request has taken effect.
-        result.map_err(|error| error.with_unknown_outcome_if(!is_dry_run))
+        }
     }
 
     /// Executes a request on this node, and returns the fields of the response. Repeats it once if its change lock is lost.

@@ -25,6 +25,9 @@ const FORWARD_CHANGE_SINCE: u16 = 12;
 /// The first wire version whose deletions may require an ID.
 const REQUIRED_ID_SINCE: u16 = 13;
 
+/// The first wire version that distinguishes [`CallResponse::UnknownOutcome`] from [`CallResponse::Later`].
+const UNKNOWN_OUTCOME_SINCE: u16 = 13;
+
 /// How many replicas of a keyspace are asked before a request gives up.
 const MAX_ATTEMPTS: usize = 2;
 
@@ -76,27 +79,30 @@ impl KeyspaceAdmin {
         caller.peers(connected.into_iter().map(|(_, _, member)| member))
     }
 
-    /// Sends a request to the replicas of a keyspace, and returns the last response, if there is any.
+    /// Sends a request to the replicas of a keyspace, and returns the last response. If none responds, this node handles
+    /// the request as it does for any keyspace that it does not serve.
     pub(super) async fn forward(
         &self,
         row: &Keyspace,
-        request: &KeyspaceRequest,
+        request: KeyspaceRequest,
         actor: &Actor,
-    ) -> Option<Result<Value, KeyspaceError>> {
-        let status = self.pages.requests.status();
-        let (caller, mut last) = (self.catalogue.caller.as_ref()?, None);
+    ) -> Result<Value, KeyspaceError> {
+        let Some(caller) = &self.catalogue.caller else {
+            return self.execute(request).await;
+        };
+        let (mut last_reason, mut may_have_effect) = (None, false);
         for replica in self.replicas(row).iter().take(MAX_ATTEMPTS) {
-            let version = status.member(replica.node.0).and_then(|member| member.wire_version);
-            let request = match version {
+            let version = self.wire_version(replica.node);
+            let encoded = match version {
                 Some(..REQUIRED_ID_SINCE) => serde_json::to_value(request.clone().with_required_id(None)),
-                _ => serde_json::to_value(request),
+                _ => serde_json::to_value(&request),
             };
-            let request = request.ok()?;
+            let encoded = encoded.map_err(KeyspaceError::permanent)?;
             let call = if version.is_some_and(|version| version < FORWARD_CHANGE_SINCE) {
-                CallRequest::ChangeKeyspace(request)
+                CallRequest::ChangeKeyspace(encoded)
             } else {
                 CallRequest::ForwardChange(ForwardedChange {
-                    request,
+                    request: encoded,
                     caller: actor.name.clone(),
                     address: actor.address,
                     token: token_check::describe(&self.pages.state, actor),
@@ -104,13 +110,26 @@ impl KeyspaceAdmin {
                 })
             };
             match caller.call(replica, &call).await {
-                Ok(CallResponse::KeyspaceChanged(response)) => return Some(Ok(response)),
-                Ok(CallResponse::Never(reason)) => return Some(Err(KeyspaceError::permanent(reason))),
-                Ok(CallResponse::Later(reason)) => last = Some(Err(KeyspaceError::temporary(reason))),
-                Ok(_) | Err(_) => {}
+                Ok(CallResponse::KeyspaceChanged(response)) => return Ok(response),
+                Ok(CallResponse::Never(reason)) => return Err(KeyspaceError::permanent(reason)),
+                Ok(CallResponse::Later(reason)) => {
+                    may_have_effect |= version.is_none_or(|version| version < UNKNOWN_OUTCOME_SINCE);
+                    last_reason = Some(reason);
+                }
+                Ok(CallResponse::UnknownOutcome(reason)) => (may_have_effect, last_reason) = (true, Some(reason)),
+                Ok(_) | Err(_) => may_have_effect = true,
             }
         }
-        last
+        let (_, _, is_dry_run) = request.describe();
+        let result = match last_reason {
+            Some(reason) => Err(KeyspaceError::temporary(reason)),
+            None => self.execute(request).await,
+        };
+        result.map_err(|error| error.with_unknown_outcome_if(may_have_effect && !is_dry_run))
+    }
+
+    fn wire_version(&self, node: NodeId) -> Option<u16> {
+        self.pages.requests.status().member(node.0)?.wire_version
     }
 
     /// Executes a request of `actor` that the node `via` has forwarded. It is never forwarded again.
@@ -134,14 +153,12 @@ impl KeyspaceAdmin {
             }
             executed
         };
+        let is_older_caller = matches!(self.wire_version(via), Some(..UNKNOWN_OUTCOME_SINCE));
         match executed {
             Ok(response) => CallResponse::KeyspaceChanged(response),
-            Err(KeyspaceError {
-                retryable: true,
-                reason,
-                ..
-            }) => CallResponse::Later(reason),
-            Err(KeyspaceError { reason, .. }) => CallResponse::Never(reason),
+            Err(error) if error.is_outcome_unknown && !is_older_caller => CallResponse::UnknownOutcome(error.reason),
+            Err(error) if error.retryable => CallResponse::Later(error.reason),
+            Err(error) => CallResponse::Never(error.reason),
         }
     }
 
