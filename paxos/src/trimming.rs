@@ -11,7 +11,10 @@
 //! less space than the snapshot.
 //!
 //! The driver may ask to retain slots for a reader of its own, such as a backup. That reader is treated like a slow
-//! member: it is served within the limits. When the disk is nearly full, the driver may set a lower limit for members.
+//! member: it is served within the limits.
+//!
+//! When the disk is nearly full, the driver may set a lower limit for members. The journal then keeps no reserve, and
+//! trims even a single slot, because one small slot can keep a whole file of the journal from being deleted.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -312,13 +315,12 @@ impl LogTrimmer {
         let trimmable = cx.trimmable();
         let mut shared = trimmable.min(self.flushed_by_all);
         wrong!(TrimmedAlone => shared = cx.log.flushed());
-        let (slots, bytes) = (cx.options.keep_slots, cx.options.keep_bytes);
-        let mut shared = self.before(shared, slots, bytes);
-        if let Some(max_bytes) = self.peer_retention_bytes
-            && !mutated(Mutant::RetentionLimitIgnored)
-        {
-            shared = shared.max(self.beyond(u64::MAX, max_bytes).min(trimmable));
-        }
+        let limit = self.peer_retention_bytes;
+        let limit = limit.filter(|_| !mutated(Mutant::RetentionLimitIgnored));
+        let shared = match limit {
+            Some(max_bytes) => shared.max(self.beyond(u64::MAX, max_bytes).min(trimmable)),
+            None => self.before(shared, cx.options.keep_slots, cx.options.keep_bytes),
+        };
         let shared = self.retained_after.map_or(shared, |needed| shared.min(needed));
         let to = shared.max(self.surplus(cx).min(trimmable));
         let to = to.min(reconfiguration.trim_limit());
@@ -326,8 +328,8 @@ impl LogTrimmer {
         if to <= trimmed {
             return;
         }
-        let freed = self.bytes_to(to);
-        if to.0 >= trimmed.0 + cx.options.trim_step || freed > cx.options.trim_bytes {
+        let is_large = to.0 >= trimmed.0 + cx.options.trim_step || self.bytes_to(to) > cx.options.trim_bytes;
+        if is_large || limit.is_some() {
             cx.log.raise_trimmed(to);
             self.forget(to);
             cx.output(Output::Trim(to));
@@ -345,6 +347,7 @@ impl Replica {
     }
 
     /// Keeps at most `max_bytes` of the log for members that are behind; they need a snapshot for anything older.
+    /// Slots that every member has flushed are trimmed at once, regardless of `keep_slots` and `trim_step`.
     /// `None` restores the limits of the options. [`Replica::retain_log_after`] takes precedence.
     ///
     /// This may output a trim at once, because a cluster with full disks may have no leader whose heartbeat causes one.
