@@ -290,18 +290,6 @@ fn a_nearly_full_disk_trims_the_slots_that_a_stopped_member_needs() {
     });
 }
 
-#[test]
-fn a_nearly_full_disk_keeps_no_slot_that_all_members_have_flushed() {
-    check("3 majority log 64", Mutant::RetentionLimitIgnored, |cluster| {
-        play(cluster, "load 1 3; flush 1 2 3; beat 1; beat 1");
-        let before = status(cluster, 2);
-        assert!(before.trimmed < before.flushed, "a disk with space keeps a reserve");
-        let replica = cluster.node(2).replica.as_mut().expect("the node runs");
-        replica.limit_peer_retention(Some(u64::MAX));
-        status(cluster, 2).trimmed == before.flushed
-    });
-}
-
 /// After a change, the new voters may elect a leader below a ballot that they never promised.
 #[test]
 fn a_follower_uses_a_leader_whose_ballot_is_below_a_deposed_one() {

@@ -98,6 +98,17 @@ fn a_nearly_full_disk_keeps_unflushed_and_retained_slots() {
 }
 
 #[test]
+fn a_nearly_full_disk_keeps_no_slot_that_all_members_have_flushed() {
+    let mut node = node_with_three_commands();
+    node.step(Input::Flushed(Slot(2)));
+    node.now = node.now + options().heartbeat_interval * 2;
+    node.step(Input::Tick);
+    assert_eq!(node.replica.status().trimmed, Slot::ZERO, "the reserve is kept");
+    node.replica.limit_peer_retention(Some(u64::MAX));
+    assert_eq!(node.replica.status().trimmed, Slot(2));
+}
+
+#[test]
 fn a_flush_report_implies_applied() {
     let mut node = node_with_three_commands();
     let handed = node.handed;
