@@ -256,6 +256,8 @@ counted! {
         ShutDown = "a removed node was switched off",
         /// A node that had been removed was added again, with an empty disk.
         Rejoined = "a removed node came back as another member",
+        /// A new disk forwarded a command to the old disk of its node.
+        ForwardedToOldDisk = "a new disk forwarded a command to the old disk of its node",
         /// A removed node was told that it may stop.
         MayStop = "a removed node was told that it may stop",
         /// A leader was no longer a voter in the new configuration.

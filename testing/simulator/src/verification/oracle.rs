@@ -139,7 +139,12 @@ impl Oracle {
         let kept = configurations::on_state(&self.ledger, host, machine.applied(), machine.configurations());
         self.filter(kept)?;
         self.filter(self.commands.check_process_number(host, number))?;
-        Ok(self.commands.register_process(host, number))
+        Ok(self.register_process(host, number))
+    }
+
+    /// Registers a process whose commands carry `number`. Returns its position in the order of all starts.
+    pub(crate) fn register_process(&mut self, host: NodeIndex, number: u64) -> u64 {
+        self.commands.register_process(host, number)
     }
 
     /// Returns how many processes have started.

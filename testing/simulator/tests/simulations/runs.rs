@@ -89,7 +89,15 @@ fn smoke_seeds_pass_and_hit_all_coverage_points() {
     // This coverage point is too rare for the smoke test. A node denies a pre-vote if it has trimmed slots that the
     // candidate lacks (E1), so the candidate must get its pre-votes from peers that still have those slots.
     let rare = [CoveragePoint::InstalledInPhase1];
-    let elsewhere = [&rare[..], CoveragePoint::OF_KEYSPACES, CoveragePoint::OF_RECOVERY].concat();
+    // Only the search over transitions runs two disks of one node.
+    let of_transitions = [CoveragePoint::ForwardedToOldDisk];
+    let elsewhere = [
+        &rare[..],
+        &of_transitions,
+        CoveragePoint::OF_KEYSPACES,
+        CoveragePoint::OF_RECOVERY,
+    ]
+    .concat();
     let here = |seen: &&CoveragePoint| !elsewhere.contains(seen);
     for seen in CoveragePoint::ALL.iter().filter(here) {
         assert!(

@@ -19,6 +19,7 @@ fn a_seeded_search_passes_and_reaches_every_kind_of_transition() {
         CoveragePoint::OpenedLater,
         CoveragePoint::Retired,
         CoveragePoint::Rejoined,
+        CoveragePoint::ForwardedToOldDisk,
         CoveragePoint::LeftOut,
         CoveragePoint::MayStop,
         CoveragePoint::OutOfReach,

@@ -228,7 +228,9 @@ impl Cluster {
             return;
         }
         for host in NodeIndex::all(self.nodes.len()) {
-            if self.pending_incarnation(host).is_some() {
+            if let Some(incarnation) = self.pending_incarnation(host) {
+                let node = host.node();
+                self.maybe_start_replacement(paxos::MemberId { node, incarnation });
                 let span = self.random.process.exponential(self.plan.faults.mean_duration);
                 self.schedule_in(span, Event::Rejoin { host });
             }

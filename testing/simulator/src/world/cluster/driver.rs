@@ -88,7 +88,11 @@ impl Cluster {
             NodeEvent::PortClosed { peer } => self.on_port_closed(host, peer),
             NodeEvent::Task(task) => self.on_task(host, task),
             NodeEvent::AnswerVoteChecks => self.answer_vote_checks(host),
-            NodeEvent::CheckLeases => self.check_leases(host),
+            NodeEvent::CheckLeases => {
+                self.check_leases(host);
+                self.drain(host)?;
+                return self.oracle.filter(self.check_lease_term(host));
+            }
             NodeEvent::SetLocalReads { everywhere } => self.set_local_reads(host, everywhere),
         }
         self.drain(host)
@@ -105,9 +109,15 @@ impl Cluster {
             self.intercept(filter, from, host, frame);
             return Ok(());
         }
-        self.change_facts.last_heard.insert((host, from), now);
         self.trace
             .line(|| format!("{now:?} {host} <- {from} {:?}", envelope.message));
+        if self.is_for_replacement(host, &envelope) {
+            return self.step_replacement(host, Input::Receive(envelope));
+        }
+        self.change_facts.last_heard.insert((host, from), now);
+        if self.plan.targets_transitions() {
+            self.wait_facts.on_deliver(host, &envelope);
+        }
         if let (Message::HandOver(_), Some(process)) = (&envelope.message, self.process(host)) {
             process.takeover_requested = process.clock.read(now);
         }
@@ -237,7 +247,8 @@ impl Cluster {
         }
         self.change_facts.last_prepare = None;
         self.drain(host)?;
-        self.oracle.filter(self.check_timer_prepare(host))
+        let verdict = self.check_promises_renewed(host);
+        self.oracle.filter(verdict.and(self.check_timer_prepare(host)))
     }
 
     /// Performs all outputs of the replica, then schedules its next sync and its timer.

@@ -204,7 +204,7 @@ impl Cluster {
         lessor
     }
 
-    fn options(&self, host: NodeIndex, boot: u64) -> Options {
+    pub(super) fn options(&self, host: NodeIndex, boot: u64) -> Options {
         let tuning = &self.plan.tuning;
         let brings_leases = self.plan.local_reads.is_some_and(|lending| lending.implicit_leases);
         Options {
@@ -358,6 +358,7 @@ impl Cluster {
     /// Starts a node on an empty disk as the given incarnation, which is a member of the configuration `introduced`.
     pub(crate) fn start_as(&mut self, host: NodeIndex, life: Incarnation, introduced: Configuration) -> CheckResult {
         self.lose_disk(host)?;
+        self.replacements.remove(&host);
         if life != self.oracle.ledger().incarnation(host) {
             self.oracle.begin_incarnation(host, life);
         }

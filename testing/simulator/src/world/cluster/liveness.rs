@@ -226,6 +226,7 @@ impl Cluster {
     /// Ends the fault phase. The nodes of the live set run, and the others keep their faults or are shut down.
     pub(super) fn stop_faults(&mut self, phase: RunPhase, core: NodeSet) -> CheckResult {
         (self.phase, self.live_set) = (phase, core);
+        self.replacements.clear();
         self.network.heal_all();
         self.filters.heal_only(self.now, core);
         let now = self.now;

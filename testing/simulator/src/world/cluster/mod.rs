@@ -47,7 +47,7 @@ mod requests;
 pub(crate) mod snapshots;
 mod transitions;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use paxos::{Input, MemberId, Slot};
@@ -60,6 +60,8 @@ use self::leadership::LeadershipState;
 use self::reports::ChangeFacts;
 pub(crate) use self::transitions::Visit;
 use self::transitions::message_filters::MessageFilters;
+use self::transitions::replacements::Replacement;
+use self::transitions::waiting::WaitFacts;
 use crate::mutant::Mutant;
 use crate::node_index::NodeIndex;
 use crate::plan::fault_scheduler::FaultScheduler;
@@ -117,10 +119,13 @@ pub(crate) struct Cluster {
     /// The node whose outputs were performed last.
     last_active: Option<NodeIndex>,
     change_facts: ChangeFacts,
+    wait_facts: WaitFacts,
     read_evidence: read_quorums::ReadEvidence,
     leadership: LeadershipState,
     outage: outage::Outage,
     nodes: Vec<Node>,
+    /// The new disks that run beside the old disks of their nodes.
+    replacements: BTreeMap<NodeIndex, Replacement>,
     clients: Vec<Client>,
     holders: Vec<LeaseClient>,
     leases: ClientLeases,
@@ -215,9 +220,11 @@ impl Cluster {
             schedule: EventQueue::new(),
             network: Network::new(plan.delays.clone(), plan.network.clone(), stream(RandomStream::Network)),
             nodes: (0..plan.nodes()).map(node).collect(),
+            replacements: BTreeMap::new(),
             filters: MessageFilters::default(),
             last_active: None,
             change_facts: ChangeFacts::default(),
+            wait_facts: WaitFacts::default(),
             read_evidence: read_quorums::ReadEvidence::default(),
             leadership: LeadershipState::new(plan.seed),
             outage: outage::Outage::new(&plan),

@@ -57,15 +57,7 @@ impl Cluster {
         if !self.change_facts.unforced.remove(&change.id) || ballot.leader != host.node() {
             return Ok(());
         }
-        // This is the effective election timeout (E1), with a margin for a slow clock.
-        let round_trips = NodeIndex::all(self.nodes.len()).map(|peer| self.network.round_trip(host, peer) * 4);
-        let has_live_path = self.change_facts.live_paths.iter().any(|(node, _)| *node == host);
-        let assumed = (!has_live_path).then_some(ASSUMED_ROUND_TRIP * 4);
-        let silence = round_trips
-            .chain(assumed)
-            .fold(self.plan.tuning.election_timeout, Ord::max)
-            * 3
-            / 2;
+        let silence = self.max_effective_timeout(host);
         let is_reachable = |peer: NodeIndex| {
             let heard = self.change_facts.last_heard.get(&(host, peer));
             peer == host || heard.is_some_and(|at| self.now.since(*at) <= silence)
@@ -82,6 +74,17 @@ impl Cluster {
             next.epoch()
         );
         Ok(())
+    }
+
+    /// E1: returns the effective election timeout of `host`, with a margin for a slow clock.
+    pub(super) fn max_effective_timeout(&self, host: NodeIndex) -> Duration {
+        let round_trips = NodeIndex::all(self.nodes.len()).map(|peer| self.network.round_trip(host, peer) * 4);
+        let has_live_path = self.change_facts.live_paths.iter().any(|(node, _)| *node == host);
+        let assumed = (!has_live_path).then_some(ASSUMED_ROUND_TRIP * 4);
+        let timeout = round_trips
+            .chain(assumed)
+            .fold(self.plan.tuning.election_timeout, Ord::max);
+        timeout * 3 / 2
     }
 
     /// D1: checks that `host` could not confirm a read that misses the slot `visible`, if its heartbeats were delivered

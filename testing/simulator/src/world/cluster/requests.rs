@@ -92,6 +92,9 @@ impl Cluster {
         let Some(op) = self.open_operation(client, id) else {
             return Ok(());
         };
+        if self.routes_to_replacement(client, &op) {
+            return self.propose_at_replacement(&op);
+        }
         let (now, timeout) = (self.now, self.plan.load.timeout);
         let Some(process) = self.nodes[host.index()].process.as_mut() else {
             return Ok(());
@@ -332,7 +335,7 @@ impl Cluster {
 }
 
 /// Returns the record of a command, or `None` for a read.
-fn facts(op: OpId, asked: &Request) -> Option<CommandFacts> {
+pub(super) fn facts(op: OpId, asked: &Request) -> Option<CommandFacts> {
     let Request::Command(payload) = asked else {
         return None;
     };

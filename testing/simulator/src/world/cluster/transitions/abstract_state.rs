@@ -36,6 +36,14 @@ pub(crate) enum Abstraction {
     Lag,
     /// A node's role while a single node is far ahead.
     SoleLearner,
+    /// A disk that is being replaced, but that the cluster still needs.
+    NeededOldDisk,
+    /// A new member that has not learned of its admission, and a peer that has not either.
+    Joining,
+    /// A node that a leader has refused under a ballot above the node's promise.
+    Refused,
+    /// A node whose promise is below the lease term in its state.
+    BelowLeaseTerm,
     /// Two nodes.
     Pair,
     /// A node and a leader, which may be deposed.
@@ -111,12 +119,23 @@ struct Condition {
     has_full_disk: bool,
 }
 
+/// What a node has seen or missed. Only the abstractions for these cases include it.
+#[derive(Copy, Clone, PartialEq, Eq, Default)]
+struct History {
+    /// Whether the node was admitted in a configuration that it has not learned yet.
+    is_joining: bool,
+    /// The highest ballot above the node's promise whose leader has refused it, if there is one.
+    refused_under: Option<Ballot>,
+    is_below_lease_term: bool,
+}
+
 /// The abstract state of a node, with the numbers by which it is compared to others.
 #[derive(Copy, Clone, Default)]
 pub(super) struct NodeState {
     position: Position,
     knowledge: Knowledge,
     condition: Condition,
+    history: History,
     /// Where the longest prefix ends that the node has heard of.
     known_progress: ChangeProgress,
     /// Whether the newest configuration can make progress without some phase-2 quorum of the previous one.
@@ -127,6 +146,13 @@ pub(super) struct NodeState {
     is_spare: bool,
     /// Whether the node votes but may not lead in the newest chosen configuration.
     is_acceptor: bool,
+    /// Whether the newest chosen configuration has another disk for this node.
+    is_replaced: bool,
+    /// Whether the node is a quorum by itself in the newest configuration that it knows.
+    is_sole_voter: bool,
+    /// Whether the node has learned a change, but not the newest chosen one.
+    is_between_changes: bool,
+    has_queued_requests: bool,
     promised: Ballot,
     chosen: Slot,
     epoch: u64,
@@ -139,6 +165,7 @@ impl NodeState {
                 state.position,
                 state.knowledge,
                 state.condition,
+                state.history,
                 state.promised,
                 state.epoch,
             )
@@ -166,6 +193,8 @@ impl Cluster {
         let (newest, recorded) = (status.configurations.newest(), journal.configurations.as_ref());
         let mut open_votes = journal.log.range(status.chosen.next(), journal.log.last());
         let index = newest.index_of(host.node(), node.incarnation);
+        let (ledger, refusal) = (self.oracle.ledger(), self.wait_facts.highest_refusal(host));
+        let latest_member = ledger.newest().member(host.node());
         NodeState {
             position: Position {
                 role: Some(status.standing as u8),
@@ -193,6 +222,11 @@ impl Cluster {
                 has_highest_ballot: self.oracle.ledger().highest_ballot().leader == host.node(),
                 has_full_disk: node.disk.low,
             },
+            history: History {
+                is_joining: (node.introduced.as_ref()).is_some_and(|introduced| introduced.epoch() > newest.epoch()),
+                refused_under: Some(refusal).filter(|ballot| *ballot > status.promised),
+                is_below_lease_term: status.promised < process.lessor.term(),
+            },
             known_progress: ChangeProgress::new(&status.configurations, status.known),
             has_disjoint_quorums: status.configurations.entries().len() > 1
                 && self
@@ -201,12 +235,11 @@ impl Cluster {
                     .has_disjoint_quorums(status.configurations.newest_from()),
             needs_other_promises: status.configurations.entries().len() > 1
                 && (self.oracle.ledger()).needs_other_promises(host, status.configurations.newest_from()),
-            is_acceptor: self
-                .oracle
-                .ledger()
-                .newest()
-                .member(host.node())
-                .is_some_and(|member| member.role == Role::Acceptor),
+            is_acceptor: latest_member.is_some_and(|member| member.role == Role::Acceptor),
+            is_replaced: latest_member.is_some_and(|member| member.incarnation > node.incarnation),
+            is_sole_voter: (ledger.quorums(status.configurations.newest_from())).can_make_progress(host.set()),
+            is_between_changes: Epoch(1) < newest.epoch() && newest.epoch() < ledger.newest().epoch(),
+            has_queued_requests: status.queued > 0,
             is_spare: self.can_spare(host),
             promised: status.promised,
             chosen: status.chosen,
@@ -280,7 +313,29 @@ pub(super) fn visits(event: u64, host: NodeIndex, states: &[NodeState]) -> Vec<V
             hash((roles, position.awaits_promises, relation)),
         );
     }
+    if own.is_replaced && !own.is_spare {
+        let informed = others().filter(|other| other.epoch == own.epoch);
+        let next = informed.max_by_key(|other| other.chosen);
+        let next = next.map(|other| (other.position.progress, other.chosen.cmp(&own.chosen)));
+        let is_in_force = knowledge.durable_progress == ChangeProgress::InForce;
+        visit(Abstraction::NeededOldDisk, hash((position, is_in_force, next)));
+    }
+    if own.history.is_below_lease_term {
+        let may_campaign = (knowledge.may_lead, own.is_sole_voter, condition.has_healthy_leader);
+        visit(Abstraction::BelowLeaseTerm, hash((position, may_campaign)));
+    }
+    if let Some(refusal) = own.history.refused_under {
+        let lower_leader = others().find(|other| other.leads() && (own.promised..refusal).contains(&other.promised));
+        let lower_leader = lower_leader.map(|leader| leader.condition.has_healthy_leader);
+        let follows = (condition.has_healthy_leader, own.has_queued_requests);
+        visit(Abstraction::Refused, hash((position.role, follows, lower_leader)));
+    }
     for other in others() {
+        if other.is_between_changes && (own.history.is_joining || own.is_replaced) {
+            let is_retired = other.position.progress == ChangeProgress::Retired;
+            let joining = (own.history.is_joining, own.epoch.cmp(&other.epoch), knowledge.is_behind);
+            visit(Abstraction::Joining, hash((joining, is_retired)));
+        }
         let order = (own.promised.cmp(&other.promised), own.epoch.cmp(&other.epoch));
         let prefixes = own.chosen.cmp(&other.chosen);
         visit(Abstraction::Pair, hash((position, other.position, order, prefixes)));

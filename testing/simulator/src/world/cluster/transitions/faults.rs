@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use paxos::{RiskWaivers, Slot};
-use quorum::{Configuration, NodeSet, Role};
+use quorum::{Configuration, NodeSet, Proposal, Role, SystemSpec};
 use test_common::random::Random;
 
 use super::message_filters::{FilterAction, MessageFilter, MessageKinds};
@@ -31,7 +31,7 @@ impl Cluster {
     pub(super) fn inject_step_fault(&mut self, target: NodeIndex, random: &mut Random) -> CheckResult {
         let (all, now) = (NodeSet::first(self.nodes.len() as u8), self.now);
         let some = NodeSet::from_bits(random.next_u64()) & all;
-        match random.below(37) {
+        match random.below(38) {
             0..5 => {
                 let kind = *random.pick(FAULT_KINDS);
                 self.trace
@@ -72,6 +72,7 @@ impl Cluster {
                 }
             }
             31..34 => return self.cut_power(*random.pick(&[all, all, some | target.set()])),
+            34 => return self.make_sole_voter(target),
             _ => {
                 self.trace.line(|| format!("{now:?} all links heal"));
                 self.filters.clear();
@@ -132,10 +133,30 @@ impl Cluster {
                 _ => member.role = Role::Voter,
             }
         }
+        self.propose_at_leader(proposal, false)
+    }
+
+    /// Asks a leader to move the log to `target`, however little that node knows. Its elections then need no other node.
+    fn make_sole_voter(&mut self, target: NodeIndex) -> CheckResult {
+        let mut proposal = self.oracle.ledger().newest().proposal().clone();
+        proposal.epoch.0 += 1;
+        proposal.system = SystemSpec::Majority;
+        for member in &mut proposal.members {
+            let votes = member.node == target.node();
+            member.role = if votes { Role::Voter } else { Role::Learner };
+        }
+        self.propose_at_leader(proposal, true)
+    }
+
+    /// Submits a change to a leader, if there is one and the change is valid. `behind` waives R5.
+    fn propose_at_leader(&mut self, proposal: Proposal, behind: bool) -> CheckResult {
         let leader = self.nodes_where(|node| node.leads() && !node.paused).iter().next();
         match (leader, Configuration::new(proposal)) {
             (Some(leader), Ok(next)) if self.could_survive_damage(&next) => {
-                let waivers = RiskWaivers::required_by(&next);
+                let waivers = RiskWaivers {
+                    behind,
+                    ..RiskWaivers::required_by(&next)
+                };
                 self.submit_change(NodeIndex(leader), next, waivers)
             }
             _ => Ok(()),

@@ -7,6 +7,8 @@
 mod abstract_state;
 mod faults;
 pub(super) mod message_filters;
+pub(super) mod replacements;
+pub(super) mod waiting;
 
 use test_common::random::{Random, RandomStream};
 
@@ -69,6 +71,7 @@ impl Cluster {
             self.check_staleness(host)?;
             self.check_staleness_growth(host)?;
             self.check_full_disk_trims(host)?;
+            self.check_requests_forwarded(host)?;
             if !self.update_state(host, &mut states) {
                 continue;
             }

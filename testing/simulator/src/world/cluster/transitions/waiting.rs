@@ -1,0 +1,127 @@
+//! Checks that a node does not wait for something that may never happen.
+//!
+//! A cluster is stuck by such a wait only after several more faults. But a node cannot tell whether those have occurred, so
+//! the wait itself is the violation.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use paxos::{Ballot, Envelope, MemberId, Message, RejectionReason, ReplicaRole, Slot};
+
+use crate::node_index::NodeIndex;
+use crate::verification::checker::{CheckResult, ensure};
+use crate::world::clock::TrueTime;
+use crate::world::cluster::Cluster;
+
+/// The messages that these checks depend on.
+#[derive(Default)]
+pub(crate) struct WaitFacts {
+    /// The ballots whose leaders have told a node that they no longer lead, by that node.
+    refusals: BTreeSet<(NodeIndex, Ballot)>,
+    /// The complete promises that a ballot's leader has received from a member since its last request to that member.
+    promises: BTreeMap<(Ballot, MemberId), ReportedPrefix>,
+}
+
+struct ReportedPrefix {
+    /// The lowest chosen prefix that the promises report.
+    chosen: Slot,
+    /// Since when the leader has been healthy, and has needed the member's votes in those slots.
+    awaited_since: Option<TrueTime>,
+}
+
+impl WaitFacts {
+    pub(crate) fn on_send(&mut self, envelope: &Envelope) {
+        if let Message::Prepare(prepare) = &envelope.message {
+            self.promises.remove(&(prepare.ballot, envelope.to));
+        }
+    }
+
+    pub(crate) fn on_deliver(&mut self, host: NodeIndex, envelope: &Envelope) {
+        match &envelope.message {
+            Message::ForwardRefused(refusal) if refusal.reason == RejectionReason::NotLeader => {
+                self.refusals.insert((host, refusal.ballot));
+            }
+            Message::Promise(promise) if promise.to.is_none() => {
+                let entry = self.promises.entry((promise.ballot, envelope.from));
+                let reported = entry.or_insert(ReportedPrefix {
+                    chosen: promise.chosen,
+                    awaited_since: None,
+                });
+                reported.chosen = reported.chosen.min(promise.chosen);
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns the highest ballot whose leader has told `host` that it no longer leads.
+    pub(super) fn highest_refusal(&self, host: NodeIndex) -> Ballot {
+        let mut own = self.refusals.iter().filter(|(node, _)| *node == host);
+        own.next_back().map_or(Ballot::ZERO, |(_, ballot)| *ballot)
+    }
+}
+
+impl Cluster {
+    /// L6: checks that a follower keeps no request back from a leader that has not refused it. A higher ballot may never
+    /// have a leader again, because the voters of a new configuration need not know that ballot.
+    pub(super) fn check_requests_forwarded(&self, host: NodeIndex) -> CheckResult {
+        let Some(process) = &self.nodes[host.index()].process else {
+            return Ok(());
+        };
+        if self.wait_facts.highest_refusal(host) == Ballot::ZERO {
+            return Ok(());
+        }
+        let status = process.replica.status();
+        let Some(leader) = status.leader.filter(|_| status.standing == ReplicaRole::Follower) else {
+            return Ok(());
+        };
+        ensure!(
+            status.queued == 0 || self.wait_facts.refusals.contains(&(host, leader)),
+            Liveness,
+            "{host} follows {leader}, but does not forward its {} requests",
+            status.queued
+        );
+        Ok(())
+    }
+
+    /// L11: checks that a leader repeats its request to a member whose promise reports slots of an unopened configuration
+    /// as chosen. The member may have restarted since, and then has only votes for them. Call it after the leader's timer.
+    pub(crate) fn check_promises_renewed(&mut self, host: NodeIndex) -> CheckResult {
+        let Some(process) = &self.nodes[host.index()].process else {
+            return Ok(());
+        };
+        let Some(ballot) = process.leads.filter(|_| self.plan.targets_transitions()) else {
+            return Ok(());
+        };
+        let status = process.replica.status();
+        let (newest, first) = (status.configurations.newest(), status.configurations.newest_from());
+        let awaits_promises = status.healthy && status.opened.is_some_and(|opened| opened < newest.epoch());
+        let limit = self.max_effective_timeout(host) + self.plan.tuning.heartbeat_interval;
+        for ((_, member), reported) in self.wait_facts.promises.iter_mut().filter(|(key, _)| key.0 == ballot) {
+            let is_member = newest.index_of(member.node, member.incarnation).is_some();
+            let is_awaited = awaits_promises && is_member && reported.chosen >= first;
+            reported.awaited_since = is_awaited.then(|| reported.awaited_since.unwrap_or(self.now));
+            ensure!(
+                reported
+                    .awaited_since
+                    .is_none_or(|since| self.now.since(since) <= limit),
+                Liveness,
+                "{host} waits for the slots up to {} that {member:?} has reported, and does not request its votes again",
+                reported.chosen
+            );
+        }
+        Ok(())
+    }
+
+    /// K6: checks that a node which has just read the lease term in its state does not lead below that term.
+    pub(crate) fn check_lease_term(&self, host: NodeIndex) -> CheckResult {
+        let Some(process) = &self.nodes[host.index()].process else {
+            return Ok(());
+        };
+        let term = process.lessor.term();
+        ensure!(
+            process.leads.is_none_or(|ballot| ballot >= term),
+            Liveness,
+            "{host} keeps leading below the lease term {term}, so it can neither renew nor expire leases"
+        );
+        Ok(())
+    }
+}
