@@ -6,7 +6,9 @@ use admin_api::import::{PATH, StepRequest};
 use futures_util::future::join_all;
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::{DefragmentRequest, RequestOp, SnapshotRequest, TxnRequest};
+use proto::etcdserverpb::{
+    CompactionRequest, DefragmentRequest, DeleteRangeRequest, RequestOp, SnapshotRequest, TxnRequest,
+};
 use storage::machine::{CopyChange, CopyStep};
 use tonic::{Code, Status};
 
@@ -189,6 +191,36 @@ async fn a_snapshot_that_does_not_fit_is_dropped_above_the_reserve() {
     .await;
     assert!(problem.contains("above the reserve"), "{problem}");
     assert!(has_enough(&cluster.members[2]).await);
+}
+
+/// All values are in the newest value log file, which the journal's last slots refer to.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn deleting_and_compacting_the_newest_values_frees_a_full_disk() {
+    let Some(mut disk) = FaultyDisk::mount(env!("CARGO"), None) else {
+        return;
+    };
+    let cluster = start(1, &disk, "").await;
+    let member = &cluster.members[0];
+    fill(&cluster, 0, 24).await;
+    leave_free(&mut disk, RESERVE_BYTES - (1 << 20));
+    let is_full = async || (!has_enough(member).await).then_some(());
+    cluster.until("the disk is full", is_full).await;
+
+    let mut client = member.client().await.expect("it runs");
+    let delete = DeleteRangeRequest {
+        key: "fill/".into(),
+        range_end: "fill0".into(),
+        ..DeleteRangeRequest::default()
+    };
+    let deleted = retry_until_ok(&cluster, async || client.delete_range(delete.clone()).await).await;
+    let compaction = CompactionRequest {
+        revision: deleted.into_inner().header.expect("a header").revision,
+        physical: true,
+    };
+    client.compact(compaction).await.expect("a compaction");
+    let has_space = async || has_enough(member).await.then_some(());
+    cluster.until("the disk has space again", has_space).await;
+    put_with_retry(&cluster, member.clients, put("after", "v")).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
