@@ -46,33 +46,46 @@ impl<'a> KeyspaceClient<'a> {
 
     /// Deletes a keyspace. Returns a warning, if there is one.
     pub(crate) fn delete(&self, name: &str, accept: &[DeletionRisk]) -> Result<Option<String>> {
+        let id = self.current_id(name)?;
         let (name, accept) = (name.to_owned(), accept.to_vec());
-        self.send_with_id(&KeyspaceRequest::Delete { name, id: None, accept })
+        self.send_with_id(&KeyspaceRequest::Delete { name, id, accept })
     }
 
     /// Purges a deleted keyspace. Returns a remark if there was none.
     pub(crate) fn purge(&self, name: &str) -> Result<Option<String>> {
-        let name = name.to_owned();
-        self.send_with_id(&KeyspaceRequest::Purge { name, id: None })
+        let (id, name) = (self.current_id(name)?, name.to_owned());
+        self.send_with_id(&KeyspaceRequest::Purge { name, id })
     }
 
-    /// Like [`KeyspaceClient::send`], but requires the keyspace's current ID if the nodes support that. An attempt that
-    /// has timed out can arrive after the name was used again.
+    /// Deletes and purges a keyspace.
+    pub(crate) fn delete_and_purge(&self, name: &str) -> Result<()> {
+        let (id, name) = (self.current_id(name)?, name.to_owned());
+        self.send_with_id(&KeyspaceRequest::Delete {
+            name: name.clone(),
+            id,
+            accept: Vec::new(),
+        })?;
+        self.send_with_id(&KeyspaceRequest::Purge { name, id }).map(drop)
+    }
+
+    /// Returns the ID of the keyspace that has this name now, or `None` if the nodes report none. A deletion or purge
+    /// requires it, because an attempt that has timed out can arrive after the name was used again.
+    fn current_id(&self, name: &str) -> Result<Option<u64>> {
+        let listed = self.client().send(&calls::list_keyspaces())?;
+        let current = listed.into_iter().find(|shown| shown.name == name);
+        Ok(current.and_then(|shown| shown.id))
+    }
+
+    /// Like [`KeyspaceClient::send`], but repeats the request without its ID for a node that does not support that. If
+    /// an attempt may have taken effect, it reports that instead.
     fn send_with_id(&self, request: &KeyspaceRequest) -> Result<Option<String>> {
-        let (mut client, (_, name, _)) = (self.client(), request.describe());
-        let listed = client.send(&calls::list_keyspaces());
-        // Without a list, the request itself reports what is wrong.
-        let current = listed.into_iter().flatten().find(|shown| shown.name == name);
-        let id = current.and_then(|shown| shown.id);
-        let mut send = |id| {
-            let request = request.clone().with_required_id(id);
-            client.send(&calls::change_keyspace(&request, RetryPolicy::EachEndpoint))
-        };
-        let response = match send(id) {
-            Err(error) if id.is_some() && error.has(FailureKind::Unsupported) => send(None),
-            response => response,
-        };
-        Ok(remark(&response?))
+        let call = calls::change_keyspace(request, RetryPolicy::EachEndpoint);
+        match self.client().send(&call) {
+            Err(error) if error.has(FailureKind::Unsupported) && !error.has(FailureKind::Unknown) => {
+                self.send(&request.clone().with_required_id(None))
+            }
+            response => Ok(remark(&response?)),
+        }
     }
 
     /// Like [`KeyspaceClient::send`], but repeats an idempotent request for a while after temporary failures.
@@ -158,12 +171,6 @@ pub(crate) struct AdminTarget {
 }
 
 impl AdminTarget {
-    /// Deletes and purges a keyspace.
-    pub(crate) fn delete_and_purge(&self, name: &str) -> Result<()> {
-        self.nodes().delete(name, &[])?;
-        self.nodes().purge(name).map(drop)
-    }
-
     pub(crate) fn client(&self) -> AdminClient {
         AdminClient::new(&self.nodes, &self.operator)
     }

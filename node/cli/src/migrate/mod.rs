@@ -66,6 +66,6 @@ impl TargetKeyspace for RequestedKeyspace<'_> {
     }
 
     fn delete_and_purge(&self) -> Result<()> {
-        self.admin.delete_and_purge(self.spec.name)
+        self.admin.nodes().delete_and_purge(self.spec.name)
     }
 }

@@ -4,7 +4,7 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 
-use crate::support::admin::{run_ok, words};
+use crate::support::admin::{run_failing, run_ok, words};
 use crate::support::{Cluster, http_request};
 
 const CREATE: &str = "keyspace create orders --home region-1 --accept-risk one-region";
@@ -60,6 +60,13 @@ async fn a_request_that_has_timed_out_spares_the_next_keyspace_of_its_name() {
 
     // The proxy now acts as a node that does not know the field.
     let (older_node, mut rejected) = start_proxy(port, 422).await;
+    // After an unknown outcome, the command sends no second request without the ID.
+    let (slow_node, mut withheld) = start_proxy(port, 504).await;
+    let line = format!("keyspace delete orders --endpoints {slow_node},{older_node}");
+    let text = run_failing(&cluster, &words(&line)).await;
+    assert!(text.contains("HTTP status 504"), "{text}");
+    assert!(withheld.try_recv().is_ok() && rejected.try_recv().is_ok());
+
     for command in ["delete", "purge"] {
         let (status, body) = post(port, &delayed.try_recv().expect("a delayed request")).await;
         assert!(status == 409 && body.contains("now has the ID"), "{command}: {body}");

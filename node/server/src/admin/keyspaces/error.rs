@@ -91,12 +91,19 @@ impl KeyspaceError {
         self
     }
 
+    /// Records that an earlier attempt may have taken effect. Even a permanent rejection does not rule that out, because
+    /// that effect may be its cause.
+    pub(super) fn after_unknown_outcome_if(mut self, may_have_effect: bool) -> KeyspaceError {
+        self.is_outcome_unknown |= may_have_effect;
+        self
+    }
+
     /// Adds what the `earlier` attempt of the same request may have changed, unless this error says the same.
     pub(super) fn after(mut self, earlier: &KeyspaceError) -> KeyspaceError {
         if earlier.is_outcome_unknown && self.reason != earlier.reason {
             self.reason = format!("{}. An earlier attempt has failed too: {}", self.reason, earlier.reason);
         }
-        self.with_unknown_outcome_if(earlier.is_outcome_unknown)
+        self.after_unknown_outcome_if(earlier.is_outcome_unknown)
     }
 
     /// Returns the error for a request that failed in the log of the keyspace `name`.
@@ -152,6 +159,8 @@ mod tests {
             assert_eq!(error.is_outcome_unknown, may_have_effect);
             assert!(error.reason.starts_with("no quorum"));
             assert_eq!(error.reason.ends_with("it may reject writes"), may_have_effect);
+            let error = KeyspaceError::permanent("it is deleted").after(&first);
+            assert_eq!((error.is_outcome_unknown, error.retryable), (may_have_effect, false));
         }
     }
 }

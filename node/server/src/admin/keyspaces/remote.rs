@@ -90,7 +90,7 @@ impl KeyspaceAdmin {
         let Some(caller) = &self.catalogue.caller else {
             return self.execute(request).await;
         };
-        let (mut last_reason, mut may_have_effect) = (None, false);
+        let (mut last_error, mut may_have_effect) = (None, false);
         for replica in self.replicas(row).iter().take(MAX_ATTEMPTS) {
             let version = self.wire_version(replica.node);
             let encoded = match version {
@@ -111,21 +111,26 @@ impl KeyspaceAdmin {
             };
             match caller.call(replica, &call).await {
                 Ok(CallResponse::KeyspaceChanged(response)) => return Ok(response),
-                Ok(CallResponse::Never(reason)) => return Err(KeyspaceError::permanent(reason)),
+                Ok(CallResponse::Never(reason)) => {
+                    last_error = Some(KeyspaceError::permanent(reason));
+                    break;
+                }
                 Ok(CallResponse::Later(reason)) => {
                     may_have_effect |= version.is_none_or(|version| version < UNKNOWN_OUTCOME_SINCE);
-                    last_reason = Some(reason);
+                    last_error = Some(KeyspaceError::temporary(reason));
                 }
-                Ok(CallResponse::UnknownOutcome(reason)) => (may_have_effect, last_reason) = (true, Some(reason)),
+                Ok(CallResponse::UnknownOutcome(reason)) => {
+                    (may_have_effect, last_error) = (true, Some(KeyspaceError::temporary(reason)));
+                }
                 Ok(_) | Err(_) => may_have_effect = true,
             }
         }
         let (_, _, is_dry_run) = request.describe();
-        let result = match last_reason {
-            Some(reason) => Err(KeyspaceError::temporary(reason)),
+        let result = match last_error {
+            Some(error) => Err(error),
             None => self.execute(request).await,
         };
-        result.map_err(|error| error.with_unknown_outcome_if(may_have_effect && !is_dry_run))
+        result.map_err(|error| error.after_unknown_outcome_if(may_have_effect && !is_dry_run))
     }
 
     fn wire_version(&self, node: NodeId) -> Option<u16> {
